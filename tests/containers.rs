@@ -214,11 +214,12 @@ fn a_container_that_cannot_run_says_what_to_do() {
     assert!(said.contains("cannot write /data") && said.contains("write access"), "{said}");
     // Two containers with one volume.
     let volume = format!("{PROJECT}-shared");
-    let first = docker(&["run", "-d", "--rm", "-v", &format!("{volume}:/data"), "cairn"]);
+    let first = docker(&["run", "-d", "-v", &format!("{volume}:/data"), "cairn"]);
     let answers = || Command::new("docker").args(["exec", &first, "redis-cli", "ping"]).output().ok();
     let pong = wait_within(Duration::from_secs(60), || answers().filter(|said| said.stdout.starts_with(b"PONG")));
     let said = last_words(&["-v", &format!("{volume}:/data"), "cairn"]);
-    docker(&["stop", &first]);
+    // Not by `--rm`: that goes on after `docker stop` has returned, and the volume is in use until then.
+    docker(&["rm", "--force", &first]);
     docker(&["volume", "rm", &volume]);
     assert!(pong.is_some(), "the first did not answer");
     assert!(said.contains("another process holds the data directory /data"), "{said}");
