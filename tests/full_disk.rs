@@ -194,16 +194,15 @@ fn a_disk_that_fills_up_quickly_keeps_room_for_all_else() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
 fn a_small_disk_takes_any_number_of_writes_that_add_nothing() {
     let Some(mut server) = OnSmallDisk::start() else { return };
     let mut client = server.client();
-    let value = vec![b'v'; 20_000];
+    let value = vec![b'v'; 100_000];
     let mut refused = 0;
     // Twice as much as the disk holds.
-    for number in 0..2 * DISK_MIB * 50 {
+    for number in 0..2 * DISK_MIB * 10 {
         let set = || {
-            (client.call(&[b"SET", key(usize::try_from(number % 100).expect("small")).as_bytes(), &value])
+            (client.call(&[b"SET", key(usize::try_from(number % 20).expect("small")).as_bytes(), &value])
                 == Value::ok())
             .then_some(())
         };

@@ -609,6 +609,11 @@ impl<O: ProposalOwner> Group<O> {
         self.inner.progress.hasten();
     }
 
+    /// From now on a snapshot is also taken whenever the log since the last one is longer than this.
+    pub fn limit_log(&self, bytes_max: u64) {
+        self.inner.progress.limit_log(bytes_max);
+    }
+
     /// Answers a message that a peer's group sent through [`Transport::request`]. Call this in the order in which the
     /// messages arrived: when it returns, before the future is polled, the message has its place in the queue.
     /// [`crate::group_of`] says for which group a message is.

@@ -53,6 +53,8 @@ pub(crate) struct Progress {
     /// When the next attempt is allowed after a failure.
     retry_at: Mutex<Option<LocalInstant>>,
     log_bytes_max: u64,
+    /// The longest log for which the disk has space.
+    disk_bytes_max: AtomicU64,
 }
 
 impl Progress {
@@ -67,6 +69,7 @@ impl Progress {
             hastened: AtomicBool::new(false),
             retry_at: Mutex::new(None),
             log_bytes_max,
+            disk_bytes_max: AtomicU64::new(u64::MAX),
         }
     }
 
@@ -96,8 +99,13 @@ impl Progress {
         }
     }
 
+    pub(crate) fn limit_log(&self, bytes_max: u64) {
+        self.disk_bytes_max.store(bytes_max, Ordering::Relaxed);
+    }
+
     fn outgrown(&self, log_bytes: u64) -> bool {
-        log_bytes > self.log_bytes_max.max(self.snapshot_bytes.load(Ordering::Relaxed))
+        let usual = self.log_bytes_max.max(self.snapshot_bytes.load(Ordering::Relaxed));
+        log_bytes > usual.min(self.disk_bytes_max.load(Ordering::Relaxed))
     }
 
     pub(crate) fn advance(&self, id: LogId, bytes: u64) {

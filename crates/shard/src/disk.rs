@@ -23,6 +23,12 @@ pub(crate) const FULL: &str =
 /// How many times its length a command takes: in the journal, in the log behind it, and in the next snapshot.
 const COMMAND_TAKES: u64 = 3;
 
+/// A shorter log is not worth a snapshot.
+const LOG_BYTES_WORTH: u64 = 4 << 20;
+
+/// If the log takes more than this part of what data may still take, a snapshot replaces it.
+const LOG_SHARE: u64 = 8;
+
 /// What a shard knows about the disk.
 pub struct DiskGauge {
     /// How many bytes data may still take; `u64::MAX` if the platform cannot tell.
@@ -62,6 +68,13 @@ impl DiskGauge {
     /// Whether a command of this length may add data.
     pub fn has_space(&self, command_bytes: usize) -> bool {
         self.data_growth_bytes.load(Ordering::Relaxed) > COMMAND_TAKES * command_bytes as u64
+    }
+
+    /// How long the log may become on this disk. sled's file never gets smaller, so what a long log has taken once is lost
+    /// for data.
+    pub(crate) fn log_bytes_max(&self) -> u64 {
+        let worth = LOG_BYTES_WORTH.max(self.snapshot_bytes.load(Ordering::Relaxed) / 2);
+        worth.max(self.data_growth_bytes.load(Ordering::Relaxed) / LOG_SHARE)
     }
 
     /// Whether the log waits for free space.

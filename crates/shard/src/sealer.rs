@@ -51,7 +51,7 @@ pub async fn seal_batches<H: Holder>(node: Arc<H>, replica: Arc<Replica>, group:
                 look_at_clock(&node, &replica);
             }
         }
-        disk::measure(&*node, &replica.shard);
+        disk::measure(&*node, &replica.shard, &group);
         let quiet = now_ns.saturating_sub(proposed_at_ns) >= TICK.as_nanos() as u64;
         let evicts = replica.leads() && replica.shard.memory.wants_eviction();
         if propose_due(&*node, &replica, &group, evicts || tick && quiet && is_key_due(&*node, &replica)) {

@@ -10,20 +10,16 @@ use crate::holder::Holder;
 use crate::replica::Replica;
 use crate::shard::{BatchOwner, Shard};
 
-/// A shorter log is not worth a snapshot.
-const LOG_BYTES_WORTH: u64 = 4 << 20;
-
-/// If the log takes more than this part of what data may still take, a snapshot replaces it.
-const LOG_SHARE: u64 = 4;
-
 fn data_bytes(shard: &Shard) -> u64 {
     shard.data_bytes.load(Ordering::Relaxed)
 }
 
-/// Measures free space. Called before each batch, because fast writes fill a small disk within a second.
-pub(super) fn measure(node: &impl Holder, shard: &Shard) {
+/// Measures free space, and has a long log replaced. Called before each batch, because fast writes fill a small disk
+/// within a second.
+pub(super) fn measure(node: &impl Holder, shard: &Shard, group: &Group<BatchOwner>) {
     if let Some(disk) = node.disk_space() {
         shard.disk.measure(disk, data_bytes(shard));
+        group.limit_log(shard.disk.log_bytes_max());
     }
 }
 
@@ -49,12 +45,9 @@ pub(super) fn relieve<H: Holder>(node: &Arc<H>, replica: &Arc<Replica>, group: &
         (true, false) => tracing::info!("the disk of the data directory has room again"),
         _ => (),
     }
-    // sled's file never gets smaller, so on a small disk the log must not become long. Also, if most of the data was
-    // deleted, a new snapshot is much smaller than the old one.
-    let is_log_long = log_bytes >= LOG_BYTES_WORTH.max(attempts.newest_bytes / 2)
-        && log_bytes > gauge.data_growth_bytes.load(Ordering::Relaxed) / LOG_SHARE;
+    // If most of the data was deleted, a new snapshot is much smaller than the old one.
     let is_snapshot_old = is_low && next(shard) < attempts.newest_bytes / 2;
-    if is_log_long || is_snapshot_old || is_low && gauge.is_estimate() {
+    if is_snapshot_old || is_low && gauge.is_estimate() {
         group.hasten_snapshot();
     }
     let was_full = gauge.was_full.swap(gauge.is_full(), Ordering::Relaxed);
