@@ -3,7 +3,7 @@
 use crate::harness::load::Load;
 use crate::harness::nodes::{Nodes, address, redis_cli_cluster};
 use crate::harness::wire::encode;
-use crate::harness::{Value, wait_for};
+use crate::harness::{Dice, Value, wait_for};
 
 /// Asks the master that serves the keys of a command, found as clients of a cluster do: by redirections, which begin at `at`.
 fn ask(nodes: &Nodes, at: &mut usize, line: &str) -> Value {
@@ -78,6 +78,31 @@ fn slots_move_under_load_and_whoever_dies() {
     book.check(&mut nodes.client(other));
     nodes.list[now].restart();
     nodes.await_whole();
+}
+
+#[test]
+fn a_target_without_room_gets_nothing() {
+    let nodes = Nodes::create(3, 0);
+    let (source, target) = (nodes.master_of(0, "{a}"), nodes.master_of(0, "{b}"));
+    let mut client = nodes.client(source);
+    let mut dice = Dice(1);
+    let noise: Vec<u8> = (0..1 << 18).flat_map(|_| dice.bits().to_le_bytes()).collect();
+    assert_eq!(client.call(&[b"SET", b"{a}big", &noise]), Value::ok());
+    assert_eq!(nodes.client(target).run("CONFIG SET maxmemory 1mb"), Value::ok());
+    let slot = client.run("CLUSTER KEYSLOT {a}").text();
+    let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", nodes.id(target));
+    assert_eq!(client.run(&line), Value::ok());
+    let shown = wait_for("the end of the move", || {
+        Some(format!("{:?}", texts(&client.run("CLUSTER OPERATIONS")))).filter(|shown| !shown.contains("running"))
+    });
+    assert!(shown.contains("failed") && shown.contains("maxmemory"), "{shown}");
+    assert_eq!(client.run("STRLEN {a}big"), Value::Integer(2 << 20));
+    assert_eq!(nodes.client(target).run("DBSIZE"), Value::Integer(0));
+}
+
+/// The fields of all operations.
+fn texts(operations: &Value) -> Vec<String> {
+    operations.elements().iter().flat_map(Value::elements).map(|field| field.text()).collect()
 }
 
 /// Many slots at once: with Valkey's command, back with that of Redis, and there again.

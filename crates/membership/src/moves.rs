@@ -169,6 +169,9 @@ impl<P: Platform> Membership<P> {
             Some(Ok(_)) => return Answer::Refused("what had arrived is no longer there".to_owned()),
             None => return Answer::NotNow,
         }
+        if let Some(why) = replica.shard.lacks_room_for(&import) {
+            return Answer::Refused(why.to_owned());
+        }
         if !replica.shard.propose_import(&import, self.clock.monotonic_ns()) {
             return Answer::NotNow;
         }

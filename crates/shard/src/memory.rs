@@ -95,6 +95,12 @@ impl MemoryGauge {
         Room::Soon
     }
 
+    /// Whether so many more bytes fit below the limit, or keys can be evicted for them.
+    pub(crate) fn can_hold(&self, bytes: u64) -> bool {
+        let limit = self.limit_bytes.load(Ordering::Relaxed);
+        limit == 0 || self.used_bytes() + bytes <= limit || self.may_evict.load(Ordering::Relaxed)
+    }
+
     fn reserve(&self, bytes: u64) -> Room {
         self.reserved_bytes.fetch_add(bytes, Ordering::Relaxed);
         Room::Yes

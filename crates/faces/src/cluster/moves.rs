@@ -311,7 +311,7 @@ impl Face {
 
     /// CLUSTER CANCELSLOTMIGRATIONS
     pub(super) fn cancel_slot_migrations(&self) -> Result<Action, Refused> {
-        let exports = self.migrations().into_iter().filter(|(known, is_import)| known.is_running() && !is_import);
+        let exports = self.migrations().into_iter().filter(|(known, is_import)| known.is_under_way() && !is_import);
         let undo: Vec<MoveId> = exports.map(|(known, _)| known.id).collect();
         if undo.is_empty() {
             return Err(Refused::NoMigrations);
@@ -356,7 +356,7 @@ impl Face {
             return Err(CommandError::Syntax.into());
         }
         let undo: Vec<MoveId> =
-            asked.into_iter().filter(|(known, _)| known.is_running()).map(|(known, _)| known.id).collect();
+            asked.into_iter().filter(|(known, _)| known.is_under_way()).map(|(known, _)| known.id).collect();
         if undo.is_empty() {
             reply.integer(0);
             return Ok(Action::Replied);

@@ -44,7 +44,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 const ROUNDS_MAX: usize = 20;
 /// A round that took less time leaves so little to do that the slots can be closed.
 const SHORT_ROUND: Duration = Duration::from_millis(20);
-/// With so few keys, the slots are closed at once.
+/// With so few keys, the slots are closed after the first round.
 const FEW_KEYS: usize = 200;
 /// How long the target may be silent before the move is undone.
 const SILENT_MAX: Duration = Duration::from_secs(30);
@@ -271,13 +271,12 @@ impl<P: Platform> Drive<P> {
             return Err(Stop::Undone("not all nodes run a version that can move slots".to_owned()));
         }
         let mut copy = Copy::default();
-        if self.key_count() > FEW_KEYS {
-            for _ in 0..ROUNDS_MAX {
-                let began = Instant::now();
-                self.send_round(&mut copy, false, SILENT_MAX).await?;
-                if began.elapsed() < SHORT_ROUND {
-                    break;
-                }
+        // At least one round: slots must not be closed for a target that is gone or has no room.
+        for _ in 0..ROUNDS_MAX {
+            let began = Instant::now();
+            self.send_round(&mut copy, false, SILENT_MAX).await?;
+            if began.elapsed() < SHORT_ROUND || self.key_count() <= FEW_KEYS {
+                break;
             }
         }
         // Only a majority of the metadata can end the time in which the slots are closed.

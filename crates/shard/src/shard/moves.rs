@@ -46,6 +46,15 @@ impl Shard {
         Closing { shard: Arc::clone(self), slots: slots.clone() }
     }
 
+    /// Why these keys cannot be taken, if memory or disk are too small for them.
+    pub fn lacks_room_for(&self, import: &KeysImport) -> Option<&'static str> {
+        match import.keys.len() {
+            0 => None,
+            bytes if !self.memory.can_hold(bytes as u64) => Some("they do not fit into its maxmemory"),
+            bytes => (!self.disk.has_space(bytes)).then_some("its disk is nearly full"),
+        }
+    }
+
     /// Proposes arriving keys. `false`: too many steps are waiting.
     pub fn propose_import(&self, import: &KeysImport, now_ns: u64) -> bool {
         self.propose_step(import.to_batch(now_ns))

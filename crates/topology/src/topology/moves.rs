@@ -157,10 +157,16 @@ impl Topology {
     }
 
     pub(super) fn end_move(&mut self, id: MoveId, ending: &Ending, at_ms: u64) -> Applied {
-        let is_it = |known: &Arc<Move>| known.id == id && (known.is_running() || known.is_ahead());
+        let is_it = |known: &Arc<Move>| known.id == id && (known.is_under_way() || known.is_ahead());
         let Some(place) = self.moves.present.iter().position(is_it) else { return Ok(Outcome::Unchanged) };
         if self.moves.present[place].is_ahead() {
             return self.forget_move(place, ending);
+        }
+        if matches!(ending, Ending::Undone(reason) if reason.len() > REASON_BYTES_MAX) {
+            return Err(Refusal::OutOfRange);
+        }
+        if !self.moves.present[place].is_running() {
+            return self.end_interrupted(place, ending, at_ms);
         }
         let (phase, reason) = match ending {
             Ending::Moved(number) | Ending::Interrupted(number) if *number != self.moves.present[place].number => {
@@ -168,7 +174,6 @@ impl Topology {
             }
             Ending::Moved(_) => (MovePhase::Moved, ""),
             Ending::Interrupted(_) => (MovePhase::Undone { again: true }, ""),
-            Ending::Undone(reason) if reason.len() > REASON_BYTES_MAX => return Err(Refusal::OutOfRange),
             Ending::Undone(reason) => (MovePhase::Undone { again: false }, reason.as_str()),
         };
         let version = self.changed();
@@ -195,6 +200,16 @@ impl Topology {
         if shapes {
             self.shape_version = version;
         }
+        Ok(Outcome::Changed)
+    }
+
+    /// Ends a move that waits to begin anew. The shards are told already that it is undone.
+    fn end_interrupted(&mut self, place: usize, ending: &Ending, at_ms: u64) -> Applied {
+        let Ending::Undone(reason) = ending else { return Ok(Outcome::Unchanged) };
+        self.changed();
+        let ended = Arc::make_mut(&mut self.moves.present[place]);
+        (ended.phase, ended.changed_ms) = (MovePhase::Undone { again: false }, at_ms);
+        ended.reason.clone_from(reason);
         Ok(Outcome::Changed)
     }
 

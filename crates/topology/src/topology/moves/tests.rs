@@ -61,6 +61,18 @@ fn slots_change_hands_once_and_both_fences_learn_it() {
 }
 
 #[test]
+fn a_move_that_is_cancelled_while_it_is_interrupted_does_not_begin_anew() {
+    let mut topology = cluster();
+    topology.apply(&begin(ID, "0-9", false)).unwrap();
+    let number = topology.moves()[0].number;
+    topology.apply(&ends(Ending::Interrupted(number))).unwrap();
+    assert_eq!(topology.apply(&ends(Ending::Moved(number))), Ok(Outcome::Unchanged));
+    assert_eq!(topology.apply(&ends(Ending::Undone(String::new()))), Ok(Outcome::Changed));
+    settled(&mut topology, number);
+    assert!(topology.moves().is_empty());
+}
+
+#[test]
 fn until_a_move_is_settled_nothing_else_happens_to_its_slots() {
     let mut topology = cluster();
     topology.apply(&begin(ID, "0-9", false)).unwrap();
