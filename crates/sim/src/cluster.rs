@@ -8,6 +8,7 @@
 //! ```
 
 mod guided;
+mod moves;
 mod operator;
 mod plan;
 mod run;

@@ -12,8 +12,8 @@
 //! run               the phases of a run, and the trace: one number for everything that happened
 //! ```
 //!
-//! There are five modes (see [`Mode`]). Four simulate one shard, which is formed by a list of its members (`shard`).
-//! One simulates a cluster (`cluster`): an operator forms it with the commands of `redis-cli --cluster`, adds and
+//! Most modes (see [`Mode`]) simulate one shard, which is formed by a list of its members (`shard`).
+//! The others simulate a cluster (`cluster`): an operator forms it with the commands of `redis-cli --cluster`, adds and
 //! removes nodes and moves slots, and clients follow redirections. Its runs also check the state of the nodes, for
 //! example that no slot is served by two shards.
 //!

@@ -1,4 +1,4 @@
-//! `cargo run -p sim -- [--cluster | --relaxed | --waiting | --scripts | --memory] --seed S | --seeds N [--from S]`:
+//! `cargo run -p sim -- [--cluster | --moves | --relaxed | --waiting | --scripts | --memory] --seed S | --seeds N [--from S]`:
 //! runs seeds until one fails.
 
 #![expect(clippy::print_stdout, reason = "a command line talks on standard output")]
@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use sim::Mode;
 
 const USAGE: &str =
-    "usage: sim [--cluster | --relaxed | --waiting | --scripts | --memory] --seed S | --seeds N [--from S]";
+    "usage: sim [--cluster | --moves | --relaxed | --waiting | --scripts | --memory] --seed S | --seeds N [--from S]";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -19,6 +19,7 @@ fn main() -> ExitCode {
         ["--waiting", words @ ..] => (Mode::Waiting, words),
         ["--scripts", words @ ..] => (Mode::Scripts, words),
         ["--memory", words @ ..] => (Mode::Memory, words),
+        ["--moves", words @ ..] => (Mode::Moves, words),
         words => (Mode::Shard, words),
     };
     let number = |text: &str| text.parse::<u64>().ok();

@@ -43,6 +43,8 @@ pub enum Mode {
     Scripts,
     /// One shard of three voters at its memory limit, whose clients write more than it may keep.
     Memory,
+    /// A cluster in which the slots of all keys move again and again.
+    Moves,
 }
 
 /// The result of a run.
@@ -139,8 +141,8 @@ pub fn run(mode: Mode, seed: u64, show: Option<Show>) -> Report {
             };
             (plan.to_string(), Box::new(move |trace| Box::pin(shard::Run::new(root, plan, trace).all())))
         }
-        Mode::Cluster => {
-            let plan = cluster::Plan::draw(root);
+        Mode::Cluster | Mode::Moves => {
+            let plan = if mode == Mode::Moves { cluster::Plan::draw_moves(root) } else { cluster::Plan::draw(root) };
             (plan.to_string(), Box::new(move |trace| Box::pin(cluster::Run::new(root, plan, trace).all())))
         }
     };

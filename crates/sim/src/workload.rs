@@ -40,10 +40,10 @@ const GRACE_MS: u64 = 4000;
 /// The tags of the keys; none outside a cluster.
 #[derive(Clone, Default)]
 pub(crate) struct Tags {
-    /// Tags whose slots stay with their shard.
-    pub(crate) steady: Rc<[String]>,
-    /// Tags whose slots are moved. Their keys expire soon.
-    pub(crate) wandering: Rc<[String]>,
+    /// The tags of keys without a deadline.
+    pub(crate) lasting: Rc<[String]>,
+    /// The tags of keys that expire soon.
+    pub(crate) expiring: Rc<[String]>,
 }
 
 /// One client.
@@ -61,8 +61,10 @@ pub(crate) struct Client<R> {
     /// The number of shares from which an operation is drawn. The first twenty are the usual operations, the others are
     /// bursts.
     operations: u32,
-    /// The last key with a deadline that this client wrote, and its value.
-    last_expiring: Option<(String, u64)>,
+    /// The keys with a deadline that this client wrote, and their values.
+    written_expiring: Vec<(String, u64)>,
+    /// The client reads any of these, not only the last one.
+    looks_back: bool,
     /// The client takes elements from lists, for which it waits, instead of members from sets.
     waits: bool,
     /// How many of ten operations use such a list, and how many of ten of these add to it.
@@ -81,15 +83,15 @@ impl Tags {
 
     /// The full name of a key that exists once.
     fn fixed(&self, place: usize, name: &str) -> String {
-        match self.steady.len() {
+        match self.lasting.len() {
             0 => name.to_owned(),
-            count => Self::tagged(&self.steady[place % count], name),
+            count => Self::tagged(&self.lasting[place % count], name),
         }
     }
 
     /// The keys with this name for all tags.
     fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = String> + 'a {
-        (0..self.steady.len().max(1)).map(|place| self.fixed(place, name))
+        (0..self.lasting.len().max(1)).map(|place| self.fixed(place, name))
     }
 }
 
@@ -116,7 +118,8 @@ impl<R: Reach> Client<R> {
             values: 0,
             think_ms_max,
             operations,
-            last_expiring: None,
+            written_expiring: Vec::new(),
+            looks_back: false,
             waits: false,
             draws_of_ten: 0,
             adds_of_ten: 0,
@@ -130,6 +133,11 @@ impl<R: Reach> Client<R> {
     pub(crate) fn who_waits(self) -> Self {
         let (draws_of_ten, adds_of_ten) = if self.number % 2 == 1 { (9, 0) } else { (5, 6) };
         Self { waits: true, draws_of_ten, adds_of_ten, ..self }
+    }
+
+    /// Makes this a client that also checks the deadlines of keys that it wrote long ago.
+    pub(crate) fn who_looks_back(self) -> Self {
+        Self { looks_back: true, ..self }
     }
 
     /// Makes this a client that sends WAIT and WAITAOF.
@@ -193,7 +201,7 @@ impl<R: Reach> Client<R> {
 
     /// Draws the tag for the next keys.
     fn draw_tag(&mut self) -> usize {
-        match self.tags.steady.len() {
+        match self.tags.lasting.len() {
             0 => 0,
             count => self.random.random_range(0..count),
         }
@@ -238,9 +246,9 @@ impl<R: Reach> Client<R> {
     /// A key for a value that expires after a while.
     fn expiring(&mut self, value: u64) -> String {
         let name = format!("m{value}");
-        match self.tags.wandering.len() {
+        match self.tags.expiring.len() {
             0 => name,
-            count => Tags::tagged(&self.tags.wandering[self.random.random_range(0..count)], &name),
+            count => Tags::tagged(&self.tags.expiring[self.random.random_range(0..count)], &name),
         }
     }
 
@@ -392,11 +400,13 @@ impl<R: Reach> Client<R> {
         let heard = self.call(&key, &[command(["SET", &key, "1", "PX", &ms.to_string()])]).await;
         let due_ms = (sent_ms + ms, self.now_ms() + ms);
         self.oracle.borrow_mut().sets.wrote_expiring(value, heard.write_span(0), heard.outcome(0), due_ms);
-        self.last_expiring = Some((key, value));
+        self.written_expiring.push((key, value));
     }
 
     async fn read_expiring(&mut self) {
-        let Some((key, value)) = self.last_expiring.clone() else { return };
+        let Some(last) = self.written_expiring.len().checked_sub(1) else { return };
+        let place = if self.looks_back { self.random.random_range(0..=last) } else { last };
+        let (key, value) = self.written_expiring[place].clone();
         let sent_ms = self.now_ms();
         let heard = self.call(&key, &[command(["EXISTS", &key]), command(["INFO", "replication"])]).await;
         if let Some(found) = heard.integer(0).filter(|_| heard.was_leader(1)) {

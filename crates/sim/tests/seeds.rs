@@ -76,6 +76,12 @@ fn a_shard_at_its_memory_limit_holds() {
     hold(Mode::Memory, 3);
 }
 
+/// Keys keep their values and deadlines when their slots move, whichever leader dies.
+#[test]
+fn moving_slots_hold() {
+    hold(Mode::Moves, 4);
+}
+
 #[test]
 fn a_cluster_holds() {
     hold_within(Mode::Cluster, 2, 0..100);

@@ -29,13 +29,14 @@ struct Mode {
     seeds_max: &'static str,
 }
 
-const MODES: [Mode; 6] = [
+const MODES: [Mode; 7] = [
     Mode { dir: "crates/sim/mutants", flags: &[], seeds_max: "1000" },
     Mode { dir: "crates/sim/mutants/relaxed", flags: &["--relaxed"], seeds_max: "1000" },
     Mode { dir: "crates/sim/mutants/waiting", flags: &["--waiting"], seeds_max: "1000" },
     Mode { dir: "crates/sim/mutants/scripts", flags: &["--scripts"], seeds_max: "1000" },
     Mode { dir: "crates/sim/mutants/memory", flags: &["--memory"], seeds_max: "1000" },
     Mode { dir: "crates/sim/mutants/cluster", flags: &["--cluster"], seeds_max: "200" },
+    Mode { dir: "crates/sim/mutants/moves", flags: &["--moves"], seeds_max: "200" },
 ];
 
 /// A seeded bug.

@@ -1,6 +1,6 @@
 //! `sim`: runs the simulator, the binary of `crates/sim`.
 //!
-//! The binary takes a mode (`--cluster`, `--relaxed`, `--waiting`, `--scripts`, `--memory` or none), and then `--seed S` (one run,
+//! The binary takes a mode (such as `--cluster`, or none), and then `--seed S` (one run,
 //! with its trace) or `--seeds N --from S` (N seeds from S on, or from 0; it stops at the first that fails). It exits with 0 if
 //! every seed held. Otherwise it exits with another number, after a line that begins with `seed S failed`.
 
@@ -19,6 +19,7 @@ pub(crate) fn sim(tree: &Tree, options: &[&str]) -> Outcome {
         ["--waiting", rest @ ..] => (&["--waiting"], rest),
         ["--scripts", rest @ ..] => (&["--scripts"], rest),
         ["--memory", rest @ ..] => (&["--memory"], rest),
+        ["--moves", rest @ ..] => (&["--moves"], rest),
         rest => (&[], rest),
     };
     match rest {

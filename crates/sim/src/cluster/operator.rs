@@ -3,6 +3,8 @@
 //! During faults a command may get no reply or have no effect, so the operator repeats it until the nodes show the
 //! result. Without faults one MEET and one REPLICATE per node must be enough, because redis-cli sends no more.
 
+mod slots;
+
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -14,6 +16,7 @@ use tokio::sync::Notify;
 use tokio::time::{self, Instant};
 
 use super::guided::{host_at, slots};
+use super::moves::Method;
 use super::plan::{Job, Plan};
 use super::{MEMBERS, SHARDS, SPARE, WANDERING, steady_slot};
 use crate::client::{Command, Connection, command};
@@ -51,6 +54,8 @@ struct Inner {
     has_spare: Cell<bool>,
     /// What the operator is doing, for the report of a failed run.
     about: RefCell<String>,
+    /// The first wrong thing that the operator has seen.
+    complaint: RefCell<Option<String>>,
 }
 
 /// A line of CLUSTER NODES.
@@ -72,6 +77,7 @@ impl Operator {
             is_idle: Cell::new(false),
             has_spare: Cell::new(false),
             about: RefCell::default(),
+            complaint: RefCell::default(),
         }))
     }
 
@@ -85,7 +91,13 @@ impl Operator {
                 Some(Job::Add { via, shard }) => self.add(via, shard).await,
                 Some(Job::Remove) => self.remove().await,
                 Some(Job::Move { tag, shard }) if self.0.plan.carries => {
-                    self.carry_slot(Slot::of_key(WANDERING[tag].as_bytes()), shard).await;
+                    self.carry_slot(Slot::of_key(WANDERING[tag].as_bytes()), shard, Method::Atomic).await;
+                }
+                Some(Job::Carry { slot, shard, method }) => {
+                    self.carry_slot(slot, shard, method).await;
+                    if matches!(method, Method::ByHand | Method::Abandoned) {
+                        self.fix(slot).await;
+                    }
                 }
                 Some(Job::Move { tag, shard }) => self.move_slot(Slot::of_key(WANDERING[tag].as_bytes()), shard).await,
                 None => {
@@ -121,6 +133,11 @@ impl Operator {
     /// What the operator is doing.
     pub(crate) fn about(&self) -> String {
         self.0.about.borrow().clone()
+    }
+
+    /// Fails if the operator has seen something wrong.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        self.0.complaint.borrow().clone().map_or(Ok(()), Err)
     }
 
     /// Sends CLUSTER FAILOVER to a host, without waiting for the result.
@@ -337,49 +354,6 @@ impl Operator {
         })
         .await;
         self.0.has_spare.set(false);
-    }
-
-    /// Moves a slot with its keys to another shard.
-    async fn carry_slot(&self, slot: Slot, shard: usize) {
-        self.begin(format!("carries slot {slot} to shard {shard}"));
-        let number = slot.number().to_string();
-        loop {
-            match (self.owner(slot).await, self.owner(steady_slot(shard)).await) {
-                (Owner::Host(from), Owner::Host(to)) if from == to => return,
-                (Owner::Host(from), Owner::Host(to)) => {
-                    let range = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", &number, &number, "NODE", &self.id(to)];
-                    self.ask(from, command(range)).await;
-                }
-                _ => (),
-            }
-            time::sleep(LOOK_EVERY).await;
-        }
-    }
-
-    /// Moves a slot to another shard. If it still has keys, waits until they have expired.
-    async fn move_slot(&self, slot: Slot, shard: usize) {
-        self.begin(format!("moves slot {slot} to shard {shard}"));
-        let number = slot.number().to_string();
-        loop {
-            match self.owner(slot).await {
-                Owner::Nobody => break,
-                Owner::Host(host) => drop(self.ask(host, command(["CLUSTER", "DELSLOTS", &number])).await),
-                Owner::Unknown => (),
-            }
-            time::sleep(LOOK_EVERY).await;
-        }
-        // The owner of the shard's steady slot is the shard's current leader.
-        let steady = steady_slot(shard);
-        loop {
-            match (self.owner(slot).await, self.owner(steady).await) {
-                (Owner::Host(_), _) => return,
-                (Owner::Nobody, Owner::Host(host)) => {
-                    self.ask(host, command(["CLUSTER", "ADDSLOTS", &number])).await;
-                }
-                _ => (),
-            }
-            time::sleep(LOOK_EVERY).await;
-        }
     }
 
     /// Checks that these nodes give the same description of the cluster, and report no problem.

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
+use slot::Slot;
 
+use super::moves::{Method, PlannedMove};
 use super::{HOSTS, MEMBERS, SHARDS, SPARE, WANDERING};
 use crate::disk::Pace;
 use crate::host_fault::HostFault;
@@ -37,6 +39,8 @@ pub(crate) enum Job {
     Remove,
     /// Moves the slot of a wandering tag to another shard.
     Move { tag: usize, shard: usize },
+    /// Moves a slot with its keys.
+    Carry { slot: Slot, shard: usize, method: Method },
 }
 
 /// Which host a fault hits.
@@ -69,12 +73,17 @@ pub(crate) enum Kind {
     Return { host: usize },
     /// No messages of the meta group arrive. The shards must continue, although one loses its leader meanwhile.
     Silence { shard: usize },
+    /// The slots on which clients work move all the time, and faults hit the leaders that take part.
+    Moves,
 }
 
 /// How long the host is away in [`Kind::Absence`].
 pub(crate) const ABSENCE_MS: u64 = 16_000;
 /// How long the meta group receives nothing in [`Kind::Silence`].
 pub(crate) const SILENCE_MS: u64 = 6000;
+
+/// How many moves a run of [`Kind::Moves`] has.
+const MOVE_COUNT: usize = 6;
 
 /// The plan of a run.
 #[derive(Clone, Debug)]
@@ -100,6 +109,8 @@ pub(crate) struct Plan {
     pub(crate) carries: bool,
     /// Ordered by time.
     pub(crate) events: Vec<(Duration, Event)>,
+    /// For [`Kind::Moves`], in order.
+    pub(crate) moves: Vec<PlannedMove>,
 }
 
 impl Plan {
@@ -146,6 +157,7 @@ impl Plan {
                 .map(|drawn| drawn / 2 % 100),
             carries: !seed.of("carried slots", 0).is_multiple_of(3),
             events: Vec::new(),
+            moves: Vec::new(),
         };
         if is_rough {
             plan.draw_events(&mut random);
@@ -159,6 +171,20 @@ impl Plan {
             plan.cut_joiners = times.collect();
         }
         plan
+    }
+
+    /// Draws the plan of a run in which slots move all the time.
+    pub(crate) fn draw_moves(seed: Seed) -> Self {
+        let mut random = SmallRng::seed_from_u64(seed.of("moves", 0));
+        Self {
+            kind: Kind::Moves,
+            cut_joiners: Vec::new(),
+            undercut_ms: None,
+            last_failover_ms: None,
+            events: Vec::new(),
+            moves: (0..MOVE_COUNT).map(|_| PlannedMove::draw(&mut random)).collect(),
+            ..Self::draw(seed)
+        }
     }
 
     /// Whether the run has no faults.
@@ -275,6 +301,7 @@ impl fmt::Display for Plan {
         if let Some(ms) = self.last_failover_ms {
             writeln!(f, "the spare host is asked to lead {ms} ms after its removal has begun")?;
         }
+        self.moves.iter().try_for_each(|planned| writeln!(f, "{planned:?}"))?;
         self.events.iter().try_for_each(|(at, event)| writeln!(f, "{:>7} ms {event:?}", at.as_millis()))
     }
 }

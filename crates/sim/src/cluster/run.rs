@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{self, Instant};
 
 use super::guided::Guided;
+use super::moves::{Party, PlannedMove};
 use super::operator::Operator;
 use super::plan::{ABSENCE_MS, Event, Job, Kind, Plan, SILENCE_MS, Whom};
 use super::watch::{self, HEARD_WITHIN, Level, Probes, Watch, is_whole, leader_of, meta_leader};
@@ -93,8 +94,12 @@ impl Run {
         let start = hosts.borrow().start();
         let wandering: &[&str] = if self.plan.moves_slots() { &WANDERING } else { &[] };
         let all = |tags: &[&str]| tags.iter().map(|&tag| tag.to_owned()).collect();
-        let tags = Tags { steady: all(&STEADY), wandering: all(wandering) };
-        Client::new(number, reach, Rc::clone(oracle), start, tags, seed.of("client", number as u64))
+        let client =
+            |tags| Client::new(number, reach, Rc::clone(oracle), start, tags, seed.of("client", number as u64));
+        match self.plan.kind {
+            Kind::Moves => client(Tags { lasting: all(&WANDERING), expiring: all(&WANDERING) }).who_looks_back(),
+            _ => client(Tags { lasting: all(&STEADY), expiring: all(wandering) }),
+        }
     }
 
     fn begin_client(&self, number: usize) -> JoinHandle<()> {
@@ -133,6 +138,7 @@ impl Run {
     }
 
     fn look(&self) -> Result<Probes, String> {
+        self.operator.check()?;
         self.watch.borrow_mut().look(&mut self.stage.hosts.borrow_mut())
     }
 
@@ -222,6 +228,33 @@ impl Run {
 
     fn inject(&self, fault: HostFault<usize>) {
         self.injector.borrow_mut().inject(fault);
+    }
+
+    /// Makes the moves of the plan, one after the other.
+    async fn moves(&mut self) -> Result<(), String> {
+        self.settle().await?;
+        for PlannedMove { tag, shard, method, fault } in self.plan.moves.clone() {
+            let (slot, probes, start) = (Slot::of_key(WANDERING[tag].as_bytes()), self.look()?, Instant::now());
+            let source = leader_of(&probes, slot).unwrap_or(shard);
+            let is_there = whom_of(&probes, Whom::Leader(shard)) == source;
+            let shard = if is_there { (shard + 1) % SHARDS } else { shard };
+            self.operator.give(Job::Carry { slot, shard, method });
+            if let Some((after_ms, fault)) = fault {
+                time::sleep(Duration::from_millis(after_ms)).await;
+                self.inject(fault.aim(|party| match party {
+                    Party::Source => source,
+                    Party::Target => whom_of(&probes, Whom::Leader(shard)),
+                    Party::Meta => whom_of(&probes, Whom::MetaLeader),
+                }));
+            }
+            while !self.operator.is_idle() {
+                if start.elapsed() > LIVE_WITHIN {
+                    return Err(format!("a move does not end: the operator {}", self.operator.about()));
+                }
+                self.go_on(LOOK_EVERY).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Turns a host off for so long that its voters must be replaced on other hosts by the end.
@@ -347,6 +380,7 @@ impl Play for Run {
                 self.settle().await?;
                 self.follow_plan().await?;
             }
+            Kind::Moves => self.moves().await?,
             Kind::Absence { host } => self.absence(host).await?,
             Kind::Silence { shard } => self.silence(shard).await?,
             Kind::Restored { host } => self.restored(host).await?,

@@ -1,0 +1,70 @@
+//! The moves of a run in which slots move all the time, each perhaps with a fault at one of its steps.
+
+use rand::RngExt;
+use rand::rngs::SmallRng;
+
+use super::{SHARDS, WANDERING};
+use crate::host_fault::HostFault;
+
+/// A move takes about this long without faults, in ms. Faults and cancellations are spread over that time.
+const MOVE_MS: u64 = 300;
+
+/// Which commands move a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Method {
+    /// CLUSTER MIGRATESLOTS.
+    Atomic,
+    /// CLUSTER SETSLOT, as `redis-cli` sends it.
+    ByHand,
+    /// The same, but the tool dies when it has announced the move. SETSLOT STABLE cleans up.
+    Abandoned,
+    /// CLUSTER MIGRATION IMPORT, which is cancelled after so many ms.
+    Cancelled(u64),
+}
+
+/// The leaders that take part in a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Party {
+    Source,
+    Target,
+    Meta,
+}
+
+/// One move of a plan.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PlannedMove {
+    /// Which of the wandering tags.
+    pub(crate) tag: usize,
+    /// The target.
+    pub(crate) shard: usize,
+    pub(crate) method: Method,
+    /// A fault, and how many ms after the operator has begun it is injected.
+    pub(crate) fault: Option<(u64, HostFault<Party>)>,
+}
+
+impl PlannedMove {
+    pub(crate) fn draw(random: &mut SmallRng) -> Self {
+        let method = match random.random_range(0..8) {
+            0..3 => Method::Atomic,
+            3 | 4 => Method::ByHand,
+            5 => Method::Abandoned,
+            _ => Method::Cancelled(random.random_range(0..MOVE_MS / 4)),
+        };
+        let party = [Party::Source, Party::Source, Party::Target, Party::Meta][random.random_range(0..4)];
+        let ms = random.random_range(1..2500);
+        let fault = match random.random_range(0..9) {
+            0 | 1 => Some(HostFault::PowerCut(party, ms)),
+            2 => Some(HostFault::Isolate(party, ms)),
+            3 => Some(HostFault::Mute(party, ms)),
+            4 => Some(HostFault::Deafen(party, ms)),
+            5 => Some(HostFault::Restart(party, ms / 5 + 1)),
+            _ => None,
+        };
+        Self {
+            tag: random.random_range(0..WANDERING.len()),
+            shard: random.random_range(0..SHARDS),
+            method,
+            fault: fault.map(|fault| (random.random_range(0..MOVE_MS), fault)),
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! How the operator moves slots.
+
+use std::time::Duration;
+
+use resp::Value;
+use slot::Slot;
+use tokio::time;
+
+use super::{LOOK_EVERY, Operator, Owner};
+use crate::client::command;
+use crate::cluster::moves::Method;
+use crate::cluster::steady_slot;
+
+/// How long a cancelled move is watched: longer than an interrupted one takes to begin anew.
+const WATCH_CANCELLED: Duration = Duration::from_millis(900);
+
+impl Operator {
+    /// Moves a slot with its keys to another shard.
+    pub(super) async fn carry_slot(&self, slot: Slot, shard: usize, method: Method) {
+        self.begin(format!("carries slot {slot} to shard {shard}: {method:?}"));
+        let number = slot.number().to_string();
+        loop {
+            if let (Owner::Host(from), Owner::Host(to)) = (self.owner(slot).await, self.owner(steady_slot(shard)).await)
+            {
+                match method {
+                    _ if from == to => return,
+                    Method::Atomic => {
+                        let range = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", &number, &number, "NODE", &self.id(to)];
+                        self.ask(from, command(range)).await;
+                    }
+                    Method::ByHand => {
+                        self.announce(&number, from, to).await;
+                        for host in [to, from] {
+                            self.ask(host, command(["CLUSTER", "SETSLOT", &number, "NODE", &self.id(to)])).await;
+                        }
+                    }
+                    Method::Abandoned => {
+                        self.announce(&number, from, to).await;
+                        return;
+                    }
+                    Method::Cancelled(after_ms) => return self.begin_and_cancel(&number, to, after_ms).await,
+                }
+            }
+            time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    async fn announce(&self, slot: &str, from: usize, to: usize) {
+        self.ask(to, command(["CLUSTER", "SETSLOT", slot, "IMPORTING", &self.id(from)])).await;
+        self.ask(from, command(["CLUSTER", "SETSLOT", slot, "MIGRATING", &self.id(to)])).await;
+    }
+
+    /// Closes a slot on every node that shows it as open, until all of them answer and none does.
+    pub(super) async fn fix(&self, slot: Slot) {
+        self.begin(format!("closes slot {slot}"));
+        loop {
+            let mut is_closed = true;
+            for host in self.members() {
+                let nodes = self.text(host, command(["CLUSTER", "NODES"])).await;
+                if nodes.is_none_or(|nodes| nodes.contains(&format!("[{slot}-"))) {
+                    is_closed = false;
+                    self.ask(host, command(["CLUSTER", "SETSLOT", &slot.to_string(), "STABLE"])).await;
+                }
+            }
+            if is_closed {
+                return;
+            }
+            time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Once the cancellation of a move is acknowledged, the move is over: it is cancelled, or was done before.
+    async fn begin_and_cancel(&self, slot: &str, host: usize, after_ms: u64) {
+        let Some(id) = self.text(host, command(["CLUSTER", "MIGRATION", "IMPORT", slot, slot])).await else { return };
+        time::sleep(Duration::from_millis(after_ms)).await;
+        let reply = self.ask(host, command(["CLUSTER", "OPERATIONS", "CANCEL", &id])).await;
+        if reply.is_none_or(|reply| reply.as_error().is_some()) {
+            return;
+        }
+        let first = self.state_of(host, &id).await;
+        time::sleep(WATCH_CANCELLED).await;
+        let later = self.state_of(host, &id).await;
+        // A node that has restarted may show "running" until it has caught up.
+        if let (Some("running"), _) | (Some("cancelled"), Some("done")) = (first.as_deref(), later.as_deref()) {
+            let why = format!("the move {id} was cancelled, and is {first:?}, then {later:?}");
+            self.0.complaint.borrow_mut().get_or_insert(why);
+        }
+    }
+
+    /// The state of a move, as CLUSTER OPERATIONS shows it.
+    async fn state_of(&self, host: usize, id: &str) -> Option<String> {
+        let field = |operation: &Value, name: &str| {
+            let pair = operation.as_array()?.chunks(2).find(|pair| pair[0].as_bytes() == Some(name.as_bytes()))?;
+            Some(String::from_utf8_lossy(pair[1].as_bytes()?).into_owned())
+        };
+        let all = self.ask(host, command(["CLUSTER", "OPERATIONS"])).await?;
+        field(all.as_array()?.iter().find(|operation| field(operation, "id").as_deref() == Some(id))?, "state")
+    }
+
+    /// Moves a slot to another shard. If it still has keys, waits until they have expired.
+    pub(super) async fn move_slot(&self, slot: Slot, shard: usize) {
+        self.begin(format!("moves slot {slot} to shard {shard}"));
+        let number = slot.number().to_string();
+        loop {
+            match self.owner(slot).await {
+                Owner::Nobody => break,
+                Owner::Host(host) => drop(self.ask(host, command(["CLUSTER", "DELSLOTS", &number])).await),
+                Owner::Unknown => (),
+            }
+            time::sleep(LOOK_EVERY).await;
+        }
+        // The owner of the shard's steady slot is the shard's current leader.
+        let steady = steady_slot(shard);
+        loop {
+            match (self.owner(slot).await, self.owner(steady).await) {
+                (Owner::Host(_), _) => return,
+                (Owner::Nobody, Owner::Host(host)) => {
+                    self.ask(host, command(["CLUSTER", "ADDSLOTS", &number])).await;
+                }
+                _ => (),
+            }
+            time::sleep(LOOK_EVERY).await;
+        }
+    }
+}
