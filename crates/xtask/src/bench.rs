@@ -26,6 +26,7 @@ mod throughput;
 mod tls;
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use crate::setup;
@@ -47,10 +48,16 @@ enum Chore {
     Eviction,
     Tls,
     Log,
+    /// A program of `benches/` in Python.
+    Python(&'static str),
 }
 
-/// What is measured without an argument. `pauses` is missing because it takes a quarter of an hour.
-const ALL: [Chore; 9] = [
+/// The names of those programs.
+const IN_PYTHON: [&str; 4] = ["subscribers", "expiry", "moves", "files"];
+
+/// What is measured without an argument. `pauses` is missing because it takes a quarter of an hour, `log` because it
+/// measures no server.
+const ALL: [Chore; 12] = [
     Chore::Standalone,
     Chore::Shard,
     Chore::Failover,
@@ -59,7 +66,10 @@ const ALL: [Chore; 9] = [
     Chore::Memory,
     Chore::Eviction,
     Chore::Tls,
-    Chore::Log,
+    Chore::Python(IN_PYTHON[0]),
+    Chore::Python(IN_PYTHON[1]),
+    Chore::Python(IN_PYTHON[2]),
+    Chore::Python(IN_PYTHON[3]),
 ];
 
 /// The parsed command line.
@@ -161,6 +171,13 @@ fn run(setting: &Setting<'_>, chore: Chore) -> Outcome {
         Chore::Pauses => pauses::pauses(setting),
         Chore::Eviction => eviction::eviction(setting),
         Chore::Tls => tls::tls(setting),
+        Chore::Python(name) => {
+            let missing = || Error::Failed("redis-py is missing: run `cargo xtask test` once, it sets it up".into());
+            let mut python = Command::new(setup::tools(setting.tree).ok_or_else(missing)?.python);
+            python.arg("-B").arg(setting.tree.root().join(format!("benches/{name}.py")));
+            // The data is on the same disk as that of the other chores.
+            expect_success(python.arg(&setting.binary).arg(setting.valkey()?).env("TMPDIR", setting.tree.target()))
+        }
         Chore::Log => {
             println!("### The log on disk\n\n```text");
             let outcome = expect_success(&mut setting.tree.cargo(["bench", "--locked", "--quiet", "-p", "storage"]));
@@ -233,7 +250,10 @@ fn chore_of(word: &str) -> Outcome<Chore> {
         "eviction" => Ok(Chore::Eviction),
         "tls" => Ok(Chore::Tls),
         "log" => Ok(Chore::Log),
-        _ => Err(Error::Usage(format!("`bench` does not know `{word}`"))),
+        _ => match IN_PYTHON.into_iter().find(|name| *name == word) {
+            Some(name) => Ok(Chore::Python(name)),
+            None => Err(Error::Usage(format!("`bench` does not know `{word}`"))),
+        },
     }
 }
 

@@ -45,6 +45,7 @@ usage: cargo xtask <chore>
                     the container image `cairn`, from the program that was built last, without a registry
   sim [options]     simulated nodes
                       --cluster    six that form a cluster; without it, one shard
+                      --moves      a cluster whose slots move all the time
                       --relaxed    a shard that acknowledges before it syncs (appendfsync everysec)
                       --waiting    a shard whose clients wait in BLPOP and its like
                       --scripts    a shard whose clients send their commands by way of scripts
@@ -71,6 +72,8 @@ usage: cargo xtask <chore>
                                    Valkey with a synced log (--elements N: default 10000000; --type T: only that one)
                       eviction     hits of a cache at its memory limit against Valkey, with LRU and LFU
                       tls          what TLS costs GET, beside redis-server
+                      subscribers  ten thousand of one channel       expiry  a million keys that expire
+                      moves        a third of all slots, under load  files   SAVE, loading a file, and a backup
                       log          the store under the log: cargo bench -p storage
                       --binary PATH  measure this server (default: builds target/release/cairn-server)
                       --pairs N    rounds (default 5)      --seconds N  of each measurement (default 5)

@@ -1,0 +1,138 @@
+#!/usr/bin/env python3
+"""Moving 5,461 slots with their keys under load, and rebalancing onto a fourth master
+
+Four masters, of which the last begins without slots. redis-benchmark writes to all of them, and redis-py counts on slots that move. At the
+end every key must be there once, and every counter must have its value.
+"""
+
+import collections
+import contextlib
+import itertools
+import pathlib
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import redis
+from redis.crc import key_slot
+
+from servers import SYNCED, VALUE, Figures, Server, command, compare, p99, started, wait_for, writers
+
+SLOTS = 5461
+COUNTERS = 100
+STEADY_S = 3.0
+
+
+def moving(prefix: bytes, count: int) -> Iterator[bytes]:
+    """Keys on the slots of the first master."""
+    keys = (b"%s:%d" % (prefix, number) for number in itertools.count())
+    return itertools.islice((key for key in keys if key_slot(key) < SLOTS), count)
+
+
+class Counters(threading.Thread):
+    """A client of the cluster that increments keys, and notes how long each command takes."""
+
+    def __init__(self, server: Server) -> None:
+        super().__init__(daemon=True)
+        self.client: Any = redis.RedisCluster(host="127.0.0.1", port=server.port, protocol=2)
+        self.counts = collections.Counter[bytes]()
+        self.times_ms: list[float] = []
+        self.wrong = 0
+        self.is_over = threading.Event()
+
+    def run(self) -> None:
+        for key in itertools.cycle(moving(b"counter", COUNTERS)):
+            began = time.monotonic()
+            self.counts[key] += 1
+            self.wrong += self.client.incr(key) != self.counts[key]
+            self.times_ms.append((time.monotonic() - began) * 1000)
+            if self.is_over.wait(0.002):
+                return
+
+    def finish(self) -> None:
+        if not self.is_alive():
+            sys.exit("the client has got an error")
+        self.is_over.set()
+        self.join()
+        self.wrong += sum(int(self.client.get(key)) != count for key, count in self.counts.items())
+
+
+def tool(*words: object) -> None:
+    done = subprocess.run(["redis-cli", "--cluster", *map(str, words), "--cluster-yes"], capture_output=True, text=True, check=False)
+    if done.returncode:
+        sys.exit(f"redis-cli --cluster {words}: {done.stdout[-500:]}{done.stderr}")
+
+
+def cluster(server: Server, *words: object) -> Any:
+    return server.client.execute_command("CLUSTER", *words)
+
+
+def agree(nodes: list[Server], owner: Server) -> bool:
+    """Whether all nodes show the same slots, and the last of the moving ones at this master."""
+    shown = [sorted((first, last, master[1]) for first, last, master, *_ in cluster(node, "SLOTS")) for node in nodes]
+    return all(slots == shown[0] for slots in shown) and any(first < SLOTS <= last + 1 and port == owner.port for first, last, port in shown[0])
+
+
+def timed(work: Callable[[], None], bystander: Server) -> tuple[float, float]:
+    """How long the work takes, and the rate of writes on a master that has no part in it."""
+    began, calls = time.monotonic(), bystander.calls("set")
+    work()
+    seconds = time.monotonic() - began
+    return seconds, (bystander.calls("set") - calls) / seconds
+
+
+def move(nodes: list[Server], counters: Counters) -> Figures:
+    first, second, third, _ = nodes
+    ids = [cluster(node, "MYID") for node in nodes]
+
+    def at_once() -> None:
+        cluster(first, "MIGRATESLOTS", "SLOTSRANGE", 0, SLOTS - 1, "NODE", ids[1])
+        wait_for("the slots", lambda: agree([second], second))
+
+    def slot_by_slot() -> None:
+        tool("reshard", second.address, "--cluster-from", ids[1], "--cluster-to", ids[0], "--cluster-slots", SLOTS, "--cluster-pipeline", 200)
+        wait_for("the slots", lambda: agree(nodes, first))
+
+    _, steady = timed(lambda: time.sleep(STEADY_S), third)
+    counters.times_ms.clear()
+    seconds, rate = timed(at_once, third)
+    time.sleep(0.5)
+    figures = {
+        "`MIGRATESLOTS`, s": seconds,
+        "meanwhile: a write to these slots, p99, ms": p99(counters.times_ms),
+        "meanwhile: a write to these slots, worst, ms": max(counters.times_ms),
+        "meanwhile: writes to another master ÷ before": rate / steady,
+    }
+    wait_for("agreement", lambda: agree(nodes, second))
+    figures["`redis-cli --cluster reshard`, s"] = timed(slot_by_slot, third)[0]
+    rebalance = ("rebalance", first.address, "--cluster-use-empty-masters", "--cluster-pipeline", 200)
+    figures["`redis-cli --cluster rebalance`, s"] = timed(lambda: tool(*rebalance), third)[0]
+    return figures
+
+
+def measure(program: pathlib.Path, count: int) -> Figures:
+    with contextlib.ExitStack() as stack:
+        flags = ("--cluster-enabled", "yes", "--cluster-allow-replica-migration", "no", *SYNCED)
+        nodes = [stack.enter_context(started(program, *flags)) for _ in range(4)]
+        tool("create", *(node.address for node in nodes[:3]))
+        tool("add-node", nodes[3].address, nodes[0].address)
+        wait_for("a cluster", lambda: agree(nodes, nodes[0]) and all("state:ok" in cluster(node, "INFO") for node in nodes))
+        nodes[0].load(command(b"SET", key, VALUE) for key in moving(b"moved", count))
+        time.sleep(STEADY_S)
+        counters = Counters(nodes[0])
+        with writers(nodes[0], "--cluster", "-c", 6) as load:
+            counters.start()
+            figures = move(nodes, counters)
+            time.sleep(STEADY_S)
+            counters.finish()
+            if load.poll() is not None:
+                sys.exit("redis-benchmark has ended")
+        found = sum(len(node.client.keys("moved:*")) for node in nodes)
+        return figures | {"keys and increments lost or doubled": abs(found - count) + counters.wrong}
+
+
+if __name__ == "__main__":
+    compare(__doc__, measure, count=1_000_000, rounds=1)

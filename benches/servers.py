@@ -1,0 +1,139 @@
+"""What the benchmarks in Python share: servers on free ports of 127.0.0.1, load from redis-benchmark, and their table."""
+
+import argparse
+import contextlib
+import os
+import pathlib
+import random
+import resource
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import redis
+
+TIMEOUT_S = 300.0
+PEER_PORT_OFFSET = 10_000
+VALUE = b"x" * 64
+# With these, Valkey syncs each write before it answers, as Cairn does. Cairn takes them, too.
+SYNCED = ("--appendonly", "yes", "--appendfsync", "always")
+
+Figures = dict[str, float]
+
+
+def command(*words: bytes) -> bytes:
+    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
+
+
+def wait_for(what: str, condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + TIMEOUT_S
+    while not condition():
+        if time.monotonic() > deadline:
+            sys.exit(f"waited in vain for {what}")
+        time.sleep(0.01)
+
+
+def free_port() -> int:
+    """A free port whose port for peers is free, too."""
+    for port in random.sample(range(10_000, 20_000), 100):
+        with (
+            contextlib.suppress(OSError),
+            socket.create_server(("127.0.0.1", port)),
+            socket.create_server(("127.0.0.1", port + PEER_PORT_OFFSET)),
+        ):
+            return port
+    sys.exit("no port is free")
+
+
+class Server:
+    """A running server of Cairn or Valkey."""
+
+    def __init__(self, process: subprocess.Popen[bytes], port: int, directory: pathlib.Path) -> None:
+        self.process, self.port, self.directory = process, port, directory
+        self.address = f"127.0.0.1:{port}"
+        self.client: Any = redis.Redis(host="127.0.0.1", port=port, protocol=2, socket_timeout=TIMEOUT_S, decode_responses=True)
+
+    def is_ready(self) -> bool:
+        if self.process.poll() is not None:
+            sys.exit(f"{self.process.args!r} ended")
+        with contextlib.suppress(OSError), self.connect() as client:
+            client.sendall(command(b"DBSIZE"))
+            return client.recv(64).startswith(b":")
+        return False
+
+    def connect(self) -> socket.socket:
+        return socket.create_connection(("127.0.0.1", self.port), timeout=TIMEOUT_S)
+
+    def load(self, commands: Iterator[bytes]) -> None:
+        subprocess.run(["redis-cli", "-p", str(self.port), "--pipe"], input=b"".join(commands), stdout=subprocess.DEVNULL, check=True)
+
+    def calls(self, name: str) -> int:
+        """How often the server has run this command."""
+        return int(self.client.info("commandstats").get(f"cmdstat_{name}", {"calls": 0})["calls"])
+
+    def resident_bytes(self) -> int:
+        return int(self.stat("statm")[1]) * resource.getpagesize()
+
+    def cpu_s(self) -> float:
+        user, system = self.stat("stat")[13:15]
+        return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+    def stat(self, name: str) -> list[str]:
+        return pathlib.Path(f"/proc/{self.process.pid}/{name}").read_text().split()
+
+
+@contextlib.contextmanager
+def running(*words: object) -> Iterator[subprocess.Popen[bytes]]:
+    """A process that is killed at the end."""
+    with subprocess.Popen([str(word) for word in words], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+@contextlib.contextmanager
+def started(program: pathlib.Path, *flags: object, dump: pathlib.Path | None = None) -> Iterator[Server]:
+    """A new server, perhaps with the data of a dump.rdb."""
+    port = free_port()
+    with tempfile.TemporaryDirectory() as directory:
+        if dump:
+            pathlib.Path(directory, "dump.rdb").hardlink_to(dump)
+        with running(program.resolve(), "--port", port, "--bind", "127.0.0.1", "--dir", directory, "--save", "", *flags) as process:
+            server = Server(process, port, pathlib.Path(directory))
+            wait_for(f"{program.name} on port {port}", server.is_ready)
+            yield server
+
+
+def writers(server: Server, *flags: object) -> contextlib.AbstractContextManager[subprocess.Popen[bytes]]:
+    """redis-benchmark, which sets 10,000 keys again and again."""
+    return running("redis-benchmark", "-p", server.port, "-t", "set", "-d", len(VALUE), "-r", 10_000, "-n", 2 * 10**9, "-q", *flags)
+
+
+def p99(values: list[float]) -> float:
+    return sorted(values)[len(values) * 99 // 100]
+
+
+def compare(description: str | None, measure: Callable[[pathlib.Path, int], Figures], count: int, rounds: int) -> None:
+    """The main function of a benchmark: measures Cairn and Valkey in turn, and prints the medians."""
+    title = (description or "").split("\n", maxsplit=1)[0]
+    parser = argparse.ArgumentParser(description=title)
+    parser.add_argument("cairn", type=pathlib.Path, help="the program of Cairn's server")
+    parser.add_argument("valkey", type=pathlib.Path, help="the program of a real server")
+    parser.add_argument("--count", type=int, default=count, help=f"how many keys or clients ({count})")
+    parser.add_argument("--rounds", type=int, default=rounds, help=f"how often each server is measured ({rounds})")
+    options = parser.parse_args()
+    for program in (options.cairn, options.valkey):
+        if not program.is_file():
+            parser.error(f"{program}: there is no such program")
+    results = [(measure(options.cairn, options.count), measure(options.valkey, options.count)) for _ in range(options.rounds)]
+    print(f"### {title}\n\nCount: {options.count:,}. Rounds: {options.rounds}.\n\n| | Cairn | Valkey |\n| --- | --- | --- |")
+    for name in results[0][0]:
+        cairn, valkey = (statistics.median(result[side][name] for result in results) for side in (0, 1))
+        print(f"| {name} | {cairn:,.2f} | {valkey:,.2f} |")
+    print()
