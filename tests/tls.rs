@@ -14,11 +14,11 @@ use crate::harness::tools::{redis_cli, run_python};
 use crate::harness::{Client, Directory, Server, Value, wait_for};
 
 /// A certificate authority, and what it has signed. openssl makes the files.
-struct Authority(Directory);
+pub(crate) struct Authority(Directory);
 
 impl Authority {
     /// With certificates for the names `server` and `client`.
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let authority = Self(Directory::new());
         let own =
             ["-x509", "-days", "30", "-out", &authority.path("ca.crt"), "-addext", "keyUsage=critical,keyCertSign"];
@@ -27,7 +27,7 @@ impl Authority {
         authority
     }
 
-    fn path(&self, file: &str) -> String {
+    pub(crate) fn path(&self, file: &str) -> String {
         self.0.join(file).into_os_string().into_string().expect("the target directory is text")
     }
 
@@ -81,8 +81,14 @@ impl Authority {
 
     /// Starts a server that has a certificate.
     fn server(&self) -> Server {
+        self.server_with(&[])
+    }
+
+    /// The same, with further arguments.
+    pub(crate) fn server_with(&self, further: &[&str]) -> Server {
         let [certificate, key, ca] = ["server.crt", "server.key", "ca.crt"].map(|file| self.path(file));
-        Server::start(&["--tls-cert-file", &certificate, "--tls-key-file", &key, "--tls-ca-cert-file", &ca])
+        let files = ["--tls-cert-file", &certificate, "--tls-key-file", &key, "--tls-ca-cert-file", &ca];
+        Server::start(&[&files[..], further].concat())
     }
 }
 
@@ -111,7 +117,7 @@ fn real_clients_use_tls() {
     let port = open_tls(&mut plain);
     assert_eq!(authority.redis_cli(port, "client", "SET a b\nGET a\n"), "OK\n\"b\"\n");
     for version in ["-tls1_2", "-tls1_3"] {
-        assert_eq!(s_client(&authority, port, version), "+PONG\r\n+OK\r\n", "{version}");
+        assert_eq!(s_client(&authority, port, version, "PING\r\nQUIT\r\n"), "+PONG\r\n+OK\r\n", "{version}");
     }
     run_python("tls.py", port, &[&authority.path("")]);
     let mut redis_rs = authority.redis_rs(port);
@@ -120,14 +126,36 @@ fn real_clients_use_tls() {
     new_certificates(&authority, server, redis_rs, plain);
 }
 
-/// What `openssl s_client` prints for PING and QUIT.
-fn s_client(authority: &Authority, port: u16, version: &str) -> String {
+#[test]
+fn every_port_can_have_tls() {
+    let authority = Authority::new();
+    let [proxy, sentinel, http] = [(); 3].map(|()| free_port());
+    let flags = format!(
+        "--proxy-port {proxy} --sentinel-port {sentinel} --http-port {http} --tls-proxy yes --tls-sentinel yes --tls-http yes"
+    );
+    let server = authority.server_with(&flags.split(' ').collect::<Vec<_>>());
+    assert_eq!(authority.redis_cli(proxy, "client", "SET a b\n"), "OK\n");
+    let master = authority.redis_cli(sentinel, "client", "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster\n");
+    assert!(master.contains(&server.port.to_string()), "{master}");
+    let page =
+        s_client(&authority, http, "-tls1_3", "GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+    assert!(page.starts_with("HTTP/1.1 200"), "{page}");
+    for port in [proxy, sentinel, http] {
+        let mut plain = Client::connect(port);
+        plain.send(b"GET /healthz HTTP/1.1\r\n\r\n").unwrap();
+        const ALERT: u8 = 21;
+        assert!(plain.until_closed().unwrap_or_default().first().is_none_or(|first| *first == ALERT), "{port}");
+    }
+}
+
+/// What `openssl s_client` prints for this input.
+fn s_client(authority: &Authority, port: u16, version: &str, input: &str) -> String {
     let mut command = Command::new("openssl");
     let address = format!("127.0.0.1:{port}");
     command.args(["s_client", "-quiet", "-verify_return_error", version, "-connect", &address]);
     command.args(["-CAfile", "ca.crt", "-cert", "client.crt", "-key", "client.key"]).current_dir(authority.0.path());
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-    std::io::Write::write_all(&mut child.stdin.take().unwrap(), b"PING\r\nQUIT\r\n").unwrap();
+    std::io::Write::write_all(&mut child.stdin.take().unwrap(), input.as_bytes()).unwrap();
     String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap()
 }
 

@@ -1,16 +1,6 @@
 //! The directives about answering as a Sentinel.
 
 use super::params::{Home, Param, ParamKind};
-use super::table::integer;
-
-pub(super) const PORT: Param = Param::new(
-    "sentinel-port",
-    Home::Node,
-    integer(0, 65_535, |s| s.sentinel_port.into(), |s, v| s.sentinel_port = v as u16),
-    "0",
-    "TCP port on which the node answers Sentinel clients, without TLS: they find the master there; 0 for none.",
-)
-.fixed();
 
 pub(super) const MASTER_NAME: Param = Param::new(
     "sentinel-master-name",

@@ -18,7 +18,7 @@ use super::feed::FeedSettings;
 use super::listeners::{self, Listener};
 use super::params::params;
 use super::percentiles::Percentile;
-use super::proxy;
+use super::ports;
 use super::renames::Renames;
 use super::tls::{self, Tls};
 
@@ -436,20 +436,8 @@ impl Settings {
         self.check_members()?;
         listeners::check(self)?;
         tls::check(self)?;
-        proxy::check(self)?;
+        ports::check(self)?;
         audit::check(self)?;
-        let others = self.listeners.iter().map(|listener| listener.port).chain(self.peer_port());
-        let others: Vec<u16> = others.chain([self.port, self.tls_port]).collect();
-        let is_taken = |port: u16| port != 0 && others.contains(&port);
-        if is_taken(self.http_port) {
-            return Err(("http-port", format!("port {} is in use already: choose another one", self.http_port)));
-        }
-        if is_taken(self.sentinel_port) || self.sentinel_port != 0 && self.sentinel_port == self.http_port {
-            return Err((
-                "sentinel-port",
-                format!("port {} is in use already: choose another one", self.sentinel_port),
-            ));
-        }
         if self.cluster_replication_factor.is_multiple_of(2) {
             return Err(("cluster-replication-factor", "argument must be odd".to_owned()));
         }

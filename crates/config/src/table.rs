@@ -11,7 +11,7 @@ use shard::{EvictionPolicy, Fsync};
 use super::params::{Form, Home, Param, ParamKind, listed_address, listed_hostname, node_name};
 use super::settings::{EndpointType, LogLevel, Settings, Supervised};
 use super::{
-    allowed, audit, ciphers, dumps, encodings, eviction, feed, notices, observe, places, proxy, sentinels, tls, users,
+    allowed, audit, ciphers, dumps, encodings, eviction, feed, notices, observe, places, ports, sentinels, tls, users,
     words,
 };
 
@@ -77,7 +77,7 @@ pub const PARAMS: &[Param] = &[
          initial-members, or when REPLICAOF connects two servers of Cairn.",
     )
     .fixed(),
-    proxy::PORT,
+    ports::PROXY,
     tls::PORT,
     tls::CERT_FILE,
     tls::KEY_FILE,
@@ -96,6 +96,9 @@ pub const PARAMS: &[Param] = &[
     tls::SESSION_CACHING,
     tls::CLUSTER,
     tls::REPLICATION,
+    ports::PROXY_TLS,
+    ports::SENTINEL_TLS,
+    ports::HTTP_TLS,
     Param::new(
         "admin-port",
         Home::Node,
@@ -104,15 +107,8 @@ pub const PARAMS: &[Param] = &[
         "TCP port of the operators' gRPC service; only 0 (off) in this version.",
     )
     .fixed(),
-    Param::new(
-        "http-port",
-        Home::Node,
-        integer(0, 65_535, |s| s.http_port.into(), |s, v| s.http_port = v as u16),
-        "0",
-        "TCP port of the pages /metrics, /healthz and /readyz, without TLS; 0 for none.",
-    )
-    .fixed(),
-    sentinels::PORT,
+    ports::HTTP,
+    ports::SENTINEL,
     sentinels::MASTER_NAME,
     Param::new(
         "tcp-backlog",

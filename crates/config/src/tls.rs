@@ -43,6 +43,12 @@ pub struct Tls {
     pub cluster: bool,
     /// `tls-replication`.
     pub replication: bool,
+    /// `tls-proxy`.
+    pub proxy: bool,
+    /// `tls-sentinel`.
+    pub sentinel: bool,
+    /// `tls-http`.
+    pub http: bool,
 }
 
 impl Tls {
@@ -269,7 +275,7 @@ const fn text(
     Param::new(name, Home::Node, ParamKind::Text { get, set }, "", doc)
 }
 
-const fn flag(
+pub(super) const fn flag(
     name: &'static str,
     get: fn(&Settings) -> bool,
     set: fn(&mut Settings, bool),
@@ -309,6 +315,9 @@ impl Settings {
             (self.tls_port != 0, PORT.name),
             (self.tls.cluster, CLUSTER.name),
             (self.tls.replication, REPLICATION.name),
+            (self.tls.proxy, "tls-proxy"),
+            (self.tls.sentinel, "tls-sentinel"),
+            (self.tls.http, "tls-http"),
             (self.listeners.iter().any(|listener| listener.is_tls), "listener"),
         ];
         users.into_iter().find(|(uses, _)| *uses).map(|(_, name)| name)

@@ -2,14 +2,18 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixListener;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use node::Socket as _;
+use node::tasks::beside;
+use tokio::sync::Semaphore;
 
-use crate::stream::Socket;
+use crate::stream::{Socket, Stream};
 
 /// The listening sockets for clients over TCP.
 #[derive(Default)]
@@ -23,6 +27,18 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
+    /// The sockets of one port that stays as it is.
+    pub(crate) fn of(listeners: Vec<TcpListener>, is_tls: bool) -> Self {
+        let mut ports = Self::default();
+        ports.add(listeners, is_tls);
+        ports
+    }
+
+    /// Adds the sockets of a port that stays as it is.
+    pub(crate) fn add(&mut self, listeners: Vec<TcpListener>, is_tls: bool) {
+        if is_tls { self.further_tls.extend(listeners) } else { self.plain.extend(listeners) }
+    }
+
     /// All of them.
     pub(crate) fn all(&self) -> impl Iterator<Item = &TcpListener> {
         self.plain.iter().chain(&self.tls).chain(&self.further_tls)
@@ -114,13 +130,43 @@ impl Acceptor {
     }
 }
 
+/// Serves each connection of these ports in a task of its own, forever. While `connections_max` are open, or in their
+/// handshake, others wait in the kernel.
+pub(crate) async fn serve_each<F: Future<Output = ()> + 'static>(
+    ports: Ports,
+    connections_max: usize,
+    serve: impl Fn(Stream, SocketAddr) -> F + Clone + 'static,
+) {
+    let mut acceptor = match Acceptor::new(ports, None) {
+        Ok(acceptor) => acceptor,
+        Err(why) => return tracing::error!("a port is not served: {why:#}"),
+    };
+    let places = Arc::new(Semaphore::new(connections_max));
+    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+        match acceptor.accept().await {
+            Ok(socket @ (Socket::Tcp(_, client) | Socket::Tls(_, client, _))) => {
+                let serve = serve.clone();
+                drop(beside(async move {
+                    // A handshake that fails has logged why.
+                    if let Ok(stream) = socket.open().await {
+                        serve(stream, client).await;
+                    }
+                    drop(place);
+                }));
+            }
+            Ok(Socket::Unix(..) | Socket::Pipe(_)) => unreachable!("these are ports of TCP"),
+            Err(error) => tokio::time::sleep(Acceptor::pause_after(&error).unwrap_or_default()).await,
+        }
+    }
+}
+
 fn watched(listener: TcpListener) -> io::Result<tokio::net::TcpListener> {
     tokio::net::TcpListener::from_std(listener)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::net::{SocketAddr, TcpStream};
+    use std::net::TcpStream;
 
     use node::config::BindAddress;
 

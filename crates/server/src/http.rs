@@ -8,20 +8,19 @@
 //! Each connection gets one response. There is nothing to log in to and nothing to change here: the pages have numbers, and
 //! no names of keys or users.
 
-use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use node::Node;
 use node::config::Config;
-use node::tasks::{Asking, next};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::task::LocalSet;
 
+use crate::acceptor::{Ports, serve_each};
 use crate::platform::Production;
 use crate::serve::kept_out;
+use crate::stream::Stream;
 
 /// The most connections at a time. Others wait in the kernel.
 const CONNECTIONS_MAX: usize = 32;
@@ -36,38 +35,17 @@ type Response = (&'static str, &'static str, String);
 const TEXT: &str = "text/plain; charset=utf-8";
 
 /// Serves these pages forever.
-pub(crate) async fn serve(listeners: Vec<std::net::TcpListener>, config: &Config, node: &Node<Production>) {
-    let listeners = listeners.into_iter().map(TcpListener::from_std).collect::<io::Result<Vec<_>>>();
-    let listeners = match listeners {
-        Ok(listeners) => listeners,
-        Err(why) => {
-            tracing::error!("http-port is not served: {why}");
-            Vec::new()
-        }
+pub(crate) async fn serve(ports: Ports, config: &Config, node: &Node<Production>) {
+    let (config, node) = (config.clone(), node.clone());
+    let serve = move |stream, client| {
+        let (config, node) = (config.clone(), node.clone());
+        // Whoever asks too slowly or goes away gets no answer.
+        async move { drop(tokio::time::timeout(TIMEOUT, answer(stream, client, &config, &node)).await) }
     };
-    let mut running: Vec<Asking<'_, ()>> = Vec::new();
-    loop {
-        let has_room = running.len() < CONNECTIONS_MAX;
-        tokio::select! {
-            biased;
-            () = next(&mut running) => {}
-            accepted = poll_fn(|context| poll_accept(&listeners, context)), if has_room => match accepted {
-                Ok((stream, client)) => running.push(Box::pin(async move {
-                    // Whoever asks too slowly or goes away gets no answer.
-                    let _ = tokio::time::timeout(TIMEOUT, answer(stream, client, config, node)).await;
-                })),
-                // Usually there are no more file descriptors for now.
-                Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
-            },
-        }
-    }
+    LocalSet::new().run_until(serve_each(ports, CONNECTIONS_MAX, serve)).await;
 }
 
-fn poll_accept(listeners: &[TcpListener], context: &mut Context<'_>) -> Poll<io::Result<(TcpStream, SocketAddr)>> {
-    listeners.iter().map(|listener| listener.poll_accept(context)).find(Poll::is_ready).unwrap_or(Poll::Pending)
-}
-
-async fn answer(mut stream: TcpStream, client: SocketAddr, config: &Config, node: &Node<Production>) -> io::Result<()> {
+async fn answer(mut stream: Stream, client: SocketAddr, config: &Config, node: &Node<Production>) -> io::Result<()> {
     let mut request = Vec::new();
     while !request.windows(4).any(|end| end == b"\r\n\r\n") && request.len() < REQUEST_BYTES_MAX {
         if stream.read_buf(&mut request).await? == 0 {

@@ -5,8 +5,16 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, T
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
-use node::config::BindAddress;
+use node::config::{BindAddress, Settings};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, listen, socket_with, sockopt};
+
+/// Opens the listening sockets of a port; none if it is 0.
+pub(crate) fn on(settings: &Settings, directive: &str, port: u16) -> anyhow::Result<Vec<TcpListener>> {
+    match port {
+        0 => Ok(Vec::new()),
+        port => open(&settings.bind, directive, port, settings.tcp_backlog),
+    }
+}
 
 /// Opens a listening socket for `port` on every address of `bind`. `directive` is the name of the port's directive, for
 /// messages.

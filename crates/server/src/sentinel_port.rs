@@ -1,7 +1,7 @@
 //! `sentinel-port`: the node answers as a Sentinel about the masters that it knows. On a thread of its own.
 
 use std::io;
-use std::net::TcpListener;
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 use faces::sentinel::Process;
@@ -12,12 +12,14 @@ use raft::Clock;
 use sentinel::{Done, Hall, Order, Watched, Watcher};
 use tokio::io::AsyncWriteExt as _;
 
+use crate::acceptor::{Ports, serve_each};
 use crate::clock::SystemClock;
 use crate::platform::Production;
 use crate::serve::kept_out;
+use crate::stream::Stream;
 
-/// The pause after an error of the system, such as too many open files.
-const PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
+/// So many connections are accepted beyond `maxclients`, to tell them that they are too many.
+const SURPLUS_MAX: usize = 32;
 
 /// What a node answers.
 struct OfNode(Node<Production>);
@@ -49,8 +51,8 @@ impl Watcher for OfNode {
 }
 
 /// Serves these listeners from now on, if there are any.
-pub(crate) fn start(listeners: Vec<TcpListener>, config: &Config, node: &Node<Production>) -> io::Result<()> {
-    if listeners.is_empty() {
+pub(crate) fn start(listeners: Ports, config: &Config, node: &Node<Production>) -> io::Result<()> {
+    if listeners.all().next().is_none() {
         return Ok(());
     }
     let (config, node) = (config.clone(), node.clone());
@@ -70,35 +72,19 @@ pub(crate) fn process(port: u16, run_id: String) -> Process {
 }
 
 /// Serves the clients of a Sentinel forever.
-pub(crate) async fn serve<W: Watcher, C: Clock>(listeners: Vec<TcpListener>, hall: Rc<Hall<W, C>>, config: Config) {
+pub(crate) async fn serve<W: Watcher, C: Clock>(listeners: Ports, hall: Rc<Hall<W, C>>, config: Config) {
     drop(beside(Rc::clone(&hall).tell()));
-    for listener in listeners {
-        drop(beside(accept(listener, Rc::clone(&hall), config.clone())));
-    }
-    std::future::pending().await
-}
-
-async fn accept<W: Watcher, C: Clock>(listener: TcpListener, hall: Rc<Hall<W, C>>, config: Config) {
-    let listener = match tokio::net::TcpListener::from_std(listener) {
-        Ok(listener) => listener,
-        Err(why) => return tracing::error!("Sentinel clients are not served: {why}"),
-    };
-    loop {
-        let Ok((mut stream, client)) = listener.accept().await else {
-            tokio::time::sleep(PAUSE).await;
-            continue;
-        };
+    let connections_max = config.current().maxclients as usize + SURPLUS_MAX;
+    let serve = move |mut stream: Stream, client: SocketAddr| {
         let hall = Rc::clone(&hall);
         let why = kept_out(&config.current(), !config.users().needs_no_login(), client.ip());
-        drop(beside(async move {
-            // Its buffers are small, so a short error needs no waiting.
+        async move {
             match why {
+                // A short error fits into the socket's buffer, so this does not wait.
                 Some(why) => drop(stream.write_all(format!("-{why}\r\n").as_bytes()).await),
-                None => {
-                    let _ = stream.set_nodelay(true);
-                    hall.serve(stream, client.to_string()).await;
-                }
+                None => hall.serve(stream, client.to_string()).await,
             }
-        }));
-    }
+        }
+    };
+    serve_each(listeners, connections_max, serve).await;
 }

@@ -20,6 +20,7 @@ use node::{NodeThread, OsThreads, Random as _, Threads as _};
 use sentinel::{Hall, Watch};
 use tokio::sync::{Notify, oneshot};
 
+use crate::acceptor::Ports;
 use crate::audit::AuditLog;
 use crate::clock::SystemClock;
 use crate::platform::SystemRandom;
@@ -39,7 +40,7 @@ pub(crate) fn run(call: SentinelCall) -> anyhow::Result<()> {
     let SentinelCall { loaded: Loaded { mut settings, file, notes, .. }, mut sentinel } = call;
     files::make_absolute(&mut settings)?;
     let file = file.map(std::path::absolute).transpose().context("finding the place of the configuration file")?;
-    let home = PathBuf::from(&settings.dir).join(format!("cairn-sentinel-{}", settings.port));
+    let home = PathBuf::from(&settings.dir).join(format!("cairn-sentinel-{}", settings.client_port()));
     fs::create_dir_all(&home).with_context(|| format!("creating {}", home.display()))?;
     sentinel.id = own_id(&home, &sentinel.id)?;
     let config = Config::new(settings, file.clone(), false);
@@ -47,13 +48,14 @@ pub(crate) fn run(call: SentinelCall) -> anyhow::Result<()> {
     crate::serve::abort_on_panic();
     let (tls, audit) = (Tls::start(&config)?, AuditLog::start(&config).context("starting the audit log")?);
     let settings = config.current();
-    let listeners = listen::open(&settings.bind, "port", settings.port, settings.tcp_backlog)?;
+    let mut listeners = Ports::of(listen::on(&settings, "port", settings.port)?, false);
+    listeners.add(listen::on(&settings, "tls-port", settings.tls_port)?, true);
     let _pid_file = files::PidFile::write(&settings.pidfile);
     tracing::info!(
         target: BANNER,
         "Cairn {} sentinel, clients on port {}, dir {}, pid {}",
         env!("CARGO_PKG_VERSION"),
-        settings.port,
+        settings.client_port(),
         home.display(),
         std::process::id()
     );
@@ -116,14 +118,14 @@ fn own_id(home: &Path, given: &str) -> anyhow::Result<String> {
 
 /// The work of the thread. `stop`: the process is to end; and what tells it so from here.
 async fn watch(
-    listeners: Vec<std::net::TcpListener>,
+    listeners: Ports,
     config: &Config,
     lines: Sentinel,
     home: &Path,
     file: Option<PathBuf>,
     (stop, asks_to_stop): (Arc<Notify>, Arc<Notify>),
 ) {
-    let (port, id) = (config.current().port, lines.id.clone());
+    let (port, id) = (config.current().client_port(), lines.id.clone());
     let watch = Watch::<Socket, _>::new(lines, port, SystemClock, Box::new(move || asks_to_stop.notify_one()));
     let hall = Hall::new(Rc::clone(&watch), config.clone(), SystemClock, process(port, id));
     drop(beside(serve(listeners, hall, config.clone())));

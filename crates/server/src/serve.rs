@@ -2,7 +2,7 @@
 
 use std::future::pending;
 use std::io::Write as _;
-use std::net::{IpAddr, TcpListener};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context as _, bail};
@@ -68,8 +68,9 @@ fn run(
     runtime.block_on(async {
         let mut signals = Signals::new(log, tls.clone(), audit.clone())?;
         let clients = listen_to_clients(&settings)?;
-        let pages = listen_on(&settings, "http-port", settings.http_port)?;
-        let asked_as_sentinel = listen_on(&settings, "sentinel-port", settings.sentinel_port)?;
+        let pages = Ports::of(listen::on(&settings, "http-port", settings.http_port)?, settings.tls.http);
+        let asked_as_sentinel =
+            Ports::of(listen::on(&settings, "sentinel-port", settings.sentinel_port)?, settings.tls.sentinel);
         let (unix, _unix_file) = unix_socket::open(&settings)?.unzip();
         let _pid_file = files::PidFile::write(&settings.pidfile);
         say_hello(&settings, &clients, notes);
@@ -128,26 +129,17 @@ async fn load_and_greet(node: &Node<Production>, config: &Config, sets_appendonl
     pending().await
 }
 
-/// Opens the listening sockets of a port; none if it is 0.
-fn listen_on(settings: &Settings, directive: &str, port: u16) -> anyhow::Result<Vec<TcpListener>> {
-    match port {
-        0 => Ok(Vec::new()),
-        port => listen::open(&settings.bind, directive, port, settings.tcp_backlog),
-    }
-}
-
 /// Opens the listening sockets for clients.
 fn listen_to_clients(settings: &Settings) -> anyhow::Result<Ports> {
-    let open = |directive: &str, port| listen_on(settings, directive, port);
+    let open = |directive: &str, port| listen::on(settings, directive, port);
     let mut ports = Ports {
         plain: open("port", settings.port)?,
         tls: open("tls-port", settings.tls_port)?,
         further_tls: Vec::new(),
     };
-    ports.plain.extend(open("proxy-port", settings.proxy_port)?);
+    ports.add(open("proxy-port", settings.proxy_port)?, settings.tls.proxy);
     for listener in &settings.listeners {
-        let opened = open("listener", listener.port)?;
-        if listener.is_tls { ports.further_tls.extend(opened) } else { ports.plain.extend(opened) }
+        ports.add(open("listener", listener.port)?, listener.is_tls);
     }
     if ports.all().next().is_none() && settings.unixsocket.is_empty() {
         bail!("nothing to serve: port and tls-port are 0; set port, tls-port or unixsocket");
