@@ -288,7 +288,9 @@ fn a_cluster_is_restored_into_a_server_with_keys_users_and_functions() {
     assert_eq!(keys.sum::<u32>(), 60, "{said}");
     assert!(said.contains("users.acl"), "{said}");
     drop(cluster);
-    assert!(fail(&[&"--restore", &backups, &"--dir", &directory.join("data")]).contains("--files"));
+    let home = Directory::new();
+    succeed(&[&"--restore", &backups, &"--dir", &home.join("data")]);
+    assert_eq!(start_on(home, &[]).client().run("DBSIZE"), Value::Integer(60));
     succeed(&[&"--restore", &backups, &"--files", &files]);
     let users = files.join("users.acl").display().to_string();
     let server = start_on(Directory::new(), &["--aclfile", &users]);
@@ -304,4 +306,45 @@ fn a_cluster_is_restored_into_a_server_with_keys_users_and_functions() {
     }
     assert_eq!(client.run("DBSIZE"), Value::Integer(60));
     assert_eq!(client.run("FCALL f 0").text(), "here");
+}
+
+#[test]
+fn a_backup_of_moving_slots_comes_back_from_a_store_with_other_shards() {
+    let (directory, remote) = (Directory::new(), Directory::new());
+    let store = format!("file://{}", remote.path().display());
+    let cluster = Nodes::create(3, 0);
+    let ports: Vec<u16> = cluster.list.iter().map(|node| node.port).collect();
+    let ends = [cluster.master_of(0, "{b}"), cluster.master_of(0, "{a}")];
+    assert_eq!(cluster.client(ends[0]).run("SET {b}stays 1"), Value::ok());
+    assert_eq!(cluster.client(0).run("ACL SETUSER ann on >secret ~* +@all"), Value::ok());
+    let slot = cluster.client(0).run("CLUSTER KEYSLOT {a}").text();
+    let mut books = Vec::new();
+    for (round, target) in ends.into_iter().enumerate() {
+        let load = Load::start(&format!("{{a}}{round}"), &ports, 2);
+        wait_for("writes", || (load.acknowledged() > 100).then_some(()));
+        assert!(!cluster.client(target).run(&format!("CLUSTER MIGRATION IMPORT {slot} {slot}")).is_error(""));
+        books.push(load.finish());
+        succeed(&[&"--backup", &directory.join("backups"), &"--from", &address(ports[0]), &"--store", &store]);
+        wait_for("the move", || ends.iter().all(|&at| cluster.master_of(at, "{a}") == target).then_some(()));
+    }
+    drop(cluster);
+    let fetched = directory.join("fetched");
+    assert_eq!(succeed(&[&"--verify", &fetched, &"--store", &store]).matches("whole").count(), 2);
+
+    let running = Server::start(&[]);
+    succeed(&[&"--restore", &fetched, &"--store", &store, &"--into", &address(running.port)]);
+    books.iter().for_each(|book| book.check(&mut running.client()));
+
+    let masters = ["1/2", "2/2"].map(|shard| {
+        let home = Directory::new();
+        succeed(&[&"--restore", &fetched, &"--shard", &shard, &"--dir", &home.join("data")]);
+        start_on(home, &["--cluster-enabled", "yes"])
+    });
+    assert_eq!(masters[0].client().run(&format!("CLUSTER MEET 127.0.0.1 {}", masters[1].port)), Value::ok());
+    for master in &masters {
+        wait_for("a cluster", || master.client().run("CLUSTER INFO").text().contains("state:ok").then_some(()));
+        assert_eq!(master.client().run("AUTH ann secret"), Value::ok());
+    }
+    assert_eq!(masters[0].client().run("KEYS *").elements(), [Value::bulk("{b}stays")]);
+    books.iter().for_each(|book| book.check(&mut masters[1].client()));
 }

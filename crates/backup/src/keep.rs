@@ -1,8 +1,9 @@
 //! Which backups are kept: `7d,8w` keeps all of the last 7 days, and beyond that one a week for 8 weeks.
 
 use std::fs;
+use std::path::Path;
 
-use crate::{Error, Shelf};
+use crate::{Backup, Error, Shelf};
 
 const HOUR_MS: u64 = 3_600_000;
 /// The letters for units of time.
@@ -54,18 +55,18 @@ impl Keep {
     /// # Errors
     /// If one cannot be removed.
     pub fn apply(&self, shelf: &Shelf, now_ms: u64) -> Result<usize, Error> {
+        let (old, abandoned) = self.surplus(shelf, now_ms);
+        old.iter().try_for_each(|backup| backup.remove())?;
+        abandoned.iter().try_for_each(|path| fs::remove_dir_all(path).map_err(Error::io(path)))?;
+        Ok(old.len() + abandoned.len())
+    }
+
+    /// The backups that are not kept, and the folders of those that will never be finished.
+    pub(crate) fn surplus<'a>(&self, shelf: &'a Shelf, now_ms: u64) -> (Vec<&'a Backup>, Vec<&'a Path>) {
         let reach_ms: Vec<u64> = shelf.backups.iter().map(|backup| backup.manifest.reaches_ms).collect();
         let old = shelf.backups.iter().zip(self.kept(&reach_ms, now_ms)).filter(|(_, is_kept)| !is_kept);
-        let mut removed = 0;
-        for (backup, _) in old {
-            backup.remove()?;
-            removed += 1;
-        }
-        for (path, _) in shelf.unfinished.iter().filter(|(_, begun_ms)| begun_ms + UNFINISHED_MS < now_ms) {
-            fs::remove_dir_all(path).map_err(Error::io(path))?;
-            removed += 1;
-        }
-        Ok(removed)
+        let abandoned = shelf.unfinished.iter().filter(|(_, begun_ms)| begun_ms + UNFINISHED_MS < now_ms);
+        (old.map(|(backup, _)| backup).collect(), abandoned.map(|(path, _)| &**path).collect())
     }
 }
 

@@ -14,6 +14,7 @@
 //! writer    writes a backup                          verify    reads all of one
 //! shelf     the backups of a directory               keep      which of them are old
 //! moment    points in time, as people write them     error     what can be wrong
+//! store     copies in S3
 //! ```
 //! This crate knows files, but neither servers nor what snapshots and entries contain.
 
@@ -23,6 +24,7 @@ mod log;
 mod manifest;
 mod moment;
 mod shelf;
+mod store;
 mod verify;
 mod writer;
 
@@ -32,6 +34,7 @@ pub use log::{LogReader, Record};
 pub use manifest::{FileSum, Manifest, ShardCopy, SnapshotPlace};
 pub use moment::{parse_moment, show_moment};
 pub use shelf::{Backup, Shelf, users_file};
+pub use store::Store;
 pub use verify::verify;
 pub use writer::Writer;
 

@@ -41,7 +41,7 @@ pub fn users_file(since_ms: u64) -> String {
 }
 
 /// When the backup in a folder of this name was begun. `None` for other folders.
-fn begun_of(name: &str) -> Option<u64> {
+pub(crate) fn begun_of(name: &str) -> Option<u64> {
     let (date, time) = name.split_once('T')?;
     parse_moment(&format!("{date}T{}", time.replace('-', ":"))).filter(|ms| folder_name(*ms) == name)
 }

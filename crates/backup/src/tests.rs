@@ -103,3 +103,31 @@ fn every_damaged_file_is_named() {
         }
     }
 }
+
+#[test]
+fn a_store_has_backups_as_they_grow_and_drops_old_ones() {
+    let [here, remote, elsewhere] = [(); 3].map(|()| Directory::new());
+    fs::create_dir(&remote.0).unwrap();
+    let mut store = Store::open(&format!("file://{}", remote.0.display())).unwrap();
+    write(&here.0, 1000, true);
+    write(&here.0, 2000, true);
+    for backup in Shelf::open(&here.0).unwrap().backups {
+        let mut shorter = backup.manifest.clone();
+        shorter.files.iter_mut().for_each(|file| file.length_bytes = 3);
+        store.upload(&backup.path, &shorter).unwrap();
+        store.upload(&backup.path, &backup.manifest).unwrap();
+    }
+    assert_eq!(store.shelf(&elsewhere.0).unwrap().backups.len(), 2);
+    store.keep(&Keep::parse("1h").unwrap(), 1 << 40).unwrap();
+    let shelf = store.shelf(&elsewhere.0).unwrap();
+    let ([newest], []) = (&shelf.backups[..], &shelf.unfinished[..]) else { panic!("{shelf:?}") };
+    assert_eq!(newest.manifest.begun_ms, 2000);
+    store.download(newest).unwrap();
+    verify(newest).unwrap();
+    assert!(store.download(newest).unwrap_err().to_string().contains("is there already"));
+
+    newest.remove().unwrap();
+    fs::remove_file(remote.0.join(newest.path.file_name().unwrap()).join(format!("ab/log/{:020}", 3))).unwrap();
+    assert!(store.download(newest).unwrap_err().to_string().contains("lacks it from byte 3"));
+    assert!(Shelf::open(&elsewhere.0).unwrap().backups.is_empty(), "half of it does not count");
+}

@@ -2,16 +2,17 @@
 //!
 //! ```text
 //! connect -> PING, AUTH, REPLCONF -> PSYNC id offset
-//!              +FULLRESYNC     an RDB file comes: it replaces what is here. Clients get -LOADING meanwhile
+//!              +FULLRESYNC     an RDB file comes: when it is complete, it replaces what is here
 //!              +CONTINUE       only the stream comes, from where this shard is
 //! stream  -> commands -> entries of the shard's log, each with the place in the stream -> REPLCONF ACK
 //! ```
-//! The place is state of the shard, so after a broken link or a restart exactly what is missing is asked for. The source is
+//! The place is state of the shard, so after a broken link, a restart or a new leader exactly what is missing is asked for. The source is
 //! told only what is in the log. Clients cannot write here, and keys expire when the source says so.
 //!
 //! One thread does this as long as there is a source. `source_link.rs` has the connection.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use config::{Member, param};
@@ -38,10 +39,17 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How often the source is told how far this shard is. Servers send nothing after the file before they were told.
 const ACKNOWLEDGE_EVERY: Duration = Duration::from_secs(1);
 
+/// How often a node looks whether it has become the leader of a shard that follows a source, or has ceased to be.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
 /// The source that a node follows, if there is one.
 pub(crate) struct Following {
     threads: Starter,
     source: Mutex<Option<Arc<Source>>>,
+    /// The last term in which this node, as the leader, has decided whom to follow.
+    decided_term: AtomicU64,
+    /// If this server has left the shard of a master that was gone: the moment of the last write that it got from there.
+    pub(crate) left_at: Mutex<Option<String>>,
 }
 
 /// A server that is followed.
@@ -79,7 +87,7 @@ impl Source {
 
 impl Following {
     pub(crate) fn new(threads: Starter) -> Self {
-        Self { threads, source: Mutex::default() }
+        Self { threads, source: Mutex::default(), decided_term: AtomicU64::new(0), left_at: Mutex::default() }
     }
 
     /// The server that is followed.
@@ -124,6 +132,12 @@ impl<P: Platform> Service<P> {
             return Ok(false);
         }
         self.stop_following().await;
+        let has_others = self.membership.is_peered() || self.config.current().has_peers();
+        if has_others && self.logged_source().as_ref() != Some(&address) {
+            // BEFORE the reply: the next leader has to know the source.
+            let begun = Loader::begin_beside(Arc::clone(&self.membership), format!("{SCHEME}{address}")).await;
+            begun.map_err(|why| format!("ERR {why}"))?;
+        }
         let (is_over, has_ended) = (watch::Sender::new(false), watch::Sender::new(false));
         let progress = Mutex::new(Progress { changed_ms: self.clock.wall_ms(), ..Progress::default() });
         let source = Arc::new(Source { address, progress, is_over, has_ended });
@@ -147,6 +161,8 @@ impl<P: Platform> Service<P> {
 
     /// Follows nobody from now on, but keeps the data as it is.
     async fn stop_following(&self) {
+        let term = self.membership.home().leading_term.load(Ordering::Acquire);
+        self.following.decided_term.store(term, Ordering::Relaxed);
         let Some(source) = self.following.source.lock().take() else { return };
         source.is_over.send_replace(true);
         // The sender is part of the source.
@@ -163,39 +179,69 @@ impl<P: Platform> Service<P> {
         // An entry that was on its way may come between.
         for _ in 0..TRIES_MAX {
             let Some(import) = self.membership.home().shard.data.read().import.clone() else { return Ok(()) };
-            let membership = Arc::clone(&self.membership);
-            let loader = match import.stage {
-                // A part of the source's data is worth nothing.
-                Stage::Copying => Loader::begin(membership, "nothing".to_owned()).await.ok(),
-                _ => Loader::resume(membership),
-            };
-            let Some(loader) = loader else { continue };
+            let Some(loader) = Loader::resume(Arc::clone(&self.membership)) else { continue };
             if loader.finish().await.is_ok() {
-                let place = shown_place(&import);
-                tracing::info!("MASTER MODE enabled: the data is that of the source up to {place}");
+                tracing::info!("MASTER MODE enabled: {}", shown_place(&import));
                 return Ok(());
             }
         }
         Err(NOREPLICAS.to_owned())
     }
 
-    /// After a start: follows the server of `replicaof`, or goes on with the source that the shard's data comes from.
-    pub(crate) async fn resume_following(self: &Arc<Self>) {
-        let import = self.membership.home().shard.data.read().import.clone();
-        let wanted = self.config.current().replicaof.clone();
-        if self.membership.is_peered() {
-            if wanted.is_some() {
-                tracing::info!(
-                    "replicaof has no effect any more: this server belongs to a shard, whose voters elect the master"
-                );
-            }
-            return;
+    /// `PSYNC id offset FAILOVER`: the source has held its writes until all of them were here, and hands over.
+    ///
+    /// # Errors
+    /// The reply if this is not the source.
+    pub(crate) async fn take_over(&self, id: &str) -> Result<(), String> {
+        let source = self.following.source().ok_or("ERR PSYNC FAILOVER can't be sent to a master.")?;
+        if self.place_in(&source.address).is_none_or(|(known, ..)| known != id) {
+            return Err("ERR PSYNC FAILOVER replid must match my replid.".to_owned());
         }
-        if let Some(address) = wanted.or_else(|| import.as_ref().and_then(address_of))
+        self.be_master().await
+    }
+
+    /// After a start: follows the server of `replicaof`. `left_at`: see [`Following::left_at`].
+    pub(crate) async fn resume_following(self: &Arc<Self>, left_at: Option<String>) {
+        self.following.left_at.lock().clone_from(&left_at);
+        let Some(address) = self.config.current().replicaof.clone() else { return self.look_at_leadership().await };
+        if self.membership.is_peered() {
+            tracing::info!(
+                "replicaof has no effect any more: this server belongs to a shard, whose voters elect the master"
+            );
+        } else if left_at.is_some() {
+            tracing::warn!("replicaof has no effect: REPLICAOF NO ONE has made this server its own master");
+        } else if let Err(why) = self.follow(address).await {
+            tracing::error!("the source of the data is not followed: {why}");
+        }
+    }
+
+    /// Forever: follows the source that the shard's log names whenever this node leads.
+    pub(crate) async fn follow_while_leading(self: &Arc<Self>) {
+        while self.membership.cluster().is_none() {
+            tokio::time::sleep(LOOK_EVERY).await;
+            self.look_at_leadership().await;
+        }
+    }
+
+    async fn look_at_leadership(self: &Arc<Self>) {
+        let home = self.membership.home();
+        if !home.leads() {
+            self.stop_following().await;
+            return home.shard.follow_source(false);
+        }
+        let is_new = self.following.decided_term.load(Ordering::Relaxed) != home.leading_term.load(Ordering::Acquire);
+        if is_new
+            && let Some(address) = self.logged_source()
             && let Err(why) = self.follow(address).await
         {
             tracing::error!("the source of the data is not followed: {why}");
         }
+    }
+
+    /// The server from which the data comes, according to the shard's log.
+    fn logged_source(&self) -> Option<Member> {
+        // A slow script holds the data only where clients can write.
+        self.membership.home().shard.glance()?.import.as_ref().and_then(address_of)
     }
 
     async fn keep_following(self: &Arc<Self>, source: &Source) {
@@ -230,7 +276,9 @@ impl<P: Platform> Service<P> {
             password: settings.masterauth.clone(),
         };
         let mut link = Link::<P>::open(address.clone(), &login).await?;
-        if let Some(invitation) = link.invitation().await? {
+        // A shard of several servers stays what it is, and reads the change feed of another Cairn.
+        let is_alone = !self.membership.is_peered() && !settings.has_peers();
+        if is_alone && let Some(invitation) = link.invitation().await? {
             tracing::info!("{address} is a server of Cairn: this one gives up its data, and joins its shard");
             self.join_shard(invitation).await?;
             return Err(Broken::Over);
@@ -242,7 +290,8 @@ impl<P: Platform> Service<P> {
                 tracing::info!("a full copy of {address} begins");
                 let shard = &self.membership.home().shard;
                 shard.unblock_all(DEMOTED);
-                let mut loader = Loader::begin(Arc::clone(&self.membership), format!("{SCHEME}{address}")).await?;
+                let mut loader =
+                    Loader::begin_beside(Arc::clone(&self.membership), format!("{SCHEME}{address}")).await?;
                 self.copy(&mut link, &mut loader, source).await?;
                 loader.follow(&id, offset, 0).await?;
                 loader.applied().await?;
@@ -364,8 +413,7 @@ impl<P: Platform> Service<P> {
 
     /// Whether the node follows another server.
     pub(crate) fn follows(&self) -> bool {
-        let data = &self.membership.home().shard.data;
-        self.following.source().is_some() || data.read().import.as_ref().and_then(address_of).is_some()
+        self.following.source().is_some() || self.logged_source().is_some()
     }
 }
 
@@ -389,7 +437,9 @@ fn go_on_after_error(why: ImportStopped) -> Result<(), ImportStopped> {
 
 fn shown_place(import: &Import) -> String {
     match &import.stage {
-        Stage::Following { replication_id, offset, .. } => format!("{replication_id}:{offset}"),
-        _ => "nothing, because the copy was not complete".to_owned(),
+        Stage::Following { replication_id, offset, .. } => {
+            format!("the data is that of the source up to {replication_id}:{offset}")
+        }
+        _ => "the data is as it was before, because the copy was not complete".to_owned(),
     }
 }

@@ -380,6 +380,9 @@ fn replication<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     let followed = node.following.source().map(|source| source.progress().offset);
     lines.add("master_repl_offset", followed.unwrap_or_else(|| home.status().applied.map_or(0, |id| id.index)));
     lines.add("second_repl_offset", -1);
+    if let Some(moment) = &*node.following.left_at.lock() {
+        lines.add("cairn_master_data_until", moment);
+    }
     let backlog = home.shard.backlog.state();
     lines.add("repl_backlog_active", u8::from(backlog.id.is_some()));
     lines.add("repl_backlog_size", backlog.kept_bytes);

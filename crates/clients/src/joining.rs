@@ -13,7 +13,7 @@ use resp::Reply;
 
 use crate::clients::Client;
 use crate::replication::split_address;
-use crate::service::Service;
+use crate::service::{Restart, Service};
 use crate::source_link::Link;
 
 /// What a server with a shard answers.
@@ -72,7 +72,7 @@ impl<P: Platform> Service<P> {
     pub(crate) async fn join_shard(&self, invitation: Invitation) -> Result<(), String> {
         let Invitation { peer, host } = invitation;
         self.membership.leave_for(peer, host).await?;
-        self.ask_to_start_anew();
+        self.ask_to_start_anew(Restart::Joined);
         Ok(())
     }
 }

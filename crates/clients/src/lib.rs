@@ -73,4 +73,4 @@ pub use loader::Loader;
 pub use loading::Loading;
 pub use memory::{AllocatorBytes, MemoryProbe};
 pub use reception::{Reception, Setup};
-pub use service::ProcessorTimes;
+pub use service::{ProcessorTimes, Restart};

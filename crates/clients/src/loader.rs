@@ -8,8 +8,7 @@ use platform::{Platform, Random};
 use resp::ArgumentRanges;
 use shard::{Functions, Holder as _, ImportStopped, Importer, Libraries, RestorePolicy, Stage};
 
-/// Runs the commands that create the data. Nobody is served before [`Self::finish`] or [`Self::follow`]; if neither comes,
-/// the next start finds data that is incomplete.
+/// Runs the commands that create the data. Nobody sees it before [`Self::finish`] or [`Self::follow`].
 pub struct Loader<P: Platform> {
     membership: Arc<Membership<P>>,
     importer: Importer<P::Clock>,
@@ -23,10 +22,20 @@ impl<P: Platform> Loader<P> {
     /// # Errors
     /// If that is not possible now.
     pub async fn begin(membership: Arc<Membership<P>>, source: String) -> Result<Self, ImportStopped> {
+        Self::begin_at(Stage::Copying, membership, source).await
+    }
+
+    /// Begins a copy beside what the shard has. [`Self::follow`] puts it in the place of that, [`Self::finish`] drops it.
+    pub(crate) async fn begin_beside(membership: Arc<Membership<P>>, source: String) -> Result<Self, ImportStopped> {
+        let has_functions = membership.home().shard.data.read().functions_version() > 0;
+        Ok(Self { are_functions_changed: has_functions, ..Self::begin_at(Stage::Arriving, membership, source).await? })
+    }
+
+    async fn begin_at(stage: Stage, membership: Arc<Membership<P>>, source: String) -> Result<Self, ImportStopped> {
         let home = membership.home();
         membership.agree_on_formats(&home).await;
         let (clock, id) = (membership.clock().clone(), membership.random().next_u64());
-        let importer = Importer::begin(home, clock, id, source).await?;
+        let importer = Importer::begin(home, clock, id, source, stage).await?;
         Ok(Self { membership, importer, functions: Functions::default(), are_functions_changed: false })
     }
 
@@ -58,7 +67,7 @@ impl<P: Platform> Loader<P> {
     /// # Errors
     /// If one of those before has failed, or the shard does not take any more.
     pub async fn send(&mut self) -> Result<(), ImportStopped> {
-        self.importer.go_on(Stage::Copying).await
+        self.importer.go_on(self.importer.stage().clone()).await
     }
 
     /// The same when all data has come and the source's stream follows. `offset`: up to where in the stream the commands

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use acl::{Reason, User};
@@ -33,7 +33,7 @@ use crate::pubsub::Audience;
 use crate::refused::Refused;
 use crate::running::RunningScripts;
 use crate::saving::Saving;
-use crate::service::{ProcessorTimes, Service};
+use crate::service::{ProcessorTimes, Restart, Service};
 use crate::session::note_by_settings;
 use crate::signpost::Signpost;
 use crate::strangers::Strangers;
@@ -211,7 +211,7 @@ impl<P: Platform> Reception<P> {
             stop: watch::Sender::new(false),
             asked_to_stop: watch::Sender::new(false),
             last_master: parking_lot::Mutex::default(),
-            starts_anew: AtomicBool::new(false),
+            starts_anew: parking_lot::Mutex::default(),
             membership,
         });
         service.follow_settings();
@@ -304,8 +304,14 @@ impl<P: Platform> Reception<P> {
     }
 
     /// After a start: follows the server that `replicaof` names, or goes on with the one from which the data comes.
-    pub async fn resume_following(&self) {
-        self.service.resume_following().await;
+    /// `left_at`: if this server has left a shard whose master was gone, the moment up to which it has that shard's writes.
+    pub async fn resume_following(&self, left_at: Option<String>) {
+        self.service.resume_following(left_at).await;
+    }
+
+    /// From now on, follows the source that the shard's log names whenever this node leads. Returns only in a cluster.
+    pub async fn follow_while_leading(&self) {
+        self.service.follow_while_leading().await;
     }
 
     /// What clients are told while files of Redis are loaded.
@@ -338,8 +344,8 @@ impl<P: Platform> Reception<P> {
     }
 
     /// Whether the process is to start anew after it has stopped.
-    pub fn starts_anew(&self) -> bool {
-        self.service.starts_anew.load(Ordering::Acquire)
+    pub fn starts_anew(&self) -> Option<Restart> {
+        *self.service.starts_anew.lock()
     }
 
     /// Makes connections close as soon as they have their replies.

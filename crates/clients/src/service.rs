@@ -1,7 +1,7 @@
 //! What the I/O threads share to serve clients.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use config::{Config, Plan, Renames};
@@ -105,7 +105,7 @@ pub(crate) struct Service<P: Platform> {
     /// The last leader of a server without a cluster, for Sentinel clients.
     pub(crate) last_master: Mutex<Option<Member>>,
     /// Whether the process is to start anew when it has stopped.
-    pub(crate) starts_anew: AtomicBool,
+    pub(crate) starts_anew: Mutex<Option<Restart>>,
 }
 
 impl<P: Platform> Service<P> {
@@ -177,8 +177,8 @@ impl<P: Platform> Service<P> {
     }
 
     /// Stops the process, which then starts anew with the same flags.
-    pub(crate) fn ask_to_start_anew(&self) {
-        self.starts_anew.store(true, Ordering::Release);
+    pub(crate) fn ask_to_start_anew(&self, restart: Restart) {
+        *self.starts_anew.lock() = Some(restart);
         self.ask_to_stop();
     }
 
@@ -196,4 +196,13 @@ impl<P: Platform> Service<P> {
             allocator: (probe.allocator_bytes)(),
         }
     }
+}
+
+/// Why the process starts anew after it has stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Restart {
+    /// It has given up its data, and joins the shard of another server.
+    Joined,
+    /// The other servers of its shard are gone: it goes on alone, with the data that it has.
+    Alone,
 }

@@ -38,6 +38,7 @@ mod pubsub;
 mod reading;
 mod reads;
 mod refusals;
+mod replica_of;
 mod routing;
 mod scripts;
 mod shard_copy;

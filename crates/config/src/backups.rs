@@ -3,12 +3,14 @@
 //! ```text
 //! cairn-server --backup DIR --from HOST:PORT [--follow] [--keep 7d,8w] [--directive value ...]
 //! cairn-server --verify DIR
-//! cairn-server --restore DIR [--to MOMENT] [--files DIR] [FILE] [--directive value ...]
+//! cairn-server --restore DIR [--to MOMENT] [--shard 1/3 | --into HOST:PORT | --files DIR] [FILE] [--directive value ...]
 //! cairn-server --recover [--yes | --into DIR] [FILE] [--directive value ...]
 //! ```
+//! The first three also take `--store URL`.
 //! What is not an option of these is read as for a server: `dir` says where the data is, `masterauth` how to log in.
 
 use std::ffi::OsStr;
+use std::ops::RangeInclusive;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 
@@ -21,6 +23,8 @@ use super::settings::Settings;
 pub struct BackupCall {
     /// What to do.
     pub task: BackupTask,
+    /// The store that has copies of the backups, as `s3://bucket/prefix`.
+    pub store: Option<String>,
     /// The directives.
     pub settings: Settings,
 }
@@ -47,8 +51,8 @@ pub enum BackupTask {
         directory: PathBuf,
         /// The moment; `None`: the newest.
         to: Option<String>,
-        /// Write files for `--import` into this directory, in place of a data directory.
-        files: Option<PathBuf>,
+        /// What to make of it.
+        result: RestoreAs,
     },
     /// Make this node the only voter of its shard.
     Recover {
@@ -59,11 +63,24 @@ pub enum BackupTask {
     },
 }
 
+/// What a backup is restored as.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RestoreAs {
+    /// The data directory of a server without a cluster.
+    Server,
+    /// The data directory of the master of a new cluster that has these slots.
+    Master(RangeInclusive<u16>),
+    /// The data of the running server or cluster at this address.
+    Running(String),
+    /// Files for `--import`, in this directory.
+    Files(PathBuf),
+}
+
 const USAGE_BACKUP: &str =
     "write: cairn-server --backup DIR --from HOST:PORT [--follow] [--keep 7d,8w] [--masterauth PASSWORD]";
 const USAGE_VERIFY: &str = "write: cairn-server --verify DIR";
 const USAGE_RECOVER: &str = "write: cairn-server --recover [--yes | --into DIR] --dir DIR";
-const USAGE_RESTORE: &str = "write: cairn-server --restore DIR [--to 2026-12-19T10:00:00Z] [--files DIR] --dir DIR";
+const USAGE_RESTORE: &str = "write: cairn-server --restore DIR [--to 2026-12-19T10:00:00Z] --dir DIR [--shard 1/3], or --into HOST:PORT or --files DIR for --dir";
 
 /// Reads a command line that begins with one of these flags; `None` if it is another one.
 pub(super) fn parse(
@@ -72,9 +89,9 @@ pub(super) fn parse(
     files: &dyn Files,
 ) -> Option<Result<Invocation, LoadError>> {
     let (flag, usage, named, has_directory): (_, _, &[&[u8]], _) = match *args.first()? {
-        b"--backup" => ("--backup", USAGE_BACKUP, &[b"--from", b"--keep"], true),
-        b"--verify" => ("--verify", USAGE_VERIFY, &[], true),
-        b"--restore" => ("--restore", USAGE_RESTORE, &[b"--to", b"--files"], true),
+        b"--backup" => ("--backup", USAGE_BACKUP, &[b"--from", b"--keep", b"--store"], true),
+        b"--verify" => ("--verify", USAGE_VERIFY, &[b"--store"], true),
+        b"--restore" => ("--restore", USAGE_RESTORE, &[b"--to", b"--files", b"--into", b"--shard", b"--store"], true),
         b"--recover" => ("--recover", USAGE_RECOVER, &[b"--into"], false),
         _ => return None,
     };
@@ -99,19 +116,48 @@ pub(super) fn parse(
         },
         "--verify" if !own.others.is_empty() => return Some(Err(wrong("there is too much behind the directory"))),
         "--verify" => BackupTask::Verify(directory),
-        "--restore" => BackupTask::Restore { directory, to: text(0), files: own.values[1].map(path) },
+        "--restore" => match restore_as(own.values[1].map(path), text(2), text(3)) {
+            Ok(result) => BackupTask::Restore { directory, to: text(0), result },
+            Err(why) => return Some(Err(wrong(why))),
+        },
         _ => BackupTask::Recover { into: own.values[0].map(path), is_confirmed: own.is_set },
     };
+    let store = named.iter().position(|name| *name == b"--store").and_then(text);
     Some(load_with(&own.others, variables, files).and_then(|loaded| match loaded {
-        Invocation::Run(loaded) => Ok(Invocation::Backups(Box::new(BackupCall { task, settings: loaded.settings }))),
+        Invocation::Run(loaded) => {
+            Ok(Invocation::Backups(Box::new(BackupCall { task, store, settings: loaded.settings })))
+        }
         _ => Err(wrong("only directives can follow")),
     }))
+}
+
+fn restore_as(files: Option<PathBuf>, into: Option<String>, shard: Option<String>) -> Result<RestoreAs, &'static str> {
+    match (files, into, shard) {
+        (None, None, None) => Ok(RestoreAs::Server),
+        (Some(folder), None, None) => Ok(RestoreAs::Files(folder)),
+        (None, Some(address), None) if is_address(&address) => Ok(RestoreAs::Running(address)),
+        (None, Some(_), None) => Err("--into takes a host and a port, as 127.0.0.1:6379"),
+        (None, None, Some(shard)) => {
+            share(&shard).map(RestoreAs::Master).ok_or("--shard takes 2/3 for the second of three")
+        }
+        _ => Err("only one of --files, --into and --shard can be given"),
+    }
+}
+
+/// The slots of `2/3`: the second of three equal shares.
+fn share(text: &str) -> Option<RangeInclusive<u16>> {
+    const SLOT_COUNT: u32 = 16_384;
+    let (number, count) = text.split_once('/')?;
+    let count = count.parse::<u32>().ok().filter(|count| *count <= SLOT_COUNT)?;
+    let number = number.parse::<u32>().ok().filter(|number| (1..=count).contains(number))?;
+    let border = |number: u32| u16::try_from(number * SLOT_COUNT / count).ok();
+    Some(border(number - 1)?..=border(number)? - 1)
 }
 
 /// The options of such a command line.
 struct Own<'a> {
     /// The values of the options that have one, in the order in which they were asked for.
-    values: [Option<&'a [u8]>; 2],
+    values: [Option<&'a [u8]>; 5],
     /// Whether the option without a value is there.
     is_set: bool,
     /// Everything else.
@@ -121,7 +167,7 @@ struct Own<'a> {
 impl<'a> Own<'a> {
     /// Fails with the name of an option whose value is missing.
     fn take(args: &[&'a [u8]], named: &[&[u8]], bare: &[u8]) -> Result<Self, String> {
-        let mut own = Self { values: [None; 2], is_set: false, others: Vec::new() };
+        let mut own = Self { values: [None; 5], is_set: false, others: Vec::new() };
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             if let Some(place) = named.iter().position(|name| name == arg) {
@@ -165,8 +211,9 @@ mod tests {
         let take = BackupTask::Take { directory: directory.clone(), from, follows: true, keep: Some("7d".into()) };
         assert_eq!(task("--backup b --masterauth x --follow --from [::1]:7000 --keep 7d"), Ok(take));
         let to = Some("2026-12-19T10:00:00Z".to_owned());
-        let restore = BackupTask::Restore { directory: directory.clone(), to, files: None };
-        assert_eq!(task("--restore b --dir data --to 2026-12-19T10:00:00Z"), Ok(restore));
+        let restore =
+            BackupTask::Restore { directory: directory.clone(), to, result: RestoreAs::Master(5461..=10_921) };
+        assert_eq!(task("--restore b --dir data --shard 2/3 --to 2026-12-19T10:00:00Z"), Ok(restore));
         assert_eq!(task("--verify b"), Ok(BackupTask::Verify(directory)));
         assert_eq!(task("--recover --yes --dir data"), Ok(BackupTask::Recover { into: None, is_confirmed: true }));
         for (line, why) in [
@@ -174,6 +221,8 @@ mod tests {
             ("--backup b", "--from takes a host and a port"),
             ("--backup b --from --follow", "--from needs a value"),
             ("--verify b --dir x", "too much"),
+            ("--restore b --shard 4/3", "--shard takes"),
+            ("--restore b --shard 1/3 --files f", "only one"),
             ("--restore b --nonsense x", "nonsense"),
         ] {
             let error = task(line).unwrap_err();

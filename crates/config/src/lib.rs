@@ -62,7 +62,7 @@ use users::UserList;
 pub use acl::Users;
 pub use allowed::Allowed;
 pub use audit::{Audit, AuditRules};
-pub use backups::{BackupCall, BackupTask};
+pub use backups::{BackupCall, BackupTask, RestoreAs};
 pub use dumps::DataFiles;
 pub use files::{Disk, Files};
 pub use listeners::Listener;

@@ -108,6 +108,8 @@ pub struct Import {
     pub to: String,
     /// Whether keys that are there are replaced.
     pub replaces: bool,
+    /// Whether a running server is copied until the process is stopped.
+    pub follows: bool,
     /// How to reach the server: `masteruser`, `masterauth` and the directives of TLS.
     pub settings: Settings,
 }
@@ -267,11 +269,12 @@ fn import(args: &[&[u8]], variables: &[(String, Vec<u8>)], files: &dyn Files) ->
     if to.rsplit_once(':').is_none_or(|(host, port)| host.is_empty() || port.parse::<u16>().is_err()) {
         return Err(wrong("--to takes a host and a port, as 127.0.0.1:6379"));
     }
+    let follows = others.extract_if(.., |flag| *flag == b"--follow").count() > 0;
     let mut loader = Loader::new(files);
     loader.variables(variables)?;
     loader.flags(&others)?;
     let settings = loader.finish(None)?.settings;
-    Ok(Invocation::Import(Box::new(Import { from, to, replaces, settings })))
+    Ok(Invocation::Import(Box::new(Import { from, to, replaces, follows, settings })))
 }
 
 /// The settings of a process that is started with this file and without flags, but without the users of an aclfile.

@@ -14,10 +14,10 @@ pub fn help() -> String {
     let mut out = String::from(
         "Usage: cairn-server [FILE | -] [--directive value ...] [-]\n\
          \x20      cairn-server FILE --sentinel [--directive value ...]\n\
-         \x20      cairn-server --import FILE|redis://HOST:PORT --to HOST:PORT [--replace yes]\n\
-         \x20      cairn-server --backup DIR --from HOST:PORT [--follow] [--keep 7d,8w]\n\
+         \x20      cairn-server --import FILE|redis://HOST:PORT --to HOST:PORT [--replace yes] [--follow]\n\
+         \x20      cairn-server --backup DIR --from HOST:PORT [--follow] [--keep 7d,8w] [--store s3://BUCKET/PREFIX]\n\
          \x20      cairn-server --verify DIR\n\
-         \x20      cairn-server --restore DIR [--to 2026-12-19T10:00:00Z] [--files DIR] [FILE]\n\
+         \x20      cairn-server --restore DIR [--to 2026-12-19T10:00:00Z] [--store URL] [--shard 1/3 | --into HOST:PORT | --files DIR] [FILE]\n\
          \x20      cairn-server --recover [--yes | --into DIR] [FILE]\n\
          \x20      cairn-server --sample-config    prints a configuration file with every default\n\
          \x20      cairn-server -v | --version\n\

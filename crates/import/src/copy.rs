@@ -1,5 +1,7 @@
 //! Copies the keys of a running server, or of all masters of a running cluster, while programs go on writing to it.
 //!
+//! Where the source allows PSYNC, its stream says what changes (`copy/streamed.rs`). Otherwise:
+//!
 //! ```text
 //! pass 1     SCAN, DUMP and PEXPIRETIME of every key, RESTORE at the target
 //! pass 2...  the same, but only what differs from the pass before is sent: keys that are gone are deleted
@@ -8,7 +10,10 @@
 //! A pass that finds no difference is the last one. So the copy is complete as soon as nobody writes to the source any more.
 //! It needs none of the commands that managed services refuse to their users: no PSYNC, no CONFIG, no MIGRATE.
 
+mod streamed;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use keyspace::DATABASE_COUNT;
 use resp::Value;
@@ -25,6 +30,9 @@ const BATCH_BYTES: usize = 1 << 20;
 /// How many values are asked for at a time. Each may be long.
 const VALUES_AT_ONCE: usize = 32;
 
+/// The pause after a pass without changes, if the copy goes on.
+const PASS_AGAIN_AFTER: Duration = Duration::from_secs(5);
+
 /// Where keys come from.
 pub struct Origin<'a> {
     /// The address of a server, or of any node of a cluster: `host:port`.
@@ -35,6 +43,29 @@ pub struct Origin<'a> {
     pub password: Vec<u8>,
     /// Connects to a server.
     pub connect: &'a Connect<'a>,
+    /// Waits for a time.
+    pub pause: &'a dyn Fn(Duration),
+    /// Whether the copy goes on when nothing changes any more.
+    pub follows: bool,
+}
+
+impl Origin<'_> {
+    fn open(&self, address: &str) -> Result<Link, String> {
+        Link::open(self.connect, address, &self.user, &self.password).map_err(|why| why.to_string())
+    }
+}
+
+/// How far a copy is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// It goes over all keys.
+    Pass(Pass),
+    /// The source's stream cannot be read, for this reason. Passes do the rest.
+    NoStream(String),
+    /// All keys were sent, and changes follow as they are made.
+    Following,
+    /// The target has everything, and nothing changes.
+    Level,
 }
 
 /// What a pass has done.
@@ -53,7 +84,8 @@ pub struct Pass {
 /// What the target has of a key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Copied {
-    checksum: u64,
+    /// `None` if it is not known.
+    checksum: Option<u64>,
     deadline_ms: Option<u64>,
     /// The pass that saw it last.
     pass: u64,
@@ -62,7 +94,7 @@ struct Copied {
 /// The database and the name of a key.
 type Name = (u8, Vec<u8>);
 
-/// Copies until a pass finds nothing that has changed. `progress` is called often.
+/// Copies until nothing changes any more. `progress` is called often.
 ///
 /// # Errors
 /// What went wrong, and how to go on.
@@ -70,7 +102,7 @@ pub fn copy(
     origin: &Origin<'_>,
     target: &Target<'_>,
     now_ms: &dyn Fn() -> u64,
-    progress: &mut dyn FnMut(Pass),
+    progress: &mut dyn FnMut(Step),
 ) -> Result<Report, String> {
     let mut links = masters(origin)?;
     let mut sender = Sender::open(target)?;
@@ -88,37 +120,31 @@ pub fn copy(
         now_ms,
     };
     copier.functions(&mut links[0])?;
-    loop {
-        copier.pass = Pass { number: copier.pass.number + 1, ..Pass::default() };
-        for link in &mut links {
-            for database in databases_of(link)? {
-                copier.database(link, database, progress)?;
+    let mut report = Report::default();
+    let mut is_done = copier.stream(origin, &mut links, &mut report, progress)?;
+    while !is_done {
+        copier.pass_over(&mut links, progress)?;
+        if copier.pass.changed == 0 {
+            progress(Step::Level);
+            is_done = !origin.follows;
+            if origin.follows {
+                (origin.pause)(PASS_AGAIN_AFTER);
             }
         }
-        copier.delete_gone()?;
-        copier.pass.is_over = true;
-        progress(copier.pass);
-        if copier.pass.changed == 0 {
-            let mut report = Report::default();
-            copier.copied.keys().for_each(|(database, _)| *report.keys.entry(*database).or_default() += 1);
-            return Ok(report);
-        }
-        // From here on the target has what this copy has put there.
-        copier.replaces = true;
     }
+    report.keys.clear();
+    copier.copied.keys().for_each(|(database, _)| *report.keys.entry(*database).or_default() += 1);
+    Ok(report)
 }
 
 /// Connections to the server, or to all masters of its cluster.
 fn masters(origin: &Origin<'_>) -> Result<Vec<Link>, String> {
-    let open = |address: &str| {
-        Link::open(origin.connect, address, &origin.user, &origin.password).map_err(|why| why.to_string())
-    };
-    let mut first = open(&origin.address)?;
+    let mut first = origin.open(&origin.address)?;
     let Ok(slots) = first.ask(&[b"CLUSTER", b"SLOTS"]) else { return Ok(vec![first]) };
     let host = origin.address.rsplit_once(':').map_or(&*origin.address, |(host, _)| host);
     let routes = routes(&slots, host)
         .ok_or_else(|| format!("{} belongs to a cluster in which some slots have no master", origin.address))?;
-    routes.into_iter().collect::<BTreeSet<_>>().iter().map(|address| open(address)).collect()
+    routes.into_iter().collect::<BTreeSet<_>>().iter().map(|address| origin.open(address)).collect()
 }
 
 /// The databases that have keys.
@@ -147,6 +173,21 @@ struct Copier<'a> {
 }
 
 impl Copier<'_> {
+    /// Goes over all keys once.
+    fn pass_over(&mut self, links: &mut [Link], progress: &mut dyn FnMut(Step)) -> Result<(), String> {
+        self.pass = Pass { number: self.pass.number + 1, ..Pass::default() };
+        for link in links {
+            for database in databases_of(link)? {
+                self.database(link, database, progress)?;
+            }
+        }
+        self.delete_gone()?;
+        progress(Step::Pass(Pass { is_over: true, ..self.pass }));
+        // From here on the target has what this copy has put there.
+        self.replaces = true;
+        Ok(())
+    }
+
     /// Copies the functions, if the source has any and shows them.
     fn functions(&mut self, link: &mut Link) -> Result<(), String> {
         let Ok(payload) = link.ask(&[b"FUNCTION", b"DUMP"]) else { return Ok(()) };
@@ -159,7 +200,7 @@ impl Copier<'_> {
         self.sender.send(&batch)
     }
 
-    fn database(&mut self, link: &mut Link, database: u8, progress: &mut dyn FnMut(Pass)) -> Result<(), String> {
+    fn database(&mut self, link: &mut Link, database: u8, progress: &mut dyn FnMut(Step)) -> Result<(), String> {
         link.ask(&[b"SELECT", database.to_string().as_bytes()])?;
         let (mut cursor, mut batch) = (b"0".to_vec(), Batch::default());
         loop {
@@ -173,7 +214,7 @@ impl Copier<'_> {
                     batch.clear();
                 }
             }
-            progress(self.pass);
+            progress(Step::Pass(self.pass));
             if next == b"0" {
                 return self.sender.send(&batch);
             }
@@ -196,14 +237,19 @@ impl Copier<'_> {
                 let (name, why) = (key.escape_ascii(), String::from_utf8_lossy(line));
                 return Err(advice(&format!("{} does not give the key {name}: {why}", link.address())));
             }
-            let Some(payload) = value.as_bytes() else { continue };
+            let Some(payload) = value.as_bytes() else {
+                if self.copied.remove(&(database, key.clone())).is_some() {
+                    batch.push(database, 0, [b"DEL", &key[..]]);
+                }
+                continue;
+            };
             let deadline_ms = match deadline.as_integer().and_then(|ms| u64::try_from(ms).ok()) {
                 Some(ms) if self.knows_deadlines => Some(ms),
                 Some(ttl_ms) => Some(now_ms + ttl_ms),
                 None => None,
             };
             self.pass.keys += 1;
-            let copied = Copied { checksum: checksum(payload), deadline_ms, pass: self.pass.number };
+            let copied = Copied { checksum: Some(checksum(payload)), deadline_ms, pass: self.pass.number };
             let known = self.copied.insert((database, key.clone()), copied);
             // By PTTL a deadline is known only roughly.
             let same_deadline = |known: &Copied| match (known.deadline_ms, deadline_ms) {

@@ -6,7 +6,7 @@
 //! reader      the bytes of one file, as commands                                   key        a key of an RDB file, as commands
 //! absolute    commands with a time to live, as of now                              replay     a log, as the keys that it leaves behind
 //! send        sends commands to a running server or cluster                        link       a connection to one server
-//! copy        copies the keys of a running server or cluster
+//! copy        copies the keys of a running server or cluster                       changes    which of them change
 //! ```
 //!
 //! Who runs the commands decides what they mean: a server that loads its own files runs them through its shard's log, and
@@ -16,6 +16,7 @@
 
 mod absolute;
 mod batch;
+mod changes;
 mod copy;
 mod error;
 mod key;
@@ -31,7 +32,7 @@ mod source;
 
 pub use absolute::absolute;
 pub use batch::{Batch, Command};
-pub use copy::{Origin, Pass, copy};
+pub use copy::{Origin, Pass, Step, copy};
 pub use error::ImportError;
 pub use link::{Connect, Failure, Link, Stream};
 pub use log::{Damage, LogCommands};

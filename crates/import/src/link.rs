@@ -88,6 +88,40 @@ impl Link {
         }
     }
 
+    /// Sends a command whose reply is not RESP. [`Self::line`] and [`Self::bytes`] read it.
+    pub(crate) fn tell(&mut self, words: &[&[u8]]) -> Result<(), String> {
+        resp::write_command(&mut self.out, words);
+        self.send(&[])
+    }
+
+    /// Sends bytes as they are.
+    pub(crate) fn send(&mut self, bytes: &[u8]) -> Result<(), String> {
+        self.out.extend_from_slice(bytes);
+        self.flush().map_err(|error| format!("{}: {error}", self.address))
+    }
+
+    /// The next line that is not empty.
+    pub(crate) fn line(&mut self) -> Result<String, String> {
+        let mut line = Vec::new();
+        while line.len() < READ_BYTES {
+            match self.bytes(1)?[0] {
+                b'\n' if !line.is_empty() => break,
+                b'\n' | b'\r' => (),
+                byte => line.push(byte),
+            }
+        }
+        Ok(String::from_utf8_lossy(&line).into_owned())
+    }
+
+    /// The next bytes: at least one, and at most so many.
+    pub(crate) fn bytes(&mut self, count_max: u64) -> Result<Vec<u8>, String> {
+        if self.input.is_empty() {
+            self.read().map_err(|error| format!("the connection to {} is lost: {error}", self.address))?;
+        }
+        let count = usize::try_from(count_max).unwrap_or(usize::MAX).min(self.input.len());
+        Ok(self.input.drain(..count).collect())
+    }
+
     /// Adds a command to those that are sent next.
     pub(crate) fn push(&mut self, database: u8, number: u64, raw: &[u8]) {
         if self.database != database {
@@ -149,11 +183,14 @@ impl Link {
                 Ok(None) => (),
                 Err(_) => return Err(io::Error::other("it replies something that is not RESP: is it a server?")),
             }
-            let mut block = [0; READ_BYTES];
-            match self.stream.read(&mut block)? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                count => self.input.extend_from_slice(&block[..count]),
-            }
+            self.read()?;
         }
+    }
+
+    fn read(&mut self) -> io::Result<()> {
+        let mut block = [0; READ_BYTES];
+        let count = self.stream.read(&mut block)?;
+        self.input.extend_from_slice(&block[..count]);
+        if count == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
     }
 }

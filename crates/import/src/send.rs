@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
+use std::ops::RangeInclusive;
 
 use commands::lookup;
 use keyspace::FrozenKey;
@@ -37,6 +38,8 @@ pub struct Target<'a> {
     pub password: Vec<u8>,
     /// Whether keys that exist there are replaced. Without this, the first one ends the import.
     pub replaces: bool,
+    /// If set, only the keys of these slots are sent, and all of them to `address`.
+    pub slots: Option<RangeInclusive<u16>>,
     /// Connects to a server.
     pub connect: &'a Connect<'a>,
 }
@@ -142,7 +145,9 @@ pub(crate) struct Sender<'a> {
 impl<'a> Sender<'a> {
     pub(crate) fn open(target: &'a Target<'a>) -> Result<Self, String> {
         let mut sender = Self { target, routes: None, links: BTreeMap::new() };
-        sender.find_masters()?;
+        if target.slots.is_none() {
+            sender.find_masters()?;
+        }
         Ok(sender)
     }
 
@@ -210,6 +215,11 @@ impl<'a> Sender<'a> {
 
     /// The servers that a command is for: the master of its key's slot, or all masters.
     fn addresses_of(&self, command: &Command<'_>) -> Vec<String> {
+        if let Some(slots) = &self.target.slots
+            && slot_of(command).is_some_and(|slot| !slots.contains(&slot.number()))
+        {
+            return Vec::new();
+        }
         let Some(routes) = &self.routes else { return vec![self.target.address.clone()] };
         match slot_of(command) {
             Some(slot) => vec![routes[slot.index()].clone()],

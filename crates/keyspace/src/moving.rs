@@ -95,7 +95,7 @@ impl Keyspace {
     }
 
     /// Calls `change` on a keyspace whose keys are the arriving ones, without telling anybody of what happens.
-    pub(crate) fn among_arriving<T>(&mut self, change: impl FnOnce(&mut Self) -> T) -> T {
+    pub fn among_arriving<T>(&mut self, change: impl FnOnce(&mut Self) -> T) -> T {
         if self.arriving.is_empty() {
             self.arriving = (0..DATABASE_COUNT).map(|_| None).collect();
         }

@@ -46,6 +46,8 @@ pub(crate) async fn watch<P: Platform, T: Transport>(node: Arc<Membership<P>>, t
     }
 }
 
+const NOBODY: &str = "NOGOODSLAVE No suitable replica to promote";
+
 impl<P: Platform> Membership<P> {
     /// Where other nodes answer as Sentinels.
     pub fn sentinels(&self) -> Sentinels {
@@ -62,7 +64,6 @@ impl<P: Platform> Membership<P> {
     /// # Errors
     /// Why that is not possible now.
     pub async fn replace_leader(self: &Arc<Self>, group: GroupId) -> Result<(), String> {
-        const NOBODY: &str = "NOGOODSLAVE No suitable replica to promote";
         let (leader, successor) = match &self.cluster {
             Some(_) => self.leader_and_successor(ShardId(group.0)),
             None => {
@@ -77,6 +78,25 @@ impl<P: Platform> Membership<P> {
             }
         }
         .ok_or(NOBODY)?;
+        self.ask_for_transfer(group, leader, successor).await
+    }
+
+    /// Outside of a cluster: asks the leader to transfer leadership to this node.
+    ///
+    /// # Errors
+    /// Why that is not possible now.
+    pub async fn take_leadership(self: &Arc<Self>) -> Result<(), String> {
+        let home = self.home();
+        let (group, leader) = home.group().zip(home.status().leader).ok_or("ERR No master is known: ask again")?;
+        self.ask_for_transfer(group.id(), leader.address(), group.me().replica).await
+    }
+
+    async fn ask_for_transfer(
+        self: &Arc<Self>,
+        group: GroupId,
+        leader: raft::PeerAddress,
+        successor: ReplicaId,
+    ) -> Result<(), String> {
         let answer = if leader.node == self.id() {
             Some(steward::transfer_leader(Arc::clone(self), group, successor).await)
         } else {

@@ -13,7 +13,9 @@
 mod load;
 mod node;
 
-pub use clients::{AllocatorBytes, AuditLine, AuditTrail, Loader, Loading, MemoryProbe, ProcessorTimes, Watched, date};
+pub use clients::{
+    AllocatorBytes, AuditLine, AuditTrail, Loader, Loading, MemoryProbe, ProcessorTimes, Restart, Watched, date,
+};
 pub use config;
 pub use membership::{
     ClusterProbe, Formats, GIVEN_AWAY, HeldReplica, HeldReplicas, KnownLeader, Notes, OpenPort, Peering, Peers, Record,

@@ -31,8 +31,14 @@ impl<P: Platform> Node<P> {
     }
 
     /// After a start: follows the server that `replicaof` names, or goes on with the one from which the data comes.
-    pub async fn resume_following(&self) {
-        self.reception.resume_following().await;
+    /// `left_at`: if this server has left a shard whose master was gone, the moment up to which it has that shard's writes.
+    pub async fn resume_following(&self, left_at: Option<String>) {
+        self.reception.resume_following(left_at).await;
+    }
+
+    /// From now on, follows the source that the shard's log names whenever this node leads. Returns only in a cluster.
+    pub async fn follow_while_leading(&self) {
+        self.reception.follow_while_leading().await;
     }
 
     /// Begins to load data, and removes what the shard has. `source`: where the data comes from.

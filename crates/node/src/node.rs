@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use clients::{AuditTrail, MemoryProbe, ProcessorTimes, Reception, Setup, Watched};
+use clients::{AuditTrail, MemoryProbe, ProcessorTimes, Reception, Restart, Setup, Watched};
 use config::Config;
 use membership::{Beginning, ClusterProbe, Formats, Membership, Notes, OpenPort, Peering, Peers, Record};
 use platform::tasks::{self, Crews};
@@ -184,7 +184,7 @@ impl<P: Platform> Node<P> {
     }
 
     /// Whether the process is to start anew after it has stopped.
-    pub fn starts_anew(&self) -> bool {
+    pub fn starts_anew(&self) -> Option<Restart> {
         self.reception.starts_anew()
     }
 

@@ -8,12 +8,17 @@ use std::time::Duration;
 use anyhow::Context as _;
 use import::Stream;
 use node::Socket as _;
-use node::config::{Config, Settings};
+use node::config::{Config, Settings, param};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Runtime;
 
 use crate::stream::{self, Socket};
 use crate::tls::Tls;
+
+/// The name and the password with which the directives say to log in.
+pub(crate) fn login(settings: &Settings) -> (String, Vec<u8>) {
+    (param("masteruser").map(|row| row.text(settings)).unwrap_or_default(), settings.masterauth.clone())
+}
 
 /// Connects to servers.
 pub(crate) struct Connector {

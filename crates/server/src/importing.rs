@@ -3,29 +3,29 @@
 use std::io::{self, Write};
 
 use anyhow::anyhow;
-use import::{Origin, Pass, Progress, Report, SourceOptions, Target};
-use node::config::{Import, ImportFrom, param};
+use import::{Origin, Pass, Progress, Report, SourceOptions, Step, Target};
+use node::config::{Import, ImportFrom};
 use raft::Clock;
 
 use crate::clock::SystemClock;
-use crate::connector::Connector;
+use crate::connector::{Connector, login};
 
 /// How often it says how far it is.
 const SAY_EVERY_NS: u64 = 2_000_000_000;
 
 /// Does what the command line asks for. Returns what to print.
 pub(crate) fn import(import: Import) -> anyhow::Result<String> {
-    let Import { from, to, replaces, settings } = import;
+    let Import { from, to, replaces, follows, settings } = import;
     let may_be_cut_off = settings.files.log_may_be_cut_off;
-    let user = param("masteruser").map(|row| row.text(&settings)).unwrap_or_default();
-    let password = settings.masterauth.clone();
+    let (user, password) = login(&settings);
     let connector = Connector::start(settings, None)?;
     let connect = |address: &str| connector.connect(address);
-    let target = Target { address: to.clone(), user, password, replaces, connect: &connect };
+    let target = Target { address: to.clone(), user, password, replaces, slots: None, connect: &connect };
     let file = match from {
         ImportFrom::File(file) => file,
         ImportFrom::Server { address, user, password } => {
-            let origin = Origin { address, user, password, connect: &connect };
+            let origin =
+                Origin { address, user, password, connect: &connect, pause: &|time| connector.pause(time), follows };
             return copy(&origin, &target);
         }
     };
@@ -54,26 +54,33 @@ pub(crate) fn import(import: Import) -> anyhow::Result<String> {
 /// Copies from a running server, until nothing changes there any more.
 fn copy(origin: &Origin<'_>, target: &Target<'_>) -> anyhow::Result<String> {
     let mut said_ns = SystemClock.monotonic_ns();
-    let mut say = |pass: Pass| {
-        let Pass { number, keys, changed, is_over } = pass;
+    let from = &origin.address;
+    let mut say = |step: Step| {
         let now_ns = SystemClock.monotonic_ns();
-        if !is_over && now_ns - said_ns < SAY_EVERY_NS {
-            return;
-        }
+        let line = match step {
+            Step::Pass(Pass { is_over: false, .. }) if now_ns - said_ns < SAY_EVERY_NS => return,
+            Step::Pass(Pass { is_over: true, changed: 0, .. }) => return,
+            Step::Pass(Pass { number, keys, changed, is_over: false }) => {
+                format!("pass {number}: {keys} keys so far, {changed} sent")
+            }
+            Step::Pass(Pass { number, keys, changed, .. }) => format!(
+                "pass {number}: {keys} keys, {changed} sent. The copy is complete when a pass finds no change: stop the \
+                 programs that write to {from}"
+            ),
+            Step::NoStream(why) => format!("{why}. The keys are read with SCAN and DUMP"),
+            Step::Following => {
+                format!("all keys are sent, and changes follow: now stop the programs that write to {from}")
+            }
+            Step::Level => {
+                format!("{}: nothing changes, and everything is copied", backup::show_moment(SystemClock.wall_ms()))
+            }
+        };
         said_ns = now_ns;
         // Nobody may be listening.
-        let _ = match (is_over, changed) {
-            (false, _) => writeln!(io::stderr(), "pass {number}: {keys} keys so far, {changed} sent"),
-            (true, 0) => Ok(()),
-            (true, _) => writeln!(
-                io::stderr(),
-                "pass {number}: {keys} keys, {changed} sent. The copy ends when a pass finds no change: stop the programs \
-                 that write to {}",
-                origin.address
-            ),
-        };
+        let _ = writeln!(io::stderr(), "{line}");
     };
     let report = import::copy(origin, target, &|| SystemClock.wall_ms(), &mut say).map_err(|why| anyhow!("{why}"))?;
+    let left_out: String = report.left_out().iter().map(|line| format!("not copied: {line}\n")).collect();
     let keys = Report::show_keys(report.keys);
-    Ok(format!("{} was copied to {}: keys: {keys}\n", origin.address, target.address))
+    Ok(format!("{} was copied to {}: keys: {keys}\n{left_out}", origin.address, target.address))
 }

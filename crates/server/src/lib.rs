@@ -6,6 +6,7 @@
 //! It is a library with one function, so that its tests can be built without building the server twice.
 
 mod acceptor;
+mod alone;
 mod anew;
 mod audit;
 mod backups;

@@ -108,19 +108,22 @@ impl Notes for NodeNotes {
 /// Returns the options for the store in a data directory.
 pub type StoreOptions = fn(String) -> storage::Options;
 
-/// Opens the data directory and starts the node. `own_member` is the node's position in `initial-members`; `tls` decides
+/// Opens a data directory.
+pub(crate) fn open(dir: &str, store_options: StoreOptions) -> anyhow::Result<Opened> {
+    storage::open(&store_options(dir.to_owned())).map_err(|error| anyhow!(error.to_string()))
+}
+
+/// Starts the node on its data directory. `own_member` is the node's position in `initial-members`; `tls` decides
 /// who may connect as a peer, and `audit` gets lines about who does what.
 pub(crate) fn start(
     config: &Config,
     own_member: Option<usize>,
     peering: Option<Peering>,
-    store_options: StoreOptions,
+    Opened { identity, store, .. }: Opened,
     tls: &Tls,
     audit: Arc<AuditTrail>,
 ) -> anyhow::Result<(Node<Production>, Store)> {
     let settings = config.current();
-    let Opened { identity, store, .. } =
-        storage::open(&store_options(settings.dir.clone())).map_err(|error| anyhow!(error.to_string()))?;
     let cores = thread::available_parallelism().map_or(2, usize::from);
     let (network, open_port) = network(&settings, identity.node(), tls)?;
     let start = Start {

@@ -16,7 +16,9 @@ use crate::signals::Signals;
 use crate::stream::Socket;
 use crate::telemetry::{BANNER, Log};
 use crate::tls::Tls;
-use crate::{anew, data_files, files, http, limits, listen, members, platform, sentinel_port, supervisor, unix_socket};
+use crate::{
+    alone, anew, data_files, files, http, limits, listen, members, platform, sentinel_port, supervisor, unix_socket,
+};
 
 /// The reply to a remote client in protected mode, in Valkey's words.
 const PROTECTED: &str = "DENIED Running in protected mode because protected mode is enabled and no password is set for the default user. In this \
@@ -74,7 +76,9 @@ fn run(
         let (unix, _unix_file) = unix_socket::open(&settings)?.unzip();
         let _pid_file = files::PidFile::write(&settings.pidfile);
         say_hello(&settings, &clients, notes);
-        let (node, store) = platform::start(config, own_member, None, store_options, &tls, audit.trail())?;
+        let opened = platform::open(&settings.dir, store_options)?;
+        let left_at = alone::at_start(&settings, &opened).await?;
+        let (node, store) = platform::start(config, own_member, None, opened, &tls, audit.trail())?;
         sentinel_port::start(asked_as_sentinel, config, &node).context("starting the thread for Sentinel clients")?;
         // Nobody is served before it is known whether there are files to load.
         node.loading().hold();
@@ -91,9 +95,10 @@ fn run(
             () = accept(&mut acceptor, &tls, &entrance) => pending().await,
             () = tls.tend() => pending().await,
             () = http::serve(pages, config, &node) => pending().await,
-            why = load_and_greet(&node, config, sets_appendonly) => ("files cannot be loaded", Some(why)),
+            why = load_and_greet(&node, config, sets_appendonly, left_at) => ("files cannot be loaded", Some(why)),
         };
         drop(acceptor);
+        alone::at_stop(&settings, node.starts_anew())?;
         tracing::info!("{reason}: stopping");
         supervisor::tell(settings.supervised, "STOPPING=1");
         tokio::select! {
@@ -109,12 +114,17 @@ fn run(
         store.close();
         audit.stop(reason);
         tracing::info!("stopped");
-        failure.map_or(Ok(node.starts_anew()), Err)
+        failure.map_or(Ok(node.starts_anew().is_some()), Err)
     })
 }
 
 /// Loads the files of Redis that are there, and says that the node is ready. Returns only if they cannot be loaded.
-async fn load_and_greet(node: &Node<Production>, config: &Config, sets_appendonly: bool) -> anyhow::Error {
+async fn load_and_greet(
+    node: &Node<Production>,
+    config: &Config,
+    sets_appendonly: bool,
+    left_at: Option<String>,
+) -> anyhow::Error {
     if node.ready().await.is_err() {
         // Whoever waits for failures ends the process.
         return pending().await;
@@ -122,10 +132,11 @@ async fn load_and_greet(node: &Node<Production>, config: &Config, sets_appendonl
     if let Err(why) = data_files::load(node, &config.current(), sets_appendonly).await {
         return why;
     }
-    node.resume_following().await;
+    node.resume_following(left_at).await;
     tell_durability(config);
     tracing::info!("Ready to accept connections");
     supervisor::tell(config.current().supervised, "READY=1");
+    node.follow_while_leading().await;
     pending().await
 }
 

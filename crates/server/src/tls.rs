@@ -37,6 +37,12 @@ use crate::telemetry::utc;
 /// A certificate that expires sooner is mentioned in the log every day.
 const WARN_BEFORE_SECONDS: i64 = 30 * 86_400;
 
+/// Sets the ciphers of libraries that open connections by themselves.
+pub(crate) fn set_default_ciphers() {
+    // This fails only if they are set already.
+    let _ = Arc::unwrap_or_clone(material::provider(&Settings::defaults().tls)).install_default();
+}
+
 /// The TLS of this process. The types of the platform, which open connections, have no place to keep it.
 static OF_PROCESS: OnceLock<Tls> = OnceLock::new();
 

@@ -32,7 +32,8 @@ pub(crate) fn run(call: VoteCall, store_options: StoreOptions) -> anyhow::Result
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting a runtime")?;
     runtime.block_on(async {
         let mut signals = Signals::new(log, tls.clone(), audit.clone())?;
-        let (node, store) = platform::start(&config, None, peering, store_options, &tls, audit.trail())?;
+        let opened = platform::open(&config.current().dir, store_options)?;
+        let (node, store) = platform::start(&config, None, peering, opened, &tls, audit.trail())?;
         let reason = tokio::select! {
             biased;
             signal = signals.stop() => signal,

@@ -5,10 +5,13 @@
 //! entry (kind 13):  words | command command ...
 //! words:            id | after | number | source | stage ...        an RESP array: the state behind the entry
 //! stage:            "copying"                               what was there is gone, and not everything has come: nobody is served
+//!                   "arriving"                              a copy is coming, which nobody sees: clients read what was there
 //!                   "following" | replication id | offset | database      the source's own stream, up to this place
 //!                   "ended"                                 the shard is its own master again
 //! ```
-//! Number 0 begins an import, and empties the shard. Another entry has an effect only if its number follows that of the last
+//! A copy that was arriving replaces the data with "following", and is dropped with "ended".
+//!
+//! Number 0 begins an import. Another entry has an effect only if its number follows that of the last
 //! one, whose id it names: so whoever proposes them may do so again if it does not know what has become of one. Whoever goes
 //! on with an import takes a new id, and from then on what is left of the one before has no effect.
 //!
@@ -36,6 +39,8 @@ pub struct Import {
 pub enum Stage {
     /// Not everything is there.
     Copying,
+    /// The earlier data is still there, and a copy that will replace it is not complete.
+    Arriving,
     /// Everything is there, and changes come as the source makes them.
     Following {
         /// The name of the source's stream.
@@ -63,6 +68,7 @@ impl Import {
                     database.to_string(),
                 ]);
             }
+            Stage::Arriving => words.push("arriving".to_owned()),
             Stage::Ended => words.push("ended".to_owned()),
         }
         words
@@ -79,6 +85,7 @@ impl Import {
                 offset: offset.parse().ok()?,
                 database: database.parse().ok()?,
             },
+            ["arriving"] => Stage::Arriving,
             ["ended"] => Stage::Ended,
             _ => return None,
         };
@@ -112,7 +119,7 @@ mod tests {
     fn words_read_as_written() {
         let replication_id = "0123456789012345678901234567890123456789".to_owned();
         let following = Stage::Following { replication_id, offset: u64::MAX, database: 15 };
-        for stage in [Stage::Copying, following, Stage::Ended] {
+        for stage in [Stage::Copying, Stage::Arriving, following, Stage::Ended] {
             let import = Import { id: 7, after: 6, number: 3, source: "a file".to_owned(), stage };
             let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
             resp::write_command(&mut raw, import.to_words());

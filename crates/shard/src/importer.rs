@@ -71,20 +71,31 @@ struct Proposed {
 }
 
 impl<C: Clock> Importer<C> {
-    /// Begins an import: what the shard has is removed. `id` is a random number.
+    /// Begins an import at this stage. `id` is a random number.
     ///
     /// # Errors
     /// If it cannot begin now.
-    pub async fn begin(replica: Arc<Replica>, clock: C, id: u64, source: String) -> Result<Self, ImportStopped> {
+    pub async fn begin(
+        replica: Arc<Replica>,
+        clock: C,
+        id: u64,
+        source: String,
+        stage: Stage,
+    ) -> Result<Self, ImportStopped> {
         if !replica.shard.formats.allows(IMPORT_FORMAT) {
             return Err(ImportStopped::Formats);
         }
         replica.shard.imported.failures.lock().clear();
-        let last = Import { id, after: id, number: 0, source, stage: Stage::Copying };
+        let last = Import { id, after: id, number: 0, source, stage };
         let mut importer = Self { replica, clock, last, proposed: None, commands: Vec::new(), places: Vec::new() };
         importer.propose();
         importer.applied().await?;
         Ok(importer)
+    }
+
+    /// The stage behind the last entry that was proposed.
+    pub fn stage(&self) -> &Stage {
+        &self.last.stage
     }
 
     /// Adds a command to the next entry. `place`: what the caller knows it by.

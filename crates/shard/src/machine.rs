@@ -660,7 +660,10 @@ fn run_item<C: Clock>(
     if !turn.touched.is_empty() {
         turn.serve_blocked_reads();
     }
-    turn.let_readers_in();
+    // The commands of an import may be a transaction of the source.
+    if !position.is_import {
+        turn.let_readers_in();
+    }
     Ok(())
 }
 

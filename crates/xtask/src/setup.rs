@@ -99,6 +99,7 @@ pub(crate) fn release(tree: &Tree) -> Outcome<Option<PathBuf>> {
     let manifest = source.join("Cargo.toml");
     let text = fs::read_to_string(&manifest).map_err(|error| failed(&manifest, error))?;
     fs::write(&manifest, with_profile(&text)).map_err(|error| failed(&manifest, error))?;
+    share_libraries(tree.root(), &source).map_err(|error| failed(&source, error))?;
     // Builds it as an empty test, because then libraries have the features that today's tests need, and are not built
     // twice.
     let tests = source.join("tests/main.rs");
@@ -110,6 +111,15 @@ pub(crate) fn release(tree: &Tree) -> Outcome<Option<PathBuf>> {
     fs::copy(tree.target().join("debug/cairn-server"), &server).map_err(|error| failed(&server, error))?;
     fs::write(&stamp, RELEASE).map_err(|error| failed(&stamp, error))?;
     Ok(Some(server))
+}
+
+/// Gives the previous release today's versions and features of the libraries. Cargo unites the features of all that a workspace
+/// depends on, so a crate of the release that is not built gets today's server as a dependency.
+fn share_libraries(today: &Path, source: &Path) -> std::io::Result<()> {
+    fs::copy(today.join("Cargo.lock"), source.join("Cargo.lock"))?;
+    let manifest = source.join("crates/xtask/Cargo.toml");
+    let text = fs::read_to_string(&manifest)?;
+    fs::write(manifest, format!("{text}\n[dev-dependencies.today]\npackage = \"cairn\"\npath = {today:?}\n"))
 }
 
 /// The manifest of the previous release with a profile that compiles libraries as today's does, so that both share them. Its own crates are built

@@ -87,6 +87,12 @@ impl<P: Platform> Connection<P> {
         }
         self.session.note_finished(&[]);
         self.session.count_finished(&[]);
+        if let Some((id, _)) = call.has.as_ref().filter(|_| call.hands_over)
+            && let Err(why) = self.io.node.take_over(id).await
+        {
+            self.exchange.reply.error(why);
+            return true;
+        }
         self.session.set_reading_feed(true);
         let line = self.session.line();
         let outcome = match call.announced.wants_only_file {

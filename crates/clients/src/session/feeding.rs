@@ -38,6 +38,8 @@ pub(crate) struct FeedCall {
     pub(crate) announced: Announced,
     /// It has called PSYNC: the id of the feed that it has read, and the first offset that it lacks.
     pub(crate) has: Option<(String, i64)>,
+    /// It is the server that this one follows, and wants to swap the roles.
+    pub(crate) hands_over: bool,
 }
 
 impl<P: Platform> Session<P> {
@@ -68,15 +70,12 @@ impl<P: Platform> Session<P> {
                     reply.error("ERR value is not an integer or out of range");
                     return Next::Command;
                 };
-                if arguments.len() > 3 {
-                    reply.error("ERR PSYNC FAILOVER is not possible: a shard elects its leader");
-                    return Next::Command;
-                }
                 Some((word(1).into_owned(), offset))
             }
             FeedCommand::Sync => None,
         };
-        Next::Deferred(Deferred::Feed(Box::new(FeedCall { announced: self.announced.clone(), has })))
+        let hands_over = arguments.get(3).is_some_and(|word| word.eq_ignore_ascii_case(b"failover"));
+        Next::Deferred(Deferred::Feed(Box::new(FeedCall { announced: self.announced.clone(), has, hands_over })))
     }
 }
 

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use commands::{Migration, NodeCommand};
-use config::Member;
 use platform::{Platform, tasks};
 use raft::Clock;
 use resp::{Arguments, Reply};
@@ -118,15 +117,7 @@ impl<P: Platform> Session<P> {
                 Ok(()) => exchange.reply.ok(),
                 Err(why) => exchange.reply.error(format!("ERR {why}")),
             },
-            Deferred::Follow(None) => match self.node.be_master().await {
-                Ok(()) => exchange.reply.ok(),
-                Err(why) => exchange.reply.error(why),
-            },
-            Deferred::Follow(Some(source)) => match self.node.follow(source).await {
-                Ok(true) => exchange.reply.ok(),
-                Ok(false) => exchange.reply.simple("OK Already connected to specified master"),
-                Err(why) => exchange.reply.error(why),
-            },
+            Deferred::Follow(source) => Box::pin(self.replica_of(source, true, &mut exchange.reply)).await,
             Deferred::Shutdown { is_forced } => self.finish_shutdown(is_forced, exchange).await,
             Deferred::Users(change) => self.change_users(&change, &mut exchange.reply).await,
             Deferred::Unblock(unblock) => unblock.finish(&mut exchange.reply).await,
@@ -153,31 +144,6 @@ impl<P: Platform> Session<P> {
     pub(super) async fn sleep(&self, time: Duration, reply: &mut Reply) {
         self.replica.machine.sleep(time).await;
         reply.ok();
-    }
-
-    /// The server that REPLICAOF names; `None` for NO ONE.
-    fn parse_source(&self, arguments: Arguments<'_>) -> Result<Option<Member>, &'static str> {
-        if self.node.membership.cluster().is_some() {
-            return Err("ERR REPLICAOF not allowed in cluster mode.");
-        }
-        let word = |place| arguments.get(place).map(String::from_utf8_lossy).unwrap_or_default();
-        let (host, port) = (word(1), word(2));
-        if self.node.membership.is_peered() {
-            return Err(
-                "ERR REPLICAOF not allowed: this server belongs to a shard, whose servers elect their master among themselves. \
-                 FAILOVER on the master changes it; to leave, start with an empty dir.",
-            );
-        }
-        if host.eq_ignore_ascii_case("no") && port.eq_ignore_ascii_case("one") {
-            return Ok(None);
-        }
-        if !self.node.config.current().initial_members.is_empty() {
-            return Err(
-                "ERR REPLICAOF not allowed with initial-members: these nodes elect their master among themselves.",
-            );
-        }
-        let port = port.parse().map_err(|_| "ERR Invalid master port")?;
-        Ok(Some(Member { host: host.into_owned(), port }))
     }
 
     /// BGSAVE.

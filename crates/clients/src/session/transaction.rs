@@ -574,6 +574,9 @@ impl<P: Platform> Session<P> {
             Next::Deferred(Deferred::Publish) => self.node.audience.room().await,
             // As in Redis, WAIT does not wait inside a transaction: it replies with the current count.
             Next::Deferred(Deferred::Wait(call)) => self.count_now(call, &mut exchange.reply),
+            Next::Deferred(Deferred::Follow(source)) => {
+                Box::pin(self.replica_of(source, false, &mut exchange.reply)).await;
+            }
             Next::Deferred(Deferred::Unblock(_)) => exchange.reply.integer(0),
             Next::Deferred(Deferred::Users(change)) => self.change_users(&change, &mut exchange.reply).await,
             Next::Deferred(Deferred::Cluster(ClusterWork::Shards)) => {

@@ -26,6 +26,11 @@ struct Written {
     owned: Owned,
 }
 
+/// The name of the file of a shard, counted from 0.
+pub(super) fn name(number: usize) -> String {
+    format!("shard-{}.rdb", number + 1)
+}
+
 /// Writes the files into a folder, which must be empty or new. Returns how to use them.
 pub(super) fn write(backup: &Backup, to_ms: Option<u64>, folder: &Path) -> anyhow::Result<String> {
     fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
@@ -34,7 +39,7 @@ pub(super) fn write(backup: &Backup, to_ms: Option<u64>, folder: &Path) -> anyho
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting a runtime")?;
     let write_one = |number: usize, shard: &ShardCopy, others: Option<&[Owned]>| {
-        let name = format!("shard-{}.rdb", number + 1);
+        let name = name(number);
         tell(&format!("writing {name}"));
         let path = folder.join(&name);
         let work = write_shard(backup, shard, to_ms, &path, others);

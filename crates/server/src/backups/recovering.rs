@@ -18,7 +18,7 @@ use storage::{Opened, Store};
 
 use super::founding::{Founding, own_member};
 use super::{rescuing, tell};
-use crate::platform::StoreOptions;
+use crate::platform::{self, StoreOptions};
 
 /// The bytes of the log that are read at once.
 pub(super) const READ_BYTES: usize = 1 << 20;
@@ -36,12 +36,12 @@ pub(super) fn recover(
     if !Path::new(&dir).join("node").is_file() {
         bail!("{dir} has no data of a node: name its data directory with --dir, or its configuration file");
     }
-    let Opened { identity, store, .. } =
-        storage::open(&store_options(dir.clone())).map_err(|error| anyhow!(error.to_string()))?;
+    let opened = platform::open(&dir, store_options)?;
+    let Opened { identity, store, .. } = &opened;
     let held = HeldReplicas::of_record(&identity.record()).map_err(|why| anyhow!("{dir}: {why}"))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting a runtime")?;
     if let Some(into) = into {
-        return runtime.block_on(rescuing::rescue(&store, &held, into));
+        return runtime.block_on(rescuing::rescue(store, &held, into));
     }
     if held.cluster.is_some() {
         bail!(
@@ -49,7 +49,7 @@ pub(super) fn recover(
         );
     }
     let [replica] = held.shards[..] else { bail!("{dir} has no shard yet: there is nothing to recover") };
-    let members = runtime.block_on(StoredMembers::read(&store, replica.group))?;
+    let members = runtime.block_on(StoredMembers::read(store, replica.group))?;
     let is_own = |id| id == replica.replica;
     let lost: Vec<String> =
         members.voters().filter(|voter| !is_own(voter.replica)).map(|voter| voter.client_address.clone()).collect();
@@ -58,7 +58,7 @@ pub(super) fn recover(
     }
     let log = store.load(replica.group)?;
     let last = log.last.context("this replica has no data: recover another one")?;
-    let time_ms = runtime.block_on(newest_time(&store, replica.group, last))?;
+    let time_ms = runtime.block_on(newest_time(store, replica.group, last))?;
     let until = time_ms.map_or_else(|| "an unknown time".to_owned(), show_moment);
     tell(&format!(
         "This copy of the shard ends at index {} of its log, term {}, written at {until}.\n\
@@ -78,17 +78,28 @@ pub(super) fn recover(
             bail!("nothing was changed");
         }
     }
-    let known = members.members().find(|member| is_own(member.replica)).cloned();
-    let me = known.map_or_else(|| own_member(settings, identity.node()), Ok)?;
-    runtime.block_on(async {
-        let founding = Founding::begin(&store, me, replica.hash_key);
-        copy(&store, &replica, last, founding).await?.finish(&identity).await?;
-        // AFTER the record names the new group: until then this is the data.
-        store.submit_and_wait(replica.group, LogChange::Forget).await?;
-        anyhow::Ok(())
-    })?;
+    runtime.block_on(go_on_alone(settings, &opened))?;
     store.close();
     Ok(format!("{dir}: this node is the only voter now, with everything up to {until}. Start it as before\n"))
+}
+
+/// Makes the data of a node without a cluster that of a new group, whose only voter it is. Returns the time of the last write.
+pub(crate) async fn go_on_alone(
+    settings: &Settings,
+    Opened { identity, store, .. }: &Opened,
+) -> anyhow::Result<String> {
+    let held = HeldReplicas::of_record(&identity.record()).map_err(|why| anyhow!(why))?;
+    let replica = held.shards.first().context("this node has no shard")?;
+    let last = store.load(replica.group)?.last.context("this replica has no data")?;
+    let time_ms = newest_time(store, replica.group, last).await?;
+    let members = StoredMembers::read(store, replica.group).await?;
+    let known = members.members().find(|member| member.replica == replica.replica).cloned();
+    let me = known.map_or_else(|| own_member(settings, identity.node()), Ok)?;
+    let founding = Founding::begin(store, me, replica.hash_key);
+    copy(store, replica, last, founding).await?.finish(identity).await?;
+    // AFTER the record names the new group: until then this is the data.
+    store.submit_and_wait(replica.group, LogChange::Forget).await?;
+    Ok(time_ms.map_or_else(|| "unknown".to_owned(), show_moment))
 }
 
 /// Copies a replica's snapshot and its whole log: an entry that is not known to be committed may have been answered.

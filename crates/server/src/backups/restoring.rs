@@ -1,19 +1,19 @@
-//! Restores a backup: as the data directory of a server, or as files for `--import`.
+//! Restores a backup: as a data directory, into a running server, or as files for `--import`.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, anyhow, bail};
-use backup::{Backup, Record, ShardCopy, Shelf, parse_moment, show_moment, verify};
+use anyhow::{Context as _, bail};
+use backup::{Backup, Record, ShardCopy, Store, parse_moment, show_moment, verify};
 use bytes::Bytes;
-use node::config::Settings;
+use node::config::{RestoreAs, Settings};
 use raft::LogId;
 use storage::Opened;
 
 use super::founding::{Founding, own_member};
-use super::{files, tell};
-use crate::platform::StoreOptions;
+use super::{files, sending, shelf_of, tell};
+use crate::platform::{self, StoreOptions};
 
 /// The bytes of a snapshot that are read at once.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -21,28 +21,50 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// See the module. `to` is the moment, as it was written.
 pub(super) fn restore(
     directory: &Path,
+    store: Option<&Store>,
     to: Option<&str>,
-    folder: Option<&Path>,
+    result: RestoreAs,
     settings: &Settings,
     store_options: StoreOptions,
 ) -> anyhow::Result<String> {
     let parse =
         |text| parse_moment(text).with_context(|| format!("--to takes a moment as 2026-12-19T10:00:00Z, not '{text}'"));
     let to_ms = to.map(parse).transpose()?;
-    let shelf = Shelf::open(directory)?;
+    let shelf = shelf_of(directory, store)?;
     let backup = shelf.choose(to_ms)?;
     tell(&format!("reading {}", backup.path.display()));
+    store.map_or(Ok(()), |store| store.download(backup))?;
     // BEFORE anything is written: half of a backup is worse than none.
     verify(backup)?;
     let moment = show_moment(to_ms.unwrap_or(backup.manifest.reaches_ms));
-    if let Some(folder) = folder {
-        return files::write(backup, to_ms, folder).map(|text| format!("restored {moment}\n{text}"));
-    }
-    let [shard] = &backup.manifest.shards[..] else { return Err(of_cluster(backup)) };
-    if backup.manifest.is_cluster {
-        return Err(of_cluster(backup));
-    }
-    let target = found_directory(backup, shard, to_ms, settings, store_options)?;
+    let target = match (result, &backup.manifest.shards[..]) {
+        (RestoreAs::Files(folder), _) => {
+            return files::write(backup, to_ms, &folder).map(|text| format!("restored {moment}\n{text}"));
+        }
+        (RestoreAs::Running(address), _) => {
+            sending::send_to(backup, to_ms, &address, settings)?;
+            return Ok(format!("restored {moment} into {address}\n"));
+        }
+        (RestoreAs::Master(slots), _) => {
+            let (first, last) = (*slots.start(), *slots.end());
+            let target = new_directory(settings, |dir| sending::fill(backup, to_ms, dir, Some(slots)))?;
+            return Ok(format!(
+                "restored the slots {first}-{last} of {moment} into {}: start cairn-server with this dir and cluster-enabled \
+                 yes, and let the masters meet with CLUSTER MEET\n",
+                target.display()
+            ));
+        }
+        (RestoreAs::Server, _) if settings.cluster_enabled => {
+            bail!("say which master this is: --shard 1/3 for the first of three")
+        }
+        (RestoreAs::Server, [shard]) if !backup.manifest.is_cluster => {
+            new_directory(settings, |dir| found(backup, shard, to_ms, dir, settings, store_options))?
+        }
+        (RestoreAs::Server, _) if settings.has_peers() => {
+            bail!("this is the backup of a cluster: start the servers empty, and restore it with --into HOST:PORT")
+        }
+        (RestoreAs::Server, _) => new_directory(settings, |dir| sending::fill(backup, to_ms, dir, None))?,
+    };
     let mut text = format!(
         "restored {moment} into {}: start cairn-server with this dir\n\
          Users that ACL SETUSER has made are part of it.",
@@ -54,21 +76,8 @@ pub(super) fn restore(
     Ok(text + "\n")
 }
 
-fn of_cluster(backup: &Backup) -> anyhow::Error {
-    anyhow!(
-        "{} is the backup of a cluster: --files DIR writes files that cairn-server --import sends to a new cluster, or to a server",
-        backup.path.display()
-    )
-}
-
-/// Writes a data directory. It gets its name when it is complete.
-fn found_directory(
-    backup: &Backup,
-    shard: &ShardCopy,
-    to_ms: Option<u64>,
-    settings: &Settings,
-    store_options: StoreOptions,
-) -> anyhow::Result<PathBuf> {
+/// Has a data directory written. It gets its name when it is complete.
+fn new_directory(settings: &Settings, write: impl FnOnce(&Path) -> anyhow::Result<()>) -> anyhow::Result<PathBuf> {
     let target = PathBuf::from(crate::files::absolute(&settings.dir)?);
     match fs::read_dir(&target).map(|mut entries| entries.next().is_none()) {
         Ok(false) => bail!("{} is not empty: name another dir, or move it away", target.display()),
@@ -82,9 +91,23 @@ fn found_directory(
         // What an earlier attempt has left.
         fs::remove_dir_all(&unfinished).with_context(|| format!("removing {}", unfinished.display()))?;
     }
-    let path = unfinished.to_str().context("the name of dir is not UTF-8")?;
+    write(&unfinished)?;
+    fs::rename(&unfinished, &target)
+        .with_context(|| format!("renaming {} to {}", unfinished.display(), target.display()))?;
+    Ok(target)
+}
+
+/// Makes the snapshot and the log of a shard those of a new group.
+fn found(
+    backup: &Backup,
+    shard: &ShardCopy,
+    to_ms: Option<u64>,
+    dir: &Path,
+    settings: &Settings,
+    store_options: StoreOptions,
+) -> anyhow::Result<()> {
     let Opened { identity, store, .. } =
-        storage::open(&store_options(path.to_owned())).map_err(|error| anyhow!(error.to_string()))?;
+        platform::open(dir.to_str().context("the name of dir is not UTF-8")?, store_options)?;
     let me = own_member(settings, identity.node())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting a runtime")?;
     runtime.block_on(async {
@@ -99,9 +122,7 @@ fn found_directory(
         founding.finish(&identity).await
     })?;
     store.close();
-    fs::rename(&unfinished, &target)
-        .with_context(|| format!("renaming {} to {}", unfinished.display(), target.display()))?;
-    Ok(target)
+    Ok(())
 }
 
 /// The snapshot with which the log of a shard begins, if there is one.

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use import::{Failure, Link};
-use node::config::{Settings, param};
+use node::config::Settings;
 use raft::Clock as _;
 
 use crate::clock::SystemClock;
-use crate::connector::Connector;
+use crate::connector::{Connector, login};
 
 /// How long a server may take to answer before another one is asked.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
@@ -83,8 +83,7 @@ pub(super) enum Stopped {
 
 impl Source {
     pub(super) fn new(first: &str, settings: Settings) -> anyhow::Result<Self> {
-        let user = param("masteruser").map(|row| row.text(&settings)).unwrap_or_default();
-        let password = settings.masterauth.clone();
+        let (user, password) = login(&settings);
         let connector = Connector::start(settings, Some(ANSWER_WITHIN))?;
         let (links, leaders) = (BTreeMap::new(), BTreeMap::new());
         Ok(Self { connector, first: first.to_owned(), user, password, links, leaders })

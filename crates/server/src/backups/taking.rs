@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
-use backup::{Keep, Manifest, ShardCopy, Shelf, SnapshotPlace, Writer, show_moment};
+use backup::{Keep, Manifest, ShardCopy, Shelf, SnapshotPlace, Store, Writer, show_moment};
 use node::config::Settings;
 use raft::Clock as _;
 
@@ -24,7 +24,7 @@ use crate::clock::SystemClock;
 const FOLLOW_EVERY: Duration = Duration::from_millis(500);
 /// The pause before a backup is begun again that could not be finished.
 const BEGIN_AGAIN_AFTER: Duration = Duration::from_secs(5);
-/// How often it looks for changes of the shards and the users: every so many rounds.
+/// How often it looks for changes of the shards and the users, and sends what is new to the store: every so many rounds.
 const LIST_EVERY_ROUNDS: u32 = 10;
 /// After this time another backup begins.
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -43,6 +43,7 @@ pub(super) fn take(
     from: &str,
     follows: bool,
     keep: Option<&Keep>,
+    mut store: Option<Store>,
     settings: Settings,
 ) -> anyhow::Result<String> {
     let mut source = Source::new(from, settings)?;
@@ -50,14 +51,17 @@ pub(super) fn take(
     let mut running = Running::begin(&mut source, directory, &listed)?;
     loop {
         let text = running.describe();
+        running.upload(&mut store)?;
         if let Some(keep) = keep {
+            store.iter().try_for_each(|store| store.keep(keep, SystemClock.wall_ms()))?;
             keep.apply(&Shelf::open(directory)?, SystemClock.wall_ms())?;
         }
         if !follows {
             return Ok(text);
         }
         tell(text.trim_end());
-        let why = running.follow(&mut source)?;
+        let why = running.follow(&mut source, &mut store)?;
+        running.upload(&mut store)?;
         tell(&format!("{why}: another backup begins"));
         running = begin_again(&mut source, directory);
     }
@@ -204,8 +208,12 @@ impl Running {
         Ok(reaches_ms)
     }
 
+    fn upload(&self, store: &mut Option<Store>) -> Result<(), backup::Error> {
+        store.iter_mut().try_for_each(|store| store.upload(self.writer.folder(), &self.manifest))
+    }
+
     /// Goes on copying until another backup should begin, and returns why.
-    fn follow(&mut self, source: &mut Source) -> anyhow::Result<String> {
+    fn follow(&mut self, source: &mut Source, store: &mut Option<Store>) -> anyhow::Result<String> {
         let mut said = String::new();
         for round in 1_u32.. {
             source.pause(FOLLOW_EVERY);
@@ -217,6 +225,11 @@ impl Running {
                 }
                 Err(Stopped::Gap(why)) => return Ok(why),
                 Err(Stopped::Failed(why)) => return Err(why),
+            }
+            if round % LIST_EVERY_ROUNDS == 0
+                && let Err(why) = self.upload(store)
+            {
+                tell_news(&mut said, &why.to_string());
             }
             let log_bytes = self.manifest.size_bytes() - self.base_bytes;
             if self.manifest.reaches_ms > self.manifest.begun_ms + DAY_MS {

@@ -141,7 +141,7 @@ impl Material {
     deprecated,
     reason = "the provider that replaces it takes minutes to build, and is wanted for post-quantum keys only"
 )]
-fn provider(tls: &Tls) -> Arc<CryptoProvider> {
+pub(super) fn provider(tls: &Tls) -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider { cipher_suites: ciphers(tls), ..ring::default_provider() })
 }
 

@@ -4,9 +4,10 @@ use keyspace::DATABASE_COUNT;
 use raft::Clock;
 use resp::{Protocol, Reply};
 use scripting::Libraries;
+use slot::SlotSet;
 
 use super::{Applied, EntryPosition, Turn, run_item};
-use crate::entry::{EntryError, Reader};
+use crate::entry::{EntryError, Item, Reader};
 use crate::import::{Import, Stage};
 
 /// Runs the commands of the entry, if it is the next one of its import. The leader notes the first one that fails.
@@ -21,15 +22,14 @@ pub(super) fn import<C: Clock>(
     if !next.follows(turn.data.import.as_ref()) {
         return Ok(());
     }
-    if next.number == 0 {
-        empty(turn);
-    }
+    begin_stage(turn, &next);
+    let run = if next.stage == Stage::Arriving { run_unseen } else { run_item };
     // BEFORE its commands run: they ignore deadlines.
     turn.data.import = Some(next);
     position.is_import = true;
     let mut reply = Reply::new(Protocol::Resp2);
     for place in 0..position.header.items {
-        run_item(turn, reader, position, &mut reply)?;
+        run(turn, reader, position, &mut reply)?;
         if is_own && reply.as_bytes().first() == Some(&b'-') {
             let why = String::from_utf8_lossy(&reply.as_bytes()[1..]).trim_end().to_owned();
             turn.shard.imported.failures.lock().push((place, why));
@@ -40,7 +40,48 @@ pub(super) fn import<C: Clock>(
     Ok(())
 }
 
-/// Removes everything that an import replaces.
+/// Removes or shows what the stage of this entry asks for.
+fn begin_stage<C: Clock>(turn: &mut Turn<'_, C>, next: &Import) {
+    let was_arriving = turn.data.import.as_ref().is_some_and(|import| import.stage == Stage::Arriving);
+    if was_arriving && (next.number == 0 || next.stage == Stage::Ended) {
+        turn.data.keyspace.begin_command();
+        turn.data.keyspace.drop_arriving(&SlotSet::all());
+        turn.handle_effects();
+    }
+    if was_arriving && matches!(next.stage, Stage::Following { .. }) {
+        empty(turn);
+        turn.data.keyspace.show_arriving(&SlotSet::all());
+        turn.reporting.all_changed();
+    }
+    if next.number == 0 && next.is_copying() {
+        empty(turn);
+        let functions = &turn.data.scripts.functions;
+        if functions.libraries.iter().len() > 0 {
+            turn.data.scripts.functions = functions.changed(Libraries::default());
+        }
+    }
+}
+
+/// Runs a command on the arriving keys.
+fn run_unseen<C: Clock>(
+    turn: &mut Turn<'_, C>,
+    reader: &mut Reader<'_>,
+    position: &mut EntryPosition,
+    reply: &mut Reply,
+) -> Applied {
+    let Item::Command = reader.item()? else { return Err(EntryError::Malformed("a transaction in a copy")) };
+    let (head, arguments) = reader.command()?;
+    let context = position.context(&turn.data, head.database);
+    match commands::resolve(arguments) {
+        Ok(spec) => turn.data.among_arriving(|keys| commands::run_write(spec, keys, arguments, &context, reply)),
+        Err(error) => reply.error(error.to_string()),
+    }
+    turn.handle_effects();
+    turn.let_readers_in();
+    Ok(())
+}
+
+/// Removes the keys that an import replaces.
 fn empty<C: Clock>(turn: &mut Turn<'_, C>) {
     turn.end_feed();
     turn.data.keyspace.begin_command();
@@ -48,8 +89,4 @@ fn empty<C: Clock>(turn: &mut Turn<'_, C>) {
         turn.data.keyspace.flush(database);
     });
     turn.handle_effects();
-    let functions = &turn.data.scripts.functions;
-    if functions.libraries.iter().len() > 0 {
-        turn.data.scripts.functions = functions.changed(Libraries::default());
-    }
 }

@@ -282,6 +282,33 @@ fn imported_data_ignores_deadlines_and_is_incomplete_until_the_end() {
     });
 }
 
+#[test]
+fn an_arriving_copy_is_seen_whole_or_not_at_all() {
+    let (mut first, first_shard, first_work) = machine();
+    let (mut second, second_shard, second_work) = machine();
+    let has = |shard: &Shard| {
+        let (data, context) = (shard.data.read(), keyspace::Context::of_entry(0, 0, 0));
+        (data.exists(&context, b"old"), data.exists(&context, b"new"), data.arriving_count())
+    };
+    let test = async {
+        first.apply(import(0, 0, Stage::Copying, &[])).await;
+        first.apply(import(1, 1, Stage::Ended, &[&["SET", "old", "1"]])).await;
+        first.apply(import(2, 0, Stage::Arriving, &[])).await;
+        first.apply(import(3, 1, Stage::Arriving, &[&["RPUSH", "new", "1"]])).await;
+        assert_eq!(has(&first_shard), (true, false, 1));
+        let chunks = snapshot_of(&mut first).await;
+        second.install(LogId { term: 1, index: 4 }, Chunks(chunks.into())).await.expect("just written");
+        first.apply(import(4, 2, Stage::Ended, &[])).await;
+        assert_eq!(has(&first_shard), (true, false, 0));
+        let complete = Stage::Following { replication_id: "id".to_owned(), offset: 1, database: 0 };
+        second.apply(import(4, 2, complete, &[])).await;
+        assert_eq!(has(&second_shard), (false, true, 0));
+    };
+    run(test, async {
+        tokio::join!(first_work, second_work);
+    });
+}
+
 /// INFO shows that a snapshot is being saved until it is written.
 #[test]
 fn a_frozen_state_is_one_that_is_saved() {

@@ -68,7 +68,13 @@ const ROWS: &[Row] = &[
         libraries: &[],
         pure: false,
     },
-    Row { name: "backup", uses: &[], tests_use: &[], libraries: &["sha2"], pure: false },
+    Row {
+        name: "backup",
+        uses: &[],
+        tests_use: &[],
+        libraries: &["sha2", "object_store", "reqwest", "futures-util", "tokio"],
+        pure: false,
+    },
     Row { name: "scripting", uses: &["resp"], tests_use: &[], libraries: &["mlua", "sha1"], pure: false },
     Row { name: "topology", uses: &["slot"], tests_use: &[], libraries: &[], pure: true },
     Row { name: "faces", uses: &["commands", "resp", "slot", "topology"], tests_use: &[], libraries: &[], pure: true },
@@ -204,7 +210,7 @@ const SHARED: &[(&str, &str)] = &[
     ("rustix", "storage asks for locks and syncs, the server for limits and the boottime clock, jepsen for signals"),
     ("sha1", "scripts are known by it; commands also has it for DEBUG DIGEST, scripting for redis.sha1hex"),
     ("sha2", "the handshake of rpc, the passwords of users in acl, and the checksums of backup"),
-    ("futures-util", "streams, as the traits of openraft (raft) and tonic (rpc) ask for them"),
+    ("futures-util", "streams, as the traits of openraft, tonic and object_store ask for them"),
 ];
 
 /// Libraries that need no comment with a reason in a manifest.

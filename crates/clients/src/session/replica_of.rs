@@ -1,0 +1,98 @@
+//! REPLICAOF and SLAVEOF.
+//!
+//! ```text
+//!                        a member of the shard    another server     NO ONE
+//! on the leader          no effect                it is followed     nobody is followed any more
+//! on a follower          no effect                refused            this node becomes the leader
+//!   that hears none      no effect                refused            if it has joined by REPLICAOF: it goes on alone
+//! ```
+//! Redis's Sentinel sends these commands within MULTI, whenever it believes that the master has changed. There a server never
+//! leaves its shard: the master may only be cut off, and writes would be lost.
+
+use std::time::Duration;
+
+use config::Member;
+use platform::Platform;
+use resp::{Arguments, Reply};
+
+use super::Session;
+use crate::service::Restart;
+
+/// Within this time a shard that has a majority also has a leader, and a follower notices that its leader is gone.
+const LEADER_WITHIN: Duration = Duration::from_secs(4);
+/// The pause between two requests for leadership.
+const AGAIN_AFTER: Duration = Duration::from_millis(50);
+
+impl<P: Platform> Session<P> {
+    /// The server that REPLICAOF names; `None` for NO ONE.
+    pub(super) fn parse_source(&self, arguments: Arguments<'_>) -> Result<Option<Member>, &'static str> {
+        if self.node.membership.cluster().is_some() {
+            return Err("ERR REPLICAOF not allowed in cluster mode.");
+        }
+        let word = |place| arguments.get(place).map(String::from_utf8_lossy).unwrap_or_default();
+        let (host, port) = (word(1), word(2));
+        if host.eq_ignore_ascii_case("no") && port.eq_ignore_ascii_case("one") {
+            return Ok(None);
+        }
+        let port = port.parse().map_err(|_| "ERR Invalid master port")?;
+        Ok(Some(Member { host: host.into_owned(), port }))
+    }
+
+    /// See the module. `may_leave`: whether the server may leave its shard.
+    pub(super) async fn replica_of(&self, source: Option<Member>, may_leave: bool, reply: &mut Reply) {
+        let done = match source {
+            Some(source) if self.is_member(&source) => Ok(true),
+            Some(_) if !self.replica.leads() => {
+                Err("ERR This server is a replica in a shard: send REPLICAOF to its master".to_owned())
+            }
+            // A Sentinel may know a member by another address.
+            Some(_) if !may_leave && self.has_others() => {
+                Err("ERR A shard of several servers follows another server only by REPLICAOF outside of MULTI"
+                    .to_owned())
+            }
+            Some(source) => self.node.follow(source).await,
+            None => self.become_master(may_leave).await.map(|()| true),
+        };
+        match done {
+            Ok(true) => reply.ok(),
+            Ok(false) => reply.simple("OK Already connected to specified master"),
+            Err(why) => reply.error(why),
+        }
+    }
+
+    fn has_others(&self) -> bool {
+        let status = self.replica.status();
+        status.voters.len() + status.learners.len() > 1
+    }
+
+    fn is_member(&self, server: &Member) -> bool {
+        let (status, address) = (self.replica.status(), server.to_string());
+        let mut members = status.voters.values().chain(status.learners.values());
+        members.any(|member| self.node.membership.client_address(member) == address)
+    }
+
+    async fn become_master(&self, may_leave: bool) -> Result<(), String> {
+        let (membership, until) = (&self.node.membership, tokio::time::Instant::now() + LEADER_WITHIN);
+        let mut refusal = "ERR The master did not hand over in time: it may still happen".to_owned();
+        while tokio::time::Instant::now() < until {
+            if self.replica.leads() {
+                return self.node.be_master().await;
+            }
+            if let Err(why) = membership.take_leadership().await {
+                refusal = why;
+            }
+            tokio::time::sleep(AGAIN_AFTER).await;
+        }
+        if self.replica.is_in_touch() {
+            return Err(refusal);
+        }
+        if !may_leave || !membership.is_peered() || self.replica.status().applied.is_none() {
+            return Err(
+                "ERR The shard has no majority. If its other servers are lost for good, use cairn-server --recover"
+                    .into(),
+            );
+        }
+        self.node.ask_to_start_anew(Restart::Alone);
+        Ok(())
+    }
+}

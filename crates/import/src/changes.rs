@@ -1,0 +1,164 @@
+//! Reads a server as a replica does: first all of its keys, then which of them change.
+//!
+//! The commands of the stream are not sent on. A cluster would refuse those with keys of several slots, and after a failover of
+//! the target nobody would know whether one has run. So the stream only names the keys that have to be copied again.
+
+use std::collections::BTreeSet;
+
+use resp::ArgumentRanges;
+
+use crate::batch::Batch;
+use crate::link::Link;
+use crate::log::LogCommands;
+use crate::reader::{Reader, ReaderOptions, Wants};
+use crate::report::Report;
+
+/// So many bytes of commands are handled at once.
+const BATCH_BYTES: usize = 1 << 20;
+
+/// What has to be copied again.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Changed {
+    /// Keys, with their databases.
+    pub(crate) keys: BTreeSet<(u8, Vec<u8>)>,
+    pub(crate) functions: bool,
+    /// Any key may have changed.
+    pub(crate) everything: bool,
+}
+
+impl Changed {
+    /// Notes what these commands change.
+    pub(crate) fn note(&mut self, batch: &Batch) {
+        let mut ranges = ArgumentRanges::default();
+        for command in batch.iter() {
+            let arguments = resp::parse_stored(command.raw, &mut ranges).expect("it was written by a batch");
+            if arguments.name().eq_ignore_ascii_case(b"function") {
+                self.functions = true;
+                continue;
+            }
+            // Old servers pass scripts on, which may write keys that they do not name.
+            let spec =
+                commands::resolve(arguments).ok().filter(|spec| spec.has_keys() && !spec.name.starts_with("EVAL"));
+            let Some((spec, places)) = spec.and_then(|spec| Some((spec, spec.keys(arguments)?))) else {
+                self.everything = true;
+                continue;
+            };
+            let databases = [Some(command.database), commands::target_database(spec, arguments)];
+            for key in places.into_iter().filter_map(|place| arguments.get(place)) {
+                self.keys.extend(databases.iter().flatten().map(|database| (*database, key.to_vec())));
+            }
+        }
+    }
+}
+
+/// The replication stream of one server.
+pub(crate) struct Changes {
+    link: Link,
+    id: String,
+    /// How much of the stream was understood.
+    offset: u64,
+    unread: Vec<u8>,
+    commands: LogCommands,
+}
+
+impl Changes {
+    /// Asks for a full copy. Fails with the reply of a server that refuses.
+    pub(crate) fn open(mut link: Link) -> Result<Self, String> {
+        link.tell(&[b"PSYNC", b"?", b"-1"])?;
+        let line = link.line()?;
+        let place = line.strip_prefix("+FULLRESYNC ").and_then(|rest| rest.split_once(' '));
+        let place = place.and_then(|(id, offset)| Some((id.to_owned(), offset.parse().ok()?)));
+        let (id, offset) =
+            place.ok_or_else(|| format!("{} refuses PSYNC: {}", link.address(), line.trim_start_matches('-')))?;
+        Ok(Self { link, id, offset, unread: Vec::new(), commands: LogCommands::default() })
+    }
+
+    /// Reads the full copy, and passes its commands on.
+    pub(crate) fn read_copy(
+        &mut self,
+        options: ReaderOptions,
+        report: &mut Report,
+        mut take: impl FnMut(&Batch) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let (line, address) = (self.link.line()?, self.link.address().to_owned());
+        let length = line.strip_prefix('$').and_then(|length| length.parse::<u64>().ok());
+        let mut left = length.ok_or_else(|| format!("{address} sends no data: {line}"))?;
+        let (mut reader, mut batch) = (Reader::new(options), Batch::default());
+        loop {
+            let wants = reader.read(&mut batch, BATCH_BYTES, report);
+            match wants.map_err(|(offset, why)| format!("the data of {address}, at byte {offset}: {why}"))? {
+                Wants::Nothing => return take(&batch),
+                Wants::Room => {
+                    take(&batch)?;
+                    batch.clear();
+                }
+                Wants::Bytes if left == 0 => reader.close(),
+                Wants::Bytes => {
+                    let bytes = self.link.bytes(left)?;
+                    left -= bytes.len() as u64;
+                    reader.push(&bytes);
+                }
+            }
+        }
+    }
+
+    /// Goes on over another connection. Fails if the server no longer has what is missing.
+    pub(crate) fn resume(&mut self, mut link: Link) -> Result<(), String> {
+        let next = self.offset + self.unread.len() as u64 + 1;
+        link.tell(&[b"PSYNC", self.id.as_bytes(), next.to_string().as_bytes()])?;
+        if !link.line()?.starts_with("+CONTINUE") {
+            return Err(format!("{} no longer has the changes that were missed", link.address()));
+        }
+        self.link = link;
+        Ok(())
+    }
+
+    /// Tells the server that this side is alive. An empty line acknowledges nothing, so WAIT there does not count this copy.
+    pub(crate) fn keep_alive(&mut self) -> Result<(), String> {
+        self.link.send(b"\n")
+    }
+
+    /// Reads the stream up to an offset that the server has reached.
+    pub(crate) fn read_until(&mut self, end: u64, now_ms: u64, changed: &mut Changed) -> Result<(), String> {
+        self.keep_alive()?;
+        if end < self.offset {
+            return Err(format!("{} has begun another stream", self.link.address()));
+        }
+        let (mut batch, mut report) = (Batch::default(), Report::default());
+        while let left @ 1.. = end.saturating_sub(self.offset + self.unread.len() as u64) {
+            self.unread.extend(self.link.bytes(left)?);
+            let taken = self.commands.take(&self.unread, self.offset, &mut batch, usize::MAX, now_ms, &mut report);
+            let taken = taken.map_err(|(_, why)| format!("the stream of {}: {why}", self.link.address()))?;
+            self.unread.drain(..taken);
+            self.offset += taken as u64;
+            changed.everything |= !report.unknown.is_empty();
+            changed.note(&batch);
+            batch.clear();
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn changed(line: &str) -> Changed {
+        let (mut batch, mut changed) = (Batch::default(), Changed::default());
+        batch.push(1, 0, line.split(' ').collect::<Vec<_>>());
+        changed.note(&batch);
+        changed
+    }
+
+    #[test]
+    fn commands_say_what_to_copy_again() {
+        let key = |database, name: &str| (database, name.as_bytes().to_vec());
+        assert_eq!(changed("MSET a 1 b 2").keys, [key(1, "a"), key(1, "b")].into());
+        assert_eq!(changed("MOVE a 3").keys, [key(1, "a"), key(3, "a")].into());
+        assert!(changed("SORT a STORE b").keys.contains(&key(1, "b")));
+        assert_eq!(changed("FUNCTION FLUSH"), Changed { functions: true, ..Changed::default() });
+        for line in ["FLUSHALL", "SWAPDB 0 1", "EVAL x 1 a"] {
+            assert!(changed(line).everything, "{line}");
+        }
+    }
+}
