@@ -50,3 +50,15 @@ fn a_new_start_is_a_new_run_of_the_same_group() {
     assert_ne!(server.info("run_id"), run);
     assert_eq!(server.info("master_replid"), group);
 }
+
+#[test]
+fn the_applied_index_counts_a_write_as_soon_as_it_is_answered() {
+    let server = Server::start(&[]);
+    let (mut client, mut before) = (server.client(), 0);
+    for _ in 0..20 {
+        client.run("INCR counter");
+        let applied: u64 = server.info("raft_applied_index").parse().expect("a number");
+        assert!(applied > before, "{applied} after {before}");
+        before = applied;
+    }
+}

@@ -473,8 +473,10 @@ fn raft_section<P: Platform>(node: &Service<P>, lines: &mut Lines) {
         let silent: Vec<String> = silent.map(|(_, voter)| node.membership.client_address(voter)).collect();
         lines.add("raft_silent_voters", silent.join(" "));
     }
-    lines.add("raft_commit_index", index(status.committed));
-    lines.add("raft_applied_index", index(status.applied));
+    // The status of the group may be half a second old.
+    let applied = home.shard.applied_index().max(index(status.applied));
+    lines.add("raft_commit_index", index(status.committed).max(applied));
+    lines.add("raft_applied_index", applied);
     lines.add("raft_snapshot_index", index(status.snapshot));
     lines.add("raft_entries", node.membership.home().shard.entries.load(Ordering::Relaxed));
     lines.add("raft_commands", node.membership.home().shard.commands.load(Ordering::Relaxed));
