@@ -3,14 +3,14 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /cairn
 COPY . .
-RUN cargo build --locked --release && strip target/release/cairn-server
+RUN cargo build --locked --release && strip target/release/cairn-server target/release/cairn-admin
 
 # `cargo xtask image` builds only what follows, with a program and a base that are there already.
 FROM debian:bookworm-slim
 RUN command -v redis-cli > /dev/null || { apt-get update && apt-get install -y --no-install-recommends redis-tools && rm -rf /var/lib/apt/lists/*; }
 RUN useradd --system --user-group --uid 1001 --no-create-home cairn && install -d -o cairn -g cairn /data /secret
 COPY deploy/entrypoint.sh deploy/image.conf /usr/local/lib/cairn/
-COPY --from=build /cairn/target/release/cairn-server /usr/local/bin/
+COPY --from=build /cairn/target/release/cairn-server /cairn/target/release/cairn-admin /usr/local/bin/
 ENV CAIRN_DEFAULTS=/usr/local/lib/cairn/image.conf
 USER cairn
 WORKDIR /data

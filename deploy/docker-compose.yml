@@ -13,6 +13,7 @@ x-node: &node
   stop_grace_period: 30s
 
 x-environment: &environment
+  CAIRN_ADMIN_PORT: "7379"
   CAIRN_CLUSTER_ENABLED: "yes"
   CAIRN_CLUSTER_REPLICAS: "1"
   CAIRN_INITIAL_MEMBERS: node-0:6379 node-1:6379 node-2:6379 node-3:6379 node-4:6379 node-5:6379

@@ -28,6 +28,7 @@ mod drained;
 mod failover;
 mod fresh;
 mod moved;
+mod operated;
 mod replies;
 mod served;
 mod slots;

@@ -11,6 +11,7 @@
 
 mod harness;
 
+mod admin;
 mod audit;
 mod backup;
 mod backups;
@@ -22,6 +23,7 @@ mod compare;
 mod config_files;
 mod containers;
 mod copies;
+mod deploy;
 mod durability;
 mod eviction;
 mod feed;

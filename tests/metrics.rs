@@ -35,7 +35,7 @@ fn the_pages_say_how_a_node_is() {
     for path in ["/healthz", "/readyz"] {
         assert_eq!(page(port, path), ("HTTP/1.1 200 OK".to_owned(), "ok\n".to_owned()));
     }
-    assert_eq!(page(port, "/").0, "HTTP/1.1 404 Not Found");
+    assert_eq!(page(port, "/other").0, "HTTP/1.1 404 Not Found");
     assert!(ask(port, "POST /metrics HTTP/1.1\r\n\r\n").0.starts_with("HTTP/1.1 400"));
     let (head, content) = ask(port, "HEAD /metrics HTTP/1.1\r\n\r\n");
     assert!(head.contains("Content-Type: text/plain; version=0.0.4") && content.is_empty(), "{head}");

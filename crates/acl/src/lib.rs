@@ -44,7 +44,7 @@ pub use answers::{write_categories, write_dry_run, write_password};
 pub use check::{Asker, Reason, Refusal};
 pub use error::{Fault, RuleError};
 pub use file::{DefinitionError, Definitions, FileErrors};
-pub use log::{AclLog, Denied, LogReason};
+pub use log::{AclLog, Denied, LogReason, LoggedRefusal};
 pub use user::{PubSubDefault, User};
 pub use users::{DefaultUserStays, SetUserError, Users};
 

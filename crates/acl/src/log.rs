@@ -102,7 +102,33 @@ pub struct AclLog {
     counts: [u64; LogReason::ALL.len()],
 }
 
+/// An entry of the log, in short.
+pub struct LoggedRefusal {
+    /// As ACL LOG names it.
+    pub reason: &'static str,
+    /// The command, key or channel.
+    pub object: Vec<u8>,
+    /// Who was refused.
+    pub user: Vec<u8>,
+    /// How often.
+    pub count: u64,
+    /// When for the last time, in ms since 1970.
+    pub updated_ms: u64,
+}
+
 impl AclLog {
+    /// The newest entries.
+    pub fn newest(&self, count: usize) -> Vec<LoggedRefusal> {
+        let entries = self.entries.iter().take(count).map(|entry| LoggedRefusal {
+            reason: entry.reason.name(),
+            object: entry.object.to_vec(),
+            user: entry.user.to_vec(),
+            count: entry.count,
+            updated_ms: entry.updated_ms,
+        });
+        entries.collect()
+    }
+
     /// Adds a refusal. `entries_max` is the directive `acllog-max-len`.
     pub fn record(&mut self, denied: &Denied<'_>, now_ms: u64, entries_max: usize) {
         let place = LogReason::ALL.iter().position(|reason| *reason == denied.reason).expect("all reasons are listed");

@@ -30,7 +30,7 @@ use parking_lot::Mutex;
 use raft::NodeId;
 use shard::UnblockReason;
 use tokio::io::DuplexStream;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::clients::{Client, WaitsOn, end_once};
@@ -53,7 +53,12 @@ pub(crate) struct Host {
     open: OnceLock<Open>,
     table: Mutex<BTreeMap<Key, Hosted>>,
     opened: Notify,
+    /// Where questions of the admin API go.
+    agent: OnceLock<mpsc::Sender<Asked>>,
 }
+
+/// A question of the admin API, and where its answer goes.
+type Asked = (Bytes, oneshot::Sender<Bytes>);
 
 /// The node that uses a connection, and the number that it has given it.
 type Key = (NodeId, u64);
@@ -104,9 +109,23 @@ impl membership::Host for Host {
             }
         })
     }
+
+    fn answer_operator(&self, question: Bytes) -> Answering {
+        let (asker, answer) = oneshot::channel();
+        // Without an agent, or room in its queue, the asker is dropped.
+        self.agent.get().map(|agent| agent.try_send((question, asker)));
+        Box::pin(async { answer.await.unwrap_or_default() })
+    }
 }
 
 impl Host {
+    /// The questions of the admin API from now on, of which so many may wait.
+    pub(crate) fn questions(&self, count_max: usize) -> mpsc::Receiver<Asked> {
+        let (sender, questions) = mpsc::channel(count_max);
+        assert!(self.agent.set(sender).is_ok(), "a node has one agent");
+        questions
+    }
+
     /// Sets how connections are opened. Called once, before other nodes know this one.
     pub(crate) fn open_by(&self, open: Open) {
         assert!(self.open.set(open).is_ok(), "the reception opens once");

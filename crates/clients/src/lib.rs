@@ -27,6 +27,7 @@
 //! Commands on data go to a replica of a shard (`shard`); `membership` knows which replicas are on this node, and the
 //! other nodes. Not here: what commands do (`commands`).
 
+mod admin;
 mod audit;
 mod clients;
 mod connection;
@@ -67,6 +68,7 @@ mod source_link;
 mod strangers;
 mod tracking;
 
+pub use admin::jobs::{Job, JobOrder, Programs};
 pub use audit::{AuditTrail, Line as AuditLine, date};
 pub use faces::sentinel::Watched;
 pub use loader::Loader;

@@ -8,12 +8,13 @@
 //! Names follow Prometheus's conventions. A number that redis_exporter has, too, is also there under that name, so that
 //! dashboards for Redis work.
 
-use std::fmt::{Display, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use keyspace::DATABASE_COUNT;
 use platform::Platform;
+use prometheus::TextEncoder;
+use prometheus::proto::{self, LabelPair, Metric, MetricFamily, MetricType};
 use raft::Clock;
 
 use crate::service::Service;
@@ -27,43 +28,74 @@ enum Kind {
 
 use Kind::{Counter, Gauge};
 
+/// A number of any type.
+trait Number: Copy {
+    fn to_f64(self) -> f64;
+}
+
+macro_rules! numbers {
+    ($($type:ty),*) => {$(
+        impl Number for $type {
+            fn to_f64(self) -> f64 {
+                self as f64
+            }
+        }
+    )*};
+}
+numbers!(u8, u32, u64, usize, f64);
+
 #[derive(Default)]
-struct Page(String);
+struct Page(Vec<MetricFamily>);
 
 impl Page {
     /// Adds a number. `exporter`: its name in redis_exporter; empty if that has none.
-    fn add(&mut self, (name, exporter): (&str, &str), kind: Kind, help: &str, value: impl Display + Copy) {
-        self.add_each((name, exporter), kind, help, &[(String::new(), value)]);
+    fn add(&mut self, (name, exporter): (&str, &str), kind: Kind, help: &str, value: impl Number) {
+        self.add_each((name, exporter), kind, help, &[(Vec::new(), value)]);
     }
 
     /// Adds a number for each of some things, which labels name: `{db="db0"}`.
-    fn add_each<T: Display>(&mut self, names: (&str, &str), kind: Kind, help: &str, samples: &[(String, T)]) {
-        if samples.is_empty() {
-            return;
-        }
-        let kind = match kind {
-            Gauge => "gauge",
-            Counter => "counter",
-        };
-        for name in [names.0, names.1].into_iter().filter(|name| !name.is_empty()) {
-            self.line(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}"));
-            for (labels, value) in samples {
-                self.line(format_args!("{name}{labels} {value}"));
-            }
+    fn add_each<T: Number>(&mut self, names: (&str, &str), kind: Kind, help: &str, samples: &[(Vec<LabelPair>, T)]) {
+        for name in [names.0, names.1].into_iter().filter(|name| !name.is_empty() && !samples.is_empty()) {
+            let mut family = MetricFamily::default();
+            family.set_name(name.to_owned());
+            family.set_help(help.to_owned());
+            family.set_field_type(if let Gauge = kind { MetricType::GAUGE } else { MetricType::COUNTER });
+            family.set_metric(
+                samples.iter().map(|(labels, value)| sample(kind, labels.clone(), value.to_f64())).collect(),
+            );
+            self.0.push(family);
         }
     }
 
-    fn line(&mut self, line: std::fmt::Arguments<'_>) {
-        writeln!(self.0, "{line}").expect("writing to a string does not fail");
+    fn text(&self) -> String {
+        TextEncoder::new().encode_to_string(&self.0).expect("each family has a name and samples")
     }
+}
+
+fn sample(kind: Kind, labels: Vec<LabelPair>, value: f64) -> Metric {
+    let mut metric = Metric::default();
+    metric.set_label(labels);
+    match kind {
+        Gauge => {
+            let mut gauge = proto::Gauge::default();
+            gauge.set_value(value);
+            metric.set_gauge(gauge);
+        }
+        Counter => {
+            let mut counter = proto::Counter::default();
+            counter.set_value(value);
+            metric.set_counter(counter);
+        }
+    }
+    metric
 }
 
 /// All numbers of a node.
 pub(crate) fn metrics<P: Platform>(node: &Service<P>) -> String {
     let mut page = Page::default();
     let up_seconds = node.clock.wall_ms().saturating_sub(node.started_ms) / 1000;
-    let version = format!("{{version=\"{}\"}}", env!("CARGO_PKG_VERSION"));
-    page.add_each(("cairn_build_info", ""), Gauge, "The version of the server.", &[(version, 1)]);
+    let version = label("version", env!("CARGO_PKG_VERSION"));
+    page.add_each(("cairn_build_info", ""), Gauge, "The version of the server.", &[(version, 1_u8)]);
     page.add(("cairn_uptime_seconds", "redis_uptime_in_seconds"), Gauge, "Time since the start.", up_seconds);
     page.add(("cairn_up", "redis_up"), Gauge, "Whether clients are served.", u8::from(node.is_serving()));
     clients(node, &mut page);
@@ -72,7 +104,7 @@ pub(crate) fn metrics<P: Platform>(node: &Service<P>) -> String {
     commands(node, &mut page);
     data(node, &mut page);
     replication(node, &mut page);
-    page.0
+    page.text()
 }
 
 fn clients<P: Platform>(node: &Service<P>, page: &mut Page) {
@@ -120,8 +152,7 @@ fn traffic<P: Platform>(node: &Service<P>, page: &mut Page) {
     ] {
         page.add(names, Counter, help, value);
     }
-    let errors: Vec<(String, u64)> =
-        stats.errors().into_iter().map(|(word, count)| (label("err", &word), count)).collect();
+    let errors: Vec<_> = stats.errors().into_iter().map(|(word, count)| (label("err", &word), count)).collect();
     page.add_each(("cairn_errors_total", "redis_errors_total"), Counter, "Errors that clients got.", &errors);
 }
 
@@ -202,9 +233,11 @@ fn replication<P: Platform>(node: &Service<P>, page: &mut Page) {
 }
 
 /// One label with its value.
-fn label(name: &str, value: &str) -> String {
-    let value = value.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n");
-    format!("{{{name}=\"{value}\"}}")
+fn label(name: &str, value: &str) -> Vec<LabelPair> {
+    let mut pair = LabelPair::default();
+    pair.set_name(name.to_owned());
+    pair.set_value(value.to_owned());
+    vec![pair]
 }
 
 #[cfg(test)]
@@ -214,11 +247,11 @@ mod tests {
     #[test]
     fn numbers_have_both_names_and_labels_are_escaped() {
         let mut page = Page::default();
-        page.add(("cairn_x", "redis_x"), Gauge, "X.", 1);
+        page.add(("cairn_x", "redis_x"), Gauge, "X.", 1_u8);
         page.add_each(("cairn_y", ""), Counter, "Y.", &[(label("err", "a\"\\\n"), 0.5)]);
         page.add_each::<u8>(("cairn_z", ""), Counter, "Z.", &[]);
         let expected = "# HELP cairn_x X.\n# TYPE cairn_x gauge\ncairn_x 1\n# HELP redis_x X.\n# TYPE redis_x gauge\nredis_x 1\n\
                         # HELP cairn_y Y.\n# TYPE cairn_y counter\ncairn_y{err=\"a\\\"\\\\\\n\"} 0.5\n";
-        assert_eq!(page.0, expected);
+        assert_eq!(page.text(), expected);
     }
 }

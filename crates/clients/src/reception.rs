@@ -17,6 +17,8 @@ use raft::Clock;
 use shard::{Holder, Inbox, Names, Stats};
 use tokio::sync::{mpsc, watch};
 
+use crate::admin::agent;
+use crate::admin::jobs::Programs;
 use crate::audit::AuditTrail;
 use crate::clients::Clients;
 use crate::failover::Failover;
@@ -278,6 +280,11 @@ impl<P: Platform> Reception<P> {
     /// The numbers of INFO, in Prometheus's text format.
     pub fn metrics(&self) -> String {
         metrics(&self.service)
+    }
+
+    /// Answers what calls of the admin API ask of this node, forever.
+    pub async fn answer_operators(&self, programs: Box<dyn Programs>) {
+        agent::serve(Arc::clone(&self.service), programs).await;
     }
 
     /// The masters that this node knows, for Sentinel clients.

@@ -26,6 +26,11 @@ pub(crate) struct By<'a> {
 }
 
 impl Refused {
+    /// The newest entries of ACL LOG.
+    pub(crate) fn newest(&self, count: usize) -> Vec<acl::LoggedRefusal> {
+        self.log.lock().newest(count)
+    }
+
     pub(crate) fn new(clients: &Arc<Clients>, config: &Config) -> Self {
         Self { log: Mutex::default(), clients: Arc::clone(clients), config: config.clone() }
     }

@@ -37,6 +37,24 @@ impl<P: Platform> Service<P> {
         self.membership.replace_leader(group.ok_or("ERR No such master with that name")?).await
     }
 
+    /// Redis's Sentinels tell each other every two seconds whom they take for the master. If one names a follower of this
+    /// leader, returns the message with which a Sentinel that knows better would answer. They believe the higher epoch.
+    pub(crate) fn correct_sentinel(&self, channel: &[u8], message: &[u8]) -> Option<String> {
+        if channel != b"__sentinel__:hello" || self.membership.cluster().is_some() || !is_master(self) {
+            return None;
+        }
+        // They count the sender as one of them from then on, so it has to answer.
+        let own_port = Some(self.config.current().sentinel_port).filter(|port| *port != 0)?;
+        let words: Vec<&str> = std::str::from_utf8(message).ok()?.split(',').collect();
+        let [_, _, _, epoch, name, host, port, master_epoch] = words[..] else { return None };
+        let Master { at, replicas, .. } = self.only_master();
+        replicas.iter().find(|replica| replica.at.host == host && port.parse() == Ok(replica.at.port))?;
+        let epoch = epoch.parse::<u64>().ok()?.max(master_epoch.parse().ok()?).checked_add(1)?;
+        // One id for the whole shard: each further Sentinel would make their majority harder.
+        let id = self.membership.home().group()?.id().0;
+        Some(format!("{0},{own_port},{id:040x},{epoch},{name},{0},{1},{epoch}", at.host, at.port))
+    }
+
     fn rules(&self) -> Rules {
         Rules { quorum: QUORUM, down_after_ms: self.config.current().cluster_node_timeout_ms, ..Rules::default() }
     }

@@ -182,6 +182,12 @@ impl<P: Platform> Service<P> {
         self.ask_to_stop();
     }
 
+    /// The time of the processor that this process has used: its own and the system's.
+    pub(crate) fn processor_ms(&self) -> [u64; 2] {
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        (self.processor_times)().map_or([0; 2], |times| [ms(times.user), ms(times.system)])
+    }
+
     /// Measures the memory.
     pub(crate) fn memory_usage(&self) -> Usage {
         let replicas = self.membership.replicas();
@@ -205,4 +211,6 @@ pub enum Restart {
     Joined,
     /// The other servers of its shard are gone: it goes on alone, with the data that it has.
     Alone,
+    /// An operator wants it to run the program that is installed now.
+    Upgraded,
 }

@@ -12,6 +12,7 @@
 //! Each returns what the connection does next ([`Next`]).
 
 mod activity;
+mod admin;
 mod audit;
 mod blocking;
 mod client;

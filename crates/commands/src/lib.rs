@@ -63,6 +63,7 @@ mod spec;
 mod table;
 
 mod acl;
+mod admin;
 mod bitmaps;
 mod cluster;
 mod connection;
@@ -88,6 +89,7 @@ mod strings;
 mod transactions;
 
 pub use acl::AclCommand;
+pub use admin::AdminCommand;
 pub use args::Args;
 pub use blocking::{
     HasAnswer, TimeoutPlace, Wait, Waits, block_ms, has_answer, is_null, read_or_wait, servable, shorten_wait, wait_of,

@@ -15,6 +15,7 @@ pub fn secrets(arguments: Arguments<'_>, is_secret: fn(&[u8]) -> bool) -> Vec<us
         b"migrate" => behind_auth(arguments, 6),
         // Rules hold passwords, and names tell who exists.
         b"acl" if arguments.get(1).is_some_and(is_about_user) => (2..count).collect(),
+        b"admin" if arguments.get(1).is_some_and(may_have_password) => (2..count).collect(),
         // A value follows the name of its directive.
         b"config" if arguments.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"set")) => {
             (3..count).step_by(2).filter(|&at| arguments.get(at - 1).is_some_and(is_secret)).collect()
@@ -22,6 +23,11 @@ pub fn secrets(arguments: Arguments<'_>, is_secret: fn(&[u8]) -> bool) -> Vec<us
         _ => Vec::new(),
     };
     found.into_iter().filter(|&place| place < count).collect()
+}
+
+/// Whether the request of a call of the admin API may have a password.
+fn may_have_password(call: &[u8]) -> bool {
+    ["setuser", "set", "import"].iter().any(|name| call.eq_ignore_ascii_case(name.as_bytes()))
 }
 
 /// Whether a subcommand of ACL is about certain users.

@@ -1,6 +1,7 @@
 //! The rows of the commands about the node. `node` runs them.
 
 use crate::acl::AclCommand;
+use crate::admin::AdminCommand;
 use crate::observe::ObserveCommand;
 use crate::shard_copy::ShardCopyCommand;
 use crate::spec::{Arity::*, Flags, Spec};
@@ -52,6 +53,10 @@ pub enum NodeCommand {
     Acl(AclCommand),
     /// SLOWLOG, COMMANDLOG and LATENCY
     Observe(ObserveCommand),
+    /// A call of the admin API.
+    Admin(AdminCommand),
+    /// ADMIN HELP
+    AdminHelp,
     /// SHARDCOPY
     ShardCopy(ShardCopyCommand),
     /// `MODULE LIST`

@@ -10,8 +10,8 @@ use resp::{Arguments, Reply};
 use crate::error::CommandError;
 use crate::spec::{Handler, Spec};
 use crate::{
-    acl, bitmaps, cluster, connection, debug, geo, hashes, hyperloglog, keys, lists, lolwut, memory, observe, pubsub,
-    scripting, server, sets, shard_copy, sorted_sets, streams, strings, transactions,
+    acl, admin, bitmaps, cluster, connection, debug, geo, hashes, hyperloglog, keys, lists, lolwut, memory, observe,
+    pubsub, scripting, server, sets, shard_copy, sorted_sets, streams, strings, transactions,
 };
 
 /// The groups of COMMAND DOCS.
@@ -113,6 +113,7 @@ pub fn families() -> &'static [Family] {
         Family { group: Group::Server, rows: debug::COMMANDS },
         Family { group: Group::Server, rows: memory::COMMANDS },
         Family { group: Group::Server, rows: shard_copy::COMMANDS },
+        Family { group: Group::Server, rows: admin::COMMANDS },
         Family { group: Group::Server, rows: lolwut::COMMANDS },
         Family { group: Group::Server, rows: keys::databases::COMMANDS },
         Family { group: Group::Server, rows: keys::MIGRATING },

@@ -45,6 +45,7 @@ const OURS: &[(&str, &str)] = &[
     ("SDIFFCARD", "From Redis 8.10."),
     ("SUNIONCARD", "From Redis 8.10."),
     ("SHARDCOPY", "What `cairn-server --backup` asks for."),
+    ("ADMIN", "The calls of the admin API."),
     ("SHARDJOIN", "What REPLICAOF asks another server of Cairn."),
 ];
 

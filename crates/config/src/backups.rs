@@ -16,7 +16,26 @@ use std::path::PathBuf;
 
 use super::files::Files;
 use super::load::{Invocation, LoadError, load_with};
+use super::params::{Home, Param, ParamKind};
 use super::settings::Settings;
+
+pub(super) const DIRECTORY: Param = Param::new(
+    "backup-dir",
+    Home::Node,
+    ParamKind::Text { get: |s| &s.backup_dir, set: |s, v| s.backup_dir = v },
+    "",
+    "Where this node writes the backups that the admin API asks for; empty: it writes none.",
+)
+.fixed();
+
+pub(super) const STORE: Param = Param::new(
+    "backup-store",
+    Home::Node,
+    ParamKind::Text { get: |s| &s.backup_store, set: |s, v| s.backup_store = v },
+    "",
+    "Where it sends them afterwards, as s3://bucket/prefix; empty: nowhere.",
+)
+.fixed();
 
 /// What a command line about backups asks for.
 #[derive(Debug)]

@@ -70,7 +70,7 @@ pub enum ImportFrom {
 
 impl ImportFrom {
     /// Reads `redis://[[user]:password@]host[:port]`, or the path of a file. `None`: the address is wrong.
-    fn parse(word: &[u8]) -> Option<Self> {
+    pub fn parse(word: &[u8]) -> Option<Self> {
         let Some(rest) = word.strip_prefix(b"redis://") else {
             return Some(Self::File(PathBuf::from(OsStr::from_bytes(word))));
         };

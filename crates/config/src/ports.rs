@@ -16,7 +16,7 @@ pub(super) const HTTP: Param = port(
     "http-port",
     |s| s.http_port.into(),
     |s, v| s.http_port = v as u16,
-    "TCP port of the pages /metrics, /healthz and /readyz; 0 for none.",
+    "TCP port of the console and the pages /metrics, /healthz and /readyz; 0 for none.",
 );
 
 pub(super) const SENTINEL: Param = port(
@@ -25,6 +25,16 @@ pub(super) const SENTINEL: Param = port(
     |s, v| s.sentinel_port = v as u16,
     "TCP port on which the node answers Sentinel clients: they find the master there; 0 for none.",
 );
+
+pub(super) const ADMIN: Param = port(
+    "admin-port",
+    |s| s.admin_port.into(),
+    |s, v| s.admin_port = v as u16,
+    "TCP port of the admin API, which cairn-admin uses; 0 for none.",
+);
+
+pub(super) const ADMIN_TLS: Param =
+    flag("tls-admin", |s| s.tls.admin, |s, v| s.tls.admin = v, "no", "Clients of admin-port use TLS.").fixed();
 
 pub(super) const PROXY_TLS: Param =
     flag("tls-proxy", |s| s.tls.proxy, |s, v| s.tls.proxy = v, "no", "Clients of proxy-port use TLS.").fixed();
@@ -44,8 +54,12 @@ const fn port(name: &'static str, get: fn(&Settings) -> i64, set: fn(&mut Settin
 pub(super) fn check(settings: &Settings) -> Result<(), (&'static str, String)> {
     let listeners = settings.listeners.iter().map(|listener| listener.port);
     let mut taken: Vec<u16> = listeners.chain([settings.port, settings.tls_port]).chain(settings.peer_port()).collect();
-    let own =
-        [(HTTP.name, settings.http_port), (SENTINEL.name, settings.sentinel_port), (PROXY.name, settings.proxy_port)];
+    let own = [
+        (ADMIN.name, settings.admin_port),
+        (HTTP.name, settings.http_port),
+        (SENTINEL.name, settings.sentinel_port),
+        (PROXY.name, settings.proxy_port),
+    ];
     for (name, port) in own {
         if port != 0 && taken.contains(&port) {
             let reason =

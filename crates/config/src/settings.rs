@@ -42,7 +42,11 @@ pub struct Settings {
     pub tls_port: u16,
     /// Certificates, and who needs them.
     pub tls: Tls,
-    /// Reserved for the operators' gRPC; only 0 passes the checks.
+    /// Where the admin API writes backups; empty: nowhere.
+    pub backup_dir: String,
+    /// The store that gets copies of them; empty: none.
+    pub backup_store: String,
+    /// TCP port for the admin API; 0: none.
     pub admin_port: u16,
     /// TCP port for metrics; 0: none.
     pub http_port: u16,
@@ -475,9 +479,6 @@ impl Settings {
 
     /// Refuses values that later versions will accept, so that nobody relies on them being ignored.
     fn check_not_yet(&self) -> Result<(), (&'static str, String)> {
-        if self.admin_port != 0 {
-            return Err(("admin-port", "the admin service is not in this version yet: leave it at 0".to_owned()));
-        }
         if self.daemonize {
             let reason = "the server runs in the foreground only: start it from a supervisor, or leave it at no";
             return Err(("daemonize", reason.to_owned()));

@@ -11,8 +11,8 @@ use shard::{EvictionPolicy, Fsync};
 use super::params::{Form, Home, Param, ParamKind, listed_address, listed_hostname, node_name};
 use super::settings::{EndpointType, LogLevel, Settings, Supervised};
 use super::{
-    allowed, audit, ciphers, dumps, encodings, eviction, feed, notices, observe, places, ports, sentinels, tls, users,
-    words,
+    allowed, audit, backups, ciphers, dumps, encodings, eviction, feed, notices, observe, places, ports, sentinels,
+    tls, users, words,
 };
 
 /// The largest C int, which is the maximum of many directives of Redis.
@@ -99,14 +99,10 @@ pub const PARAMS: &[Param] = &[
     ports::PROXY_TLS,
     ports::SENTINEL_TLS,
     ports::HTTP_TLS,
-    Param::new(
-        "admin-port",
-        Home::Node,
-        integer(0, 65_535, |s| s.admin_port.into(), |s, v| s.admin_port = v as u16),
-        "0",
-        "TCP port of the operators' gRPC service; only 0 (off) in this version.",
-    )
-    .fixed(),
+    ports::ADMIN_TLS,
+    ports::ADMIN,
+    backups::DIRECTORY,
+    backups::STORE,
     ports::HTTP,
     ports::SENTINEL,
     sentinels::MASTER_NAME,

@@ -49,6 +49,8 @@ pub struct Tls {
     pub sentinel: bool,
     /// `tls-http`.
     pub http: bool,
+    /// `tls-admin`.
+    pub admin: bool,
 }
 
 impl Tls {
@@ -318,6 +320,7 @@ impl Settings {
             (self.tls.proxy, "tls-proxy"),
             (self.tls.sentinel, "tls-sentinel"),
             (self.tls.http, "tls-http"),
+            (self.tls.admin, "tls-admin"),
             (self.listeners.iter().any(|listener| listener.is_tls), "listener"),
         ];
         users.into_iter().find(|(uses, _)| *uses).map(|(_, name)| name)

@@ -12,7 +12,7 @@ mod operations;
 mod refused;
 mod slot_stats;
 
-pub use answer::Answer;
+pub use answer::{Answer, refusal_line};
 pub use moves::{MoveAnswer, MoveOrder};
 
 use commands::ClusterCommand;
@@ -65,15 +65,15 @@ pub enum Action {
         /// Refuse if the slot has keys here: the client has not announced the move.
         only_without_keys: bool,
     },
-    /// Propose [`Change::Drain`] of this node with a new id, then reply OK.
+    /// Propose a drain of this node with a new id, then reply OK.
     Drain {
         /// The node.
         node: topology::NodeId,
         /// Whether the others may be too few for all copies.
         force: bool,
     },
-    /// Propose to cancel this drain, then reply OK.
-    CancelDrain(topology::MoveId),
+    /// Propose to cancel this operation, then reply OK.
+    CancelOperation(std::sync::Arc<topology::Operation>),
     /// Transfer leadership of the home shard to this node, then reply OK.
     Failover(FailoverMode),
     /// Leave the cluster and become a cluster of one, with new data and, if `hard`, a new node id; then reply OK.

@@ -27,7 +27,7 @@ mod replication;
 mod reports;
 pub mod sentinel;
 
-pub use cluster::{Action, Answer, FailoverMode, MoveAnswer, MoveOrder, disabled, unready};
+pub use cluster::{Action, Answer, FailoverMode, MoveAnswer, MoveOrder, disabled, refusal_line, unready};
 pub use commands::{CLUSTER_DOWN as DOWN, CROSS_SLOT, NOT_SERVED, REDIS_VERSION};
 pub use face::{Face, Link, PreferredEndpoint, Settings, Transport};
 pub use redirect::{DOWN_FOR_WRITES, TRY_AGAIN};

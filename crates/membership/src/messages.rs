@@ -100,6 +100,8 @@ pub(crate) enum Request {
     Users(GroupId, Bytes),
     /// Take this replica into your group, which has no list of members: see peering.rs.
     Follow(Member),
+    /// A question for a call of the admin API. What it says is the business of `clients`.
+    Admin(Bytes),
 }
 
 /// Which nodes have failed, according to the leader of the meta group. All others have not.
@@ -143,6 +145,8 @@ pub(crate) enum Answer {
     Process { node: NodeId, run: u64 },
     /// The replica has acknowledged the log up to here; `None` if nothing is known.
     Acknowledged(Option<LogId>),
+    /// For [`Request::Admin`].
+    Admin(Bytes),
 }
 
 /// A replica that a node holds, as told to another replica that is in doubt.
@@ -179,9 +183,7 @@ impl Request {
             Self::ReadIndex(group) => out.about(3, *group),
             Self::Change(group, payload) => out.about_bytes(4, *group, payload),
             Self::Leads { group, term, node } => {
-                out.u8(5);
-                out.group(*group);
-                out.u64(*term);
+                out.about_number(5, *group, *term);
                 out.0.extend_from_slice(&node.0);
             }
             Self::Hello => out.u8(6),
@@ -206,6 +208,7 @@ impl Request {
             Self::Stopping(node) => out.about_node(16, *node),
             Self::Running(node) => out.about_node(17, *node),
             Self::Store { group, index } => out.about_number(18, *group, *index),
+            Self::Admin(question) => out.with_bytes(80, question),
             Self::Formats => out.u8(20),
             Self::Process => out.u8(21),
             Self::Listeners => out.u8(25),
@@ -269,6 +272,7 @@ impl Request {
             24 => Self::Remembered { group: read.group()?, replica: ReplicaId(read.u64()?) },
             26 => Self::FunctionsVersion(read.group()?),
             40 => Self::Settings(read.group()?, read.rest()),
+            80 => Self::Admin(read.rest()),
             50 => Self::Import(read.group()?, read.rest()),
             60 => Self::ReadsFeed(read.group()?, read.rest()),
             44 => Self::UsersVersion,
@@ -303,6 +307,7 @@ impl Answer {
                 identity.iter().for_each(|identity| out.identity(identity));
             }
             Self::AskAt(address) => out.with_text(2, address),
+            Self::Admin(answer) => out.with_bytes(12, answer),
             Self::NotNow => out.with_text(2, ""),
             Self::Refused(why) => out.with_text(3, why),
             Self::Index(index) => {
@@ -390,6 +395,7 @@ impl Answer {
                 let address = |read: &mut Reader<'_>| Some(Address { host: read.text()?, port: read.u16()? });
                 Self::Listeners((0..count).map(|_| Some((read.text()?, address(&mut read)?))).collect::<Option<_>>()?)
             }
+            12 => Self::Admin(read.rest()),
             10 => Self::Acknowledged(if read.flag()? { Some(read.log_id()?) } else { None }),
             _ => return None,
         };
@@ -422,6 +428,11 @@ impl Identity {
 pub(crate) struct Writer(Vec<u8>);
 
 impl Writer {
+    fn with_bytes(&mut self, kind: u8, bytes: &[u8]) {
+        self.u8(kind);
+        self.0.extend_from_slice(bytes);
+    }
+
     fn new() -> Self {
         Self::versioned(VERSION)
     }

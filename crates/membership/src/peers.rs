@@ -89,6 +89,10 @@ impl<P: Platform> PeerService for Peers<P> {
                 Some(Request::HeldLog { group, replica }) => Work::HeldLog(Arc::clone(&self.node), group, replica),
                 Some(Request::Shortened { group, replica }) => Work::Shortened(Arc::clone(&self.node), group, replica),
                 Some(Request::TransferLeader { group, to }) => Work::TransferLeader(Arc::clone(&self.node), group, to),
+                Some(Request::Admin(question)) => {
+                    let answering = self.node.host.answer_operator(question);
+                    Work::Boxed(Box::pin(async { Answer::Admin(answering.await).encode() }))
+                }
                 Some(Request::Import(group, keys)) => Work::Import(Arc::clone(&self.node), group, keys),
                 Some(request @ (Request::Hello | Request::Come(_) | Request::TakeIn(..))) => {
                     Work::Joiner(Arc::clone(&self.node), request)
@@ -168,9 +172,8 @@ impl<P: Platform> Peers<P> {
             Some(Request::Join { member }) => self.join(member),
             Some(Request::Change(group, payload)) => self.change(group, payload),
             Some(Request::Leads { group, term, node }) => {
-                if let Some(cluster) = &self.node.cluster {
-                    cluster.announced(topology::ShardId(group.0), term, topology::NodeId(node.0));
-                }
+                let (shard, node) = (topology::ShardId(group.0), topology::NodeId(node.0));
+                self.node.cluster.iter().for_each(|cluster| cluster.announced(shard, term, node));
                 Answer::Accepted(None)
             }
             Some(Request::Failed(report)) => {
@@ -203,6 +206,7 @@ impl<P: Platform> Peers<P> {
                 | Request::Here(..)
                 | Request::Whereabouts(..)
                 | Request::Import(..)
+                | Request::Admin(_)
                 | Request::TransferLeader { .. },
             ) => unreachable!("answered where it can wait"),
         }

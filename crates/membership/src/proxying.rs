@@ -1,5 +1,5 @@
-//! Carries the commands of plain clients to the nodes that lead their shards, in the class Commands. What a message says
-//! is the business of `clients`.
+//! Carries the commands of plain clients to the nodes that lead their shards, in the class Commands. Also carries the
+//! questions of the admin API. What a message says is the business of `clients`.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,7 +9,12 @@ use bytes::Bytes;
 use platform::Platform;
 use raft::{Class, NodeId, PeerAddress, Transport, TransportError};
 
+use crate::addresses::anyone_at;
+use crate::ask::{ask, ask_each};
+use crate::cluster::Meet;
 use crate::membership::Membership;
+use crate::messages::{Answer, Request};
+use crate::upgrades;
 
 /// An answer that may take a while.
 pub type Answering = Pin<Box<dyn Future<Output = Bytes> + Send>>;
@@ -18,9 +23,44 @@ pub type Answering = Pin<Box<dyn Future<Output = Bytes> + Send>>;
 pub trait Host: Send + Sync {
     /// Called in the order of arrival. `from` is the node that sends the request; it may be this one.
     fn answer(self: Arc<Self>, from: NodeId, request: Bytes) -> Answering;
+    /// Answers a question of the admin API; with nothing if this node takes none.
+    fn answer_operator(&self, question: Bytes) -> Answering;
 }
 
 impl<P: Platform> Membership<P> {
+    /// Asks the wanted nodes, this one included, a question of the admin API. Returns the answers that come in time. That of a
+    /// node which knows no such questions is empty.
+    pub async fn ask_for_operator(
+        &self,
+        is_wanted: impl Fn(NodeId) -> bool,
+        question: Bytes,
+        timeout: Duration,
+    ) -> Vec<(NodeId, Bytes)> {
+        let own =
+            is_wanted(self.id()).then(|| tokio::time::timeout(timeout, self.host.answer_operator(question.clone())));
+        let mut others = upgrades::others(self);
+        others.retain(|other| is_wanted(other.node));
+        let answers = match self.transport() {
+            Some(transport) => ask_each(transport, &others, &Request::Admin(question), timeout).await,
+            None => Vec::new(),
+        };
+        let content = |answer| if let Answer::Admin(bytes) = answer { bytes } else { Bytes::new() };
+        let mut all: Vec<_> =
+            others.iter().zip(answers).filter_map(|(to, answer)| Some((to.node, content(answer?)))).collect();
+        if let Some(own) = own {
+            all.extend(own.await.ok().map(|answer| (self.id(), answer)));
+        }
+        all
+    }
+
+    /// The node at this peer address, and how many nodes its cluster has. `None` if no node of a cluster answers there.
+    pub async fn look_at(&self, meet: &Meet) -> Option<(topology::NodeId, u64)> {
+        match ask(self.transport()?, &anyone_at(&meet.address), &Request::Hello).await? {
+            Answer::Cluster { node, nodes, .. } => Some((topology::NodeId(node.0), nodes)),
+            _ => None,
+        }
+    }
+
     /// Sends a request to the [`Host`] of a node, which may be this one. It is on its way when this returns, even if
     /// nobody awaits the answer.
     pub fn send_to_host(

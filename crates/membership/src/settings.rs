@@ -26,7 +26,11 @@ impl<P: Platform> Membership<P> {
         let (leader, group) = (replica.status().leader, replica.group().ok_or(NOREPLICAS)?.id());
         let (leader, transport) = (leader.ok_or(NOREPLICAS)?, self.transport().ok_or(NOREPLICAS)?);
         let lines: String = pairs.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
-        match ask(transport, &leader.address(), &Request::Settings(group, lines.into())).await {
+        let answer = match replica.leads() {
+            true => Some(self.propose_settings_of_peer(group, &lines.into())),
+            false => ask(transport, &leader.address(), &Request::Settings(group, lines.into())).await,
+        };
+        match answer {
             Some(Answer::Accepted(_)) => (),
             // Its version does not know the question.
             Some(Answer::Refused(_)) => return Err(READONLY),

@@ -14,7 +14,8 @@ mod load;
 mod node;
 
 pub use clients::{
-    AllocatorBytes, AuditLine, AuditTrail, Loader, Loading, MemoryProbe, ProcessorTimes, Restart, Watched, date,
+    AllocatorBytes, AuditLine, AuditTrail, Job, JobOrder, Loader, Loading, MemoryProbe, ProcessorTimes, Programs,
+    Restart, Watched, date,
 };
 pub use config;
 pub use membership::{

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use clients::{AuditTrail, MemoryProbe, ProcessorTimes, Reception, Restart, Setup, Watched};
+use clients::{AuditTrail, MemoryProbe, ProcessorTimes, Programs, Reception, Restart, Setup, Watched};
 use config::Config;
 use membership::{Beginning, ClusterProbe, Formats, Membership, Notes, OpenPort, Peering, Peers, Record};
 use platform::tasks::{self, Crews};
@@ -158,6 +158,11 @@ impl<P: Platform> Node<P> {
     /// The numbers of INFO, in Prometheus's text format.
     pub fn metrics(&self) -> String {
         self.reception.metrics()
+    }
+
+    /// Answers what calls of the admin API ask of this node, forever. It scans keys, so it wants a thread without clients.
+    pub async fn answer_operators(&self, programs: Box<dyn Programs>) {
+        self.reception.answer_operators(programs).await;
     }
 
     /// The masters that this node knows, for Sentinel clients.

@@ -157,6 +157,8 @@ pub enum NodeThread {
     Load,
     /// Answers Sentinel clients.
     Sentinel,
+    /// Answers operators: gRPC, HTTP, and what other nodes ask for them.
+    Admin,
 }
 
 /// The work of a [`NodeThread`]. It is created on that thread and never leaves it.

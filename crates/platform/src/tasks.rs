@@ -129,6 +129,7 @@ impl Threads for OsThreads {
             NodeThread::Reclaim => "reclaim".to_owned(),
             NodeThread::Script(number) => format!("script-{number}"),
             NodeThread::Save(number) => format!("save-{number}"),
+            NodeThread::Admin => "admin".to_owned(),
             NodeThread::Load => "load".to_owned(),
             NodeThread::Sentinel => "sentinel".to_owned(),
         };

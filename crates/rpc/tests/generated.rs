@@ -1,26 +1,48 @@
-//! Checks that `src/generated` matches `proto/`. With `BLESS=1` in the environment the test writes the files instead;
-//! `cargo xtask proto` does that.
+//! Checks that the generated code of all crates matches `proto/`. With `BLESS=1` in the environment the test writes the files
+//! instead; `cargo xtask proto` does that.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking, also in its helpers")]
 
 use std::fs;
 use std::path::Path;
 
-/// The checked-in files, one per package of `proto/`.
-const GENERATED: &[&str] = &["cairn.peer.v1.rs"];
+use prost::Message as _;
+use tonic_prost_build::{Builder, configure};
+
+const CRATES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const PROTO: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../proto");
 
 #[test]
 fn generated_code_is_current() {
-    let krate = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let proto = krate.join("../../proto");
-    let fresh = Path::new(env!("CARGO_TARGET_TMPDIR")).join("generated");
+    generate("rpc", "peer", configure().bytes("."));
+    let with_json = "#[derive(serde::Serialize, serde::Deserialize)] #[serde(default)]";
+    let mut messages = configure().build_client(false).build_server(false).message_attribute(".", with_json);
+    let mut described = protox::compile(["admin.proto"], [PROTO]).unwrap();
+    for message in described.file[0].message_type.iter().filter(|message| message.name().ends_with("Request")) {
+        // A misspelled `dry_run` must not be ignored.
+        messages = messages.message_attribute(message.name(), "#[serde(deny_unknown_fields)]");
+    }
+    generate("api", "admin", messages);
+    generate("admin", "admin", configure().extern_path(".cairn.admin.v1", "::api"));
+    described.file[0].source_code_info = None;
+    compare("admin", "descriptors.bin", &described.encode_to_vec());
+}
+
+fn generate(krate: &str, package: &str, builder: Builder) {
+    let fresh = Path::new(env!("CARGO_TARGET_TMPDIR")).join("generated").join(krate);
     fs::create_dir_all(&fresh).unwrap();
-    let files = protox::compile(["peer.proto"], [&proto]).unwrap();
-    tonic_prost_build::configure().bytes(".").build_transport(false).out_dir(&fresh).compile_fds(files).unwrap();
-    for name in GENERATED {
-        let (new, old) = (fs::read_to_string(fresh.join(name)).unwrap(), krate.join("src/generated").join(name));
-        if std::env::var_os("BLESS").is_some() {
-            fs::write(&old, &new).unwrap();
-        }
-        let current = fs::read_to_string(&old).unwrap_or_default() == new;
-        assert!(current, "{name} is not what proto/ says: run `cargo xtask proto`");
+    let files = protox::compile([format!("{package}.proto")], [PROTO]).unwrap();
+    builder.build_transport(false).out_dir(&fresh).compile_fds(files).unwrap();
+    let name = format!("cairn.{package}.v1.rs");
+    compare(krate, &name, &fs::read(fresh.join(&name)).unwrap());
+}
+
+fn compare(krate: &str, name: &str, new: &[u8]) {
+    let path = Path::new(CRATES).join(krate).join("src/generated").join(name);
+    if fs::read(&path).unwrap_or_default() != new {
+        assert!(
+            std::env::var_os("BLESS").is_some(),
+            "{krate}: {name} is not what proto/ says: run `cargo xtask proto`"
+        );
+        fs::write(&path, new).unwrap();
     }
 }

@@ -154,7 +154,7 @@ pub(crate) async fn serve_each<F: Future<Output = ()> + 'static>(
                     drop(place);
                 }));
             }
-            Ok(Socket::Unix(..) | Socket::Pipe(_)) => unreachable!("these are ports of TCP"),
+            Ok(Socket::Unix(..) | Socket::Pipe(..)) => unreachable!("these are ports of TCP"),
             Err(error) => tokio::time::sleep(Acceptor::pause_after(&error).unwrap_or_default()).await,
         }
     }

@@ -1,21 +1,46 @@
 //! Replaces the process by a new one with the same flags, as a restart by hand does.
 
-use std::env;
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
+use std::{env, fs, io};
 
 use anyhow::anyhow;
+
+/// The program that runs, also after its file has been replaced.
+pub(crate) const RUNNING: &str = "/proc/self/exe";
+
+/// Where the program was at the first call. An upgrade puts the new one there.
+pub(crate) fn installed() -> &'static Path {
+    static PATH: OnceLock<PathBuf> = OnceLock::new();
+    PATH.get_or_init(|| env::current_exe().unwrap_or_else(|_| "cairn-server".into()))
+}
+
+/// Whether another program has been installed since the start.
+pub(crate) fn is_replaced() -> bool {
+    let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.ino(), file.mtime(), file.size()));
+    identity(installed()).zip(identity(Path::new(RUNNING))).is_some_and(|(installed, running)| installed != running)
+}
+
+/// Makes sure that the installed program runs on this machine, and will find its configuration.
+pub(crate) fn check() -> io::Result<()> {
+    if env::args_os().any(|argument| argument == "-") {
+        return Err(io::Error::other("it had its configuration from standard input: start it again by hand"));
+    }
+    let why = match Command::new(installed()).arg("--version").output() {
+        Ok(output) if output.status.success() => return Ok(()),
+        Ok(output) => output.status.to_string(),
+        Err(why) => why.to_string(),
+    };
+    Err(io::Error::other(format!("{}: {why}", installed().display())))
+}
 
 /// Returns only if that is not possible.
 pub(crate) fn start() -> anyhow::Error {
     let mut arguments = env::args_os();
     let name = arguments.next().unwrap_or_else(|| "cairn-server".into());
-    let arguments: Vec<_> = arguments.collect();
-    if arguments.iter().any(|argument| argument == "-") {
-        return anyhow!("the server has to start anew, but had its configuration from standard input: start it again");
-    }
-    match env::current_exe() {
-        Ok(program) => anyhow!("starting anew: {}", Command::new(program).arg0(name).args(arguments).exec()),
-        Err(why) => anyhow!("starting anew: the program is not found: {why}"),
-    }
+    let why = check().err().unwrap_or_else(|| Command::new(installed()).arg0(name).args(arguments).exec());
+    anyhow!("the server cannot start anew: {why}")
 }

@@ -1,6 +1,8 @@
 //! `--import`: sends the keys of a file, or of a running server, to a running server or cluster.
 
+use std::env;
 use std::io::{self, Write};
+use std::os::unix::ffi::OsStringExt as _;
 
 use anyhow::anyhow;
 use import::{Origin, Pass, Progress, Report, SourceOptions, Step, Target};
@@ -9,6 +11,10 @@ use raft::Clock;
 
 use crate::clock::SystemClock;
 use crate::connector::{Connector, login};
+
+/// The variables with the login for a source whose URL has none.
+pub(crate) const SOURCE_USER: &str = "IMPORT_USER";
+pub(crate) const SOURCE_PASSWORD: &str = "IMPORT_PASSWORD";
 
 /// How often it says how far it is.
 const SAY_EVERY_NS: u64 = 2_000_000_000;
@@ -24,6 +30,10 @@ pub(crate) fn import(import: Import) -> anyhow::Result<String> {
     let file = match from {
         ImportFrom::File(file) => file,
         ImportFrom::Server { address, user, password } => {
+            let (user, password) = match env::var_os(SOURCE_PASSWORD) {
+                Some(given) if password.is_empty() => (env::var(SOURCE_USER).unwrap_or(user), given.into_vec()),
+                _ => (user, password),
+            };
             let origin =
                 Origin { address, user, password, connect: &connect, pause: &|time| connector.pause(time), follows };
             return copy(&origin, &target);

@@ -47,7 +47,7 @@ impl Platform for Production {
     type Socket = Socket;
 
     fn pipe(end: DuplexStream) -> Socket {
-        Socket::Pipe(end)
+        Socket::Pipe(end, Box::default())
     }
 }
 

@@ -11,13 +11,14 @@ use node::config::{Config, Loaded, Settings};
 
 use crate::acceptor::{Acceptor, Ports};
 use crate::audit::AuditLog;
+use crate::operators::OperatorPorts;
 use crate::platform::{Production, StoreOptions};
 use crate::signals::Signals;
 use crate::stream::Socket;
 use crate::telemetry::{BANNER, Log};
 use crate::tls::Tls;
 use crate::{
-    alone, anew, data_files, files, http, limits, listen, members, platform, sentinel_port, supervisor, unix_socket,
+    alone, anew, data_files, files, limits, listen, members, platform, sentinel_port, supervisor, unix_socket,
 };
 
 /// The reply to a remote client in protected mode, in Valkey's words.
@@ -34,6 +35,8 @@ const PROTECTED: &str = "DENIED Running in protected mode because protected mode
 /// Serves until a signal asks it to stop. An error is one line for the operator.
 pub(crate) fn serve(loaded: Loaded, store_options: StoreOptions) -> anyhow::Result<()> {
     let Loaded { mut settings, file, sets_durability, sets_appendonly, mut notes } = loaded;
+    // BEFORE an upgrade can replace the file.
+    anew::installed();
     files::make_absolute(&mut settings)?;
     notes.extend(limits::fit_clients(&mut settings)?);
     let file = file.map(std::path::absolute).transpose().context("finding the place of the configuration file")?;
@@ -70,7 +73,7 @@ fn run(
     runtime.block_on(async {
         let mut signals = Signals::new(log, tls.clone(), audit.clone())?;
         let clients = listen_to_clients(&settings)?;
-        let pages = Ports::of(listen::on(&settings, "http-port", settings.http_port)?, settings.tls.http);
+        let operators = OperatorPorts::open(&settings)?;
         let asked_as_sentinel =
             Ports::of(listen::on(&settings, "sentinel-port", settings.sentinel_port)?, settings.tls.sentinel);
         let (unix, _unix_file) = unix_socket::open(&settings)?.unzip();
@@ -82,6 +85,7 @@ fn run(
         sentinel_port::start(asked_as_sentinel, config, &node).context("starting the thread for Sentinel clients")?;
         // Nobody is served before it is known whether there are files to load.
         node.loading().hold();
+        operators.serve(config, &node).context("starting the thread for operators")?;
         let unix = unix.map(|listener| Ok::<_, anyhow::Error>((listener, files::absolute(&settings.unixsocket)?)));
         let mut acceptor = Acceptor::new(clients, unix.transpose()?)?;
         let entrance = Entrance { config, node: &node, audit: &audit };
@@ -94,13 +98,12 @@ fn run(
             why = node.failure() => bail!(why),
             () = accept(&mut acceptor, &tls, &entrance) => pending().await,
             () = tls.tend() => pending().await,
-            () = http::serve(pages, config, &node) => pending().await,
             why = load_and_greet(&node, config, sets_appendonly, left_at) => ("files cannot be loaded", Some(why)),
         };
         drop(acceptor);
         alone::at_stop(&settings, node.starts_anew())?;
         tracing::info!("{reason}: stopping");
-        supervisor::tell(settings.supervised, "STOPPING=1");
+        supervisor::tell(settings.supervised, if node.starts_anew().is_some() { "RELOADING=1" } else { "STOPPING=1" });
         tokio::select! {
             biased;
             () = async {
@@ -249,7 +252,7 @@ impl Entrance<'_> {
                 let _ = listen::keep_alive(stream, settings.tcp_keepalive_seconds);
                 kept_out(&settings, self.node.needs_login(), client.ip())
             }
-            Socket::Unix(..) | Socket::Pipe(_) => None,
+            Socket::Unix(..) | Socket::Pipe(..) => None,
         };
         let (client, own) = socket.addresses();
         if why.is_some() {

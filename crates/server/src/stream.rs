@@ -18,8 +18,17 @@ pub(crate) enum Socket {
     Tls(std::net::TcpStream, SocketAddr, Option<&'static str>),
     /// From a program on this machine, through the socket with this path.
     Unix(std::os::unix::net::UnixStream, String),
-    /// From the node itself, for a client that another node may have taken.
-    Pipe(DuplexStream),
+    /// From the node itself: for an operator, or for a client that another node may have taken.
+    Pipe(DuplexStream, Box<Certified>),
+}
+
+/// What the certificate of the client behind a pipe says.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Certified {
+    /// The users whom it names.
+    pub(crate) users: Vec<String>,
+    /// Its own name.
+    pub(crate) name: String,
 }
 
 /// A connection that a runtime serves.
@@ -27,7 +36,7 @@ pub(crate) enum Stream {
     Tcp(tokio::net::TcpStream),
     Tls(Box<Secured>),
     Unix(tokio::net::UnixStream),
-    Pipe(DuplexStream),
+    Pipe(DuplexStream, Box<Certified>),
 }
 
 impl Socket {
@@ -38,7 +47,7 @@ impl Socket {
                 (client.to_string(), stream.local_addr().map_or_else(|_| String::new(), |own| own.to_string()))
             }
             Self::Unix(_, path) => (format!("{path}:0"), format!("{path}:0")),
-            Self::Pipe(_) => Default::default(),
+            Self::Pipe(..) => Default::default(),
         }
     }
 }
@@ -48,7 +57,7 @@ impl Write for Socket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Tcp(stream, _) => stream.write(bytes),
-            Self::Tls(..) | Self::Pipe(_) => Err(io::ErrorKind::WouldBlock.into()),
+            Self::Tls(..) | Self::Pipe(..) => Err(io::ErrorKind::WouldBlock.into()),
             Self::Unix(stream, _) => stream.write(bytes),
         }
     }
@@ -69,7 +78,7 @@ impl node::Socket for Socket {
                 stream.set_nonblocking(true)?;
                 tokio::net::UnixStream::from_std(stream).map(Stream::Unix)
             }
-            Self::Pipe(end) => Ok(Stream::Pipe(end)),
+            Self::Pipe(end, certified) => Ok(Stream::Pipe(end, certified)),
         }
     }
 
@@ -88,14 +97,16 @@ impl node::Socket for Socket {
     fn certified_users(stream: &Stream) -> &[String] {
         match stream {
             Stream::Tls(stream) => stream.names(),
-            Stream::Tcp(_) | Stream::Unix(_) | Stream::Pipe(_) => &[],
+            Stream::Pipe(_, certified) => &certified.users,
+            Stream::Tcp(_) | Stream::Unix(_) => &[],
         }
     }
 
     fn certificate_name(stream: &Stream) -> &str {
         match stream {
             Stream::Tls(stream) => stream.certificate(),
-            Stream::Tcp(_) | Stream::Unix(_) | Stream::Pipe(_) => "",
+            Stream::Pipe(_, certified) => &certified.name,
+            Stream::Tcp(_) | Stream::Unix(_) => "",
         }
     }
 
@@ -110,7 +121,7 @@ impl AsyncRead for Stream {
             Self::Tcp(stream) => Pin::new(stream).poll_read(cx, buffer),
             Self::Tls(stream) => Pin::new(stream).poll_read(cx, buffer),
             Self::Unix(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Self::Pipe(end) => Pin::new(end).poll_read(cx, buffer),
+            Self::Pipe(end, _) => Pin::new(end).poll_read(cx, buffer),
         }
     }
 }
@@ -121,7 +132,7 @@ impl AsyncWrite for Stream {
             Self::Tcp(stream) => Pin::new(stream).poll_write(cx, bytes),
             Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
             Self::Unix(stream) => Pin::new(stream).poll_write(cx, bytes),
-            Self::Pipe(end) => Pin::new(end).poll_write(cx, bytes),
+            Self::Pipe(end, _) => Pin::new(end).poll_write(cx, bytes),
         }
     }
 
@@ -134,7 +145,7 @@ impl AsyncWrite for Stream {
             Self::Tcp(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
             Self::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
             Self::Unix(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
-            Self::Pipe(end) => Pin::new(end).poll_write_vectored(cx, parts),
+            Self::Pipe(end, _) => Pin::new(end).poll_write_vectored(cx, parts),
         }
     }
 
@@ -145,7 +156,7 @@ impl AsyncWrite for Stream {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             // Neither type buffers anything.
-            Self::Tcp(_) | Self::Unix(_) | Self::Pipe(_) => Poll::Ready(Ok(())),
+            Self::Tcp(_) | Self::Unix(_) | Self::Pipe(..) => Poll::Ready(Ok(())),
             Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
@@ -155,7 +166,7 @@ impl AsyncWrite for Stream {
             Self::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Unix(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Pipe(end) => Pin::new(end).poll_shutdown(cx),
+            Self::Pipe(end, _) => Pin::new(end).poll_shutdown(cx),
         }
     }
 }

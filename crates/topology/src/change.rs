@@ -12,7 +12,8 @@ use std::sync::Arc;
 use slot::SlotSet;
 
 use crate::{
-    ClusterId, Ending, Endpoint, Group, MoveId, NewMove, NodeId, OperationState, ReplicaId, ShardId, Standing,
+    ClusterId, Ending, Endpoint, Group, MoveId, NewMove, NodeId, OperationKind, OperationState, ReplicaId, ShardId,
+    Standing,
 };
 
 /// One change of the topology. [`Refusal`](crate::Refusal) lists the reasons for refusing one.
@@ -196,10 +197,12 @@ pub enum Change {
         /// The numbers of the moves. Unknown ones are ignored.
         numbers: Vec<u64>,
     },
-    /// Begins to free a node: see [`Operation`](crate::Operation).
-    Drain {
+    /// Begins an [`Operation`](crate::Operation).
+    BeginOperation {
         /// The name of the operation.
         id: MoveId,
+        /// What it does.
+        kind: OperationKind,
         /// The node.
         node: NodeId,
         /// Whether the other nodes may be too few for all copies.
@@ -207,12 +210,16 @@ pub enum Change {
         /// The time, in ms since 1970.
         at_ms: u64,
     },
-    /// Ends an operation. Ignored if it is over.
-    EndOperation {
+    /// Ends an operation, or says how a job goes on. Ignored if it is over.
+    UpdateOperation {
         /// The operation.
         id: MoveId,
-        /// Done or cancelled.
+        /// Its new state.
         state: OperationState,
+        /// For a job: who does it from now on.
+        node: NodeId,
+        /// Its new note.
+        note: String,
         /// The time, in ms since 1970.
         at_ms: u64,
     },

@@ -61,7 +61,7 @@ pub use ids::{ClusterId, Group, NodeId, ReplicaId, ShardId};
 pub use member::{Endpoint, Node, Replica, Standing};
 pub use membership::{Members, Step, next_step};
 pub use moves::{Ending, Move, MoveEnd, MoveId, MovePhase, NewMove};
-pub use operations::{Operation, OperationState, Remaining, next_steps};
+pub use operations::{Operation, OperationKind, OperationState, Remaining, balance, next_steps};
 pub use placement::{LIVE_WITHIN_MS, Liveness, QUIET_MS, plan, promote, release};
 pub use places::{Risk, pair};
 pub use refusal::Refusal;

@@ -136,6 +136,16 @@ impl Move {
         self.source.shard == shard || self.target.shard == shard
     }
 
+    /// Its state, in the words for operations.
+    pub fn state_name(&self) -> &'static str {
+        match self.phase {
+            MovePhase::Moved => "done",
+            _ if self.is_under_way() => "running",
+            _ if self.reason.is_empty() => "cancelled",
+            _ => "failed",
+        }
+    }
+
     /// Whether the source copies the keys.
     pub fn is_running(&self) -> bool {
         self.phase == MovePhase::Running

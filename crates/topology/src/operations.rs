@@ -3,17 +3,26 @@
 //! ```text
 //! Running ---> Done ---> Left         the node is gone
 //!    |           |
-//!    `-----------`-----> Cancelled
+//!    |-----------`-----> Cancelled
+//!    `-----------------> Failed
 //! ```
 //!
 //! A *drain* frees a node: its slots go to other masters unless a replica takes them over, and other nodes get its votes. Then
 //! the node can leave and nobody notices. Until it has left, or the drain is cancelled, it gets no new replicas.
 //!
+//! A *job* is a backup or an import: the node of the operation does it, and notes here how far it is.
+//!
 //! [`next_steps`] says what an operation needs next. The leader of the meta group calls it from time to time and proposes the
 //! result, as it does with the plan of replicas.
 
+mod balance;
+
+use std::fmt;
+
+pub use balance::balance;
 use slot::SlotSet;
 
+use crate::moves::REASON_BYTES_MAX;
 use crate::{
     Change, Group, Move, MoveEnd, MoveId, MovePhase, NewMove, NodeId, Replica, Shard, ShardId, Standing, Topology,
 };
@@ -21,33 +30,87 @@ use crate::{
 /// The pause before slots that have not arrived are sent again.
 const AGAIN_AFTER_MS: u64 = 10_000;
 
+/// The most slots of a move that a rebalance begins. More would show no progress for a long time.
+const SLOTS_AT_ONCE: usize = 512;
+
+/// What an operation does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OperationKind {
+    /// Frees its node.
+    Drain,
+    /// Frees its node, and then forgets it.
+    Remove,
+    /// The same after another node has got its place.
+    Replace,
+    /// Gives all masters the same number of slots.
+    Rebalance,
+    /// Its node writes a backup.
+    Backup,
+    /// Its node copies the keys of another server.
+    Import,
+}
+
+impl OperationKind {
+    /// In the order of their numbers in changes and snapshots.
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Drain, Self::Remove, Self::Replace, Self::Rebalance, Self::Backup, Self::Import];
+
+    /// Its name for clients.
+    pub const fn name(self) -> &'static str {
+        ["drain", "remove", "replace", "rebalance", "backup", "import"][self as usize]
+    }
+
+    /// Whether it frees its node.
+    pub const fn drains(self) -> bool {
+        matches!(self, Self::Drain | Self::Remove | Self::Replace)
+    }
+
+    /// Whether its node does the work.
+    pub const fn is_job(self) -> bool {
+        matches!(self, Self::Backup | Self::Import)
+    }
+}
+
 /// What has become of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OperationState {
     /// It goes on.
     Running,
-    /// It is done: the node can leave.
+    /// It is done. A node that is drained can leave.
     Done,
     /// The node has left the cluster.
     Left,
     /// Somebody has ended it, and it has no effect any more.
     Cancelled,
+    /// It cannot be done. Its note says why.
+    Failed,
 }
 
 impl OperationState {
-    /// Whether it has no effect any more.
-    pub const fn is_over(self) -> bool {
-        matches!(self, Self::Left | Self::Cancelled)
+    /// Its name for clients.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Done | Self::Left => "done",
+            Self::Cancelled => "cancelled",
+            Self::Failed => "failed",
+        }
     }
 }
 
-/// A drain of a node.
+/// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
     /// Its name for clients.
     pub id: MoveId,
-    /// The node that is to be free.
+    /// What it does.
+    pub kind: OperationKind,
+    /// The node that is to be free, or that does the job. For a rebalance, the one that was asked.
     pub node: NodeId,
+    /// [`Remaining::work`] at its beginning.
+    pub work: u64,
+    /// How far a job is, or why the operation has failed.
+    pub note: String,
     /// What has become of it.
     pub state: OperationState,
     /// When it began, in ms since 1970.
@@ -56,7 +119,24 @@ pub struct Operation {
     pub changed_ms: u64,
 }
 
-/// What a node that is drained still has.
+impl Operation {
+    /// Whether it has no effect any more.
+    pub const fn is_over(&self) -> bool {
+        match self.state {
+            OperationState::Running => false,
+            OperationState::Done => !self.kind.drains(),
+            _ => true,
+        }
+    }
+
+    /// The change that gives it this state and note. A long note is cut.
+    pub fn update(&self, state: OperationState, note: &str, at_ms: u64) -> Change {
+        let note = note[..note.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
+        Change::UpdateOperation { id: self.id, state, node: self.node, note, at_ms }
+    }
+}
+
+/// What a node that is drained still has; for a rebalance, the slots that have to move.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Remaining {
     /// Slots that no replica can take over.
@@ -69,11 +149,39 @@ pub struct Remaining {
 
 impl Remaining {
     const fn is_nothing(self) -> bool {
-        self.slots == 0 && !self.leads && self.votes == 0
+        self.work() == 0
+    }
+
+    /// How many slots, leaderships and votes these are.
+    pub const fn work(self) -> u64 {
+        (self.slots + self.leads as usize + self.votes) as u64
+    }
+}
+
+/// What an operation waits for.
+impl fmt::Display for Remaining {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let waits_for = [
+            (self.slots > 0).then(|| format!("slots to move: {}", self.slots)),
+            (self.leads && self.slots == 0).then(|| "a replica to become the master".to_owned()),
+            (self.votes > 0).then(|| format!("votes to be taken over: {}", self.votes)),
+        ];
+        f.write_str(&waits_for.into_iter().flatten().collect::<Vec<_>>().join(", "))
     }
 }
 
 impl Topology {
+    /// What an operation still has to do.
+    pub fn remaining_of(&self, operation: &Operation) -> Remaining {
+        match (operation.state, operation.kind) {
+            (OperationState::Running, OperationKind::Rebalance) => {
+                Remaining { slots: balance(self).iter().map(|(slots, ..)| slots.len()).sum(), ..Remaining::default() }
+            }
+            (OperationState::Running, kind) if kind.drains() => self.remaining(operation.node),
+            _ => Remaining::default(),
+        }
+    }
+
     /// What a node still has that others have to take over.
     pub fn remaining(&self, node: NodeId) -> Remaining {
         let Some((home, shard)) = self.node(node).and_then(|known| Some((known.home, self.shard(known.home)?))) else {
@@ -127,31 +235,64 @@ impl Topology {
 pub fn next_steps(topology: &Topology, now_ms: u64, draw: &mut dyn FnMut() -> MoveId) -> Vec<Vec<Change>> {
     let mut commands = Vec::new();
     for operation in topology.operations().iter().filter(|known| known.state == OperationState::Running) {
-        let remaining = topology.remaining(operation.node);
-        if remaining.is_nothing() {
-            commands.push(vec![Change::EndOperation { id: operation.id, state: OperationState::Done, at_ms: now_ms }]);
-        }
-        let Some(home) = topology.node(operation.node).map(|known| known.home).filter(|_| remaining.slots > 0) else {
-            continue;
+        let moves = match (ending(topology, operation, now_ms), operation.kind) {
+            (Some(end), _) => {
+                commands.push(vec![end]);
+                continue;
+            }
+            (None, OperationKind::Rebalance) if topology.moves().is_empty() => {
+                // The highest first, so that the slots of both ends stay in one piece.
+                let last = |slots: SlotSet| slots.iter().skip(slots.len().saturating_sub(SLOTS_AT_ONCE)).collect();
+                balance(topology).into_iter().map(|(slots, source, target)| (last(slots), source, target)).collect()
+            }
+            (None, kind) if kind.drains() => moves_of_drain(topology, operation.node, now_ms).unwrap_or_default(),
+            _ => continue,
         };
-        let Some(shard) = topology.shard(home) else { continue };
-        let has_failed = |known: &Move| {
-            let is_undone = matches!(known.phase, MovePhase::Undone { .. });
-            is_undone && known.source.shard == home && now_ms < known.changed_ms.saturating_add(AGAIN_AFTER_MS)
-        };
-        if topology.past_moves().iter().any(|known| has_failed(known)) {
-            continue;
-        }
-        let mut slots = shard.open_slots();
-        topology.moves_of(home).for_each(|known| slots.subtract(&known.slots));
-        let source = MoveEnd { shard: home, node: operation.node };
-        for (target, node, slots) in topology.hand_out(home, &slots) {
-            let target = MoveEnd { shard: target, node };
+        for (slots, source, target) in moves {
             let new = NewMove { id: draw(), slots, source, target, by_hand: false, at_ms: now_ms };
             commands.push(vec![Change::BeginMove(Box::new(new))]);
         }
     }
     commands
+}
+
+/// The change that ends a running operation, if its time has come.
+fn ending(topology: &Topology, operation: &Operation, now_ms: u64) -> Option<Change> {
+    let is_done = topology.remaining_of(operation).is_nothing();
+    match operation.kind {
+        OperationKind::Drain | OperationKind::Rebalance if is_done => {
+            Some(operation.update(OperationState::Done, "", now_ms))
+        }
+        OperationKind::Remove | OperationKind::Replace if is_done => Some(Change::Forget { node: operation.node }),
+        OperationKind::Rebalance => {
+            let mut own = topology.past_moves().iter().filter(|known| known.began_ms >= operation.began_ms);
+            let failed = own.find(|known| !known.reason.is_empty())?;
+            Some(operation.update(OperationState::Failed, &failed.reason, now_ms))
+        }
+        _ => None,
+    }
+}
+
+/// The moves that a drain can begin now.
+fn moves_of_drain(topology: &Topology, node: NodeId, now_ms: u64) -> Option<Vec<(SlotSet, MoveEnd, MoveEnd)>> {
+    let home = topology.node(node)?.home;
+    let has_failed = |known: &Move| {
+        let is_undone = matches!(known.phase, MovePhase::Undone { .. });
+        is_undone && known.source.shard == home && now_ms < known.changed_ms.saturating_add(AGAIN_AFTER_MS)
+    };
+    if topology.has_heir(node, home) || topology.past_moves().iter().any(|known| has_failed(known)) {
+        return None;
+    }
+    let mut slots = topology.shard(home)?.open_slots();
+    topology.moves_of(home).for_each(|known| slots.subtract(&known.slots));
+    let source = MoveEnd { shard: home, node };
+    Some(
+        topology
+            .hand_out(home, &slots)
+            .into_iter()
+            .map(|(shard, node, slots)| (slots, source, MoveEnd { shard, node }))
+            .collect(),
+    )
 }
 
 #[cfg(test)]

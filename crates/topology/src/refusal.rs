@@ -72,6 +72,8 @@ pub enum Refusal {
     FunctionsTooLarge,
     /// The slot is on its way to another shard.
     SlotMoves(Slot),
+    /// This operation has to end first.
+    OperationRuns(crate::MoveId),
     /// Too many moves are not over yet.
     TooManyMoves,
     /// The users have this version now, not the one before the version of the change: read them and try again.
@@ -93,6 +95,7 @@ impl fmt::Display for Refusal {
             Self::SlotMoves(slot) => return write!(f, "slot {slot} is being moved"),
             Self::SlotsOverlap(slot) => return write!(f, "both clusters have slot {slot}"),
             Self::TooFewNodes(left) => return write!(f, "only {left} other nodes are left"),
+            Self::OperationRuns(id) => return write!(f, "operation {id} is running"),
             Self::UnknownNode(node) => return write!(f, "no node {node}"),
             Self::FunctionsChanged(version) => {
                 return write!(f, "the functions have changed: they have version {version}");

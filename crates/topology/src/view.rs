@@ -10,8 +10,8 @@ use std::sync::Arc;
 use slot::{SLOT_COUNT, Slot, SlotSet};
 
 use crate::{
-    ClusterId, Endpoint, Functions, Leader, Move, NODES_MAX, NodeId, Operation, OperationState, Remaining, Shard,
-    ShardId, Standing, Topology,
+    ClusterId, Endpoint, Functions, Leader, Move, NODES_MAX, NodeId, Operation, Remaining, Shard, ShardId, Standing,
+    Topology,
 };
 
 /// Newer knowledge than that of the topology: leaders that have announced themselves, and nodes that do not answer.
@@ -196,11 +196,8 @@ impl View {
         let coverage = coverage(&nodes, &shards, &slots);
         let (cluster, version, functions) = (topology.cluster(), topology.version(), topology.functions().clone());
         let moves = topology.past_moves().iter().chain(topology.moves()).cloned().collect();
-        let remaining = |known: &Operation| match known.state {
-            OperationState::Running => topology.remaining(known.node),
-            _ => Remaining::default(),
-        };
-        let operations = topology.operations().iter().map(|known| (Arc::clone(known), remaining(known))).collect();
+        let operations =
+            topology.operations().iter().map(|known| (Arc::clone(known), topology.remaining_of(known))).collect();
         let current_epoch = topology.current_epoch();
         Self { cluster, version, current_epoch, nodes, shards, slots, coverage, functions, moves, operations }
     }

@@ -20,7 +20,10 @@ const DOCKERFILE: &str = "deploy/Dockerfile";
 /// What the last stage of the Dockerfile takes from a registry or an earlier stage, each with its replacement.
 const REPLACED: [(&str, &str); 2] = [
     ("FROM debian:bookworm-slim\n", "FROM cairn-base\n"),
-    ("COPY --from=build /cairn/target/release/cairn-server ", "COPY cairn-server "),
+    (
+        "COPY --from=build /cairn/target/release/cairn-server /cairn/target/release/cairn-admin ",
+        "COPY cairn-server cairn-admin ",
+    ),
 ];
 
 /// Installs Debian into the folder `$0`, and makes it the image `$1`. The folder is in memory, because dpkg syncs every
@@ -57,8 +60,9 @@ pub(crate) fn image(tree: &Tree, words: &[&str]) -> Outcome {
     for file in ["deploy/entrypoint.sh", "deploy/image.conf"] {
         fs::copy(tree.root().join(file), context.join(file)).map_err(failed)?;
     }
-    let stripped = context.join("cairn-server");
-    expect_success(Command::new("strip").arg("-o").arg(&stripped).arg(&program))?;
+    for (name, built) in [("cairn-admin", program.with_file_name("cairn-admin")), ("cairn-server", program)] {
+        expect_success(Command::new("strip").arg("-o").arg(context.join(name)).arg(built))?;
+    }
     let text = fs::read_to_string(tree.root().join(DOCKERFILE)).map_err(failed)?;
     fs::write(context.join("Dockerfile"), last_stage(&text)?).map_err(failed)?;
     expect_success(Command::new("docker").args(["build", "--quiet", "--tag", IMAGE]).arg(&context))

@@ -17,6 +17,7 @@ mod fix;
 mod image;
 mod jepsen;
 mod mutants;
+mod release;
 mod setup;
 mod sim;
 mod stage;
@@ -43,6 +44,8 @@ usage: cargo xtask <chore>
                       --tls        TLS between the nodes, and for clients 100 above; with an authority of its own
   image [--binary PATH]
                     the container image `cairn`, from the program that was built last, without a registry
+  release [--binary PATH]
+                    the archive, the Debian package and the image, with their checksums, in target/dist
   sim [options]     simulated nodes
                       --cluster    six that form a cluster; without it, one shard
                       --moves      a cluster whose slots move all the time
@@ -106,6 +109,7 @@ fn run(words: &[&str]) -> Outcome {
         ["test"] => verify::test(&tree),
         ["cluster", options @ ..] => cluster::cluster(&tree, options),
         ["image", options @ ..] => image::image(&tree, options),
+        ["release", options @ ..] => release::release(&tree, options),
         ["sim", options @ ..] => sim::sim(&tree, options),
         ["diff", options @ ..] => diff::diff(&tree, options),
         ["jepsen", options @ ..] => jepsen::jepsen(&tree, options),

@@ -74,6 +74,7 @@ pub(crate) const FAMILY: Family = Family {
         ("CLUSTER|OPERATIONS", "an operator's; in `cluster::drained`"),
         ("HOTKEYS", "Redis 8.6; in `redis_rs`"),
         ("SHARDCOPY", "what a backup asks for; in `backup`"),
+        ("ADMIN", "the admin API; in `admin`"),
         ("SHARDJOIN", "between servers of Cairn; in `sentinel`"),
     ],
     ..Family::NONE

@@ -63,6 +63,7 @@ enum Topic {
     Cluster,
     Flush,
     Shutdown,
+    Admin,
     Command,
 }
 
@@ -75,6 +76,9 @@ impl Topic {
             "FAILOVER" | "REPLICAOF" | "SLAVEOF" => Self::Cluster,
             "FLUSHALL" | "FLUSHDB" => Self::Flush,
             "SHUTDOWN" => Self::Shutdown,
+            _ if matches!(spec.handler, Handler::Node(commands::NodeCommand::Admin(call)) if !call.only_reads()) => {
+                Self::Admin
+            }
             _ if matches!(spec.handler, Handler::Cluster(_)) && spec.flags.contains(Flags::ADMIN) => Self::Cluster,
             _ => Self::Command,
         }
@@ -87,6 +91,7 @@ impl Topic {
             Self::Cluster => "cluster",
             Self::Flush => "flush",
             Self::Shutdown => "shutdown",
+            Self::Admin => "admin",
             Self::Command => "command",
         }
     }
@@ -271,6 +276,10 @@ impl<P: Platform> Session<P> {
             Topic::Users => line.list("names", words(2)),
             Topic::Cluster if spec.container_name().is_some() => line.list("arguments", words(2)),
             Topic::Cluster | Topic::Flush | Topic::Shutdown => line.list("arguments", words(1)),
+            Topic::Admin => {
+                let fields = super::admin::noted(arguments.get(2).unwrap_or_default());
+                line.list("arguments", fields.iter().map(String::as_bytes))
+            }
             Topic::Command => line.list("keys", names_of_keys(spec, arguments)),
         })
     }

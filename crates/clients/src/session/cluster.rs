@@ -13,7 +13,7 @@ use raft::Clock;
 use resp::{Arguments, Reply};
 use shard::Replica;
 use slot::{Slot, SlotSet};
-use topology::{Change, MoveEnd, MovePhase, OperationState, Refusal, ReplicaId};
+use topology::{Change, MoveEnd, MovePhase, OperationKind, OperationState, Refusal, ReplicaId};
 
 use super::transaction::Transaction;
 use super::{Deferred, Exchange, Next, Session};
@@ -97,11 +97,10 @@ impl<P: Platform> Session<P> {
             }
             Action::Drain { node, force } => {
                 let (id, at_ms) = (self.node.membership.draw_move_id(), self.node.clock.wall_ms());
-                propose(vec![Change::Drain { id, node, force, at_ms }], Answer::Ok)
+                propose(vec![Change::BeginOperation { id, kind: OperationKind::Drain, node, force, at_ms }], Answer::Ok)
             }
-            Action::CancelDrain(id) => {
-                let (state, at_ms) = (OperationState::Cancelled, self.node.clock.wall_ms());
-                propose(vec![Change::EndOperation { id, state, at_ms }], Answer::Ok)
+            Action::CancelOperation(known) => {
+                propose(vec![known.update(OperationState::Cancelled, "", self.node.clock.wall_ms())], Answer::Ok)
             }
             Action::Meet { ip, peer_port, .. } => ClusterWork::Meet(Meet::at(&ip, peer_port)),
             Action::Failover(mode @ (FailoverMode::HandOver | FailoverMode::Force)) => ClusterWork::Failover(mode),
@@ -249,8 +248,8 @@ impl<P: Platform> Session<P> {
             ClusterWork::Propose { changes, answer } => {
                 let gives = changes.iter().any(|change| matches!(change, Change::AddSlots { .. }));
                 let is_shown = |change: &Change| {
-                    use Change::{BeginMove, Drain, EndMove, EndOperation};
-                    matches!(change, BeginMove(_) | EndMove { .. } | Drain { .. } | EndOperation { .. })
+                    use Change::{BeginMove, BeginOperation, EndMove, UpdateOperation};
+                    matches!(change, BeginMove(_) | EndMove { .. } | BeginOperation { .. } | UpdateOperation { .. })
                 };
                 let moves = changes.iter().any(is_shown);
                 match self.propose(changes).await {

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use commands::{Migration, ShardCopyCommand};
+use commands::{AdminCommand, Migration, ShardCopyCommand};
 use config::Member;
 use shard::Replica;
 
@@ -114,6 +114,8 @@ pub(crate) enum Deferred {
     Publish,
     /// SYNC and PSYNC: the client reads the change feed until its connection ends.
     Feed(Box<FeedCall>),
+    /// ADMIN: the call, and its request.
+    Admin(AdminCommand, Vec<u8>),
     /// SHARDCOPY: the subcommand, and its arguments.
     ShardCopy(ShardCopyCommand, Vec<Vec<u8>>),
     /// MIGRATE: reads the keys, sends them to the other server and removes them here.

@@ -11,7 +11,7 @@ use raft::Clock;
 use resp::{Arguments, Reply};
 use shard::Replica;
 
-use super::{Deferred, Exchange, Next, Session, shard_copy};
+use super::{Deferred, Exchange, Next, Session, admin, shard_copy};
 use crate::facts::Facts;
 use crate::info::Asker;
 use crate::replication::Replication;
@@ -52,6 +52,8 @@ impl<P: Platform> Session<P> {
             NodeCommand::Acl(command) => return self.acl_command(command, arguments, reply),
             NodeCommand::Observe(command) => self.observe(command, arguments, reply),
             NodeCommand::ShardCopy(command) => return shard_copy::begin(command, arguments, reply),
+            NodeCommand::Admin(command) => return admin::begin(command, arguments, reply),
+            NodeCommand::AdminHelp => commands::write_help("ADMIN", reply),
             NodeCommand::ModuleHelp => commands::write_help("MODULE", reply),
             NodeCommand::ModuleList => reply.array(0),
             NodeCommand::ModuleChange => reply.error(MODULES_FORBIDDEN),
@@ -125,6 +127,9 @@ impl<P: Platform> Session<P> {
             Deferred::Script(slow) => self.finish_script(*slow, exchange).await,
             Deferred::ShardCopy(command, words) => {
                 Box::pin(self.copy_shard(command, &words, &mut exchange.reply)).await;
+            }
+            Deferred::Admin(command, request) => {
+                Box::pin(self.finish_admin(command, &request, &mut exchange.reply)).await
             }
             Deferred::Subscribe => self.node.membership.broadcast().listening.until_all_are_heard().await,
             Deferred::Publish => self.node.audience.room().await,

@@ -26,6 +26,9 @@ impl<P: Platform> Session<P> {
                 let (channel, message) = (arguments.get(1).unwrap_or_default(), arguments.get(2).unwrap_or_default());
                 let published = self.subscriptions.publish(channel, message, is_sharded);
                 reply.count(published.receiver_count);
+                if let Some(truth) = self.node.correct_sentinel(channel, message) {
+                    self.subscriptions.publish(channel, truth.as_bytes(), false);
+                }
                 if published.must_wait {
                     return Next::Deferred(Deferred::Publish);
                 }

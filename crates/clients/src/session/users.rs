@@ -57,13 +57,13 @@ pub(crate) enum UserChange {
 }
 
 /// What a change replies once it is made.
-enum Done {
+pub(super) enum Done {
     Ok,
     Count(usize),
 }
 
 impl UserChange {
-    fn apply(&self, users: &Users, settings: &config::Settings) -> Result<(Users, Done), String> {
+    pub(super) fn apply(&self, users: &Users, settings: &config::Settings) -> Result<(Users, Done), String> {
         let mut users = users.clone();
         let done = match self {
             Self::Set(name, rules) => {

@@ -20,7 +20,7 @@ impl Answer {
     /// Writes the reply for this result of [`Topology::apply_all`](topology::Topology::apply_all).
     pub fn write(self, result: Result<&[Outcome], Refusal>, reply: &mut Reply) {
         match (self, result) {
-            (_, Err(refusal)) => reply.error(line(refusal)),
+            (_, Err(refusal)) => reply.error(refusal_line(refusal)),
             (Self::Epoch, Ok([Outcome::Bumped(epoch)])) => reply.simple(format!("BUMPED {epoch}")),
             (Self::Epoch, Ok([Outcome::Still(epoch)])) => reply.simple(format!("STILL {epoch}")),
             (Self::Move(id), Ok(_)) => reply.bulk(id.to_string()),
@@ -31,7 +31,7 @@ impl Answer {
 }
 
 /// The error for a refusal, with the text of Redis if there is one.
-fn line(refusal: Refusal) -> String {
+pub fn refusal_line(refusal: Refusal) -> String {
     let text = match refusal {
         Refusal::SlotBusy(slot) => return format!("ERR Slot {slot} is already busy"),
         Refusal::SlotUnassigned(slot) => return format!("ERR Slot {slot} is already unassigned"),
@@ -40,6 +40,7 @@ fn line(refusal: Refusal) -> String {
             return format!("ERR Slot {slot} has keys on the node that served it: give it back, or delete them there");
         }
         Refusal::SlotMoves(slot) => return format!("ERR Slot {slot} is being moved: wait for that, or cancel it"),
+        Refusal::OperationRuns(id) => return format!("ERR Operation {id} is in the way: wait for it, or cancel it"),
         Refusal::TooManyMoves => "Too many slots are being moved one by one: wait for some of them",
         Refusal::TooFewNodes(0) => "No other node could take over: add one first",
         Refusal::TooFewNodes(left) => {

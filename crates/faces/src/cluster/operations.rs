@@ -2,21 +2,12 @@
 
 use commands::CommandError;
 use resp::{Arguments, Reply};
-use topology::{Move, MoveId, MovePhase, Operation, OperationState, Remaining};
+use topology::{Move, MoveId, Operation, Remaining};
 
 use super::arguments::{is, node_id, shown};
 use super::refused::Refused;
 use super::{Action, MoveOrder};
 use crate::face::Face;
-
-/// How the commands name a state.
-const fn word(state: OperationState) -> &'static str {
-    match state {
-        OperationState::Running => "running",
-        OperationState::Done | OperationState::Left => "done",
-        OperationState::Cancelled => "cancelled",
-    }
-}
 
 impl Face {
     /// CLUSTER DRAIN node-id [FORCE]
@@ -38,7 +29,7 @@ impl Face {
                 let moves = self.view().moves().iter().filter(|known| !known.by_hand);
                 let operations = self.view().operations();
                 reply.array(operations.len() + moves.clone().count());
-                operations.iter().for_each(|(known, remaining)| write_drain(known, *remaining, reply));
+                operations.iter().for_each(|(known, remaining)| write_operation(known, *remaining, reply));
                 moves.for_each(|known| write_move(known, reply));
                 Ok(Action::Replied)
             }
@@ -54,27 +45,22 @@ impl Face {
     fn cancel(&self, id: &str) -> Option<Action> {
         let is_it = |known: &MoveId| known.to_string() == id;
         if let Some((known, _)) = self.view().operations().iter().find(|(known, _)| is_it(&known.id)) {
-            return (!known.state.is_over()).then_some(Action::CancelDrain(known.id));
+            return (!known.is_over()).then(|| Action::CancelOperation(known.clone()));
         }
         let known = self.view().moves().iter().find(|known| is_it(&known.id) && known.is_under_way())?;
         Some(Action::Move(Box::new(MoveOrder { undo: vec![known.id], ..MoveOrder::default() })))
     }
 }
 
-fn write_drain(known: &Operation, remaining: Remaining, reply: &mut Reply) {
-    let waits_for = [
-        (remaining.slots > 0, format!("slots to move: {}", remaining.slots)),
-        (remaining.leads && remaining.slots == 0, "a replica to become the master".to_owned()),
-        (remaining.votes > 0, format!("votes to be taken over: {}", remaining.votes)),
-    ];
-    let waits_for: Vec<_> = waits_for.into_iter().filter(|(holds, _)| *holds).map(|(_, what)| what).collect();
+fn write_operation(known: &Operation, remaining: Remaining, reply: &mut Reply) {
+    let waits_for = if known.note.is_empty() { remaining.to_string() } else { known.note.clone() };
     write(
         &[
             ("id", known.id.to_string()),
-            ("operation", "drain".to_owned()),
+            ("operation", known.kind.name().to_owned()),
             ("node", known.node.to_string()),
-            ("state", word(known.state).to_owned()),
-            ("waits_for", waits_for.join(", ")),
+            ("state", known.state.name().to_owned()),
+            ("waits_for", waits_for),
         ],
         [known.began_ms, known.changed_ms],
         reply,
@@ -82,18 +68,13 @@ fn write_drain(known: &Operation, remaining: Remaining, reply: &mut Reply) {
 }
 
 fn write_move(known: &Move, reply: &mut Reply) {
-    let (state, waits_for) = match known.phase {
-        MovePhase::Moved => ("done", ""),
-        _ if known.is_under_way() => ("running", "keys to be copied"),
-        _ if known.reason.is_empty() => ("cancelled", ""),
-        _ => ("failed", known.reason.as_str()),
-    };
+    let waits_for = if known.is_under_way() { "keys to be copied" } else { &known.reason };
     write(
         &[
             ("id", known.id.to_string()),
             ("operation", format!("move slots {} to {}", known.slots, known.target.node)),
             ("node", known.source.node.to_string()),
-            ("state", state.to_owned()),
+            ("state", known.state_name().to_owned()),
             ("waits_for", waits_for.to_owned()),
         ],
         [known.began_ms, known.changed_ms],

@@ -37,7 +37,12 @@ pub(crate) async fn accept(stream: TcpStream, refusal: Option<&str>) -> io::Resu
     let tls = OF_PROCESS.get().ok_or(io::ErrorKind::NotConnected)?;
     let material = tls.material().ok_or(io::ErrorKind::NotConnected)?;
     let client = stream.peer_addr()?;
-    let shaking = TlsAcceptor::from(Arc::clone(&material.clients)).accept(stream);
+    let mut rules = Arc::clone(&material.clients);
+    if stream.local_addr()?.port() == tls.shared.config.current().admin_port {
+        // Clients of gRPC insist on it.
+        Arc::make_mut(&mut rules).alpn_protocols = vec![b"h2".to_vec()];
+    }
+    let shaking = TlsAcceptor::from(rules).accept(stream);
     let shaken = match tokio::time::timeout(HANDSHAKE_TIMEOUT, shaking).await {
         Ok(shaken) => shaken.map_err(explained),
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the handshake was not finished in time")),

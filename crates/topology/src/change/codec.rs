@@ -14,7 +14,7 @@ use std::fmt;
 
 use super::{Change, Joiner, Setting};
 use crate::codec::{FIRST_FORMAT, Reader, WITH_FUNCTIONS, WITH_USERS_AND_MOVES, Writer, split_format};
-use crate::{Ending, Endpoint, MoveEnd, NewMove, OperationState, Replica, ReplicaId, Standing};
+use crate::{Ending, Endpoint, MoveEnd, NewMove, OperationKind, OperationState, Replica, ReplicaId, Standing};
 
 /// Changes with a higher number need the format that has functions.
 const LAST_KIND_WITHOUT_FUNCTIONS: u8 = 21;
@@ -164,6 +164,7 @@ pub(crate) const fn state_number(state: OperationState) -> u8 {
         OperationState::Done => 1,
         OperationState::Left => 2,
         OperationState::Cancelled => 3,
+        OperationState::Failed => 4,
     }
 }
 
@@ -173,6 +174,7 @@ pub(crate) fn read_state(reader: &mut Reader<'_>) -> Option<OperationState> {
         1 => OperationState::Done,
         2 => OperationState::Left,
         3 => OperationState::Cancelled,
+        4 => OperationState::Failed,
         _ => return None,
     })
 }
@@ -184,15 +186,18 @@ fn put_more(out: &mut Writer, change: &Change) {
             out.u64(*version);
             out.bytes(payload);
         }
-        Change::Drain { id, node, force, at_ms } => {
+        Change::BeginOperation { id, kind, node, force, at_ms } => {
             out.move_id(*id);
+            out.u8(*kind as u8);
             out.node(*node);
             out.bool(*force);
             out.u64(*at_ms);
         }
-        Change::EndOperation { id, state, at_ms } => {
+        Change::UpdateOperation { id, state, node, note, at_ms } => {
             out.move_id(*id);
             out.u8(state_number(*state));
+            out.node(*node);
+            out.text(note);
             out.u64(*at_ms);
         }
         Change::BeginMove(new) | Change::GiveSlots(new) => {
@@ -254,8 +259,8 @@ const fn kind(change: &Change) -> u8 {
         Change::EndMove { .. } => 29,
         Change::MovesSettled { .. } => 30,
         Change::SetUsers { .. } => 24,
-        Change::Drain { .. } => 31,
-        Change::EndOperation { .. } => 32,
+        Change::BeginOperation { .. } => 31,
+        Change::UpdateOperation { .. } => 32,
         Change::SetHost { .. } => 40,
     }
 }
@@ -306,10 +311,13 @@ fn read(reader: &mut Reader<'_>) -> Option<Change> {
         29 => Change::EndMove { id: reader.move_id()?, ending: read_ending(reader)?, at_ms: reader.u64()? },
         30 => Change::MovesSettled { shard: reader.shard()?, numbers: reader.list(8, Reader::u64)? },
         31 => {
-            let (id, node, force) = (reader.move_id()?, reader.node()?, reader.bool()?);
-            Change::Drain { id, node, force, at_ms: reader.u64()? }
+            let (id, kind) = (reader.move_id()?, *OperationKind::ALL.get(usize::from(reader.u8()?))?);
+            Change::BeginOperation { id, kind, node: reader.node()?, force: reader.bool()?, at_ms: reader.u64()? }
         }
-        32 => Change::EndOperation { id: reader.move_id()?, state: read_state(reader)?, at_ms: reader.u64()? },
+        32 => {
+            let (id, state) = (reader.move_id()?, read_state(reader)?);
+            Change::UpdateOperation { id, state, node: reader.node()?, note: reader.text()?, at_ms: reader.u64()? }
+        }
         24 => Change::SetUsers { version: reader.u64()?, payload: reader.bytes()?.into() },
         40 => Change::SetHost { node: reader.node()?, host: reader.text()? },
         _ => return None,

@@ -7,12 +7,16 @@ use crate::{Ending, Outcome, Refusal};
 const ID: MoveId = MoveId([7; 20]);
 
 fn drain(number: u8, force: bool) -> Change {
-    Change::Drain { id: ID, node: node(number), force, at_ms: 5 }
+    begin(7, OperationKind::Drain, number, force)
+}
+
+fn begin(id: u8, kind: OperationKind, number: u8, force: bool) -> Change {
+    Change::BeginOperation { id: MoveId([id; 20]), kind, node: node(number), force, at_ms: 5 }
 }
 
 /// Does what the operations want, until nothing is left to do. Returns how many slots went to each shard.
 fn go_on(world: &mut World) -> Vec<(ShardId, usize)> {
-    let (mut given, mut drawn) = (Vec::new(), 0);
+    let (mut given, mut drawn) = (Vec::new(), u8::try_from(world.topology.past_moves().len()).unwrap());
     for _ in 0..9 {
         world.settle();
         let mut draw = || {
@@ -73,6 +77,32 @@ fn what_would_cost_copies_is_refused_and_a_drain_can_be_cancelled() {
     assert_eq!(world.topology.apply(&drain(3, false)), Err(Refusal::TooFewNodes(2)));
     world.apply(&drain(3, true));
     assert!(world.topology.is_draining(node(3)));
-    world.apply(&Change::EndOperation { id: ID, state: OperationState::Cancelled, at_ms: 6 });
+    world.apply(&world.topology.operations()[0].update(OperationState::Cancelled, "", 6));
     assert!(!world.topology.is_draining(node(3)) && go_on(&mut world).is_empty());
+}
+
+#[test]
+fn a_rebalance_gives_an_empty_master_its_share() {
+    let mut world = World::create(4, 0);
+    world.apply(&drain(4, false));
+    let rebalance = begin(8, OperationKind::Rebalance, 1, false);
+    assert_eq!(world.topology.apply(&rebalance), Err(Refusal::OperationRuns(ID)));
+    go_on(&mut world);
+    world.apply(&world.topology.operations()[0].update(OperationState::Cancelled, "", 6));
+    world.apply(&rebalance);
+    assert_eq!(world.topology.operations()[1].work, 4096);
+    assert!(go_on(&mut world).iter().all(|(target, _)| *target == shard(4)));
+    assert!(world.topology.shards().values().all(|shard| shard.slots.len() == 4096));
+    assert_eq!(world.topology.operations()[1].state, OperationState::Done);
+}
+
+#[test]
+fn a_node_that_is_removed_is_forgotten_in_the_end() {
+    let mut world = World::create(4, 0);
+    world.apply(&drain(4, false));
+    assert_eq!(world.apply(&begin(8, OperationKind::Remove, 4, false)), Outcome::Changed);
+    go_on(&mut world);
+    assert_eq!(world.topology.node(node(4)), None);
+    assert!(world.topology.operations().iter().all(|known| known.is_over()));
+    assert_eq!(Topology::decode(&world.topology.encode()).as_ref(), Ok(&world.topology));
 }

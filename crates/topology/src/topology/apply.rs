@@ -44,8 +44,12 @@ impl Topology {
             Change::StartMove(id) => self.start_move(*id),
             Change::EndMove { id, ending, at_ms } => self.end_move(*id, ending, *at_ms),
             Change::MovesSettled { shard, numbers } => self.moves_settled(*shard, numbers),
-            Change::Drain { id, node, force, at_ms } => self.drain(*id, *node, *force, *at_ms),
-            Change::EndOperation { id, state, at_ms } => self.end_operation(*id, *state, *at_ms),
+            Change::BeginOperation { id, kind, node, force, at_ms } => {
+                self.begin_operation(*id, *kind, *node, *force, *at_ms)
+            }
+            Change::UpdateOperation { id, state, node, note, at_ms } => {
+                self.update_operation(*id, *state, *node, note, *at_ms)
+            }
             Change::SetUsers { version, payload } => self.set_users(*version, payload),
             Change::SetHost { node, host } => self.set_host(*node, host),
         }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::Topology;
 use super::apply::Applied;
-use crate::{MoveId, NodeId, Operation, OperationState, Outcome, Refusal};
+use crate::moves::REASON_BYTES_MAX;
+use crate::{MoveId, NodeId, Operation, OperationKind, OperationState, Outcome, Refusal};
 
 /// How many operations are remembered that are over.
 const PAST_MAX: usize = 64;
@@ -17,43 +18,90 @@ impl Topology {
 
     /// Whether a node is to be free, or is free already and may leave.
     pub fn is_draining(&self, node: NodeId) -> bool {
-        self.operations.iter().any(|known| known.node == node && !known.state.is_over())
+        self.drain_of(node).is_some()
     }
 
-    /// Begins to drain a node. Without `force`, the others must be enough for all copies.
-    pub(super) fn drain(&mut self, id: MoveId, node: NodeId, force: bool, at_ms: u64) -> Applied {
+    /// The operation that frees a node, or has done so.
+    pub fn drain_of(&self, node: NodeId) -> Option<&Arc<Operation>> {
+        self.operations.iter().find(|known| known.kind.drains() && known.node == node && !known.is_over())
+    }
+
+    /// Begins an operation. Without `force`, a node is drained only if the others are enough for all copies.
+    pub(super) fn begin_operation(
+        &mut self,
+        id: MoveId,
+        kind: OperationKind,
+        node: NodeId,
+        force: bool,
+        at_ms: u64,
+    ) -> Applied {
         if !self.nodes.contains_key(&node) {
             return Err(Refusal::UnknownNode(node));
         }
-        if self.is_draining(node) || self.operations.iter().any(|known| known.id == id) {
+        let earlier = self.drain_of(node).filter(|_| kind.drains()).cloned();
+        let adds_nothing = earlier.as_ref().is_some_and(|known| kind == known.kind || kind == OperationKind::Drain);
+        if adds_nothing || self.operations.iter().any(|known| known.id == id) {
             return Ok(Outcome::Unchanged);
         }
         let others = self.nodes.keys().filter(|other| **other != node && !self.is_draining(**other)).count();
-        if others == 0 || !force && others < usize::from(self.replication_factor) {
+        if kind.drains() && (others == 0 || !force && others < usize::from(self.replication_factor)) {
             return Err(Refusal::TooFewNodes(others));
         }
+        if let Some(other) = self.operations.iter().find(|other| self.is_in_the_way(other, kind, node)) {
+            return Err(Refusal::OperationRuns(other.id));
+        }
         self.reshaped();
-        let state = OperationState::Running;
-        self.operations.push(Arc::new(Operation { id, node, state, began_ms: at_ms, changed_ms: at_ms }));
+        self.operations.retain(|known| Some(known) != earlier.as_ref());
+        let (state, note) = (OperationState::Running, String::new());
+        let new = Operation { id, kind, node, work: 0, note, state, began_ms: at_ms, changed_ms: at_ms };
+        self.operations.push(Arc::new(Operation { work: self.remaining_of(&new).work(), ..new }));
         Ok(Outcome::Changed)
     }
 
-    pub(super) fn end_operation(&mut self, id: MoveId, state: OperationState, at_ms: u64) -> Applied {
-        let ends = |known: &Arc<Operation>| match (known.state, state) {
-            (_, OperationState::Running | OperationState::Left) => false,
-            (now, then) => known.id == id && !now.is_over() && now != then,
+    /// A shard has one operation at a time, and a cluster one job of each kind.
+    fn is_in_the_way(&self, other: &Operation, kind: OperationKind, node: NodeId) -> bool {
+        let home = |node| self.nodes.get(&node).map(|known| known.home);
+        match () {
+            () if other.state != OperationState::Running => false,
+            () if kind.is_job() || other.kind.is_job() => kind == other.kind,
+            () if kind.drains() && other.kind.drains() => other.node != node && home(other.node) == home(node),
+            () => true,
+        }
+    }
+
+    pub(super) fn update_operation(
+        &mut self,
+        id: MoveId,
+        state: OperationState,
+        node: NodeId,
+        note: &str,
+        at_ms: u64,
+    ) -> Applied {
+        if note.len() > REASON_BYTES_MAX {
+            return Err(Refusal::OutOfRange);
+        }
+        let is_news = |known: &Arc<Operation>| match state {
+            _ if known.id != id || known.is_over() => false,
+            OperationState::Left => false,
+            OperationState::Running => known.kind.is_job() && (known.node != node || known.note != note),
+            _ => known.state != state,
         };
-        let Some(place) = self.operations.iter().position(ends) else { return Ok(Outcome::Unchanged) };
-        self.reshaped();
+        let Some(place) = self.operations.iter().position(is_news) else { return Ok(Outcome::Unchanged) };
         let known = Arc::make_mut(&mut self.operations[place]);
-        (known.state, known.changed_ms) = (state, at_ms);
+        (known.state, known.note, known.changed_ms) = (state, note.to_owned(), at_ms);
+        if known.kind.is_job() {
+            known.node = node;
+            self.changed();
+        } else {
+            self.reshaped();
+        }
         self.forget_past_operations();
         Ok(Outcome::Changed)
     }
 
     /// Called when a node has left: if it comes back, it is not drained.
     pub(super) fn end_operations_of(&mut self, node: NodeId) {
-        let ends = |known: &&mut Arc<Operation>| known.node == node && !known.state.is_over();
+        let ends = |known: &&mut Arc<Operation>| known.kind.drains() && known.node == node && !known.is_over();
         for known in self.operations.iter_mut().filter(ends) {
             Arc::make_mut(known).state = OperationState::Left;
         }
@@ -61,7 +109,7 @@ impl Topology {
     }
 
     fn forget_past_operations(&mut self) {
-        let is_over = |known: &Arc<Operation>| known.state.is_over();
+        let is_over = |known: &Arc<Operation>| known.is_over();
         let mut too_many = self.operations.iter().filter(|known| is_over(known)).count().saturating_sub(PAST_MAX);
         self.operations.retain(|known| {
             let goes = too_many > 0 && is_over(known);
@@ -73,8 +121,11 @@ impl Topology {
     /// Checks the invariants of operations. Returns the first one that is violated.
     pub(super) fn check_operations(&self) -> Result<(), &'static str> {
         let ensure = |holds: bool, what| if holds { Ok(()) } else { Err(what) };
-        ensure(self.operations.len() <= PAST_MAX + self.nodes.len(), "operations are bounded")?;
-        let drained = self.operations.iter().filter(|known| !known.state.is_over());
+        ensure(
+            self.operations.len() <= PAST_MAX + self.nodes.len() + OperationKind::ALL.len(),
+            "operations are bounded",
+        )?;
+        let drained = self.operations.iter().filter(|known| known.kind.drains() && !known.is_over());
         ensure(drained.clone().all(|known| self.nodes.contains_key(&known.node)), "only members are drained")?;
         let mut nodes: Vec<NodeId> = drained.map(|known| known.node).collect();
         nodes.sort_unstable();

@@ -8,8 +8,8 @@ use super::Topology;
 use crate::fixture::{endpoint, node, shard, single};
 use crate::{
     Change, ClusterId, DecodeError, Ending, Endpoint, Group, Joiner, Mark, MoveEnd, MoveId, MovePhase, NEWEST_FORMAT,
-    NewMove, NodeId, OperationState, Outcome, Overlay, ReplicaId, Role, Setting, ShardId, Standing, View, decode_batch,
-    encode_batch,
+    NewMove, NodeId, OperationKind, OperationState, Outcome, Overlay, ReplicaId, Role, Setting, ShardId, Standing,
+    View, decode_batch, encode_batch,
 };
 
 /// Few nodes, shards, slots and replicas, so that the changes affect each other.
@@ -129,11 +129,12 @@ fn a_change() -> impl Strategy<Value = Change> {
         6 => a_new_move().prop_map(|new| Change::BeginMove(Box::new(new))),
         6 => a_new_move().prop_map(|new| Change::GiveSlots(Box::new(new))),
         2 => (0..4u8).prop_map(|id| Change::StartMove(MoveId([id; 20]))),
-        2 => (0..4u8, a_node(), any::<bool>(), 0..9u64)
-            .prop_map(|(id, node, force, at_ms)| Change::Drain { id: MoveId([id; 20]), node, force, at_ms }),
-        2 => (0..4u8, any::<bool>(), 0..9u64).prop_map(|(id, done, at_ms)| {
-            let state = if done { OperationState::Done } else { OperationState::Cancelled };
-            Change::EndOperation { id: MoveId([id; 20]), state, at_ms }
+        3 => (0..4u8, 0..6usize, a_node(), any::<bool>()).prop_map(|(id, kind, node, force)| {
+            Change::BeginOperation { id: MoveId([id; 20]), kind: OperationKind::ALL[kind], node, force, at_ms: 1 }
+        }),
+        2 => (0..4u8, 0..3usize, a_node(), 0..9u64).prop_map(|(id, state, node, at_ms)| {
+            let state = [OperationState::Running, OperationState::Done, OperationState::Cancelled][state];
+            Change::UpdateOperation { id: MoveId([id; 20]), state, node, note: at_ms.to_string(), at_ms }
         }),
         3 => (0..4u8, an_ending(), 0..9u64)
             .prop_map(|(id, ending, at_ms)| Change::EndMove { id: MoveId([id; 20]), ending, at_ms }),

@@ -15,7 +15,8 @@
 //! moves u32, each, those that are over first:               from format 3 on
 //!                   id 20 bytes | number u64 | slots | source | target | by hand u8 | phase u8 | phase version u64
 //!                   settled u8 u8 | began ms u64 | changed ms u64 | reason
-//! operations u32, each: id 20 bytes | node | state u8 | began ms u64 | changed ms u64      from format 3 on
+//! operations u32, each:                                     from format 3 on
+//!                   id 20 bytes | kind u8 | node | work u64 | note | state u8 | began ms u64 | changed ms u64
 //! hosts u32, each: node | host                              from format 3 on
 //! ```
 //!
@@ -31,7 +32,7 @@ use crate::change::{
     put_end, put_endpoint, put_replica, read_end, read_endpoint, read_replica, read_state, state_number,
 };
 use crate::codec::{FIRST_FORMAT, Reader, WITH_FUNCTIONS, WITH_USERS_AND_MOVES, Writer, split_format};
-use crate::{Closing, DecodeError, Leader, Move, MovePhase, Node, NodeId, Operation, Shard, ShardId};
+use crate::{Closing, DecodeError, Leader, Move, MovePhase, Node, NodeId, Operation, OperationKind, Shard, ShardId};
 
 impl Topology {
     /// The format in which the state is encoded: the oldest one that has everything.
@@ -172,7 +173,10 @@ fn read(reader: &mut Reader<'_>, format: u8) -> Option<Topology> {
 
 fn put_operation(out: &mut Writer, known: &Operation) {
     out.move_id(known.id);
+    out.u8(known.kind as u8);
     out.node(known.node);
+    out.u64(known.work);
+    out.text(&known.note);
     out.u8(state_number(known.state));
     out.u64(known.began_ms);
     out.u64(known.changed_ms);
@@ -181,7 +185,10 @@ fn put_operation(out: &mut Writer, known: &Operation) {
 fn read_operation(reader: &mut Reader<'_>) -> Option<Operation> {
     Some(Operation {
         id: reader.move_id()?,
+        kind: *OperationKind::ALL.get(usize::from(reader.u8()?))?,
         node: reader.node()?,
+        work: reader.u64()?,
+        note: reader.text()?,
         state: read_state(reader)?,
         began_ms: reader.u64()?,
         changed_ms: reader.u64()?,

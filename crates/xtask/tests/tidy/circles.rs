@@ -14,7 +14,7 @@ use crate::tree::{self, File};
 const KNOWN: &[(&str, &str, &str)] = &[
     (
         "commands",
-        "acl bitmaps blocking cluster connection debug geo hashes hyperloglog keys lists lolwut memory observe pops pubsub run scripting server session sets \
+        "acl admin bitmaps blocking cluster connection debug geo hashes hyperloglog keys lists lolwut memory observe pops pubsub run scripting server session sets \
          shard_copy sorted_sets spec streams strings table transactions",
         "a row of the table holds its function, and some functions look rows up",
     ),

@@ -1,7 +1,5 @@
 //! HOTKEYS of Redis 8.6: reads its arguments, and shows what was found.
 
-use std::time::Duration;
-
 use platform::Platform;
 use raft::Clock;
 use resp::{Arguments, Reply};
@@ -24,19 +22,13 @@ impl<P: Platform> Session<P> {
         let words: Vec<&[u8]> = arguments.iter().skip(2).collect();
         let served = self.signs().face.as_ref().map(|face| face.own_slots());
         let started = order_of(&words, served.as_ref()).and_then(|order| {
-            let has_begun = self.node.stats.hot_keys.start(order, self.node.clock.wall_ms(), self.processor_ms());
+            let has_begun = self.node.stats.hot_keys.start(order, self.node.clock.wall_ms(), self.node.processor_ms());
             if has_begun { Ok(()) } else { Err("hotkey tracking session already in progress".to_owned()) }
         });
         match started {
             Ok(()) => reply.ok(),
             Err(why) => reply.error(format!("ERR {why}")),
         }
-    }
-
-    /// The time of the processor that this process has used: its own and the system's.
-    fn processor_ms(&self) -> [u64; 2] {
-        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        (self.node.processor_times)().map_or([0; 2], |times| [ms(times.user), ms(times.system)])
     }
 
     /// HOTKEYS STOP
@@ -59,7 +51,7 @@ impl<P: Platform> Session<P> {
         match self.node.stats.hot_keys.found(now_ms) {
             Some(found) => {
                 let served = self.signs().face.as_ref().map(|face| face.own_slots());
-                write(&found, now_ms, self.processor_ms(), served.unwrap_or_else(SlotSet::all), reply);
+                write(&found, now_ms, self.node.processor_ms(), served.unwrap_or_else(SlotSet::all), reply);
             }
             None => reply.null(),
         }

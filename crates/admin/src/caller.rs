@@ -1,0 +1,118 @@
+//! Turns the calls of one operator's connection into commands.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use resp::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio::sync::Mutex;
+use tonic::Status;
+
+use crate::Host;
+
+pub(crate) struct Caller {
+    pub(crate) host: Box<dyn Host>,
+    /// The connection of the last call, with the header that logged it in. A page that asks each second logs in once.
+    idle: Mutex<Option<(Vec<u8>, DuplexStream)>>,
+    has_succeeded: AtomicBool,
+}
+
+impl Caller {
+    pub(crate) fn new(host: Box<dyn Host>) -> Self {
+        Self { host, idle: Mutex::default(), has_succeeded: AtomicBool::new(false) }
+    }
+
+    /// Whether the operator has been let in once.
+    pub(crate) fn is_known(&self) -> bool {
+        self.has_succeeded.load(Ordering::Relaxed)
+    }
+
+    /// Makes a call. The request and the result are JSON; `authorization` is that header, or empty.
+    pub(crate) async fn call(&self, authorization: &[u8], name: &str, request: &[u8]) -> Result<Vec<u8>, Status> {
+        let command = [b"ADMIN", name.as_bytes(), request];
+        let mut idle = self.idle.lock().await.take().filter(|(known, _)| known == authorization);
+        if let Some((_, link)) = &mut idle
+            && send(link, &command).await.is_err()
+        {
+            // The node had closed it, and has not seen the command.
+            idle = None;
+        }
+        let mut link = match idle {
+            Some((_, link)) => link,
+            None => {
+                let mut link = self.log_in(authorization).await?;
+                send(&mut link, &command).await?;
+                link
+            }
+        };
+        let answer = receive(&mut link).await;
+        *self.idle.lock().await = Some((authorization.to_vec(), link));
+        answer.inspect(|_| self.has_succeeded.store(true, Ordering::Relaxed))
+    }
+
+    async fn log_in(&self, authorization: &[u8]) -> Result<DuplexStream, Status> {
+        if let Some(why) = self.host.kept_out() {
+            return Err(status(why));
+        }
+        let mut link = self.host.connect().map_err(Status::resource_exhausted)?;
+        if !authorization.is_empty() {
+            let malformed = || Status::unauthenticated("The header authorization must be: Basic base64(user:password)");
+            let (user, password) = login(authorization).ok_or_else(malformed)?;
+            send(&mut link, &[b"AUTH", &user, &password]).await?;
+            receive(&mut link).await?;
+        }
+        Ok(link)
+    }
+}
+
+/// The user and the password in the header.
+fn login(authorization: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+    let (_, encoded) =
+        authorization.split_at_checked(6).filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"Basic "))?;
+    let both = BASE64_STANDARD.decode(encoded.trim_ascii()).ok()?;
+    let (user, password) = both.split_at(both.iter().position(|&byte| byte == b':')?);
+    Some((if user.is_empty() { b"default".to_vec() } else { user.to_vec() }, password[1..].to_vec()))
+}
+
+async fn send(link: &mut DuplexStream, words: &[&[u8]]) -> Result<(), Status> {
+    let mut command = Vec::new();
+    resp::write_command(&mut command, words.iter().copied());
+    link.write_all(&command).await.map_err(|_| Status::unavailable("The node has closed the connection"))
+}
+
+async fn receive(link: &mut DuplexStream) -> Result<Vec<u8>, Status> {
+    let mut bytes = Vec::with_capacity(8 * 1024);
+    while link.read_buf(&mut bytes).await? > 0 {
+        match resp::parse_reply(&bytes) {
+            Ok(None) => (),
+            Ok(Some((Value::Bulk(answer) | Value::Simple(answer), _))) => return Ok(answer),
+            Ok(Some((Value::Error(line), _))) => return Err(status(&String::from_utf8_lossy(&line))),
+            _ => return Err(Status::internal("The reply of the node cannot be read")),
+        }
+    }
+    Err(Status::unknown("The node has closed the connection: the call may or may not have been done"))
+}
+
+/// An error line as gRPC says it.
+fn status(line: &str) -> Status {
+    match line.split_once(' ').unwrap_or_default() {
+        ("NOAUTH" | "WRONGPASS", text) => Status::unauthenticated(text),
+        ("NOPERM" | "DENIED", text) => Status::permission_denied(text),
+        ("LOADING" | "TRYAGAIN" | "CLUSTERDOWN", text) => Status::unavailable(text),
+        ("UNCERTAIN", text) => Status::unknown(text),
+        _ => Status::failed_precondition(line.trim_start_matches("ERR ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn logins_are_read() {
+        let basic = |text: &str| login(format!("basic {}", BASE64_STANDARD.encode(text)).as_bytes());
+        assert_eq!(basic("ann:a:b"), Some((b"ann".to_vec(), b"a:b".to_vec())));
+        assert_eq!(basic(":x"), Some((b"default".to_vec(), b"x".to_vec())));
+        assert_eq!([basic("ann"), login(b"Bearer YTpi"), login(b"Basic !"), login(b"B")], [const { None }; 4]);
+    }
+}

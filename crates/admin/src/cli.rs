@@ -1,0 +1,223 @@
+//! `cairn-admin`.
+//!
+//! ```text
+//! arguments ─> this file ─> connection ─> a node
+//!                  ├─> show       tables, or JSON
+//!                  ├─> progress   follows operations to their end
+//!                  ├─> upgrade    restarts one node after the other
+//!                  └─> local      has cairn-server read or write files on this machine
+//! ```
+
+mod arguments;
+mod connection;
+mod local;
+mod progress;
+mod show;
+mod upgrade;
+
+use std::error::Error as _;
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use api::{
+    CancelRequest, Cluster, ClusterRequest, Empty, ImportRequest, JoinRequest, MoveSlotsRequest, NodeRequest, Outcome,
+    ReplaceRequest, SetRequest, SettingsRequest, UserRequest,
+};
+use clap::{CommandFactory as _, Parser as _};
+use serde::Serialize;
+use tonic::{Code, Status};
+
+use arguments::{Arguments, Change, Look, Options, Task};
+use connection::Client;
+
+/// The exit codes beside 0, and clap's 2. The help lists them.
+const FAILED: u8 = 1;
+const NO_ANSWER: u8 = 3;
+const NOT_ALLOWED: u8 = 4;
+const AT_RISK: u8 = 5;
+const OUTAGE: u8 = 6;
+
+type Done<T = ()> = Result<T, Status>;
+
+/// Does what the command line asks for.
+pub fn run() -> ExitCode {
+    let Arguments { options, task } = Arguments::parse();
+    let is_json = options.json;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let done = runtime.map_err(Status::from).and_then(|runtime| runtime.block_on(Box::pin(perform(options, task))));
+    ExitCode::from(done.unwrap_or_else(|why| {
+        if is_json {
+            say(&serde_json::json!({ "error": why.message() }).to_string());
+        }
+        let hint = match why.code() {
+            Code::Unauthenticated => "\nLog in with --user and CAIRNADMIN_PASSWORD.",
+            // It comes from the connection, not from a node.
+            _ if why.source().is_some() => {
+                "\n--host must name an admin-port. With tls-admin it needs --cacert, and perhaps --cert."
+            }
+            _ => "",
+        };
+        let _ = writeln!(io::stderr(), "cairn-admin: {}{hint}", why.message());
+        match why.code() {
+            _ if why.source().is_some() => NO_ANSWER,
+            Code::Unavailable | Code::Unknown | Code::Cancelled | Code::DeadlineExceeded => NO_ANSWER,
+            Code::Unauthenticated | Code::PermissionDenied => NOT_ALLOWED,
+            _ => FAILED,
+        }
+    }))
+}
+
+async fn perform(options: Options, task: Task) -> Done<u8> {
+    let mut operator = Operator { client: connection::client(&options)?, options };
+    match task {
+        Task::Look(look) => return operator.look(look).await,
+        Task::Change(change) => operator.change(change).await?,
+        Task::Completions { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Arguments::command(), "cairn-admin", &mut script);
+            say(&String::from_utf8_lossy(&script));
+        }
+        Task::Man { directory: Some(directory) } => clap_mangen::generate_to(Arguments::command(), directory)?,
+        Task::Man { directory: None } => clap_mangen::Man::new(Arguments::command()).render(&mut io::stdout())?,
+    }
+    Ok(0)
+}
+
+/// Prints lines. The reader may have closed the pipe (`| head`).
+fn say(text: &str) {
+    let _ = writeln!(io::stdout(), "{}", text.trim_end());
+}
+
+struct Operator {
+    client: Client,
+    options: Options,
+}
+
+impl Operator {
+    async fn cluster(&mut self) -> Done<Cluster> {
+        Ok(self.client.status(Empty {}).await?.into_inner())
+    }
+
+    /// Prints a result, for programs or for people.
+    fn print<T: Serialize + ?Sized>(&self, result: &T, text: impl FnOnce(&T) -> String) {
+        say(&if self.options.json { serde_json::json!(result).to_string() } else { text(result) });
+    }
+
+    /// Says what is going on. With `--json`, standard output is for the result alone.
+    fn tell(&self, text: &str) {
+        if self.options.json { drop(writeln!(io::stderr(), "{text}")) } else { say(text) }
+    }
+
+    /// Returns the exit code.
+    async fn look(&mut self, look: Look) -> Done<u8> {
+        let mut client = self.client.clone();
+        let mut cluster = async || client.status(Empty {}).await.map(tonic::Response::into_inner);
+        match look {
+            Look::Status => {
+                let cluster = cluster().await?;
+                self.print(&cluster, show::status);
+                return Ok(cluster.problems.first().map_or(0, |worst| if worst.is_outage { OUTAGE } else { AT_RISK }));
+            }
+            Look::Nodes => self.print(&cluster().await?.nodes[..], show::nodes),
+            Look::Shards => self.print(&cluster().await?.shards[..], show::shards),
+            Look::Operations => self.print(&cluster().await?.operations[..], show::operations),
+            Look::Follow { operation } => {
+                let operations = vec![cluster().await?.operation(&operation).map_err(Status::not_found)?.id.clone()];
+                self.finish(Outcome { steps: Vec::new(), operations }).await?;
+            }
+            Look::Events { follow: false } => {
+                api::events(None, &cluster().await?).iter().for_each(|event| self.print(event, show::event))
+            }
+            Look::Events { follow: true } => {
+                let mut events = client.events(Empty {}).await?.into_inner();
+                while let Some(event) = events.message().await? {
+                    self.print(&event, show::event);
+                }
+            }
+            Look::Activity => self.print(client.activity(Empty {}).await?.get_ref(), show::activity),
+            Look::HotKeys(search) => self.print(client.hot_keys(search.request()).await?.get_ref(), show::hot_keys),
+            Look::BigKeys(search) => self.print(client.big_keys(search.request()).await?.get_ref(), show::big_keys),
+            Look::Users => self.print(&client.users(Empty {}).await?.get_ref().users, |users| users.join("\n")),
+            Look::Settings { pattern } => {
+                self.print(&client.settings(SettingsRequest { pattern }).await?.get_ref().settings[..], show::settings)
+            }
+        }
+        Ok(0)
+    }
+
+    async fn change(&mut self, change: Change) -> Done {
+        if let Change::Remove { node } | Change::Replace { node, .. } = &change {
+            let cluster = self.cluster().await?;
+            if cluster.node(node).is_ok_and(|leaving| leaving.answers && leaving.address == cluster.answered_by) {
+                return Err(Status::failed_precondition(
+                    "A node that leaves cannot say how that ends: ask another one with --host",
+                ));
+            }
+        }
+        let (client, Options { dry_run, force, .. }) = (&mut self.client, self.options.clone());
+        let about = |node| NodeRequest { dry_run, node, force };
+        let outcome = match change {
+            Change::Join { address, replica_of } => {
+                client.join(JoinRequest { dry_run, address, replica_of: replica_of.unwrap_or_default() }).await
+            }
+            Change::Drain { node } => client.drain(about(node)).await,
+            Change::Remove { node } => client.remove(about(node)).await,
+            Change::Replace { node, by } => client.replace(ReplaceRequest { dry_run, node, by }).await,
+            Change::Failover { node } => client.failover(about(node)).await,
+            Change::Recover { node } => client.recover(about(node.unwrap_or_default())).await,
+            Change::Move { slots, to } => client.move_slots(MoveSlotsRequest { dry_run, slots, to }).await,
+            Change::Rebalance => client.rebalance(ClusterRequest { dry_run }).await,
+            Change::Cancel { operation } => client.cancel(CancelRequest { dry_run, operation }).await,
+            Change::SetUser { name, rules } => client.set_user(UserRequest { dry_run, name, rules }).await,
+            Change::DeleteUser { name } => client.delete_user(UserRequest { dry_run, name, rules: Vec::new() }).await,
+            Change::Set { name, value, save } => client.set(SetRequest { dry_run, name, value, save }).await,
+            Change::Upgrade(upgrade) => return self.upgrade(&upgrade).await,
+            Change::Backup { directory: None, further } if further.is_empty() => {
+                client.backup(ClusterRequest { dry_run }).await
+            }
+            Change::Backup { directory: None, .. } => {
+                return Err(Status::invalid_argument("Flags for cairn-server need a directory"));
+            }
+            Change::Backup { directory: Some(directory), further } => {
+                return self.run_here(&["--backup", &directory, "--from"], &further).await;
+            }
+            Change::Restore { directory, further } => {
+                return self.run_here(&["--restore", &directory, "--into"], &further).await;
+            }
+            Change::Import { source, replace, further } if source.starts_with("redis://") && further.is_empty() => {
+                client.import(ImportRequest { dry_run, source, replace }).await
+            }
+            Change::Import { source, replace, further } => {
+                return self
+                    .run_here(&["--import", &source, "--replace", if replace { "yes" } else { "no" }, "--to"], &further)
+                    .await;
+            }
+        };
+        self.finish(outcome?.into_inner()).await
+    }
+
+    /// Says what a call does, and waits for its operations.
+    async fn finish(&mut self, outcome: Outcome) -> Done {
+        outcome.steps.iter().for_each(|step| self.announce(step));
+        if !self.options.no_wait {
+            for id in &outcome.operations {
+                self.follow(id).await?;
+            }
+        }
+        self.conclude(&outcome);
+        Ok(())
+    }
+
+    fn announce(&self, step: &str) {
+        self.tell(&format!("{}{step}", if self.options.dry_run { "would " } else { "" }));
+    }
+
+    fn conclude(&self, outcome: &Outcome) {
+        self.print(outcome, |outcome| match &outcome.operations[..] {
+            [] if outcome.steps.is_empty() => "There is nothing to do.".to_owned(),
+            _ if self.options.dry_run => "Nothing was changed.".to_owned(),
+            [first, ..] if self.options.no_wait => format!("It goes on: `cairn-admin follow {}`", api::short_id(first)),
+            _ => "Done.".to_owned(),
+        });
+    }
+}

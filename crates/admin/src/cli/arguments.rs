@@ -1,0 +1,224 @@
+//! The command line. The comments here are the help and the manual page.
+
+use std::path::PathBuf;
+
+use api::KeysRequest;
+use clap::{Args, Parser, Subcommand};
+
+const AFTER_HELP: &str = "\
+A NODE is its address for clients, its name, or the first 8 digits of its id.
+
+Exit codes: 0 done, or well; 1 refused or failed; 2 wrong arguments; 3 no answer, so a change may or may not be done;
+4 not allowed. Of status also: 5 at risk; 6 clients get errors.";
+
+/// Looks after a Cairn cluster or server
+#[derive(Parser)]
+#[command(name = "cairn-admin", version, after_help = AFTER_HELP)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    pub(super) options: Options,
+    #[command(subcommand)]
+    pub(super) task: Task,
+}
+
+#[derive(Args, Clone)]
+#[command(next_help_heading = "Options of all commands")]
+pub(super) struct Options {
+    /// The admin-port of a node. Of several, with commas, the first that answers is asked
+    #[arg(long, short = 'H', global = true, env = "CAIRNADMIN_HOST", value_name = "HOST:PORT")]
+    #[arg(default_value = "127.0.0.1:7379", value_delimiter = ',')]
+    pub(super) host: Vec<String>,
+    /// Log in as this user
+    #[arg(long, global = true, env = "CAIRNADMIN_USER")]
+    pub(super) user: Option<String>,
+    /// The user's password. Prefer the variable: others can see arguments
+    #[arg(long, global = true, env = "CAIRNADMIN_PASSWORD", hide_env_values = true)]
+    pub(super) password: Option<String>,
+    /// Use TLS, and trust the authorities in this file
+    #[arg(long, global = true, env = "CAIRNADMIN_CACERT", value_name = "FILE")]
+    pub(super) cacert: Option<PathBuf>,
+    /// Show this certificate
+    #[arg(long, global = true, env = "CAIRNADMIN_CERT", value_name = "FILE", requires = "cacert")]
+    pub(super) cert: Option<PathBuf>,
+    /// Its private key, if that is in another file
+    #[arg(long, global = true, env = "CAIRNADMIN_KEY", value_name = "FILE", requires = "cert")]
+    pub(super) key: Option<PathBuf>,
+    /// Print the result as JSON
+    #[arg(long, global = true)]
+    pub(super) json: bool,
+    /// Check and describe a change, and change nothing
+    #[arg(long, global = true)]
+    pub(super) dry_run: bool,
+    /// Drain, remove or recover although that is a risk
+    #[arg(long, global = true)]
+    pub(super) force: bool,
+    /// Return once an operation has begun
+    #[arg(long, global = true)]
+    pub(super) no_wait: bool,
+}
+
+#[derive(Subcommand)]
+pub(super) enum Task {
+    #[command(flatten)]
+    Look(Look),
+    #[command(flatten)]
+    Change(Change),
+    /// Print the completions for a shell
+    Completions { shell: clap_complete::Shell },
+    /// Print the manual page, or write those of all commands to a directory
+    Man { directory: Option<PathBuf> },
+}
+
+#[derive(Subcommand)]
+pub(super) enum Look {
+    /// Say whether all is well, and if not, what to do
+    Status,
+    /// List the nodes
+    Nodes,
+    /// List the shards with their slots and copies
+    Shards,
+    /// List the operations that run, and the last ones that are over
+    Operations,
+    /// Wait for the end of an operation
+    Follow { operation: String },
+    /// Print what is wrong and what runs
+    Events {
+        /// Go on with each change
+        #[arg(long, short)]
+        follow: bool,
+    },
+    /// List the slow commands and the refusals of all nodes
+    Activity,
+    /// Find the keys that take most time
+    HotKeys(Search),
+    /// Find the keys that take most memory
+    BigKeys(Search),
+    /// List the users
+    Users,
+    /// Show directives, and where nodes differ
+    Settings {
+        #[arg(default_value = "*")]
+        pattern: String,
+    },
+}
+
+#[derive(Subcommand)]
+pub(super) enum Change {
+    /// Add a new, empty node
+    Join {
+        /// Its HOST:PORT for clients
+        address: String,
+        /// Make it a replica of this node, not a master
+        #[arg(long, value_name = "NODE")]
+        replica_of: Option<String>,
+    },
+    /// Have a node give its slots, leaderships and votes away
+    Drain { node: String },
+    /// Drain a node, and forget it
+    Remove { node: String },
+    /// Put a new node in the place of another one, which may be dead
+    Replace {
+        node: String,
+        /// HOST:PORT of the new node
+        by: String,
+    },
+    /// Make this replica the master; or, for a master, one of its replicas
+    Failover { node: String },
+    /// Move slots with their keys
+    Move {
+        /// As 0-99,200
+        slots: String,
+        /// The node that gets them
+        to: String,
+    },
+    /// Give all masters the same number of slots
+    Rebalance,
+    /// End an operation. What it has done stays
+    Cancel { operation: String },
+    /// Write a backup
+    Backup {
+        /// On this machine. Without one, the node writes to its backup-dir
+        directory: Option<String>,
+        /// Flags for `cairn-server --backup`
+        #[arg(last = true)]
+        further: Vec<String>,
+    },
+    /// Send the keys of a backup on this machine to the cluster
+    Restore {
+        directory: String,
+        /// Flags for `cairn-server --restore`, such as --to MOMENT
+        #[arg(last = true)]
+        further: Vec<String>,
+    },
+    /// Copy the keys of a running Redis, or of its files on this machine
+    Import {
+        /// `redis://USER:PASSWORD@HOST:PORT`, or a path
+        source: String,
+        /// Replace keys that are there already
+        #[arg(long)]
+        replace: bool,
+        /// Flags for `cairn-server --import`, which then runs on this machine
+        #[arg(last = true)]
+        further: Vec<String>,
+    },
+    /// Go on with one server after the majority is lost for good
+    Recover { node: Option<String> },
+    /// Restart node after node into the installed version
+    Upgrade(Upgrade),
+    /// Create or change a user on all nodes
+    SetUser {
+        name: String,
+        /// As for ACL SETUSER. Write -- before them if one begins with a minus
+        rules: Vec<String>,
+    },
+    /// Delete a user on all nodes
+    DeleteUser { name: String },
+    /// Change a directive on all nodes
+    Set {
+        name: String,
+        #[arg(allow_negative_numbers = true)]
+        value: String,
+        /// Also rewrite the configuration files
+        #[arg(long)]
+        save: bool,
+    },
+}
+
+#[derive(Args)]
+pub(super) struct Search {
+    /// How many keys to list
+    #[arg(long, default_value_t = 10)]
+    count: u32,
+    /// How long to search at most (default: 3 for hot keys, 60 for big ones)
+    #[arg(long)]
+    seconds: Option<u32>,
+}
+
+impl Search {
+    pub(super) fn request(&self) -> KeysRequest {
+        KeysRequest { count: self.count, seconds: self.seconds.unwrap_or_default() }
+    }
+}
+
+#[derive(Args)]
+pub(super) struct Upgrade {
+    /// Also the nodes that run the installed program already
+    #[arg(long)]
+    pub(super) all: bool,
+    /// A shell command that restarts the node at $HOST and $PORT. Without one, each node restarts itself
+    #[arg(long)]
+    pub(super) command: Option<String>,
+    /// How long a node may take to come back and catch up
+    #[arg(long, default_value_t = 600, value_name = "SECONDS")]
+    pub(super) timeout: u32,
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    #[test]
+    fn no_arguments_conflict() {
+        super::Arguments::command().debug_assert();
+    }
+}

@@ -1,0 +1,137 @@
+//! The connection to a node. After it breaks, the next call connects to the first node that answers.
+
+use std::fmt::Display;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tonic::codegen::{BoxFuture, InterceptedService, Service};
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::{Request, Status};
+
+use super::Done;
+use super::arguments::Options;
+use crate::generated::admin_client::AdminClient;
+
+/// How long a node may take to accept a connection, or to answer a ping.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) type Client = AdminClient<InterceptedService<Channel, Login>>;
+
+/// A client, which connects at its first call.
+pub(super) fn client(options: &Options) -> Done<Client> {
+    let tls = options.cacert.as_ref().map(|authorities| tls(authorities, options)).transpose()?;
+    let endpoint = Endpoint::from_static("http://cairn").http2_keep_alive_interval(TIMEOUT).keep_alive_timeout(TIMEOUT);
+    let channel = endpoint.connect_with_connector_lazy(Dialer { hosts: options.host.clone(), tls });
+    let header = (options.user.is_some() || options.password.is_some()).then(|| {
+        let both = [&options.user, &options.password].map(|part| part.as_deref().unwrap_or_default()).join(":");
+        format!("Basic {}", BASE64_STANDARD.encode(both)).parse().expect("base64 is ASCII")
+    });
+    Ok(AdminClient::with_interceptor(channel, Login(header)))
+}
+
+fn tls(authorities: &Path, options: &Options) -> Done<TlsConnector> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(read::<CertificateDer<'_>>(authorities, "certificate")?);
+    let builder = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let builder = builder.with_safe_default_protocol_versions().expect("ring has them").with_root_certificates(roots);
+    let mut config = match &options.cert {
+        None => builder.with_no_client_auth(),
+        Some(file) => {
+            let key =
+                read::<PrivateKeyDer<'_>>(options.key.as_ref().unwrap_or(file), "private key without a password")?
+                    .remove(0);
+            builder.with_client_auth_cert(read(file, "certificate")?, key).map_err(|why| unusable(file, why))?
+        }
+    };
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    Ok(Arc::new(config).into())
+}
+
+/// All objects of one kind in a PEM file: at least one.
+fn read<T: PemObject>(file: &Path, kind: &str) -> Done<Vec<T>> {
+    let bytes = std::fs::read(file).map_err(|why| unusable(file, why))?;
+    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
+    let found: Vec<T> = T::pem_slice_iter(text).collect::<Result<_, _>>().map_err(|why| unusable(file, why))?;
+    if found.is_empty() { Err(unusable(file, format!("it has no {kind} in PEM format"))) } else { Ok(found) }
+}
+
+fn unusable(file: &Path, why: impl Display) -> Status {
+    Status::invalid_argument(format!("{}: {why}", file.display()))
+}
+
+/// The header `authorization` of each call.
+#[derive(Clone)]
+pub(super) struct Login(Option<AsciiMetadataValue>);
+
+impl Interceptor for Login {
+    fn call(&mut self, mut request: Request<()>) -> Done<Request<()>> {
+        if let Some(header) = &self.0 {
+            request.metadata_mut().insert("authorization", header.clone());
+        }
+        Ok(request)
+    }
+}
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+#[derive(Clone)]
+struct Dialer {
+    hosts: Vec<String>,
+    tls: Option<TlsConnector>,
+}
+
+impl Dialer {
+    async fn dial(&self, address: &str) -> io::Result<Box<dyn Stream>> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
+        let name = ServerName::try_from(split(address).0.to_owned()).map_err(io::Error::other)?;
+        Ok(Box::new(tls.connect(name, stream).await?))
+    }
+}
+
+/// The host and the port of an address.
+pub(super) fn split(address: &str) -> (&str, &str) {
+    let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
+    (host.trim_matches(['[', ']']), port)
+}
+
+impl Service<Uri> for Dialer {
+    type Response = TokioIo<Box<dyn Stream>>;
+    type Error = io::Error;
+    type Future = BoxFuture<Self::Response, io::Error>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let dialer = self.clone();
+        Box::pin(async move {
+            let mut failures = Vec::new();
+            for address in &dialer.hosts {
+                match tokio::time::timeout(TIMEOUT, dialer.dial(address)).await.unwrap_or_else(|late| Err(late.into()))
+                {
+                    Ok(stream) => return Ok(TokioIo::new(stream)),
+                    Err(why) => failures.push(format!("{address}: {why}")),
+                }
+            }
+            Err(io::Error::other(format!("No node answers ({})", failures.join("; "))))
+        })
+    }
+}

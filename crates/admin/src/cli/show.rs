@@ -1,0 +1,146 @@
+//! Results as text for people.
+
+use api::{Cluster, Event, Incident, Keys, Node, Operation, RecentActivity, Setting, Shard, short_id};
+use indicatif::HumanBytes;
+
+/// With two lines for each of so many problems, the status has at most ten.
+const PROBLEMS_MAX: usize = 3;
+
+pub(super) fn status(cluster: &Cluster) -> String {
+    let verdict = match cluster.problems.first() {
+        None => "OK: all is well",
+        Some(worst) if worst.is_outage => "OUTAGE: some clients get errors",
+        Some(_) => "AT RISK: clients are served, but something needs you",
+    };
+    let summary = format!(
+        "{}: {} of {} nodes answer; shards: {}; keys: {}",
+        cluster.mode,
+        cluster.nodes.iter().filter(|node| node.answers).count(),
+        cluster.nodes.len(),
+        cluster.shards.len(),
+        cluster.shards.iter().map(|shard| shard.keys).sum::<u64>()
+    );
+    let mut lines = vec![verdict.to_owned(), summary];
+    lines.extend(
+        cluster
+            .problems
+            .iter()
+            .take(PROBLEMS_MAX)
+            .map(|problem| format!("- {}\n  to do: {}", problem.text, problem.advice)),
+    );
+    if cluster.problems.len() > PROBLEMS_MAX {
+        lines.push(format!("- and {} more: `cairn-admin events` lists all", cluster.problems.len() - PROBLEMS_MAX));
+    }
+    let running: Vec<String> =
+        cluster.operations.iter().filter(|known| known.is_running()).map(Operation::title).collect();
+    lines.extend((!running.is_empty()).then(|| format!("running: {}", running.join(", "))));
+    lines.join("\n")
+}
+
+pub(super) fn nodes(nodes: &[Node]) -> String {
+    let row = |node: &Node| {
+        let state = match &node.process {
+            _ if !node.answers => "no answer",
+            Some(process) if process.is_loading => "loading",
+            _ if node.is_draining => "drained",
+            Some(process) if process.needs_restart => "needs restart",
+            _ => "up",
+        };
+        let mut cells = [short_id(&node.id), &node.address, &node.role, short_id(&node.shard), &node.zone, state]
+            .map(str::to_owned)
+            .to_vec();
+        if let Some(process) = &node.process {
+            let [memory, disk] =
+                [process.memory_bytes, process.disk_free_bytes].map(|bytes| HumanBytes(bytes).to_string());
+            cells.extend([process.version.clone(), process.clients.to_string(), memory, disk]);
+        }
+        cells
+    };
+    table("ID ADDRESS ROLE SHARD ZONE STATE VERSION CLIENTS MEMORY FREE-DISK", nodes.iter().map(row))
+}
+
+pub(super) fn shards(shards: &[Shard]) -> String {
+    let row = |shard: &Shard| {
+        let others = shard.replicas.iter().filter(|replica| replica.address != shard.leader).map(|replica| {
+            let lag = if replica.is_in_touch { format!("lag {}", replica.lag_entries) } else { "away".to_owned() };
+            format!("{} ({lag})", replica.address)
+        });
+        let others = others.collect::<Vec<_>>().join(", ");
+        vec![short_id(&shard.id).to_owned(), shard.leader.clone(), shard.keys.to_string(), others, shard.slots.clone()]
+    };
+    table("ID LEADER KEYS COPIES SLOTS", shards.iter().map(row))
+}
+
+pub(super) fn operations(operations: &[Operation]) -> String {
+    let row =
+        |known: &Operation| vec![short_id(&known.id).to_owned(), time(known.began_ms), known.title(), progress(known)];
+    table("ID BEGAN WHAT STATE", operations.iter().map(row))
+}
+
+/// The state of an operation, how far it is, and its note.
+pub(super) fn progress(operation: &Operation) -> String {
+    let mut parts = vec![operation.state.clone()];
+    parts.extend(
+        (operation.is_running() && operation.total > 0)
+            .then(|| format!("{} %", operation.done * 100 / operation.total)),
+    );
+    parts.extend((!operation.note.is_empty()).then(|| operation.note.clone()));
+    parts.join(", ")
+}
+
+pub(super) fn event(event: &Event) -> String {
+    format!("{}  {:9}  {}", time(event.time_ms), event.topic, event.text)
+}
+
+pub(super) fn activity(activity: &RecentActivity) -> String {
+    let row = |entry: &Incident| {
+        vec![time(entry.time_ms), entry.node.clone(), entry.who.clone(), entry.amount.to_string(), entry.what.clone()]
+    };
+    let slow = table("TIME NODE CLIENT MICROSECONDS SLOW-COMMAND", activity.slow_commands.iter().map(row));
+    format!("{slow}\n{}", table("TIME NODE USER COUNT REFUSED", activity.refusals.iter().map(row)))
+}
+
+pub(super) fn hot_keys(found: &Keys) -> String {
+    let rows = found.keys.iter().map(|key| vec![key.amount.to_string(), key.node.clone(), key.name.clone()]);
+    table("MICROSECONDS NODE KEY", rows) + &found.gaps.join("\n")
+}
+
+pub(super) fn big_keys(found: &Keys) -> String {
+    let rows = found.keys.iter().map(|key| {
+        vec![
+            HumanBytes(key.amount).to_string(),
+            key.kind.clone(),
+            key.node.clone(),
+            key.database.to_string(),
+            key.name.clone(),
+        ]
+    });
+    table("SIZE TYPE NODE DB KEY", rows) + &found.gaps.join("\n")
+}
+
+pub(super) fn settings(settings: &[Setting]) -> String {
+    let line = |setting: &Setting| match &setting.nodes[..] {
+        [] => format!("{} {}\n", setting.name, setting.value),
+        nodes => format!("{} {}  # on {}\n", setting.name, setting.value, nodes.join(", ")),
+    };
+    settings.iter().map(line).collect()
+}
+
+/// The time of day in UTC.
+fn time(ms: u64) -> String {
+    let seconds = ms / 1000;
+    format!("{:02}:{:02}:{:02}Z", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60)
+}
+
+fn table(head: &str, rows: impl Iterator<Item = Vec<String>>) -> String {
+    let rows: Vec<Vec<String>> = std::iter::once(head.split(' ').map(str::to_owned).collect()).chain(rows).collect();
+    let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
+    let widths: Vec<usize> = (0..rows[0].len()).filter_map(width).collect();
+    let line = |row: &Vec<String>| {
+        let cells = row.iter().map(|cell| if cell.is_empty() { "-" } else { cell }).zip(&widths);
+        let line: String =
+            cells.map(|(cell, width)| cell.to_owned() + &" ".repeat(width + 2 - cell.chars().count())).collect();
+        format!("{}\n", line.trim_end())
+    };
+    rows.iter().map(line).collect()
+}

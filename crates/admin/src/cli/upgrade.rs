@@ -1,0 +1,74 @@
+//! Restarts one node after the other. It keeps no state: each node says whether it still has to, so a second run goes on where
+//! the first one was interrupted.
+
+use std::io;
+use std::process::Command;
+use std::time::Duration;
+
+use api::{Cluster, Node, NodeRequest, Outcome};
+use tonic::Status;
+
+use super::arguments::Upgrade;
+use super::connection::split;
+use super::{Done, Operator};
+
+impl Operator {
+    pub(super) async fn upgrade(&mut self, upgrade: &Upgrade) -> Done {
+        let cluster = self.cluster().await?;
+        well(&cluster).map_err(|why| Status::failed_precondition(format!("No node is restarted while {why}")))?;
+        let is_due = |node: &&Node| {
+            node.role != "voter" && node.process.as_ref().is_none_or(|process| upgrade.all || process.needs_restart)
+        };
+        let mut nodes: Vec<&Node> = cluster.nodes.iter().filter(is_due).collect();
+        // Replicas first, so that each shard changes its master once.
+        nodes.sort_by_key(|node| node.role == "master");
+        if let Some(old) = nodes.iter().find(|node| node.process.is_none() && upgrade.command.is_none()) {
+            return Err(Status::failed_precondition(format!(
+                "{} is too old to restart itself: say how with --command",
+                old.address
+            )));
+        }
+        let mut outcome = Outcome::default();
+        for (count, node) in nodes.iter().enumerate() {
+            let step = format!("restart {} ({} of {})", node.address, count + 1, nodes.len());
+            self.announce(&step);
+            outcome.steps.push(step);
+            if !self.options.dry_run {
+                self.restart(node, upgrade).await?;
+            }
+        }
+        self.conclude(&outcome);
+        Ok(())
+    }
+
+    /// Returns when the node is back and has caught up. A node hands over by itself before it stops.
+    async fn restart(&mut self, node: &Node, upgrade: &Upgrade) -> Done {
+        if let Some(command) = &upgrade.command {
+            let (host, port) = split(&node.address);
+            let ended = Command::new("sh")
+                .args(["-c", command])
+                .env("HOST", host)
+                .env("PORT", port)
+                .stdout(io::stderr())
+                .status()?;
+            if !ended.success() {
+                return Err(Status::aborted(format!("The command for {} has failed ({ended})", node.address)));
+            }
+        } else {
+            self.client.restart(NodeRequest { node: node.id.clone(), ..NodeRequest::default() }).await?;
+        }
+        let before = node.process.as_ref().map(|process| &process.run_id);
+        let is_back = |cluster: &Cluster| {
+            let process = cluster.node(&node.id)?.process.as_ref().filter(|process| Some(&process.run_id) != before);
+            let process = process.ok_or_else(|| format!("{} has not come back: its log says why", node.address))?;
+            well(cluster).map(|()| process.version.clone())
+        };
+        let version = self.until(Duration::from_secs(upgrade.timeout.into()), is_back).await?;
+        self.tell(&format!("{} runs version {version} and has caught up", node.address));
+        Ok(())
+    }
+}
+
+fn well(cluster: &Cluster) -> Result<(), String> {
+    cluster.problems.first().map_or(Ok(()), |problem| Err(format!("{}: {}", problem.text, problem.advice)))
+}

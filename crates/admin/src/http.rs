@@ -1,0 +1,127 @@
+//! `http-port`: the console, and pages for programs that watch the node.
+//!
+//! ```text
+//! GET  /metrics      the numbers of INFO, for Prometheus        without a login: no names of keys or users
+//! GET  /healthz      200 while the process works
+//! GET  /readyz       200 while clients are served, else 503
+//! GET  /             the console: three files, without data
+//! POST /api/status   a call of the console, as JSON             with the header `authorization`; there are no cookies
+//! ```
+
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use hyper::http::uri::Authority;
+use hyper::server::conn::http1;
+use hyper::{Method, Request, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tonic::Code;
+
+use crate::caller::Caller;
+use crate::{Host, REQUEST_BYTES_MAX};
+
+/// How long the head of a request may take, and its body.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The calls that the console makes. This port is often open to more machines than `admin-port`, so it has no others.
+const CALLS: [&str; 8] = ["status", "activity", "hotkeys", "bigkeys", "failover", "drain", "rebalance", "cancel"];
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
+                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
+const TEXT: &str = "text/plain; charset=utf-8";
+const JSON: &str = "application/json";
+
+/// The type and the content of a page, or why there is none.
+type Answer = Result<(&'static str, Bytes), (StatusCode, String)>;
+
+/// Serves one connection until it ends.
+pub async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, host: Box<dyn Host>) {
+    let caller = &Caller::new(host);
+    let respond = hyper::service::service_fn(|request| async move {
+        let (status, (kind, content)) = match answer(request, caller).await {
+            Ok(page) => (StatusCode::OK, page),
+            Err((status, why)) => (status, (TEXT, format!("{why}\n").into())),
+        };
+        let response = hyper::Response::builder()
+            .status(status)
+            .header("content-type", kind)
+            .header("content-security-policy", POLICY)
+            .header("x-content-type-options", "nosniff")
+            .header("cache-control", "no-store")
+            // Strangers get one response.
+            .header("connection", if caller.is_known() { "keep-alive" } else { "close" });
+        Ok::<_, Infallible>(response.body(Full::new(content)).expect("the headers are constants"))
+    });
+    let mut options = http1::Builder::new();
+    options
+        .timer(TokioTimer::new())
+        .header_read_timeout(TIMEOUT)
+        .max_buf_size(REQUEST_BYTES_MAX)
+        .title_case_headers(true);
+    // Whoever asks too slowly or goes away gets no answer.
+    let _ = options.serve_connection(TokioIo::new(stream), respond).await;
+}
+
+async fn answer(request: Request<Incoming>, caller: &Caller) -> Answer {
+    if let Some(why) = caller.host.kept_out() {
+        return Err((StatusCode::FORBIDDEN, why.to_owned()));
+    }
+    let name = CALLS.into_iter().find(|name| request.uri().path().strip_prefix("/api/") == Some(name));
+    match (request.method(), name) {
+        (&Method::GET | &Method::HEAD, _) => page(request.uri().path(), &*caller.host),
+        (&Method::POST, Some(name)) => call(name, request, caller).await,
+        _ => Err((StatusCode::BAD_REQUEST, "only GET and HEAD are answered here".to_owned())),
+    }
+}
+
+fn page(path: &str, host: &dyn Host) -> Answer {
+    Ok(match path {
+        "/" => ("text/html; charset=utf-8", include_str!("../console/index.html").into()),
+        "/console.css" => ("text/css; charset=utf-8", include_str!("../console/console.css").into()),
+        "/console.js" => ("text/javascript; charset=utf-8", include_str!("../console/console.js").into()),
+        "/metrics" => ("text/plain; version=0.0.4; charset=utf-8", host.metrics().into()),
+        "/readyz" if !host.is_serving() => {
+            return Err((StatusCode::SERVICE_UNAVAILABLE, "the data is being loaded".to_owned()));
+        }
+        "/healthz" | "/readyz" => (TEXT, "ok\n".into()),
+        _ => return Err((StatusCode::NOT_FOUND, "there are /, /metrics, /healthz and /readyz".to_owned())),
+    })
+}
+
+async fn call(name: &str, request: Request<Incoming>, caller: &Caller) -> Answer {
+    let (head, body) = request.into_parts();
+    let header = |name: &str| head.headers.get(name).map_or(&[][..], |value| value.as_bytes());
+    // A page of another site cannot send this type.
+    if !header("content-type").starts_with(JSON.as_bytes()) {
+        return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("The content type must be {JSON}")));
+    }
+    // It could, after pointing its own name at this node.
+    if !caller.host.needs_login() && !is_address(header("host")) {
+        return Err((
+            StatusCode::FORBIDDEN,
+            "This node has no password: open it by its IP address or as localhost".to_owned(),
+        ));
+    }
+    let Ok(Ok(body)) = tokio::time::timeout(TIMEOUT, Limited::new(body, REQUEST_BYTES_MAX).collect()).await else {
+        return Err((StatusCode::BAD_REQUEST, "The request is too long, or too slow".to_owned()));
+    };
+    let answer = caller.call(header("authorization"), name, &body.to_bytes()).await.map_err(|why| {
+        let status = match why.code() {
+            Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+            Code::PermissionDenied => StatusCode::FORBIDDEN,
+            Code::FailedPrecondition => StatusCode::CONFLICT,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        (status, why.message().to_owned())
+    })?;
+    Ok((JSON, answer.into()))
+}
+
+/// Whether the header `host` has a name that no stranger's DNS decides about.
+fn is_address(host: &[u8]) -> bool {
+    let is_fixed = |name: &str| name == "localhost" || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+    Authority::try_from(host).is_ok_and(|authority| is_fixed(authority.host()))
+}

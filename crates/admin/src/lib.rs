@@ -1,0 +1,36 @@
+//! How operators reach a node: gRPC, the console, and the command line `cairn-admin`.
+//!
+//! ```text
+//! cli ──> admin-port ──> grpc ─┐
+//! browser ─> http-port ─> http ┴─> caller ──> ADMIN DRAIN {...}, as a client of the node
+//! ```
+//! Nothing is decided here. Each call becomes a command, so logins, rules and the audit log are those of all clients.
+
+mod caller;
+pub mod cli;
+/// The client and the server of `proto/admin.proto`.
+#[rustfmt::skip]
+#[allow(clippy::all, clippy::pedantic, clippy::nursery, unused_qualifications, reason = "generated from proto/")]
+#[path = "generated/cairn.admin.v1.rs"]
+pub mod generated;
+pub mod grpc;
+pub mod http;
+
+use tokio::io::DuplexStream;
+
+/// The node, as one connection of an operator sees it.
+pub trait Host: Send + Sync + 'static {
+    /// Opens a client connection with the operator's address and certificate. The error says why the node refuses it.
+    fn connect(&self) -> Result<DuplexStream, &'static str>;
+    /// Why protected mode keeps the operator out, if it does.
+    fn kept_out(&self) -> Option<&'static str>;
+    /// Whether clients have to log in.
+    fn needs_login(&self) -> bool;
+    /// Whether the data is loaded.
+    fn is_serving(&self) -> bool;
+    /// The page for Prometheus.
+    fn metrics(&self) -> String;
+}
+
+/// The largest request, and the largest head of one.
+const REQUEST_BYTES_MAX: usize = 64 * 1024;

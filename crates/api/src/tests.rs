@@ -1,0 +1,66 @@
+//! A shard of three that loses its nodes one by one.
+
+use crate::*;
+
+/// Three nodes, of which the first ones are dead. The first that lives leads, if it can.
+fn cluster(dead: usize) -> Cluster {
+    let node = |at: usize| Node {
+        id: at.to_string().repeat(40),
+        address: format!("host:{at}"),
+        answers: at >= dead,
+        ..Node::default()
+    };
+    let nodes: Vec<Node> = (0..3).map(node).collect();
+    let replica = |node: &Node| Replica {
+        node: node.id.clone(),
+        address: node.address.clone(),
+        votes: true,
+        is_in_touch: node.answers && dead < 2,
+        ..Replica::default()
+    };
+    let leader = if dead < 2 { nodes[dead].address.clone() } else { String::new() };
+    let shard = Shard { id: "a".into(), leader, replicas: nodes.iter().map(replica).collect(), ..Shard::default() };
+    let cluster = Cluster { nodes, shards: vec![shard], wanted_voters: 3, ..Cluster::default() };
+    Cluster { problems: problems(&cluster), ..cluster }
+}
+
+fn texts(before: Option<&Cluster>, now: &Cluster) -> Vec<String> {
+    events(before, now).into_iter().map(|event| event.text).collect()
+}
+
+#[test]
+fn one_loss_is_a_warning_and_two_are_an_outage() {
+    assert_eq!(cluster(0).problems, []);
+    assert!(cluster(1).problems.iter().all(|problem| !problem.is_outage));
+    let worst = &cluster(2).problems[0];
+    assert!(worst.is_outage && worst.advice.starts_with("start host:0 or host:1"), "{worst:?}");
+}
+
+#[test]
+fn disks_and_damage_are_named() {
+    let mut cluster = cluster(0);
+    cluster.nodes[1].process = Some(Process { is_disk_full: true, ..Process::default() });
+    cluster.nodes[2].process = Some(Process { damaged_replicas: 1, ..Process::default() });
+    assert_eq!(problems(&cluster).into_iter().map(|problem| problem.topic).collect::<Vec<_>>(), ["disk", "damage"]);
+}
+
+#[test]
+fn events_tell_what_begins_and_ends_once() {
+    let (well, hurt) = (cluster(0), cluster(1));
+    let expected = ["host:0 does not answer", "shard a has 2 of 3 voters up to date", "host:1 leads shard a"];
+    assert_eq!(texts(Some(&well), &hurt), expected);
+    assert_eq!(texts(None, &hurt), expected[..2]);
+    assert_eq!(texts(Some(&hurt), &hurt), [""; 0]);
+    assert!(texts(Some(&hurt), &well).contains(&"over: host:0 does not answer".to_owned()));
+}
+
+#[test]
+fn a_node_is_named_without_doubt() {
+    let mut cluster = cluster(0);
+    assert_eq!(cluster.node("11111111"), cluster.node("host:1"));
+    for name in ["", "1", "host"] {
+        assert!(cluster.node(name).unwrap_err().starts_with("Unknown node"), "{name}");
+    }
+    cluster.nodes[2].address = "host:1".into();
+    assert!(cluster.node("host:1").unwrap_err().starts_with("Several"));
+}

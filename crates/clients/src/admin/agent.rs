@@ -1,0 +1,105 @@
+//! Answers the questions that a call of the admin API has for this node, whichever node was called.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{Cluster, Question, SetRequest};
+use platform::{Platform, tasks};
+use serde::Serialize;
+
+use super::jobs::{JobOrder, Jobs, Programs};
+use super::{Called, json, keys, report};
+use crate::service::{Restart, Service};
+
+/// How often jobs are looked at.
+const TEND_EVERY: Duration = Duration::from_millis(500);
+/// A node that starts anew waits so long before, so that its answer arrives.
+const RESTART_AFTER: Duration = Duration::from_millis(200);
+/// The most questions that are answered at a time.
+const QUESTIONS_MAX: usize = 256;
+
+/// Answers as long as the process lives.
+pub(crate) async fn serve<P: Platform>(node: Arc<Service<P>>, programs: Box<dyn Programs>) {
+    let (jobs, mut questions) = (Rc::new(Jobs::new(programs)), node.host.questions(QUESTIONS_MAX));
+    let tending = async {
+        loop {
+            tokio::time::sleep(TEND_EVERY).await;
+            jobs.tend(&node).await;
+        }
+    };
+    let answering = async {
+        while let Some((question, asker)) = questions.recv().await {
+            let (node, jobs) = (Arc::clone(&node), Rc::clone(&jobs));
+            tasks::beside(async move {
+                let answer = match serde_json::from_slice(&question) {
+                    Ok(_) if Rc::strong_count(&jobs) > QUESTIONS_MAX => {
+                        json(&Err::<(), _>("it has too many questions"))
+                    }
+                    Ok(question) => answer(&node, &jobs, question).await,
+                    // A newer version has asked.
+                    Err(_) => Vec::new(),
+                };
+                // The asker may have given up.
+                let _ = asker.send(answer.into());
+            });
+        }
+    };
+    tokio::join!(tending, answering);
+}
+
+async fn answer<P: Platform>(node: &Arc<Service<P>>, jobs: &Jobs, question: Question) -> Vec<u8> {
+    let membership = &node.membership;
+    match question {
+        Question::Report => {
+            let operations = if membership.cluster().is_some() { Vec::new() } else { jobs.shown() };
+            certain(Cluster { operations, ..report::report(node, jobs.programs.is_replaced()) })
+        }
+        Question::Activity => certain(report::activity(node)),
+        Question::HotKeys(request) => json(&keys::hot(node, request).await),
+        Question::BigKeys(request) => certain(keys::big(node, request).await),
+        Question::Settings(request) => certain(report::settings(node, &request.pattern)),
+        Question::Set(request) => json(&set(node, request).await),
+        Question::Lead if membership.cluster().is_some() => {
+            json(&membership::request_leadership(membership, false).await.map_err(|why| why.to_string()))
+        }
+        Question::Lead => json(&membership.take_leadership().await),
+        Question::Restart => json(&restart(node, jobs, Restart::Upgraded)),
+        Question::Recover => json(&restart(node, jobs, Restart::Alone)),
+        Question::BeginJob(import) => {
+            json(&async { jobs.begin(node, JobOrder::of(import.as_ref(), &node.config.current())?).await }.await)
+        }
+        Question::CancelJob(id) => json(&jobs.cancel(&id)),
+    }
+}
+
+/// The answer to a question that cannot fail.
+fn certain(answer: impl Serialize) -> Vec<u8> {
+    json(&Called::Ok(answer))
+}
+
+fn restart<P: Platform>(node: &Arc<Service<P>>, jobs: &Jobs, why: Restart) -> Called<()> {
+    jobs.programs.check().map_err(|why| format!("it goes on running, because it could not start again: {why}"))?;
+    let node = Arc::clone(node);
+    tasks::beside(async move {
+        tokio::time::sleep(RESTART_AFTER).await;
+        node.ask_to_start_anew(why);
+    });
+    Ok(())
+}
+
+async fn set<P: Platform>(node: &Service<P>, request: SetRequest) -> Called<()> {
+    let pair = (request.name.as_bytes(), request.value.as_bytes());
+    let plan = node.config.plan(&[pair], false).map_err(|why| why.to_string())?;
+    if request.save && node.config.file().is_none() {
+        return Err("it runs without a configuration file, so nothing can be saved".to_owned());
+    }
+    if request.dry_run {
+        return Ok(());
+    }
+    if !plan.shard().is_empty() {
+        node.membership.set_by_leader(&node.membership.home(), plan.shard()).await?;
+    }
+    node.change_settings(&plan);
+    if request.save { node.config.rewrite_file().map_err(|why| why.to_string()) } else { Ok(()) }
+}

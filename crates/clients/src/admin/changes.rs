@@ -1,0 +1,242 @@
+//! The calls that change the topology. Each tries its changes on a copy first, so a dry run is refused for the same reasons.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::{Cluster, JoinRequest, MoveSlotsRequest, Node, NodeRequest, Outcome, ReplaceRequest};
+use config::PEER_PORT_OFFSET;
+use faces::refusal_line;
+use membership::Meet;
+use platform::{Platform, Random};
+use raft::Clock;
+use slot::SlotSet;
+use topology::{
+    Change, Ending, Move, MoveEnd, NewMove, NodeId, OperationKind, OperationState, ReplicaId, ShardId, Topology,
+};
+
+use super::picture::{NOT_READY, address, picture};
+use super::{Called, step};
+use crate::replication::split_address;
+use crate::service::Service;
+
+/// How long a node may take to join.
+const JOINED_WITHIN: Duration = Duration::from_secs(20);
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+fn topology<P: Platform>(node: &Service<P>) -> Called<Arc<Topology>> {
+    let cluster =
+        node.membership.cluster().ok_or("This needs a cluster, and this server runs without cluster-enabled")?;
+    Ok(cluster.topology().ok_or(NOT_READY)?)
+}
+
+/// The id of a node, and its home shard.
+fn place(topology: &Topology, shown: &Node) -> Called<(NodeId, ShardId)> {
+    let id = NodeId::parse(shown.id.as_bytes()).expect("it was written from an id");
+    Ok((id, topology.node(id).ok_or_else(|| format!("{} has just left", shown.address))?.home))
+}
+
+/// Makes changes together, or with `dry_run` only checks them. Returns the topology that they lead to.
+pub(super) async fn change<P: Platform>(node: &Service<P>, changes: Vec<Change>, dry_run: bool) -> Called<Topology> {
+    let mut next = Topology::clone(&*topology(node)?);
+    next.apply_all(&changes).map_err(refusal_line)?;
+    if !dry_run {
+        let undecided = |_| "UNCERTAIN Too few nodes answer to decide on this: it may or may not be done later";
+        node.membership.change_topology(changes).await.map_err(undecided)?.map_err(refusal_line)?;
+        node.membership.until_shown().await;
+    }
+    Ok(next)
+}
+
+fn begin<P: Platform>(node: &Service<P>, kind: OperationKind, about: NodeId, force: bool) -> Change {
+    Change::BeginOperation { id: node.membership.draw_move_id(), kind, node: about, force, at_ms: node.clock.wall_ms() }
+}
+
+pub(crate) async fn join<P: Platform>(node: &Service<P>, request: JoinRequest) -> Called {
+    let (known, cluster) = (topology(node)?, picture(node).await?);
+    let master =
+        Some(&request.replica_of).filter(|name| !name.is_empty()).map(|name| cluster.node(name)).transpose()?;
+    let id = take_in(node, &request.address, request.dry_run).await?;
+    let Some(master) = master else {
+        return Ok(step(format!("add {} as a master; `cairn-admin rebalance` gives it slots", request.address)));
+    };
+    if !request.dry_run {
+        change(node, vec![replicate(node, id, place(&known, master)?.1)], false).await?;
+    }
+    Ok(step(format!("add {} as a replica of {}", request.address, master.address)))
+}
+
+fn replicate<P: Platform>(node: &Service<P>, id: NodeId, shard: ShardId) -> Change {
+    Change::Replicate { node: id, shard, replica: ReplicaId(node.random.next_u64()) }
+}
+
+/// Makes the node at this address one of the cluster, unless it is already.
+async fn take_in<P: Platform>(node: &Service<P>, address: &str, dry_run: bool) -> Called<NodeId> {
+    let (host, port) = split_address(address);
+    let port = port.parse::<u16>().ok().and_then(|port| port.checked_add(PEER_PORT_OFFSET));
+    let port = port.ok_or_else(|| format!("'{address}' is no address of a node: write HOST:PORT"))?;
+    let meet = Meet::at(host.trim_matches(['[', ']']), port);
+    let (id, count) = node.membership.look_at(&meet).await.ok_or_else(|| {
+        format!("No node answers at {address}: start it with cluster-enabled yes and this cluster's secret, and open port {port}")
+    })?;
+    let is_member = || topology(node).is_ok_and(|known| known.node(id).is_some());
+    if !is_member() && count > 1 {
+        return Err(format!("{address} belongs to another cluster, or was removed: start it with an empty dir"));
+    }
+    if dry_run || is_member() {
+        return Ok(id);
+    }
+    let until = tokio::time::Instant::now() + JOINED_WITHIN;
+    if !node.membership.cluster().is_some_and(|cluster| cluster.meet(meet)) {
+        return Err("Too many nodes are joining: ask again".to_owned());
+    }
+    while !is_member() {
+        if tokio::time::Instant::now() >= until {
+            return Err(format!("UNCERTAIN {address} has not joined yet: its log says why"));
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+    node.membership.until_shown().await;
+    Ok(id)
+}
+
+/// Drain and Remove.
+pub(crate) async fn drain<P: Platform>(node: &Service<P>, kind: OperationKind, request: NodeRequest) -> Called {
+    let (known, cluster) = (topology(node)?, picture(node).await?);
+    let leaving = cluster.node(&request.node)?;
+    let others =
+        cluster.nodes.iter().filter(|other| other.id != leaving.id && other.answers && !other.is_draining).count();
+    if others < known.replication_factor().into() && !request.force {
+        return Err(format!(
+            "Only {others} other nodes answer, so the next failure would cost a majority: start or add a node first, or use --force"
+        ));
+    }
+    let id = place(&known, leaving)?.0;
+    let next = change(node, vec![begin(node, kind, id, request.force)], request.dry_run).await?;
+    Ok(drained(&next, id, request.dry_run))
+}
+
+fn drained(next: &Topology, id: NodeId, dry_run: bool) -> Outcome {
+    let (operation, address) = (next.drain_of(id).expect("it has just begun, or before"), address(next, id));
+    let mut outcome = match next.remaining(id).to_string() {
+        nothing if nothing.is_empty() => step(format!("drain {address}")),
+        work => step(format!("drain {address} ({work})")),
+    };
+    outcome.steps.extend((operation.kind != OperationKind::Drain).then(|| format!("forget {address}")));
+    outcome.operations.extend((!dry_run).then(|| operation.id.to_string()));
+    outcome
+}
+
+pub(crate) async fn replace<P: Platform>(node: &Service<P>, request: ReplaceRequest) -> Called {
+    let (known, cluster) = (topology(node)?, picture(node).await?);
+    let (old, home) = place(&known, cluster.node(&request.node)?)?;
+    // BEFORE the new node joins, which makes up for the old one.
+    let mut changes = vec![begin(node, OperationKind::Replace, old, true)];
+    change(node, changes.clone(), true).await?;
+    // A new node may have the address of the dead one.
+    let new = match cluster.node(&request.by).ok().filter(|member| member.answers) {
+        Some(member) => place(&known, member)?.0,
+        None => take_in(node, &request.by, request.dry_run).await?,
+    };
+    if new == old || known.node(new).is_some_and(|found| found.home != home && known.is_in_use(found.home)) {
+        return Err(format!("{} has a place already: name a new node", request.by));
+    }
+    if topology(node)?.node(new).is_some() {
+        changes.insert(0, replicate(node, new, home));
+    }
+    let mut outcome = drained(&change(node, changes, request.dry_run).await?, old, request.dry_run);
+    outcome.steps.insert(0, format!("add {} to the shard of {}", request.by, address(&known, old)));
+    Ok(outcome)
+}
+
+/// Slots move only between shards that work.
+fn refuse_outage(cluster: &Cluster) -> Called<()> {
+    let outage = cluster.problems.iter().find(|problem| problem.is_outage && problem.topic == "leader");
+    outage.map_or(Ok(()), |problem| Err(format!("Nothing is moved while {}: {}", problem.text, problem.advice)))
+}
+
+fn described(known: &Topology, slots: &SlotSet, source: MoveEnd, target: MoveEnd) -> String {
+    format!("move {} slots from {} to {}", slots.len(), address(known, source.node), address(known, target.node))
+}
+
+pub(crate) async fn move_slots<P: Platform>(node: &Service<P>, request: MoveSlotsRequest) -> Called {
+    let (known, cluster) = (topology(node)?, picture(node).await?);
+    let wanted = request.slots.replace(',', " ").parse::<SlotSet>().ok().filter(|slots| !slots.is_empty());
+    let wanted =
+        wanted.ok_or_else(|| format!("'{}' are no slots: write them as 0-99,200, up to 16383", request.slots))?;
+    let to = cluster.node(&request.to)?;
+    if !to.answers || to.is_draining {
+        return Err(format!("{} does not answer, or is drained: name another node", to.address));
+    }
+    refuse_outage(&cluster)?;
+    if let Some(slot) = wanted.iter().find(|slot| known.owner(*slot).is_none()) {
+        return Err(format!("Slot {slot} has no master: CLUSTER ADDSLOTS gives it one"));
+    }
+    let target = place(&known, to).map(|(node, shard)| MoveEnd { shard, node })?;
+    let (mut changes, mut outcome) = (Vec::new(), Outcome::default());
+    for (&shard, owner) in
+        known.shards().iter().filter(|(id, owner)| **id != target.shard && owner.slots.overlaps(&wanted))
+    {
+        let (mut slots, id) = (wanted.clone(), node.membership.draw_move_id());
+        slots.intersect_with(&owner.slots);
+        let source = MoveEnd { shard, node: owner.leader.ok_or("A shard has no leader: ask again")?.node };
+        outcome.steps.push(described(&known, &slots, source, target));
+        outcome.operations.extend((!request.dry_run).then(|| id.to_string()));
+        changes.push(Change::BeginMove(Box::new(NewMove {
+            id,
+            slots,
+            source,
+            target,
+            by_hand: false,
+            at_ms: node.clock.wall_ms(),
+        })));
+    }
+    if !changes.is_empty() {
+        change(node, changes, request.dry_run).await?;
+    }
+    Ok(outcome)
+}
+
+pub(crate) async fn rebalance<P: Platform>(node: &Service<P>, dry_run: bool) -> Called {
+    let known = topology(node)?;
+    refuse_outage(&picture(node).await?)?;
+    let steps: Vec<_> = topology::balance(&known)
+        .iter()
+        .map(|(slots, source, target)| described(&known, slots, *source, *target))
+        .collect();
+    if steps.is_empty() {
+        return Ok(Outcome::default());
+    }
+    let running = |topology: &Topology| {
+        let found =
+            topology.operations().iter().find(|known| known.kind == OperationKind::Rebalance && !known.is_over());
+        found.map(|known| known.id.to_string())
+    };
+    // Whoever was interrupted asks again, and follows the same operation.
+    let id = match running(&known) {
+        None => running(
+            &change(node, vec![begin(node, OperationKind::Rebalance, NodeId(node.membership.id().0), false)], dry_run)
+                .await?,
+        ),
+        found => found,
+    };
+    Ok(Outcome { steps, operations: id.filter(|_| !dry_run).into_iter().collect() })
+}
+
+/// Cancels a move, or an operation with its moves.
+pub(super) async fn cancel<P: Platform>(node: &Service<P>, id: &str, dry_run: bool) -> Called<()> {
+    let (known, at_ms) = (topology(node)?, node.clock.wall_ms());
+    let operation = known.operations().iter().find(|operation| operation.id.to_string() == id && !operation.is_over());
+    let is_part = |moving: &Move| match operation {
+        Some(operation) if operation.kind.drains() => moving.source.node == operation.node,
+        Some(operation) => operation.kind == OperationKind::Rebalance && !moving.by_hand,
+        None => moving.id.to_string() == id,
+    };
+    let moves = known.moves().iter().filter(|moving| moving.is_under_way() && is_part(moving));
+    let mut changes: Vec<_> =
+        moves.map(|moving| Change::EndMove { id: moving.id, ending: Ending::Undone(String::new()), at_ms }).collect();
+    changes.extend(operation.map(|operation| operation.update(OperationState::Cancelled, "", at_ms)));
+    if changes.is_empty() {
+        return Err(super::jobs::OVER.to_owned());
+    }
+    change(node, changes, dry_run).await.map(drop)
+}

@@ -1,0 +1,193 @@
+//! Backups and imports that this node does for an operator, each in a process of its own.
+//!
+//! In a cluster the topology has their records, and this follows it: a job that is cancelled there is stopped here. If the node of
+//! a backup fails, the leader of the meta group begins it again. An import fails with its node, because the password of its source
+//! is written nowhere.
+
+use std::cell::RefCell;
+use std::io;
+
+use api::ImportRequest;
+use config::{ImportFrom, Settings};
+use platform::Platform;
+use raft::Clock;
+use topology::{Change, Mark, MoveId, NodeId, Operation, OperationKind, OperationState, Topology};
+
+use super::{Called, changes};
+use crate::replication::master_address;
+use crate::service::Service;
+
+/// How many jobs a node remembers.
+const JOBS_MAX: usize = 32;
+
+pub(super) const OVER: &str = "That operation is over";
+
+/// What a node needs from its machine for operators.
+pub trait Programs {
+    /// Starts a job. `master`: the address of the server that takes writes, if that is another one.
+    fn start(&self, order: &JobOrder, master: Option<String>) -> io::Result<Box<dyn Job>>;
+    /// Whether another server program has been installed since the start.
+    fn is_replaced(&self) -> bool;
+    /// Makes sure that the installed program runs on this machine.
+    fn check(&self) -> io::Result<()>;
+}
+
+/// The process of a job. It ends when this is dropped.
+pub trait Job {
+    /// The last thing that it has said, and once it has ended, whether it has succeeded.
+    fn look(&mut self) -> (String, Option<bool>);
+}
+
+/// What a job is to do.
+pub enum JobOrder {
+    /// Write a backup to `backup-dir`.
+    Backup,
+    /// Copy the keys of another server.
+    Import {
+        /// Its `host:port`.
+        address: String,
+        /// The name and the password to log in with.
+        login: (String, Vec<u8>),
+        /// Whether keys that are here are replaced.
+        replaces: bool,
+    },
+}
+
+impl JobOrder {
+    /// This import, or else a backup.
+    pub(super) fn of(import: Option<&ImportRequest>, settings: &Settings) -> Called<Self> {
+        match import.map(|request| (ImportFrom::parse(request.source.as_bytes()), request.replace)) {
+            None if settings.backup_dir.is_empty() => {
+                Err("This node has no backup-dir: set that, or name a directory on your machine".to_owned())
+            }
+            None => Ok(Self::Backup),
+            Some((Some(ImportFrom::Server { address, user, password }), replaces)) => {
+                Ok(Self::Import { address, login: (user, password), replaces })
+            }
+            Some(_) => Err("The source is written as redis://USER:PASSWORD@HOST:PORT".to_owned()),
+        }
+    }
+}
+
+/// A job of this node.
+struct Local {
+    record: Operation,
+    /// `None` before it has begun, and when it is over.
+    process: Option<Box<dyn Job>>,
+}
+
+/// See the module.
+pub(super) struct Jobs {
+    pub(super) programs: Box<dyn Programs>,
+    all: RefCell<Vec<Local>>,
+}
+
+impl Jobs {
+    pub(super) fn new(programs: Box<dyn Programs>) -> Self {
+        Self { programs, all: RefCell::default() }
+    }
+
+    /// Begins a job, and returns its id.
+    pub(super) async fn begin<P: Platform>(&self, node: &Service<P>, order: JobOrder) -> Called<String> {
+        let kind = if matches!(order, JobOrder::Backup) { OperationKind::Backup } else { OperationKind::Import };
+        if let Some(other) = self.all.borrow().iter().find(|job| job.record.kind == kind && !job.record.is_over()) {
+            return Err(faces::refusal_line(topology::Refusal::OperationRuns(other.record.id)));
+        }
+        let (id, me, at_ms) = (node.membership.draw_move_id(), NodeId(node.membership.id().0), node.clock.wall_ms());
+        let (state, note) = (OperationState::Running, String::new());
+        // BEFORE the topology has it: otherwise it would be taken for a job of an earlier process.
+        self.add(Operation { id, kind, node: me, work: 0, note, state, began_ms: at_ms, changed_ms: at_ms });
+        if node.membership.cluster().is_some() {
+            let begun =
+                changes::change(node, vec![Change::BeginOperation { id, kind, node: me, force: false, at_ms }], false)
+                    .await;
+            begun.inspect_err(|_| self.all.borrow_mut().retain(|job| job.record.id != id))?;
+        }
+        self.start(node, id, Ok(order));
+        Ok(id.to_string())
+    }
+
+    fn add(&self, record: Operation) {
+        let mut all = self.all.borrow_mut();
+        if let Some(oldest) = all.iter().position(|job| job.record.is_over()).filter(|_| all.len() >= JOBS_MAX) {
+            all.remove(oldest);
+        }
+        all.push(Local { record, process: None });
+    }
+
+    fn start<P: Platform>(&self, node: &Service<P>, id: MoveId, order: Called<JobOrder>) {
+        let master = master_address(node).filter(|_| node.membership.cluster().is_none());
+        if let Some(job) = self.all.borrow_mut().iter_mut().find(|job| job.record.id == id) {
+            match order.and_then(|order| self.programs.start(&order, master).map_err(|why| why.to_string())) {
+                Ok(process) => job.process = Some(process),
+                Err(why) => (job.record.state, job.record.note) = (OperationState::Failed, why),
+            }
+        }
+    }
+
+    pub(super) fn cancel(&self, id: &str) -> Called<()> {
+        let mut all = self.all.borrow_mut();
+        let job = all.iter_mut().find(|job| job.record.id.to_string() == id && !job.record.is_over()).ok_or(OVER)?;
+        (job.record.state, job.process) = (OperationState::Cancelled, None);
+        Ok(())
+    }
+
+    /// The jobs as operators are shown them where there is no topology.
+    pub(super) fn shown(&self) -> Vec<api::Operation> {
+        let shown = |Local { record, .. }: &Local| api::Operation {
+            id: record.id.to_string(),
+            kind: record.kind.name().to_owned(),
+            state: record.state.name().to_owned(),
+            note: record.note.clone(),
+            began_ms: record.began_ms,
+            ..api::Operation::default()
+        };
+        self.all.borrow().iter().map(shown).collect()
+    }
+
+    /// Looks at the processes, and brings them and the topology into line.
+    pub(super) async fn tend<P: Platform>(&self, node: &Service<P>) {
+        for job in self.all.borrow_mut().iter_mut() {
+            let Some((note, ended)) = job.process.as_mut().map(|process| process.look()) else { continue };
+            job.record.note = note;
+            if let Some(has_succeeded) = ended {
+                job.record.state = if has_succeeded { OperationState::Done } else { OperationState::Failed };
+                job.process = None;
+            }
+        }
+        let Some(topology) = node.membership.cluster().and_then(|cluster| cluster.topology()) else { return };
+        for known in topology.operations().iter().filter(|known| known.kind.is_job()) {
+            if let Some(change) = self.follow(node, &topology, known) {
+                // The next look tries again.
+                let _ = node.membership.change_topology(vec![change]).await;
+            }
+        }
+    }
+
+    /// Does what the record of a job asks of this node. Returns what the topology has to learn.
+    fn follow<P: Platform>(&self, node: &Service<P>, topology: &Topology, known: &Operation) -> Option<Change> {
+        let (me, now_ms) = (NodeId(node.membership.id().0), node.clock.wall_ms());
+        if known.is_over() || known.node != me {
+            self.all.borrow_mut().retain(|job| job.record.id != known.id);
+            let signs = node.signpost.signs();
+            let has_failed =
+                signs.face.as_ref()?.view().node(known.node).is_some_and(|worker| worker.mark == Mark::Failed);
+            let is_orphan = !known.is_over() && (has_failed || topology.node(known.node).is_none());
+            let takes_over = is_orphan && node.membership.cluster()?.meta()?.status().leads();
+            return takes_over
+                .then(|| Operation { node: me, ..known.clone() }.update(OperationState::Running, "", now_ms));
+        }
+        if node.is_serving() && self.all.borrow().iter().all(|job| job.record.id != known.id) {
+            self.add(known.clone());
+            let order = match known.kind {
+                OperationKind::Backup => JobOrder::of(None, &node.config.current()),
+                _ => Err("the node that was copying has stopped: begin again with --replace".to_owned()),
+            };
+            self.start(node, known.id, order);
+        }
+        let all = self.all.borrow();
+        let own = &all.iter().find(|job| job.record.id == known.id)?.record;
+        Some(known.update(own.state, &own.note, now_ms))
+            .filter(|update| *update != known.update(known.state, &known.note, now_ms))
+    }
+}

@@ -1,0 +1,143 @@
+//! The calls that have single nodes do something.
+
+use api::{CancelRequest, Cluster, ImportRequest, Node, NodeRequest, Question, SetRequest, short_id};
+use platform::Platform;
+use topology::{Change, Setting};
+
+use super::jobs::JobOrder;
+use super::picture::picture;
+use super::report::{REPLACE_AFTER, REPLICATION_FACTOR};
+use super::{Called, changes, order, step};
+use crate::service::Service;
+
+/// The node of this name, if it can take an order.
+fn answering<'a>(cluster: &'a Cluster, name: &str) -> Called<&'a Node> {
+    let found = cluster.node(name)?;
+    if found.answers { Ok(found) } else { Err(format!("{} does not answer: start it first", found.address)) }
+}
+
+async fn order_unless_dry<P: Platform>(node: &Service<P>, to: &Node, question: Question, dry_run: bool) -> Called<()> {
+    if dry_run { Ok(()) } else { order(node, to, &question).await }
+}
+
+pub(crate) async fn failover<P: Platform>(node: &Service<P>, request: NodeRequest) -> Called {
+    let cluster = picture(node).await?;
+    let named = cluster.node(&request.node)?;
+    let next = match &*named.role {
+        "replica" => answering(&cluster, &named.id)?,
+        _ => {
+            let is_fit = |other: &&Node| {
+                other.shard == named.shard && other.role == "replica" && other.answers && !other.is_draining
+            };
+            let none = || {
+                format!("{} has no replica that answers: add one with `cairn-admin join --replica-of`", named.address)
+            };
+            cluster.nodes.iter().find(is_fit).ok_or_else(none)?
+        }
+    };
+    if next.is_draining {
+        return Err(format!("{} is drained: cancel that first", next.address));
+    }
+    order_unless_dry(node, next, Question::Lead, request.dry_run).await?;
+    Ok(step(format!("make {} the master of shard {}", next.address, short_id(&next.shard))))
+}
+
+pub(crate) async fn restart<P: Platform>(node: &Service<P>, request: NodeRequest) -> Called {
+    let cluster = picture(node).await?;
+    let named = answering(&cluster, &request.node)?;
+    if let Some(problem) = cluster.problems.first().filter(|_| !request.force) {
+        return Err(format!("No node is restarted while {}: {}. Or use --force", problem.text, problem.advice));
+    }
+    order_unless_dry(node, named, Question::Restart, request.dry_run).await?;
+    Ok(step(format!("restart {}", named.address)))
+}
+
+pub(crate) async fn recover<P: Platform>(node: &Service<P>, request: NodeRequest) -> Called {
+    let cluster = picture(node).await?;
+    let answers = |id: &str| cluster.node(id).is_ok_and(|found| found.answers);
+    let is_lost = |shard: &&api::Shard| {
+        let voters = shard.replicas.iter().filter(|replica| replica.votes);
+        2 * voters.clone().filter(|voter| answers(&voter.node)).count() <= voters.count()
+    };
+    let lost = cluster.shards.iter().find(is_lost).ok_or("Every shard has a majority: there is nothing to recover")?;
+    if cluster.mode == "cluster" {
+        return Err("A cluster is recovered into a new one. Stop a node that is left, run `cairn-server --recover --into rescued --dir DIR` \
+                    there, and then `cairn-admin restore rescued` with the new cluster. The page on disasters has each step"
+            .to_owned());
+    }
+    let left = lost.replicas.iter().filter(|replica| answers(&replica.node) && !replica.is_hidden);
+    let best = left.max_by_key(|replica| replica.applied_index).ok_or("No server answers")?;
+    let named = answering(&cluster, if request.node.is_empty() { &best.node } else { &request.node })?;
+    let others: Vec<&str> =
+        cluster.nodes.iter().filter(|other| other.id != named.id).map(|other| &*other.address).collect();
+    let plan = format!(
+        "make {} the only voter. The last writes may be MISSING. Never start {} again without emptying their data directories",
+        named.address,
+        others.join(" and ")
+    );
+    if !request.force && !request.dry_run {
+        return Err(format!("This would {plan}. Confirm that with --force"));
+    }
+    order_unless_dry(node, named, Question::Recover, request.dry_run).await?;
+    Ok(step(plan))
+}
+
+/// Backup, or with a request Import.
+pub(crate) async fn job<P: Platform>(node: &Service<P>, import: Option<ImportRequest>, dry_run: bool) -> Called {
+    let (settings, cluster) = (node.config.current(), picture(node).await?);
+    let mut outcome = step(match JobOrder::of(import.as_ref(), &settings)? {
+        JobOrder::Backup => format!("write a backup to {} on {}", settings.backup_dir, cluster.answered_by),
+        JobOrder::Import { address, .. } => format!("copy the keys of {address}, until nothing changes there"),
+    });
+    if !dry_run {
+        let own = cluster.node(&node.membership.id().to_string())?;
+        outcome.operations.push(order(node, own, &Question::BeginJob(import)).await?);
+    }
+    Ok(outcome)
+}
+
+pub(crate) async fn cancel<P: Platform>(node: &Service<P>, request: CancelRequest) -> Called {
+    let cluster = picture(node).await?;
+    let operation = cluster.operation(&request.operation)?;
+    if cluster.mode == "cluster" {
+        changes::cancel(node, &operation.id, request.dry_run).await?;
+    } else {
+        let worker = cluster.node(operation.subject.trim_start_matches("on "))?;
+        order_unless_dry(node, worker, Question::CancelJob(operation.id.clone()), request.dry_run).await?;
+    }
+    Ok(step(format!("cancel: {}", operation.title())))
+}
+
+/// All nodes check the value before one takes it.
+pub(crate) async fn set<P: Platform>(node: &Service<P>, request: SetRequest) -> Called {
+    if let Some(setting) = of_topology(&request) {
+        changes::change(node, vec![Change::Set(setting?)], request.dry_run).await?;
+        return Ok(step(format!("set {} for the cluster", request.name)));
+    }
+    let cluster = picture(node).await?;
+    let nodes: Vec<&Node> = cluster.nodes.iter().filter(|shown| shown.role != "voter").collect();
+    for shown in &nodes {
+        let check = Question::Set(SetRequest { dry_run: true, ..request.clone() });
+        order::<P, ()>(node, answering(&cluster, &shown.id)?, &check).await?;
+    }
+    for (count, shown) in nodes.iter().enumerate() {
+        let done = order_unless_dry(node, shown, Question::Set(request.clone()), request.dry_run).await;
+        done.map_err(|why| format!("{why}. {count} nodes have the new value: repeat the call"))?;
+    }
+    Ok(step(format!("set {} on all nodes", request.name)))
+}
+
+/// The setting, if the directive is one that the topology keeps.
+fn of_topology(SetRequest { name, value, .. }: &SetRequest) -> Option<Called<Setting>> {
+    let (setting, range) = match &*name.to_ascii_lowercase() {
+        REPLICATION_FACTOR => (
+            value.parse().ok().filter(|count| count % 2 == 1 && *count <= 9).map(Setting::ReplicationFactor),
+            "1, 3, 5, 7 or 9",
+        ),
+        REPLACE_AFTER => {
+            (value.parse().ok().filter(|ms| *ms >= 1000).map(Setting::VoterReplaceAfterMs), "1000 or more")
+        }
+        _ => return None,
+    };
+    Some(setting.ok_or_else(|| format!("The value of {name} must be {range}")))
+}

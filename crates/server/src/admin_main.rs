@@ -1,0 +1,5 @@
+//! The program `cairn-admin`. It is in this package so that `cargo install` brings it with the server.
+
+fn main() -> std::process::ExitCode {
+    admin::cli::run()
+}

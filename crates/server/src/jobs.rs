@@ -1,0 +1,120 @@
+//! Runs the backups and imports of the admin API: each is `cairn-server` as a child process, and a client of this node.
+
+use std::ffi::OsStr;
+use std::io::{self, PipeReader, Read as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::process::{Child, Command, Stdio};
+
+use node::config::{Config, Settings, param, params};
+use node::{Job, JobOrder, Node, Programs};
+
+use crate::platform::Production;
+use crate::{anew, connector, importing};
+
+/// How much of a job's output is kept.
+const SAID_BYTES_MAX: usize = 4096;
+
+/// The server program on this machine.
+pub(crate) struct Installed(pub(crate) Config, pub(crate) Node<Production>);
+
+impl Installed {
+    /// Tells a job how to connect. Variables, unlike arguments, are hidden from other users.
+    fn pass_login(&self, command: &mut Command, settings: &Settings) {
+        for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_bytes().starts_with(b"CAIRN_")) {
+            command.env_remove(name);
+        }
+        let mut pass = |name: &str, value: &[u8]| {
+            if !value.is_empty() {
+                command.env(format!("CAIRN_{}", name.to_ascii_uppercase().replace('-', "_")), OsStr::from_bytes(value));
+            }
+        };
+        let (user, password) = connector::login(settings);
+        if !user.is_empty() || self.1.needs_login() {
+            let required =
+                param("requirepass").map(|row| row.value(settings)).filter(|word| user.is_empty() && !word.is_empty());
+            pass("masteruser", user.as_bytes());
+            pass("masterauth", &required.unwrap_or(password));
+        }
+        if uses_tls(settings) {
+            pass("tls-replication", b"yes");
+            let is_file = |name: &str| name.starts_with("tls-") && (name.contains("-cert-") || name.contains("-key-"));
+            params().filter(|row| is_file(row.name)).for_each(|row| pass(row.name, &row.value(settings)));
+        }
+    }
+}
+
+fn uses_tls(settings: &Settings) -> bool {
+    settings.tls_port != 0 && (settings.port == 0 || settings.encrypts_outgoing())
+}
+
+/// Where a program on this machine reaches the node.
+fn own_address(settings: &Settings) -> String {
+    let port = if uses_tls(settings) { settings.tls_port } else { settings.port };
+    match settings.bind.first().map_or("*", |address| &address.host) {
+        "*" | "0.0.0.0" => format!("127.0.0.1:{port}"),
+        "::*" | "::" => format!("[::1]:{port}"),
+        host if host.contains(':') => format!("[{host}]:{port}"),
+        host => format!("{host}:{port}"),
+    }
+}
+
+impl Programs for Installed {
+    fn start(&self, order: &JobOrder, master: Option<String>) -> io::Result<Box<dyn Job>> {
+        let settings = self.0.current();
+        let server = master.unwrap_or_else(|| own_address(&settings));
+        // The version that runs, also if another one has been installed.
+        let mut command = Command::new(anew::RUNNING);
+        self.pass_login(&mut command, &settings);
+        match order {
+            JobOrder::Backup => {
+                command.args(["--backup", &settings.backup_dir, "--from", &server]);
+                if !settings.backup_store.is_empty() {
+                    command.args(["--store", &settings.backup_store]);
+                }
+            }
+            JobOrder::Import { address, login: (user, password), replaces } => {
+                command.args(["--import", &format!("redis://{address}"), "--to", &server]);
+                command.args(["--replace", if *replaces { "yes" } else { "no" }]);
+                command.env(importing::SOURCE_USER, user).env(importing::SOURCE_PASSWORD, OsStr::from_bytes(password));
+            }
+        }
+        let (output, writer) = io::pipe()?;
+        rustix::io::ioctl_fionbio(&output, true)?;
+        let child = command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
+        Ok(Box::new(Running { child, output, said: Vec::new() }))
+    }
+
+    fn is_replaced(&self) -> bool {
+        anew::is_replaced()
+    }
+
+    fn check(&self) -> io::Result<()> {
+        anew::check()
+    }
+}
+
+struct Running {
+    child: Child,
+    output: PipeReader,
+    said: Vec<u8>,
+}
+
+impl Job for Running {
+    fn look(&mut self) -> (String, Option<bool>) {
+        // BEFORE the output is read, so that its last words are there.
+        let has_succeeded = self.child.try_wait().map_or(Some(false), |ended| ended.map(|status| status.success()));
+        // Ends with an error when there is nothing more for now.
+        let _ = self.output.read_to_end(&mut self.said);
+        self.said.drain(..self.said.len().saturating_sub(SAID_BYTES_MAX));
+        let said = String::from_utf8_lossy(&self.said);
+        (said.lines().last().unwrap_or_default().trim_start_matches("cairn-server: ").to_owned(), has_succeeded)
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // It may have ended.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}

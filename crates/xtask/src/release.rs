@@ -1,0 +1,71 @@
+//! `release`: the archive, the Debian package and the image, with their checksums, in `target/dist`.
+//!
+//! The package is tried in a container before the checksums are written (`tests/package.sh`).
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use crate::bench::release_build;
+use crate::image::image;
+use crate::stage::{Error, Outcome, Stages, expect_success, output_of};
+use crate::tree::Tree;
+
+/// Shell scripts that run in the root of the repository. `$BUILT` is the folder with the programs. The package takes its files
+/// from `target/stage` (see `Cargo.toml`).
+const STEPS: [(&str, &str); 5] = [
+    (
+        "files",
+        r#"rm -rf target/stage target/dist
+        mkdir -p target/stage/bin target/stage/man target/stage/completions target/dist
+        cp -r README.md CHANGELOG.md LICENSE docs deploy target/stage
+        for program in cairn-server cairn-admin; do strip -o target/stage/bin/$program "$BUILT/$program"; done
+        cd target/stage
+        ln -s cairn-server bin/cairn-sentinel
+        bin/cairn-admin man man
+        for shell in bash zsh fish; do bin/cairn-admin completions $shell > completions/$shell; done"#,
+    ),
+    (
+        "archive",
+        r#"tar -C target --owner=0 --group=0 --transform "s/^stage/$NAME/" -czf "target/dist/$NAME.tar.gz" stage"#,
+    ),
+    ("package", "cargo deb -p cairn --no-build --no-strip --output target/dist/"),
+    (
+        "trial of the package",
+        r#"tar -c tests/package.sh target/dist/*.deb |
+        docker run --rm -i --network none cairn-base sh -c 'tar -x && sh tests/package.sh target/dist/*.deb'"#,
+    ),
+    (
+        "checksums",
+        r#"cd target/dist
+        docker save -o "$NAME-image.tar" cairn
+        gzip "$NAME-image.tar"
+        sha256sum -- * > SHA256SUMS
+        ls -l "$PWD"/*"#,
+    ),
+];
+
+/// Makes all of it. `words` may name the server, which has `cairn-admin` beside it.
+pub(crate) fn release(tree: &Tree, words: &[&str]) -> Outcome {
+    let server = match words {
+        [] => release_build(tree)?,
+        ["--binary", path] => PathBuf::from(path),
+        _ => return Err(Error::Usage(format!("`release` does not know `{}`", words.join(" ")))),
+    };
+    let server = server.canonicalize().map_err(|why| Error::Failed(format!("{}: {why}", server.display())))?;
+    let mut stages = Stages::new();
+    if output_of(&mut tree.cargo(["deb", "--version"])).is_none() {
+        stages.step("cargo-deb", || expect_success(&mut tree.cargo(["install", "--locked", "cargo-deb"])))?;
+    }
+    stages.step("image", || image(tree, &["--binary", &server.to_string_lossy()]))?;
+    let name = format!("cairn-{}-{}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH);
+    for (step, script) in STEPS {
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-euc", script])
+            .current_dir(tree.root())
+            .env("NAME", &name)
+            .env("BUILT", server.with_file_name(""));
+        stages.step(step, || expect_success(&mut shell))?;
+    }
+    stages.finish()
+}

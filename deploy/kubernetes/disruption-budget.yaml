@@ -1,0 +1,10 @@
+# Any two nodes may be the majority of a shard.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: cairn
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: cairn

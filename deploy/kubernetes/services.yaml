@@ -1,0 +1,27 @@
+# Gives each pod its name. Nodes must find each other before they are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: cairn-nodes
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: cairn
+  ports:
+    - {name: redis, port: 6379}
+    - {name: peers, port: 16379}
+---
+# Any node that is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: cairn
+spec:
+  selector:
+    app.kubernetes.io/name: cairn
+  ports:
+    - {name: redis, port: 6379}
+    - {name: proxy, port: 6380}
+    - {name: admin, port: 7379}
+    - {name: http, port: 9121}

@@ -1,0 +1,95 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: cairn
+spec:
+  replicas: 6
+  serviceName: cairn-nodes
+  # The first nodes wait for each other.
+  podManagementPolicy: Parallel
+  # Time to catch up before the next node of an update stops.
+  minReadySeconds: 30
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: cairn
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: cairn
+    spec:
+      # At SIGTERM a node hands its shards over, and then stops.
+      terminationGracePeriodSeconds: 60
+      # Variables that begin with CAIRN_ are directives.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1001
+        fsGroup: 1001
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: cairn
+      containers:
+        - name: cairn
+          image: cairn
+          env:
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: DOMAIN, value: cairn-nodes.$(NAMESPACE).svc}
+            # The voters of a shard go to different machines.
+            - {name: CAIRN_CAIRN_HOST, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: CAIRN_CLUSTER_ENABLED, value: "yes"}
+            - {name: CAIRN_CLUSTER_REPLICAS, value: "1"}
+            - {name: CAIRN_CLUSTER_ANNOUNCE_IP, value: $(POD).$(DOMAIN)}
+            - name: CAIRN_INITIAL_MEMBERS
+              value: >-
+                cairn-0.$(DOMAIN):6379 cairn-1.$(DOMAIN):6379 cairn-2.$(DOMAIN):6379
+                cairn-3.$(DOMAIN):6379 cairn-4.$(DOMAIN):6379 cairn-5.$(DOMAIN):6379
+            - {name: CAIRN_DIR, value: /data/cairn}
+            - {name: CAIRN_PROXY_PORT, value: "6380"}
+            - {name: CAIRN_ADMIN_PORT, value: "7379"}
+            - {name: CAIRN_HTTP_PORT, value: "9121"}
+            # Of each shard. A node has copies of up to two.
+            - {name: CAIRN_MAXMEMORY, value: 512mb}
+            - {name: CAIRN_CLUSTER_SECRET, valueFrom: {secretKeyRef: {name: cairn, key: cluster-secret}}}
+            - {name: CAIRN_REQUIREPASS, valueFrom: {secretKeyRef: {name: cairn, key: password}}}
+            - {name: CAIRNADMIN_PASSWORD, valueFrom: {secretKeyRef: {name: cairn, key: password}}}
+          ports:
+            - {name: redis, containerPort: 6379}
+            - {name: http, containerPort: 9121}
+          startupProbe:
+            httpGet: {path: /healthz, port: http}
+            periodSeconds: 2
+            failureThreshold: 300
+          livenessProbe:
+            httpGet: {path: /healthz, port: http}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 2
+          lifecycle:
+            # The service stops sending new clients before the hand-over begins.
+            preStop:
+              exec: {command: [sleep, "5"]}
+          resources:
+            requests: {cpu: "1", memory: 3Gi}
+            limits: {memory: 3Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 10Gi}
