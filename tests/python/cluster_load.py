@@ -11,6 +11,7 @@ import os
 import sys
 import threading
 import time
+from collections import Counter
 
 from redis.backoff import NoBackoff
 from redis.cluster import ClusterNode, RedisCluster
@@ -91,7 +92,7 @@ for writer in writers:
         found = read_back(key)
         acknowledged += len(values)
         lost += [(key, value) for value in set(values) - set(found)]
-        twice += [(key, value) for value in set(found) if found.count(value) > 1]
+        twice += [(key, value) for value, count in Counter(found).items() if count > 1]
 failed = [text for writer in writers for text in writer.failed]
 stale = [read for writer in writers for read in writer.stale]
 worst = max(writer.worst for writer in writers)
