@@ -121,6 +121,23 @@ fn rules_of_users_and_the_audit_log_cover_calls() {
 }
 
 #[test]
+fn pages_of_other_sites_cannot_call_the_console() {
+    let port = free_port();
+    let _server = Server::start(&["--http-port", &port.to_string()]);
+    for (call, host, kind, status) in [
+        ("status", "localhost:1", "application/json", 200),
+        ("status", "[::1]", "application/json", 200),
+        ("status", "localhost", "text/plain", 415),
+        ("status", "other.example", "application/json", 403),
+        ("setuser", "localhost", "application/json", 400),
+    ] {
+        let fields = format!("Host: {host}\r\nContent-Type: {kind}\r\nContent-Length: 2\r\nConnection: close");
+        let (head, _) = crate::metrics::ask(port, &format!("POST /api/{call} HTTP/1.1\r\n{fields}\r\n\r\n{{}}"));
+        assert!(head.starts_with(&format!("HTTP/1.1 {status}")) && head.contains("default-src 'none'"), "{head}");
+    }
+}
+
+#[test]
 fn a_certificate_logs_in() {
     let (authority, port) = (Authority::new(), free_port().to_string());
     let server = authority.server_with(&["--admin-port", &port, "--tls-admin", "yes", "--tls-auth-clients-user", "CN"]);

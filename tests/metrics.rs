@@ -11,7 +11,7 @@ use crate::harness::tools::run_python;
 use crate::harness::{Directory, Server, Value, wait_for};
 
 /// The head and the content of a response.
-fn ask(port: u16, request: &str) -> (String, String) {
+pub(crate) fn ask(port: u16, request: &str) -> (String, String) {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
     stream.write_all(request.as_bytes()).unwrap();
     let mut response = String::new();

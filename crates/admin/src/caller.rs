@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use resp::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::sync::Mutex;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::Host;
 
@@ -14,17 +14,17 @@ pub(crate) struct Caller {
     pub(crate) host: Box<dyn Host>,
     /// The connection of the last call, with the header that logged it in. A page that asks each second logs in once.
     idle: Mutex<Option<(Vec<u8>, DuplexStream)>>,
-    has_succeeded: AtomicBool,
+    is_known: AtomicBool,
 }
 
 impl Caller {
     pub(crate) fn new(host: Box<dyn Host>) -> Self {
-        Self { host, idle: Mutex::default(), has_succeeded: AtomicBool::new(false) }
+        Self { host, idle: Mutex::default(), is_known: AtomicBool::new(false) }
     }
 
-    /// Whether the operator has been let in once.
+    /// Whether the operator is logged in.
     pub(crate) fn is_known(&self) -> bool {
-        self.has_succeeded.load(Ordering::Relaxed)
+        self.is_known.load(Ordering::Relaxed)
     }
 
     /// Makes a call. The request and the result are JSON; `authorization` is that header, or empty.
@@ -45,9 +45,12 @@ impl Caller {
                 link
             }
         };
+        // A search for keys takes long, and a refusal comes at once.
+        self.is_known.store(true, Ordering::Relaxed);
         let answer = receive(&mut link).await;
+        self.is_known.store(!answer.as_ref().is_err_and(|why| why.code() == Code::Unauthenticated), Ordering::Relaxed);
         *self.idle.lock().await = Some((authorization.to_vec(), link));
-        answer.inspect(|_| self.has_succeeded.store(true, Ordering::Relaxed))
+        answer
     }
 
     async fn log_in(&self, authorization: &[u8]) -> Result<DuplexStream, Status> {

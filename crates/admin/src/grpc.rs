@@ -24,10 +24,9 @@ use crate::{Host, REQUEST_BYTES_MAX};
 const CALLS_MAX: u32 = 16;
 /// How often events and health are looked for.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// A connection on which no call has succeeded takes no further calls after this time, so that strangers do not fill the port.
+/// A connection without a login takes no further calls after this time, and is closed after twice as long. So strangers do not
+/// fill the port.
 const STRANGER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Its calls may run so much longer: as long as the longest search for keys.
-const LAST_CALL_TIMEOUT: Duration = Duration::from_secs(610);
 /// How often a silent connection is checked.
 const PING_EVERY: Duration = Duration::from_secs(20);
 
@@ -58,15 +57,14 @@ pub async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + 'static, host: 
     options.timer(TokioTimer::new()).keep_alive_interval(PING_EVERY).max_concurrent_streams(CALLS_MAX);
     let mut connection = pin!(options.serve_connection(TokioIo::new(stream), route));
     let serving = async {
-        if tokio::time::timeout(STRANGER_TIMEOUT, &mut connection).await.is_ok() {
-            return;
-        }
-        if !caller.is_known() {
-            connection.as_mut().graceful_shutdown();
-        }
-        if tokio::time::timeout(LAST_CALL_TIMEOUT, &mut connection).await.is_err() && caller.is_known() {
-            // The client knows why it has ended.
-            let _ = connection.await;
+        let mut is_warned = false;
+        while tokio::time::timeout(STRANGER_TIMEOUT, &mut connection).await.is_err() {
+            if !caller.is_known() {
+                if std::mem::replace(&mut is_warned, true) {
+                    return;
+                }
+                connection.as_mut().graceful_shutdown();
+            }
         }
     };
     let reporting = async {
