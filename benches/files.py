@@ -9,7 +9,18 @@ import sys
 import time
 from collections.abc import Callable
 
-from servers import SYNCED, VALUE, Figures, Server, command, compare, p99, running, started, writers
+from servers import (
+    SYNCED,
+    VALUE,
+    Figures,
+    Server,
+    command,
+    compare,
+    p99,
+    running,
+    started,
+    writers,
+)
 
 STEADY_S = 2.0
 

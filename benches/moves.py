@@ -18,8 +18,18 @@ from typing import Any
 
 import redis
 from redis.crc import key_slot
-
-from servers import SYNCED, VALUE, Figures, Server, command, compare, p99, started, wait_for, writers
+from servers import (
+    SYNCED,
+    VALUE,
+    Figures,
+    Server,
+    command,
+    compare,
+    p99,
+    started,
+    wait_for,
+    writers,
+)
 
 SLOTS = 5461
 COUNTERS = 100

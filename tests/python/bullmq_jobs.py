@@ -12,7 +12,6 @@ from bullmq import Queue, Worker
 from redis.asyncio import Redis
 from redis.asyncio.cluster import ClusterNode, RedisCluster
 from redis.exceptions import RedisClusterException, RedisError
-
 from work import IS_CLUSTER, PORTS, TAG, goes_on
 
 # How many jobs are added before a test goes on, and how many workers do them.

@@ -44,7 +44,7 @@ def single():
 
 def cluster(master):
     node = redis.cluster.ClusterNode("127.0.0.1", PORT)
-    options = dict(startup_nodes=[node], decode_responses=True, socket_timeout=5)
+    options = {"startup_nodes": [node], "decode_responses": True, "socket_timeout": 5}
     writer = redis.RedisCluster(**options)
     reader = redis.RedisCluster(**options, protocol=3, cache_config=CacheConfig())
     writer.set(KEY, "old")

@@ -7,12 +7,11 @@ if the leader dies in between, the message is gone. So that may happen to one me
 import multiprocessing
 import time
 
+import leader
 import redis
 from celery import Celery, chain, chord, group
 from celery.exceptions import CeleryError
 from kombu.exceptions import KombuError
-
-import leader
 from work import PORTS, goes_on, wait_for_rest
 
 # How many tasks are done before a test goes on, how many are on their way at most, and how many workers there are.

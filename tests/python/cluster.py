@@ -9,7 +9,7 @@ import redis.asyncio
 from redis.exceptions import RedisClusterException, ResponseError
 
 PORT, PROTOCOL, KIND = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]
-OPTIONS = dict(host="127.0.0.1", port=PORT, protocol=PROTOCOL, decode_responses=True)
+OPTIONS = {"host": "127.0.0.1", "port": PORT, "protocol": PROTOCOL, "decode_responses": True}
 
 
 async def now(value):

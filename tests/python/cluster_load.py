@@ -21,8 +21,8 @@ from redis.retry import Retry
 RETRIES, NODES = sys.argv[1], [("127.0.0.1:" + word).rsplit(":", 2)[-2:] for word in sys.argv[2:]]
 WRITERS = 4
 TAGS = [f"tag{number}" for number in range(12)]
-OPTIONS = dict(startup_nodes=[ClusterNode(host, int(port)) for host, port in NODES], decode_responses=True)
-BARE = dict(retry=Retry(NoBackoff(), 0), socket_timeout=1)
+OPTIONS = {"startup_nodes": [ClusterNode(host, int(port)) for host, port in NODES], "decode_responses": True}
+BARE = {"retry": Retry(NoBackoff(), 0), "socket_timeout": 1}
 # How long a writer waits after it was refused.
 AGAIN_AFTER = 0.01
 # How many writes a writer sends between two reads.
@@ -48,7 +48,7 @@ class Writer(threading.Thread):
                 self.acknowledged.setdefault(key, []).append(next_value)
                 if next_value % READ_EVERY == 0:
                     self.read(client, key, next_value)
-            except Exception as error:
+            except Exception as error:  # noqa: BLE001 - each failure is part of the result
                 self.failed.append(f"{type(error).__name__}: {error}")
                 time.sleep(AGAIN_AFTER)
             self.worst = max(self.worst, time.monotonic() - began)

@@ -11,7 +11,6 @@ from django.conf import settings
 from django_redis.exceptions import ConnectionInterrupted
 from redis.cluster import ClusterNode, RedisCluster
 from redis.exceptions import RedisClusterException, RedisError
-
 from work import IS_CLUSTER, PORTS, TAG, goes_on
 
 # How often the counter grows before a test goes on, and by how many threads.

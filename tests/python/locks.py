@@ -9,8 +9,14 @@ import time
 
 import redis
 from redis.cluster import ClusterNode, RedisCluster
-from redis.exceptions import LockError, LockNotOwnedError, NoScriptError, RedisClusterException, RedisError, ResponseError
-
+from redis.exceptions import (
+    LockError,
+    LockNotOwnedError,
+    NoScriptError,
+    RedisClusterException,
+    RedisError,
+    ResponseError,
+)
 from work import IS_CLUSTER, PORTS, TAG, goes_on, wait_until
 
 # How often the lock is taken before a test goes on, and by how many threads.

@@ -14,7 +14,7 @@ LIBRARY = redis if KIND == "sync" else redis.asyncio
 
 
 def options(port):
-    return dict(host="127.0.0.1", port=port, protocol=PROTOCOL, decode_responses=True)
+    return {"host": "127.0.0.1", "port": port, "protocol": PROTOCOL, "decode_responses": True}
 
 
 async def now(value):
@@ -65,7 +65,7 @@ def threads():
     heard = []
     listener, publisher = redis.Redis(**options(PORT)), redis.Redis(**options(OTHER))
     pubsub = listener.pubsub(ignore_subscribe_messages=True)
-    pubsub.subscribe(**{"handled": lambda message: heard.append(message["data"])})
+    pubsub.subscribe(handled=lambda message: heard.append(message["data"]))
     thread = pubsub.run_in_thread(sleep_time=0.01)
     deadline = time.monotonic() + 60
     while not heard and time.monotonic() < deadline:

@@ -109,7 +109,7 @@ def waiting(r):
     assert r.blpop(["queue"], timeout=0.01) is None
     for key in KEYS[:6]:
         taken = []
-        waiter = threading.Thread(target=lambda key=key: taken.append(connect().blpop([f"queue:{key}"], timeout=60)))
+        waiter = threading.Thread(target=lambda key=key, taken=taken: taken.append(connect().blpop([f"queue:{key}"], timeout=60)))
         waiter.start()
         while r.info("clients")["blocked_clients"] == 0:
             pass

@@ -7,13 +7,12 @@ in the intermediate queue of rq, which reports it after a minute.
 import datetime
 import multiprocessing
 
+import leader
 import redis
 from redis.backoff import ConstantBackoff
 from redis.retry import Retry as ClientRetry
 from rq import Queue, Retry, Worker, get_current_job
 from rq.job import Job
-
-import leader
 from work import PORTS, goes_on, wait_for_rest, wait_until
 
 # How many jobs are added before a test goes on, how many workers do them, and how many jobs wait at most.

@@ -49,9 +49,8 @@ def main():
                 faults.append(f"{cell}, {step}: the document shows\n{documented}\nand a real server\n{right}")
             if plain(step, shown) != plain(step, right):
                 wrong.append(f"{cell}, {step}: Cairn shows\n{shown}\ninstead of\n{right}")
-        if cell not in expected:
-            faults += wrong
-        elif cell in CROSSING and wrong and not any(re.search("CROSSSLOT|ClusterCrossSlotError|not allowed in cluster mode", text) for text in wrong):
+        is_refused = any(re.search("CROSSSLOT|ClusterCrossSlotError|not allowed in cluster mode", text) for text in wrong)
+        if cell not in expected or (cell in CROSSING and wrong and not is_refused):
             faults += wrong
         elif wrong:
             later.add(cell)

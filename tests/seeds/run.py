@@ -91,8 +91,8 @@ def evaluate(parts, names):
     with contextlib.redirect_stdout(printed):
         for code, mode in parts:
             try:
-                exec(compile(code, "cell", mode), names)
-            except Exception as error:
+                exec(compile(code, "cell", mode), names)  # noqa: S102 - the cells are programs
+            except Exception as error:  # noqa: BLE001 - each failure is part of the result
                 print(f"{type(error).__name__}: {error}")
     return printed.getvalue().strip()
 
