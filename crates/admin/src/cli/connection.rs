@@ -42,6 +42,7 @@ pub(super) fn client(options: &Options) -> Done<Client> {
     Ok(AdminClient::with_interceptor(channel, Login(header)))
 }
 
+#[allow(deprecated, reason = "ring, as in the server: it builds with a C compiler alone")]
 fn tls(authorities: &Path, options: &Options) -> Done<TlsConnector> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(read::<CertificateDer<'_>>(authorities, "certificate")?);
