@@ -5,8 +5,9 @@ use std::time::Duration;
 use platform::Platform;
 use raft::Clock;
 use slot::Slot;
-use topology::{Change, MoveEnd, Refusal};
+use topology::{Change, MoveEnd, MovePhase, NewMove, Refusal};
 
+use crate::cluster::Cluster;
 use crate::membership::Membership;
 
 /// A slot that is open for longer becomes known to the topology.
@@ -46,8 +47,14 @@ impl<P: Platform> Membership<P> {
             return;
         }
         let commands: Vec<_> = waiting.iter().map(|new| vec![Change::BeginMove(Box::new(new.clone()))]).collect();
+        let decided = tokio::select! {
+            biased;
+            // An attempt that went on could open a slot again after SETSLOT STABLE has closed it.
+            () = until_needless(cluster, &waiting) => return,
+            decided = self.change_topology_by(&commands) => decided,
+        };
         // If the outcome is unknown, the next attempt has no effect where this one had.
-        let Ok(decisions) = self.change_topology_by(&commands).await else { return };
+        let Ok(decisions) = decided else { return };
         let now_ms = self.clock.wall_ms();
         for (told, decision) in waiting.iter().zip(decisions) {
             let waits = matches!(decision, Err(Refusal::SlotMoves(_))) && now_ms < told.at_ms + SETTLED_WITHIN_MS;
@@ -55,6 +62,24 @@ impl<P: Platform> Membership<P> {
                 cluster.open_slots.told(told.id);
             }
         }
+    }
+}
+
+/// Returns when each of these slots is closed here, or known to the topology: the other end tells it too.
+async fn until_needless(cluster: &Cluster, waiting: &[NewMove]) {
+    let mut news = cluster.news();
+    loop {
+        let topology = cluster.topology();
+        let is_known = |new: &&NewMove| {
+            let known =
+                topology.as_ref().zip(new.slots.iter().next()).and_then(|(topology, slot)| topology.move_of(slot));
+            known.is_some_and(|known| known.phase == MovePhase::Announced && known.target.shard == new.target.shard)
+        };
+        waiting.iter().filter(is_known).for_each(|new| cluster.open_slots.told(new.id));
+        if waiting.iter().all(|new| new.slots.iter().all(|slot| cluster.open_slots.ends(slot).is_none())) {
+            return;
+        }
+        drop(tokio::time::timeout(TOLD_AFTER, news.changed()).await);
     }
 }
 
