@@ -220,8 +220,9 @@ fn a_small_disk_takes_any_number_of_writes_that_add_nothing() {
 fn a_snapshot_that_does_not_fit_is_given_up_and_told_of() {
     let Some(mut server) = OnSmallDisk::start() else { return };
     let mut client = server.client();
-    assert_eq!(client.call(&[b"SET", b"original", &vec![b'v'; 4 << 20]]), Value::ok());
-    // Adds data that the log does not contain, until the next snapshot would not fit.
+    // Adds data that the log does not contain, until the next snapshot would not fit. For a value of this size in the log, sled
+    // takes several times its length a moment later (docs/operations.md has that limit).
+    assert_eq!(client.run(&format!("SETRANGE original {} v", (4 << 20) - 1)), Value::Integer(4 << 20));
     let mut copies = 0;
     while client.run(&format!("COPY original copy-{copies}")) == Value::Integer(1) {
         copies += 1;
