@@ -44,7 +44,7 @@ fn a_cluster_grows_and_shrinks_without_a_failed_request() {
 }
 
 #[test]
-#[ignore = "takes long: `cargo xtask verify` runs it"]
+#[ignore = "long: `cargo xtask verify` runs it"]
 fn masters_change_and_nodes_restart_without_a_failed_request() {
     let backups = Directory::new();
     let (nodes, admin) = cluster(&format!("backup-dir {}", backups.path().display()));
@@ -66,7 +66,7 @@ fn masters_change_and_nodes_restart_without_a_failed_request() {
 }
 
 #[test]
-#[ignore = "takes long: `cargo xtask verify` runs it"]
+#[ignore = "long: `cargo xtask verify` runs it"]
 fn a_dead_master_is_replaced() {
     let (mut nodes, admin) = cluster("");
     let load = Load::start(&nodes, "bare");
