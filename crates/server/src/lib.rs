@@ -50,7 +50,8 @@ pub fn run(store_options: StoreOptions) -> ExitCode {
     let mut args = std::env::args_os().map(std::ffi::OsString::into_vec);
     let is_sentinel = args.next().is_some_and(|name| name.ends_with(b"sentinel"));
     let mut args: Vec<Vec<u8>> = args.collect();
-    if is_sentinel && args.iter().all(|arg| arg != b"--sentinel") {
+    let says_what_to_do = |arg: &Vec<u8>| matches!(&arg[..], b"--sentinel" | b"--version" | b"-v" | b"--help" | b"-h");
+    if is_sentinel && !args.iter().any(says_what_to_do) {
         args.push(b"--sentinel".to_vec());
     }
     let variables: Vec<(String, Vec<u8>)> =
