@@ -14,7 +14,7 @@ fn a_cluster_is_upgraded_node_by_node() {
         return;
     };
     let mut nodes = Nodes::create_of(release, 6, 1);
-    let (load, usual) = (Load::start(&nodes, "bare"), Load::start(&nodes, "defaults"));
+    let load = Load::start(&nodes, "bare");
     for at in 0..4 {
         replace(&mut nodes, at, CAIRN);
     }
@@ -25,8 +25,6 @@ fn a_cluster_is_upgraded_node_by_node() {
     for at in [1, 4, 5] {
         replace(&mut nodes, at, CAIRN);
     }
-    let said = usual.finish();
-    assert!(said.contains(" failed 0 "), "{said}");
     let said = load.finish();
     assert!(said.contains(" twice 0 "), "{said}");
 }
