@@ -3,6 +3,8 @@
 use raft::Clock;
 use rustix::time::{ClockId, clock_gettime};
 
+use crate::wrong_clock;
+
 /// This clock continues while the machine is suspended, so a lease has ended when the machine wakes up.
 #[cfg(target_os = "linux")]
 const MONOTONIC: ClockId = ClockId::Boottime;
@@ -16,16 +18,21 @@ pub(crate) struct SystemClock;
 
 impl Clock for SystemClock {
     fn monotonic_ns(&self) -> u64 {
-        let time = clock_gettime(MONOTONIC);
-        let (seconds, nanoseconds) = (time.tv_sec as u64, time.tv_nsec as u64);
-        seconds * 1_000_000_000 + nanoseconds
+        wrong_clock::monotonic_ns(real_monotonic_ns)
     }
 
     fn wall_ms(&self) -> u64 {
         let time = clock_gettime(ClockId::Realtime);
         // A clock before 1970 was never set, and counts as 1970.
-        u64::try_from(time.tv_sec).unwrap_or(0) * 1000 + time.tv_nsec as u64 / 1_000_000
+        let real_ms = u64::try_from(time.tv_sec).unwrap_or(0) * 1000 + time.tv_nsec as u64 / 1_000_000;
+        real_ms.saturating_add_signed(wrong_clock::ahead_ms(real_monotonic_ns))
     }
+}
+
+fn real_monotonic_ns() -> u64 {
+    let time = clock_gettime(MONOTONIC);
+    let (seconds, nanoseconds) = (time.tv_sec as u64, time.tv_nsec as u64);
+    seconds * 1_000_000_000 + nanoseconds
 }
 
 #[cfg(test)]

@@ -33,6 +33,7 @@ mod tls;
 mod unix_socket;
 mod voter;
 mod voters;
+mod wrong_clock;
 
 use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStringExt as _;
