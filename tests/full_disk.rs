@@ -140,6 +140,12 @@ fn delete(client: &mut Client, keys: &[usize]) {
     }
 }
 
+/// Data was refused so early that a snapshot still fits. The file for other servers needs room of its own.
+fn assert_snapshot_fits(client: &mut Client) {
+    let saved = client.run("SAVE");
+    assert!(saved == Value::ok() || saved.text().contains("dump.rdb was not written"), "{saved:?}");
+}
+
 fn fills_up_with(disk_mib: u64, length: usize, at_once: usize) {
     let Some(mut server) = OnSmallDisk::start_with(disk_mib) else { return };
     let value = vec![b'v'; length];
@@ -157,10 +163,7 @@ fn fills_up_with(disk_mib: u64, length: usize, at_once: usize) {
         assert!(reply.is_error("MISCONF ") || !reply.is_error(""), "{refused}: {reply:?}");
     }
     client.run("DEL number list");
-    // Data was refused so early that a snapshot still fits. The file for other servers needs room of its own.
-    let saved = client.run("SAVE");
-    assert!(saved == Value::ok() || saved.text().contains("dump.rdb was not written"), "{saved:?}");
-    let _ = fs::remove_file(server.disk.join("dump.rdb"));
+    assert_snapshot_fits(&mut client);
     let (deleted, kept) = set.split_at(set.len() / 4);
     delete(&mut client, deleted);
     assert_eq!(client.run("BGREWRITEAOF").text(), "Background append only file rewriting started");
@@ -194,6 +197,58 @@ fn a_disk_that_fills_up_quickly_keeps_room_for_all_else() {
 }
 
 #[test]
+fn a_disk_that_fills_up_with_large_values_keeps_room_for_all_else() {
+    fills_up_with(DISK_MIB, 3_000_000, 1);
+}
+
+#[test]
+fn many_clients_at_once_are_not_promised_the_same_room() {
+    let Some(mut server) = OnSmallDisk::start() else { return };
+    let value = vec![b'v'; 3_000_000];
+    let mut clients: Vec<Client> = (0..40).map(|_| server.client()).collect();
+    let commands: Vec<_> = (0..clients.len()).map(|number| encode(&[b"SET", key(number).as_bytes(), &value])).collect();
+    // All commands become complete at the same moment.
+    for last in [false, true] {
+        for (client, command) in clients.iter_mut().zip(&commands) {
+            let (most, end) = command.split_at(command.len() - 1);
+            client.send(if last { end } else { most }).expect("it is connected");
+        }
+    }
+    let replies: Vec<Value> = clients.iter_mut().map(|client| client.reply().expect("a reply")).collect();
+    assert!(replies.iter().all(|reply| *reply == Value::ok() || reply.is_error("MISCONF ")), "{replies:?}");
+    let set = replies.iter().filter(|reply| **reply == Value::ok()).count();
+    assert!(set > 1, "{replies:?}");
+    assert_snapshot_fits(&mut clients[0]);
+    server.restart();
+    assert_eq!(server.client().run("DBSIZE"), Value::Integer(i64::try_from(set).expect("few")));
+}
+
+#[test]
+fn a_command_that_the_log_has_no_room_for_is_refused_and_stops_no_other() {
+    let Some(server) = OnSmallDisk::start() else { return };
+    let mut client = server.client();
+    let long = vec![b'v'; 25_000_000];
+    assert!(client.call(&[b"SET", b"key", &long]).is_error("MISCONF "));
+    assert!(client.call(&[b"DEL", &long]).is_error("MISCONF "), "it adds no data, but the log would keep it");
+    assert_eq!(client.run("MULTI"), Value::ok());
+    for part in long.chunks(1_000_000) {
+        assert_eq!(client.call(&[b"APPEND", b"key", part]), Value::Simple("QUEUED".into()));
+    }
+    assert!(client.run("EXEC").is_error("MISCONF "));
+    assert_eq!(client.run("APPEND key short"), Value::Integer(5));
+}
+
+#[test]
+fn a_start_has_room_for_a_large_value_that_only_the_journal_has() {
+    let Some(mut server) = OnSmallDisk::start() else { return };
+    assert_eq!(server.client().call(&[b"SET", b"key", &vec![b'v'; 14_000_000]]), Value::ok());
+    server.process.signal(Signal::STOP);
+    server.fill(0);
+    server.restart();
+    assert_eq!(server.client().run("STRLEN key"), Value::Integer(14_000_000));
+}
+
+#[test]
 fn a_small_disk_takes_any_number_of_writes_that_add_nothing() {
     let Some(mut server) = OnSmallDisk::start() else { return };
     let mut client = server.client();
@@ -220,9 +275,8 @@ fn a_small_disk_takes_any_number_of_writes_that_add_nothing() {
 fn a_snapshot_that_does_not_fit_is_given_up_and_told_of() {
     let Some(mut server) = OnSmallDisk::start() else { return };
     let mut client = server.client();
-    // Adds data that the log does not contain, until the next snapshot would not fit. For a value of this size in the log, sled
-    // takes several times its length a moment later (docs/operations.md has that limit).
-    assert_eq!(client.run(&format!("SETRANGE original {} v", (4 << 20) - 1)), Value::Integer(4 << 20));
+    // Adds data that the log does not contain, until the next snapshot would not fit.
+    assert_eq!(client.call(&[b"SET", b"original", &vec![b'v'; 4 << 20]]), Value::ok());
     let mut copies = 0;
     while client.run(&format!("COPY original copy-{copies}")) == Value::Integer(1) {
         copies += 1;

@@ -26,7 +26,7 @@ use outgoing::Outgoing;
 use platform::{Platform, Socket};
 use raft::Clock;
 use resp::{Decoded, Limits, RequestDecoder};
-use shard::{Added, Counts, LARGE_BYTES, NOREPLICAS, Replica, Route, TOO_LARGE, Tally};
+use shard::{Added, Counts, Expected, LARGE_BYTES, NOREPLICAS, Replica, Route, TOO_LARGE, Tally};
 use tokio::time::Instant;
 
 use crate::mailbox::{Mailbox, Mailboxes};
@@ -360,6 +360,7 @@ impl<P: Platform> Connection<P> {
     /// Submits what is staged, and waits for all outstanding replies.
     async fn await_replies(&mut self) {
         let mark = self.exchange.reply.mark();
+        let _expected = Expected::new(&self.session.replica().shard, self.exchange.staged.item_bytes());
         if !self.exchange.staged.is_empty() {
             self.submit().await;
         }

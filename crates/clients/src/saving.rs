@@ -164,10 +164,12 @@ impl<P: Platform> Service<P> {
             about: self.about_file(),
         };
         let (create, name, clock) = (Arc::clone(&self.saving.create), settings.files.dump.clone(), self.clock.clone());
+        let free_bytes_min = replica.shard.next_snapshots_bytes();
         let (done, written) = oneshot::channel();
         let started = self.saving.threads.give(Box::new(move || {
             Box::pin(async move {
-                let outcome = write(&*create, &name, FileWriter::new(contents, &options), &begun.is_cancelled);
+                let writer = FileWriter::new(contents, &options);
+                let outcome = write(&*create, &name, writer, free_bytes_min, &begun.is_cancelled);
                 begun.end(clock.wall_ms(), outcome.is_ok().then_some(revision));
                 // Whoever waits for it may have gone.
                 drop(done.send(outcome));
@@ -250,8 +252,14 @@ impl<P: Platform> Service<P> {
     }
 }
 
-/// Writes a file, and returns how many keys it has.
-fn write(create: &CreateFile, name: &str, mut writer: FileWriter, is_cancelled: &AtomicBool) -> Result<u64, String> {
+/// Writes a file that leaves `free_bytes_min` on the disk, and returns how many keys it has.
+fn write(
+    create: &CreateFile,
+    name: &str,
+    mut writer: FileWriter,
+    free_bytes_min: u64,
+    is_cancelled: &AtomicBool,
+) -> Result<u64, String> {
     let text = |why: std::io::Error| why.to_string();
     let mut file: Box<dyn NewFile> = create(name).map_err(text)?;
     while let Some(chunk) = writer.next_chunk(CHUNK_BYTES) {
@@ -260,6 +268,6 @@ fn write(create: &CreateFile, name: &str, mut writer: FileWriter, is_cancelled: 
         }
         file.write_all(&chunk).map_err(text)?;
     }
-    file.keep().map_err(text)?;
+    file.keep(free_bytes_min).map_err(text)?;
     Ok(writer.key_count())
 }

@@ -100,8 +100,8 @@ impl Socket for DuplexStream {
 
 /// A file that takes the place of another one when it is complete. Without [`Self::keep`] it disappears.
 pub trait NewFile: io::Write + Send {
-    /// Syncs it, and gives it its name.
-    fn keep(self: Box<Self>) -> io::Result<()>;
+    /// Syncs it, and gives it its name. Fails if less than `free_bytes_min` would be free on its disk afterwards.
+    fn keep(self: Box<Self>, free_bytes_min: u64) -> io::Result<()>;
 }
 
 /// Creates a file in the data directory, given its name. The calls block.
@@ -122,7 +122,7 @@ impl io::Write for NoFile {
 }
 
 impl NewFile for NoFile {
-    fn keep(self: Box<Self>) -> io::Result<()> {
+    fn keep(self: Box<Self>, _free_bytes_min: u64) -> io::Result<()> {
         Ok(())
     }
 }

@@ -198,8 +198,12 @@ impl Write for Unfinished {
 }
 
 impl NewFile for Unfinished {
-    fn keep(mut self: Box<Self>) -> io::Result<()> {
+    fn keep(mut self: Box<Self>, free_bytes_min: u64) -> io::Result<()> {
         self.file.sync_all()?;
+        let replaced_bytes = fs::metadata(&self.path).map_or(0, |replaced| replaced.len());
+        if self.store.present_room()?.free_bytes + replaced_bytes < free_bytes_min {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "it would leave no room for the next snapshot"));
+        }
         fs::rename(&self.unfinished, &self.path)?;
         self.is_kept = true;
         // So that the new name survives a power cut.

@@ -10,18 +10,37 @@
 //! Before that happens, a snapshot replaces a long log. If something else fills the disk, the log waits for free space:
 //! every write is refused, and a leader transfers its leadership. The sealer sees to this (sealer/disk.rs).
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use platform::DiskSpace;
 use raft::LogId;
 
+use crate::shard::Shard;
+
 /// The reply to every write while the log waits for free space.
 pub(crate) const FULL: &str =
     "MISCONF The disk that holds the data directory is full: nothing can be written until there is room.";
 
-/// How many times its length a command takes: in the journal, in the log behind it, and in the next snapshot.
-const COMMAND_TAKES: u64 = 3;
+/// The reply to a write that is too long for the free space, whether it adds data or not.
+pub(crate) const TOO_LONG: &str =
+    "MISCONF The disk that holds the data directory has too little room for a command of this length.";
+
+/// How many times its length a command takes in the log: once in the journal, and the rest in sled.
+const LOG_TAKES: u64 = 5;
+
+/// The same together with the next snapshot.
+const COMMAND_TAKES: u64 = LOG_TAKES + 1;
+
+/// How many times its length sled writes again while it removes an entry.
+const PURGE_TAKES: u64 = 2;
+
+/// The log's own reserve has space for shorter commands.
+const LONG_BYTES: usize = 1 << 20;
+
+/// Shorter commands are not counted on their way to the disk.
+const EXPECTED_BYTES_MIN: usize = 4 << 10;
 
 /// A shorter log is not worth a snapshot.
 const LOG_BYTES_WORTH: u64 = 4 << 20;
@@ -33,6 +52,12 @@ const LOG_SHARE: u64 = 8;
 pub struct DiskGauge {
     /// How many bytes data may still take; `u64::MAX` if the platform cannot tell.
     pub(crate) data_growth_bytes: AtomicU64,
+    /// The free space; `u64::MAX` if the platform cannot tell.
+    free_bytes: AtomicU64,
+    /// The length of all [`Expected`] commands.
+    expected_bytes: AtomicU64,
+    /// The length of the longest command that may still be in the log.
+    longest_bytes: AtomicU64,
     is_full: AtomicBool,
     /// Whether these states were already logged: data may not grow; the log waits.
     pub(crate) was_low: AtomicBool,
@@ -52,6 +77,9 @@ impl Default for DiskGauge {
     fn default() -> Self {
         Self {
             data_growth_bytes: AtomicU64::new(u64::MAX),
+            free_bytes: AtomicU64::new(u64::MAX),
+            expected_bytes: AtomicU64::new(0),
+            longest_bytes: AtomicU64::new(0),
             is_full: AtomicBool::new(false),
             was_low: AtomicBool::new(false),
             was_full: AtomicBool::new(false),
@@ -64,10 +92,49 @@ impl Default for DiskGauge {
     }
 }
 
+/// Commands that were accepted and have no reply yet. The free space does not show them, so they are counted until this is
+/// dropped. Otherwise many clients at once could each be promised the same space.
+pub struct Expected {
+    shard: Arc<Shard>,
+    bytes: u64,
+}
+
+impl Expected {
+    /// Counts commands of this length; `None` if they are too short to matter.
+    pub fn new(shard: &Arc<Shard>, bytes: usize) -> Option<Self> {
+        (bytes >= EXPECTED_BYTES_MIN).then(|| {
+            shard.disk.expected_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+            Self { shard: Arc::clone(shard), bytes: bytes as u64 }
+        })
+    }
+}
+
+impl Drop for Expected {
+    fn drop(&mut self) {
+        self.shard.disk.expected_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+impl Shard {
+    /// The most that the next snapshots of all replicas of this node can take.
+    pub fn next_snapshots_bytes(&self) -> u64 {
+        self.disk.next_snapshot_bytes(self.data_bytes.load(Ordering::Relaxed))
+            + self.disk.others_bytes.load(Ordering::Relaxed)
+    }
+}
+
 impl DiskGauge {
     /// Whether a command of this length may add data.
     pub fn has_space(&self, command_bytes: usize) -> bool {
-        self.data_growth_bytes.load(Ordering::Relaxed) > COMMAND_TAKES * command_bytes as u64
+        let bytes = command_bytes as u64 + self.expected_bytes.load(Ordering::Relaxed);
+        self.data_growth_bytes.load(Ordering::Relaxed) > COMMAND_TAKES * bytes
+    }
+
+    /// Whether the log can take commands of this length, which may be [`Expected`] already. Otherwise it would wait for space, and
+    /// with it the deletions that could free some.
+    pub(crate) fn fits_log(&self, bytes: usize) -> bool {
+        let all_bytes = || self.expected_bytes.load(Ordering::Relaxed).max(bytes as u64);
+        bytes < LONG_BYTES || self.free_bytes.load(Ordering::Relaxed) > LOG_TAKES * all_bytes()
     }
 
     /// How long the log may become on this disk. sled's file never gets smaller, so what a long log has taken once is lost
@@ -100,6 +167,18 @@ impl DiskGauge {
         }
     }
 
+    /// Notes that a batch of this length goes into the log.
+    pub(crate) fn note_batch(&self, bytes: usize) {
+        if bytes >= LONG_BYTES {
+            self.longest_bytes.fetch_max(bytes as u64, Ordering::Relaxed);
+        }
+    }
+
+    /// Notes the length of the log: a longer command is not in it any more.
+    pub(crate) fn note_log(&self, log_bytes: u64) {
+        self.longest_bytes.fetch_min(log_bytes + self.expected_bytes.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+
     /// Whether a new snapshot would tell how much room is really needed.
     pub(crate) fn is_estimate(&self) -> bool {
         self.is_estimate.load(Ordering::Relaxed)
@@ -112,7 +191,9 @@ impl DiskGauge {
         // present one was removed.
         let left = next.saturating_sub(disk.unfinished_bytes);
         let needed = left.max((next + left).saturating_sub(self.snapshot_bytes.load(Ordering::Relaxed)));
+        let needed = needed + PURGE_TAKES * self.longest_bytes.load(Ordering::Relaxed);
         self.data_growth_bytes.store(disk.free_bytes.saturating_sub(needed), Ordering::Relaxed);
+        self.free_bytes.store(disk.free_bytes, Ordering::Relaxed);
         self.is_full.store(disk.is_full, Ordering::Relaxed);
     }
 }
@@ -167,9 +248,27 @@ mod tests {
     }
 
     #[test]
+    fn a_long_command_in_the_log_keeps_room_for_its_removal() {
+        let gauge = DiskGauge::default();
+        let has_space = || {
+            gauge.measure(DiskSpace { free_bytes: 20 * MIB, unfinished_bytes: 0, is_full: false }, MIB);
+            gauge.has_space(0)
+        };
+        gauge.note_batch(10 << 20);
+        gauge.note_log(11 * MIB);
+        assert!(!has_space());
+        gauge.note_log(MIB);
+        assert!(has_space());
+    }
+
+    #[test]
     fn a_long_command_needs_room_for_itself() {
         let gauge = DiskGauge::default();
         gauge.measure(DiskSpace { free_bytes: 31 * MIB, unfinished_bytes: 0, is_full: false }, MIB);
-        assert!(gauge.has_space(9 << 20) && !gauge.has_space(10 << 20));
+        assert!(gauge.has_space(4 << 20) && !gauge.has_space(5 << 20));
+        assert!(gauge.fits_log(6 << 20) && !gauge.fits_log(7 << 20));
+        gauge.expected_bytes.store(7 * MIB, Ordering::Relaxed);
+        assert!(!gauge.has_space(0) && !gauge.fits_log(1 << 20), "others are on their way");
+        assert!(gauge.fits_log(1000), "the log has a reserve");
     }
 }

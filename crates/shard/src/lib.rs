@@ -56,6 +56,7 @@ pub use blocked::{DEMOTED, UNBLOCKED, UnblockReason, ends_a_wait};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, Report, Step, gate, missed_events};
 pub use contact::is_in_touch;
 pub use data::Data;
+pub use disk::Expected;
 pub use entry::{
     FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, MOVES_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, SCRIPTS_FORMAT,
     Shortage, USERS_FORMAT, entry_time_ms,

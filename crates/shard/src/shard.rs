@@ -363,6 +363,9 @@ impl Shard {
         if let Some(why) = refusal.or_else(|| self.is_closing().then_some(NOREPLICAS)) {
             return Added::Refused(why);
         }
+        if !self.disk.fits_log(staged.item_bytes()) {
+            return Added::Refused(disk::TOO_LONG);
+        }
         let is_held = || self.held_slots.is_any() && staged.is_about(|slot| self.held_slots.holds(slot));
         if !open.batch.has_room(staged) || is_held() {
             return Added::Full;
@@ -471,6 +474,7 @@ impl Shard {
         open.tickets.push_back(Arc::clone(&ticket));
         drop(open);
         self.room.notify_waiters();
+        self.disk.note_batch(payload.len());
         self.entries.fetch_add(1, Ordering::Relaxed);
         self.commands.fetch_add(commands, Ordering::Relaxed);
         let owner = BatchOwner::new(Arc::clone(self), ticket, context.term);

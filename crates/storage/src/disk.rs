@@ -17,7 +17,7 @@ use rustix::fs::{FlockOperation, flock};
 
 use crate::journal::{self, Journal, Record};
 use crate::reserve::Reserve;
-use crate::sled_thread::{Batch, SledThread, Unapplied};
+use crate::sled_thread::{self, Batch, SledThread, Unapplied};
 use crate::{Error, Options, files, keys};
 
 /// How many records may wait in `unapplied`. They go to sled as one batch, which spreads two costs: each batch wakes
@@ -111,6 +111,9 @@ impl Disk {
         if !self.journal.fits(&record) && !may_grow {
             self.end_turn()?;
         }
+        if record.is_long() {
+            self.reserve.claim(record.body().len() as u64)?;
+        }
         let number = self.journal.append(&mut record)?;
         self.reserve.log_grew(record.body().len() as u64);
         self.unapplied.push(number, record);
@@ -188,6 +191,10 @@ impl Disk {
     }
 
     fn apply(&mut self) -> io::Result<()> {
+        // BEFORE sled has a part of a long record: after a power cut the journal must have the rest.
+        if self.unapplied.has_long() {
+            self.journal.sync()?;
+        }
         match self.unapplied.records() {
             0 => Ok(()),
             _ => self.sled.apply(std::mem::take(&mut self.unapplied)),
@@ -232,8 +239,15 @@ fn level(
 fn replay(dir: &Path, raft: &Path, held: u64, start: u64, db: &sled::Db) -> Result<u64, Error> {
     let mut batch = Batch::default();
     let last = journal::replay(dir, raft, held, start, |number, body, path| {
-        let pushed = batch.push(number, body);
-        pushed.ok_or_else(|| Error::damaged(path, format!("record {number} cannot be read")))?;
+        let damaged = || Error::damaged(path, format!("record {number} cannot be read"));
+        let count = |count, change: Option<journal::Change<'_>>| Some(count + usize::from(change?.1.is_none()));
+        let removal_count = journal::changes(body).try_fold(0, count).ok_or_else(damaged)?;
+        if journal::is_long(body.len(), removal_count) {
+            let applied = batch.apply(db, start);
+            let applied = applied.and_then(|()| sled_thread::apply_long(db, (number, start), body, |_| Ok(())));
+            return applied.map_err(|error| sort(raft, error));
+        }
+        batch.push(number, body).ok_or_else(damaged)?;
         let is_due = batch.bytes() >= UNAPPLIED_BYTES_MAX;
         if is_due { batch.apply(db, start).map_err(|error| sort(raft, error)) } else { Ok(()) }
     })?;

@@ -28,12 +28,15 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use crate::{Error, files};
+use crate::{Error, files, keys};
 
 mod blocks;
 
 /// A file may grow to this many times its size if its turn cannot end yet; the last record may exceed that.
 const GROWTH_MAX: u64 = 4;
+
+/// See [`is_long`].
+const LONG_BYTES: usize = 3 << 19;
 
 const HEAD_BYTES: usize = 4 + 8 + 8 + 8;
 
@@ -92,6 +95,11 @@ impl Record {
         self.insertion_count
     }
 
+    /// Whether it is so long that sled gets its changes one by one: see [`is_long`].
+    pub(crate) fn is_long(&self) -> bool {
+        is_long(self.body().len(), self.removal_count)
+    }
+
     /// How many of the changes remove a key.
     pub(crate) fn removal_count(&self) -> usize {
         self.removal_count
@@ -114,6 +122,12 @@ impl Record {
         let crc = crc32fast::hash(&self.bytes[4..]);
         self.bytes[..4].copy_from_slice(&crc.to_le_bytes());
     }
+}
+
+/// Whether a record of this length, with so many removals, adds or removes more than a round of ordinary entries does.
+/// Such a record has an entry of several MiB.
+pub(crate) const fn is_long(bytes: usize, removal_count: usize) -> bool {
+    bytes > LONG_BYTES || removal_count > LONG_BYTES / keys::PART_BYTES
 }
 
 /// One change of a record: a key and its new value; `None` removes the key.

@@ -15,7 +15,7 @@
 //!   notes                what this node knows about other nodes' logs      notes.rs
 //!   snap/<group>/*.snap  complete snapshots; the newest is the valid one   snapshot.rs
 //!   place                tells a copied directory from the original        copies.rs
-//!   spare                disk space for the next start                     reserve.rs
+//!   spare, claimed       disk space for the next start                     reserve.rs
 //! ```
 //! `node` is written last when a directory is created: without it the creation was interrupted and starts again. With
 //! it, `raft/db`, both files of the journal and `marks` must exist, otherwise a volume is missing.
@@ -55,7 +55,8 @@
 //! 4. If there is a vote, it raises `marks` and syncs it. Otherwise `marks` is written at most 100 ms later.
 //! 5. It acknowledges the changes, in their order.
 //! 6. If 128 records or 256 KiB wait for sled, it gives them to the thread `sled`, which applies them as one batch. The
-//!    batch sets 'J' to the number of its last record. A reader first has all waiting records applied.
+//!    batch sets 'J' to the number of its last record. A reader first has all waiting records applied. A record with an
+//!    entry of several MiB is synced and then applied change by change, because a batch of that size wastes disk space.
 //!
 //! So nobody waits for sled, and sled never has an entry that was not in the journal before. When a file of the journal
 //! is full, the log thread syncs it, gives all of its records to the thread `sled` and continues in the other file.

@@ -10,6 +10,7 @@
 //! raft/db    | segments of sled's ...... | reserved: four times a file of the journal |
 //!                                        ^ its length
 //! spare      space for the summary (a `snap.*` file) that sled writes at a start; a start with less free space removes this file
+//! claimed    space that sled will need for long records, for which the reserve is too small; every start removes this file
 //! ```
 //! If the file system cannot reserve blocks, free space counts as reserved, although other programs may use it up.
 
@@ -35,6 +36,9 @@ const LEFT_FREE_BYTES: u64 = 4 << 20;
 /// The smallest size of `spare`. sled's summary has about 30 bytes for each of its pages, which have some KiB.
 const SPARE_BYTES_MIN: u64 = 2 << 20;
 const SPARE_PER_LOG_BYTES: u64 = 128;
+
+/// How many times its length a record takes in sled's file, until sled has reclaimed what it wrote more than once.
+const SLED_TAKES: u64 = 4;
 
 /// The free space is asked for again after this many bytes of log, or after so long.
 const LOOK_AFTER_BYTES: u64 = 1 << 20;
@@ -69,6 +73,33 @@ pub(crate) struct Reserve {
     /// How many bytes of log were written since the start.
     written_bytes: AtomicU64,
     looked: Mutex<Option<Look>>,
+    /// The length of the file `claimed`.
+    claimed_bytes: Mutex<u64>,
+}
+
+/// The space that was claimed for one record. What is left of it becomes free when it is dropped.
+pub(crate) struct Claim<'a> {
+    reserve: &'a Reserve,
+    left_bytes: u64,
+}
+
+impl Claim<'_> {
+    /// Frees what sled needs for so many bytes of the record.
+    pub(crate) fn use_up(&mut self, record_bytes: u64) {
+        let bytes = self.left_bytes.min(SLED_TAKES * record_bytes);
+        self.left_bytes -= bytes;
+        let mut claimed_bytes = self.reserve.claimed_bytes.lock();
+        *claimed_bytes -= bytes;
+        let file = OpenOptions::new().write(true).open(claimed(&self.reserve.dir));
+        // If that fails, the space stays taken until the next long record or the next start.
+        let _freed = file.and_then(|file| file.set_len(*claimed_bytes));
+    }
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        self.use_up(self.left_bytes);
+    }
 }
 
 struct Look {
@@ -90,6 +121,7 @@ impl Reserve {
             unfinished_bytes: AtomicU64::new(0),
             written_bytes: AtomicU64::new(0),
             looked: Mutex::new(None),
+            claimed_bytes: Mutex::new(0),
         };
         // If there is too little space now, blocks are reserved later.
         let _is_there = reserve.is_there(0).map_err(|source| Error::from_io(db_file, source))?;
@@ -121,6 +153,12 @@ impl Reserve {
         })
     }
 
+    /// The same, without using an earlier look at the disk.
+    pub(crate) fn present_room(&self) -> io::Result<Room> {
+        *self.looked.lock() = None;
+        self.room()
+    }
+
     /// Counts bytes that were written to the log.
     pub(crate) fn log_grew(&self, bytes: u64) {
         self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -150,8 +188,36 @@ impl Reserve {
 
     /// Waits until there is enough space to give sled records of this many bytes.
     pub(crate) fn wait(&self, bytes: u64) -> io::Result<()> {
+        self.wait_until(|| self.is_there(bytes))
+    }
+
+    /// Waits until the journal has space for a long record of this many bytes, and claims what sled will need for it.
+    pub(crate) fn claim(&self, bytes: u64) -> io::Result<()> {
+        self.wait_until(|| {
+            let mut claimed_bytes = self.claimed_bytes.lock();
+            let more = SLED_TAKES * bytes;
+            if files::free_bytes(&self.dir)? < bytes + more + LEFT_FREE_BYTES {
+                return Ok(false);
+            }
+            let file = OpenOptions::new().write(true).create(true).truncate(false).open(claimed(&self.dir))?;
+            // After any other error the file system cannot reserve blocks, and free space counts.
+            if let Err(Errno::NOSPC | Errno::DQUOT) = fallocate(&file, FallocateFlags::empty(), *claimed_bytes, more) {
+                file.set_len(*claimed_bytes)?;
+                return Ok(false);
+            }
+            *claimed_bytes += more;
+            Ok(true)
+        })
+    }
+
+    /// What [`Self::claim`] has claimed for a record of this length.
+    pub(crate) fn claimed_for(&self, bytes: u64) -> Claim<'_> {
+        Claim { reserve: self, left_bytes: SLED_TAKES * bytes }
+    }
+
+    fn wait_until(&self, has_space: impl Fn() -> io::Result<bool>) -> io::Result<()> {
         loop {
-            if self.is_there(bytes)? {
+            if has_space()? {
                 if self.is_full.swap(false, Ordering::Relaxed) {
                     tracing::info!("the disk of {} has room again", self.dir.display());
                 }
@@ -225,8 +291,16 @@ fn spare(dir: &Path) -> PathBuf {
     dir.join("spare")
 }
 
-/// Removes `spare` if a start finds less free space than that.
+fn claimed(dir: &Path) -> PathBuf {
+    dir.join("claimed")
+}
+
+/// Frees what was set aside for a start: `claimed`, and `spare` if there is less free space than that.
 pub(crate) fn make_room(dir: &Path) -> Result<(), Error> {
+    match fs::remove_file(claimed(dir)) {
+        Err(source) if source.kind() != io::ErrorKind::NotFound => return Err(Error::from_io(&claimed(dir), source)),
+        _ => (),
+    }
     let path = spare(dir);
     let Ok(metadata) = fs::metadata(&path) else { return Ok(()) };
     let free = files::free_bytes(dir).map_err(|source| Error::from_io(dir, source))?;

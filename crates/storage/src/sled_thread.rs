@@ -38,7 +38,10 @@ const BEHIND_COST_BYTES: usize = QUEUED_COST_BYTES_MAX / 4;
 /// Removing a key takes sled about 35 us, because it reads the leaf of the key. In that time it writes this many bytes.
 const REMOVAL_COST_BYTES: usize = 2 << 10;
 
-/// Consecutive records that will be applied to sled as one batch.
+/// So many changes of a long record are applied between two looks at the free space: 256 KiB.
+const STEP_CHANGES: usize = (256 << 10) / keys::PART_BYTES;
+
+/// Consecutive records that will be applied to sled as one batch, except for long ones.
 #[derive(Default)]
 pub(crate) struct Unapplied {
     records: Vec<Record>,
@@ -73,14 +76,56 @@ impl Unapplied {
         self.bytes + self.removal_count * keys::PART_BYTES_MAX
     }
 
-    /// Applies the records atomically, together with the number of the last record and of this `start`.
-    fn apply(&self, db: &sled::Db, start: u64) -> sled::Result<()> {
-        let mut batch = Batch::default();
-        for record in &self.records {
-            batch.push(self.last, record.body()).expect("this process wrote the record");
-        }
-        batch.apply(db, start)
+    /// Whether one of the records is long.
+    pub(crate) fn has_long(&self) -> bool {
+        self.records.iter().any(Record::is_long)
     }
+
+    /// Applies the records, together with the number of the last record and of this `start`. Each write of sled waits until the
+    /// disk has space for it, because sled cannot be used any more after one that has failed.
+    fn apply(&self, db: &sled::Db, start: u64, reserve: &Reserve) -> io::Result<()> {
+        let first = self.last + 1 - self.records.len() as u64;
+        let mut batch = Batch::default();
+        for (number, record) in (first..).zip(&self.records) {
+            if record.is_long() {
+                reserve.wait(batch.bytes() as u64)?;
+                batch.apply(db, start)?;
+                let mut claim = reserve.claimed_for(record.body().len() as u64);
+                apply_long(db, (number, start), record.body(), |bytes| {
+                    claim.use_up(bytes);
+                    reserve.wait(bytes)
+                })?;
+            } else {
+                batch.push(number, record.body()).expect("this process wrote the record");
+            }
+        }
+        reserve.wait(batch.bytes() as u64)?;
+        Ok(batch.apply(db, start)?)
+    }
+}
+
+/// Applies a long record change by change, in order, and then its number with that of the `start`. `before_step` gets the
+/// length of each few changes. The record must be readable and durable: after a crash the next start applies it again.
+///
+/// While sled applies a batch it reuses no space, and it takes the changes in random order. As one batch, an entry of 4 MiB
+/// makes its file grow by ten times that.
+pub(crate) fn apply_long(
+    db: &sled::Db,
+    (number, start): (u64, u64),
+    body: &[u8],
+    mut before_step: impl FnMut(u64) -> io::Result<()>,
+) -> sled::Result<()> {
+    let changes: Vec<_> = journal::changes(body).map(|change| change.expect("the caller has read it")).collect();
+    for step in changes.chunks(STEP_CHANGES) {
+        before_step(step.iter().map(|(_, value)| value.map_or(0, <[u8]>::len) as u64).sum())?;
+        for &(key, value) in step {
+            match value {
+                Some(value) => db.insert(key, value)?,
+                None => db.remove(key)?,
+            };
+        }
+    }
+    db.insert(keys::HELD_KEY, keys::encode_held(number, start)).map(drop)
 }
 
 /// Changes that are about to be applied to sled. Only the last change of a key is kept, which saves work because every
@@ -306,11 +351,7 @@ fn run(shared: &Shared, db: &sled::Db, file: &File, start: u64, reserve: &Reserv
 
 fn work(job: Job, db: &sled::Db, file: &File, start: u64, reserve: &Reserve) -> io::Result<()> {
     match job {
-        Job::Apply(records) => {
-            // BEFORE sled writes: after one failed write, for example on a full disk, it cannot be used any more.
-            reserve.wait(records.bytes as u64)?;
-            records.apply(db, start).map_err(io::Error::from)
-        }
+        Job::Apply(records) => records.apply(db, start, reserve),
         Job::Sync => {
             db.flush()?;
             // sled's flush calls only sync_file_range, which writes no metadata of the file and does not flush the

@@ -122,6 +122,14 @@ impl Store {
         self.0.reserve.room()
     }
 
+    /// The same, but never from an earlier look at the disk.
+    ///
+    /// # Errors
+    /// If the system cannot tell the free space.
+    pub fn present_room(&self) -> io::Result<Room> {
+        self.0.reserve.present_room()
+    }
+
     /// Shuts down cleanly: makes everything that was queued durable, marks the shutdown as clean, and ends the log
     /// thread. Blocks until then. Later changes are refused.
     pub fn close(&self) {

@@ -30,6 +30,7 @@ pub(super) fn relieve<H: Holder>(node: &Arc<H>, replica: &Arc<Replica>, group: &
     let (shard, gauge) = (&replica.shard, &replica.shard.disk);
     let (attempts, log_bytes) = (group.snapshot_attempts(), replica.status().log_bytes);
     gauge.note_snapshot(attempts.newest, attempts.newest_bytes, data_bytes(shard), log_bytes);
+    gauge.note_log(log_bytes);
     let next = |shard: &Shard| shard.disk.next_snapshot_bytes(data_bytes(shard));
     let all_bytes: u64 = node.replicas().iter().map(|replica| next(&replica.shard)).sum();
     gauge.others_bytes.store(all_bytes.saturating_sub(next(shard)), Ordering::Relaxed);

@@ -14,6 +14,7 @@ impl Shard {
     /// to the node that serves the slot by now; clients then repeat the command without telling their user.
     pub fn not_applied_error(&self, why: &'static str, slot: Option<Slot>, client: u64) -> String {
         match slot {
+            _ if why == crate::disk::TOO_LONG => why.to_owned(),
             Some(slot) if self.in_cluster => {
                 self.elsewhere(slot, client).unwrap_or_else(|| commands::CLUSTER_DOWN.to_owned())
             }

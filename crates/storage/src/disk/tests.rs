@@ -225,3 +225,30 @@ fn a_newer_layout_is_refused() {
     let error = Disk::open(&options(&dir), false).err().unwrap();
     assert!(matches!(error, Error::Newer { .. }), "{error}");
 }
+
+#[test]
+fn a_long_record_of_which_sled_has_a_part_is_completed_at_the_next_start() {
+    const PARTS: u64 = 300;
+    let dir = TestDir::new();
+    let mut disk = open(&dir);
+    let mut record = Record::new();
+    for key in 0..PARTS {
+        record.insert(&[&b"K"[..], &key.to_be_bytes()].concat(), &[7; keys::PART_BYTES]);
+    }
+    record.insert(b"newest", &(PARTS - 1).to_be_bytes());
+    assert!(record.is_long());
+    let body = record.body().to_vec();
+    disk.write(record).unwrap();
+    disk.sync().unwrap();
+    let mut steps = 0;
+    let crash = |_| {
+        steps += 1;
+        if steps < 3 { Ok(()) } else { Err(io::Error::other("the power is cut")) }
+    };
+    sled_thread::apply_long(&disk.db, (1, 1), &body, crash).unwrap_err();
+    disk.db.flush().unwrap();
+    assert!((1..PARTS as usize).contains(&disk.db.scan_prefix(b"K").count()));
+    assert_eq!(count(&open(&dir.copy())), PARTS);
+    disk.settle().unwrap();
+    assert_eq!(count(&disk), PARTS);
+}
