@@ -23,6 +23,7 @@ mod config;
 mod copies;
 mod counting;
 mod databases;
+mod exchange;
 mod failover;
 mod fan_out;
 mod feeding;
@@ -57,12 +58,11 @@ use commands::{CommandError, Fieldsets, Flags, Handler, NOT_SERVED, PubSubComman
 use keyspace::{Context, DATABASE_COUNT};
 use platform::{Platform, Random};
 use raft::Clock;
-use resp::{ArgumentRanges, Arguments, Mark, Protocol, Reply};
-use shard::{COMMAND_BYTES_MAX, Counts, MISCONF, Replica, Staged, TOO_LARGE, Tally};
+use resp::{ArgumentRanges, Arguments};
+use shard::{COMMAND_BYTES_MAX, MISCONF, Replica, TOO_LARGE, Tally};
 
 use crate::clients::Client;
 use crate::copies::Written;
-use crate::mailbox::Mailbox;
 use crate::monitors::Monitoring;
 use crate::pubsub::Subscriptions;
 use crate::service::Service;
@@ -71,10 +71,12 @@ pub(crate) use blocking::BlockingCommand;
 pub(crate) use cluster::ClusterWork;
 pub(crate) use copies::{NO_APPENDONLY, write_count};
 use counting::Unfinished;
+pub(crate) use exchange::Exchange;
+use exchange::Mute;
 pub(crate) use feeding::{FeedCall, Wanted, acknowledged};
 pub(crate) use next::{Deferred, Next};
 pub(crate) use observe::note_by_settings;
-use plain::{Links, Relayed};
+use plain::Links;
 pub(crate) use reading::Reading;
 use reading::Right;
 use routing::Routing;
@@ -86,139 +88,6 @@ use users::Identity;
 
 /// The reply to a command while a script has been running for too long.
 pub(crate) const BUSY: &str = "BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
-
-/// The largest capacity that the empty scratch buffer keeps.
-const SCRATCH_BYTES_KEPT: usize = 64 * 1024;
-
-/// What a connection and its session pass to each other.
-pub(crate) struct Exchange {
-    /// The replies so far.
-    pub(crate) reply: Reply,
-    /// Commands that the connection submits to the shard.
-    pub(crate) staged: Staged,
-    /// Commands of a plain client that the connection sends to the leaders of their shards.
-    pub(crate) relayed: Relayed,
-    /// The group has confirmed that this replica may answer reads, for one call of `advance`.
-    pub(crate) confirmed: bool,
-    /// It was not confirmed: the error that the read gets.
-    pub(crate) denied: Option<&'static str>,
-    /// Commands that have run since the last [`Exchange::report`].
-    pub(crate) commands: u64,
-    /// Keys that reads have found since then, and keys that they have not found.
-    hits: u64,
-    misses: u64,
-    /// What CLIENT REPLY has set.
-    mute: Mute,
-    /// The mailbox is emptied into this.
-    scratch: Vec<u8>,
-}
-
-/// Which replies are dropped. A mark says where they begin.
-#[derive(Clone, Copy)]
-enum Mute {
-    No,
-    /// That of the next command.
-    Next,
-    /// That of the command that is running.
-    This(Mark),
-    /// All, until CLIENT REPLY ON.
-    All(Mark),
-}
-
-impl Default for Exchange {
-    fn default() -> Self {
-        Self {
-            reply: Reply::new(Protocol::Resp2),
-            staged: Staged::default(),
-            relayed: Relayed::default(),
-            confirmed: false,
-            denied: None,
-            commands: 0,
-            hits: 0,
-            misses: 0,
-            mute: Mute::No,
-            scratch: Vec::new(),
-        }
-    }
-}
-
-impl Exchange {
-    /// Whether a reply has to wait for those of staged commands.
-    pub(crate) fn must_wait(&self) -> bool {
-        !self.staged.is_empty() || !self.relayed.is_empty()
-    }
-
-    /// How many commands wait for their replies.
-    fn outstanding(&self) -> usize {
-        self.staged.len() + self.relayed.len()
-    }
-
-    /// Counts the keys that a read has looked for.
-    fn count_keys(&mut self, context: &Context) {
-        self.hits += u64::from(context.hits.get());
-        self.misses += u64::from(context.misses.get());
-    }
-
-    /// Adds the counts to the totals.
-    pub(crate) fn report(&mut self, counts: &Counts) {
-        let sums = [
-            (&mut self.commands, &counts.commands),
-            (&mut self.hits, &counts.hits),
-            (&mut self.misses, &counts.misses),
-        ];
-        for (counted, sum) in sums {
-            if *counted > 0 {
-                sum.fetch_add(std::mem::take(counted), Ordering::Relaxed);
-            }
-        }
-    }
-
-    /// Whether CLIENT REPLY SKIP drops the reply of the running command.
-    pub(crate) fn is_muted_once(&self) -> bool {
-        matches!(self.mute, Mute::This(_))
-    }
-
-    /// Drops the replies that CLIENT REPLY suppresses. To be called only when no replies are outstanding.
-    pub(crate) fn drop_muted(&mut self) {
-        match self.mute {
-            Mute::No | Mute::Next => (),
-            Mute::This(mark) => {
-                self.reply.rollback(mark);
-                self.mute = Mute::No;
-            }
-            Mute::All(mark) => {
-                self.reply.rollback(mark);
-                // The replies before the mark are written now, so the next ones begin at the start.
-                self.mute = Mute::All(Reply::new(self.reply.protocol()).mark());
-            }
-        }
-    }
-
-    /// Writes something that CLIENT REPLY does not suppress: it is no reply. To be called only when no replies are
-    /// outstanding.
-    pub(crate) fn write_unmuted<T>(&mut self, write: impl FnOnce(&mut Reply) -> T) -> T {
-        if let Mute::This(mark) | Mute::All(mark) = self.mute {
-            self.reply.rollback(mark);
-        }
-        let written = write(&mut self.reply);
-        if let Mute::This(mark) | Mute::All(mark) = &mut self.mute {
-            *mark = self.reply.mark();
-        }
-        written
-    }
-
-    /// Appends the replies that have arrived.
-    pub(crate) fn take_replies(&mut self, mailbox: &Mailbox) {
-        mailbox.take_into(&mut self.scratch);
-        if self.reply.is_empty() {
-            self.reply.swap(&mut self.scratch);
-        } else {
-            self.reply.raw(&self.scratch);
-        }
-        self.scratch.clear();
-        self.scratch.shrink_to(SCRATCH_BYTES_KEPT);
-    }
-}
 
 /// See the module.
 pub(crate) struct Session<P: Platform> {

@@ -507,7 +507,8 @@ impl<P: Platform> Session<P> {
         self.running = Some((transaction.len(), transaction.bytes()));
         for (place, &queued) in transaction.commands.iter().enumerate() {
             let arguments = stored(transaction.raw(queued), &mut ranges);
-            let mut beside = Exchange { reply: Reply::new(exchange.reply.protocol()), ..Exchange::default() };
+            let mut beside = Exchange::default();
+            beside.reply.set_protocol(exchange.reply.protocol());
             if let Some(why) = transaction.refusal_at(place) {
                 beside.reply.error(why);
                 replies.push(Ok(beside.reply.into_bytes()));
