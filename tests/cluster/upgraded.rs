@@ -14,7 +14,7 @@ fn a_cluster_is_upgraded_node_by_node() {
         return;
     };
     let mut nodes = Nodes::create_of(release, 6, 1);
-    let load = Load::start(&nodes, "bare");
+    let load = Load::start(&nodes, "defaults");
     for at in 0..4 {
         replace(&mut nodes, at, CAIRN);
     }
@@ -26,7 +26,7 @@ fn a_cluster_is_upgraded_node_by_node() {
         replace(&mut nodes, at, CAIRN);
     }
     let said = load.finish();
-    assert!(said.contains(" twice 0 "), "{said}");
+    assert!(said.contains(" failed 0 ") && said.contains(" twice 0 "), "{said}");
 }
 
 /// Stops a node cleanly and starts another program on its data.

@@ -58,6 +58,9 @@ const LEADERLESS_LOOK_EVERY: Duration = Duration::from_millis(250);
 /// The same for a command that waits for a slot that is changing hands.
 const SLOT_LOOK_EVERY: Duration = Duration::from_millis(2);
 
+/// The same for a command that waits while the node starts.
+const START_LOOK_EVERY: Duration = Duration::from_millis(10);
+
 /// How long the first script of a new shard waits for the answers of the shard's members.
 const FORMATS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a command looks whether the slow script has ended that holds the data.
@@ -191,6 +194,7 @@ impl<P: Platform> Connection<P> {
                     goes_on = self.flush(stream).await.is_ok() && Box::pin(self.wait_for_pause_end(stream)).await;
                 }
                 Next::ReadBarrier => self.confirm_reading().await,
+                Next::Start => tokio::time::sleep(START_LOOK_EVERY).await,
                 Next::Busy => self.wait_for_script().await,
                 Next::Formats => self.wait_for_formats().await,
                 Next::Memory => self.session.wait_for_memory().await,

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! dispatch           handles CLIENT REPLY (mute_and_check)
-//!   check            refuses the command: unknown, wrong arity, not allowed, loading; or holds it (CLIENT PAUSE)
+//!   check            refuses the command: unknown, wrong arity, not allowed, loading; or holds it (start, CLIENT PAUSE)
 //!     run            in a cluster finds its replica (routing); inside MULTI queues it (transaction)
 //!       write        stages it for the shard's open batch
 //!       run_here
@@ -44,6 +44,7 @@ mod replica_of;
 mod routing;
 mod scripts;
 mod shard_copy;
+mod starting;
 mod tracking;
 mod transaction;
 mod users;
@@ -89,6 +90,9 @@ use users::Identity;
 /// The reply to a command while a script has been running for too long.
 pub(crate) const BUSY: &str = "BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
 
+/// The reply to a command while the data is not there yet.
+const LOADING: &str = "LOADING Redis is loading the dataset in memory";
+
 /// See the module.
 pub(crate) struct Session<P: Platform> {
     node: Arc<Service<P>>,
@@ -107,6 +111,8 @@ pub(crate) struct Session<P: Platform> {
     identity: Identity,
     /// With `acl-strict`: the node is cut off from its cluster, and serves nobody.
     pub(crate) is_cut_off: bool,
+    /// The client connected while the node was starting.
+    began_before_loaded: bool,
     name: String,
     lib_name: String,
     lib_version: String,
@@ -164,7 +170,8 @@ impl<P: Platform> Session<P> {
         subscriptions: Subscriptions,
     ) -> Self {
         let version = node.config.users_version();
-        let identity = Identity::first(&node.config.users(), version, !node.membership.is_loaded());
+        let began_before_loaded = !node.membership.is_loaded();
+        let identity = Identity::first(&node.config.users(), version, began_before_loaded);
         let seed = node.random.next_u64();
         Self {
             replica: node.membership.home(),
@@ -177,6 +184,7 @@ impl<P: Platform> Session<P> {
             database: 0,
             identity,
             is_cut_off: false,
+            began_before_loaded,
             name: String::new(),
             lib_name: String::new(),
             lib_version: String::new(),
@@ -281,6 +289,7 @@ impl<P: Platform> Session<P> {
         let mut room = Renamed::default();
         let (arguments, found) = self.resolve(arguments, &mut room);
         let refused = match &found {
+            Ok(spec) if self.began_before_loaded && self.waits_for_start(spec, arguments) => return Next::Start,
             Ok(spec) => match self.gate(spec) {
                 None if let Some(why) = self.user_refusal(spec, arguments, exchange.must_wait()) => why,
                 None if let Some(why) = self.subscriber_refusal(spec, exchange.reply.protocol()) => why,
@@ -289,6 +298,7 @@ impl<P: Platform> Session<P> {
                     None => return self.run_noted(spec, arguments, reading, exchange),
                     Some(elsewhere) => elsewhere,
                 },
+                Some(LOADING) if let Some(moved) = self.master_elsewhere(spec, arguments) => moved,
                 Some(why) => why.to_owned(),
             },
             Err(error) => error.to_string(),
@@ -351,7 +361,7 @@ impl<P: Platform> Session<P> {
         if !spec.flags.contains(Flags::LOADING) && !is_reset && !self.node.is_serving_from(&self.replica) {
             // A replica in doubt is not even loaded before the other nodes have said whether it may take part.
             return Some(match self.node.membership.is_in_doubt() {
-                false => "LOADING Redis is loading the dataset in memory",
+                false => LOADING,
                 true => {
                     "LOADING this node may have forgotten what it acknowledged, and waits for the others (see INFO raft)"
                 }

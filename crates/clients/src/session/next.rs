@@ -41,6 +41,8 @@ pub(crate) enum Next {
     Replica(Arc<Replica>),
     /// Wait until the command's shard has a leader that clients may know; then dispatch it again.
     Leader,
+    /// Wait a moment for the node, which is starting; then dispatch the command again.
+    Start,
     /// Wait until the script ends that holds the data; then dispatch the command again.
     Busy,
     /// Wait until the shard knows whether all its members can read entries with scripts; then dispatch the command again.
@@ -65,6 +67,7 @@ impl Next {
             Self::Replies
                 | Self::ReadBarrier
                 | Self::PauseEnd
+                | Self::Start
                 | Self::Busy
                 | Self::Formats
                 | Self::Memory

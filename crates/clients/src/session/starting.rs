@@ -1,0 +1,42 @@
+//! Commands that reach a node of a cluster while it starts.
+//!
+//! After a restart clients still take the node for the master of its slots, and most of them report `-LOADING` as a failure.
+//! So the node sends them to the master as soon as it knows the cluster, and holds their commands until then.
+
+use commands::{ClusterCommand, Handler, Spec};
+use platform::Platform;
+use raft::Clock;
+use resp::Arguments;
+use topology::{Mark, ViewNode};
+
+use super::Session;
+
+/// Commands are held only for so long after the start of the process.
+const HELD_WITHIN_MS: u64 = 5000;
+
+impl<P: Platform> Session<P> {
+    /// Whether a command waits for the start to get further, instead of being refused.
+    pub(super) fn waits_for_start(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
+        let membership = &self.node.membership;
+        if membership.is_loaded() || membership.cluster().is_none() || self.is_hosted() || membership.is_in_doubt() {
+            return false;
+        }
+        let is_needed = match spec.handler {
+            Handler::Cluster(ClusterCommand::Slots | ClusterCommand::Shards | ClusterCommand::Nodes) => {
+                self.signs().face.is_none()
+            }
+            _ => spec.has_keys() && self.master_elsewhere(spec, arguments).is_none(),
+        };
+        let started_ms = self.node.started_ms;
+        is_needed && (started_ms..started_ms + HELD_WITHIN_MS).contains(&self.node.clock.wall_ms())
+    }
+
+    /// The redirection of a command whose slot has another master.
+    pub(super) fn master_elsewhere(&self, spec: &Spec, arguments: Arguments<'_>) -> Option<String> {
+        let face = self.signs().face.as_ref().filter(|_| !self.is_plain() && !self.is_hosted())?;
+        let slot = commands::slot_of(spec, arguments).ok()??;
+        let is_other = |node: &&ViewNode| node.id != face.settings().myself && node.mark != Mark::Failed;
+        let master = face.view().route(slot)?.node.filter(is_other)?;
+        Some(face.moved(slot, master, self.client.transport))
+    }
+}
