@@ -82,7 +82,7 @@ fn slots_move_under_load_and_whoever_dies() {
 
 #[test]
 fn a_target_without_room_gets_nothing() {
-    let nodes = Nodes::create(3, 0);
+    let mut nodes = Nodes::create(3, 0);
     let (source, target) = (nodes.master_of(0, "{a}"), nodes.master_of(0, "{b}"));
     let mut client = nodes.client(source);
     let mut dice = Dice(1);
@@ -91,13 +91,30 @@ fn a_target_without_room_gets_nothing() {
     assert_eq!(nodes.client(target).run("CONFIG SET maxmemory 1mb"), Value::ok());
     let slot = client.run("CLUSTER KEYSLOT {a}").text();
     let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", nodes.id(target));
+    let refusal = client.run(&line);
+    assert!(refusal.is_error("ERR The slots stay") && refusal.text().contains("maxmemory"), "{refusal:?}");
+    assert!(client.run("CLUSTER OPERATIONS").elements().is_empty());
+    let by_hand = nodes.client(target).run(&format!("CLUSTER SETSLOT {slot} NODE {}", nodes.id(target)));
+    assert!(by_hand.is_error("ERR The slots stay"), "{by_hand:?}");
+
+    // The room is gone while the keys are on their way.
+    assert_eq!(client.call(&[b"SET", b"{a}other", &noise]), Value::ok());
+    assert_eq!(client.run("CONFIG SET cluster-move-bytes-per-second 1000000"), Value::ok());
+    assert_eq!(nodes.client(target).run("CONFIG SET maxmemory 0"), Value::ok());
     assert_eq!(client.run(&line), Value::ok());
+    assert_eq!(nodes.client(target).run("CONFIG SET maxmemory 1mb"), Value::ok());
     let shown = wait_for("the end of the move", || {
         Some(format!("{:?}", texts(&client.run("CLUSTER OPERATIONS")))).filter(|shown| !shown.contains("running"))
     });
     assert!(shown.contains("failed") && shown.contains("maxmemory"), "{shown}");
     assert_eq!(client.run("STRLEN {a}big"), Value::Integer(2 << 20));
     assert_eq!(nodes.client(target).run("DBSIZE"), Value::Integer(0));
+
+    // Two of three nodes are gone.
+    (0..3).filter(|at| *at != source).for_each(|at| nodes.list[at].kill());
+    let refusal = client.run(&line);
+    assert!(refusal.is_error("ERR "), "{refusal:?}");
+    assert!(!texts(&client.run("CLUSTER OPERATIONS")).contains(&"running".to_owned()));
 }
 
 /// The fields of all operations.

@@ -50,6 +50,7 @@ mod listeners;
 mod listening;
 mod membership;
 mod messages;
+mod move_check;
 mod moves;
 mod not_done;
 mod one_process;

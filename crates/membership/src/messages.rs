@@ -92,6 +92,10 @@ pub(crate) enum Request {
     Settings(GroupId, Bytes),
     /// Take these keys, which arrive for this shard, which you lead: see `shard::KeysImport`.
     Import(GroupId, Bytes),
+    /// How many bytes do the keys of these slots take at least, in this shard, which you lead? See move_check.rs.
+    SlotBytes(GroupId, String),
+    /// Does this shard, which you lead, lack room for keys of so many bytes?
+    LackOfRoom(GroupId, u64),
     /// Somebody reads the change feed of this group at the asking node. With an id, the feed has to begin anew.
     ReadsFeed(GroupId, Bytes),
     /// Which version of the users do you have?
@@ -127,7 +131,9 @@ pub(crate) enum Answer {
     NotNow,
     /// No, for this reason.
     Refused(String),
-    /// A log index, or the version of functions or users.
+    /// For [`Request::LackOfRoom`]: what is too small.
+    LacksRoom(String),
+    /// A log index, the version of functions or users, or a number of bytes.
     Index(u64),
     /// The last index in the log of each node's replica; for the leader itself, the last one that it has applied.
     Offsets(Vec<(NodeId, u64)>),
@@ -225,6 +231,8 @@ impl Request {
             Self::FunctionsVersion(group) => out.about(26, *group),
             Self::Settings(group, lines) => out.about_bytes(40, *group, lines),
             Self::Import(group, keys) => out.about_bytes(50, *group, keys),
+            Self::SlotBytes(group, slots) => out.about_bytes(51, *group, slots.as_bytes()),
+            Self::LackOfRoom(group, bytes) => out.about_number(52, *group, *bytes),
             Self::ReadsFeed(group, id) => out.about_bytes(60, *group, id),
             Self::UsersVersion => out.u8(44),
             Self::Users(group, users) => out.about_bytes(45, *group, users),
@@ -274,6 +282,8 @@ impl Request {
             40 => Self::Settings(read.group()?, read.rest()),
             80 => Self::Admin(read.rest()),
             50 => Self::Import(read.group()?, read.rest()),
+            51 => Self::SlotBytes(read.group()?, String::from_utf8(read.rest().into()).ok()?),
+            52 => Self::LackOfRoom(read.group()?, read.u64()?),
             60 => Self::ReadsFeed(read.group()?, read.rest()),
             44 => Self::UsersVersion,
             45 => Self::Users(read.group()?, read.rest()),
@@ -310,6 +320,7 @@ impl Answer {
             Self::Admin(answer) => out.with_bytes(12, answer),
             Self::NotNow => out.with_text(2, ""),
             Self::Refused(why) => out.with_text(3, why),
+            Self::LacksRoom(why) => out.with_text(13, why),
             Self::Index(index) => {
                 out.u8(4);
                 out.u64(*index);
@@ -374,6 +385,7 @@ impl Answer {
                 address => Self::AskAt(address),
             },
             3 => Self::Refused(read.text()?),
+            13 => Self::LacksRoom(read.text()?),
             4 => Self::Index(read.u64()?),
             5 => {
                 let (node, cluster) = (NodeId(read.array()?), read.group()?);

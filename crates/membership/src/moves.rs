@@ -88,6 +88,10 @@ impl<P: Platform> Membership<P> {
                 Next::Wait => (),
                 Next::Give => {
                     let new = self.by_hand(slot, source, target);
+                    // A tool gives thousands of slots away. The first one of a series is checked.
+                    if !topology.moves_of(target.shard).any(|known| known.is_given()) {
+                        self.check_move(&new.slots, source.shard, target.shard).await?;
+                    }
                     match self.change_topology(vec![Change::GiveSlots(Box::new(new))]).await {
                         Ok(Ok(_)) => continue,
                         // This node knows an earlier state.

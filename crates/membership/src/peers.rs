@@ -36,6 +36,7 @@ enum Work<P: Platform, F, M> {
     Joiner(Arc<Membership<P>>, Request),
     TransferLeader(Arc<Membership<P>>, GroupId, ReplicaId),
     Import(Arc<Membership<P>>, GroupId, Bytes),
+    MoveCheck(Arc<Membership<P>>, Request),
     Where(Arc<Membership<P>>, Request),
 }
 
@@ -94,6 +95,9 @@ impl<P: Platform> PeerService for Peers<P> {
                     Work::Boxed(Box::pin(async { Answer::Admin(answering.await).encode() }))
                 }
                 Some(Request::Import(group, keys)) => Work::Import(Arc::clone(&self.node), group, keys),
+                Some(request @ (Request::SlotBytes(..) | Request::LackOfRoom(..))) => {
+                    Work::MoveCheck(Arc::clone(&self.node), request)
+                }
                 Some(request @ (Request::Hello | Request::Come(_) | Request::TakeIn(..))) => {
                     Work::Joiner(Arc::clone(&self.node), request)
                 }
@@ -111,6 +115,7 @@ impl<P: Platform> PeerService for Peers<P> {
                 Work::Meta(serving) => serving.await,
                 Work::TransferLeader(node, group, to) => steward::transfer_leader(node, group, to).await.encode(),
                 Work::Import(node, group, keys) => node.import(group, &keys).await.encode(),
+                Work::MoveCheck(node, request) => node.answer_move_check(&request).await.encode(),
                 Work::Where(node, request) => one_process::answer(node, request).await.encode(),
                 Work::Joiner(node, request) => steward::answer_joiner(node, request).await.encode(),
                 Work::ReadIndex(node, group) => read_index(&node, group).await.encode(),
@@ -206,6 +211,8 @@ impl<P: Platform> Peers<P> {
                 | Request::Here(..)
                 | Request::Whereabouts(..)
                 | Request::Import(..)
+                | Request::SlotBytes(..)
+                | Request::LackOfRoom(..)
                 | Request::Admin(_)
                 | Request::TransferLeader { .. },
             ) => unreachable!("answered where it can wait"),

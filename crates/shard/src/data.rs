@@ -2,7 +2,7 @@
 
 use std::ops::{Deref, DerefMut};
 
-use keyspace::Keyspace;
+use keyspace::{Context, DATABASE_COUNT, Keyspace};
 use resp::Arguments;
 use slot::{Slot, SlotSet};
 
@@ -11,6 +11,9 @@ use crate::fence::{Fence, FencedSlots};
 use crate::import::Import;
 use crate::moves::Moves;
 use crate::scripts::Scripts;
+
+/// How many keys [`Data::least_bytes_of`] measures. That takes less than a millisecond.
+const MEASURED_KEYS_MAX: usize = 500;
 
 /// The data of a shard, and the slots that it serves: everything under one lock.
 pub struct Data {
@@ -48,6 +51,21 @@ impl Data {
     /// How many keys these slots have, in all databases.
     pub fn keys_of(&self, slots: &SlotSet) -> usize {
         self.keyspace.count_of(slots)
+    }
+
+    /// A low estimate of the memory that the keys of these slots take. Some keys are measured; all others count like the smallest
+    /// of those.
+    pub fn least_bytes_of(&self, slots: &SlotSet) -> u64 {
+        let mut measured = Vec::new();
+        for database in (0..DATABASE_COUNT).filter(|database| self.keyspace.key_count(*database) > 0) {
+            let context = Context::of_read(database, self.keyspace.clock_ms(), 0, 0);
+            let has_keys = |slot: &Slot| self.keyspace.slot_key_count(&context, *slot) > 0;
+            let keys = slots.iter().filter(has_keys).flat_map(|slot| self.keyspace.slot_keys(&context, slot));
+            let keys = keys.take(MEASURED_KEYS_MAX - measured.len());
+            measured.extend(keys.filter_map(|key| self.keyspace.key_bytes(&context, key)));
+        }
+        let others = self.keys_of(slots).saturating_sub(measured.len());
+        (measured.iter().sum::<usize>() + others * measured.iter().min().unwrap_or(&0)) as u64
     }
 
     /// Whether any slot is served.

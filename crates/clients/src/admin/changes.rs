@@ -191,6 +191,7 @@ pub(crate) async fn move_slots<P: Platform>(node: &Service<P>, request: MoveSlot
         })));
     }
     if !changes.is_empty() {
+        node.membership.check_moves(&changes).await.map_err(|why| why.to_string())?;
         change(node, changes, request.dry_run).await?;
     }
     Ok(outcome)

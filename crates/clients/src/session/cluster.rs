@@ -246,6 +246,9 @@ impl<P: Platform> Session<P> {
     pub(super) async fn finish_cluster(&mut self, work: ClusterWork, exchange: &mut Exchange) {
         match work {
             ClusterWork::Propose { changes, answer } => {
+                if let Err(why) = self.node.membership.check_moves(&changes).await {
+                    return exchange.reply.error(format!("ERR {why}"));
+                }
                 let gives = changes.iter().any(|change| matches!(change, Change::AddSlots { .. }));
                 let is_shown = |change: &Change| {
                     use Change::{BeginMove, BeginOperation, EndMove, UpdateOperation};

@@ -43,6 +43,8 @@ fn requests_come_back_as_they_were_and_cuts_are_noticed() {
         Request::Acknowledged { group: GroupId(4), voters: vec![(ReplicaId(7), LogId { term: 2, index: 9 })] },
         Request::Remembered { group: GroupId(4), replica: ReplicaId(7) },
         Request::FunctionsVersion(GroupId(4)),
+        Request::SlotBytes(GroupId(4), "0-5 7".to_owned()),
+        Request::LackOfRoom(GroupId(4), 1 << 40),
         Request::UsersVersion,
     ] {
         let bytes = request.encode();

@@ -1,6 +1,7 @@
 //! Proposes the steps of moves, and holds commands on slots that are being closed.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use resp::ArgumentRanges;
 use slot::SlotSet;
@@ -13,6 +14,9 @@ use crate::moves::{self, ImportHead, SlotsOf};
 
 /// How many steps may wait to be sealed. Each chunk waits for the one before it, so there are never many.
 const STEPS_MAX: usize = 256;
+
+const OVER_MAXMEMORY: &str = "they do not fit into its maxmemory";
+const DISK_FULL: &str = "its disk is nearly full";
 
 /// Holds commands on slots that are about to be closed. When this is dropped, the log decides.
 pub struct Closing {
@@ -50,8 +54,17 @@ impl Shard {
     pub fn lacks_room_for(&self, import: &KeysImport) -> Option<&'static str> {
         match import.keys.len() {
             0 => None,
-            bytes if !self.memory.can_hold(bytes as u64) => Some("they do not fit into its maxmemory"),
-            bytes => (!self.disk.has_space(bytes)).then_some("its disk is nearly full"),
+            bytes if !self.memory.can_hold(bytes as u64) => Some(OVER_MAXMEMORY),
+            bytes => (!self.disk.has_space(bytes)).then_some(DISK_FULL),
+        }
+    }
+
+    /// The same for all keys of a move, which take so many bytes of memory.
+    pub fn lacks_room_for_move(&self, bytes: u64) -> Option<&'static str> {
+        match bytes {
+            0 => None,
+            _ if !self.memory.can_hold(bytes) => Some(OVER_MAXMEMORY),
+            _ => (self.disk.data_growth_bytes.load(Ordering::Relaxed) <= bytes).then_some(DISK_FULL),
         }
     }
 

@@ -1,0 +1,101 @@
+//! Finds out before a move begins whether it can succeed: both shards have a majority, and the target has room for the keys.
+//!
+//! The answer is a forecast. A move that passes can still fail, and then the slots stay where they are.
+
+use std::time::Duration;
+
+use platform::Platform;
+use raft::GroupId;
+use slot::SlotSet;
+use topology::{Change, ShardId};
+
+use crate::addresses::peer;
+use crate::ask::ask;
+use crate::membership::Membership;
+use crate::messages::{Answer, Request};
+use crate::not_done::NotDone;
+
+/// How long a shard may take to answer. That is enough for an election.
+const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// The pause before another attempt.
+const AGAIN_AFTER: Duration = Duration::from_millis(20);
+
+impl<P: Platform> Membership<P> {
+    /// Checks the moves that these changes begin.
+    ///
+    /// # Errors
+    /// Why one of them cannot succeed.
+    pub async fn check_moves(&self, changes: &[Change]) -> Result<(), NotDone> {
+        for change in changes {
+            if let Change::BeginMove(new) = change
+                && !new.by_hand
+            {
+                self.check_move(&new.slots, new.source.shard, new.target.shard).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks whether slots can move from one shard to another.
+    pub(crate) async fn check_move(&self, slots: &SlotSet, source: ShardId, target: ShardId) -> Result<(), NotDone> {
+        let silent = |whose| format!("The slots stay: their {whose} does not answer, or its shard has no majority");
+        let weighing = Request::SlotBytes(GroupId(source.0), slots.to_string());
+        let bytes = match self.ask_leader_of(source, &weighing).await {
+            Some(Answer::Index(bytes)) => bytes,
+            // An earlier version does not know the question. The topology refuses the move then, and says why.
+            Some(_) => return Ok(()),
+            None => return Err(silent("master").into()),
+        };
+        match self.ask_leader_of(target, &Request::LackOfRoom(GroupId(target.0), bytes)).await {
+            Some(Answer::LacksRoom(why)) => {
+                Err(format!("The slots stay: the new master has no room for {bytes} bytes of keys: {why}").into())
+            }
+            Some(_) => Ok(()),
+            None => Err(silent("new master").into()),
+        }
+    }
+
+    /// Answers [`Request::SlotBytes`] and [`Request::LackOfRoom`], once a majority has confirmed that this node leads the shard.
+    pub(crate) async fn answer_move_check(&self, request: &Request) -> Answer {
+        let (Request::SlotBytes(group, _) | Request::LackOfRoom(group, _)) = request else {
+            unreachable!("the caller passes only these");
+        };
+        let Some(replica) = self.replica_of(*group).filter(|replica| replica.leads()) else { return Answer::NotNow };
+        if !replica.confirm_reading(async |_, _| None).await {
+            return Answer::NotNow;
+        }
+        match request {
+            Request::SlotBytes(_, slots) => {
+                let bytes = slots.parse().ok().and_then(|slots| Some(replica.shard.glance()?.least_bytes_of(&slots)));
+                Answer::Index(bytes.unwrap_or(0))
+            }
+            Request::LackOfRoom(_, bytes) => {
+                let why = replica.shard.lacks_room_for_move(*bytes);
+                why.map_or(Answer::Accepted(None), |why| Answer::LacksRoom(why.to_owned()))
+            }
+            _ => unreachable!("matched above"),
+        }
+    }
+
+    /// Asks whoever leads a shard. `None`: nobody has answered in time.
+    async fn ask_leader_of(&self, shard: ShardId, request: &Request) -> Option<Answer> {
+        let cluster = self.cluster.as_ref()?;
+        let once = async || {
+            let leader = cluster.routes().view()?.leader(shard)?.node;
+            if leader == cluster.me() {
+                return Some(self.answer_move_check(request).await);
+            }
+            let to = peer(leader, &cluster.topology()?.node(leader)?.endpoint);
+            ask(self.transport()?, &to, request).await
+        };
+        let asking = async {
+            loop {
+                match once().await {
+                    None | Some(Answer::NotNow) => tokio::time::sleep(AGAIN_AFTER).await,
+                    Some(answer) => return answer,
+                }
+            }
+        };
+        tokio::time::timeout(ANSWER_WITHIN, asking).await.ok()
+    }
+}
