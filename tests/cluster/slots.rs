@@ -3,7 +3,7 @@
 use crate::harness::load::Load;
 use crate::harness::nodes::{Nodes, address, redis_cli_cluster};
 use crate::harness::wire::encode;
-use crate::harness::{Dice, Value, wait_for};
+use crate::harness::{Client, Dice, Value, wait_for};
 
 /// Asks the master that serves the keys of a command, found as clients of a cluster do: by redirections, which begin at `at`.
 fn ask(nodes: &Nodes, at: &mut usize, line: &str) -> Value {
@@ -137,4 +137,47 @@ fn at_once(nodes: &Nodes, source: usize, target: usize, counted: &mut i64) {
         let shown = nodes.client(source).run("CLUSTER GETSLOTMIGRATIONS").text();
         assert!(!shown.contains("failed"), "{shown}");
     }
+}
+
+#[test]
+fn a_client_that_follows_ask_takes_an_open_slot_to_its_new_master() {
+    let nodes = Nodes::create(3, 0);
+    let (from, to) = (nodes.master_of(0, "{a}"), nodes.master_of(0, "{b}"));
+    let (mut source, mut target) = (nodes.client(from), nodes.client(to));
+    assert_eq!(source.run("SET {a}old 1"), Value::ok());
+    let slot = source.run("CLUSTER KEYSLOT {a}").text();
+    let open = |source: &mut Client, target: &mut Client| {
+        assert_eq!(target.run(&format!("CLUSTER SETSLOT {slot} IMPORTING {}", nodes.id(from))), Value::ok());
+        assert_eq!(source.run(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", nodes.id(to))), Value::ok());
+    };
+    let ask = format!("ASK {slot} {}", address(nodes.list[to].port));
+    open(&mut source, &mut target);
+    assert_eq!(source.run("GET {a}new").text(), ask);
+    assert!(source.run("CLUSTER NODES").text().contains(&format!("[{slot}->-")));
+    assert_eq!(source.run("SET {a}new 2").text(), ask, "also once the cluster knows of the slot");
+    assert_eq!(source.run("INCR {a}old"), Value::Integer(2));
+    assert_eq!(source.run("EXISTS {a}old {a}new"), Value::Integer(1));
+    assert!(target.run("GET {a}new").is_error("MOVED "));
+    assert_eq!((target.run("ASKING"), target.run("PING").text()), (Value::ok(), "PONG".to_owned()));
+    assert!(target.run("GET {a}new").is_error("MOVED "), "ASKING counts for one command");
+    for client in [&mut source, &mut target] {
+        assert_eq!(client.run(&format!("CLUSTER SETSLOT {slot} STABLE")), Value::ok());
+    }
+    assert_eq!(source.run("GET {a}new"), Value::Null);
+
+    open(&mut source, &mut target);
+    assert_eq!(target.run("ASKING"), Value::ok());
+    assert_eq!(target.run("SET {a}new 2"), Value::ok());
+    assert_eq!(target.run("MGET {a}old {a}new").elements(), [Value::bulk("2"), Value::bulk("2")]);
+    wait_for("a redirection", || source.run("GET {a}old").is_error("MOVED ").then_some(()));
+    // The tool that had opened the slot goes on.
+    assert_eq!(source.run(&format!("MIGRATE 127.0.0.1 {} {{a}}old 0 1000", nodes.list[to].port)).text(), "NOKEY");
+    assert_eq!(source.run(&format!("CLUSTER SETSLOT {slot} NODE {}", nodes.id(to))), Value::ok());
+
+    // On the way back the keys take too long.
+    assert_eq!(target.run("CONFIG SET cluster-move-bytes-per-second 1"), Value::ok());
+    assert_eq!(source.run(&format!("CLUSTER SETSLOT {slot} IMPORTING {}", nodes.id(to))), Value::ok());
+    assert_eq!(source.run("ASKING"), Value::ok());
+    assert!(source.run("SET {a}third 3").is_error("TRYAGAIN "));
+    assert_eq!(target.run("GET {a}third"), Value::Null, "the old master serves the slot meanwhile");
 }

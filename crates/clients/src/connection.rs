@@ -194,6 +194,10 @@ impl<P: Platform> Connection<P> {
                     goes_on = self.flush(stream).await.is_ok() && Box::pin(self.wait_for_pause_end(stream)).await;
                 }
                 Next::ReadBarrier => self.confirm_reading().await,
+                Next::OpenSlot(slot) => {
+                    self.await_replies().await;
+                    Box::pin(self.session.take_slot(slot)).await;
+                }
                 Next::Start => tokio::time::sleep(START_LOOK_EVERY).await,
                 Next::Busy => self.wait_for_script().await,
                 Next::Formats => self.wait_for_formats().await,

@@ -35,6 +35,7 @@ mod monitoring;
 mod next;
 mod node_commands;
 mod observe;
+mod open_slots;
 mod plain;
 mod pubsub;
 mod reading;
@@ -397,7 +398,7 @@ impl<P: Platform> Session<P> {
             return self.run(spec, arguments, reading, exchange);
         }
         if self.node.membership.cluster().is_some()
-            && let Some(next) = self.route_command(spec, arguments, exchange)
+            && let Some(next) = self.route_command(spec, arguments, reading, exchange)
         {
             if let Next::Deferred(_) = next {
                 self.show(spec, arguments);

@@ -2,8 +2,12 @@
 //!
 //! redis-cli opens each slot and gives it away a moment later. Only if a slot stays open for longer, the topology learns of it:
 //! see opening.rs. So moving a slot takes one change of the topology and not two.
+//!
+//! The node also remembers on which slots it got MIGRATING itself: only for those it answers `-ASK`. That is no state of the
+//! cluster. A node that has forgotten it serves the slot as before.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use slot::Slot;
@@ -18,6 +22,9 @@ const SLOTS_MAX: usize = 1024;
 pub(crate) struct OpenSlots {
     moves: Mutex<BTreeMap<Slot, NewMove>>,
     opened: Notify,
+    migrating: Mutex<BTreeSet<Slot>>,
+    /// Whether `migrating` has any. Every command asks.
+    is_any_migrating: AtomicBool,
 }
 
 impl OpenSlots {
@@ -47,6 +54,27 @@ impl OpenSlots {
 
     pub(crate) fn remove(&self, slot: Slot) {
         self.moves.lock().remove(&slot);
+        self.change_migrating(|slots| _ = slots.remove(&slot));
+    }
+
+    pub(crate) fn is_migrating(&self, slot: Slot) -> bool {
+        self.is_any_migrating.load(Ordering::Relaxed) && self.migrating.lock().contains(&slot)
+    }
+
+    pub(crate) fn note_migrating(&self, slot: Slot) {
+        self.change_migrating(|slots| _ = slots.insert(slot));
+    }
+
+    /// Forgets MIGRATING of the slots that are neither open here nor `is_announced`.
+    pub(crate) fn retain_migrating(&self, is_announced: impl Fn(Slot) -> bool) {
+        let moves = self.moves.lock();
+        self.change_migrating(|slots| slots.retain(|slot| moves.contains_key(slot) || is_announced(*slot)));
+    }
+
+    fn change_migrating(&self, change: impl FnOnce(&mut BTreeSet<Slot>)) {
+        let mut slots = self.migrating.lock();
+        change(&mut slots);
+        self.is_any_migrating.store(!slots.is_empty(), Ordering::Relaxed);
     }
 
     /// Removes a move that the topology has learned of.

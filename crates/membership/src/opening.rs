@@ -27,6 +27,18 @@ impl<P: Platform> Membership<P> {
         self.cluster.as_ref()?.open_slots.ends(slot)
     }
 
+    /// Notes that this node has got SETSLOT MIGRATING for a slot.
+    pub fn note_migrating(&self, slot: Slot) {
+        if let Some(cluster) = &self.cluster {
+            cluster.open_slots.note_migrating(slot);
+        }
+    }
+
+    /// Whether it has, and the slot was not closed here since.
+    pub fn is_migrating(&self, slot: Slot) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.open_slots.is_migrating(slot))
+    }
+
     /// Whether the topology does not know all slots that are open here.
     pub fn has_open_slots(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| !cluster.open_slots.is_empty())
@@ -50,7 +62,7 @@ impl<P: Platform> Membership<P> {
         let decided = tokio::select! {
             biased;
             // An attempt that went on could open a slot again after SETSLOT STABLE has closed it.
-            () = until_needless(cluster, &waiting) => return,
+            () = until_closed_or_known(cluster, &waiting) => return,
             decided = self.change_topology_by(&commands) => decided,
         };
         // If the outcome is unknown, the next attempt has no effect where this one had.
@@ -65,8 +77,9 @@ impl<P: Platform> Membership<P> {
     }
 }
 
-/// Returns when each of these slots is closed here, or known to the topology: the other end tells it too.
-async fn until_needless(cluster: &Cluster, waiting: &[NewMove]) {
+/// Returns when each of these slots is closed here, or known to the topology: the other end tells it too. Removes those that are
+/// known from the open slots.
+async fn until_closed_or_known(cluster: &Cluster, waiting: &[NewMove]) {
     let mut news = cluster.news();
     loop {
         let topology = cluster.topology();

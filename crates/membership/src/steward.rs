@@ -39,7 +39,8 @@ use raft::{Class, Clock, Group, Status, Transport};
 use shard::{BatchOwner, FencedSlots, Replica, Standing};
 use tokio::sync::watch;
 use topology::{
-    Change, Group as Wanted, NodeId, Replica as WantedReplica, ReplicaId, ShardId, Topology, next_steps, plan,
+    Change, Group as Wanted, MovePhase, NodeId, Replica as WantedReplica, ReplicaId, ShardId, Topology, next_steps,
+    plan,
 };
 
 pub(crate) use joining::answer as answer_joiner;
@@ -109,6 +110,8 @@ async fn keep_node<P: Platform>(steward: Steward<P>) -> io::Result<()> {
                 announce_running(&steward, &topology);
             }
             hold(&steward, &topology).await?;
+            let is_announced = |slot| topology.move_of(slot).is_some_and(|known| known.phase == MovePhase::Announced);
+            cluster.open_slots.retain_migrating(is_announced);
             twins.look(&steward.node, cluster, &topology);
         }
         tokio::time::sleep(PAUSE).await;

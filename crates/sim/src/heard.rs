@@ -70,7 +70,7 @@ pub(crate) fn is_unavailable(reply: &Value) -> bool {
 
 /// Whether the error promises that the command has no effect, now or later.
 fn is_definite(line: &[u8]) -> bool {
-    let codes: [&[u8]; 13] = [
+    let codes: [&[u8]; 15] = [
         b"READONLY",
         b"NOREPLICAS",
         b"MISCONF",
@@ -79,6 +79,8 @@ fn is_definite(line: &[u8]) -> bool {
         b"EXECABORT",
         b"ERR max number of clients",
         b"MOVED",
+        b"ASK ",
+        b"TRYAGAIN",
         b"CLUSTERDOWN",
         b"UNBLOCKED",
         b"NOSCRIPT",

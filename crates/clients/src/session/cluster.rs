@@ -13,7 +13,7 @@ use raft::Clock;
 use resp::{Arguments, Reply};
 use shard::Replica;
 use slot::{Slot, SlotSet};
-use topology::{Change, MoveEnd, MovePhase, OperationKind, OperationState, Refusal, ReplicaId};
+use topology::{Change, MoveEnd, OperationKind, OperationState, Refusal, ReplicaId};
 
 use super::transaction::Transaction;
 use super::{Deferred, Exchange, Next, Session};
@@ -102,6 +102,11 @@ impl<P: Platform> Session<P> {
             Action::CancelOperation(known) => {
                 propose(vec![known.update(OperationState::Cancelled, "", self.node.clock.wall_ms())], Answer::Ok)
             }
+            Action::Asking => {
+                self.routing.is_asking = true;
+                reply.ok();
+                return Next::Command;
+            }
             Action::Meet { ip, peer_port, .. } => ClusterWork::Meet(Meet::at(&ip, peer_port)),
             Action::Failover(mode @ (FailoverMode::HandOver | FailoverMode::Force)) => ClusterWork::Failover(mode),
             Action::Reset { hard } => ClusterWork::Reset { hard },
@@ -116,7 +121,7 @@ impl<P: Platform> Session<P> {
     /// Writes the reply of an action that awaits nothing.
     fn answer_at_once(&self, action: Action, face: &Face, reply: &mut Reply) {
         match action {
-            Action::Move(_) | Action::SaveConfig | Action::Asking => reply.ok(),
+            Action::Move(_) | Action::SaveConfig => reply.ok(),
             Action::Failover(_) => reply.error(
                 "ERR CLUSTER FAILOVER TAKEOVER would need no majority, which a Raft group always needs: use FORCE, or \
                  wait for the majority",
@@ -140,21 +145,6 @@ impl<P: Platform> Session<P> {
             || self.node.membership.open_slot_ends(slot).is_some_and(|(_, opened)| opened == target)
     }
 
-    /// The ends of a slot's move by hand, if it goes to the node with this address.
-    pub(crate) fn announced_move(&self, slot: Slot, host: &str, port: &str) -> Option<(MoveEnd, MoveEnd)> {
-        let view = Arc::clone(self.signs().face.as_ref()?.view());
-        let is_it = |known: &&Arc<topology::Move>| {
-            (known.phase == MovePhase::Announced || known.is_given()) && known.slots.contains(slot)
-        };
-        let known = || view.moves().iter().find(is_it).map(|known| (known.source, known.target));
-        let (source, target_end) = self.node.membership.open_slot_ends(slot).or_else(known)?;
-        let target = &view.node(target_end.node)?.endpoint;
-        let is_its_port =
-            port.parse().is_ok_and(|port: u16| port > 0 && [target.port, target.tls_port].contains(&port));
-        let is_its_name = !host.is_empty() && [&target.ip, &target.hostname].into_iter().any(|name| name == host);
-        (is_its_port && is_its_name).then_some((source, target_end))
-    }
-
     /// Opens or closes a slot, if the topology need not learn of that now.
     fn opens_or_closes(&self, order: &MoveOrder) -> bool {
         let node = &self.node.membership;
@@ -164,7 +154,9 @@ impl<P: Platform> Session<P> {
         let open = |(slots, source, target): &(SlotSet, MoveEnd, MoveEnd)| {
             slots.iter().all(|slot| node.open_slot(slot, *source, *target))
         };
-        order.undo.is_empty() && (order.close.is_some() || order.by_hand && order.begin.iter().all(open))
+        let is_done = order.undo.is_empty() && (order.close.is_some() || order.by_hand && order.begin.iter().all(open));
+        order.migrating.into_iter().for_each(|slot| node.note_migrating(slot));
+        is_done
     }
 
     /// The changes that begin and undo moves.

@@ -12,6 +12,7 @@ use std::time::Duration;
 use commands::{AdminCommand, Migration, ShardCopyCommand};
 use config::Member;
 use shard::Replica;
+use slot::Slot;
 
 use super::blocking::{BlockingCommand, Unblock};
 use super::cluster::ClusterWork;
@@ -41,6 +42,8 @@ pub(crate) enum Next {
     Replica(Arc<Replica>),
     /// Wait until the command's shard has a leader that clients may know; then dispatch it again.
     Leader,
+    /// Take this open slot, which the command asks for; then dispatch it again.
+    OpenSlot(Slot),
     /// Wait a moment for the node, which is starting; then dispatch the command again.
     Start,
     /// Wait until the script ends that holds the data; then dispatch the command again.
@@ -73,6 +76,7 @@ impl Next {
                 | Self::Memory
                 | Self::Replica(_)
                 | Self::Leader
+                | Self::OpenSlot(_)
         )
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use commands::{Handler, SessionCommand, Spec};
 use config::Settings;
-use faces::{CROSS_SLOT, DOWN};
+use faces::{CROSS_SLOT, DOWN, TRY_AGAIN};
 use platform::Platform;
 use raft::Clock;
 use resp::Arguments;
@@ -14,7 +14,7 @@ use shard::{AWAIT_MAX_NS, HOLD_MAX_NS, READONLY, Replica, Standing};
 use slot::Slot;
 
 use super::fan_out::{FanOut, SEVERAL_SHARDS, is_about_all_keys};
-use super::{Deferred, Exchange, Next, Session, refusals};
+use super::{Deferred, Exchange, Next, Reading, Session, refusals};
 use crate::router::{self, Routed};
 use crate::signpost::Signs;
 
@@ -32,6 +32,8 @@ pub(super) struct Routing {
     settings: Option<(u64, Arc<Settings>)>,
     /// READONLY was given: a follower may answer reads.
     pub(super) stale: bool,
+    /// ASKING was given for the next command, or the next transaction.
+    pub(super) is_asking: bool,
     /// When the next command began to wait for a leader, by the monotonic clock.
     waits_since_ns: Option<u64>,
     /// How long it may wait.
@@ -151,6 +153,7 @@ impl<P: Platform> Session<P> {
         &mut self,
         spec: &'static Spec,
         arguments: Arguments<'_>,
+        reading: &mut Reading<'_>,
         exchange: &mut Exchange,
     ) -> Option<Next> {
         if self.is_hosted() {
@@ -174,12 +177,15 @@ impl<P: Platform> Session<P> {
             Err(why) => Routed::Refused(why.to_owned()),
         };
         let routed = self.restrict_to_one_shard(routed, spec, is_exec);
-        let routed = self.hold(routed, slot.ok().flatten(), spec);
-        let next = match routed {
+        let slot = slot.ok().flatten();
+        let next = match self.hold(routed, slot, spec) {
             Routed::Home if !is_about_data(spec) || self.transaction.is_some() => None,
             Routed::Home => self.route_to_all(spec, arguments, exchange),
             Routed::Here(_) if self.transaction.is_some() && !is_exec => None,
-            Routed::Here(replica) => self.switch_unless_current(replica),
+            Routed::Here(replica) => self.switch_unless_current(replica).or_else(|| {
+                let slot = slot.filter(|slot| self.node.membership.is_migrating(*slot))?;
+                self.ask_target(slot, spec, arguments, reading, exchange)
+            }),
             Routed::NoLeader { .. } if self.routing.has_timed_out => {
                 Some(self.refuse(DOWN.to_owned(), is_exec, exchange))
             }
@@ -187,18 +193,52 @@ impl<P: Platform> Session<P> {
                 self.routing.timeout_ns = if hidden { HIDDEN_LEADER_TIMEOUT_NS } else { LEADER_TIMEOUT_NS };
                 Some(Next::Leader)
             }
-            Routed::Refused(why) => Some(self.refuse(why, is_exec, exchange)),
+            Routed::Refused(why) => Some(self.redirect(why, slot, spec, arguments, exchange)),
         };
-        if !matches!(next, Some(Next::Leader | Next::Replies)) {
+        if !matches!(next, Some(Next::Leader | Next::Replies | Next::OpenSlot(_))) {
             (self.routing.waits_since_ns, self.routing.timeout_ns, self.routing.has_timed_out) = (None, 0, false);
+            self.routing.is_asking = self.routing.is_asking && self.stays_in_transaction(spec);
         }
         if next.is_none()
             && !is_exec
-            && let (Some(transaction), Ok(Some(slot))) = (&mut self.transaction, slot)
+            && let (Some(transaction), Some(slot)) = (&mut self.transaction, slot)
         {
             transaction.note_slot(slot);
         }
         next
+    }
+
+    /// Whether the session is inside MULTI after this command.
+    fn stays_in_transaction(&self, spec: &Spec) -> bool {
+        match spec.handler {
+            Handler::Session(SessionCommand::Multi) => true,
+            Handler::Session(SessionCommand::Exec | SessionCommand::Discard | SessionCommand::Reset) => false,
+            _ => self.transaction.is_some(),
+        }
+    }
+
+    /// Refuses a command that does not run on this node, unless its slot is to come here.
+    fn redirect(
+        &mut self,
+        why: String,
+        slot: Option<Slot>,
+        spec: &Spec,
+        arguments: Arguments<'_>,
+        exchange: &mut Exchange,
+    ) -> Next {
+        let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
+        let Some(slot) = slot.filter(|_| why.starts_with("MOVED ")) else { return self.refuse(why, is_exec, exchange) };
+        match self.asks_for(slot, spec) {
+            Some(_) if self.routing.has_timed_out => self.refuse(TRY_AGAIN.to_owned(), is_exec, exchange),
+            Some(true) => Next::Leader,
+            Some(false) => Next::OpenSlot(slot),
+            None if self.migrates_to_owner(slot, spec, arguments) && !exchange.must_wait() => {
+                exchange.commands += 1;
+                exchange.reply.simple("NOKEY");
+                Next::Command
+            }
+            None => self.refuse(why, is_exec, exchange),
+        }
     }
 
     /// Whether the current replica has stopped leading since the command was routed to it.

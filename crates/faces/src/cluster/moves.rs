@@ -6,7 +6,7 @@
 //! MIGRATION IMPORT, STATUS, CANCEL                           Redis 8.4: the same, begun at the new owner
 //! ```
 //!
-//! In all three ways the keys of a slot change hands together. So no key is ever asked for with `ASK`.
+//! In all three ways the keys of a slot change hands together.
 
 use commands::CommandError;
 use resp::{Arguments, Reply};
@@ -27,6 +27,8 @@ pub struct MoveOrder {
     pub undo: Vec<MoveId>,
     /// A slot that is not open any more.
     pub close: Option<Slot>,
+    /// A slot for which this node has got SETSLOT MIGRATING.
+    pub migrating: Option<Slot>,
     /// Whether the moves are only announced: SETSLOT.
     pub by_hand: bool,
     /// What the reply is.
@@ -137,13 +139,13 @@ impl Face {
             return Err(Refused::SetSlotAction);
         };
         check_timeout(arguments, 5)?;
-        if announced.is_some_and(|known| (known.source.shard, known.target.shard) == (source.shard, target.shard)) {
-            reply.ok();
-            return Ok(Action::Replied);
+        let migrating = (source.shard == myself.shard).then_some(slot);
+        let mut order = MoveOrder { migrating, by_hand: true, ..MoveOrder::default() };
+        if announced.is_none_or(|known| (known.source.shard, known.target.shard) != (source.shard, target.shard)) {
+            order.undo.extend(announced.map(|known| known.id));
+            order.begin.push((the_slot(slot), source, target));
         }
-        let undo = announced.map(|known| known.id).into_iter().collect();
-        let moved = vec![(the_slot(slot), source, target)];
-        Ok(begin(MoveOrder { begin: moved, undo, by_hand: true, ..MoveOrder::default() }, reply))
+        Ok(begin(order, reply))
     }
 
     /// Whether a slot is on its way by hand to the node that SETSLOT NODE names, or has arrived. redis-cli tells all masters, also
@@ -381,7 +383,7 @@ impl Face {
 
 /// The action for an order, unless there is nothing to do.
 fn begin(order: MoveOrder, reply: &mut Reply) -> Action {
-    if order.begin.is_empty() && order.undo.is_empty() {
+    if order.begin.is_empty() && order.undo.is_empty() && order.migrating.is_none() {
         reply.ok();
         return Action::Replied;
     }

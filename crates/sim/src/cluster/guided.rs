@@ -1,4 +1,4 @@
-//! A client that knows which node serves which slot: it asks CLUSTER SLOTS and follows MOVED.
+//! A client that knows which node serves which slot: it asks CLUSTER SLOTS and follows MOVED and ASK.
 //!
 //! A client that has sent READONLY asks any node of the slot's shard, and may read old data.
 
@@ -42,6 +42,8 @@ pub(crate) struct Guided {
     map: Vec<(u16, u16, Vec<usize>)>,
     /// The slots for which the client was redirected since it last asked for the map.
     moved: BTreeMap<Slot, usize>,
+    /// The host to which ASK has sent the present call.
+    asked: Option<usize>,
     /// The client has sent READONLY, so replicas answer its reads.
     readonly: bool,
     /// The host and the slot of the last call.
@@ -73,6 +75,7 @@ impl Guided {
             connections: BTreeMap::new(),
             map: Vec::new(),
             moved: BTreeMap::new(),
+            asked: None,
             readonly,
             last: (0, Slot::FIRST),
         }
@@ -114,6 +117,11 @@ impl Guided {
 
     /// Returns a connected host that should serve the slot, or that may know which one does.
     async fn find(&mut self, random: &mut SmallRng, slot: Slot) -> usize {
+        if let Some(host) = self.asked
+            && self.connect(host).await
+        {
+            return host;
+        }
         loop {
             if self.map.is_empty() {
                 let host = random.random_range(0..MEMBERS);
@@ -146,7 +154,10 @@ impl Guided {
         let before = fences(&self.hosts.borrow());
         let connection = self.connections.get_mut(&host).expect("it is there");
         let mut replies = Vec::new();
-        let outcome = connection.call(commands, timeout, &mut replies).await;
+        let asking = self.asked.take().map(|_| command(["ASKING"]));
+        let sent: Vec<Command> = asking.iter().chain(commands).cloned().collect();
+        let outcome = connection.call(&sent, timeout, &mut replies).await;
+        replies.drain(..replies.len().min(sent.len() - commands.len()));
         let broken = outcome.is_err();
         let heard = if broken { "hears, and no more," } else { "hears" };
         self.hosts.borrow().trace().note(Topic::Client, self.number, heard, connection.heard());
@@ -170,7 +181,9 @@ impl Guided {
             self.map.clear();
             return false;
         };
-        if random.random_range(0..4) == 0 {
+        if first.starts_with(b"ASK ") {
+            self.asked = Some(target);
+        } else if random.random_range(0..4) == 0 {
             self.map.clear();
         } else {
             self.moved.insert(slot, target);
@@ -193,6 +206,7 @@ impl Reach for Guided {
     async fn call(&mut self, random: &mut SmallRng, key: &str, commands: &[Command], timeout: Duration) -> Heard {
         let slot = Slot::of_key(key.as_bytes());
         let mut start = None;
+        self.asked = None;
         for redirection in 0.. {
             let host = self.find(random, slot).await;
             self.last = (host, slot);
@@ -213,6 +227,7 @@ impl Reach for Guided {
 
     async fn call_again(&mut self, random: &mut SmallRng, commands: &[Command], timeout: Duration) -> Heard {
         let (host, slot) = self.last;
+        self.asked = None;
         let start = self.oracle.borrow_mut().event();
         let exchange = self.exchange(host, slot, commands, timeout).await;
         self.follow(random, slot, commands, &exchange);
@@ -232,9 +247,9 @@ fn is_accepted(command: &Command, reply: &Value) -> bool {
     is_about_data && !is_queued && reply.as_error().is_none() && !matches!(reply, Value::NullArray)
 }
 
-/// The host that a MOVED error names.
+/// The host that a MOVED or ASK error names.
 fn moved_to(error: &[u8]) -> Option<usize> {
-    let text = std::str::from_utf8(error.strip_prefix(b"MOVED ")?).ok()?;
+    let text = std::str::from_utf8(error.strip_prefix(b"MOVED ").or_else(|| error.strip_prefix(b"ASK "))?).ok()?;
     let (_, address) = text.split_once(' ')?;
     host_at(address.split_once(':')?.0)
 }

@@ -118,6 +118,7 @@ fn slots_are_moved_by_hand() {
     let order =
         MoveOrder { begin: vec![("2".parse().unwrap(), end(1), end(2))], by_hand: true, ..MoveOrder::default() };
     assert_eq!(ordered(&run(&on(&cluster, 2), "cluster setslot 2 importing #1").0), order);
+    let order = MoveOrder { migrating: Slot::new(2), ..order };
     assert_eq!(ordered(&run(&on(&cluster, 1), "cluster setslot 2 migrating #2").0), order);
     let (action, said) = run(&on(&cluster, 2), "cluster setslot 2 importing #3");
     assert_eq!((action, said), (Action::Replied, format!("-ERR Node {} does not serve hash slot 2\r\n", name(3))));
