@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cairn-server [FILE | -] [--directive value ...] [-]
-//! cairn-server --import FILE|redis://HOST:PORT --to HOST:PORT [--replace yes] [--directive value ...]
+//! cairn-server --import ...                                          (import.rs)
 //! cairn-server --backup | --verify | --restore | --recover ...       (backups.rs)
 //! ```
 //! The order is: the file that `CAIRN_DEFAULTS` names, the file of the command line with everything it includes,
@@ -20,6 +20,7 @@ use shard::Fsync;
 
 use super::backups::BackupCall;
 use super::files::{self, Files};
+use super::import::{self, Import};
 use super::params::{Param, param};
 use super::sentinel_file::{self, SentinelCall, VoteCall};
 use super::settings::Settings;
@@ -50,68 +51,6 @@ pub enum Invocation {
     Sentinel(Box<SentinelCall>),
     /// Only vote.
     Vote(Box<VoteCall>),
-}
-
-/// Where `--import` gets the keys.
-#[derive(Debug)]
-pub enum ImportFrom {
-    /// The path of a file, or of a directory with an append-only file.
-    File(PathBuf),
-    /// A running server, or any node of a running cluster.
-    Server {
-        /// Its address: `host:port`.
-        address: String,
-        /// The name to log in with; empty for the default user.
-        user: String,
-        /// The password; empty for none.
-        password: Vec<u8>,
-    },
-}
-
-impl ImportFrom {
-    /// Reads `redis://[[user]:password@]host[:port]`, or the path of a file. `None`: the address is wrong.
-    pub fn parse(word: &[u8]) -> Option<Self> {
-        let Some(rest) = word.strip_prefix(b"redis://") else {
-            return Some(Self::File(PathBuf::from(OsStr::from_bytes(word))));
-        };
-        let rest = std::str::from_utf8(rest).ok()?.trim_end_matches('/');
-        let (login, host) = rest.rsplit_once('@').unwrap_or(("", rest));
-        let (user, password) = login.split_once(':').unwrap_or(("", login));
-        let has_port = host.rsplit_once(':').is_some_and(|(_, port)| !port.contains(']'));
-        let address = if has_port { host.to_owned() } else { format!("{host}:6379") };
-        let (name, port) = address.rsplit_once(':')?;
-        let is_address = !name.is_empty() && !name.contains('/') && port.parse::<u16>().is_ok();
-        let user = String::from_utf8(decoded(user)?).ok()?;
-        is_address.then_some(Self::Server { address, user, password: decoded(password)? })
-    }
-}
-
-/// A part of a URL, in which `%2F` stands for a slash.
-fn decoded(text: &str) -> Option<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let mut parts = text.split('%');
-    bytes.extend_from_slice(parts.next()?.as_bytes());
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    Some(bytes)
-}
-
-/// What `--import` asks for.
-#[derive(Debug)]
-pub struct Import {
-    /// What is sent.
-    pub from: ImportFrom,
-    /// The address of a server, or of any node of a cluster.
-    pub to: String,
-    /// Whether keys that are there are replaced.
-    pub replaces: bool,
-    /// Whether a running server is copied until the process is stopped.
-    pub follows: bool,
-    /// How to reach the server: `masteruser`, `masterauth` and the directives of TLS.
-    pub settings: Settings,
 }
 
 /// Settings that passed all checks, and where they come from.
@@ -205,7 +144,7 @@ pub fn load_with(
         [b"-v" | b"--version"] => return Ok(Invocation::Version),
         [b"-h" | b"--help"] => return Ok(Invocation::Help),
         [b"--sample-config"] => return Ok(Invocation::Sample),
-        [b"--import", ref rest @ ..] => return import(rest, variables, files),
+        [b"--import", ref rest @ ..] => return import::load(rest, variables, files),
         _ => {}
     }
     let other = backups::parse(&args, variables, files);
@@ -235,46 +174,6 @@ pub fn load_with(
     loader.adding.clear();
     loader.flags(flags)?;
     loader.finish(file).map(|loaded| Invocation::Run(Box::new(loaded)))
-}
-
-/// Reads the command line behind `--import`.
-fn import(args: &[&[u8]], variables: &[(String, Vec<u8>)], files: &dyn Files) -> Result<Invocation, LoadError> {
-    const USAGE: &str = "write: cairn-server --import FILE --to HOST:PORT [--replace yes] [--masterauth PASSWORD], or redis://HOST:PORT for FILE";
-    let wrong = |reason: &str| LoadError {
-        origin: Origin::Flags,
-        line: "--import".to_owned(),
-        reason: format!("{reason}: {USAGE}"),
-    };
-    let Some((file, mut rest)) = args.split_first().filter(|(file, _)| !file.starts_with(b"--")) else {
-        return Err(wrong("the file is missing"));
-    };
-    let from = ImportFrom::parse(file)
-        .ok_or_else(|| wrong("a running server is written as redis://USER:PASSWORD@HOST:PORT"))?;
-    let (mut to, mut replaces, mut others) = (None, false, Vec::new());
-    while let Some((flag, behind)) = rest.split_first() {
-        rest = behind;
-        match (*flag, behind.first()) {
-            (b"--to", Some(address)) => to = Some(String::from_utf8_lossy(address).into_owned()),
-            (b"--replace", Some(word)) if word.eq_ignore_ascii_case(b"yes") => replaces = true,
-            (b"--replace", Some(word)) if word.eq_ignore_ascii_case(b"no") => replaces = false,
-            (b"--to" | b"--replace", _) => return Err(wrong("a value is missing or wrong")),
-            _ => {
-                others.push(*flag);
-                continue;
-            }
-        }
-        rest = &behind[1..];
-    }
-    let to = to.ok_or_else(|| wrong("--to is missing"))?;
-    if to.rsplit_once(':').is_none_or(|(host, port)| host.is_empty() || port.parse::<u16>().is_err()) {
-        return Err(wrong("--to takes a host and a port, as 127.0.0.1:6379"));
-    }
-    let follows = others.extract_if(.., |flag| *flag == b"--follow").count() > 0;
-    let mut loader = Loader::new(files);
-    loader.variables(variables)?;
-    loader.flags(&others)?;
-    let settings = loader.finish(None)?.settings;
-    Ok(Invocation::Import(Box::new(Import { from, to, replaces, follows, settings })))
 }
 
 /// The settings of a process that is started with this file and without flags, but without the users of an aclfile.
