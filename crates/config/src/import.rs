@@ -91,7 +91,7 @@ pub(super) fn load(
     };
     let from = ImportFrom::parse(file)
         .ok_or_else(|| wrong("a running server is written as redis://USER:PASSWORD@HOST:PORT"))?;
-    let (mut to, mut replaces, mut others) = (None, false, Vec::new());
+    let (mut to, mut replaces, mut follows, mut others) = (None, false, false, Vec::new());
     while let Some((flag, behind)) = rest.split_first() {
         rest = behind;
         match (*flag, behind.first()) {
@@ -99,6 +99,13 @@ pub(super) fn load(
             (b"--replace", Some(word)) if word.eq_ignore_ascii_case(b"yes") => replaces = true,
             (b"--replace", Some(word)) if word.eq_ignore_ascii_case(b"no") => replaces = false,
             (b"--to" | b"--replace", _) => return Err(wrong("a value is missing or wrong")),
+            (b"--follow", _) if matches!(from, ImportFrom::File(_)) => {
+                return Err(wrong("--follow needs a running server, not a file"));
+            }
+            (b"--follow", _) => {
+                follows = true;
+                continue;
+            }
             _ => {
                 others.push(*flag);
                 continue;
@@ -110,10 +117,30 @@ pub(super) fn load(
     if to.rsplit_once(':').is_none_or(|(host, port)| host.is_empty() || port.parse::<u16>().is_err()) {
         return Err(wrong("--to takes a host and a port, as 127.0.0.1:6379"));
     }
-    let follows = others.extract_if(.., |flag| *flag == b"--follow").count() > 0;
     let mut loader = Loader::new(files);
     loader.variables(variables)?;
     loader.flags(&others)?;
     let settings = loader.finish(None)?.settings;
     Ok(Invocation::Import(Box::new(Import { from, to, replaces, follows, settings })))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::files::Disk;
+
+    fn follows(line: &str) -> Result<bool, String> {
+        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        match load(&words, &[], &Disk).map_err(|why| why.to_string())? {
+            Invocation::Import(import) => Ok(import.follows),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn only_a_running_server_can_be_followed() {
+        assert_eq!(follows("redis://a --follow --to b:1"), Ok(true));
+        assert_eq!(follows("dump.rdb --to b:1"), Ok(false));
+        assert!(follows("dump.rdb --to b:1 --follow").unwrap_err().contains("needs a running server"));
+    }
 }
