@@ -23,6 +23,7 @@ use api::{
     CancelRequest, Cluster, ClusterRequest, Empty, ImportRequest, JoinRequest, MoveSlotsRequest, NodeRequest, Outcome,
     ReplaceRequest, SetRequest, SettingsRequest, UserRequest,
 };
+use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser as _};
 use serde::Serialize;
 use tonic::{Code, Status};
@@ -41,7 +42,11 @@ type Done<T = ()> = Result<T, Status>;
 
 /// Does what the command line asks for.
 pub fn run() -> ExitCode {
-    let Arguments { options, task } = Arguments::parse();
+    let arguments = Arguments::parse();
+    if let Some(flag) = arguments.idle_flag() {
+        Arguments::command().error(ErrorKind::ArgumentConflict, format!("{flag} has no effect on this command")).exit();
+    }
+    let Arguments { options, task } = arguments;
     let is_json = options.json;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let done = runtime.map_err(Status::from).and_then(|runtime| runtime.block_on(Box::pin(perform(options, task))));

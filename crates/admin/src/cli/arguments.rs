@@ -21,6 +21,24 @@ pub(super) struct Arguments {
     pub(super) task: Task,
 }
 
+impl Arguments {
+    /// A flag that was given and has no effect on the task.
+    pub(super) fn idle_flag(&self) -> Option<&'static str> {
+        use Change::{Backup, Drain, Import, Move, Rebalance, Recover, Remove, Replace};
+        let change = if let Task::Change(change) = &self.task { Some(change) } else { None };
+        let takes_risks = matches!(change, Some(Drain { .. } | Remove { .. } | Recover { .. }));
+        let is_operation = match change {
+            Some(Drain { .. } | Remove { .. } | Replace { .. } | Move { .. } | Rebalance) => true,
+            Some(Backup { directory, .. }) => directory.is_none(),
+            Some(Import { source, further, .. }) => source.starts_with("redis://") && further.is_empty(),
+            _ => false,
+        };
+        let idle =
+            [("--force", self.options.force && !takes_risks), ("--no-wait", self.options.no_wait && !is_operation)];
+        idle.into_iter().find_map(|(flag, is_idle)| is_idle.then_some(flag))
+    }
+}
+
 #[derive(Args, Clone)]
 #[command(next_help_heading = "Options of all commands")]
 pub(super) struct Options {
@@ -215,7 +233,14 @@ pub(super) struct Upgrade {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
+    use clap::{CommandFactory as _, Parser as _};
+
+    #[test]
+    fn flags_without_an_effect_are_found() {
+        let idle = |line: &str| super::Arguments::parse_from(format!("cairn-admin {line}").split(' ')).idle_flag();
+        assert_eq!([idle("drain a --force --no-wait"), idle("backup --no-wait"), idle("status")], [None; 3]);
+        assert_eq!([idle("upgrade --force"), idle("backup here --no-wait")], [Some("--force"), Some("--no-wait")]);
+    }
 
     #[test]
     fn no_arguments_conflict() {
