@@ -2,8 +2,9 @@
 
 use super::failover::Load;
 use crate::admin::Admin;
-use crate::harness::Directory;
 use crate::harness::nodes::{Nodes, address};
+use crate::harness::tools::Valkey;
+use crate::harness::{Directory, Value, wait_for};
 
 fn cluster(further: &str) -> (Nodes, Admin) {
     let nodes = Nodes::create_with(6, 1, &["admin-port FREE-PORT", further]);
@@ -77,4 +78,72 @@ fn a_dead_master_is_replaced() {
     admin.does(&format!("replace {} {new}", address(nodes.list[dead].port)));
     admin.await_status(0, "6 of 6 nodes answer; shards: 3");
     assert!(load.finish().contains(" twice 0 "));
+}
+
+/// How many keys of the imported kind the masters have.
+fn imported(nodes: &Nodes, seen_from: usize) -> usize {
+    nodes.masters(seen_from).iter().map(|&master| nodes.client(master).run("KEYS key:*").elements().len()).sum()
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn data_comes_in_and_comes_back_without_a_failed_request() {
+    let (source, directory) = (Valkey::start(&["--enable-debug-command", "yes"]), Directory::new());
+    let backups = directory.join("backups").display().to_string();
+    assert_eq!(source.client().run("DEBUG POPULATE 3000"), Value::ok());
+    // A backup without the keys of the load, which would be there already.
+    let (nodes, admin) = cluster("");
+    admin.does(&format!("import redis://{}", address(source.port)));
+    admin.does(&format!("backup {backups}"));
+    nodes.masters(0).iter().for_each(|&master| assert_eq!(nodes.client(master).run("FLUSHALL"), Value::ok()));
+    let load = Load::start(&nodes, "defaults");
+    admin.does(&format!("restore {backups}"));
+    assert_eq!(imported(&nodes, 0), 3000);
+    assert_eq!(source.client().run("DEBUG POPULATE 5000"), Value::ok());
+    admin.does(&format!("import redis://{} --replace", address(source.port)));
+    assert_eq!(imported(&nodes, 0), 5000);
+    admin.says("recover --force", 1, "nothing to recover");
+    admin.says("upgrade --all --command false", 1, "has failed");
+    let said = load.finish();
+    assert!(said.contains(" failed 0 "), "{said}");
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn an_import_goes_on_when_its_node_dies() {
+    let source = Valkey::start(&["--enable-debug-command", "yes"]);
+    assert_eq!(source.client().run("DEBUG POPULATE 3000"), Value::ok());
+    // The first attempt waits for its copy.
+    assert_eq!(source.client().run("CONFIG SET repl-diskless-sync-delay 600 requirepass theirs"), Value::ok());
+    let (mut nodes, admin) = cluster("cluster-node-timeout 2000");
+    let begun = admin.json(&format!("import redis://:theirs@{} --replace --no-wait", address(source.port)));
+    let mut client = source.client();
+    assert_eq!(client.run("AUTH theirs"), Value::ok());
+    wait_for("a reader", || client.run("INFO replication").text().contains("connected_slaves:1").then_some(()));
+    nodes.list[0].kill();
+    assert_eq!(client.run("CONFIG SET repl-diskless-sync-delay 0"), Value::ok());
+    admin.does(&format!("follow {}", begun["operations"][0].as_str().expect("an id")));
+    assert_eq!(imported(&nodes, 1), 3000);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn nodes_are_restarted_by_a_command_of_the_operator() {
+    let (mut nodes, admin) = cluster("");
+    let (load, directory) = (Load::start(&nodes, "defaults"), Directory::new());
+    // The command only says which node is next. This test restarts it.
+    let command = format!("upgrade --all --timeout 60 --command >{}/$PORT", directory.path().display());
+    std::thread::scope(|scope| {
+        let upgrading = scope.spawn(|| admin.does(&command));
+        for _ in 0..6 {
+            let is_next = |at: &usize| std::fs::remove_file(directory.join(&nodes.list[*at].port.to_string())).is_ok();
+            let next = wait_for("the next node", || (0..6).find(is_next));
+            nodes.list[next].process().signal(rustix::process::Signal::TERM);
+            assert!(nodes.list[next].process().end().success());
+            nodes.list[next].restart();
+        }
+        upgrading.join().expect("all nodes come back");
+    });
+    let said = load.finish();
+    assert!(said.contains(" failed 0 "), "{said}");
 }

@@ -48,6 +48,8 @@ pub enum Question {
     Recover,
     /// Begin a backup, or this import. The answer is the id.
     BeginJob(Option<ImportRequest>),
+    /// Remember the import with this id, in case its node fails.
+    KeepImport(String, ImportRequest),
     /// End the job with this id.
     CancelJob(String),
 }

@@ -69,6 +69,10 @@ async fn answer<P: Platform>(node: &Arc<Service<P>>, jobs: &Jobs, question: Ques
         Question::BeginJob(import) => {
             json(&async { jobs.begin(node, JobOrder::of(import.as_ref(), &node.config.current())?).await }.await)
         }
+        Question::KeepImport(id, request) => {
+            jobs.keep_import(id, request);
+            certain(())
+        }
         Question::CancelJob(id) => json(&jobs.cancel(&id)),
     }
 }

@@ -1,8 +1,8 @@
 //! Backups and imports that this node does for an operator, each in a process of its own.
 //!
 //! In a cluster the topology has their records, and this follows it: a job that is cancelled there is stopped here. If the node of
-//! a backup fails, the leader of the meta group begins it again. An import fails with its node, because the password of its source
-//! is written nowhere.
+//! a job fails, the leader of the meta group begins it again. The password of an import's source is written nowhere, so all nodes
+//! keep the request in memory until the import is over.
 
 use std::cell::RefCell;
 use std::io;
@@ -80,11 +80,13 @@ struct Local {
 pub(super) struct Jobs {
     pub(super) programs: Box<dyn Programs>,
     all: RefCell<Vec<Local>>,
+    /// The requests of imports that this node may have to begin again, by their ids; the newest last.
+    imports: RefCell<Vec<(String, ImportRequest)>>,
 }
 
 impl Jobs {
     pub(super) fn new(programs: Box<dyn Programs>) -> Self {
-        Self { programs, all: RefCell::default() }
+        Self { programs, all: RefCell::default(), imports: RefCell::default() }
     }
 
     /// Begins a job, and returns its id.
@@ -105,6 +107,14 @@ impl Jobs {
         }
         self.start(node, id, Ok(order));
         Ok(id.to_string())
+    }
+
+    pub(super) fn keep_import(&self, id: String, request: ImportRequest) {
+        let mut imports = self.imports.borrow_mut();
+        if imports.len() >= JOBS_MAX {
+            imports.remove(0);
+        }
+        imports.push((id, request));
     }
 
     fn add(&self, record: Operation) {
@@ -167,6 +177,9 @@ impl Jobs {
     /// Does what the record of a job asks of this node. Returns what the topology has to learn.
     fn follow<P: Platform>(&self, node: &Service<P>, topology: &Topology, known: &Operation) -> Option<Change> {
         let (me, now_ms) = (NodeId(node.membership.id().0), node.clock.wall_ms());
+        if known.is_over() {
+            self.imports.borrow_mut().retain(|(id, _)| *id != known.id.to_string());
+        }
         if known.is_over() || known.node != me {
             self.all.borrow_mut().retain(|job| job.record.id != known.id);
             let signs = node.signpost.signs();
@@ -179,9 +192,11 @@ impl Jobs {
         }
         if node.is_serving() && self.all.borrow().iter().all(|job| job.record.id != known.id) {
             self.add(known.clone());
-            let order = match known.kind {
-                OperationKind::Backup => JobOrder::of(None, &node.config.current()),
-                _ => Err("the node that was copying has stopped: begin again with --replace".to_owned()),
+            let import = self.imports.borrow().iter().find(|(id, _)| *id == known.id.to_string()).cloned();
+            let order = match (known.kind, import) {
+                (OperationKind::Backup, _) => JobOrder::of(None, &node.config.current()),
+                (_, Some((_, request))) => JobOrder::of(Some(&request), &node.config.current()),
+                (_, None) => Err("the node that was copying has stopped: begin again with --replace".to_owned()),
             };
             self.start(node, known.id, order);
         }

@@ -7,7 +7,7 @@ use topology::{Change, Setting};
 use super::jobs::JobOrder;
 use super::picture::picture;
 use super::report::{REPLACE_AFTER, REPLICATION_FACTOR};
-use super::{Called, changes, order, step};
+use super::{ANSWER_WITHIN, Called, ask, changes, order, step};
 use crate::service::Service;
 
 /// The node of this name, if it can take an order.
@@ -91,7 +91,13 @@ pub(crate) async fn job<P: Platform>(node: &Service<P>, import: Option<ImportReq
     });
     if !dry_run {
         let own = cluster.node(&node.membership.id().to_string())?;
-        outcome.operations.push(order(node, own, &Question::BeginJob(import)).await?);
+        let id: String = order(node, own, &Question::BeginJob(import.clone())).await?;
+        // Without `replace`, a second attempt would stop at the keys of the first.
+        if let Some(import) = import.filter(|import| import.replace && cluster.mode == "cluster") {
+            // A node that does not answer lets the import fail if it takes it over.
+            ask::<P, ()>(node, |_| true, &Question::KeepImport(id.clone(), import), ANSWER_WITHIN).await;
+        }
+        outcome.operations.push(id);
     }
     Ok(outcome)
 }
