@@ -26,7 +26,7 @@ impl Face {
     pub(super) fn operations(&self, arguments: Arguments<'_>, reply: &mut Reply) -> Result<Action, Refused> {
         match arguments.len() {
             2 => {
-                let moves = self.view().moves().iter().filter(|known| !known.by_hand);
+                let moves = self.view().moves().iter().filter(|known| !known.by_hand || known.is_given());
                 let operations = self.view().operations();
                 reply.array(operations.len() + moves.clone().count());
                 operations.iter().for_each(|(known, remaining)| write_operation(known, *remaining, reply));
