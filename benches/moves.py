@@ -9,7 +9,6 @@ import collections
 import contextlib
 import itertools
 import pathlib
-import subprocess
 import sys
 import threading
 import time
@@ -23,6 +22,7 @@ from servers import (
     VALUE,
     Figures,
     Server,
+    cluster_tool,
     command,
     compare,
     p99,
@@ -70,12 +70,6 @@ class Counters(threading.Thread):
         self.wrong += sum(int(self.client.get(key)) != count for key, count in self.counts.items())
 
 
-def tool(*words: object) -> None:
-    done = subprocess.run(["redis-cli", "--cluster", *map(str, words), "--cluster-yes"], capture_output=True, text=True, check=False)
-    if done.returncode:
-        sys.exit(f"redis-cli --cluster {words}: {done.stdout[-500:]}{done.stderr}")
-
-
 def cluster(server: Server, *words: object) -> Any:
     return server.client.execute_command("CLUSTER", *words)
 
@@ -103,7 +97,7 @@ def move(nodes: list[Server], counters: Counters) -> Figures:
         wait_for("the slots", lambda: agree([second], second))
 
     def slot_by_slot() -> None:
-        tool("reshard", second.address, "--cluster-from", ids[1], "--cluster-to", ids[0], "--cluster-slots", SLOTS, "--cluster-pipeline", 200)
+        cluster_tool("reshard", second.address, "--cluster-from", ids[1], "--cluster-to", ids[0], "--cluster-slots", SLOTS, "--cluster-pipeline", 200)
         wait_for("the slots", lambda: agree(nodes, first))
 
     _, steady = timed(lambda: time.sleep(STEADY_S), third)
@@ -119,7 +113,7 @@ def move(nodes: list[Server], counters: Counters) -> Figures:
     wait_for("agreement", lambda: agree(nodes, second))
     figures["`redis-cli --cluster reshard`, s"] = timed(slot_by_slot, third)[0]
     rebalance = ("rebalance", first.address, "--cluster-use-empty-masters", "--cluster-pipeline", 200)
-    figures["`redis-cli --cluster rebalance`, s"] = timed(lambda: tool(*rebalance), third)[0]
+    figures["`redis-cli --cluster rebalance`, s"] = timed(lambda: cluster_tool(*rebalance), third)[0]
     return figures
 
 
@@ -127,8 +121,8 @@ def measure(program: pathlib.Path, count: int) -> Figures:
     with contextlib.ExitStack() as stack:
         flags = ("--cluster-enabled", "yes", "--cluster-allow-replica-migration", "no", *SYNCED)
         nodes = [stack.enter_context(started(program, *flags)) for _ in range(4)]
-        tool("create", *(node.address for node in nodes[:3]))
-        tool("add-node", nodes[3].address, nodes[0].address)
+        cluster_tool("create", *(node.address for node in nodes[:3]))
+        cluster_tool("add-node", nodes[3].address, nodes[0].address)
         wait_for("a cluster", lambda: agree(nodes, nodes[0]) and all("state:ok" in cluster(node, "INFO") for node in nodes))
         nodes[0].load(command(b"SET", key, VALUE) for key in moving(b"moved", count))
         time.sleep(STEADY_S)

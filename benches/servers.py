@@ -2,6 +2,7 @@
 
 import argparse
 import contextlib
+import csv
 import os
 import pathlib
 import random
@@ -20,6 +21,8 @@ import redis
 TIMEOUT_S = 300.0
 PEER_PORT_OFFSET = 10_000
 VALUE = b"x" * 64
+# Files of a program besides its connections.
+FILES = 100
 # With these, Valkey syncs each write before it answers, as Cairn does. Cairn takes them, too.
 SYNCED = ("--appendonly", "yes", "--appendfsync", "always")
 
@@ -115,6 +118,32 @@ def writers(server: Server, *flags: object) -> contextlib.AbstractContextManager
     return running("redis-benchmark", "-p", server.port, "-t", "set", "-d", len(VALUE), "-r", 10_000, "-n", 2 * 10**9, "-q", *flags)
 
 
+def rate(server: Server, count: int, *words: object) -> float:
+    """Thousands of requests a second by redis-benchmark. The words are further flags, or a command."""
+    flags = ("-p", server.port, "-n", count, "-d", len(VALUE), "-r", 10_000, "--csv", *words)
+    done = subprocess.run(["redis-benchmark", *map(str, flags)], capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    if done.returncode:
+        sys.exit(f"redis-benchmark {words}: {done.stderr}")
+    names, values = csv.reader(done.stdout.splitlines()[-2:])
+    # The name of the test may contain anything, so the columns are counted from the end.
+    return float(values[names.index("rps") - len(names)]) / 1000
+
+
+def cluster_tool(*words: object) -> None:
+    done = subprocess.run(["redis-cli", "--cluster", *map(str, words), "--cluster-yes"], capture_output=True, text=True, check=False)
+    if done.returncode:
+        sys.exit(f"redis-cli --cluster {words}: {done.stdout[-500:]}{done.stderr}")
+
+
+def allow_files(count: int) -> None:
+    """Raises the limit of open files, which the servers inherit."""
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    needed = count + 2 * FILES
+    if most != resource.RLIM_INFINITY and most < needed:
+        sys.exit(f"{count} connections take {needed} open files, and `ulimit -Hn` allows {most}: raise it")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+
+
 def p99(values: list[float]) -> float:
     return sorted(values)[len(values) * 99 // 100]
 
@@ -132,8 +161,12 @@ def compare(description: str | None, measure: Callable[[pathlib.Path, int], Figu
         if not program.is_file():
             parser.error(f"{program}: there is no such program")
     results = [(measure(options.cairn, options.count), measure(options.valkey, options.count)) for _ in range(options.rounds)]
-    print(f"### {title}\n\nCount: {options.count:,}. Rounds: {options.rounds}.\n\n| | Cairn | Valkey |\n| --- | --- | --- |")
+    print(f"### {title}\n\nCount: {options.count:,}. Rounds: {options.rounds}.\n")
+    print("| | Cairn | Valkey | Cairn's ÷ Valkey's (least to most) |\n| --- | --- | --- | --- |")
     for name in results[0][0]:
         cairn, valkey = (statistics.median(result[side][name] for result in results) for side in (0, 1))
-        print(f"| {name} | {cairn:,.2f} | {valkey:,.2f} |")
+        ratios = [ours[name] / theirs[name] for ours, theirs in results if theirs[name]]
+        ratio = f"{statistics.median(ratios):.2f}" if ratios else "–"
+        spread = f" ({min(ratios):.2f}–{max(ratios):.2f})" if len(ratios) > 1 else ""
+        print(f"| {name} | {cairn:,.2f} | {valkey:,.2f} | {ratio}{spread} |")
     print()

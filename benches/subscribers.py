@@ -3,18 +3,24 @@
 
 import os
 import pathlib
-import resource
 import select
 import socket
 import sys
 import time
 
-from servers import TIMEOUT_S, Figures, Server, command, compare, started
+from servers import (
+    FILES,
+    TIMEOUT_S,
+    Figures,
+    Server,
+    allow_files,
+    command,
+    compare,
+    started,
+)
 
 CHANNEL = b"news"
 PAYLOAD = b"x" * 100
-# Files of this program besides its connections.
-FILES = 50
 SECONDS = 2.0
 
 PUBLISH = command(b"PUBLISH", CHANNEL, PAYLOAD)
@@ -83,15 +89,6 @@ def measure(program: pathlib.Path, count: int) -> Figures:
         figures["memory of the server afterwards, MiB"] = server.resident_bytes() / 1024**2
         subscribers.close()
         return figures
-
-
-def allow_files(count: int) -> None:
-    """Raises the limit of open files, which the servers inherit."""
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    needed = count + 2 * FILES
-    if most != resource.RLIM_INFINITY and most < needed:
-        sys.exit(f"subscribers: {count} connections take {needed} open files, and `ulimit -Hn` allows {most}: raise it, or pass --count")
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
 if __name__ == "__main__":

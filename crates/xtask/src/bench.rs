@@ -53,11 +53,11 @@ enum Chore {
 }
 
 /// The names of those programs.
-const IN_PYTHON: [&str; 4] = ["subscribers", "expiry", "moves", "files"];
+const IN_PYTHON: [&str; 7] = ["subscribers", "expiry", "moves", "files", "families", "latency", "six_nodes"];
 
 /// What is measured without an argument. `pauses` is missing because it takes a quarter of an hour, `log` because it
 /// measures no server.
-const ALL: [Chore; 12] = [
+const ALL: [Chore; 15] = [
     Chore::Standalone,
     Chore::Shard,
     Chore::Failover,
@@ -70,6 +70,9 @@ const ALL: [Chore; 12] = [
     Chore::Python(IN_PYTHON[1]),
     Chore::Python(IN_PYTHON[2]),
     Chore::Python(IN_PYTHON[3]),
+    Chore::Python(IN_PYTHON[4]),
+    Chore::Python(IN_PYTHON[5]),
+    Chore::Python(IN_PYTHON[6]),
 ];
 
 /// The parsed command line.

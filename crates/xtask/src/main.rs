@@ -66,7 +66,7 @@ usage: cargo xtask <chore>
   bench [what] [options]
                     measure Cairn and its peers in turn; tables for docs/performance.md on standard output
                       standalone   GET and SET against Valkey and Redis
-                      shard        SET over three voters against Redis, CPU and commands for each log entry
+                      shard        SET and GET over three voters, CPU and commands for each log entry
                       failover     gaps and losses when the leader is killed (--stop: stopped for 3 s)
                       cluster      the same for six nodes, one after the other; leader transfers; CPU while idle
                       restart      time from the start to the first answer
@@ -77,6 +77,8 @@ usage: cargo xtask <chore>
                       tls          what TLS costs GET, beside redis-server
                       subscribers  ten thousand of one channel       expiry  a million keys that expire
                       moves        a third of all slots, under load  files   SAVE, loading a file, and a backup
+                      families     each family of commands, scripts  six_nodes   redis-benchmark --cluster
+                      latency      20,000 writes a second on schedule, and one client of redis-py
                       log          the store under the log: cargo bench -p storage
                       --binary PATH  measure this server (default: builds target/release/cairn-server)
                       --pairs N    rounds (default 5)      --seconds N  of each measurement (default 5)

@@ -127,15 +127,18 @@ pub(crate) fn standalone(setting: &Setting<'_>) -> Outcome {
     compare(setting, title, &contenders, &loads.collect::<Vec<_>>())
 }
 
-/// Compares SET on three voters with Redis with a synced log.
+/// Compares SET on three voters with Redis with a synced log, and GET with Valkey without files.
 pub(crate) fn shard(setting: &Setting<'_>) -> Outcome {
     let mut scratch = Scratch::new(setting.tree)?;
-    let contenders = [
+    let mut contenders = [
         Contender::cairn("Cairn, three voters", scratch.cairn_shard(&setting.binary)?),
         Contender::alone("Redis, appendfsync always", scratch.redis_always()?),
     ];
     let loads = [(1, 1), (50, 1), (50, 16)].map(|(clients, pipeline)| setting.load(Kind::Set, clients, pipeline));
-    compare(setting, "A shard of three voters: SET against Redis with a synced log", &contenders, &loads)
+    compare(setting, "A shard of three voters: SET against Redis with a synced log", &contenders, &loads)?;
+    contenders[1] = Contender::alone("Valkey, in memory", scratch.valkey(&setting.valkey()?)?);
+    let loads = [1, 16].map(|pipeline| setting.load(Kind::Get, 50, pipeline));
+    compare(setting, "A shard of three voters: linearizable GET against Valkey", &contenders, &loads)
 }
 
 /// Measures all loads and prints the tables. The first contender is Cairn.
