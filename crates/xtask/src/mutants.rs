@@ -1,23 +1,36 @@
 //! Seeded bugs: the patches in `crates/sim/mutants`. The simulator must catch each of them.
 //!
-//! A patch is applied to a copy of the repository below the target directory, never to the repository itself. The copy
-//! uses the same target directory, so that libraries are not built again. Between two patches only the files that
-//! differ are written, so that cargo rebuilds only what the patch changes.
+//! All patches are applied to one copy of the repository below the target directory, never to the repository itself. Each guards
+//! its bug by `is_seeded("name")`, which asks an environment variable. So one optimised build serves for all of them. The copy
+//! uses the same target directory, so that libraries are not built again.
 //!
 //! ```text
-//! target/mutants/tree    the copy, with one patch applied
+//! target/mutants/tree    the copy, with the patches
 //! ```
 //!
 //! A patch may name the seed that is known to catch it, in a line `Seed: N` before its first file. That seed is tried
-//! first. It is also run without the patch, where it must hold, because otherwise its failure would prove nothing.
-//! Without such a line, or if that seed holds, seeds from 0 on are tried.
+//! first. Without such a line, or if that seed holds, seeds from 0 on are tried. A seed that fails is also run without the bug,
+//! where it must hold, because otherwise its failure would prove nothing.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::sim;
 use crate::stage::{Error, Outcome, expect_success, not_started, output_of, timed};
 use crate::tree::{self, Tree};
+
+/// The environment variable that names the bug.
+const VARIABLE: &str = "SEEDED_BUG";
+
+/// What is added to each file that a patch changes.
+const SWITCH: &str = r#"
+fn is_seeded(name: &str) -> bool {
+    static BUG: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| std::env::var("SEEDED_BUG").unwrap_or_default());
+    *BUG == name
+}
+"#;
 
 /// A mode of the simulator, and its patches.
 struct Mode {
@@ -26,17 +39,17 @@ struct Mode {
     /// The arguments for the simulator.
     flags: &'static [&'static str],
     /// How many seeds a bug may survive before it counts as not caught.
-    seeds_max: &'static str,
+    seeds_max: u64,
 }
 
 const MODES: [Mode; 7] = [
-    Mode { dir: "crates/sim/mutants", flags: &[], seeds_max: "1000" },
-    Mode { dir: "crates/sim/mutants/relaxed", flags: &["--relaxed"], seeds_max: "1000" },
-    Mode { dir: "crates/sim/mutants/waiting", flags: &["--waiting"], seeds_max: "1000" },
-    Mode { dir: "crates/sim/mutants/scripts", flags: &["--scripts"], seeds_max: "1000" },
-    Mode { dir: "crates/sim/mutants/memory", flags: &["--memory"], seeds_max: "1000" },
-    Mode { dir: "crates/sim/mutants/cluster", flags: &["--cluster"], seeds_max: "200" },
-    Mode { dir: "crates/sim/mutants/moves", flags: &["--moves"], seeds_max: "200" },
+    Mode { dir: "crates/sim/mutants", flags: &[], seeds_max: 1000 },
+    Mode { dir: "crates/sim/mutants/relaxed", flags: &["--relaxed"], seeds_max: 1000 },
+    Mode { dir: "crates/sim/mutants/waiting", flags: &["--waiting"], seeds_max: 1000 },
+    Mode { dir: "crates/sim/mutants/scripts", flags: &["--scripts"], seeds_max: 1000 },
+    Mode { dir: "crates/sim/mutants/memory", flags: &["--memory"], seeds_max: 1000 },
+    Mode { dir: "crates/sim/mutants/cluster", flags: &["--cluster"], seeds_max: 500 },
+    Mode { dir: "crates/sim/mutants/moves", flags: &["--moves"], seeds_max: 200 },
 ];
 
 /// A seeded bug.
@@ -45,6 +58,8 @@ struct Mutant {
     patch: PathBuf,
     /// The seed that is known to catch it.
     known: Option<u64>,
+    /// The files that it changes.
+    files: Vec<String>,
 }
 
 impl Mutant {
@@ -53,37 +68,27 @@ impl Mutant {
     }
 }
 
-/// Tries every patch, or only the one with this name, and prints a table row for each. Fails if a bug was not caught,
-/// if a patch cannot be applied or built, or if the known seed of a patch also fails without it.
+/// Tries every bug, or only the one with this name, and prints a table row for each. Fails if a bug was not caught, if a
+/// patch cannot be applied or built, or if a seed also fails without its bug.
 pub(crate) fn replay(tree: &Tree, wanted: Option<&str>) -> Outcome {
     let mut mutants = Vec::new();
     for mode in &MODES {
         for patch in patches(tree, mode.dir)? {
             let text = fs::read_to_string(&patch);
             let text = text.map_err(|error| Error::Failed(format!("{}: {error}", patch.display())))?;
-            mutants.push(Mutant { mode, patch, known: known_seed(&text) });
+            let files = text.lines().filter_map(|line| line.strip_prefix("+++ b/")).map(str::to_owned).collect();
+            mutants.push(Mutant { mode, patch, known: known_seed(&text), files });
         }
     }
-    mutants.retain(|mutant| wanted.is_none_or(|name| mutant.name() == name));
-    if mutants.is_empty() {
+    let is_wanted = |mutant: &&Mutant| wanted.is_none_or(|name| mutant.name() == name);
+    if !mutants.iter().any(|mutant| is_wanted(&mutant)) {
         return Err(Error::Usage(format!("there is no mutant {}", wanted.unwrap_or_default())));
     }
-    let copy = tree.target().join("mutants").join("tree");
-    hold_without(tree, &copy, &mutants)?;
+    build(tree, &mutants)?;
     println!("| mutant | caught by | seconds |\n| --- | --- | --- |");
     let mut survivors = Vec::new();
-    for mutant in &mutants {
-        copy_tracked(tree, &copy)?;
-        apply(&copy, &mutant.patch)?;
-        expect_success(&mut build(tree, &copy))?;
-        let known = mutant.known.map(|seed| seed.to_string());
-        let one = known.as_ref().map(|seed| ["--seeds", "1", "--from", seed]);
-        let all = ["--seeds", mutant.mode.seeds_max];
-        let tries = one.iter().map(|words| &words[..]).chain([&all[..]]);
-        let (caught, took) = timed(|| {
-            let mut caught = tries.map(|words| failure(tree, mutant.mode, words));
-            caught.find(|caught| !matches!(caught, Ok(None))).unwrap_or(Ok(None))
-        });
+    for mutant in mutants.iter().filter(is_wanted) {
+        let (caught, took) = timed(|| catch(tree, mutant));
         match caught? {
             Some(verdict) => println!("| {} | {verdict} | {:.1} |", mutant.name(), took.as_secs_f64()),
             None => survivors.push(mutant.name()),
@@ -95,23 +100,42 @@ pub(crate) fn replay(tree: &Tree, wanted: Option<&str>) -> Outcome {
     Err(Error::Failed(format!("not caught: {}", survivors.join(", "))))
 }
 
-/// Runs the known seeds of these patches without them.
-fn hold_without(tree: &Tree, copy: &Path, mutants: &[Mutant]) -> Outcome {
-    copy_tracked(tree, copy)?;
-    expect_success(&mut build(tree, copy))?;
-    for mutant in mutants {
-        let Some(seed) = mutant.known.map(|seed| seed.to_string()) else { continue };
-        if let Some(verdict) = failure(tree, mutant.mode, &["--seeds", "1", "--from", &seed])? {
-            return Err(Error::Failed(format!("without {}: {verdict}", mutant.name())));
-        }
+/// Builds the simulator with all patches. Only files that differ from the last time are written, so that Cargo does no more than
+/// it has to.
+fn build(tree: &Tree, mutants: &[Mutant]) -> Outcome {
+    let [patched, copy] = ["patched", "tree"].map(|name| tree.target().join("mutants").join(name));
+    let files = tracked(tree)?;
+    copy_changed(&files, tree.root(), &patched)?;
+    tree::mark_version(&patched, "mutant")?;
+    mutants.iter().try_for_each(|mutant| apply(&patched, &mutant.patch))?;
+    for file in mutants.iter().flat_map(|mutant| &mutant.files).collect::<BTreeSet<_>>() {
+        let path = patched.join(file);
+        let switched = fs::read_to_string(&path).and_then(|text| fs::write(&path, text + SWITCH));
+        switched.map_err(|error| Error::Failed(format!("{}: {error}", path.display())))?;
     }
-    Ok(())
+    copy_changed(&files, &patched, &copy)?;
+    expect_success(sim::optimised_build(tree)?.current_dir(copy).env("CARGO_TARGET_DIR", tree.target()))
 }
 
-/// Runs seeds with the simulator that was built from the copy. Returns its message about the seed that failed, if any.
-fn failure(tree: &Tree, mode: &Mode, seeds: &[&str]) -> Outcome<Option<String>> {
+/// Looks for a seed that fails with the bug. Returns what the simulator says about it.
+fn catch(tree: &Tree, mutant: &Mutant) -> Outcome<Option<String>> {
+    let (mode, name) = (mutant.mode, mutant.name());
+    let one = |bug: &str, seed: u64| failure(tree, mode, bug, &["--seeds", "1", "--from", &seed.to_string()]);
+    for seed in mutant.known.into_iter().chain(0..mode.seeds_max) {
+        let Some(verdict) = one(&name, seed)? else { continue };
+        return match one("", seed)? {
+            Some(verdict) => Err(Error::Failed(format!("seed {seed} fails without {name}: {verdict}"))),
+            None if verdict.starts_with("seed ") => Ok(Some(verdict)),
+            None => Ok(Some(format!("seed {seed} failed: {verdict}"))),
+        };
+    }
+    Ok(None)
+}
+
+/// Runs seeds with a bug, or with none. Returns the simulator's message about the seed that failed, if any.
+fn failure(tree: &Tree, mode: &Mode, bug: &str, seeds: &[&str]) -> Outcome<Option<String>> {
     let mut run = Command::new(tree.target().join("debug/sim"));
-    run.args(mode.flags).args(seeds);
+    run.args(mode.flags).args(seeds).env(VARIABLE, bug);
     let output = run.output().map_err(|error| not_started(&run, &error))?;
     let said = [output.stdout, output.stderr].concat();
     Ok((!output.status.success()).then(|| verdict(&String::from_utf8_lossy(&said)).to_owned()))
@@ -139,15 +163,20 @@ fn patches(tree: &Tree, dir: &str) -> Outcome<Vec<PathBuf>> {
     Ok(patches)
 }
 
-/// Makes `copy` equal to the files that git tracks. Writes only files that differ.
-fn copy_tracked(tree: &Tree, copy: &Path) -> Outcome {
+/// The files that git tracks, or would.
+fn tracked(tree: &Tree) -> Outcome<Vec<String>> {
     let mut list = Command::new("git");
     list.args(["ls-files", "--cached", "--others", "--exclude-standard", "-z"]).current_dir(tree.root());
     let files = output_of(&mut list).ok_or_else(|| Error::Failed("git ls-files: not a git repository?".into()))?;
     // Cargo already applies this tree's configuration to all directories below it. A second copy would change the
     // flags, and rebuild every library.
-    for file in files.split_terminator('\0').filter(|file| !file.starts_with(".cargo/")) {
-        let (from, to) = (tree.root().join(file), copy.join(file));
+    Ok(files.split_terminator('\0').filter(|file| !file.starts_with(".cargo/")).map(str::to_owned).collect())
+}
+
+/// Copies those of these files that differ.
+fn copy_changed(files: &[String], source: &Path, copy: &Path) -> Outcome {
+    for file in files {
+        let (from, to) = (source.join(file), copy.join(file));
         // The file was deleted but is still in the index.
         let Ok(bytes) = fs::read(&from) else { continue };
         if fs::read(&to).is_ok_and(|old| old == bytes) {
@@ -159,7 +188,7 @@ fn copy_tracked(tree: &Tree, copy: &Path) -> Outcome {
         };
         write().map_err(|error| Error::Failed(format!("{}: {error}", to.display())))?;
     }
-    tree::mark_version(copy, "mutant")
+    Ok(())
 }
 
 /// Applies `patch` in `copy`, as if there were no repository, because git ignores files below an ignored directory.
@@ -168,15 +197,6 @@ fn apply(copy: &Path, patch: &Path) -> Outcome {
     let mut git = Command::new("git");
     git.arg("apply").arg(patch).current_dir(copy).env("GIT_CEILING_DIRECTORIES", outside);
     expect_success(&mut git)
-}
-
-/// Builds the simulator of the copy, as part of a test, so that Cargo takes the libraries that all tests share.
-fn build(tree: &Tree, copy: &Path) -> Command {
-    let mut cargo = tree.cargo(["test", "--quiet", "--workspace", "--test", "seeds", "--no-run"]);
-    // It is rebuilt for each patch and runs only a few seeds.
-    cargo.args(["--config", "profile.dev.package.shard.opt-level=0"]);
-    cargo.current_dir(copy).env("CARGO_TARGET_DIR", tree.target()).env("CARGO_INCREMENTAL", "1");
-    cargo
 }
 
 /// The simulator's message that names the seed; or the text of a panic, if that ended the process.
