@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use std::sync::{Arc, OnceLock};
 
 use resp::{Protocol, Reply};
-use slot::SlotRange;
-use topology::{Endpoint, Mark, NodeId, Role, View, ViewNode};
+use slot::{Slot, SlotRange};
+use topology::{Endpoint, Mark, MoveEnd, NodeId, Role, View, ViewNode};
 
 use crate::cluster::Action;
 
@@ -188,6 +188,19 @@ impl Face {
         Action::Replied
     }
 
+    /// The same with slots that are open on this node, and that the view does not know as open: each with its source and target.
+    pub fn nodes_with_open(&self, transport: Transport, open: &[(Slot, MoveEnd, MoveEnd)], reply: &mut Reply) {
+        let mut text = String::new();
+        for node in self.view.nodes() {
+            text += &self.node_line(node, transport);
+            for &(slot, source, target) in open.iter().filter(|_| node.id == self.settings.myself) {
+                text += &open_slot(node, slot, source, target).unwrap_or_default();
+            }
+            text.push('\n');
+        }
+        reply.verbatim(b"txt", text);
+    }
+
     /// The line of a node in CLUSTER NODES, without its line break.
     ///
     /// ```text
@@ -223,6 +236,15 @@ impl Face {
             line += &self.open_slots(node);
         }
         line
+    }
+}
+
+/// An open slot in the line of a node: `[93->-id]` or `[93-<-id]`. `None` if the node's shard has no part in it.
+pub(crate) fn open_slot(node: &ViewNode, slot: Slot, source: MoveEnd, target: MoveEnd) -> Option<String> {
+    match node.shard {
+        shard if shard == source.shard => Some(format!(" [{slot}->-{}]", target.node)),
+        shard if shard == target.shard => Some(format!(" [{slot}-<-{}]", source.node)),
+        _ => None,
     }
 }
 

@@ -5,13 +5,17 @@ use std::time::Duration;
 use platform::Platform;
 use raft::Clock;
 use slot::Slot;
-use topology::{Change, MoveEnd, MovePhase, NewMove, Refusal};
+use tokio::time::Instant;
+use topology::{Change, Ending, MoveEnd, MovePhase, NewMove, Refusal};
 
+use crate::Undecided;
 use crate::cluster::Cluster;
 use crate::membership::Membership;
 
 /// A slot that is open for longer becomes known to the topology.
 const TOLD_AFTER: Duration = Duration::from_millis(200);
+/// How long SETSLOT STABLE tries to tell the topology.
+const CLOSED_WITHIN: Duration = Duration::from_secs(2);
 /// An earlier move of the slot may take so long to come to its end.
 const SETTLED_WITHIN_MS: u64 = 10_000;
 
@@ -42,6 +46,42 @@ impl<P: Platform> Membership<P> {
     /// Whether the topology does not know all slots that are open here.
     pub fn has_open_slots(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| !cluster.open_slots.is_empty())
+    }
+
+    /// Those slots, each with its source and target.
+    pub fn untold_slots(&self) -> Vec<(Slot, MoveEnd, MoveEnd)> {
+        let all = self.cluster.iter().flat_map(|cluster| cluster.open_slots.all());
+        all.filter_map(|new| Some((new.slots.iter().next()?, new.source, new.target))).collect()
+    }
+
+    /// SETSLOT STABLE for a slot that is open here. Its announcement may be under way, and would open it again. So the topology
+    /// first learns that it is open, and then that it is closed.
+    ///
+    /// # Errors
+    /// If that is not decided. Then the slot may still be open.
+    pub async fn close_for_good(&self, slot: Slot) -> Result<(), Undecided> {
+        let until = Instant::now() + CLOSED_WITHIN;
+        loop {
+            self.show_open_slots().await;
+            if self.open_slot_ends(slot).is_none() {
+                break;
+            }
+            if Instant::now() >= until {
+                return Err(Undecided);
+            }
+            tokio::time::sleep(TOLD_AFTER).await;
+        }
+        self.close_open_slot(slot);
+        let topology = self.cluster.as_ref().and_then(Cluster::topology);
+        let known = topology.as_ref().and_then(|topology| topology.move_of(slot));
+        if let Some(known) = known.filter(|known| known.phase == MovePhase::Announced) {
+            let end =
+                Change::EndMove { id: known.id, ending: Ending::Undone(String::new()), at_ms: self.clock.wall_ms() };
+            // The topology refuses no end of a move that is only announced.
+            let _decision = self.change_topology(vec![end]).await?;
+            self.until_shown().await;
+        }
+        Ok(())
     }
 
     /// Closes a slot that the topology does not know as open.

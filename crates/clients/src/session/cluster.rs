@@ -35,6 +35,8 @@ pub(crate) enum ClusterWork {
     Propose { changes: Vec<Change>, answer: Answer },
     /// CLUSTER SETSLOT NODE: moves a slot with its keys.
     GiveSlot { slot: Slot, source: MoveEnd, target: MoveEnd },
+    /// CLUSTER SETSLOT STABLE for a slot that the topology may not know as open yet.
+    CloseSlot(Slot),
     /// A transaction with CLUSTER commands and none on data.
     Transaction(Box<Transaction>),
     /// CLUSTER NODES while slots that were given away are on their way, or were just opened: tools want to see them where they
@@ -78,6 +80,7 @@ impl<P: Platform> Session<P> {
         let propose = |changes, answer| ClusterWork::Propose { changes, answer };
         let work = match action {
             Action::Propose { changes, answer } => propose(changes, answer),
+            Action::Move(order) if let Some(slot) = self.closes_untold(&order) => ClusterWork::CloseSlot(slot),
             Action::Move(order) if !self.opens_or_closes(&order) => {
                 let (changes, answer) = self.order_moves(&order);
                 propose(changes, answer)
@@ -143,6 +146,11 @@ impl<P: Platform> Session<P> {
     fn may_give(&self, slot: Slot, target: MoveEnd) -> bool {
         self.slot_key_count(slot, 0..DATABASE_COUNT) == 0
             || self.node.membership.open_slot_ends(slot).is_some_and(|(_, opened)| opened == target)
+    }
+
+    /// The slot that an order closes, if it is open here.
+    fn closes_untold(&self, order: &MoveOrder) -> Option<Slot> {
+        order.close.filter(|slot| self.node.membership.open_slot_ends(*slot).is_some())
     }
 
     /// Opens or closes a slot, if the topology need not learn of that now.
@@ -266,13 +274,19 @@ impl<P: Platform> Session<P> {
                     Err(why) => exchange.reply.error(format!("ERR {why}")),
                 }
             }
+            ClusterWork::CloseSlot(slot) => match self.node.membership.close_for_good(slot).await {
+                Ok(()) => exchange.reply.ok(),
+                Err(_) => exchange.reply.error(UNDECIDED),
+            },
             ClusterWork::Transaction(transaction) => self.run_cluster_transaction(&transaction, exchange).await,
             ClusterWork::Nodes => {
                 self.node.membership.show_open_slots().await;
+                // BEFORE the view is taken: a slot leaves these only when the topology has it.
+                let untold = self.node.membership.untold_slots();
                 self.node.membership.until_arrived().await;
                 self.renew_routes();
                 if let Some(face) = &self.signs().face {
-                    face.nodes(self.client.transport, &mut exchange.reply);
+                    face.nodes_with_open(self.client.transport, &untold, &mut exchange.reply);
                 }
             }
             ClusterWork::Shards => {

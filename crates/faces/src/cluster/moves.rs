@@ -16,7 +16,7 @@ use topology::{Change, Ending, Move, MoveEnd, MoveId, MovePhase, ViewNode};
 use super::arguments::{assigned_slot, integer, is, node_id, shown};
 use super::refused::Refused;
 use super::{Action, Answer};
-use crate::face::Face;
+use crate::face::{Face, open_slot};
 
 /// Moves to begin, and moves to undo before.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -366,16 +366,11 @@ impl Face {
         Ok(Action::Move(Box::new(MoveOrder { undo, answer: MoveAnswer::Count, ..MoveOrder::default() })))
     }
 
-    /// The open slots at the end of a node's own line in CLUSTER NODES: `[93->-id]` and `[93-<-id]`.
+    /// The open slots at the end of a node's own line in CLUSTER NODES.
     pub(crate) fn open_slots(&self, node: &ViewNode) -> String {
         let mut text = String::new();
         for known in self.view().moves().iter().filter(|known| known.phase == MovePhase::Announced) {
-            let (sign, other) = match node.shard {
-                shard if shard == known.source.shard => ("->-", known.target.node),
-                shard if shard == known.target.shard => ("-<-", known.source.node),
-                _ => continue,
-            };
-            known.slots.iter().for_each(|slot| text.push_str(&format!(" [{slot}{sign}{other}]")));
+            text.extend(known.slots.iter().filter_map(|slot| open_slot(node, slot, known.source, known.target)));
         }
         text
     }
