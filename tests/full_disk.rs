@@ -22,6 +22,7 @@ const SMALLER_DISK_MIB: u64 = 100;
 /// A server whose data directory is a disk of its own.
 struct OnSmallDisk {
     port: u16,
+    flags: Vec<String>,
     process: Process,
     /// The path under which the test sees the disk.
     disk: PathBuf,
@@ -36,6 +37,11 @@ impl OnSmallDisk {
     }
 
     fn start_with(disk_mib: u64) -> Option<Self> {
+        Self::start_as(disk_mib, &[])
+    }
+
+    fn start_as(disk_mib: u64, flags: &[&str]) -> Option<Self> {
+        let flags: Vec<String> = flags.iter().map(|&flag| flag.to_owned()).collect();
         if !Namespace::may_mount() {
             return None;
         }
@@ -45,12 +51,12 @@ impl OnSmallDisk {
         let namespace =
             Namespace::with_mounts(&format!("mount -t tmpfs -o size={disk_mib}m tmpfs '{}'", data.display()));
         let port = free_port();
-        let process = Self::launch(&namespace, &directory, port);
-        Some(Self { port, process, disk: namespace.path(&data), namespace, directory })
+        let process = Self::launch(&namespace, &directory, port, &flags);
+        Some(Self { port, flags, process, disk: namespace.path(&data), namespace, directory })
     }
 
-    fn launch(namespace: &Namespace, directory: &Directory, port: u16) -> Process {
-        let call = namespace.call(&command(CAIRN, port, directory, &[]));
+    fn launch(namespace: &Namespace, directory: &Directory, port: u16, flags: &[String]) -> Process {
+        let call = namespace.call(&command(CAIRN, port, directory, flags));
         let mut process = Process::start(call, &directory.join("log"));
         wait_for("a server on a small disk", || {
             assert!(process.ended().is_none(), "it ended:\n{}", process.output());
@@ -63,7 +69,7 @@ impl OnSmallDisk {
     fn restart(&mut self) {
         self.process.signal(Signal::KILL);
         self.process.end();
-        self.process = Self::launch(&self.namespace, &self.directory, self.port);
+        self.process = Self::launch(&self.namespace, &self.directory, self.port, &self.flags);
     }
 
     fn client(&self) -> Client {
@@ -354,4 +360,17 @@ fn a_full_disk_stops_writes_and_neither_reads_nor_starts() {
     wait_for("room again", || (client.run("SET again 1") == Value::ok()).then_some(()));
     server.restart();
     assert_eq!(server.client().run("GET again").text(), "1");
+}
+
+#[test]
+fn a_node_with_a_full_disk_can_change_its_list_of_replicas() {
+    let Some(mut server) = OnSmallDisk::start_as(DISK_MIB, &["--cluster-enabled", "yes"]) else { return };
+    let mut client = server.client();
+    for _ in 0..2 {
+        let before = client.run("CLUSTER MYID");
+        server.fill(0);
+        assert_eq!(client.run("CLUSTER RESET HARD"), Value::ok());
+        wait_for("a new id", || Some(client.run("CLUSTER MYID")).filter(|id| !id.is_error("") && *id != before));
+    }
+    server.assert_runs();
 }

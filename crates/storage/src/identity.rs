@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 use raft::NodeId;
 
-use crate::{Error, files};
+use crate::{Error, files, reserve};
 
 /// The version of the directory's format that this program writes, and the newest that it reads.
 pub(crate) const FORMAT: u32 = 1;
@@ -69,7 +69,14 @@ impl Identity {
             return Err(Error::Io { path: self.path.clone(), source });
         }
         let mut held = self.held.lock();
-        files::replace(&self.path, render(node, record).as_bytes())?;
+        let text = render(node, record);
+        match files::replace(&self.path, text.as_bytes()) {
+            // Replicas come and go whether the disk is full or not.
+            Err(Error::Full { .. }) if reserve::use_spare(&self.path, text.len() as u64) => {
+                files::replace(&self.path, text.as_bytes())?;
+            }
+            replaced => replaced?,
+        }
         *held = (node, record.to_vec());
         Ok(())
     }

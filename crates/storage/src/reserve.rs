@@ -9,7 +9,7 @@
 //! ```text
 //! raft/db    | segments of sled's ...... | reserved: four times a file of the journal |
 //!                                        ^ its length
-//! spare      space for the summary (a `snap.*` file) that sled writes at a start; a start with less free space removes this file
+//! spare      space for the summary (a `snap.*` file) that sled writes at a start; a start with less free space frees most of it
 //! claimed    space that sled will need for long records, for which the reserve is too small; every start removes this file
 //! ```
 //! If the file system cannot reserve blocks, free space counts as reserved, although other programs may use it up.
@@ -32,6 +32,11 @@ const RESERVE_BYTES_MIN: u64 = 4 << 20;
 
 /// What stays free for other programs when blocks are reserved and when a snapshot is written.
 const LEFT_FREE_BYTES: u64 = 4 << 20;
+
+const SPARE: &str = "spare";
+
+/// What a small file takes beside its bytes, in whole blocks and in its directory.
+const SMALL_FILE_BYTES: u64 = 32 << 10;
 
 /// The smallest size of `spare`. sled's summary has about 30 bytes for each of its pages, which have some KiB.
 const SPARE_BYTES_MIN: u64 = 2 << 20;
@@ -288,14 +293,27 @@ impl Reserve {
 }
 
 fn spare(dir: &Path) -> PathBuf {
-    dir.join("spare")
+    dir.join(SPARE)
+}
+
+/// Frees a part of `spare`, so that the small file `beside` it can be written with so many bytes. Returns whether there was any.
+pub(crate) fn use_spare(beside: &Path, bytes: u64) -> bool {
+    let shorten = || {
+        let file = OpenOptions::new().write(true).open(beside.with_file_name(SPARE))?;
+        let length = file.metadata()?.len();
+        file.set_len(length.saturating_sub(bytes + SMALL_FILE_BYTES))?;
+        // Some file systems reuse blocks only when their removal is durable.
+        file.sync_all().map(|()| length > 0)
+    };
+    shorten().unwrap_or(false)
 }
 
 fn claimed(dir: &Path) -> PathBuf {
     dir.join("claimed")
 }
 
-/// Frees what was set aside for a start: `claimed`, and `spare` if there is less free space than that.
+/// Frees what was set aside for a start: `claimed`, and most of `spare` if there is less free space than that. The rest is for
+/// [`use_spare`].
 pub(crate) fn make_room(dir: &Path) -> Result<(), Error> {
     match fs::remove_file(claimed(dir)) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => return Err(Error::from_io(&claimed(dir), source)),
@@ -305,7 +323,9 @@ pub(crate) fn make_room(dir: &Path) -> Result<(), Error> {
     let Ok(metadata) = fs::metadata(&path) else { return Ok(()) };
     let free = files::free_bytes(dir).map_err(|source| Error::from_io(dir, source))?;
     if free < metadata.len() + LEFT_FREE_BYTES {
-        fs::remove_file(&path).map_err(|source| Error::from_io(&path, source))?;
+        let kept_bytes = metadata.len().min(SPARE_BYTES_MIN / 4);
+        let shortened = OpenOptions::new().write(true).open(&path).and_then(|file| file.set_len(kept_bytes));
+        shortened.map_err(|source| Error::from_io(&path, source))?;
     }
     Ok(())
 }
