@@ -256,9 +256,14 @@ impl<P: Platform> Connection<P> {
         }
         let (replica, wall_ms) = (Rc::clone(&self.replica), self.io.node.membership.time_ms());
         let mut reading = Reading::new(&replica.shard, wall_ms, self.session.next_seed(), self.exchange.confirmed);
+        let mut fetched_until = 0;
         let next = loop {
             if self.exchange.reply.len() >= self.flush_bytes {
                 break Next::Flush;
+            }
+            if self.consumed >= fetched_until {
+                let (database, rest) = (usize::from(self.session.database()), &self.input[self.consumed..]);
+                fetched_until = self.consumed + reading.fetch_ahead(database, rest);
             }
             let consumed = match self.decode() {
                 Ok(consumed) => consumed,

@@ -1,11 +1,17 @@
 //! How a connection's commands read the data of its shard: under one lock for many commands, and only if this replica may
 //! answer.
 
+use keyspace::{FETCHED_MAX, Spot};
 use parking_lot::RwLockReadGuard;
+use resp::{ArgumentRanges, parse_stored};
 use shard::{Data, Shard, Standing};
 
 /// The shard's lock is released after this many reads of a pipeline.
 const READS_PER_LOCK: u32 = 64;
+/// Fewer keys are usually in the processor's cache.
+const FAR_KEYS_MIN: usize = 50_000;
+/// Keys are fetched for no more than this much of a pipeline at a time.
+const LOOK_BYTES_MAX: usize = 4 << 10;
 
 /// Access to the shard's data, until the connection has to await something.
 pub(crate) struct Reading<'a> {
@@ -69,6 +75,27 @@ impl<'a> Reading<'a> {
             self.guard = self.shard.glance();
         }
         self.guard.is_none()
+    }
+
+    /// After a read: loads the keys of the next commands of a pipeline into the processor's cache (see `Keyspace::fetch`). `input`
+    /// begins with the next command. Returns up to which of its bytes that need not be done again.
+    pub(crate) fn fetch_ahead(&self, database: usize, input: &[u8]) -> usize {
+        let Some(data) = self.guard.as_ref().filter(|_| !input.is_empty()) else { return 0 };
+        if data.key_count(database) < FAR_KEYS_MIN {
+            return input.len();
+        }
+        let near = &input[..input.len().min(LOOK_BYTES_MAX)];
+        let (mut spots, mut ranges) = ([Spot::NOWHERE; FETCHED_MAX], ArgumentRanges::default());
+        let (mut count, mut at) = (0, 0);
+        while count < FETCHED_MAX
+            && let Ok(arguments) = parse_stored(&near[at..], &mut ranges)
+        {
+            // For most commands that is the key.
+            spots[count] = data.spot(database, arguments.get(1).unwrap_or_default());
+            (count, at) = (count + 1, at + arguments.raw().len());
+        }
+        data.fetch(&spots[..count]);
+        if count == 0 { near.len() } else { at }
     }
 
     /// Releases the lock, so that apply can write.
