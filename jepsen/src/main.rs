@@ -8,12 +8,12 @@
 
 #![expect(clippy::print_stdout, reason = "a command line talks on standard output")]
 
+mod check;
 mod client;
 mod clock;
 mod cluster;
 mod fault;
 mod history;
-mod linear;
 mod network;
 mod options;
 mod plan;

@@ -17,10 +17,10 @@ use std::time::Duration;
 use redis::cmd;
 
 use super::{Checked, Workload};
+use crate::check::linear::{self, Entry, Verdict};
 use crate::client::Client;
 use crate::cluster::TAGS;
 use crate::history::{Operation, Outcome, micros};
-use crate::linear::{self, Entry, Verdict};
 
 /// How long a key is written.
 const KEY_LASTS: Duration = Duration::from_secs(4);
