@@ -7,26 +7,29 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use redis::{Cmd, Connection, RedisError, Value};
+use redis::Connection;
 
 use crate::clock::Clock;
 use crate::history::{Operation, Outcome};
 use crate::random::Random;
+use crate::view::{Role, View, slot_of};
+use crate::wire;
 
-/// How long a client waits for a connection.
-const CONNECT_LIMIT: Duration = Duration::from_millis(500);
-/// How long it waits for an answer.
-const ANSWER_LIMIT: Duration = Duration::from_millis(1000);
+/// How long a client waits for a reply.
+pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many times it goes to another node for one command.
 const REDIRECTIONS_MAX: usize = 4;
-
-/// The answer that means "it may have happened".
-const UNCERTAIN: &str = "UNCERTAIN";
+/// More than there are clients. The last digits of a value are the number of its client.
+const VALUE_STEP: usize = 100;
+/// How many of its last operations a client looks at in [`Client::last_keys`].
+const REMEMBERED_MAX: usize = 500;
+/// The reason of a command that was not sent.
+const NO_CONNECTION: &str = "no connection";
 
 /// Where a client runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Place {
-    /// On a machine of its own, which is never cut off.
+    /// On a machine of its own.
     Apart,
     /// On the machine of the node with this number, and cut off with it.
     Beside(usize),
@@ -51,24 +54,28 @@ struct Session {
 pub(crate) struct Answer {
     pub(crate) outcome: Outcome,
     /// The node that was asked last.
-    pub(crate) node: SocketAddr,
+    node: SocketAddr,
     /// The number of the connection on which the answer came.
-    pub(crate) session: u64,
+    session: u64,
 }
 
 /// See the head of the module.
 pub(crate) struct Client {
-    number: usize,
-    place: Place,
-    clock: Clock,
-    /// All nodes; those of another place may be unreachable.
-    nodes: Vec<SocketAddr>,
-    sessions: BTreeMap<SocketAddr, Session>,
-    /// Who served a key last.
-    routes: BTreeMap<String, SocketAddr>,
-    sessions_opened: u64,
-    values_made: u64,
+    /// The workload of its present turn.
+    pub(crate) workload: &'static str,
     pub(crate) random: Random,
+    pub(crate) number: usize,
+    pub(crate) place: Place,
+    pub(crate) reply_timeout: Duration,
+    clock: Clock,
+    /// All nodes; some may be unreachable.
+    nodes: Vec<SocketAddr>,
+    /// Connections for reads from replicas are separate, so that no other read gets an old value.
+    sessions: BTreeMap<(SocketAddr, Role), Session>,
+    /// Who served a slot last.
+    routes: BTreeMap<(u16, Role), SocketAddr>,
+    sessions_opened: u64,
+    values_made: usize,
     operations: Vec<Operation>,
 }
 
@@ -76,22 +83,19 @@ impl Client {
     /// A client without connections.
     pub(crate) fn new(number: usize, place: Place, clock: Clock, nodes: Vec<SocketAddr>, random: Random) -> Self {
         Self {
+            workload: "",
+            random,
             number,
             place,
+            reply_timeout: REPLY_TIMEOUT,
             clock,
             nodes,
             sessions: BTreeMap::new(),
             routes: BTreeMap::new(),
             sessions_opened: 0,
             values_made: 0,
-            random,
             operations: Vec::new(),
         }
-    }
-
-    /// Where it runs.
-    pub(crate) fn place(&self) -> Place {
-        self.place
     }
 
     /// The time since the run began.
@@ -99,14 +103,24 @@ impl Client {
         self.clock.now()
     }
 
-    /// A value that no other call of this run returns.
-    pub(crate) fn unique_value(&mut self) -> String {
-        self.values_made += 1;
-        format!("{}.{}", self.number, self.values_made)
+    /// Does nothing for a while.
+    pub(crate) fn wait(&self, time: Duration) {
+        self.clock.wait_until(self.now() + time);
     }
 
-    /// Sends a command for `key` and records it. `shown` is the command in the history, without the key.
-    pub(crate) fn run(&mut self, key: &str, shown: &[&str], command: &Cmd) -> Answer {
+    /// A positive number that no other call of this run returns.
+    pub(crate) fn unique_value(&mut self) -> String {
+        self.values_made += 1;
+        (self.values_made * VALUE_STEP + self.number).to_string()
+    }
+
+    /// Sends a command and records it. The key goes behind the first word.
+    pub(crate) fn run(&mut self, key: &str, words: &[&str]) -> Answer {
+        self.run_as(key, words, &[&[words[0], key], &words[1..]].concat())
+    }
+
+    /// Sends a command for `key` as it is, and records it as `shown`.
+    pub(crate) fn run_as(&mut self, key: &str, shown: &[&str], command: &[&str]) -> Answer {
         let sent = self.now();
         let answer = self.ask(key, command);
         self.record(key, shown, sent, &answer);
@@ -116,6 +130,7 @@ impl Client {
     /// Adds an operation to the history that was sent at `sent` and has ended now.
     pub(crate) fn record(&mut self, key: &str, shown: &[&str], sent: Duration, answer: &Answer) {
         self.operations.push(Operation {
+            workload: self.workload,
             key: key.to_owned(),
             client: self.number,
             place: self.place.to_string(),
@@ -127,130 +142,134 @@ impl Client {
         });
     }
 
+    /// The keys of its last operations that have this name and belong to its present workload.
+    pub(crate) fn last_keys(&self, name: &str, count: usize) -> Vec<String> {
+        let last = self.operations.iter().rev().take(REMEMBERED_MAX);
+        let named = last.filter(|operation| operation.workload == self.workload && operation.is(name));
+        named.take(count).map(|operation| operation.key.clone()).collect()
+    }
+
     /// What it did.
     pub(crate) fn into_operations(self) -> Vec<Operation> {
         self.operations
     }
 
-    /// Sends a command for `key` to the node that serves it, without a record.
-    pub(crate) fn ask(&mut self, key: &str, command: &Cmd) -> Answer {
-        let mut node = self.routes.get(key).copied().unwrap_or_else(|| self.first_node());
-        let mut answer = None;
-        for _ in 0..=REDIRECTIONS_MAX {
-            let (outcome, session) = self.ask_node(node, command);
-            let moved_to = match &outcome {
-                Outcome::Refused(text) => text.strip_prefix("MOVED ").and_then(|to| to.parse().ok()),
-                Outcome::Reply(_) | Outcome::Unknown(_) => None,
-            };
-            answer = Some(Answer { outcome, node, session });
-            let Some(next) = moved_to else { break };
-            node = next;
-        }
-        let answer = answer.expect("it asked at least once");
+    /// Sends a command for `key` to the master that serves it, without a record.
+    pub(crate) fn ask(&mut self, key: &str, command: &[&str]) -> Answer {
+        self.route(key, |client, node| client.ask_node(node, Role::Master, command))
+    }
+
+    /// Sends a command for `key` to a replica, without a record. `None`: the client has found no replica.
+    pub(crate) fn ask_replica(&mut self, key: &str, command: &[&str]) -> Option<Answer> {
+        let slot = slot_of(key);
+        // Now and then it looks again, because the replica may have become the master.
+        let known = self.routes.remove(&(slot, Role::Replica)).filter(|_| self.random.below(4) > 0);
+        let node = known.or_else(|| {
+            let shown = self.ask(key, &["CLUSTER", "NODES"]);
+            Some(View::read(shown.outcome.reply()?.as_str()?).find(Role::Replica, slot)?.address)
+        })?;
+        let answer = self.ask_node(node, Role::Replica, command);
         if answer.is_reply() {
-            self.routes.insert(key.to_owned(), node);
-        } else {
-            self.routes.remove(key);
+            self.routes.insert((slot, Role::Replica), node);
+        }
+        Some(answer)
+    }
+
+    /// Runs commands as a transaction on the master that serves `key`. The answer is that of EXEC.
+    pub(crate) fn exec(&mut self, key: &str, commands: &[Vec<&str>]) -> Answer {
+        self.route(key, |client, node| client.exec_on(node, commands))
+    }
+
+    /// Runs commands as a transaction on the connection that brought `before`, which is the one that watches. Nil means
+    /// that a watched key had changed.
+    pub(crate) fn exec_watched(&mut self, before: &Answer, commands: &[Vec<&str>]) -> Answer {
+        let session = self.sessions.get(&(before.node, Role::Master));
+        assert!(session.is_some_and(|session| session.number == before.session), "the connection is still open");
+        self.exec_on(before.node, commands)
+    }
+
+    /// Closes the connection that brought this answer, so that it watches nothing in later turns.
+    pub(crate) fn close(&mut self, answer: &Answer) {
+        self.sessions.remove(&(answer.node, Role::Master));
+    }
+
+    fn exec_on(&mut self, node: SocketAddr, commands: &[Vec<&str>]) -> Answer {
+        for command in std::iter::once(&vec!["MULTI"]).chain(commands) {
+            let answer = self.ask_node(node, Role::Master, command);
+            if let Outcome::Refused(why) | Outcome::Unknown(why) = &answer.outcome {
+                // Without EXEC nothing of it happens, and the server forgets it with the connection.
+                self.close(&answer);
+                return Answer { outcome: Outcome::Refused(why.clone()), ..answer };
+            }
+        }
+        let answer = self.ask_node(node, Role::Master, &["EXEC"]);
+        if !answer.is_reply() {
+            self.close(&answer);
         }
         answer
     }
 
-    /// Runs commands as a transaction on the connection that brought `before`, and only there, because that one
-    /// watches. The answer is that of EXEC: nil means that a watched key had changed.
-    pub(crate) fn exec(&mut self, before: &Answer, commands: &[Cmd]) -> Answer {
-        let (multi, exec) = (redis::cmd("MULTI"), redis::cmd("EXEC"));
-        let answer = |outcome| Answer { outcome, node: before.node, session: before.session };
-        for command in std::iter::once(&multi).chain(commands) {
-            if !self.has_session(before) {
-                return answer(Outcome::Refused("not sent: the connection is another one".to_owned()));
-            }
-            let (Outcome::Refused(why) | Outcome::Unknown(why)) = self.ask_node(before.node, command).0 else {
-                continue;
-            };
-            // Without EXEC nothing of it happens, and the server forgets it with the connection.
-            self.sessions.remove(&before.node);
-            return answer(Outcome::Refused(format!("not queued: {why}")));
+    /// Calls `send` with the node that served the slot last, and again with the next one if nothing has happened there.
+    fn route(&mut self, key: &str, send: impl Fn(&mut Self, SocketAddr) -> Answer) -> Answer {
+        let route = (slot_of(key), Role::Master);
+        let first = self.routes.remove(&route).unwrap_or_else(|| self.any_node());
+        let mut answer = send(self, first);
+        for _ in 0..REDIRECTIONS_MAX {
+            let Outcome::Refused(why) = &answer.outcome else { break };
+            let moved_to = why.strip_prefix("MOVED: ").and_then(|to| to.rsplit(' ').next()?.parse().ok());
+            let is_down = why.starts_with(NO_CONNECTION) && why.contains("refused");
+            let Some(next) = moved_to.or_else(|| is_down.then(|| self.any_node())) else { break };
+            answer = send(self, next);
         }
-        answer(self.ask_node(before.node, &exec).0)
-    }
-
-    /// Whether the connection that brought this answer is still the one to its node.
-    pub(crate) fn has_session(&self, answer: &Answer) -> bool {
-        self.sessions.get(&answer.node).is_some_and(|session| session.number == answer.session)
+        if answer.is_reply() {
+            self.routes.insert(route, answer.node);
+        }
+        answer
     }
 
     /// A node to ask if it is not known who serves a key. A client that shares a machine with a node prefers that one.
-    fn first_node(&mut self) -> SocketAddr {
+    fn any_node(&mut self) -> SocketAddr {
         match self.place {
             Place::Beside(node) if self.random.below(2) == 0 => self.nodes[node],
             _ => *self.random.choose(&self.nodes),
         }
     }
 
-    /// Sends a command to one node. Returns the number of the connection too.
-    fn ask_node(&mut self, node: SocketAddr, command: &Cmd) -> (Outcome, u64) {
-        let mut session = match self.sessions.remove(&node) {
-            Some(session) => session,
-            None => match connect(node) {
-                Ok(connection) => {
-                    self.sessions_opened += 1;
-                    Session { number: self.sessions_opened, connection }
-                }
-                // No command was sent.
-                Err(error) => return (Outcome::Refused(format!("no connection: {error}")), 0),
-            },
+    fn ask_node(&mut self, node: SocketAddr, role: Role, command: &[&str]) -> Answer {
+        let mut session = match self.sessions.remove(&(node, role)).map_or_else(|| self.open(node, role), Ok) {
+            Ok(session) => session,
+            Err(why) => {
+                return Answer { outcome: Outcome::Refused(format!("{NO_CONNECTION}: {why}")), node, session: 0 };
+            }
         };
-        let number = session.number;
-        let (outcome, is_usable) = match command.query(&mut session.connection) {
-            Ok(value) => (Outcome::Reply(text_of(&value)), true),
-            Err(error) => outcome_of(&error),
-        };
+        let (outcome, is_usable) = wire::send(&mut session.connection, command);
+        let answer = Answer { outcome, node, session: session.number };
         if is_usable {
-            self.sessions.insert(node, session);
+            self.sessions.insert((node, role), session);
         }
-        (outcome, number)
+        answer
+    }
+
+    fn open(&mut self, node: SocketAddr, role: Role) -> Result<Session, String> {
+        let mut connection = wire::connect(node, self.reply_timeout).map_err(|error| error.to_string())?;
+        if role == Role::Replica
+            && let (Outcome::Refused(why) | Outcome::Unknown(why), _) = wire::send(&mut connection, &["READONLY"])
+        {
+            return Err(why);
+        }
+        self.sessions_opened += 1;
+        Ok(Session { number: self.sessions_opened, connection })
     }
 }
 
 impl Answer {
     /// Whether the server answered without an error.
     pub(crate) fn is_reply(&self) -> bool {
-        matches!(self.outcome, Outcome::Reply(_))
+        self.outcome.reply().is_some()
     }
-}
 
-/// Opens a connection whose answers must come in time.
-pub(crate) fn connect(node: SocketAddr) -> Result<Connection, RedisError> {
-    let connection = redis::Client::open(format!("redis://{node}/"))?.get_connection_with_timeout(CONNECT_LIMIT)?;
-    connection.set_read_timeout(Some(ANSWER_LIMIT))?;
-    connection.set_write_timeout(Some(ANSWER_LIMIT))?;
-    Ok(connection)
-}
-
-/// What an error means for the command, and whether the connection can be used further.
-fn outcome_of(error: &RedisError) -> (Outcome, bool) {
-    if let Some((to, _)) = error.redirect_node()
-        && error.code() == Some("MOVED")
-    {
-        return (Outcome::Refused(format!("MOVED {to}")), true);
-    }
-    let Some(code) = error.code() else {
-        let text =
-            if error.is_timeout() { "no answer in time".to_owned() } else { format!("connection lost: {error}") };
-        return (Outcome::Unknown(text), false);
-    };
-    let text = format!("{code}: {}", error.detail().unwrap_or_default());
-    if code == UNCERTAIN { (Outcome::Unknown(text), true) } else { (Outcome::Refused(text), true) }
-}
-
-/// The text of a reply; `None` is nil.
-fn text_of(value: &Value) -> Option<String> {
-    match value {
-        Value::Nil => None,
-        Value::Okay => Some("OK".to_owned()),
-        Value::Int(number) => Some(number.to_string()),
-        Value::BulkString(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),
-        Value::SimpleString(text) => Some(text.clone()),
-        other => Some(format!("{other:?}")),
+    /// Whether both are replies on the same connection.
+    pub(crate) fn follows(&self, earlier: &Self) -> bool {
+        self.is_reply() && earlier.is_reply() && self.session == earlier.session
     }
 }

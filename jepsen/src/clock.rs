@@ -1,6 +1,8 @@
-//! The clock of a run: monotonic time since the run began, which all clients share.
+//! The clock of a run: monotonic time since the run began, which all clients share. Waits end early after Ctrl-C.
 
 use std::time::{Duration, Instant};
+
+use crate::interrupt;
 
 /// How often a condition is checked.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -24,31 +26,34 @@ impl Clock {
 
     /// Returns at `time`, or at once if that has passed.
     pub(crate) fn wait_until(self, time: Duration) {
-        pause(time.saturating_sub(self.now()));
-    }
-
-    /// Waits until `is_met` returns true. Returns false after `limit`.
-    pub(crate) fn wait_for(self, limit: Duration, mut is_met: impl FnMut() -> bool) -> bool {
-        let end = self.now() + limit;
-        loop {
-            if is_met() {
-                return true;
-            }
-            if self.now() >= end {
-                return false;
-            }
-            pause(LOOK_EVERY);
+        while self.now() < time && !interrupt::has_come() {
+            pause(time.saturating_sub(self.now()).min(LOOK_EVERY));
         }
     }
 }
 
+/// Waits until `is_met` returns true. Returns false after `timeout`.
+pub(crate) fn wait_for(timeout: Duration, mut is_met: impl FnMut() -> bool) -> bool {
+    let clock = Clock::start();
+    loop {
+        if is_met() {
+            return true;
+        }
+        if clock.now() >= timeout || interrupt::has_come() {
+            return false;
+        }
+        pause(LOOK_EVERY);
+    }
+}
+
+/// Does nothing for a while, also after Ctrl-C.
 #[expect(clippy::disallowed_methods, reason = "clients keep a rate and faults last a while")]
-fn pause(time: Duration) {
+pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);
 }
 
-/// Seconds since 1970, which name a run.
-#[expect(clippy::disallowed_methods, reason = "names a directory and seeds a run that has no seed")]
-pub(crate) fn unix_seconds() -> u64 {
-    std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
+/// The time of the machine's wall clock, since 1970.
+#[expect(clippy::disallowed_methods, reason = "names and seeds a run, and shows by how much a node's clock is wrong")]
+pub(crate) fn wall() -> Duration {
+    std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }

@@ -1,10 +1,11 @@
 //! Runs a cluster of real processes under faults, with real clients, and checks what these saw.
 //!
 //! ```text
-//! options -> plan -> network -> cluster -> run: clients and faults -> history -> check -> report
+//! options -> network -> plan -> cluster -> run: clients and faults -> history -> check -> report
 //! ```
 //!
-//! The program starts itself once more in namespaces of its own (`network.rs`). README.md says how to use and extend it.
+//! The program starts itself once more in namespaces of its own (`network/namespaces.rs`). README.md says how to use and
+//! extend it.
 
 #![expect(clippy::print_stdout, reason = "a command line talks on standard output")]
 
@@ -12,139 +13,185 @@ mod check;
 mod client;
 mod clock;
 mod cluster;
+mod edn;
 mod fault;
 mod history;
+mod interrupt;
 mod network;
 mod options;
 mod plan;
 mod problem;
+mod programs;
 mod random;
 mod report;
+mod rounds;
 mod run;
+mod summary;
+mod view;
+mod wire;
 mod workload;
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clock::Clock;
-use cluster::{Cluster, NODES, Software};
-use network::Network;
-use options::{Options, USAGE};
+use cluster::{Cluster, Software};
+use fault::Fault;
+use network::containers::Containers;
+use network::namespaces::{self, Namespaces};
+use network::{HOSTS, Network};
+use options::Options;
 use plan::Plan;
 use problem::{Outcome, Problem};
+use report::{LeftOut, Report};
+use run::Run;
 
-/// The exit codes, which [`USAGE`] explains.
+/// The exit codes, which `--help` explains.
 const RIGHT: u8 = 0;
 const WRONG: u8 = 1;
 const NOT_RUN: u8 = 2;
 
+/// How many runs may begin in one second with the same `--out`.
+const RUNS_AT_ONCE_MAX: usize = 1000;
+
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     if arguments.iter().any(|word| word == "--help" || word == "-h") {
-        println!("{USAGE}");
+        println!("{}", options::usage());
         return ExitCode::from(RIGHT);
     }
-    match start(&arguments) {
-        Ok(code) => ExitCode::from(code),
-        Err(Problem(why)) => {
-            eprintln!("jepsen: {why}");
-            ExitCode::from(NOT_RUN)
-        }
-    }
+    let code = match arguments.iter().position(|word| word == "--sum") {
+        Some(at) => summary::sum(&arguments[at + 1..]).map(|total| println!("{total:#}")).map(|()| RIGHT),
+        None => start(&arguments),
+    };
+    ExitCode::from(code.unwrap_or_else(|Problem(why)| {
+        eprintln!("jepsen: {why}");
+        NOT_RUN
+    }))
 }
 
 /// Checks everything that needs no cluster, and then goes on in namespaces if there are any.
 fn start(arguments: &[String]) -> Outcome<u8> {
+    interrupt::catch()?;
     let options = Options::read(arguments)?;
     let program = program(&options)?;
     let plan = options.plan.as_deref().map(read_plan).transpose()?;
-    if !options.is_inside && !options.is_loopback {
-        if let Some(status) = network::run_inside(arguments)? {
-            return status.code().and_then(|code| u8::try_from(code).ok()).ok_or_else(|| Problem(status.to_string()));
-        }
-        println!("no namespaces here (that takes root or user namespaces, and ip of iproute2): no node is cut off");
+    let network = if options.is_inside {
+        interrupt::catch_end_of_input();
+        Network::Namespaces(Namespaces::new()?)
+    } else if let Some(image) = &options.image {
+        Network::Containers(Containers::new(image)?)
+    } else if options.is_loopback {
+        Network::loopback(options.port)?
+    } else if let Some(status) = namespaces::run_inside(arguments)? {
+        return status.code().and_then(|code| u8::try_from(code).ok()).ok_or_else(|| Problem(status.to_string()));
+    } else {
+        println!("no namespaces here (that takes root or user namespaces, and ip of iproute2): all nodes on 127.0.0.1");
+        Network::loopback(options.port)?
+    };
+    let directory = new_directory(&options)?;
+    let cluster = Cluster::new(network, options.software, program, directory.clone(), options.timeout);
+    let code = carry_out(&options, plan, cluster);
+    if code != Ok(WRONG) {
+        // They are missing if the run did not get that far. The directory of the run goes only if it is empty.
+        let data = (0..HOSTS).map(|node| format!("node-{node}")).chain(["tls".to_owned(), "clocks".to_owned()]);
+        data.for_each(|name| drop(std::fs::remove_dir_all(directory.join(name))));
+        drop(std::fs::remove_dir(&directory));
     }
-    let network = if options.is_inside { Network::apart(NODES)? } else { Network::loopback(NODES, options.port)? };
-    let plan = plan.map_or_else(|| new_plan(&options, network.is_apart()), Ok)?;
-    if !network.is_apart() && plan.faults.iter().any(|planned| planned.fault.needs_network()) {
-        return Err(Problem("the plan cuts nodes off, which takes namespaces".to_owned()));
-    }
-    carry_out(&options, program, &plan, network)
+    code
 }
 
-/// Starts the cluster, runs the plan, checks and reports.
-fn carry_out(options: &Options, program: PathBuf, plan: &Plan, network: Network) -> Outcome<u8> {
-    let name = if options.software == Software::Redis { "redis" } else { "cairn" };
-    let directory = options.out.join(format!("{name}-{}-{}", clock::unix_seconds(), std::process::id()));
-    std::fs::create_dir_all(&directory).map_err(|error| Problem::at(&directory, &error))?;
-    let directory = std::path::absolute(&directory).map_err(|error| Problem::at(&directory, &error))?;
-    write(&directory.join("plan.json"), &plan.to_json())?;
-    println!("{} with seed {} for {} s: {}", program.display(), plan.seed, plan.seconds, directory.display());
+/// Makes the plan unless there is one, runs it, checks and reports.
+fn carry_out(options: &Options, plan: Option<Plan>, mut cluster: Cluster) -> Outcome<u8> {
+    let wanted = plan.as_ref().map(Plan::kinds).or_else(|| options.faults.clone());
+    let (faults, left_out) = possible_faults(wanted, &cluster)?;
+    let plan = plan.unwrap_or_else(|| {
+        // Runs that start side by side get different seeds.
+        let seed = options.seed.unwrap_or_else(|| clock::wall().subsec_nanos().into());
+        let Options { seconds, clients, rate, .. } = *options;
+        Plan { seed, seconds, workloads: options.workloads.clone(), clients, rate, faults: Vec::new() }
+            .with_faults(&faults)
+    });
+    let (directory, plan_file) = (cluster.directory.clone(), cluster.directory.join("plan.json"));
+    programs::write(&plan_file, &plan.to_json())?;
+    println!("{} with seed {} for {} s: {}", cluster.program.display(), plan.seed, plan.seconds, directory.display());
+    left_out.iter().for_each(|(name, why)| println!("left out: {name}: {why}"));
 
-    let mut cluster = Cluster::start(network, options.software, program, directory.clone(), Clock::start())?;
-    let clock = Clock::start();
-    let run = run::run(plan, &mut cluster, clock, |line| println!("{line}"))?;
+    let run = run_and_restore(&plan, &mut cluster);
     drop(cluster);
-
-    let lines: Vec<String> = run.history.iter().map(|operation| format!("{}\n", operation.to_json())).collect();
-    write(&directory.join("history.jsonl"), &lines.concat())?;
-    let checked = plan.workload.check(&run.history);
-    let report = report::report(plan, &run, &checked);
-    println!("{}", report.text);
-    write(&directory.join("report.txt"), &format!("{}\n", report.text))?;
-    if report.is_right {
-        cluster::remove_data(&directory);
-        return Ok(RIGHT);
+    if interrupt::has_come() {
+        return Err(Problem("interrupted; the nodes have ended, and their data is removed".to_owned()));
     }
-    println!("history, plan, logs and data: {}", directory.display());
-    println!("to repeat the plan: --plan {}", directory.join("plan.json").display());
-    Ok(WRONG)
+    let run = run?;
+    let plan_option = ["--plan".to_owned(), options::quoted(&plan_file.to_string_lossy())];
+    let command = format!("cargo xtask jepsen {}", [&options.target[..], &plan_option].concat().join(" "));
+    let report = Report::new(&plan, &run, &left_out, command);
+    println!("{}\npage        {}", report.write(&directory)?, directory.join("report.html").display());
+    Ok(if report.is_right() { RIGHT } else { WRONG })
 }
 
-/// The server to start, which exists.
+/// The faults that can be made, and the others with the reason. It is an error if one that is `wanted` cannot be made.
+fn possible_faults(
+    wanted: Option<Vec<&'static dyn Fault>>,
+    cluster: &Cluster,
+) -> Outcome<(Vec<&'static dyn Fault>, Vec<LeftOut>)> {
+    let (mut possible, mut left_out, is_wanted) = (Vec::new(), Vec::new(), wanted.is_some());
+    for fault in wanted.unwrap_or_else(|| fault::ALL.to_vec()) {
+        match fault.check(cluster) {
+            Ok(()) => possible.push(fault),
+            Err(Problem(why)) if is_wanted => {
+                return Err(Problem(format!("the fault `{}` cannot be made here: {why}", fault.name())));
+            }
+            Err(Problem(why)) => left_out.push((fault.name(), why)),
+        }
+    }
+    Ok((possible, left_out))
+}
+
+fn run_and_restore(plan: &Plan, cluster: &mut Cluster) -> Outcome<Run> {
+    let kinds = plan.kinds();
+    kinds.iter().try_for_each(|fault| fault.prepare(cluster))?;
+    let run = cluster.start().and_then(|()| run::run(plan, cluster));
+    cluster.kill_all();
+    // The history is worth more than what could not be restored, which vanishes with the namespaces.
+    if let Err(Problem(why)) = kinds.iter().try_for_each(|fault| fault.restore(cluster)) {
+        eprintln!("jepsen: {why}");
+    }
+    run
+}
+
+/// The server to start, which exists, or the name of its image.
 fn program(options: &Options) -> Outcome<PathBuf> {
-    let path = match (&options.program, options.software) {
-        (Some(path), _) => std::path::absolute(path).map_err(|error| Problem::at(path, &error))?,
-        (None, Software::Cairn) => {
+    programs::find("redis-cli", "redis-tools")?;
+    let path = match (&options.image, &options.program, options.software) {
+        (Some(image), ..) => return Ok(image.into()),
+        (None, Some(path), _) => std::path::absolute(path).map_err(|error| Problem::at(path, &error))?,
+        (None, None, Software::Cairn) => {
             let own = std::env::current_exe().map_err(|error| Problem::with("this program", &error))?;
             own.with_file_name("cairn-server")
         }
-        (None, Software::Redis) => on_path("redis-server").ok_or_else(|| missing("redis-server", "redis-server"))?,
+        (None, None, Software::Redis) => programs::find("redis-server", "redis-server")?,
     };
-    if !path.is_file() {
-        return Err(Problem(format!("{}: there is no such server", path.display())));
+    if path.is_file() { Ok(path) } else { Err(Problem::at(&path, &"there is no such server")) }
+}
+
+/// Makes the directory of this run.
+fn new_directory(options: &Options) -> Outcome<PathBuf> {
+    let problem = |error: std::io::Error| Problem::at(&options.out, &error);
+    let out = std::path::absolute(&options.out).map_err(problem)?;
+    std::fs::create_dir_all(&out).map_err(problem)?;
+    let name = if options.software == Software::Redis { "redis" } else { "cairn" };
+    for number in 1..=RUNS_AT_ONCE_MAX {
+        let directory = out.join(format!("{name}-{}-{number}", clock::wall().as_secs()));
+        match std::fs::create_dir(&directory) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+            made => return made.map(|()| directory).map_err(problem),
+        }
     }
-    on_path("redis-cli").ok_or_else(|| missing("redis-cli", "redis-tools"))?;
-    Ok(path)
-}
-
-fn missing(program: &str, package: &str) -> Problem {
-    Problem(format!("{program} is not installed; it is in Debian's package {package}"))
-}
-
-fn on_path(program: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|directory| directory.join(program)).find(|file| file.is_file())
+    Err(Problem::at(&out, &"too many runs begin there at once"))
 }
 
 fn read_plan(path: &Path) -> Outcome<Plan> {
     let text = std::fs::read_to_string(path).map_err(|error| Problem::at(path, &error))?;
     Plan::from_json(&text).map_err(|Problem(why)| Problem::at(path, &why))
-}
-
-fn new_plan(options: &Options, can_cut: bool) -> Outcome<Plan> {
-    let workload = workload::ALL.iter().find(|workload| workload.name() == options.workload);
-    let plan = Plan {
-        seed: options.seed.unwrap_or_else(clock::unix_seconds),
-        seconds: options.seconds,
-        workload: *workload.ok_or_else(|| Problem(format!("there is no workload `{}`", options.workload)))?,
-        clients: options.clients,
-        rate: options.rate,
-        faults: Vec::new(),
-    };
-    Ok(plan.with_faults(can_cut))
-}
-
-fn write(path: &Path, text: &str) -> Outcome {
-    std::fs::write(path, text).map_err(|error| Problem::at(path, &error))
 }

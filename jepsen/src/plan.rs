@@ -1,31 +1,37 @@
 //! The plan of a run: everything that follows from its seed, and the faults with their times and victims.
 //!
 //! ```text
-//! {"seed": 7, "seconds": 120, "workload": "registers", "clients": 12, "rate": 200,
+//! {"seed": 7, "seconds": 120, "workload": "registers,set", "clients": 24, "rate": 200,
 //!  "faults": [{"at_ms": 4000, "fault": "cut", "role": "master", "tag": "b", "for_ms": 3000}]}
 //! ```
 //!
 //! A victim is named by its role: the master, or a replica, of the slot of a hash tag. So a plan can be repeated
 //! although another node has that role by then. What the nodes and the network make of it differs from run to run.
+//!
+//! Faults that overlap form a *round*. Each of them lies within the one before it, in the order of [`Area`].
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Role, TAGS};
-use crate::fault::{self, Fault};
+use crate::fault::{self, Area, Fault};
 use crate::problem::{Outcome, Problem};
 use crate::random::Random;
+use crate::view::{Role, TAGS};
 use crate::workload::{self, Workload};
 
 /// Before the first fault.
-const QUIET_FIRST_MS: u64 = 3000;
-/// Between the end of a fault and the next one.
-const QUIET_MS: (u64, u64) = (3000, 5000);
+const QUIET_FIRST_MS: u64 = 2000;
+/// Between the end of a round and the next one.
+const QUIET_MS: (u64, u64) = (2000, 4000);
 /// Between the last fault and the end, so that it hits working clients.
 const QUIET_LAST_MS: u64 = 2000;
+/// Between the beginnings of two faults of a round, and between their ends.
+const STAGGER_MS: (u64, u64) = (20, 500);
+/// The most faults of a round.
+const AT_ONCE_MAX: u64 = 3;
 /// Of a hundred faults, how many hit a master.
 const MASTERS: u64 = 75;
 
-/// The most seconds, clients and operations a second. More would overload the check or the machine.
+/// The most seconds, clients and turns a second. More would overload the check or the machine.
 pub(crate) const SECONDS_MAX: u64 = 3600;
 pub(crate) const CLIENTS_MAX: u64 = 60;
 pub(crate) const RATE_MAX: u64 = 2000;
@@ -34,9 +40,9 @@ pub(crate) const RATE_MAX: u64 = 2000;
 pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) seconds: u64,
-    pub(crate) workload: &'static dyn Workload,
+    pub(crate) workloads: Vec<&'static dyn Workload>,
     pub(crate) clients: u64,
-    /// Operations a second of all clients together.
+    /// Turns a second of all clients together.
     pub(crate) rate: u64,
     pub(crate) faults: Vec<Planned>,
 }
@@ -53,31 +59,47 @@ pub(crate) struct Planned {
 }
 
 impl Plan {
-    /// Adds faults that follow from the seed, one after the other.
-    pub(crate) fn with_faults(mut self, can_cut: bool) -> Self {
+    /// Adds rounds of these faults that follow from the seed. Every kind has its turn before one comes again.
+    pub(crate) fn with_faults(mut self, faults: &[&'static dyn Fault]) -> Self {
         let mut random = Random::new(self.seed, u64::MAX);
-        let faults: Vec<&dyn Fault> =
-            fault::ALL.iter().copied().filter(|fault| can_cut || !fault.needs_network()).collect();
-        let mut at_ms = QUIET_FIRST_MS;
+        let (mut at_ms, mut deck) = (QUIET_FIRST_MS, Vec::new());
         loop {
-            let fault = *random.choose(&faults);
-            let (shortest, longest) = fault.lasts_ms();
-            let for_ms = random.between(shortest, longest);
-            if at_ms + for_ms + QUIET_LAST_MS > self.seconds * 1000 {
-                return self;
+            if deck.is_empty() {
+                deck = faults.to_vec();
+                random.shuffle(&mut deck);
             }
-            let role = if random.below(100) < MASTERS { Role::Master } else { Role::Replica };
-            let &(tag, slot) = random.choose(TAGS);
-            self.faults.push(Planned { at_ms, fault, role, tag, slot, for_ms });
-            at_ms += for_ms + random.between(QUIET_MS.0, QUIET_MS.1);
+            let round = new_round(&mut deck, at_ms, &mut random);
+            let end_ms = round.first().map(Planned::end_ms);
+            let Some(end_ms) = end_ms.filter(|end_ms| end_ms + QUIET_LAST_MS <= self.seconds * 1000) else {
+                return self;
+            };
+            self.faults.extend(round);
+            at_ms = end_ms + random.between(QUIET_MS.0, QUIET_MS.1);
         }
+    }
+
+    /// The faults, divided into rounds.
+    pub(crate) fn rounds(&self) -> Vec<&[Planned]> {
+        let (mut rounds, mut rest) = (Vec::new(), &self.faults[..]);
+        while let Some(first) = rest.first() {
+            let within = rest[1..].iter().take_while(|later| later.at_ms < first.end_ms()).count();
+            rounds.extend(rest.split_off(..=within));
+        }
+        rounds
+    }
+
+    /// The kinds of faults that it has, each once.
+    pub(crate) fn kinds(&self) -> Vec<&'static dyn Fault> {
+        let is_planned = |kind: &&dyn Fault| self.faults.iter().any(|planned| planned.fault.name() == kind.name());
+        fault::ALL.iter().copied().filter(is_planned).collect()
     }
 
     /// The content of a plan's file.
     pub(crate) fn to_json(&self) -> String {
         let faults: Vec<Value> = self.faults.iter().map(Planned::to_json).collect();
+        let workloads: Vec<&str> = self.workloads.iter().map(|workload| workload.name()).collect();
         let plan = json!({
-            "seed": self.seed, "seconds": self.seconds, "workload": self.workload.name(), "clients": self.clients,
+            "seed": self.seed, "seconds": self.seconds, "workload": workloads.join(","), "clients": self.clients,
             "rate": self.rate, "faults": faults,
         });
         format!("{plan:#}\n")
@@ -90,20 +112,59 @@ impl Plan {
         let plan = Self {
             seed: number(&plan, "seed", u64::MAX)?,
             seconds: number(&plan, "seconds", SECONDS_MAX)?,
-            workload: *named(workload::ALL, &plan, "workload", |workload| workload.name())?,
+            workloads: workloads(word(&plan, "workload")?)?,
             clients: number(&plan, "clients", CLIENTS_MAX)?.max(1),
             rate: number(&plan, "rate", RATE_MAX)?.max(1),
             faults: faults.iter().map(Planned::from_json).collect::<Outcome<Vec<Planned>>>()?,
         };
-        let follow = plan.faults.windows(2).all(|pair| pair[0].at_ms + pair[0].for_ms <= pair[1].at_ms);
-        if follow { Ok(plan) } else { Err(Problem("its faults overlap".to_owned())) }
+        let wrong = plan.rounds().into_iter().flat_map(|round| round.windows(2)).find(|pair| !pair[0].holds(&pair[1]));
+        if let Some([outer, inner]) = wrong {
+            let (outer, inner, at_ms) = (outer.fault.name(), inner.fault.name(), inner.at_ms);
+            return Err(Problem(format!("its faults overlap: {inner} at {at_ms} ms cannot happen within {outer}")));
+        }
+        Ok(plan)
     }
 }
 
+/// Takes faults of different areas from the deck, and plans them from `at_ms` on.
+fn new_round(deck: &mut Vec<&'static dyn Fault>, mut at_ms: u64, random: &mut Random) -> Vec<Planned> {
+    let mut faults: Vec<&dyn Fault> = Vec::new();
+    for _ in 0..random.between(1, AT_ONCE_MAX) {
+        let go_together = |one: Area, other: Area| one != other && one.min(other) != Area::Alone;
+        let fits = deck.iter().position(|next| faults.iter().all(|taken| go_together(taken.area(), next.area())));
+        faults.extend(fits.map(|at| deck.remove(at)));
+    }
+    faults.sort_by_key(|fault| fault.area());
+    let mut round = Vec::new();
+    let mut of_round = *random.choose(TAGS);
+    for fault in faults {
+        // Half of the faults hit the same shard as the one before.
+        let other = *random.choose(TAGS);
+        of_round = *random.choose(&[of_round, other]);
+        let role = if random.below(100) < MASTERS { Role::Master } else { Role::Replica };
+        let (shortest, longest) = fault.lasts_ms();
+        let (tag, slot) = of_round;
+        round.push(Planned { at_ms, fault, role, tag, slot, for_ms: random.between(shortest, longest) });
+        at_ms += random.between(STAGGER_MS.0, STAGGER_MS.1);
+    }
+    for inner in (1..round.len()).rev() {
+        let end_ms = round[inner].end_ms() + random.between(STAGGER_MS.0, STAGGER_MS.1);
+        let outer = &mut round[inner - 1];
+        outer.for_ms = outer.for_ms.max(end_ms - outer.at_ms);
+    }
+    round
+}
+
 impl Planned {
-    /// The victim for a reader.
-    pub(crate) fn victim(&self) -> String {
-        format!("{} of {{{}}}", self.role.name(), self.tag)
+    /// When it ends.
+    pub(crate) fn end_ms(&self) -> u64 {
+        self.at_ms + self.for_ms
+    }
+
+    /// Whether `inner` may happen while this one lasts.
+    fn holds(&self, inner: &Self) -> bool {
+        let area = self.fault.area();
+        area != Area::Alone && area < inner.fault.area() && self.at_ms <= inner.at_ms && inner.end_ms() <= self.end_ms()
     }
 
     fn to_json(&self) -> Value {
@@ -112,12 +173,11 @@ impl Planned {
     }
 
     fn from_json(value: &Value) -> Outcome<Self> {
-        let &(tag, slot) = named(TAGS, value, "tag", |(tag, _)| tag)?;
-        let role = *named(&[Role::Master, Role::Replica], value, "role", |role| role.name())?;
+        let (tag, slot) = named(TAGS, "tag", word(value, "tag")?, |(tag, _)| tag)?;
         Ok(Self {
             at_ms: number(value, "at_ms", SECONDS_MAX * 1000)?,
-            fault: *named(fault::ALL, value, "fault", |fault| fault.name())?,
-            role,
+            fault: fault(word(value, "fault")?)?,
+            role: named(&[Role::Master, Role::Replica], "role", word(value, "role")?, Role::name)?,
             tag,
             slot,
             for_ms: number(value, "for_ms", SECONDS_MAX * 1000)?,
@@ -125,17 +185,33 @@ impl Planned {
     }
 }
 
+/// The workloads of a list with commas, each once.
+pub(crate) fn workloads(names: &str) -> Outcome<Vec<&'static dyn Workload>> {
+    for name in names.split(',') {
+        named(workload::ALL, "workload", name, Workload::name)?;
+    }
+    Ok(workload::ALL.iter().copied().filter(|workload| names.split(',').any(|name| name == workload.name())).collect())
+}
+
+/// The fault with this name.
+pub(crate) fn fault(name: &str) -> Outcome<&'static dyn Fault> {
+    named(fault::ALL, "fault", name, Fault::name)
+}
+
 fn number(value: &Value, name: &str, most: u64) -> Outcome<u64> {
     let number = value[name].as_u64().filter(|&number| number <= most);
     number.ok_or_else(|| Problem(format!("`{name}` must be a number up to {most}, not {}", value[name])))
 }
 
-/// The row of a table that `value` names.
-fn named<'a, T>(rows: &'a [T], value: &Value, field: &str, name: impl Fn(&T) -> &str) -> Outcome<&'a T> {
-    let found = rows.iter().find(|row| value[field].as_str() == Some(name(row)));
-    found.ok_or_else(|| {
-        let names: Vec<&str> = rows.iter().map(&name).collect();
-        Problem(format!("`{field}` must be one of {}, not {}", names.join(", "), value[field]))
+fn word<'a>(value: &'a Value, name: &str) -> Outcome<&'a str> {
+    value[name].as_str().ok_or_else(|| Problem(format!("`{name}` must be a string, not {}", value[name])))
+}
+
+/// The row of a table that has the name `wanted`.
+fn named<T: Copy>(rows: &[T], what: &str, wanted: &str, name: impl Fn(T) -> &'static str) -> Outcome<T> {
+    rows.iter().copied().find(|&row| name(row) == wanted).ok_or_else(|| {
+        let names: Vec<&str> = rows.iter().copied().map(&name).collect();
+        Problem(format!("there is no {what} `{wanted}`, only {}", names.join(", ")))
     })
 }
 
@@ -143,29 +219,29 @@ fn named<'a, T>(rows: &'a [T], value: &Value, field: &str, name: impl Fn(&T) -> 
 mod tests {
     use super::*;
 
-    fn plan(seed: u64, can_cut: bool) -> Plan {
-        let plan = Plan { seed, seconds: 120, workload: workload::ALL[0], clients: 12, rate: 200, faults: Vec::new() };
-        plan.with_faults(can_cut)
+    fn plan(seed: u64, faults: &[&'static dyn Fault]) -> Plan {
+        let workloads = workload::ALL.to_vec();
+        Plan { seed, seconds: 180, workloads, clients: 12, rate: 200, faults: Vec::new() }.with_faults(faults)
     }
 
     #[test]
     fn a_seed_gives_one_plan_which_its_file_repeats() {
-        let text = plan(7, true).to_json();
-        assert_eq!(text, plan(7, true).to_json());
-        assert_ne!(text, plan(8, true).to_json());
+        let text = plan(7, fault::ALL).to_json();
+        assert_eq!(text, plan(7, fault::ALL).to_json());
+        assert_ne!(text, plan(8, fault::ALL).to_json());
         assert_eq!(Plan::from_json(&text).unwrap().to_json(), text);
     }
 
     #[test]
-    fn faults_follow_each_other_and_end_before_the_run() {
+    fn a_plan_has_every_fault_and_several_at_once_and_ends_before_the_run() {
         for seed in 0..50 {
-            let plan = plan(seed, true);
-            assert!(plan.faults.len() > 10);
-            let ends = plan.faults.iter().map(|fault| fault.at_ms + fault.for_ms);
-            assert!(ends.max().unwrap() + QUIET_LAST_MS <= plan.seconds * 1000);
-            assert!(Plan::from_json(&plan.to_json()).is_ok());
+            let plan = plan(seed, fault::ALL);
+            assert_eq!(plan.kinds().len(), fault::ALL.len());
+            assert!(plan.rounds().iter().any(|round| round.len() > 1));
+            assert!(plan.faults.iter().all(|fault| fault.end_ms() + QUIET_LAST_MS <= plan.seconds * 1000));
+            assert_eq!(Plan::from_json(&plan.to_json()).err(), None);
         }
-        assert!(plan(1, false).faults.iter().all(|planned| !planned.fault.needs_network()));
+        assert!(plan(1, &[]).faults.is_empty());
     }
 
     #[test]
@@ -173,8 +249,11 @@ mod tests {
         let why = |text: &str| Plan::from_json(text).err().unwrap().0;
         assert!(why("x").starts_with("it is not JSON"));
         assert_eq!(why("{}"), "it has no list `faults`");
-        let text = plan(7, true).to_json();
-        assert_eq!(why(&text.replace("registers", "horses")), "`workload` must be one of registers, not \"horses\"");
-        assert_eq!(why(&text.replace("\"for_ms\": ", "\"for_ms\": 60")), "its faults overlap");
+        let text = plan(7, &fault::ALL[..1]).to_json();
+        assert!(
+            why(&text.replace("registers", "horses")).starts_with("there is no workload `horses`, only registers, ")
+        );
+        assert!(why(&text.replace("kill", "flood")).starts_with("there is no fault `flood`, only kill, "));
+        assert!(why(&text.replace("\"for_ms\": ", "\"for_ms\": 60")).starts_with("its faults overlap: kill at "));
     }
 }

@@ -1,140 +1,153 @@
-//! What a run means: the figures, the verdict, and the example that shows what is wrong.
+//! What a run means: the anomalies, the figures and the verdict, and the files that a run leaves.
+
+mod charts;
+mod page;
+mod text;
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
+use std::path::Path;
 use std::time::Duration;
 
-use crate::history::{Operation, Outcome};
+use serde_json::{Value, json};
+
+use crate::check::{Anomaly, Checked, WrongClocks};
+use crate::fault::Area;
+use crate::history::{self, Operation};
 use crate::plan::Plan;
+use crate::problem::Outcome;
+use crate::programs::write;
 use crate::run::Run;
-use crate::workload::Checked;
+use crate::{edn, summary};
 
-/// Between two faults at least this share of the planned operations must be acknowledged. A busy machine reaches more.
-const ACKNOWLEDGED_PERCENT: u64 = 10;
+const OUTCOMES: [&str; 3] = ["acknowledged", "refused", "unknown"];
+/// A workload that has tried this many operations must have had one acknowledged.
+const TRIES_MIN: usize = 100;
+/// A fault is shown with the anomalies that begin up to this long after it.
+const AFTERMATH: Duration = Duration::from_secs(2);
+const FAULTS_SHOWN_MAX: usize = 6;
 
-/// The text for the user, and whether all is well.
-pub(crate) struct Report {
-    pub(crate) text: String,
-    pub(crate) is_right: bool,
+/// A fault that cannot be made here, and the reason.
+pub(crate) type LeftOut = (&'static str, String);
+
+/// A run with the results of its checks.
+pub(crate) struct Report<'a> {
+    plan: &'a Plan,
+    run: &'a Run,
+    left_out: &'a [LeftOut],
+    /// The command that repeats the run.
+    command: String,
+    checked: Checked,
 }
 
-/// Writes the report of a run.
-pub(crate) fn report(plan: &Plan, run: &Run, checked: &Checked) -> Report {
-    let mut text = operations(&run.history);
-    let quiet = quiet_times(plan, run);
-    text.push_str(&faults(run, &quiet));
-    let mut wrong = Vec::new();
-    if !checked.wrong.is_empty() {
-        wrong.push(format!("not linearizable: {} of {} keys", checked.wrong.len(), checked.objects));
-    }
-    if !checked.undecided.is_empty() {
-        wrong.push(format!("unknown, the check gave up on {} keys", checked.undecided.len()));
-    }
-    if let Some(why) = &run.broken {
-        wrong.push(format!("the cluster did not recover: {why}"));
-    }
-    let idle = quiet.iter().filter(|quiet| quiet.acknowledged < quiet.wanted).count();
-    if idle > 0 {
-        wrong.push(format!("too little was acknowledged in {idle} of {} times without a fault", quiet.len()));
-    }
-    for line in checked.wrong.iter().chain(&checked.undecided) {
-        let _ = writeln!(text, "  {line}");
-    }
-    if !checked.example.is_empty() {
-        text.push_str(&example(&checked.example, run));
-    }
-    let verdict =
-        if wrong.is_empty() { format!("linearizable: all {} keys", checked.objects) } else { wrong.join("; ") };
-    let _ = write!(text, "verdict     {verdict}");
-    Report { text, is_right: wrong.is_empty() }
-}
-
-/// The time between two faults, or before the first or after the last.
-struct Quiet {
-    length: Duration,
-    acknowledged: u64,
-    wanted: u64,
-}
-
-fn quiet_times(plan: &Plan, run: &Run) -> Vec<Quiet> {
-    let start = run.history.first().map_or(Duration::ZERO, |operation| operation.sent);
-    let end = start + Duration::from_secs(plan.seconds);
-    let begins = std::iter::once(start).chain(run.strikes.iter().map(|strike| strike.recovered));
-    let ends = run.strikes.iter().map(|strike| strike.begun).chain([end]);
-    let quiet = begins.zip(ends).filter(|(from, to)| to > from).map(|(from, to)| {
-        let is_in = |operation: &&Operation| operation.is_acknowledged() && (from..to).contains(&operation.done);
-        let length = to - from;
-        let planned = u64::try_from(length.as_millis()).expect("runs are short") * plan.rate / 1000;
-        let acknowledged = run.history.iter().filter(is_in).count() as u64;
-        Quiet { length, acknowledged, wanted: planned * ACKNOWLEDGED_PERCENT / 100 }
-    });
-    quiet.collect()
-}
-
-fn operations(history: &[Operation]) -> String {
-    let mut refused: BTreeMap<&str, usize> = BTreeMap::new();
-    let mut unknown: BTreeMap<&str, usize> = BTreeMap::new();
-    for operation in history {
-        match &operation.outcome {
-            Outcome::Reply(_) => {}
-            Outcome::Refused(text) => *refused.entry(reason(text)).or_default() += 1,
-            Outcome::Unknown(text) => *unknown.entry(reason(text)).or_default() += 1,
+impl<'a> Report<'a> {
+    /// Checks the history of a run.
+    pub(crate) fn new(plan: &'a Plan, run: &'a Run, left_out: &'a [LeftOut], command: String) -> Self {
+        let of_clocks = run.strikes.iter().filter(|strike| strike.fault.area() == Area::Clock);
+        let clocks = WrongClocks(of_clocks.map(|strike| strike.begun..strike.ended).collect());
+        let mut checked = Checked::default();
+        for workload in &plan.workloads {
+            let history = part(run, workload.name());
+            let own = workload.check(&history, &clocks);
+            checked.examples.extend(own.examples);
+            checked.kinds.extend(own.kinds);
+            checked.undecided.extend(own.undecided);
+            // Operations that all fail have no anomalies either.
+            let worked = || history.iter().filter(|operation| operation.sent < run.length);
+            if worked().count() >= TRIES_MIN && !worked().any(|operation| operation.is_acknowledged()) {
+                checked.undecided.push(format!("{}: no operation was acknowledged", workload.name()));
+            }
         }
+        Self { plan, run, left_out, command, checked }
     }
-    let acknowledged = history.iter().filter(|operation| operation.is_acknowledged()).count();
-    let mut text = format!("operations  {}, of which {acknowledged} acknowledged\n", history.len());
-    for (title, reasons) in [("did not happen", refused), ("may have happened", unknown)] {
-        let shown: Vec<String> = reasons.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
-        let _ = writeln!(
-            text,
-            "errors      {} {title}{}{}",
-            reasons.values().sum::<usize>(),
-            if shown.is_empty() { "" } else { ": " },
-            shown.join(", ")
-        );
+
+    /// Whether all is well.
+    pub(crate) fn is_right(&self) -> bool {
+        self.checked.kinds.is_empty() && self.checked.undecided.is_empty() && self.run.broken.is_none()
     }
-    text
+
+    /// Writes all files of the run, and returns the text for the user.
+    pub(crate) fn write(&self, directory: &Path) -> Outcome<String> {
+        let lines: String = self.run.history.iter().map(|operation| format!("{}\n", operation.to_json())).collect();
+        write(&directory.join("history.jsonl"), &lines)?;
+        write(&directory.join("edn/history.edn"), &edn::plain(&self.run.history.iter().collect::<Vec<_>>()))?;
+        for workload in &self.plan.workloads {
+            for (name, text) in workload.edn(&part(self.run, workload.name())) {
+                write(&directory.join("edn").join(name), &text)?;
+            }
+        }
+        let text = text::text(self);
+        write(&directory.join("report.txt"), &format!("{text}\n"))?;
+        write(&directory.join("report.html"), &page::page(self))?;
+        write(&directory.join(summary::FILE), &format!("{:#}\n", self.summary()))?;
+        Ok(text)
+    }
+
+    fn summary(&self) -> Value {
+        let faults = |is_seen| {
+            let strikes = self.run.strikes.iter().filter(|strike| strike.effect.is_seen == is_seen);
+            counts(strikes.map(|strike| strike.fault.name()))
+        };
+        json!({
+            "runs": 1,
+            "runs_failed": u8::from(!self.is_right()),
+            "seconds": self.run.length.as_secs(),
+            "operations": counts(self.run.history.iter().map(|operation| OUTCOMES[outcome(operation)])),
+            "workloads": counts(self.run.history.iter().map(|operation| operation.workload)),
+            "faults": faults(true),
+            "faults_without_effect": faults(false),
+            "faults_left_out": counts(self.left_out.iter().map(|(name, _)| *name)),
+            "anomalies": counts(self.checked.kinds.iter().copied()),
+        })
+    }
+
+    fn verdict(&self) -> String {
+        let mut wrong = Vec::new();
+        if !self.checked.kinds.is_empty() {
+            wrong.push(format!("anomalies: {}", listed(self.checked.kinds.iter().copied())));
+        }
+        wrong.extend(self.checked.undecided.iter().map(|why| format!("undecided: {why}")));
+        wrong.extend(self.run.broken.iter().map(|why| format!("the cluster did not recover: {why}")));
+        if wrong.is_empty() { "no anomalies".to_owned() } else { wrong.join("; ") }
+    }
+
+    /// The numbered operations of an anomaly, and the faults of their time.
+    fn evidence(&self, anomaly: &Anomaly) -> String {
+        let numbered =
+            anomaly.operations.iter().zip(1..).map(|(operation, at)| format!("{at:3} {}\n", operation.shown()));
+        let first = anomaly.operations.iter().map(|operation| operation.sent).min().unwrap_or_default();
+        let last = anomaly.operations.iter().map(|operation| operation.done).max().unwrap_or_default();
+        let strikes =
+            self.run.strikes.iter().filter(|strike| strike.ended + AFTERMATH >= first && strike.begun <= last);
+        let strikes = strikes.take(FAULTS_SHOWN_MAX).map(|strike| {
+            let (begun, ended) = (strike.begun.as_secs_f64(), strike.ended.as_secs_f64());
+            format!("    {begun:9.4} to {ended:9.4} s  {}\n", strike.text)
+        });
+        numbered.chain(strikes).collect()
+    }
 }
 
-/// The part of an error that does not differ from case to case.
-fn reason(text: &str) -> &str {
-    text.split(':').next().unwrap_or_default()
+fn part<'a>(run: &'a Run, workload: &str) -> Vec<&'a Operation> {
+    run.history.iter().filter(|operation| operation.workload == workload).collect()
 }
 
-fn faults(run: &Run, quiet: &[Quiet]) -> String {
-    let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
-    run.strikes.iter().for_each(|strike| *kinds.entry(strike.fault).or_default() += 1);
-    let shown: Vec<String> = kinds.iter().map(|(fault, count)| format!("{count} {fault}")).collect();
-    let mut text = format!("faults      {}", run.strikes.len());
-    if !shown.is_empty() {
-        let _ = write!(text, ": {}", shown.join(", "));
+/// The place of an operation's outcome in [`OUTCOMES`].
+fn outcome(operation: &Operation) -> usize {
+    match operation.outcome {
+        history::Outcome::Reply(_) => 0,
+        history::Outcome::Refused(_) => 1,
+        history::Outcome::Unknown(_) => 2,
     }
-    if run.skipped > 0 {
-        let _ = write!(text, "; no time was left for {}", run.skipped);
-    }
-    let slowest = run.strikes.iter().map(|strike| strike.recovered - strike.ended).max();
-    if let Some(slowest) = slowest {
-        let _ = write!(text, "; whole again at most {:.1} s after one", slowest.as_secs_f64());
-    }
-    text.push('\n');
-    let rate = |quiet: &Quiet| quiet.acknowledged as f64 / quiet.length.as_secs_f64();
-    if let Some(least) = quiet.iter().map(rate).min_by(f64::total_cmp) {
-        let _ = writeln!(text, "without     at least {least:.0} acknowledged a second between faults");
-    }
-    text
 }
 
-/// The example with the faults of its time.
-fn example(operations: &[Operation], run: &Run) -> String {
-    let mut lines: Vec<(Duration, String)> =
-        operations.iter().map(|operation| (operation.sent, operation.shown())).collect();
-    let first = operations.first().map_or(Duration::ZERO, |operation| operation.sent);
-    let last = operations.last().map_or(Duration::ZERO, |operation| operation.sent);
-    for strike in run.strikes.iter().filter(|strike| strike.ended >= first && strike.begun <= last) {
-        lines.push((strike.begun, format!("{:9.4} s  {}", strike.begun.as_secs_f64(), strike.text)));
-        lines.push((strike.ended, format!("{:9.4} s  that has ended", strike.ended.as_secs_f64())));
-    }
-    lines.sort();
-    let lines: Vec<String> = lines.into_iter().map(|(_, line)| format!("  {line}\n")).collect();
-    format!("These operations on {} have no right order:\n{}", operations[0].key, lines.concat())
+/// How often each name occurs.
+fn counts<'a>(names: impl Iterator<Item = &'a str>) -> BTreeMap<&'a str, usize> {
+    let mut counts = BTreeMap::new();
+    names.for_each(|name| *counts.entry(name).or_default() += 1);
+    counts
+}
+
+/// The same for a reader: `3 kill, 1 pause`.
+fn listed<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let counts: Vec<String> = counts(names).iter().map(|(name, count)| format!("{count} {name}")).collect();
+    if counts.is_empty() { "none".to_owned() } else { counts.join(", ") }
 }

@@ -1,15 +1,30 @@
-//! A run: clients work on a cluster while the faults of a plan come and go.
+//! A run: clients work on a cluster while the faults of a plan come and go. Then all data is read once more.
+//!
+//! Clients work in teams. The clients of a team take their turns at the same moments, on the same workload and hash tag,
+//! so that their operations really collide although the rate is low.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::client::{Client, Place};
-use crate::clock::Clock;
-use crate::cluster::{Cluster, NODES};
-use crate::history::Operation;
-use crate::plan::{Plan, Planned};
+use crate::clock::{Clock, wait_for};
+use crate::cluster::Cluster;
+use crate::history::{Operation, micros};
+use crate::interrupt;
+use crate::network::HOSTS;
+use crate::plan::Plan;
 use crate::problem::{Outcome, Problem};
 use crate::random::Random;
+use crate::rounds::{self, Strike};
+use crate::view::TAGS;
+
+/// The clients of a team.
+const TEAM: usize = 6;
+/// By how much a client may be later than its team: about as long as a write takes.
+const JITTER_US: u64 = 8000;
+/// How long the client that makes the last reads waits for a reply.
+const LAST_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What happened.
 #[derive(Default)]
@@ -17,135 +32,88 @@ pub(crate) struct Run {
     /// All operations in the order in which they were sent.
     pub(crate) history: Vec<Operation>,
     pub(crate) strikes: Vec<Strike>,
-    /// Faults of the plan for which no time was left.
-    pub(crate) skipped: usize,
-    /// Why the cluster did not recover, if so.
+    /// How long the clients worked.
+    pub(crate) length: Duration,
+    /// Why the run did not come to its end, if so.
     pub(crate) broken: Option<String>,
 }
 
-/// A fault that took place.
-pub(crate) struct Strike {
-    /// For a reader, as in "node 3 (master of {b}) is cut off".
-    pub(crate) text: String,
-    /// The name of the fault.
-    pub(crate) fault: &'static str,
-    pub(crate) begun: Duration,
-    pub(crate) ended: Duration,
-    /// When the cluster could lose the next node.
-    pub(crate) recovered: Duration,
-}
-
-/// Runs the plan on a whole cluster. `tell` gets each fault as it happens.
-pub(crate) fn run(plan: &Plan, cluster: &mut Cluster, clock: Clock, tell: impl Fn(&str)) -> Outcome<Run> {
-    let mut run = Run::default();
-    let stop = AtomicBool::new(false);
-    let mut clients = clients(plan, cluster, clock);
-    let mut last = clients.pop().expect("one more than work");
-    let network_of = |place| match place {
-        Place::Beside(node) => cluster.network.entrance(node).map(Some),
-        Place::Apart => Ok(None),
-    };
-    let entrances = clients.iter().map(|client| network_of(client.place())).collect::<Outcome<Vec<_>>>()?;
-    #[expect(clippy::disallowed_methods, reason = "each client is a thread, as it would be a process elsewhere")]
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = clients
-            .into_iter()
-            .zip(entrances)
-            .map(|(client, entrance)| {
-                let stop = &stop;
-                scope.spawn(move || {
-                    if let Some(entrance) = entrance {
-                        entrance.enter()?;
-                    }
-                    Ok(work(plan, client, clock, stop))
-                })
-            })
-            .collect();
-        let struck = strike_all(plan, cluster, clock, &mut run, &tell);
-        stop.store(true, Ordering::Relaxed);
-        for thread in threads {
-            let operations: Outcome<Vec<Operation>> = thread.join().expect("a client does not panic");
-            run.history.extend(operations?);
-        }
-        struck
-    })?;
-    if run.broken.is_none() {
-        plan.workload.read_all(&mut last, clock.now());
+/// Runs the plan on a whole cluster.
+pub(crate) fn run(plan: &Plan, cluster: &mut Cluster) -> Outcome<Run> {
+    let (mut run, clock, stop) = (Run::default(), Clock::start(), AtomicBool::new(false));
+    let addresses: Vec<_> = (0..HOSTS).map(|node| cluster.network.address(node)).collect();
+    let client =
+        |number, place| Client::new(number, place, clock, addresses.clone(), Random::new(plan.seed, number as u64));
+    let count = usize::try_from(plan.clients).expect("it is limited");
+    let mut clients = Vec::new();
+    for number in 0..count {
+        // Half of the clients are beside nodes, where that is possible.
+        let node = number / 2 % HOSTS;
+        clients.push(match cluster.network.namespaces().ok().filter(|_| number % 2 == 1) {
+            Some(namespaces) => (client(number, Place::Beside(node)), Some(namespaces.entrance(node)?)),
+            None => (client(number, Place::Apart), None),
+        });
     }
+    #[expect(clippy::disallowed_methods, reason = "each client is a thread, as it would be a process elsewhere")]
+    let struck = std::thread::scope(|scope| {
+        let (mut threads, stop) = (Vec::new(), Stop(&stop));
+        for (client, entrance) in clients {
+            let stop = stop.0;
+            threads.push(scope.spawn(move || {
+                entrance.map_or(Ok(()), |entrance| entrance.enter()).map(|()| work(plan, client, clock, stop))
+            }));
+        }
+        let struck = rounds::strike_all(plan, cluster, clock, &mut run.strikes);
+        run.length = clock.now();
+        drop(stop);
+        for thread in threads {
+            run.history.extend(thread.join().expect("a client does not panic")?);
+        }
+        Ok(struck)
+    })?;
+    let mut last = client(count, Place::Apart);
+    run.broken = struck.and_then(|()| read_last(plan, &run.history, &mut last, cluster.timeout)).err().map(|why| why.0);
     run.history.extend(last.into_operations());
     run.history.sort_by_key(|operation| operation.sent);
     Ok(run)
 }
 
-/// The clients of the plan, and one more for the last reads. Half of them are beside nodes, where that is possible.
-fn clients(plan: &Plan, cluster: &Cluster, clock: Clock) -> Vec<Client> {
-    let place = |number: usize| {
-        let is_beside = cluster.network.is_apart() && number % 2 == 1;
-        if is_beside { Place::Beside(number / 2 % NODES) } else { Place::Apart }
-    };
-    let count = usize::try_from(plan.clients).expect("it is limited");
-    let client = |number: usize| {
-        let place = if number == count { Place::Apart } else { place(number) };
-        let random = Random::new(plan.seed, number as u64);
-        Client::new(number, place, clock, cluster.network.addresses().to_vec(), random)
-    };
-    (0..=count).map(client).collect()
+/// Tells the clients to stop when it is dropped, so that they also do after a panic.
+struct Stop<'a>(&'a AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }
 
-/// Works at the client's share of the rate until it is told to stop.
+/// Takes turns with its team until it is told to stop. A client that was held up leaves out the turns that it missed.
 fn work(plan: &Plan, mut client: Client, clock: Clock, stop: &AtomicBool) -> Vec<Operation> {
     let period_us = 1_000_000 * plan.clients / plan.rate;
-    let mut next = clock.now();
-    while !stop.load(Ordering::Relaxed) {
-        plan.workload.turn(&mut client);
-        let wait = Duration::from_micros(client.random.between(period_us / 2, period_us * 3 / 2));
-        // A client that was held up does not make up for it.
-        next = clock.now().max(next + wait);
-        clock.wait_until(next);
+    let (team, teams) = ((client.number / TEAM) as u64, plan.clients.div_ceil(TEAM as u64));
+    let offset_us = period_us * team / teams;
+    while !stop.load(Ordering::Relaxed) && !interrupt::has_come() {
+        let turn = micros(clock.now()).saturating_sub(offset_us) / period_us + 1;
+        clock.wait_until(Duration::from_micros(turn * period_us + offset_us + client.random.below(JITTER_US)));
+        let mut shared = Random::new(!plan.seed, turn * teams + team);
+        let workload = *shared.choose(&plan.workloads);
+        client.workload = workload.name();
+        workload.turn(&mut client, shared.choose(TAGS).0);
     }
     client.into_operations()
 }
 
-/// Lets the faults happen, and returns at the end of the plan's time.
-fn strike_all(plan: &Plan, cluster: &mut Cluster, clock: Clock, run: &mut Run, tell: &impl Fn(&str)) -> Outcome {
-    let start = clock.now();
-    let end = start + Duration::from_secs(plan.seconds);
-    for (at, planned) in plan.faults.iter().enumerate() {
-        clock.wait_until(start + Duration::from_millis(planned.at_ms));
-        if clock.now() + Duration::from_millis(planned.for_ms) > end {
-            run.skipped = plan.faults.len() - at;
-            break;
+/// Reads every key of the history.
+fn read_last(plan: &Plan, history: &[Operation], client: &mut Client, timeout: Duration) -> Outcome {
+    client.reply_timeout = LAST_REPLY_TIMEOUT;
+    for workload in &plan.workloads {
+        client.workload = workload.name();
+        let own = history.iter().filter(|operation| operation.workload == workload.name());
+        for key in own.map(|operation| &operation.key).collect::<BTreeSet<&String>>() {
+            if interrupt::has_come() || !wait_for(timeout, || workload.read_last(client, key)) {
+                return Err(Problem(format!("the last read of {key} still fails after {} s", timeout.as_secs())));
+            }
         }
-        let mut strike = strike(planned, cluster, clock, tell)?;
-        // The next fault must not hit a shard that is still without a node.
-        let recovered = cluster.wait_until_whole(clock);
-        strike.recovered = clock.now();
-        run.strikes.push(strike);
-        if let Err(Problem(why)) = recovered {
-            run.broken = Some(why);
-            return Ok(());
-        }
-    }
-    clock.wait_until(end);
-    if let Err(Problem(why)) = cluster.wait_until_whole(clock) {
-        run.broken = Some(why);
     }
     Ok(())
-}
-
-fn strike(planned: &Planned, cluster: &mut Cluster, clock: Clock, tell: &impl Fn(&str)) -> Outcome<Strike> {
-    let mut node = None;
-    clock.wait_for(Duration::from_secs(5), || {
-        node = cluster.find(planned.role, planned.slot);
-        node.is_some()
-    });
-    let node = node.ok_or_else(|| Problem(format!("no node is shown as the {}", planned.victim())))?;
-    let text = format!("node {node} ({}) is {}", planned.victim(), planned.fault.state());
-    let begun = clock.now();
-    planned.fault.strike(cluster, node)?;
-    tell(&format!("{:6.1} s  {text} for {:.1} s", begun.as_secs_f64(), planned.for_ms as f64 / 1000.0));
-    clock.wait_until(begun + Duration::from_millis(planned.for_ms));
-    planned.fault.heal(cluster, node)?;
-    let ended = clock.now();
-    Ok(Strike { text, fault: planned.fault.name(), begun, ended, recovered: ended })
 }

@@ -1,41 +1,96 @@
 //! What the clients of a run do, and what must hold for what they see.
 //!
-//! A workload is one file in `workload/` and one row in [`ALL`].
+//! A workload is one file in `workload/` and one row in [`ALL`]. Most keys are written for a few seconds, their
+//! *generation*, and then only read. So their histories and values stay short, and late readers notice writes that were
+//! lost afterwards.
 
+mod bank;
+mod compare_and_set;
+mod counter;
+mod expiry;
+mod list_append;
+mod lock;
+mod queue;
+mod read_write;
 mod registers;
+mod replica_reads;
+mod set;
+mod stream_groups;
+mod transaction;
 
 use std::time::Duration;
 
+use crate::check::{Checked, WrongClocks};
 use crate::client::Client;
+use crate::edn;
 use crate::history::Operation;
 
-/// All workloads. The first one runs unless `--workload` names another.
-pub(crate) const ALL: &[&dyn Workload] = &[&registers::Registers];
+/// All workloads.
+pub(crate) const ALL: &[&dyn Workload] = &[
+    &registers::Registers,
+    &compare_and_set::CompareAndSet,
+    &list_append::ListAppend,
+    &read_write::ReadWrite,
+    &bank::Bank,
+    &set::Set,
+    &queue::Queue,
+    &stream_groups::StreamGroups,
+    &lock::Lock,
+    &counter::Counter,
+    &expiry::Expiry,
+    &replica_reads::ReplicaReads,
+];
+
+/// How long a key is written.
+const GENERATION: Duration = Duration::from_secs(4);
+/// Of a hundred turns, how many read a key that is no longer written.
+const LATE_READS: u64 = 10;
 
 /// Operations, and their check.
 pub(crate) trait Workload: Sync {
     /// Its name for `--workload`.
     fn name(&self) -> &'static str;
 
-    /// One turn of a client: an operation, or a few that belong together. The client records them.
-    fn turn(&self, client: &mut Client);
+    /// One turn of a client on keys with this hash tag: an operation, or a few that belong together. The client records
+    /// them.
+    fn turn(&self, client: &mut Client, tag: &str);
 
-    /// Reads all data that was written until `end`, once every node is well again.
-    fn read_all(&self, client: &mut Client, end: Duration);
+    /// Reads a key of its history for the last time, when every node is well again. Returns false if a read has failed;
+    /// then it is called again.
+    fn read_last(&self, client: &mut Client, key: &str) -> bool;
 
-    /// Checks a whole history, which is sorted by the time of sending.
-    fn check(&self, history: &[Operation]) -> Checked;
+    /// Checks its part of a history, which is sorted by the time of sending.
+    fn check(&self, history: &[&Operation], clocks: &WrongClocks) -> Checked;
+
+    /// Its part of a history for Knossos or elle-cli, if one of them has a model for it.
+    fn edn(&self, _history: &[&Operation]) -> Vec<edn::File> {
+        Vec::new()
+    }
 }
 
-/// The result of a check.
-#[derive(Debug, Default)]
-pub(crate) struct Checked {
-    /// How many objects were checked, each by itself.
-    pub(crate) objects: usize,
-    /// What does not hold, a line each.
-    pub(crate) wrong: Vec<String>,
-    /// What could not be decided, a line each.
-    pub(crate) undecided: Vec<String>,
-    /// The shortest history that shows that something does not hold.
-    pub(crate) example: Vec<Operation>,
+/// The key of the client's workload that is written now.
+fn current_key(client: &Client, tag: &str) -> String {
+    format!("{}:{}:{{{tag}}}", client.workload, generation(client))
+}
+
+/// Now and then a key that is no longer written, for a late read.
+fn maybe_earlier_key(client: &mut Client, tag: &str) -> Option<String> {
+    let now = generation(client);
+    let is_due = now > 0 && client.random.below(100) < LATE_READS;
+    is_due.then(|| format!("{}:{}:{{{tag}}}", client.workload, client.random.below(now)))
+}
+
+/// The key of a workload that has no generations.
+fn lasting_key(client: &Client, tag: &str) -> String {
+    format!("{}:{{{tag}}}", client.workload)
+}
+
+fn generation(client: &Client) -> u64 {
+    client.now().as_secs() / GENERATION.as_secs()
+}
+
+/// The kinds of anomalies that a workload finds in a history of [`crate::history::from_lines`].
+#[cfg(test)]
+fn kinds(workload: &dyn Workload, lines: &[&str]) -> Vec<&'static str> {
+    workload.check(&crate::history::from_lines(lines).iter().collect::<Vec<_>>(), &WrongClocks::default()).kinds
 }

@@ -1,19 +1,64 @@
-//! Runs the program as a user does: it must find what a stock Redis Cluster loses, and refuse what it cannot do.
+//! Runs the program as a user does: it must find what a stock Redis Cluster loses, refuse what it cannot do, and leave
+//! nothing behind.
 
+use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// Runs it with these options. Its output goes below the target directory.
-fn jepsen(options: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_jepsen"));
-    command.args(["--out", env!("CARGO_TARGET_TMPDIR")]).args(options).output().expect("the program starts")
+use serde_json::Value;
+
+/// An empty directory below the target directory.
+fn directory(name: &str) -> PathBuf {
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("jepsen").join(name);
+    // It is missing the first time.
+    let _ = fs::remove_dir_all(&directory);
+    fs::create_dir_all(&directory).expect("a directory");
+    directory
+}
+
+fn jepsen(out: &Path, options: &[&str]) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_jepsen")).arg("--out").arg(out).args(options).output().expect("the program starts")
+}
+
+/// The one line that it says when it cannot run.
+fn refusal(out: &Path, options: &[&str]) -> String {
+    let output = jepsen(out, options);
+    let errors = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(2), "{options:?}: {errors}");
+    assert_eq!(errors.lines().count(), 1, "{options:?}: {errors}");
+    errors
+}
+
+/// A port that is taken, and the value of `--port` with which a run needs it.
+fn taken_port() -> (TcpListener, u16, String) {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+    let port = listener.local_addr().expect("it is bound").port();
+    // The first port may be 55000 at most. A higher one is reached as a port between nodes.
+    (listener, port, if port > 55_000 { port - 10_000 } else { port }.to_string())
+}
+
+/// A server that runs these lines of a shell.
+fn script(directory: &Path, lines: &str) -> String {
+    let path = directory.join("server");
+    fs::write(&path, format!("#!/bin/sh\n{lines}\n")).expect("a file");
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("a mode");
+    path.display().to_string()
+}
+
+/// The command lines of all processes that name this directory.
+fn processes_in(directory: &Path) -> Vec<String> {
+    let processes = fs::read_dir("/proc").expect("Linux").flatten();
+    let lines = processes.filter_map(|process| fs::read_to_string(process.path().join("cmdline")).ok());
+    lines.filter(|line| line.contains(&directory.display().to_string())).collect()
 }
 
 /// A master that is cut off goes on for a second. What it acknowledges then is gone when its replica has taken over.
 #[test]
 fn the_lost_writes_of_a_stock_redis_cluster_are_found() {
-    let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/plans/stock_redis.json");
-    let output = jepsen(&["--server", "redis", "--plan", plan]);
+    let (out, plan) = (directory("redis"), concat!(env!("CARGO_MANIFEST_DIR"), "/plans/stock_redis.json"));
+    let output = jepsen(&out, &["--server", "redis", "--plan", plan]);
     let said = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
     if errors.contains("takes namespaces") {
@@ -22,32 +67,50 @@ fn the_lost_writes_of_a_stock_redis_cluster_are_found() {
     }
     assert_eq!(output.status.code(), Some(1), "{said}{errors}");
     assert!(said.contains("have no right order"), "{said}{errors}");
-    assert!(said.contains("\nverdict     not linearizable"), "{said}{errors}");
-}
-
-/// The one line that it says when it cannot run.
-fn refusal(options: &[&str]) -> String {
-    let output = jepsen(options);
-    let errors = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(2), "{options:?}: {errors}");
-    assert_eq!(errors.lines().count(), 1, "{options:?}: {errors}");
-    errors
+    let page = said.lines().find_map(|line| line.strip_prefix("page ")).expect("it names the page");
+    assert!(fs::read_to_string(page.trim()).unwrap().contains("not-linearizable in registers"));
+    let total: Value = serde_json::from_slice(&jepsen(&out, &["--sum", out.to_str().unwrap()]).stdout).unwrap();
+    assert!(total["anomalies"]["not-linearizable"].as_u64() > Some(0), "{total}");
+    assert_eq!([&total["runs_failed"], &total["faults"]["cut"]], [1, 1], "{total}");
 }
 
 #[test]
 fn what_cannot_run_is_refused_in_one_line() {
+    let out = directory("refused");
+    let refusal = |options: &[&str]| refusal(&out, options);
     assert!(refusal(&["--fast"]).contains("there is no option `--fast`"));
     assert!(refusal(&["--server", "no/such/server"]).contains("there is no such server"));
     assert!(refusal(&["--server", "redis", "--plan", "no-such-plan"]).contains("no-such-plan"));
-    assert!(refusal(&["--server", "redis", "--workload", "horses"]).contains("`horses`"));
+    assert!(refusal(&["--server", "redis", "--workload", "horses"]).contains("there is no workload `horses`"));
+    assert!(refusal(&["--server", "redis", "--faults", "kill,flood"]).contains("there is no fault `flood`"));
+    assert!(refusal(&["--server", "redis", "--faults", "power-cut"]).contains("`power-cut` cannot be made here"));
+    assert!(refusal(&["--sum", out.to_str().unwrap()]).contains("has found no run"));
+    assert_eq!(fs::read_dir(&out).unwrap().count(), 0);
 }
 
 #[test]
 fn a_port_that_is_taken_is_named() {
-    let other = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-    let port = other.local_addr().expect("it is bound").port();
-    // The first port may be 55000 at most. A higher one is reached as a port between nodes.
-    let first = if port > 55_000 { port - 10_000 } else { port };
-    let said = refusal(&["--server", "redis", "--loopback", "--port", &first.to_string()]);
+    let (_listener, port, first) = taken_port();
+    let said = refusal(&directory("port"), &["--server", "redis", "--loopback", "--port", &first]);
     assert!(said.contains(&format!("port {port} cannot be used")), "{said}");
+}
+
+#[test]
+fn a_server_that_never_answers_is_named_and_ended() {
+    let out = directory("silent");
+    let server = script(&out, "exec tail -f \"$0\"");
+    let said = refusal(&out, &["--server", &server, "--faults", "none", "--timeout", "1", "--port", "7310"]);
+    assert!(said.contains("the nodes do not answer after 1 s"), "{said}");
+    assert_eq!(processes_in(&out), [""; 0]);
+}
+
+#[test]
+fn an_interrupted_run_leaves_no_process_and_no_data() {
+    let out = directory("interrupted");
+    let server = script(&out, "kill -INT $PPID; exec tail -f \"$0\"");
+    let said = refusal(&out, &["--server", &server, "--faults", "none", "--port", "7320"]);
+    assert!(said.contains("interrupted"), "{said}");
+    assert_eq!(processes_in(&out), [""; 0]);
+    let run = fs::read_dir(&out).unwrap().flatten().find(|entry| entry.path().is_dir()).expect("a run").path();
+    assert!(run.join("node-0.log").exists() && !run.join("node-0").exists());
 }

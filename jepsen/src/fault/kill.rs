@@ -1,6 +1,8 @@
 //! Kills a node's process and starts it again on its data.
 
-use super::Fault;
+use rustix::process::Signal;
+
+use super::{Area, Effect, Fault, Struck, Victim};
 use crate::cluster::Cluster;
 use crate::problem::Outcome;
 
@@ -12,19 +14,18 @@ impl Fault for Kill {
         "kill"
     }
 
-    fn state(&self) -> &'static str {
-        "killed"
+    fn area(&self) -> Area {
+        Area::Process
     }
 
     fn lasts_ms(&self) -> (u64, u64) {
         (100, 4000)
     }
 
-    fn strike(&self, cluster: &mut Cluster, node: usize) -> Outcome {
-        cluster.kill(node)
-    }
-
-    fn heal(&self, cluster: &mut Cluster, node: usize) -> Outcome {
-        cluster.spawn(node)
+    fn strike(&self, cluster: &mut Cluster, victim: Victim) -> Outcome<Struck> {
+        let node = victim.node;
+        cluster.end(&[node], Signal::KILL)?;
+        let effect = Effect::new(cluster.is_silent(node), "it stopped answering");
+        Ok(Struck::new(format!("node {node} is killed"), move |cluster| cluster.spawn(node).map(|()| effect)))
     }
 }

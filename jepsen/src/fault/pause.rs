@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use super::Fault;
+use super::{Area, Effect, Fault, Struck, Victim};
 use crate::cluster::Cluster;
 use crate::problem::Outcome;
 
@@ -14,19 +14,20 @@ impl Fault for Pause {
         "pause"
     }
 
-    fn state(&self) -> &'static str {
-        "paused"
+    fn area(&self) -> Area {
+        Area::Process
     }
 
     fn lasts_ms(&self) -> (u64, u64) {
         (200, 4000)
     }
 
-    fn strike(&self, cluster: &mut Cluster, node: usize) -> Outcome {
-        cluster.signal(node, Signal::STOP)
-    }
-
-    fn heal(&self, cluster: &mut Cluster, node: usize) -> Outcome {
-        cluster.signal(node, Signal::CONT)
+    fn strike(&self, cluster: &mut Cluster, victim: Victim) -> Outcome<Struck> {
+        let node = victim.node;
+        cluster.signal(node, Signal::STOP)?;
+        let effect = Effect::new(cluster.is_silent(node), "it stopped answering");
+        Ok(Struck::new(format!("node {node} is paused"), move |cluster| {
+            cluster.signal(node, Signal::CONT).map(|()| effect)
+        }))
     }
 }

@@ -227,7 +227,13 @@ const ROWS: &[Row] = &[
         pure: false,
     },
     Row { name: "xtask", uses: &[], tests_use: &[], libraries: &[], pure: false },
-    Row { name: "jepsen", uses: &[], tests_use: &[], libraries: &["redis", "rustix", "serde_json"], pure: false },
+    Row {
+        name: "jepsen",
+        uses: &[],
+        tests_use: &[],
+        libraries: &["petgraph", "redis", "rustix", "serde_json", "signal-hook"],
+        pure: false,
+    },
 ];
 
 /// Libraries that several crates may use, and why.

@@ -1,0 +1,31 @@
+//! Divides the nodes into two sides, except for one that reaches both.
+
+use super::links;
+use super::{Area, Fault, Struck, Victim};
+use crate::cluster::Cluster;
+use crate::problem::Outcome;
+
+/// See the head of the module.
+pub(crate) struct Bridge;
+
+impl Fault for Bridge {
+    fn name(&self) -> &'static str {
+        "bridge"
+    }
+
+    fn area(&self) -> Area {
+        Area::Network
+    }
+
+    fn check(&self, cluster: &Cluster) -> Outcome {
+        cluster.network.namespaces().map(drop)
+    }
+
+    fn strike(&self, cluster: &mut Cluster, mut victim: Victim) -> Outcome<Struck> {
+        let mut others = victim.others(cluster);
+        let bridge = others.remove(0);
+        let (near, far) = ([victim.node, others[0]], &others[1..]);
+        let text = format!("only node {bridge} reaches both {near:?} and {far:?}");
+        links::partition(cluster, text, links::between(&near, far))
+    }
+}
