@@ -7,8 +7,9 @@ use std::process::Command;
 use crate::stage::{Outcome, expect_success, not_started};
 use crate::tree::Tree;
 
-/// How long the run of `cargo xtask test` takes.
-const SECONDS_IN_CI: &str = "40";
+/// How long the run of `cargo xtask test` takes. With the 10 s of a stock Redis Cluster in jepsen's tests, CI runs two
+/// minutes of faults.
+const SECONDS_IN_CI: &str = "110";
 
 /// Builds what `options` need and runs it. Ends this process with the exit code of the run if that is not 0.
 pub(crate) fn jepsen(tree: &Tree, options: &[&str]) -> Outcome {
@@ -37,7 +38,8 @@ pub(crate) fn in_ci(tree: &Tree) -> Command {
 fn build(tree: &Tree, options: &[&str]) -> Outcome {
     // Another server than Cairn needs only the program itself.
     let is_other = options.windows(2).any(|pair| pair[0] == "--server" && pair[1] != "cairn");
-    let mut build = if is_other || options.contains(&"--help") {
+    let needs_no_server = ["--help", "--sum", "--containers"].iter().any(|option| options.contains(option));
+    let mut build = if is_other || needs_no_server {
         tree.cargo(["build", "--locked", "--quiet", "-p", "jepsen"])
     } else {
         // Builds both programs, for the tests of this name, with the libraries that all tests share.
