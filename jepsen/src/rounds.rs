@@ -37,10 +37,13 @@ pub(crate) fn strike_all(plan: &Plan, cluster: &mut Cluster, clock: Clock, strik
     let end = Duration::from_secs(plan.seconds);
     for round in plan.rounds() {
         let start = Duration::from_millis(round[0].at_ms).max(clock.now() + QUIET_MIN);
-        if start + Duration::from_millis(round[0].for_ms) > end || interrupt::has_come() {
+        if start + Duration::from_millis(round[0].for_ms) > end {
             break;
         }
         clock.wait_until(start);
+        if interrupt::has_come() {
+            break;
+        }
         let mut victims = Vec::new();
         cluster.wait_until("a fault finds no victim", |cluster| {
             victims = round.iter().map(|planned| victim(plan, planned, cluster)).collect::<Outcome<_>>()?;

@@ -19,12 +19,14 @@ impl Cluster {
         })?;
         self.members.push(node);
         self.wait_until("a new node is no replica", |cluster| {
-            let view = cluster.view(node)?;
-            let master = cluster.find(&view, Role::Master, slot)?;
-            if master == node {
+            // The view of the new node may still be an old one, in which another node has its address.
+            let master = cluster.find(&cluster.view(guide)?, Role::Master, slot)?;
+            let id = cluster.id(master)?;
+            // An earlier REPLICATE without a reply may have worked, and the node may have taken over since.
+            if master == node && cluster.view(guide)?.masters().any(|shown| shown.id == id) {
                 return Ok(());
             }
-            cluster.ask(node, &["CLUSTER", "REPLICATE", &cluster.id(master)?]).map(drop)
+            cluster.ask(node, &["CLUSTER", "REPLICATE", &id]).map(drop)
         })
     }
 

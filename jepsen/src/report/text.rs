@@ -44,7 +44,7 @@ pub(super) fn figures(report: &Report<'_>) -> Vec<(&'static str, String)> {
         figures.push(("no effect", faults(false)));
     }
     if strikes.len() < report.plan.faults.len() {
-        figures.push(("no time for", listed(report.plan.faults[strikes.len()..].iter().map(|left| left.fault.name()))));
+        figures.push(("not reached", listed(report.plan.faults[strikes.len()..].iter().map(|left| left.fault.name()))));
     }
     if !report.left_out.is_empty() {
         figures.push(("left out", report.left_out.iter().map(|(name, _)| *name).collect::<Vec<&str>>().join(", ")));
