@@ -105,8 +105,10 @@ impl Cluster {
         }
     }
 
-    /// Sends a signal that ends processes to all of these nodes, and then waits until they have ended.
+    /// Sends a signal that ends processes to all of these nodes, and then waits until they have ended. Fails if some
+    /// node has ended by itself before, which a restart would hide.
     pub(crate) fn end(&mut self, nodes: &[usize], signal: Signal) -> Outcome {
+        self.expect_no_exit()?;
         nodes.iter().try_for_each(|&node| self.signal(node, signal))?;
         for &node in nodes {
             if !wait_for(self.timeout, || self.take_exit(node).is_some() || self.processes[node].is_none()) {
@@ -130,15 +132,13 @@ impl Cluster {
 
     /// Waits until `check` passes. Fails after the timeout, with `what` and the last error, or if a node ends by itself.
     pub(crate) fn wait_until(&mut self, what: &str, mut check: impl FnMut(&Self) -> Outcome) -> Outcome {
-        let (mut ended, mut last) = (None, Ok(()));
+        let (mut running, mut last) = (Ok(()), Ok(()));
         wait_for(self.timeout, || {
-            ended = (0..HOSTS).find_map(|node| Some((node, self.take_exit(node)?)));
+            running = self.expect_no_exit();
             last = check(self);
-            ended.is_some() || last.is_ok()
+            running.is_err() || last.is_ok()
         });
-        if let Some((node, status)) = ended {
-            return Err(Problem(format!("node {node} ended by itself, {status}: {}", self.last_words(node))));
-        }
+        running?;
         last.map_err(|Problem(why)| Problem(format!("{what} after {} s: {why}", self.timeout.as_secs())))
     }
 
@@ -177,6 +177,13 @@ impl Cluster {
         // Both fail only if it has ended already.
         self.processes.iter_mut().flatten().for_each(|process| drop(process.kill()));
         self.processes.iter_mut().filter_map(Option::take).for_each(|mut process| drop(process.wait()));
+    }
+
+    fn expect_no_exit(&mut self) -> Outcome {
+        let Some((node, status)) = (0..HOSTS).find_map(|node| Some((node, self.take_exit(node)?))) else {
+            return Ok(());
+        };
+        Err(Problem(format!("node {node} ended by itself, {status}: {}", self.last_words(node))))
     }
 
     fn log(&self, node: usize) -> PathBuf {
