@@ -1,7 +1,7 @@
 //! All tests, in two groups side by side.
 //!
 //! ```text
-//! black-box   tests/main.rs and the tests of jepsen    start servers and wait for them most of the time
+//! black-box   a run of jepsen, then tests/main.rs      start servers and wait for them most of the time
 //! others      unit tests, simulated seeds, house rules, examples    only compute, with the processor time that is left
 //! ```
 //!
@@ -14,6 +14,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
 
+use crate::jepsen;
 use crate::setup::Tools;
 use crate::stage::{Error, Outcome, expect_success, not_started};
 use crate::tree::Tree;
@@ -26,7 +27,8 @@ const SECOND_TRIES: usize = 4;
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Runs all tests, which must be built; with `long` also those that are ignored because they take minutes. The output of the
-/// black-box tests comes last, whole.
+/// run of jepsen and of the black-box tests comes last, whole.
+#[expect(clippy::disallowed_methods, reason = "a thread waits for the other group of tests")]
 pub(crate) fn run(tree: &Tree, tools: &Tools, long: bool, prepare: fn(Command) -> Command) -> Outcome {
     let cargo_test = |targets: &[String]| {
         let mut tests = cargo_test(tree, tools, targets);
@@ -37,15 +39,22 @@ pub(crate) fn run(tree: &Tree, tools: &Tools, long: bool, prepare: fn(Command) -
     };
     let black_box_test = || cargo_test(&["--test".into(), BLACK_BOX.into()]);
     let log = tree.target().join("black-box-tests.log");
-    let mut black_box = InBackground::start(black_box_test(), &log)?;
     let names = others(tree.root()).map_err(|error| Error::Failed(format!("looking for tests: {error}")))?;
     let mut targets = vec!["--lib".to_owned(), "--bins".to_owned()];
     targets.extend(names.into_iter().flat_map(|name| ["--test".to_owned(), name]));
-    let results = [
-        expect_success(&mut patient(&cargo_test(&targets))),
-        expect_success(&mut patient(&cargo_test(&["--doc".into()]))),
-        black_box.finish().or_else(|error| second_try(&log, error, black_box_test())),
-    ];
+    let results = std::thread::scope(|scope| {
+        let others = scope.spawn(|| {
+            [&targets[..], &["--doc".into()]].map(|targets| expect_success(&mut patient(&cargo_test(targets))))
+        });
+        let mut faults = InBackground::start(jepsen::in_ci(tree), &tree.target().join("jepsen.log"))?;
+        // `finish` reports how it has ended.
+        let _ended = faults.child.wait();
+        let mut black_box = InBackground::start(black_box_test(), &log)?;
+        let [tests, examples] = others.join().expect("it only waits for commands");
+        let faults = faults.finish("jepsen");
+        let black_box = black_box.finish("black-box tests").or_else(|error| second_try(&log, error, black_box_test()));
+        Ok([tests, examples, faults, black_box])
+    })?;
     let failures = results.into_iter().filter_map(Result::err).map(|error| match error {
         Error::Usage(message) | Error::Failed(message) => message,
     });
@@ -140,7 +149,7 @@ impl InBackground {
 
     /// Shows the output until the command has ended.
     #[expect(clippy::disallowed_methods, reason = "it waits for another process")]
-    fn finish(&mut self) -> Outcome {
+    fn finish(&mut self, name: &str) -> Outcome {
         loop {
             // BEFORE the output is read, so that nothing is missed at the end.
             let ended = self.child.try_wait().map_err(|error| not_started(&self.command, &error))?;
@@ -149,7 +158,7 @@ impl InBackground {
             shown.map_err(|error| Error::Failed(format!("the output of the tests: {error}")))?;
             match ended {
                 Some(status) if status.success() => return Ok(()),
-                Some(status) => return Err(Error::Failed(format!("black-box tests: {status}"))),
+                Some(status) => return Err(Error::Failed(format!("{name}: {status}"))),
                 None => std::thread::sleep(LOOK_EVERY),
             }
         }

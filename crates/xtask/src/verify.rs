@@ -36,15 +36,23 @@ pub(crate) fn verify(tree: &Tree, fast: bool) -> Outcome {
 pub(crate) fn test(tree: &Tree) -> Outcome {
     let mut stages = Stages::new();
     stages.step("components", || setup::components(tree))?;
-    let tools = stages.step("set-up", || setup::set_up(tree))?;
-    stages.step("the release before", || setup::release(tree))?;
+    let tools = stages.step("set-up, and the release before", || set_up_and_build(tree))?;
     stages.check("format", tree.cargo(["fmt", "--all", "--check"]));
     // Alone on the machine, before the tests, which then have nothing left to build.
     stages.check("lints and build of the tests", linted(jepsen::build_tests(tree)));
-    stages.check("jepsen", jepsen::in_ci(tree));
     stages.print_times();
     stages.check_work("tests", || suite::run(tree, &tools, false, linted));
     stages.finish()
+}
+
+/// Downloads what the tests need while the previous release is built.
+#[expect(clippy::disallowed_methods, reason = "one waits for the network, the other for the processors")]
+fn set_up_and_build(tree: &Tree) -> Outcome<setup::Tools> {
+    std::thread::scope(|scope| {
+        let tools = scope.spawn(|| setup::set_up(tree));
+        setup::release(tree)?;
+        tools.join().expect("it only waits for commands")
+    })
 }
 
 /// Has clippy compile our crates, with warnings as errors. It is a compiler that does not optimise as well.
