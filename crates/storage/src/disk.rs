@@ -291,9 +291,7 @@ pub(crate) fn sort(path: &Path, error: sled::Error) -> Error {
         sled::Error::Unsupported(why) => {
             Error::Io { path: path.to_path_buf(), source: io::Error::new(io::ErrorKind::Unsupported, why) }
         }
-        sled::Error::Corruption { at, .. } => {
-            Error::damaged(path, format!("the checksum of a record of sled does not match, at {at:?} of its file"))
-        }
+        sled::Error::Corruption { .. } => Error::damaged(path, "the checksum of a record of sled does not match"),
         other => Error::damaged(path, other.to_string()),
     }
 }
