@@ -367,6 +367,15 @@ fn a_user_of_one_node_counts_on_all() {
     nodes.list[2].restart();
     wait_for("a node that has forgotten her", || login(&nodes, 2).is_none().then_some(()));
     assert_eq!(names(&mut nodes.client(2)), "both default");
+    nothing_to_change_needs_a_majority(&mut nodes.list);
+}
+
+/// A node that is cut off may have old users. A change that has no effect on those may have one on the newest.
+fn nothing_to_change_needs_a_majority(nodes: &mut [Server]) {
+    let mut client = nodes[0].client();
+    wait_for("a majority", || (client.run("ACL DELUSER nobody") == Value::Integer(0)).then_some(()));
+    nodes[1..].iter_mut().for_each(Server::kill);
+    assert!(client.run("ACL DELUSER nobody").is_error("NOREPLICAS "));
 }
 
 /// What a script writes is checked on every replica, with the rules of who called it.
@@ -386,7 +395,7 @@ fn scripts_of_restricted_users(nodes: &Nodes) {
 
 #[test]
 fn a_replicated_server_has_the_same_users_on_all_nodes() {
-    let trio = Trio::start(&[]);
+    let mut trio = Trio::start(&[]);
     let leader = trio.leader();
     let follower = trio.others(leader)[0];
     for (at, name) in [(follower, "ann"), (leader, "bob")] {
@@ -399,4 +408,5 @@ fn a_replicated_server_has_the_same_users_on_all_nodes() {
         assert_eq!(names(&mut node.client()), "ann bob default");
         assert_eq!(node.client().run("AUTH ann pw"), Value::ok());
     }
+    nothing_to_change_needs_a_majority(&mut trio.nodes);
 }

@@ -32,6 +32,8 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(5);
 const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(1);
 const UNKNOWN: &str = "UNCERTAIN the users may or may not have been changed";
+const NOT_CONFIRMED: &str =
+    "NOREPLICAS this node reaches no majority, so it cannot tell whether it has the newest users";
 
 /// The nodes that may still have older users than this version.
 #[derive(Debug, Default)]
@@ -67,6 +69,23 @@ impl<P: Platform> Membership<P> {
             Ok(Err(refusal)) => Err(format!("ERR {refusal}")),
             Err(Undecided) => Err(UNKNOWN.to_owned()),
         }
+    }
+
+    /// Whether the users of this version, which this node has, are the newest. If not, it has newer ones now. Only then can a
+    /// change that has no effect on them be acknowledged.
+    ///
+    /// # Errors
+    /// If no majority confirms it. The text is the reply to the client.
+    pub async fn are_users_newest(&self, replica: &Replica, version: u64) -> Result<bool, String> {
+        let is_confirmed = match &self.cluster {
+            // This node has applied everything before its own change.
+            Some(_) => self.change_topology(Vec::new()).await.is_ok(),
+            None => {
+                let confirming = replica.confirm_reading(async |leader, group| self.read_index(leader, group).await);
+                tokio::time::timeout(APPLIED_WITHIN, confirming).await.unwrap_or(false)
+            }
+        };
+        if is_confirmed { Ok(self.users_version() == version) } else { Err(NOT_CONFIRMED.to_owned()) }
     }
 
     async fn replace_in_shard(&self, replica: &Replica, version: u64, payload: &[u8]) -> Result<bool, String> {

@@ -319,12 +319,14 @@ impl<P: Platform> Session<P> {
             };
             // Some clients send ACL SETUSER to every node.
             let is_news = next != *users;
-            if is_news {
-                match membership.replace_users(&self.replica, version + 1, &next.to_stored()).await {
-                    Ok(true) => (),
-                    Ok(false) => continue,
-                    Err(why) => return reply.error(why),
-                }
+            let is_done = match is_news {
+                true => membership.replace_users(&self.replica, version + 1, &next.to_stored()).await,
+                false => membership.are_users_newest(&self.replica, version).await,
+            };
+            match is_done {
+                Ok(true) => (),
+                Ok(false) => continue,
+                Err(why) => return reply.error(why),
             }
             membership.users_are_everywhere(version + u64::from(is_news)).await;
             return match done {
