@@ -52,8 +52,9 @@ impl Checked {
     pub(crate) fn add(&mut self, kind: &'static str, text: String, operations: &[&Operation]) {
         if self.wants_example(kind) {
             let workload = operations[0].workload;
-            let operations = operations.iter().copied().cloned().collect();
-            self.examples.push(Anomaly { workload, kind, text, operations });
+            let mut operations = operations.to_vec();
+            operations.dedup_by(|one, other| std::ptr::eq(*one, *other));
+            self.examples.push(Anomaly { workload, kind, text, operations: operations.into_iter().cloned().collect() });
         }
         self.kinds.push(kind);
     }

@@ -127,8 +127,9 @@ impl<'a> Graph<'a> {
     fn report(&self, cycle: &[Edge<'_>], checked: &mut Checked) {
         let mut steps: Vec<(&Operation, Dependency)> =
             cycle.iter().map(|edge| (self.history[edge.source().index()], *edge.weight())).collect();
-        // Several steps in real time are one.
-        steps.dedup_by(|later, earlier| later.1 == Realtime && earlier.1 == Realtime);
+        if steps.iter().any(|step| step.1 == Realtime) {
+            take_shortcuts(&mut steps);
+        }
         let count = |dependency| steps.iter().filter(|step| step.1 == dependency).count();
         let (names, ..) = match (count(ReadWrite), count(WriteRead)) {
             (0, 0) => KINDS[0],
@@ -148,6 +149,19 @@ impl<'a> Graph<'a> {
         let text = format!("These transactions form a cycle: {}.", reasons.collect::<Vec<String>>().join("; "));
         let operations: Vec<&Operation> = steps.iter().map(|step| step.0).collect();
         checked.add(names[usize::from(count(Realtime) > 0)], text, &operations);
+    }
+}
+
+/// Replaces parts of a cycle by single edges of real time, which the graph has left out. The first edge stays.
+fn take_shortcuts(cycle: &mut Vec<(&Operation, Dependency)>) {
+    let mut at = 1;
+    while let Some(&(from, _)) = cycle.get(at) {
+        let is_later = |&to: &usize| from.is_acknowledged() && from.done < cycle[to % cycle.len()].0.sent;
+        if let Some(to) = (at + 2..=cycle.len()).rfind(is_later) {
+            cycle.drain(at + 1..to);
+            cycle[at].1 = Realtime;
+        }
+        at += 1;
     }
 }
 

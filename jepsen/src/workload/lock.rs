@@ -82,7 +82,7 @@ fn check(operations: &[&Operation], clocks: &WrongClocks, checked: &mut Checked)
         let held_until = unlocks.get(&first.argument(1)).map_or(deadline, |&unlock| unlock.min(deadline));
         if token == next_token {
             checked.add("twice", format!("Two holders got the token {token}."), &[first, second]);
-        } else if second.done < held_until && clocks.between(first.sent, deadline).is_none() {
+        } else if (first.sent..held_until).contains(&second.done) && clocks.between(first.sent, deadline).is_none() {
             checked.add("two-holders", "2 got the lock while 1 had it.".to_owned(), &[first, second]);
         }
     }
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn tokens_rise_and_fence() {
         assert_eq!(kinds(&Lock, &["0 1 LOCK 7 -> 1", "700 701 LOCK 8 -> 1"]), ["twice"]);
-        assert!(kinds(&Lock, &["0 1 LOCK 7 -> 2", "700 701 LOCK 8 -> 1"]).contains(&"went-back"));
+        assert_eq!(kinds(&Lock, &["0 1 LOCK 7 -> 2", "700 701 LOCK 8 -> 1"]), ["went-back"]);
         assert!(kinds(&Lock, &["0 1 WRITE 2 -> OK", "2 3 WRITE 1 -> null"]).is_empty());
         assert_eq!(kinds(&Lock, &["0 1 WRITE 2 -> OK", "2 3 WRITE 1 -> OK"]), ["not-fenced"]);
     }
