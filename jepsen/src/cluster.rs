@@ -130,7 +130,8 @@ impl Cluster {
         self.processes[node].as_ref().map(Child::id).ok_or_else(|| Problem(format!("node {node} does not run")))
     }
 
-    /// Waits until `check` passes. Fails after the timeout, with `what` and the last error, or if a node ends by itself.
+    /// Waits until `check` passes. Fails after the timeout, with `what` and the last error, or if a node ends by
+    /// itself.
     pub(crate) fn wait_until(&mut self, what: &str, mut check: impl FnMut(&Self) -> Outcome) -> Outcome {
         let (mut running, mut last) = (Ok(()), Ok(()));
         wait_for(self.timeout, || {

@@ -17,7 +17,8 @@ pub(crate) fn catch() -> Outcome {
     Ok(())
 }
 
-/// Takes the end of the standard input as such a signal. That is how the process outside of the namespaces passes it on.
+/// Takes the end of the standard input as such a signal. That is how the process outside of the namespaces passes it
+/// on.
 #[expect(clippy::disallowed_methods, reason = "it waits for the input as long as the process lives")]
 pub(crate) fn catch_end_of_input() {
     std::thread::spawn(|| {

@@ -4,8 +4,8 @@
 //! options -> network -> plan -> cluster -> run: clients and faults -> history -> check -> report
 //! ```
 //!
-//! The program starts itself once more in namespaces of its own (`network/namespaces.rs`). README.md says how to use and
-//! extend it.
+//! The program starts itself once more in namespaces of its own (`network/namespaces.rs`). README.md says how to use
+//! and extend it.
 
 #![expect(clippy::print_stdout, reason = "a command line talks on standard output")]
 

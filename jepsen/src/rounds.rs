@@ -1,4 +1,5 @@
-//! Lets the faults of a plan happen. A round begins only when the cluster is whole, so rounds may be later than planned.
+//! Lets the faults of a plan happen. A round begins only when the cluster is whole, so rounds may be later than
+//! planned.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! A run: clients work on a cluster while the faults of a plan come and go. Then all data is read once more.
 //!
-//! Clients work in teams. The clients of a team take their turns at the same moments, on the same workload and hash tag,
-//! so that their operations really collide although the rate is low.
+//! Clients work in teams. The clients of a team take their turns at the same moments, on the same workload and hash
+//! tag, so that their operations really collide although the rate is low.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,7 +1,7 @@
 //! Stops a node, flips bits in one of its files, and starts it again.
 //!
-//! The node must refuse to start, or serve right data: if it starts, it is made the master, so that clients read what it
-//! has. In the end an empty node replaces it, as an operator would do, so that damage does not add up over a run.
+//! The node must refuse to start, or serve right data: if it starts, it is made the master, so that clients read what
+//! it has. In the end an empty node replaces it, as an operator would do, so that damage does not add up over a run.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

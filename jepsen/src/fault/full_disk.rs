@@ -1,6 +1,7 @@
 //! Fills the disk of a node to the last byte.
 //!
-//! In a run with this fault each node has a tmpfs as its disk. The fault shrinks it, so that the filler takes little memory.
+//! In a run with this fault each node has a tmpfs as its disk. The fault shrinks it, so that the filler takes little
+//! memory.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read};

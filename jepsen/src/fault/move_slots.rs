@@ -1,5 +1,5 @@
-//! Moves the slot of a hash tag, with its keys, to another master. Mostly the move is slowed down, so that other faults hit
-//! while it is running.
+//! Moves the slot of a hash tag, with its keys, to another master. Mostly the move is slowed down, so that other faults
+//! hit while it is running.
 
 use super::{Area, Effect, Fault, Struck, Victim};
 use crate::cluster::Cluster;

@@ -1,4 +1,5 @@
-//! Puts the nodes in a ring, in which each reaches only its two neighbours. So no two nodes see the same part of the cluster.
+//! Puts the nodes in a ring, in which each reaches only its two neighbours. So no two nodes see the same part of the
+//! cluster.
 
 use super::links;
 use super::{Area, Fault, Struck, Victim};

@@ -1,6 +1,7 @@
 //! A bank: clients move money between the accounts of a slot, by a script or by `WATCH` and `EXEC`.
 //!
-//! Accounts begin at 0 and have a limit for debts. In every read they must add up to 0, and none may be below the limit.
+//! Accounts begin at 0 and have a limit for debts. In every read they must add up to 0, and none may be below the
+//! limit.
 
 use super::{Workload, lasting_key};
 use crate::check::{Checked, WrongClocks};
