@@ -196,11 +196,14 @@ impl Client {
     fn exec_on(&mut self, node: SocketAddr, commands: &[Vec<&str>]) -> Answer {
         for command in std::iter::once(&vec!["MULTI"]).chain(commands) {
             let answer = self.ask_node(node, Role::Master, command);
-            if let Outcome::Refused(why) | Outcome::Unknown(why) = &answer.outcome {
-                // Without EXEC nothing of it happens, and the server forgets it with the connection.
-                self.close(&answer);
-                return Answer { outcome: Outcome::Refused(why.clone()), ..answer };
-            }
+            let why = match &answer.outcome {
+                Outcome::Reply(_) => continue,
+                Outcome::Refused(why) => why.clone(),
+                Outcome::Unknown(why) => format!("EXEC not sent: {why}"),
+            };
+            // Without EXEC nothing of it happens, and the server forgets it with the connection.
+            self.close(&answer);
+            return Answer { outcome: Outcome::Refused(why), ..answer };
         }
         let answer = self.ask_node(node, Role::Master, &["EXEC"]);
         if !answer.is_reply() {
