@@ -8,11 +8,13 @@ mod members;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::clock::wait_for;
+use crate::clock::{Clock, wait_for};
 use crate::network::{HOSTS, Network};
 use crate::problem::{Outcome, Problem};
 use crate::programs::{self, command, run};
@@ -22,6 +24,8 @@ pub(crate) const NODES: usize = 6;
 
 /// Redis replaces a master after this time without an answer. Short, so that a short run sees it.
 const REDIS_NODE_TIMEOUT_MS: &str = "1000";
+/// A cluster that takes longer than this for something counts as slow.
+const SLOW_AFTER: Duration = Duration::from_secs(20);
 /// How many lines of a node's log a message shows.
 const LOG_LINES_SHOWN: usize = 5;
 
@@ -47,6 +51,8 @@ pub(crate) struct Cluster {
     pub(crate) members: Vec<usize>,
     /// What faults have added for each node before the start.
     pub(crate) extras: [Extras; HOSTS],
+    /// Set while it is slow. Clients then hold back, so that a busy machine has time for the nodes.
+    pub(crate) is_slow: Arc<AtomicBool>,
     /// `None` while a node does not run.
     processes: [Option<Child>; HOSTS],
 }
@@ -67,8 +73,18 @@ impl Cluster {
         directory: PathBuf,
         timeout: Duration,
     ) -> Self {
-        let (extras, processes) = Default::default();
-        Self { network, software, program, directory, timeout, members: (0..NODES).collect(), extras, processes }
+        let (extras, is_slow, processes) = Default::default();
+        Self {
+            network,
+            software,
+            program,
+            directory,
+            timeout,
+            members: (0..NODES).collect(),
+            extras,
+            is_slow,
+            processes,
+        }
     }
 
     /// Starts the nodes, forms the cluster and waits until it is whole.
@@ -134,11 +150,16 @@ impl Cluster {
     /// itself.
     pub(crate) fn wait_until(&mut self, what: &str, mut check: impl FnMut(&Self) -> Outcome) -> Outcome {
         let (mut running, mut last) = (Ok(()), Ok(()));
+        let clock = Clock::start();
         wait_for(self.timeout, || {
+            if clock.now() > SLOW_AFTER && !self.is_slow.swap(true, Ordering::Relaxed) {
+                println!("{what} after {} s: clients hold back", SLOW_AFTER.as_secs());
+            }
             running = self.expect_no_exit();
             last = check(self);
             running.is_err() || last.is_ok()
         });
+        self.is_slow.store(false, Ordering::Relaxed);
         running?;
         last.map_err(|Problem(why)| Problem(format!("{what} after {} s: {why}", self.timeout.as_secs())))
     }

@@ -4,6 +4,7 @@
 //! tag, so that their operations really collide although the rate is low.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ use crate::view::TAGS;
 const TEAM: usize = 6;
 /// By how much a client may be later than its team: about as long as a write takes.
 const JITTER_US: u64 = 8000;
+/// The pause between two turns of a client while the cluster is slow.
+const HOLD_BACK: Duration = Duration::from_secs(2);
 /// How long the client that makes the last reads waits for a reply.
 const LAST_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -58,9 +61,9 @@ pub(crate) fn run(plan: &Plan, cluster: &mut Cluster) -> Outcome<Run> {
     let struck = std::thread::scope(|scope| {
         let (mut threads, stop) = (Vec::new(), Stop(&stop));
         for (client, entrance) in clients {
-            let stop = stop.0;
+            let (stop, is_slow) = (stop.0, Arc::clone(&cluster.is_slow));
             threads.push(scope.spawn(move || {
-                entrance.map_or(Ok(()), |entrance| entrance.enter()).map(|()| work(plan, client, clock, stop))
+                entrance.map_or(Ok(()), |entrance| entrance.enter()).map(|()| work(plan, client, clock, stop, &is_slow))
             }));
         }
         let struck = rounds::strike_all(plan, cluster, clock, &mut run.strikes);
@@ -88,11 +91,14 @@ impl Drop for Stop<'_> {
 }
 
 /// Takes turns with its team until it is told to stop. A client that was held up leaves out the turns that it missed.
-fn work(plan: &Plan, mut client: Client, clock: Clock, stop: &AtomicBool) -> Vec<Operation> {
+fn work(plan: &Plan, mut client: Client, clock: Clock, stop: &AtomicBool, is_slow: &AtomicBool) -> Vec<Operation> {
     let period_us = 1_000_000 * plan.clients / plan.rate;
     let (team, teams) = ((client.number / TEAM) as u64, plan.clients.div_ceil(TEAM as u64));
     let offset_us = period_us * team / teams;
     while !stop.load(Ordering::Relaxed) && !interrupt::has_come() {
+        if is_slow.load(Ordering::Relaxed) {
+            client.wait(HOLD_BACK);
+        }
         let turn = micros(clock.now()).saturating_sub(offset_us) / period_us + 1;
         clock.wait_until(Duration::from_micros(turn * period_us + offset_us + client.random.below(JITTER_US)));
         let mut shared = Random::new(!plan.seed, turn * teams + team);
