@@ -28,6 +28,9 @@ use node::config::{BackupCall, BackupTask};
 use crate::platform::StoreOptions;
 pub(crate) use recovering::go_on_alone;
 
+/// How much a process that takes a backup adds to its nice value; see nice(2).
+const NICENESS: i32 = 10;
+
 /// Does what the command line asks for. Returns what to print.
 pub(crate) fn run(call: BackupCall, store_options: StoreOptions) -> anyhow::Result<String> {
     let BackupCall { task, store, settings } = call;
@@ -37,6 +40,8 @@ pub(crate) fn run(call: BackupCall, store_options: StoreOptions) -> anyhow::Resu
         BackupTask::Take { directory, from, follows, keep } => {
             let parse = |text: &String| Keep::parse(text).context("--keep takes numbers with h, d, w or m, as 7d,8w");
             let keep = keep.as_ref().map(parse).transpose()?;
+            // The server may run on the same machine, and its clients come first. If that is refused, the backup works all the same.
+            let _lowered = rustix::process::nice(NICENESS);
             taking::take(&directory, &from, follows, keep.as_ref(), store, settings)
         }
         BackupTask::Verify(directory) => verify_all(&directory, store.as_ref()),
