@@ -247,6 +247,12 @@ impl<P: Platform> Node<P> {
         self.membership.home().status()
     }
 
+    /// If the replica of the home shard takes writes: its term, and whether it answers reads without asking its peers.
+    pub fn leadership(&self) -> Option<(u64, bool)> {
+        let home = self.membership.home();
+        home.leads().then(|| (home.leading_term.load(Ordering::Acquire), self.membership.holds_lease(&home)))
+    }
+
     /// What the home shard's data looks like on this node, to compare replicas.
     pub fn probe(&self) -> Probe {
         self.membership.home().probe()

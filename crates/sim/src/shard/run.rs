@@ -113,6 +113,11 @@ impl Run {
                 hosts.compare(GROUP, number, probe)?;
             }
         }
+        let leaderships = || hosts.all.iter().filter_map(|host| host.node()?.leadership());
+        let newest = leaderships().map(|(term, _)| term).max().unwrap_or(0);
+        if let Some((term, _)) = leaderships().find(|&(term, holds_lease)| holds_lease && term < newest) {
+            return Err(format!("the leader of term {term} holds a lease while that of term {newest} takes writes"));
+        }
         hosts.check()
     }
 
