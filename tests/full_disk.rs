@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::io::Write as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::process::Signal;
@@ -373,4 +374,19 @@ fn a_node_with_a_full_disk_can_change_its_list_of_replicas() {
         wait_for("a new id", || Some(client.run("CLUSTER MYID")).filter(|id| !id.is_error("") && *id != before));
     }
     server.assert_runs();
+}
+
+#[test]
+fn the_room_of_the_log_is_reserved_again_when_sled_has_shortened_its_file() {
+    let Some(server) = OnSmallDisk::start() else { return };
+    let file = fs::OpenOptions::new().write(true).open(server.disk.join("raft/db")).expect("sled's file");
+    let reserved_bytes =
+        || file.metadata().map(|file| (file.blocks() * 512).saturating_sub(file.len())).expect("a file");
+    server.fill(0);
+    server.process.stop();
+    // Like every truncation, this frees what is reserved behind the end.
+    file.set_len(file.metadata().expect("a file").len()).expect("it is writable");
+    assert!(reserved_bytes() < 1 << 20);
+    server.process.signal(Signal::CONT);
+    wait_for("the reserve", || (reserved_bytes() > 16 << 20).then_some(()));
 }

@@ -104,6 +104,8 @@
 //!   is behind the journal, or `marks` names more); it does not repair it.
 //! - If data is damaged that was written in the last 100 ms before a crash, `marks` may not cover it yet. The log then
 //!   looks as if it had ended earlier.
+//! - When sled shortens its file, the blocks that are reserved behind it are free for some ms. If another program fills
+//!   the disk just then, a write of sled can fail, and the node ends. Nothing is lost.
 //! - The tree takes two to eight times the size of the live data; only sled's own thread reclaims space.
 //!
 //! # Cutting the power in a test

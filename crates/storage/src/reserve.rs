@@ -12,6 +12,7 @@
 //! spare      space for the summary (a `snap.*` file) that sled writes at a start; a start with less free space frees most of it
 //! claimed    space that sled will need for long records, for which the reserve is too small; every start removes this file
 //! ```
+//! The reserved blocks become free whenever sled shortens its file, so sled's thread keeps taking them back ([`Reserve::refill`]).
 //! If the file system cannot reserve blocks, free space counts as reserved, although other programs may use it up.
 
 use std::fs::{self, File, OpenOptions};
@@ -247,6 +248,12 @@ impl Reserve {
         self.is_closing.store(true, Ordering::Relaxed);
     }
 
+    /// Refills the reserve as far as possible. sled also writes by itself, when it reclaims space.
+    pub(crate) fn refill(&self) {
+        // The next write reports an error.
+        let _is_there = self.is_there(0);
+    }
+
     /// Refills the reserve as far as possible. Returns whether half of it remains after sled has written records of so
     /// many bytes.
     fn is_there(&self, bytes: u64) -> io::Result<bool> {
@@ -258,8 +265,9 @@ impl Reserve {
             return Ok(true);
         }
         let free = files::free_bytes(&self.dir)?;
-        if free >= self.bytes.saturating_sub(held) + LEFT_FREE_BYTES {
-            return match fallocate(&self.db, FallocateFlags::KEEP_SIZE, metadata.len(), self.bytes) {
+        let wanted = self.bytes.min(held + free.saturating_sub(LEFT_FREE_BYTES));
+        if wanted > held {
+            return match fallocate(&self.db, FallocateFlags::KEEP_SIZE, metadata.len(), wanted) {
                 // Another program has used the free space in the meantime.
                 Err(Errno::NOSPC | Errno::DQUOT) => Ok(held >= self.bytes / 2 + taken),
                 // The blocks are reserved, or the file system cannot reserve any and free space counts.

@@ -9,8 +9,9 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::journal::{self, Record};
 use crate::keys;
@@ -37,6 +38,12 @@ const BEHIND_COST_BYTES: usize = QUEUED_COST_BYTES_MAX / 4;
 
 /// Removing a key takes sled about 35 us, because it reads the leaf of the key. In that time it writes this many bytes.
 const REMOVAL_COST_BYTES: usize = 2 << 10;
+
+/// For a while after its last job, sled reclaims space and may shorten its file. So often and at this interval the reserve is
+/// refilled then, before other programs take it; afterwards at the longer interval.
+const REFILLS_SOON: u32 = 250;
+const REFILL_SOON_AFTER: Duration = Duration::from_millis(20);
+const REFILL_AFTER: Duration = Duration::from_millis(500);
 
 /// So many changes of a long record are applied between two looks at the free space: 256 KiB.
 const STEP_CHANGES: usize = (256 << 10) / keys::PART_BYTES;
@@ -313,6 +320,7 @@ fn result(state: &State) -> io::Result<()> {
 
 fn run(shared: &Shared, db: &sled::Db, file: &File, start: u64, reserve: &Reserve) {
     let mut state = shared.state.lock();
+    let mut idle_count = 0;
     loop {
         let is_closing = state.is_closing;
         let job = match state.jobs.front_mut() {
@@ -321,10 +329,15 @@ fn run(shared: &Shared, db: &sled::Db, file: &File, start: u64, reserve: &Reserv
             Some(Job::Sync) => Job::Sync,
             None if is_closing => return,
             None => {
-                shared.work.wait(&mut state);
+                let pause = if idle_count < REFILLS_SOON { REFILL_SOON_AFTER } else { REFILL_AFTER };
+                if shared.work.wait_for(&mut state, pause).timed_out() {
+                    idle_count = idle_count.saturating_add(1);
+                    MutexGuard::unlocked(&mut state, || reserve.refill());
+                }
                 continue;
             }
         };
+        idle_count = 0;
         let has_failed = state.failed.is_some();
         drop(state);
         let (cost_bytes, is_sync) = match &job {
