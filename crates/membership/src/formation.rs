@@ -286,12 +286,11 @@ async fn ask_for_vote<T: Transport>(group: Group<BatchOwner>, listed: Listed, tr
         if now.role != Role::Learner || now.voters.contains_key(&group.me().replica) {
             continue;
         }
-        if let Some(leader) = now.leader {
-            let request = Request::Join { member: group.me().clone() };
-            ask(&transport, &leader.address(), &request).await;
-        } else {
-            for peer in listed.others() {
-                ask(&transport, &peer, &Request::Join { member: group.me().clone() }).await;
+        // The group may have lost the entry that added this learner. Then nobody tells it of a newer leader.
+        let request = Request::Join { member: group.me().clone() };
+        for peer in now.leader.iter().map(Member::address).chain(listed.others()) {
+            if let Some(Answer::Accepted(_)) = ask(&transport, &peer, &request).await {
+                break;
             }
         }
     }

@@ -10,7 +10,7 @@ use sim::Mode;
 /// The run of a seed changes with the simulator and with Cairn. So where another seed is known to find the fault today,
 /// it has replaced the first one. The seeds that find the seeded bugs are in the heads of the patches (`mutants/`);
 /// `cargo xtask sim --mutants` runs them with and without the bug.
-const FOUND: [(Mode, u64, &str); 17] = [
+const FOUND: [(Mode, u64, &str); 18] = [
     (Mode::Shard, 1, "a leader that had lost its majority proposed a refused batch again without a pause"),
     (Mode::Shard, 55, "a change of voters stayed half done when the leader lost power"),
     (Mode::Shard, 108, "an older snapshot that was finished later replaced a newer one"),
@@ -18,6 +18,7 @@ const FOUND: [(Mode, u64, &str); 17] = [
     (Mode::Relaxed, 164, "WAIT counted a host twice while its lost replica was being replaced"),
     (Mode::Scripts, 0, "the steps of a script depended on the address of a table's key"),
     (Mode::Waiting, 46, "a client was told that its time was up while its pop was being replicated"),
+    (Mode::Waiting, 61, "a learner that the group had lost asked only its old leader for a vote"),
     (Mode::Moves, 27, "a late announcement opened a slot again after SETSLOT STABLE"),
     (Mode::Moves, 124, "CLUSTER NODES did not show an open slot while the meta group had no leader"),
     (Mode::Cluster, 0, "a node that lost power while it joined a cluster did not continue"),
