@@ -59,6 +59,8 @@ fn slots_move_under_load_and_whoever_dies() {
     let (first, from, to) = (address(ports[0]), nodes.id(target), nodes.id(source));
     let reshard = ["reshard", &first, "--cluster-from", &from, "--cluster-to", &to, "--cluster-slots", "3"];
     tool(&[&reshard[..], &["--cluster-yes"]].concat());
+    let shown = nodes.client(source).run("CLUSTER NODES").text();
+    assert!(!shown.contains("-<-"), "no slot stays open: {shown}");
     tool(&["rebalance", &first, "--cluster-threshold", "0"]);
     count(&nodes, source, &mut counted);
 

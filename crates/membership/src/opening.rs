@@ -1,12 +1,13 @@
 //! Opens slots for a move by hand, and tells the topology of those that stay open: see open_slots.rs.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use platform::Platform;
 use raft::Clock;
 use slot::Slot;
 use tokio::time::Instant;
-use topology::{Change, Ending, MoveEnd, MovePhase, NewMove, Refusal};
+use topology::{Change, Ending, Move, MoveEnd, MovePhase, NewMove, Refusal};
 
 use crate::Undecided;
 use crate::cluster::Cluster;
@@ -117,16 +118,17 @@ impl<P: Platform> Membership<P> {
     }
 }
 
-/// Returns when each of these slots is closed here, or known to the topology: the other end tells it too. Removes those that are
+/// Returns when each of these slots is closed here, or known to the topology: the other end tells it too, or gives the slot away. Removes those that are
 /// known from the open slots.
 async fn until_closed_or_known(cluster: &Cluster, waiting: &[NewMove]) {
     let mut news = cluster.news();
     loop {
         let topology = cluster.topology();
         let is_known = |new: &&NewMove| {
-            let known =
-                topology.as_ref().zip(new.slots.iter().next()).and_then(|(topology, slot)| topology.move_of(slot));
-            known.is_some_and(|known| known.phase == MovePhase::Announced && known.target.shard == new.target.shard)
+            let Some((topology, slot)) = topology.as_ref().zip(new.slots.iter().next()) else { return false };
+            let goes_on = |known: &&Arc<Move>| known.phase == MovePhase::Announced || known.is_under_way();
+            let target = topology.move_of(slot).filter(goes_on).map(|known| known.target.shard);
+            [target, topology.owner(slot)].contains(&Some(new.target.shard))
         };
         waiting.iter().filter(is_known).for_each(|new| cluster.open_slots.told(new.id));
         if waiting.iter().all(|new| new.slots.iter().all(|slot| cluster.open_slots.ends(slot).is_none())) {
