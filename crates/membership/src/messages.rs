@@ -197,17 +197,8 @@ impl Request {
             Self::TransferLeader { group, to } => out.about_number(9, *group, to.0),
             Self::Knows(cluster, node) => out.about_bytes(10, *cluster, &node.0),
             Self::IsMember(group, replica) => out.about_number(12, *group, replica.0),
-            Self::Failed(FailedNodes { cluster, term, failed }) => {
-                out.u8(11);
-                out.group(*cluster);
-                out.u64(*term);
-                out.u16(u16::try_from(failed.len()).expect("a cluster has at most 1000 nodes"));
-                failed.iter().for_each(|node| out.0.extend_from_slice(&node.0));
-            }
-            Self::Come(address) => {
-                out.u8(8);
-                out.text(address);
-            }
+            Self::Failed(report) => out.failed(report),
+            Self::Come(address) => out.with_text(8, address),
             Self::Offsets(group) => out.about(14, *group),
             Self::HeldLog { group, replica } => out.about_number(15, *group, replica.0),
             Self::Shortened { group, replica } => out.about_number(19, *group, replica.0),
@@ -485,6 +476,12 @@ impl Writer {
     fn about_bytes(&mut self, kind: u8, group: GroupId, bytes: &[u8]) {
         self.about(kind, group);
         self.0.extend_from_slice(bytes);
+    }
+
+    fn failed(&mut self, FailedNodes { cluster, term, failed }: &FailedNodes) {
+        self.about_number(11, *cluster, *term);
+        self.u16(u16::try_from(failed.len()).expect("a cluster has at most 1000 nodes"));
+        failed.iter().for_each(|node| self.0.extend_from_slice(&node.0));
     }
 
     /// A message that only names a node.

@@ -160,16 +160,7 @@ impl<P: Platform> Peers<P> {
             Some(Request::Probe) => {
                 Answer::Node { node: self.node.id(), group: self.node.own.identity().map(|identity| identity.group) }
             }
-            Some(Request::Form(invitation)) => match self.node.own.identity() {
-                Some(known) if known.group == invitation.group && known.replica == invitation.replica => {
-                    Answer::Accepted(None)
-                }
-                Some(known) => Answer::Refused(format!("it belongs to group {} already", known.group)),
-                None => match self.node.own.save_identity(&invitation) {
-                    Ok(()) => Answer::Accepted(None),
-                    Err(why) => Answer::Refused(why.to_string()),
-                },
-            },
+            Some(Request::Form(invitation)) => self.form(&invitation),
             Some(Request::Join { member } | Request::Follow(member)) if self.node.is_peered() => {
                 peering::take_in(&self.node, member)
             }
@@ -216,6 +207,20 @@ impl<P: Platform> Peers<P> {
                 | Request::Admin(_)
                 | Request::TransferLeader { .. },
             ) => unreachable!("answered where it can wait"),
+        }
+    }
+
+    /// Accepts the invitation to a new group, unless this node has another replica.
+    fn form(&self, invitation: &Identity) -> Answer {
+        match self.node.own.identity() {
+            Some(known) if known.group == invitation.group && known.replica == invitation.replica => {
+                Answer::Accepted(None)
+            }
+            Some(known) => Answer::Refused(format!("it belongs to group {} already", known.group)),
+            None => match self.node.own.save_identity(invitation) {
+                Ok(()) => Answer::Accepted(None),
+                Err(why) => Answer::Refused(why.to_string()),
+            },
         }
     }
 
