@@ -41,8 +41,9 @@ const TRANSFERRED_WITHIN_MS: u32 = 1000;
 /// How often all hosts lose their power in the phase `dark`.
 const BLACKOUTS: usize = 3;
 
-/// `maxmemory` where clients fill the memory: an empty shard takes about half of it.
-const MEMORY_LIMIT: &str = "160kb";
+/// `maxmemory` where clients fill the memory: an empty shard takes 80 KB of it, and the keys without a deadline of a long run
+/// take as much again.
+const MEMORY_LIMIT: &str = "200kb";
 
 /// See the head of the module.
 pub(crate) struct Run {
