@@ -143,4 +143,29 @@ mod tests {
         assert_eq!(follows("dump.rdb --to b:1"), Ok(false));
         assert!(follows("dump.rdb --to b:1 --follow").unwrap_err().contains("needs a running server"));
     }
+
+    #[test]
+    fn a_running_server_is_named_by_a_url() {
+        let parsed = |url: &str| match ImportFrom::parse(url.as_bytes()) {
+            Some(ImportFrom::Server { address, user, password }) => {
+                Some((address, user, String::from_utf8(password).unwrap()))
+            }
+            Some(ImportFrom::File(path)) => panic!("{}", path.display()),
+            None => None,
+        };
+        for (url, address, user, password) in [
+            ("redis://there", "there:6379", "", ""),
+            ("redis://there:7000/", "there:7000", "", ""),
+            ("redis://[::1]", "[::1]:6379", "", ""),
+            ("redis://[::1]:7000", "[::1]:7000", "", ""),
+            ("redis://:pass@there", "there:6379", "", "pass"),
+            ("redis://me:p%40s%3As@there:1", "there:1", "me", "p@s:s"),
+        ] {
+            assert_eq!(parsed(url), Some((address.into(), user.into(), password.into())), "{url}");
+        }
+        for wrong in ["redis://", "redis://there:port", "redis://there/3", "redis://a:%4@there"] {
+            assert_eq!(parsed(wrong), None, "{wrong}");
+        }
+        assert!(matches!(ImportFrom::parse(b"dump.rdb"), Some(ImportFrom::File(_))));
+    }
 }
