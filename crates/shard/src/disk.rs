@@ -10,14 +10,11 @@
 //! Before that happens, a snapshot replaces a long log. If something else fills the disk, the log waits for free space:
 //! every write is refused, and a leader transfers its leadership. The sealer sees to this (sealer/disk.rs).
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use platform::DiskSpace;
 use raft::LogId;
-
-use crate::shard::Shard;
 
 /// The reply to every write while the log waits for free space.
 pub(crate) const FULL: &str =
@@ -39,9 +36,6 @@ const PURGE_TAKES: u64 = 2;
 /// The log's own reserve has space for shorter commands.
 const LONG_BYTES: usize = 1 << 20;
 
-/// Shorter commands are not counted on their way to the disk.
-const EXPECTED_BYTES_MIN: usize = 4 << 10;
-
 /// A shorter log is not worth a snapshot.
 const LOG_BYTES_WORTH: u64 = 4 << 20;
 
@@ -54,8 +48,8 @@ pub struct DiskGauge {
     pub(crate) data_growth_bytes: AtomicU64,
     /// The free space; `u64::MAX` if the platform cannot tell.
     free_bytes: AtomicU64,
-    /// The length of all [`Expected`] commands.
-    expected_bytes: AtomicU64,
+    /// The length of all commands that were accepted and have no reply yet.
+    pub(crate) expected_bytes: AtomicU64,
     /// The length of the longest command that may still be in the log.
     longest_bytes: AtomicU64,
     is_full: AtomicBool,
@@ -92,37 +86,6 @@ impl Default for DiskGauge {
     }
 }
 
-/// Commands that were accepted and have no reply yet. The free space does not show them, so they are counted until this is
-/// dropped. Otherwise many clients at once could each be promised the same space.
-pub struct Expected {
-    shard: Arc<Shard>,
-    bytes: u64,
-}
-
-impl Expected {
-    /// Counts commands of this length; `None` if they are too short to matter.
-    pub fn new(shard: &Arc<Shard>, bytes: usize) -> Option<Self> {
-        (bytes >= EXPECTED_BYTES_MIN).then(|| {
-            shard.disk.expected_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-            Self { shard: Arc::clone(shard), bytes: bytes as u64 }
-        })
-    }
-}
-
-impl Drop for Expected {
-    fn drop(&mut self) {
-        self.shard.disk.expected_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
-impl Shard {
-    /// The most that the next snapshots of all replicas of this node can take.
-    pub fn next_snapshots_bytes(&self) -> u64 {
-        self.disk.next_snapshot_bytes(self.data_bytes.load(Ordering::Relaxed))
-            + self.disk.others_bytes.load(Ordering::Relaxed)
-    }
-}
-
 impl DiskGauge {
     /// Whether a command of this length may add data.
     pub fn has_space(&self, command_bytes: usize) -> bool {
@@ -130,7 +93,7 @@ impl DiskGauge {
         self.data_growth_bytes.load(Ordering::Relaxed) > COMMAND_TAKES * bytes
     }
 
-    /// Whether the log can take commands of this length, which may be [`Expected`] already. Otherwise it would wait for space, and
+    /// Whether the log can take commands of this length, which may count as expected already. Otherwise it would wait for space, and
     /// with it the deletions that could free some.
     pub(crate) fn fits_log(&self, bytes: usize) -> bool {
         let all_bytes = || self.expected_bytes.load(Ordering::Relaxed).max(bytes as u64);

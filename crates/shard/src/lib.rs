@@ -56,7 +56,6 @@ pub use blocked::{DEMOTED, UNBLOCKED, UnblockReason, ends_a_wait};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, Report, Step, gate, missed_events};
 pub use contact::is_in_touch;
 pub use data::Data;
-pub use disk::Expected;
 pub use entry::{
     FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, MOVES_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, SCRIPTS_FORMAT,
     Shortage, USERS_FORMAT, entry_time_ms,
@@ -85,8 +84,8 @@ pub use scripts::{
 pub use sealer::seal_batches;
 pub use settings::{EvictionPolicy, Fsync, ShardSettings};
 pub use shard::{
-    AWAIT_MAX_NS, Added, BatchOwner, COMMAND_BYTES_MAX, Closing, EntryFormats, HOLD_MAX_NS, Imported, KeysImport,
-    LARGE_BYTES, Reserved, STALLED_AFTER_NS, Shard, Standing, UnblockOutcome,
+    AWAIT_MAX_NS, Added, BatchOwner, COMMAND_BYTES_MAX, Closing, EntryFormats, Expected, HOLD_MAX_NS, Imported,
+    KeysImport, LARGE_BYTES, Reserved, STALLED_AFTER_NS, Shard, Standing, UnblockOutcome,
 };
 pub use snapshot::NEWEST_SNAPSHOT_FORMAT;
 pub use stats::{CommandLog, Counts, DeniedTo, Hot, HotKeysOrder, Names, Ran, Stats, Tally};

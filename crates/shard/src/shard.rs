@@ -32,6 +32,7 @@
 
 mod batch_owner;
 mod blocked;
+mod disk_space;
 mod fault_timer;
 mod formats;
 mod importing;
@@ -68,6 +69,7 @@ use crate::refusals::{NOREPLICAS, READONLY, STALLED, UNCERTAIN};
 use crate::stats::{Stats, Tally};
 pub use batch_owner::BatchOwner;
 pub use blocked::UnblockOutcome;
+pub use disk_space::Expected;
 use fault_timer::FaultTimer;
 pub use fault_timer::STALLED_AFTER_NS;
 pub use formats::EntryFormats;
