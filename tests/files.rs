@@ -128,6 +128,7 @@ fn goes_there_and_back(start: fn(&[&str]) -> Valkey, further: &[&str]) {
         fill(&mut client, further);
         assert_eq!(client.run("SET gone 1 PX 1"), Value::ok());
         assert_eq!(client.run("SAVE"), Value::ok());
+        wait_for("a key that expires", || (client.run("EXISTS gone") == Value::Integer(0)).then_some(()));
         contents(&mut client)
     };
     let mut server = start_with(directory.path(), &["dump.rdb"], &[]);
