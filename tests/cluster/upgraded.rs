@@ -14,19 +14,23 @@ fn a_cluster_is_upgraded_node_by_node() {
         return;
     };
     let mut nodes = Nodes::create_of(release, 6, 1);
-    let load = Load::start(&nodes, "defaults");
-    for at in 0..4 {
-        replace(&mut nodes, at, CAIRN);
-    }
+    upgrade(&mut nodes, &[0, 1, 2, 3]);
     // The previous release must be able to read everything that is written while both run in one cluster, and
-    // afterwards as long as hold-formats is set.
+    // afterwards as long as hold-formats is set. It answers -LOADING while it starts, so requests may fail.
+    let load = Load::start(&nodes, "bare");
     replace(&mut nodes, 1, release);
     assert!(nodes.list[0].info("cairn_outdated_nodes").is_empty());
-    for at in [1, 4, 5] {
-        replace(&mut nodes, at, CAIRN);
-    }
     let said = load.finish();
-    assert!(said.contains(" failed 0 ") && said.contains(" twice 0 "), "{said}");
+    assert!(said.contains(" twice 0 "), "{said}");
+    upgrade(&mut nodes, &[1, 4, 5]);
+}
+
+/// Upgrades these nodes under load, without a failed request.
+fn upgrade(nodes: &mut Nodes, places: &[usize]) {
+    let load = Load::start(nodes, "defaults");
+    places.iter().for_each(|&at| replace(nodes, at, CAIRN));
+    let said = load.finish();
+    assert!(said.contains(" failed 0 "), "{said}");
 }
 
 /// Stops a node cleanly and starts another program on its data.

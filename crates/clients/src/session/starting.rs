@@ -18,17 +18,19 @@ impl<P: Platform> Session<P> {
     /// Whether a command waits for the start to get further, instead of being refused.
     pub(super) fn waits_for_start(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
         let membership = &self.node.membership;
-        if membership.is_loaded() || membership.cluster().is_none() || self.is_hosted() || membership.is_in_doubt() {
+        if membership.cluster().is_none() || self.is_hosted() {
             return false;
         }
         let is_needed = match spec.handler {
             Handler::Cluster(ClusterCommand::Slots | ClusterCommand::Shards | ClusterCommand::Nodes) => {
                 self.signs().face.is_none()
             }
-            _ => spec.has_keys() && self.master_elsewhere(spec, arguments).is_none(),
+            _ => spec.has_keys() && !membership.is_loaded() && self.master_elsewhere(spec, arguments).is_none(),
         };
         let started_ms = self.node.started_ms;
-        is_needed && (started_ms..started_ms + HELD_WITHIN_MS).contains(&self.node.clock.wall_ms())
+        is_needed
+            && !membership.is_in_doubt()
+            && (started_ms..started_ms + HELD_WITHIN_MS).contains(&self.node.clock.wall_ms())
     }
 
     /// The redirection of a command whose slot has another master.
