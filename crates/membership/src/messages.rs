@@ -222,7 +222,10 @@ impl Request {
             Self::FunctionsVersion(group) => out.about(26, *group),
             Self::Settings(group, lines) => out.about_bytes(40, *group, lines),
             Self::Import(group, keys) => out.about_bytes(50, *group, keys),
-            Self::SlotBytes(group, slots) => out.about_bytes(51, *group, slots.as_bytes()),
+            Self::SlotBytes(group, slots) => {
+                out.about(51, *group);
+                out.text(slots);
+            }
             Self::LackOfRoom(group, bytes) => out.about_number(52, *group, *bytes),
             Self::ReadsFeed(group, id) => out.about_bytes(60, *group, id),
             Self::UsersVersion => out.u8(44),
@@ -273,7 +276,7 @@ impl Request {
             40 => Self::Settings(read.group()?, read.rest()),
             80 => Self::Admin(read.rest()),
             50 => Self::Import(read.group()?, read.rest()),
-            51 => Self::SlotBytes(read.group()?, String::from_utf8(read.rest().into()).ok()?),
+            51 => Self::SlotBytes(read.group()?, read.text()?),
             52 => Self::LackOfRoom(read.group()?, read.u64()?),
             60 => Self::ReadsFeed(read.group()?, read.rest()),
             44 => Self::UsersVersion,
