@@ -39,10 +39,10 @@ mod importing;
 mod memory_limit;
 mod moves;
 mod observed;
+mod open;
 mod proposing;
 mod redirecting;
 
-use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -56,7 +56,7 @@ use tokio::sync::Notify;
 
 use crate::backlog::Backlog;
 use crate::batch::{Batch, Staged};
-use crate::blocked::{BlockedCommands, BlockedId};
+use crate::blocked::BlockedCommands;
 use crate::changes::Observed;
 use crate::data::Data;
 use crate::disk::{self, DiskGauge};
@@ -70,12 +70,12 @@ use crate::stats::{Stats, Tally};
 pub use batch_owner::BatchOwner;
 pub use blocked::UnblockOutcome;
 pub use disk_space::Expected;
-use fault_timer::FaultTimer;
 pub use fault_timer::STALLED_AFTER_NS;
 pub use formats::EntryFormats;
 pub use importing::Imported;
 pub use memory_limit::Reserved;
 pub use moves::{Closing, KeysImport};
+use open::Open;
 
 /// At most this many entries are in flight.
 pub(crate) const IN_FLIGHT_MAX: u32 = 4;
@@ -207,37 +207,6 @@ pub struct Shard {
     pub saving: Arc<()>,
     /// Who is told about changes.
     pub(crate) observed: Observed,
-}
-
-#[derive(Default)]
-struct Open {
-    batch: Batch,
-    /// Blocked commands that are to join the next batch which is sealed for the first time.
-    due_blocked: Vec<BlockedId>,
-    held: VecDeque<Batch>,
-    /// Evictions, which are sealed before the batch.
-    evictions: Option<Batch>,
-    /// Steps of moves, which are sealed one after the other before the batch. If the flag is set, the commands go first that
-    /// are in the batch now.
-    steps: VecDeque<(Batch, bool)>,
-    tickets: VecDeque<Arc<Ticket>>,
-    in_flight: u32,
-    /// Sealed batches that are neither answered nor held.
-    unanswered: u32,
-    /// Entries of this leadership that are not yet rejected, applied or lost, whether or not their clients were
-    /// answered. While there are any, the next sequence number cannot be derived from the last applied entry.
-    undecided: u32,
-    leadership: u64,
-    /// How many batches were sealed for the first time.
-    sealed: u64,
-    next_sequence: u64,
-    /// The term and the sequence number of the last entry that apply accepted.
-    applied: (u64, Option<u64>),
-    last_now_ms: u64,
-    fault_timer: FaultTimer,
-    paused: bool,
-    /// Raft rejected a batch. Nothing is proposed until the standing changes or a tick passes.
-    is_rejected: bool,
 }
 
 /// A sealed batch, until it is answered or held.
@@ -753,47 +722,6 @@ impl Shard {
         let place = |batch: &Batch| batch.ordinal.unwrap_or(u64::MAX);
         let at = open.held.partition_point(|held| place(held) <= place(&batch));
         open.held.insert(at, batch);
-    }
-}
-
-impl Open {
-    fn is_due(&self) -> bool {
-        if self.paused || self.is_rejected {
-            return false;
-        }
-        if !self.held.is_empty() {
-            return self.unanswered == 0 && self.undecided == 0;
-        }
-        if (self.evictions.is_some() || !self.steps.is_empty()) && self.in_flight < IN_FLIGHT_MAX {
-            return true;
-        }
-        !(self.batch.is_empty() && self.due_blocked.is_empty())
-            && (self.in_flight == 0
-                || (self.in_flight < IN_FLIGHT_MAX
-                    && (self.batch.commands() >= BATCH_COMMANDS_WORTH || self.batch.bytes() >= BATCH_BYTES_WORTH)))
-    }
-
-    fn next_batch(&mut self, context: SealContext) -> Option<Batch> {
-        if self.is_due() {
-            let first = self.held.pop_front().or_else(|| self.evictions.take()).or_else(|| self.next_step());
-            return Some(first.unwrap_or_else(|| std::mem::take(&mut self.batch)));
-        }
-        if self.paused || !self.held.is_empty() {
-            return None;
-        }
-        if context.hurries && !self.is_rejected && self.in_flight < IN_FLIGHT_MAX {
-            return Some(std::mem::take(&mut self.batch));
-        }
-        (context.tick && self.in_flight == 0).then(Batch::default)
-    }
-
-    /// The next step of a move, unless the batch goes first.
-    fn next_step(&mut self) -> Option<Batch> {
-        let (_, is_behind) = self.steps.front_mut()?;
-        if std::mem::take(is_behind) && !self.batch.is_empty() {
-            return None;
-        }
-        self.steps.pop_front().map(|(step, _)| step)
     }
 }
 

@@ -1,0 +1,82 @@
+//! What the lock of the open batch protects: the batches of a shard that have no replies yet, and which of them is sealed next.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::fault_timer::FaultTimer;
+use super::{BATCH_BYTES_WORTH, BATCH_COMMANDS_WORTH, IN_FLIGHT_MAX, SealContext, Ticket};
+use crate::batch::Batch;
+use crate::blocked::BlockedId;
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Open {
+    pub(super) batch: Batch,
+    /// Blocked commands that are to join the next batch which is sealed for the first time.
+    pub(super) due_blocked: Vec<BlockedId>,
+    pub(super) held: VecDeque<Batch>,
+    /// Evictions, which are sealed before the batch.
+    pub(super) evictions: Option<Batch>,
+    /// Steps of moves, which are sealed one after the other before the batch. If the flag is set, the commands go first that
+    /// are in the batch now.
+    pub(super) steps: VecDeque<(Batch, bool)>,
+    pub(super) tickets: VecDeque<Arc<Ticket>>,
+    pub(super) in_flight: u32,
+    /// Sealed batches that are neither answered nor held.
+    pub(super) unanswered: u32,
+    /// Entries of this leadership that are not yet rejected, applied or lost, whether or not their clients were
+    /// answered. While there are any, the next sequence number cannot be derived from the last applied entry.
+    pub(super) undecided: u32,
+    pub(super) leadership: u64,
+    /// How many batches were sealed for the first time.
+    pub(super) sealed: u64,
+    pub(super) next_sequence: u64,
+    /// The term and the sequence number of the last entry that apply accepted.
+    pub(super) applied: (u64, Option<u64>),
+    pub(super) last_now_ms: u64,
+    pub(super) fault_timer: FaultTimer,
+    pub(super) paused: bool,
+    /// Raft rejected a batch. Nothing is proposed until the standing changes or a tick passes.
+    pub(super) is_rejected: bool,
+}
+
+impl Open {
+    pub(super) fn is_due(&self) -> bool {
+        if self.paused || self.is_rejected {
+            return false;
+        }
+        if !self.held.is_empty() {
+            return self.unanswered == 0 && self.undecided == 0;
+        }
+        if (self.evictions.is_some() || !self.steps.is_empty()) && self.in_flight < IN_FLIGHT_MAX {
+            return true;
+        }
+        !(self.batch.is_empty() && self.due_blocked.is_empty())
+            && (self.in_flight == 0
+                || (self.in_flight < IN_FLIGHT_MAX
+                    && (self.batch.commands() >= BATCH_COMMANDS_WORTH || self.batch.bytes() >= BATCH_BYTES_WORTH)))
+    }
+
+    pub(super) fn next_batch(&mut self, context: SealContext) -> Option<Batch> {
+        if self.is_due() {
+            let first = self.held.pop_front().or_else(|| self.evictions.take()).or_else(|| self.next_step());
+            return Some(first.unwrap_or_else(|| std::mem::take(&mut self.batch)));
+        }
+        if self.paused || !self.held.is_empty() {
+            return None;
+        }
+        if context.hurries && !self.is_rejected && self.in_flight < IN_FLIGHT_MAX {
+            return Some(std::mem::take(&mut self.batch));
+        }
+        (context.tick && self.in_flight == 0).then(Batch::default)
+    }
+
+    /// The next step of a move, unless the batch goes first.
+    fn next_step(&mut self) -> Option<Batch> {
+        let (_, is_behind) = self.steps.front_mut()?;
+        if std::mem::take(is_behind) && !self.batch.is_empty() {
+            return None;
+        }
+        self.steps.pop_front().map(|(step, _)| step)
+    }
+}
