@@ -6,6 +6,7 @@ end every key must be there once, and every counter must have its value.
 """
 
 import collections
+import concurrent.futures
 import contextlib
 import itertools
 import pathlib
@@ -112,9 +113,19 @@ def move(nodes: list[Server], counters: Counters) -> Figures:
     }
     wait_for("agreement", lambda: agree(nodes, second))
     figures["`redis-cli --cluster reshard`, s"] = timed(slot_by_slot, third)[0]
-    rebalance = ("rebalance", first.address, "--cluster-use-empty-masters", "--cluster-pipeline", 200)
-    figures["`redis-cli --cluster rebalance`, s"] = timed(lambda: cluster_tool(*rebalance), third)[0]
     return figures
+
+
+def rebalance(first: Server) -> float:
+    """How long it takes. redis-benchmark ends when it is sent to a master that had no slots at its start, so it is started again."""
+    began = time.monotonic()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        tool = pool.submit(cluster_tool, "rebalance", first.address, "--cluster-use-empty-masters", "--cluster-pipeline", 200)
+        while not tool.done():
+            with writers(first, "--cluster", "-c", 6) as load:
+                wait_for("the tool", lambda: tool.done() or load.poll() is not None)
+        tool.result()
+    return time.monotonic() - began
 
 
 def measure(program: pathlib.Path, count: int) -> Figures:
@@ -130,10 +141,11 @@ def measure(program: pathlib.Path, count: int) -> Figures:
         with writers(nodes[0], "--cluster", "-c", 6) as load:
             counters.start()
             figures = move(nodes, counters)
-            time.sleep(STEADY_S)
-            counters.finish()
             if load.poll() is not None:
                 sys.exit("redis-benchmark has ended")
+        figures["`redis-cli --cluster rebalance`, s"] = rebalance(nodes[0])
+        time.sleep(STEADY_S)
+        counters.finish()
         found = sum(len(node.client.keys("moved:*")) for node in nodes)
         return figures | {"keys and increments lost or doubled": abs(found - count) + counters.wrong}
 
