@@ -12,7 +12,7 @@ use crate::import::Import;
 use crate::moves::Moves;
 use crate::scripts::Scripts;
 
-/// How many keys [`Data::least_bytes_of`] measures. That takes less than a millisecond.
+/// How many keys [`Data::least_bytes_of`] measures.
 const MEASURED_KEYS_MAX: usize = 500;
 
 /// The data of a shard, and the slots that it serves: everything under one lock.
