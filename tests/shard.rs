@@ -196,6 +196,8 @@ fn without_a_majority_nothing_is_promised_and_nothing_lost() {
     let leader = trio.leader();
     assert_eq!(trio.nodes[leader].client().run("SET k v"), Value::ok());
     let others = trio.others(leader);
+    let (mut at_follower, unchanged) = (trio.nodes[others[0]].client(), "CONFIG SET maxmemory 0");
+    wait_for("a follower that knows its leader", || (at_follower.run(unchanged) == Value::ok()).then_some(()));
     for &at in &others {
         trio.nodes[at].kill();
     }
@@ -204,6 +206,7 @@ fn without_a_majority_nothing_is_promised_and_nothing_lost() {
     let is_honest = ["UNCERTAIN", "NOREPLICAS", "READONLY"].iter().any(|prefix| reply.is_error(prefix));
     assert!(is_honest, "{reply:?}");
     wait_for("a definite refusal", || client.run("SET k w").is_error("NOREPLICAS").then_some(()));
+    assert!(client.run(unchanged).is_error("NOREPLICAS"), "the others may have a newer value");
     for &at in &others {
         trio.nodes[at].relaunch();
     }

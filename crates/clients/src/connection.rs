@@ -331,7 +331,7 @@ impl<P: Platform> Connection<P> {
                 };
                 self.session.merge_replies(&transaction, &replies, &mut self.exchange).await;
             }
-            Deferred::Config(plan) if !self.session.replica().leads() => {
+            Deferred::Config(plan) if plan.shard().is_empty() || !self.session.replica().leads() => {
                 self.session.config_set_by_leader(&plan, &mut self.exchange.reply).await;
             }
             Deferred::Config(plan) => {

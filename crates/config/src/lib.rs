@@ -106,12 +106,13 @@ type Watcher = Box<dyn Fn(&Settings) + Send>;
 type Guard = Box<dyn Fn(&Settings, &Settings, &[&str]) -> Result<(), (&'static str, String)> + Send>;
 
 /// A CONFIG SET that was checked but not carried out.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// Directives without effect that get a new value.
     without_effect: Vec<&'static str>,
     node: Vec<(&'static str, Vec<u8>)>,
     shard: Vec<(&'static str, String)>,
+    named_of_shard: Vec<(&'static str, String)>,
 }
 
 /// Why CONFIG SET or CONFIG REWRITE did nothing. Its text is the error reply.
@@ -233,8 +234,8 @@ impl Config {
         let current = self.current();
         let rows = rows_of(pairs, current.enable_protected_configs.to(is_local))?;
         let mut next = Settings::clone(&current);
-        let mut plan = Plan { without_effect: Vec::new(), node: Vec::new(), shard: Vec::new() };
-        for ((name, param), (_, value)) in rows.into_iter().zip(pairs) {
+        let mut plan = Plan::default();
+        for (&(name, param), (_, value)) in rows.iter().zip(pairs) {
             let refused = |reason| ConfigError::Refused { name: name.to_owned(), reason };
             let (only, why) = param.live_only;
             if !why.is_empty() && !value.eq_ignore_ascii_case(only.as_bytes()) {
@@ -266,6 +267,8 @@ impl Config {
         // Entries hold each value in only one form, whatever names and units the client used.
         let changed = params::of_shard().filter(|param| param.text(&next) != param.text(&current));
         plan.shard.extend(changed.map(|param| (param.name, param.text(&next))));
+        let named = params::of_shard().filter(|param| rows.iter().any(|(_, row)| row.name == param.name));
+        plan.named_of_shard.extend(named.map(|param| (param.name, param.text(&next))));
         Ok(plan)
     }
 
@@ -320,9 +323,15 @@ impl fmt::Debug for Config {
 
 impl Plan {
     /// The settings of the shard that change, as directives and values. They must be proposed as one entry, and
-    /// [`ShardSettings::take_pairs`] takes them at apply. If there are none, nothing has to be proposed.
+    /// [`ShardSettings::take_pairs`] takes them at apply.
     pub fn shard(&self) -> &[(&'static str, String)] {
         &self.shard
+    }
+
+    /// All settings of the shard that the client has named, also those that have their value here already. A replica that lags behind
+    /// cannot tell which of them change.
+    pub fn named_of_shard(&self) -> &[(&'static str, String)] {
+        &self.named_of_shard
     }
 }
 

@@ -219,6 +219,8 @@ fn shard_settings_wait_for_their_entry() {
     // The older name sets the same directive, and the later value wins. Values that stay the same are not proposed.
     let entry: Vec<(&str, &str)> = plan.shard().iter().map(|(name, value)| (*name, value.as_str())).collect();
     assert_eq!(entry, [("hash-max-listpack-entries", "9")]);
+    let named: Vec<&str> = plan.named_of_shard().iter().map(|(name, _)| *name).collect();
+    assert!(named.len() == 2 && named.contains(&"maxmemory"), "{named:?}");
     config.commit(&plan);
     assert_eq!((config.current().timeout_seconds, config.current().shard.hash_max_listpack_entries), (5, 128));
 

@@ -18,11 +18,23 @@ const LOOK_EVERY: Duration = Duration::from_millis(2);
 const NOT_HERE_YET: &str = "UNCERTAIN the settings were proposed, and may or may not have been applied";
 
 impl<P: Platform> Membership<P> {
-    /// Has the leader change settings of this replica's shard, and waits until they are applied here.
+    /// Has the leader change those settings of this replica's shard that have other values, and waits until they are applied here.
     ///
     /// # Errors
     /// The text is the reply to the client.
     pub async fn set_by_leader(&self, replica: &Replica, pairs: &[(&'static str, String)]) -> Result<(), &'static str> {
+        if pairs.is_empty() {
+            return Ok(());
+        }
+        // BEFORE the values are compared: those of a replica that lags behind are old.
+        let catching_up = replica.confirm_reading(async |leader, group| self.read_index(leader, group).await);
+        if tokio::time::timeout(APPLIED_WITHIN, catching_up).await != Ok(true) {
+            return Err(NOREPLICAS);
+        }
+        let pairs = &self.differing(pairs);
+        if pairs.is_empty() {
+            return Ok(());
+        }
         let (leader, group) = (replica.status().leader, replica.group().ok_or(NOREPLICAS)?.id());
         let (leader, transport) = (leader.ok_or(NOREPLICAS)?, self.transport().ok_or(NOREPLICAS)?);
         let lines: String = pairs.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
@@ -37,16 +49,17 @@ impl<P: Platform> Membership<P> {
             _ => return Err(NOREPLICAS),
         }
         let applied = async {
-            while !self.has_settings(pairs) {
+            while !self.differing(pairs).is_empty() {
                 tokio::time::sleep(LOOK_EVERY).await;
             }
         };
         tokio::time::timeout(APPLIED_WITHIN, applied).await.map_err(|_| NOT_HERE_YET)
     }
 
-    fn has_settings(&self, pairs: &[(&'static str, String)]) -> bool {
+    /// Those of the settings that have other values here.
+    fn differing(&self, pairs: &[(&'static str, String)]) -> Vec<(&'static str, String)> {
         let present = self.config.current().shard.to_pairs();
-        pairs.iter().all(|pair| present.contains(pair))
+        pairs.iter().filter(|pair| !present.contains(pair)).cloned().collect()
     }
 
     /// Proposes settings for a follower, if this node leads the group.

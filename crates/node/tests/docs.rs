@@ -18,7 +18,7 @@ const HEADINGS: [(Home, &str, &str); 3] = [
     (
         Home::Shard,
         "Directives of a shard",
-        "All replicas of a shard have the same value. `CONFIG SET` on the master changes it for all of them, and it is kept with the data.",
+        "All replicas of a shard have the same value. `CONFIG SET` on any of them changes it for all, and it is kept with the data.",
     ),
     (
         Home::Cluster,

@@ -101,9 +101,7 @@ async fn set<P: Platform>(node: &Service<P>, request: SetRequest) -> Called<()> 
     if request.dry_run {
         return Ok(());
     }
-    if !plan.shard().is_empty() {
-        node.membership.set_by_leader(&node.membership.home(), plan.shard()).await?;
-    }
+    node.membership.set_by_leader(&node.membership.home(), plan.named_of_shard()).await?;
     node.change_settings(&plan);
     if request.save { node.config.rewrite_file().map_err(|why| why.to_string()) } else { Ok(()) }
 }

@@ -29,10 +29,11 @@ impl<P: Platform> Session<P> {
         let pairs: Vec<(&[u8], &[u8])> = words.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
         match self.node.config.plan(&pairs, self.client.is_local()) {
             Err(error) => reply.error(error.to_string()),
-            Ok(plan) if plan.shard().is_empty() => {
+            Ok(plan) if self.leaves_shard_as_it_is(&plan) => {
                 self.node.change_settings(&plan);
                 reply.ok();
             }
+            Ok(plan) if plan.shard().is_empty() => return Next::Deferred(Deferred::Config(plan)),
             Ok(plan) => match self.replica.shard.refusal() {
                 // A follower asks its leader.
                 None | Some(READONLY) => return Next::Deferred(Deferred::Config(plan)),
@@ -42,11 +43,17 @@ impl<P: Platform> Session<P> {
         Next::Command
     }
 
-    /// CONFIG SET on a follower: its leader proposes the settings of the shard.
+    /// Whether it is certain that no setting of the shard changes. Only a leader with a lease knows their newest values.
+    fn leaves_shard_as_it_is(&self, plan: &Plan) -> bool {
+        let is_current = || self.replica.leads() && self.node.membership.holds_lease(&self.replica);
+        plan.named_of_shard().is_empty() || plan.shard().is_empty() && is_current()
+    }
+
+    /// CONFIG SET on a replica that may lag behind: it catches up, and its leader proposes the settings of the shard.
     pub(crate) async fn config_set_by_leader(&self, plan: &Plan, reply: &mut Reply) {
-        match self.node.membership.set_by_leader(&self.replica, plan.shard()).await {
+        match self.node.membership.set_by_leader(&self.replica, plan.named_of_shard()).await {
             Ok(()) => {
-                self.node.config.commit(plan);
+                self.node.change_settings(plan);
                 reply.ok();
             }
             Err(why) => reply.error(why),

@@ -578,6 +578,9 @@ impl<P: Platform> Session<P> {
             Next::Deferred(Deferred::Follow(source)) => {
                 Box::pin(self.replica_of(source, false, &mut exchange.reply)).await;
             }
+            Next::Deferred(Deferred::Config(plan)) if plan.shard().is_empty() => {
+                self.config_set_by_leader(&plan, &mut exchange.reply).await;
+            }
             Next::Deferred(Deferred::Unblock(_)) => exchange.reply.integer(0),
             Next::Deferred(Deferred::Users(change)) => self.change_users(&change, &mut exchange.reply).await,
             Next::Deferred(Deferred::Cluster(ClusterWork::Shards)) => {
