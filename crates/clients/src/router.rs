@@ -9,7 +9,6 @@ use config::Settings;
 use faces::{DOWN, DOWN_FOR_WRITES, NOT_SERVED, Transport};
 use shard::{Replica, Standing};
 use slot::Slot;
-use topology::Mark;
 
 use crate::signpost::Signs;
 
@@ -19,7 +18,9 @@ pub(crate) enum Routed {
     Home,
     /// On this replica.
     Here(Arc<Replica>),
-    /// Not on this node: the reply is this error, which may be a redirection.
+    /// On another node: the reply is this redirection.
+    Moved(String),
+    /// Nowhere: the reply is this error.
     Refused(String),
     /// Nowhere yet: the shard has no leader that clients are shown, but may have one soon. `hidden`: a hidden replica
     /// leads, and is about to transfer leadership to one that clients are shown.
@@ -59,13 +60,9 @@ pub(crate) fn route(
         return Routed::Here(Arc::clone(replica));
     }
     // A newer leader is known than the one in the view: nobody is sent to the older one.
-    let hidden = here.is_some_and(|replica| replica.shard.standing() == Standing::Awaiting);
-    match route.node {
-        // A client that is sent to a failed node would only come back.
-        Some(node) if !hidden && node.id != face.settings().myself && node.mark != Mark::Failed => {
-            Routed::Refused(face.moved(slot, node, transport))
-        }
-        // The node that the view names does not lead (yet, or any more).
-        Some(_) | None => Routed::NoLeader { hidden },
+    if here.is_some_and(|replica| replica.shard.standing() == Standing::Awaiting) {
+        return Routed::NoLeader { hidden: true };
     }
+    // If the view names this node, it does not lead yet, or not any more.
+    face.moved_elsewhere(slot, transport).map_or(Routed::NoLeader { hidden: false }, Routed::Moved)
 }

@@ -128,9 +128,7 @@ impl Guide for Signpost {
         }
         let transport = client.as_ref().map_or(Transport::Plain, |client| client.transport);
         let signs = client.map_or_else(|| self.signs(), |client| self.signs_for(&client));
-        let face = signs.face.as_ref()?;
-        let is_other = |node: &&ViewNode| node.id != face.settings().myself && node.mark != Mark::Failed;
-        Some(face.moved(slot, face.view().route(slot)?.node.filter(is_other)?, transport))
+        signs.face.as_ref()?.moved_elsewhere(slot, transport)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The errors that redirect a client, or tell it why it cannot be served. Without the leading `-`.
 
 use slot::Slot;
-use topology::ViewNode;
+use topology::{Mark, ViewNode};
 
 use crate::face::{Face, Transport, port};
 
@@ -15,6 +15,13 @@ impl Face {
     /// `MOVED slot endpoint:port`: another node serves the slot.
     pub fn moved(&self, slot: Slot, to: &ViewNode, transport: Transport) -> String {
         self.redirect("MOVED", slot, to, transport)
+    }
+
+    /// [`Face::moved`] to the master of a slot. `None` if it has none, or that is this node or has failed.
+    pub fn moved_elsewhere(&self, slot: Slot, transport: Transport) -> Option<String> {
+        // A client that is sent to a failed node would only come back.
+        let is_other = |node: &&ViewNode| node.id != self.settings().myself && node.mark != Mark::Failed;
+        Some(self.moved(slot, self.view().route(slot)?.node.filter(is_other)?, transport))
     }
 
     /// `ASK slot endpoint:port`: the key may already be on the slot's new owner.

@@ -10,7 +10,6 @@
 //! ```
 //! `-ASK` is a hint like `-MOVED`: the command has not run, and the fences decide where it may.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use commands::{Flags, Handler, NodeCommand, Spec};
@@ -25,21 +24,41 @@ use super::{Exchange, Next, Reading, Session};
 /// How long a command waits for the decision that its slot moves here.
 const TAKEN_WITHIN: Duration = Duration::from_secs(1);
 
+/// How far the move of a slot by SETSLOT has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// MIGRATING or IMPORTING was set. The source serves the slot.
+    Open,
+    /// The slot was given away, and is on its way to the target.
+    Given,
+}
+
+/// The move of a slot by SETSLOT.
+struct MoveByHand {
+    source: MoveEnd,
+    target: MoveEnd,
+    stage: Stage,
+}
+
 impl<P: Platform> Session<P> {
-    /// From where to where a slot is open, or is on its way by hand; and whether it is on its way.
-    fn move_by_hand(&self, slot: Slot) -> Option<(MoveEnd, MoveEnd, bool)> {
-        let is_it = |known: &&Arc<Move>| {
-            (known.phase == MovePhase::Announced || known.is_given()) && known.slots.contains(slot)
+    /// The slot's move by SETSLOT, if it has one. The node knows of a newly opened slot before the view does.
+    fn move_by_hand(&self, slot: Slot) -> Option<MoveByHand> {
+        let moves = self.signs().view()?.moves();
+        let find = |is_wanted: fn(&Move) -> bool| {
+            let found = moves.iter().find(|known| is_wanted(known) && known.slots.contains(slot));
+            found.map(|known| (known.source, known.target))
         };
-        let known = self.signs().view()?.moves().iter().find(is_it);
-        let known = known.map(|known| (known.source, known.target, known.is_given()));
-        let open = || self.node.membership.open_slot_ends(slot).map(|(source, target)| (source, target, false));
-        known.filter(|(.., is_given)| *is_given).or_else(open).or(known)
+        if let Some((source, target)) = find(Move::is_given) {
+            return Some(MoveByHand { source, target, stage: Stage::Given });
+        }
+        let announced = || find(|known| known.phase == MovePhase::Announced);
+        let (source, target) = self.node.membership.open_slot_ends(slot).or_else(announced)?;
+        Some(MoveByHand { source, target, stage: Stage::Open })
     }
 
     /// The ends of a slot's move by hand, if it goes to the node with this address.
     pub(crate) fn announced_move(&self, slot: Slot, host: &str, port: &str) -> Option<(MoveEnd, MoveEnd)> {
-        let (source, target, _) = self.move_by_hand(slot)?;
+        let MoveByHand { source, target, .. } = self.move_by_hand(slot)?;
         is_at(self.signs().view()?.node(target.node)?, host.as_bytes(), port.as_bytes()).then_some((source, target))
     }
 
@@ -56,12 +75,12 @@ impl<P: Platform> Session<P> {
         if !is_about_keys || self.transaction.is_some() || !self.replica.leads() {
             return None;
         }
-        let (_, target, false) = self.move_by_hand(slot)? else { return None };
+        let target = self.move_by_hand(slot).filter(|moving| moving.stage == Stage::Open)?.target;
         let face = self.signs().face.as_ref()?;
         let is_up = |node: &&ViewNode| node.mark == Mark::Live && node.id != face.settings().myself;
         let master = face.view().node(face.view().leader(target.shard)?.node).filter(is_up)?;
         if exchange.must_wait() {
-            // They may create the keys.
+            // The earlier commands of this connection may create the keys.
             return Some(Next::Replies);
         }
         if reading.is_busy() {
@@ -77,18 +96,18 @@ impl<P: Platform> Session<P> {
         Some(self.refuse(redirection, false, exchange))
     }
 
-    /// On the target: whether a command asks for a slot that is to come here, and then whether the slot is on its way.
-    pub(super) fn asks_for(&self, slot: Slot, spec: &Spec) -> Option<bool> {
+    /// On the target: how far the slot's move has come, if the command follows ASKING. `None`: the command is redirected as usual.
+    pub(super) fn asks_for(&self, slot: Slot, spec: &Spec) -> Option<Stage> {
         if !self.routing.is_asking && !spec.flags.contains(Flags::ASKING) {
             return None;
         }
-        let (_, target, is_given) = self.move_by_hand(slot)?;
-        self.signs().replica(target.shard).is_some_and(|replica| replica.leads()).then_some(is_given)
+        let MoveByHand { target, stage, .. } = self.move_by_hand(slot)?;
+        self.signs().replica(target.shard).is_some_and(|replica| replica.leads()).then_some(stage)
     }
 
     /// Has an open slot move here. If that is not decided in time, the command that asks for it waits no longer.
     pub(crate) async fn take_slot(&mut self, slot: Slot) {
-        let Some((source, target, _)) = self.move_by_hand(slot) else { return };
+        let Some(MoveByHand { source, target, .. }) = self.move_by_hand(slot) else { return };
         let taking = tokio::time::timeout(TAKEN_WITHIN, self.node.membership.give_slot(slot, source, target));
         if !matches!(taking.await, Ok(Ok(()))) {
             self.stop_waiting_for_leader();

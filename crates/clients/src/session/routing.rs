@@ -14,6 +14,7 @@ use shard::{AWAIT_MAX_NS, HOLD_MAX_NS, READONLY, Replica, Standing};
 use slot::Slot;
 
 use super::fan_out::{FanOut, SEVERAL_SHARDS, is_about_all_keys};
+use super::open_slots::Stage;
 use super::{Deferred, Exchange, Next, Reading, Session, refusals};
 use crate::router::{self, Routed};
 use crate::signpost::Signs;
@@ -116,7 +117,7 @@ impl<P: Platform> Session<P> {
         let is_held = match (&routed, slot) {
             (Routed::Here(replica), Some(slot)) => replica.shard.held_slots.holds(slot),
             // The other node may have given the slot to this one.
-            (Routed::Refused(_), Some(slot)) => {
+            (Routed::Moved(_) | Routed::Refused(_), Some(slot)) => {
                 let mut replicas = self.signs().replicas();
                 replicas.any(|replica| replica.leads() && replica.shard.held_slots.awaits(slot))
             }
@@ -193,7 +194,11 @@ impl<P: Platform> Session<P> {
                 self.routing.timeout_ns = if hidden { HIDDEN_LEADER_TIMEOUT_NS } else { LEADER_TIMEOUT_NS };
                 Some(Next::Leader)
             }
-            Routed::Refused(why) => Some(self.redirect(why, slot, spec, arguments, exchange)),
+            Routed::Moved(to) => {
+                let slot = slot.expect("only a command with a slot is redirected");
+                Some(self.redirect(to, slot, spec, arguments, exchange))
+            }
+            Routed::Refused(why) => Some(self.refuse(why, is_exec, exchange)),
         };
         if !matches!(next, Some(Next::Leader | Next::Replies | Next::OpenSlot(_))) {
             (self.routing.waits_since_ns, self.routing.timeout_ns, self.routing.has_timed_out) = (None, 0, false);
@@ -217,27 +222,26 @@ impl<P: Platform> Session<P> {
         }
     }
 
-    /// Refuses a command that does not run on this node, unless its slot is to come here.
+    /// Sends a command to another node, unless its slot is to come here.
     fn redirect(
         &mut self,
-        why: String,
-        slot: Option<Slot>,
+        moved: String,
+        slot: Slot,
         spec: &Spec,
         arguments: Arguments<'_>,
         exchange: &mut Exchange,
     ) -> Next {
         let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
-        let Some(slot) = slot.filter(|_| why.starts_with("MOVED ")) else { return self.refuse(why, is_exec, exchange) };
         match self.asks_for(slot, spec) {
             Some(_) if self.routing.has_timed_out => self.refuse(TRY_AGAIN.to_owned(), is_exec, exchange),
-            Some(true) => Next::Leader,
-            Some(false) => Next::OpenSlot(slot),
+            Some(Stage::Given) => Next::Leader,
+            Some(Stage::Open) => Next::OpenSlot(slot),
             None if self.migrates_to_owner(slot, spec, arguments) && !exchange.must_wait() => {
                 exchange.commands += 1;
                 exchange.reply.simple("NOKEY");
                 Next::Command
             }
-            None => self.refuse(why, is_exec, exchange),
+            None => self.refuse(moved, is_exec, exchange),
         }
     }
 

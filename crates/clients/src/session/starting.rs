@@ -7,7 +7,6 @@ use commands::{ClusterCommand, Handler, Spec};
 use platform::Platform;
 use raft::Clock;
 use resp::Arguments;
-use topology::{Mark, ViewNode};
 
 use super::Session;
 
@@ -36,9 +35,6 @@ impl<P: Platform> Session<P> {
     /// The redirection of a command whose slot has another master.
     pub(super) fn master_elsewhere(&self, spec: &Spec, arguments: Arguments<'_>) -> Option<String> {
         let face = self.signs().face.as_ref().filter(|_| !self.is_plain() && !self.is_hosted())?;
-        let slot = commands::slot_of(spec, arguments).ok()??;
-        let is_other = |node: &&ViewNode| node.id != face.settings().myself && node.mark != Mark::Failed;
-        let master = face.view().route(slot)?.node.filter(is_other)?;
-        Some(face.moved(slot, master, self.client.transport))
+        face.moved_elsewhere(commands::slot_of(spec, arguments).ok()??, self.client.transport)
     }
 }
