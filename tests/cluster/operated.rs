@@ -24,6 +24,17 @@ fn slot_counts(admin: &Admin) -> Vec<u64> {
     admin.json("shards").as_array().into_iter().flatten().filter_map(|shard| shard["slot_count"].as_u64()).collect()
 }
 
+/// The last node is the new master.
+fn a_rebalance_needs_room(nodes: &Nodes, admin: &Admin) {
+    let mut old = nodes.client(nodes.masters(0).into_iter().min().expect("there are masters"));
+    let written = (0..200).filter(|number| old.run(&format!("SET room:{number} x")) == Value::ok());
+    assert!(written.count() > 0);
+    let mut new = nodes.client(nodes.list.len() - 1);
+    wait_for("a limit", || (new.run("CONFIG SET maxmemory 1") == Value::ok()).then_some(()));
+    admin.says("rebalance", 1, "the new master has no room");
+    wait_for("no limit", || (new.run("CONFIG SET maxmemory 0") == Value::ok()).then_some(()));
+}
+
 #[test]
 fn a_cluster_grows_and_shrinks_without_a_failed_request() {
     let (mut nodes, admin) = cluster("");
@@ -31,6 +42,7 @@ fn a_cluster_grows_and_shrinks_without_a_failed_request() {
     admin.says("drain nobody", 1, "`cairn-admin nodes`");
     admin.says(&format!("move 99999 {new}"), 1, "up to 16383");
     admin.does(&format!("join {new}"));
+    a_rebalance_needs_room(&nodes, &admin);
     admin.says("rebalance --dry-run", 0, "would move");
     assert_eq!(slot_counts(&admin).len(), 3);
     // The caller goes away, and another one follows.

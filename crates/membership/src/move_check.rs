@@ -37,7 +37,10 @@ impl<P: Platform> Membership<P> {
     }
 
     /// Checks whether slots can move from one shard to another.
-    pub(crate) async fn check_move(&self, slots: &SlotSet, source: ShardId, target: ShardId) -> Result<(), NotDone> {
+    ///
+    /// # Errors
+    /// Why they cannot.
+    pub async fn check_move(&self, slots: &SlotSet, source: ShardId, target: ShardId) -> Result<(), NotDone> {
         let silent = |whose| format!("The slots stay: their {whose} does not answer, or its shard has no majority");
         let weighing = Request::SlotBytes(GroupId(source.0), slots.to_string());
         let bytes = match self.ask_leader_of(source, &weighing).await {

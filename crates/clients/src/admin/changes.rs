@@ -200,10 +200,9 @@ pub(crate) async fn move_slots<P: Platform>(node: &Service<P>, request: MoveSlot
 pub(crate) async fn rebalance<P: Platform>(node: &Service<P>, dry_run: bool) -> Called {
     let known = topology(node)?;
     refuse_outage(&picture(node).await?)?;
-    let steps: Vec<_> = topology::balance(&known)
-        .iter()
-        .map(|(slots, source, target)| described(&known, slots, *source, *target))
-        .collect();
+    let moves = topology::balance(&known);
+    let steps: Vec<_> =
+        moves.iter().map(|(slots, source, target)| described(&known, slots, *source, *target)).collect();
     if steps.is_empty() {
         return Ok(Outcome::default());
     }
@@ -214,10 +213,13 @@ pub(crate) async fn rebalance<P: Platform>(node: &Service<P>, dry_run: bool) -> 
     };
     // Whoever was interrupted asks again, and follows the same operation.
     let id = match running(&known) {
-        None => running(
-            &change(node, vec![begin(node, OperationKind::Rebalance, NodeId(node.membership.id().0), false)], dry_run)
-                .await?,
-        ),
+        None => {
+            for (slots, source, target) in &moves {
+                node.membership.check_move(slots, source.shard, target.shard).await.map_err(|why| why.to_string())?;
+            }
+            let beginning = begin(node, OperationKind::Rebalance, NodeId(node.membership.id().0), false);
+            running(&change(node, vec![beginning], dry_run).await?)
+        }
         found => found,
     };
     Ok(Outcome { steps, operations: id.filter(|_| !dry_run).into_iter().collect() })
