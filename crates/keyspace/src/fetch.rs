@@ -13,6 +13,9 @@ use crate::part::Part;
 /// The most keys that are fetched at once. With more, they would push each other out of the processor's first cache.
 pub const FETCHED_MAX: usize = 16;
 
+/// The length of a cache line.
+pub(crate) const LINE_BYTES: usize = 64;
+
 /// Collections with fewer rows are usually in the cache already, so fetching them would only read them twice.
 pub(crate) const FAR_ROWS_MIN: usize = 10_000;
 
@@ -37,11 +40,23 @@ impl Keyspace {
         for (part, spot) in parts.iter_mut().zip(spots) {
             *part = self.part(spot.0);
         }
-        let parts = || parts.iter().flatten();
-        look(parts().map(|part| part.len()));
-        look(parts().map(|part| part.look_at_lists()));
-        look(parts().map(|part| part.look_at_end()));
+        look(parts.iter().flatten().map(|part| part.len()));
+        look(parts.iter().flatten().map(|part| part.look_at_prints()));
+        let (keys, count) = first_of(
+            parts.iter().zip(spots).map(|(part, spot)| part.map(|part| (part, part.likely_index(spot.0.hash)))),
+        );
+        let keys = || keys[..count].iter().flatten();
+        let (records, count) = first_of(keys().filter_map(|(part, index)| Some(part.bytes_from((*index)?))));
+        look(records[..count].iter().map(|record| look_at_record(record)));
+        // A write adds an absent key at the end of its part.
+        look(keys().filter(|(_, index)| index.is_none()).map(|(part, _)| part.look_at_end()));
     }
+}
+
+/// Reads the cache lines that a usual record takes. `bytes` begin with the record.
+fn look_at_record(bytes: &[u8]) -> usize {
+    let last = bytes.len() - 1;
+    [0, LINE_BYTES, 2 * LINE_BYTES - 1].into_iter().map(|at| usize::from(bytes[at.min(last)])).sum()
 }
 
 /// The first items, and their number.

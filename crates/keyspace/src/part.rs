@@ -13,6 +13,7 @@ use siphasher::sip::SipHasher13;
 use slot::Slot;
 
 use crate::collection::{Collection, Value};
+use crate::fetch::LINE_BYTES;
 use crate::record::{Body, Record};
 use crate::records::{Kept, Records, give_back, push};
 use crate::span::position;
@@ -104,12 +105,20 @@ impl Part {
         self.records.bytes()
     }
 
-    /// Reads the lists that a search for a key needs, to load them into the cache.
-    pub(crate) fn look_at_lists(&self) -> usize {
-        // How many are in a cache line.
-        const PRINTS: usize = 64 / size_of::<u16>();
-        let prints: usize = self.prints.iter().step_by(PRINTS).map(|&print| usize::from(print)).sum();
-        prints.wrapping_add(self.records.look_at_lists())
+    /// Reads the prints, to load them into the cache.
+    pub(crate) fn look_at_prints(&self) -> usize {
+        let of_each_line = self.prints.iter().step_by(LINE_BYTES / size_of::<u16>()).chain(self.prints.last());
+        of_each_line.map(|&print| usize::from(print)).sum()
+    }
+
+    /// The index that a key with this hash most likely has. Reads no record.
+    pub(crate) fn likely_index(&self, hash: u64) -> Option<usize> {
+        self.index_where(hash, |_| true)
+    }
+
+    /// Bytes that begin with the record of this index.
+    pub(crate) fn bytes_from(&self, index: usize) -> &[u8] {
+        self.records.bytes_from(index)
     }
 
     /// Reads where the next record is written, to load it into the cache.
@@ -119,8 +128,13 @@ impl Part {
 
     /// The index of a key.
     fn index_of(&self, hash: u64, key: &[u8]) -> Option<usize> {
+        self.index_where(hash, |index| self.records.get(index).key == key)
+    }
+
+    /// The first index that has the print of this hash, and that `is_it` accepts.
+    fn index_where(&self, hash: u64, is_it: impl Fn(usize) -> bool) -> Option<usize> {
         let print = print_of(hash);
-        let is_right = |&index: &usize| self.prints[index] == print && self.records.get(index).key == key;
+        let is_right = |&index: &usize| self.prints[index] == print && is_it(index);
         let (blocks, rest) = self.prints.as_chunks::<LANES>();
         for (number, block) in blocks.iter().enumerate() {
             // Without an early exit the compiler makes a few instructions of this for all lanes.

@@ -115,15 +115,10 @@ impl Records {
         self.listed.len()
     }
 
-    /// Reads the ends of the lists, to load them into the cache.
-    pub(crate) fn look_at_lists(&self) -> usize {
-        let offset = self.listed.last().map_or(0, |listed| usize::from(listed.offset));
-        offset + self.open.map_or(0, |open| self.chunks[usize::from(open)].len())
-    }
-
-    /// Reads the end of the chunk that is being filled, to load it into the cache.
+    /// Reads the ends of the list and of the chunk that is being filled, to load them into the cache.
     pub(crate) fn look_at_end(&self) -> usize {
-        self.open.and_then(|open| self.chunks[usize::from(open)].last()).map_or(0, |&byte| usize::from(byte))
+        let offset = self.listed.last().map_or(0, |listed| usize::from(listed.offset));
+        offset + self.open.and_then(|open| self.chunks[usize::from(open)].last()).map_or(0, |&byte| usize::from(byte))
     }
 
     /// The bytes of all records.
@@ -131,9 +126,14 @@ impl Records {
         self.bytes as usize
     }
 
-    fn read(&self, index: usize) -> Record<'_> {
+    /// The record with an index below the length, and the rest of its chunk.
+    pub(crate) fn bytes_from(&self, index: usize) -> &[u8] {
         let listed = &self.listed[index];
-        Record::read(&self.chunks[usize::from(listed.chunk)][usize::from(listed.offset)..])
+        &self.chunks[usize::from(listed.chunk)][usize::from(listed.offset)..]
+    }
+
+    fn read(&self, index: usize) -> Record<'_> {
+        Record::read(self.bytes_from(index))
     }
 
     /// The record with an index below the length.
