@@ -12,7 +12,7 @@ use crate::ids::LogId;
 /// unknown.
 pub trait ProposalOwner: Send + 'static {
     /// The proposal is committed under this log id; next it reaches [`Machine::apply`]. Called on the raft thread, in
-    /// log order. Must not block. A good moment to seal the next batch.
+    /// log order. Must not block.
     fn committed(&mut self, id: LogId);
     /// Raft rejected the proposal before accepting it, so it never takes effect.
     fn rejected(self, reason: Rejection);

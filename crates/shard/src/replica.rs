@@ -355,6 +355,7 @@ impl Replica {
             }
         }
         let begins = leads && !self.leads();
+        self.shard.set_alone(status.voters.len() == 1);
         self.shard.set_standing(standing);
         if status.snapshot != self.status.borrow().snapshot {
             self.snapshot_ms.store(wall_ms, Ordering::Relaxed);

@@ -14,9 +14,8 @@
 //! - It is *uncertain* if leadership is lost after it was sealed, or if nothing is heard of it for too long: its
 //!   clients get `-UNCERTAIN`, its entry may still be applied, and it is never sealed again.
 //!
-//! **When a batch is sealed** (as Nagle's algorithm, without its timer): when no entry of the shard is in flight, or
-//! when fewer than [`IN_FLIGHT_MAX`] are and the batch has [`BATCH_COMMANDS_WORTH`] commands or [`BATCH_BYTES_WORTH`]
-//! bytes. In flight means: proposed, not yet committed.
+//! **When a batch is sealed** (as Nagle's algorithm, without its timer): when all earlier ones are answered, or when it is
+//! large and fewer than [`IN_FLIGHT_MAX`] entries are in flight, which means proposed and not yet committed. open.rs says what is large.
 //!
 //! **Order.** Every entry carries a sequence number that begins at 0 with each leadership. Apply ignores an entry whose
 //! number does not follow that of the last accepted one. So if Raft rejects one entry, those behind it have no effect
@@ -79,10 +78,6 @@ use open::Open;
 
 /// At most this many entries are in flight.
 pub(crate) const IN_FLIGHT_MAX: u32 = 4;
-/// While entries are in flight, a batch is sealed if it has so many commands,
-pub(crate) const BATCH_COMMANDS_WORTH: usize = 32;
-/// or so many bytes.
-pub(crate) const BATCH_BYTES_WORTH: usize = 8 * 1024;
 /// How long a batch is held before it is refused. Only time in which something is wrong counts (fault_timer.rs).
 pub const HOLD_MAX_NS: u64 = 2_000_000_000;
 /// The same while the leader is a replica that clients are not shown: it needs longer to transfer its leadership.
@@ -456,6 +451,11 @@ impl Shard {
     pub(crate) fn raise_clock(&self, log_clock_ms: u64) {
         let mut open = self.open.lock();
         open.last_now_ms = open.last_now_ms.max(log_clock_ms);
+    }
+
+    /// Notes whether this replica is the only voter.
+    pub(crate) fn set_alone(&self, is_alone: bool) {
+        self.open.lock().is_alone = is_alone;
     }
 
     /// Changes the standing. If leadership ends, all sealed batches become uncertain. The open and the held batches are

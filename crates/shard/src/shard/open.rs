@@ -4,9 +4,16 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::fault_timer::FaultTimer;
-use super::{BATCH_BYTES_WORTH, BATCH_COMMANDS_WORTH, IN_FLIGHT_MAX, SealContext, Ticket};
-use crate::batch::Batch;
+use super::{IN_FLIGHT_MAX, SealContext, Ticket};
+use crate::batch::{BATCH_BYTES_MAX, Batch};
 use crate::blocked::BlockedId;
+
+/// A batch with so many commands is large: it does not wait for the answers to earlier ones, which may need a trip over the network.
+pub(super) const LARGE_BATCH_COMMANDS: usize = 32;
+/// The same in bytes.
+const LARGE_BATCH_BYTES: usize = 8 * 1024;
+/// What is large for an only voter. Its disk does one sync at a time anyway, so more entries would only cost more wake-ups.
+const LARGE_BATCH_ALONE_BYTES: usize = BATCH_BYTES_MAX / 2;
 
 /// See the module.
 #[derive(Default)]
@@ -36,6 +43,8 @@ pub(super) struct Open {
     pub(super) last_now_ms: u64,
     pub(super) fault_timer: FaultTimer,
     pub(super) paused: bool,
+    /// This replica is the only voter.
+    pub(super) is_alone: bool,
     /// Raft rejected a batch. Nothing is proposed until the standing changes or a tick passes.
     pub(super) is_rejected: bool,
 }
@@ -51,10 +60,17 @@ impl Open {
         if (self.evictions.is_some() || !self.steps.is_empty()) && self.in_flight < IN_FLIGHT_MAX {
             return true;
         }
-        !(self.batch.is_empty() && self.due_blocked.is_empty())
-            && (self.in_flight == 0
-                || (self.in_flight < IN_FLIGHT_MAX
-                    && (self.batch.commands() >= BATCH_COMMANDS_WORTH || self.batch.bytes() >= BATCH_BYTES_WORTH)))
+        if self.batch.is_empty() && self.due_blocked.is_empty() {
+            return false;
+        }
+        self.in_flight == 0 && self.unanswered == 0 || self.in_flight < IN_FLIGHT_MAX && self.is_batch_large()
+    }
+
+    fn is_batch_large(&self) -> bool {
+        match self.is_alone {
+            true => self.batch.bytes() >= LARGE_BATCH_ALONE_BYTES,
+            false => self.batch.commands() >= LARGE_BATCH_COMMANDS || self.batch.bytes() >= LARGE_BATCH_BYTES,
+        }
     }
 
     pub(super) fn next_batch(&mut self, context: SealContext) -> Option<Batch> {

@@ -1,5 +1,6 @@
 use raft::{LogId, ProposalOwner, Rejection};
 
+use super::open::LARGE_BATCH_COMMANDS;
 use super::*;
 
 const ROUTE: Route = Route { io: 0, place: 0, generation: 0, client: 0 };
@@ -119,15 +120,39 @@ fn shard_with_history() -> (Arc<Shard>, u64) {
 }
 
 /// Seals a batch that is large enough to be sealed while others are in flight.
-fn seal_worth(shard: &Arc<Shard>) -> Sealed {
-    (0..BATCH_COMMANDS_WORTH).for_each(|_| add_write(shard));
+fn seal_large(shard: &Arc<Shard>) -> Sealed {
+    (0..LARGE_BATCH_COMMANDS).for_each(|_| add_write(shard));
     shard.seal(context()).unwrap()
+}
+
+#[test]
+fn a_small_batch_waits_for_the_answers_to_the_one_before_it() {
+    let (shard, mut last) = shard_with_history();
+    add_write(&shard);
+    let mut first = shard.seal(context()).unwrap();
+    add_write(&shard);
+    first.owner.committed(LogId { term: 1, index: 2 });
+    assert!(shard.seal(context()).is_none(), "it is committed, but not answered");
+    apply(&shard, first, &mut last);
+    assert!(shard.seal(context()).is_some());
+}
+
+#[test]
+fn an_only_voter_overlaps_only_batches_that_are_half_full() {
+    let (shard, _) = shard_with_history();
+    shard.set_alone(true);
+    let _first = seal_large(&shard);
+    while shard.open.lock().batch.bytes() < crate::batch::BATCH_BYTES_MAX / 2 {
+        assert!(shard.seal(context()).is_none());
+        add_write(&shard);
+    }
+    assert!(shard.seal(context()).is_some());
 }
 
 #[test]
 fn rejected_batches_keep_the_order_of_their_first_sealing() {
     let (shard, mut last) = shard_with_history();
-    let [one, two, three] = std::array::from_fn(|_| seal_worth(&shard));
+    let [one, two, three] = std::array::from_fn(|_| seal_large(&shard));
     // Raft rejects the first and the third batch. It accepts the second, which apply then finds out of sequence.
     one.owner.rejected(Rejection::NoLease);
     three.owner.rejected(Rejection::NoLease);
@@ -147,10 +172,10 @@ fn rejected_batches_keep_the_order_of_their_first_sealing() {
 #[test]
 fn what_was_answered_as_uncertain_still_counts_in_the_sequence() {
     let (shard, mut last) = shard_with_history();
-    let late = seal_worth(&shard);
+    let late = seal_large(&shard);
     // Raft has accepted it, but nothing is heard of it for so long that its clients get an answer.
     shard.give_up_overdue(UNCERTAIN_AFTER_NS + 2, false);
-    let [two, three] = std::array::from_fn(|_| seal_worth(&shard));
+    let [two, three] = std::array::from_fn(|_| seal_large(&shard));
     // If its sequence number were used again, the second batch would be out of sequence and come after the third.
     assert_eq!(apply(&shard, late, &mut last), None, "it is applied, for nobody");
     assert_eq!(apply(&shard, two, &mut last), Some(3));
@@ -163,7 +188,7 @@ fn while_the_log_moves_clients_wait_however_slow_it_is() {
     let second_ns = 1_000_000_000;
     // Each entry takes almost a minute.
     for round in 0..5 {
-        let sealed = seal_worth(&shard);
+        let sealed = seal_large(&shard);
         add_write(&shard);
         for second in 0..50 {
             shard.give_up_overdue((round * 50 + second) * second_ns, true);
@@ -179,7 +204,7 @@ fn while_the_log_moves_clients_wait_however_slow_it_is() {
 #[test]
 fn a_log_that_stands_still_is_an_error_after_a_minute() {
     let (shard, _) = shard_with_history();
-    let sealed = seal_worth(&shard);
+    let sealed = seal_large(&shard);
     add_write(&shard);
     let look = |ms: u64| {
         shard.give_up_overdue(ms * 1_000_000, true);
@@ -188,14 +213,14 @@ fn a_log_that_stands_still_is_an_error_after_a_minute() {
     assert_eq!((0..=620).map(|tenth| look(100 * tenth)).collect::<String>(), "");
     assert_eq!(look(62_200), format!("-{STALLED}\r\n"), "it was never proposed");
     assert!(!shard.may_make_room(62_200 * 1_000_000));
-    assert_eq!(look(65_200), format!("-{UNCERTAIN}\r\n").repeat(BATCH_COMMANDS_WORTH));
+    assert_eq!(look(65_200), format!("-{UNCERTAIN}\r\n").repeat(LARGE_BATCH_COMMANDS));
     drop(sealed);
 }
 
 #[test]
 fn only_the_time_without_a_majority_counts() {
     let (shard, _) = shard_with_history();
-    let _sealed = seal_worth(&shard);
+    let _sealed = seal_large(&shard);
     add_write(&shard);
     (0..30).for_each(|second| shard.give_up_overdue(second * 1_000_000_000, true));
     shard.give_up_overdue(29_000_000_000 + HOLD_MAX_NS, false);
@@ -215,7 +240,7 @@ fn what_is_large_and_what_is_behind_it_is_given_more_time_and_keeps_its_bytes() 
     assert_eq!(shard.add(&mut staged, ROUTE, Protocol::Resp2), Added::Accepted);
     assert!(staged.is_empty(), "the run is the batch's now");
     let large = shard.seal(context()).unwrap();
-    let behind = seal_worth(&shard);
+    let behind = seal_large(&shard);
     assert!(large.payload.ends_with(&raw));
     shard.give_up_overdue(UNCERTAIN_AFTER_NS + (LARGE_BYTES >> 20) as u64 * TIMEOUT_PER_MIB_NS, false);
     assert!(shard.carries_large(), "another large command waits");
