@@ -212,6 +212,8 @@ pub struct Settings {
     pub cluster_voter_replace_after_ms: u64,
     /// How many bytes of moving slots are copied in a second; 0: any number.
     pub cluster_move_bytes_per_second: u64,
+    /// How much of the time a busy master copies moving slots; 1 to 100.
+    pub cluster_move_busy_percent: u32,
     /// Whether to write only formats that the previous release can read.
     pub hold_formats: bool,
     /// How long a voter waits for a leader before it starts an election: the shortest and the longest time.
@@ -427,6 +429,9 @@ impl Settings {
     }
 
     /// How many threads serve connections on a machine with this many cores.
+    ///
+    /// One thread limits the rate of pipelined reads to one core. Each further thread has to be woken for each entry, which costs
+    /// writes more than it gains them. So the default is two.
     pub fn io_threads_on(&self, cores: usize) -> usize {
         if self.io_threads == 0 { cores.clamp(1, 2) } else { self.io_threads as usize }
     }

@@ -498,6 +498,13 @@ pub const PARAMS: &[Param] = &[
         "Bytes of keys that a master sends in a second to the new master of their slots; 0 for no limit.",
     ),
     Param::new(
+        "cluster-move-busy-percent",
+        Home::Node,
+        integer(1, 100, |s| s.cluster_move_busy_percent.into(), |s, v| s.cluster_move_busy_percent = v as u32),
+        "5",
+        "Percent of the time in which a master with busy clients copies moving slots; 100 for no pauses.",
+    ),
+    Param::new(
         "hold-formats",
         Home::Node,
         ParamKind::Flag { get: |s| s.hold_formats, set: |s, v| s.hold_formats = v },

@@ -27,6 +27,7 @@ mod links;
 mod members;
 mod moves;
 mod open;
+mod pace;
 mod places;
 mod restored;
 

@@ -28,6 +28,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use topology::{Change, Ending, Move, MovePhase, ShardId, Standing, Topology};
 
+use super::pace::Pace;
 use super::{LOOK_EVERY, Steward, tell};
 use crate::addresses::peer;
 use crate::ask::time_for;
@@ -185,11 +186,11 @@ impl<P: Platform> Drop for Drive<P> {
 }
 
 /// How far the copy is.
-#[derive(Default)]
 struct Copy {
     next_chunk: u64,
     /// The data as of the last round.
     earlier: Option<FrozenKeys>,
+    pace: Pace,
 }
 
 impl<P: Platform> Drive<P> {
@@ -270,7 +271,8 @@ impl<P: Platform> Drive<P> {
         if !may_write(&self.steward, &self.replica).await {
             return Err(Stop::Undone("not all nodes run a version that can move slots".to_owned()));
         }
-        let mut copy = Copy::default();
+        let pace = Pace::new(Instant::now(), self.steward.node.stats.commands());
+        let mut copy = Copy { next_chunk: 0, earlier: None, pace };
         // At least one round: slots must not be closed for a target that is gone or has no room.
         for _ in 0..ROUNDS_MAX {
             let began = Instant::now();
@@ -278,6 +280,7 @@ impl<P: Platform> Drive<P> {
             if began.elapsed() < SHORT_ROUND || self.key_count() <= FEW_KEYS {
                 break;
             }
+            copy.pace.hurry();
         }
         // Only a majority of the metadata can end the time in which the slots are closed.
         while self.steward.cluster().meta().is_none_or(|meta| meta.is_cut_off()) {
@@ -339,15 +342,30 @@ impl<P: Platform> Drive<P> {
                 is_last: is_last && next.is_none(),
                 slots: self.known.slots.clone(),
             };
-            let bytes = chunk.bytes.len();
+            let (bytes, sent) = (chunk.bytes.len(), Instant::now());
             self.send(KeysImport::new(head, chunk), silent_max).await?;
             copy.next_chunk += 1;
-            let per_second = self.steward.node.config.current().cluster_move_bytes_per_second;
-            if per_second > 0 && !is_last {
-                tokio::time::sleep(Duration::from_secs_f64(bytes as f64 / per_second as f64)).await;
+            if !is_last {
+                self.pause(&mut copy.pace, bytes, sent, next.is_some()).await;
             }
         }
         Ok(())
+    }
+
+    /// Waits after a chunk of so many bytes, as long as the directives ask. `is_followed`: the round has more chunks.
+    async fn pause(&self, pace: &mut Pace, bytes: usize, sent: Instant, is_followed: bool) {
+        let (node, settings) = (&self.steward.node, self.steward.node.config.current());
+        // A client may wait for a slot that was given away by hand.
+        let percent = if is_followed && !self.known.by_hand { settings.cluster_move_busy_percent } else { 100 };
+        let for_clients = pace.pause(percent, sent, Instant::now(), node.stats.commands());
+        let for_limit = match settings.cluster_move_bytes_per_second {
+            0 => Duration::ZERO,
+            per_second => Duration::from_secs_f64(bytes as f64 / per_second as f64),
+        };
+        let pause = for_clients.max(for_limit);
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
+        }
     }
 
     /// Reads the keys on a thread where that delays nobody.

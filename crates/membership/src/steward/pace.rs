@@ -1,0 +1,77 @@
+//! How a copy of slots gives way to clients.
+//!
+//! Every replica of the target stores and applies each chunk, so a copy at full speed takes most of the processors of their nodes. While
+//! clients keep the source's node busy, the copy therefore runs only for `cluster-move-busy-percent` of the time: it pauses after each
+//! chunk. The pauses are halved with each round, because the copy has to catch up with the clients' writes.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The longest pause. A chunk with a very large key takes seconds, and so does one that waits for an election.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Up to so many commands a second the node is not busy. Monitoring stays below this.
+const QUIET_PER_SECOND: u128 = 200;
+
+/// The pauses of one copy.
+pub(super) struct Pace {
+    /// How many rounds are over.
+    rounds: u32,
+    /// When the last chunk had arrived, and how many commands the node had run by then.
+    last: (Instant, u64),
+}
+
+impl Pace {
+    /// `commands`: how many commands the node has run until `now`.
+    pub(super) fn new(now: Instant, commands: u64) -> Self {
+        Self { rounds: 0, last: (now, commands) }
+    }
+
+    /// The pause after a chunk that was sent at `sent` and has arrived `now`. `busy_percent` is 1 to 100.
+    pub(super) fn pause(&mut self, busy_percent: u32, sent: Instant, now: Instant, commands: u64) -> Duration {
+        let (then, before) = std::mem::replace(&mut self.last, (now, commands));
+        // CONFIG RESETSTAT lowers the count.
+        let run = u128::from(commands.saturating_sub(before));
+        if run * 1_000_000 <= QUIET_PER_SECOND * (now - then).as_micros() {
+            return Duration::ZERO;
+        }
+        let pause = (now - sent) * (100 - busy_percent) / busy_percent;
+        pause.min(PAUSE_MAX) / 2u32.saturating_pow(self.rounds)
+    }
+
+    /// Called between two rounds.
+    pub(super) fn hurry(&mut self) {
+        self.rounds += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The pause in ms after a first chunk, during which the node has run commands up to this count.
+    fn pause_ms(busy_percent: u32, rounds: u32, chunk_ms: u64, commands: u64) -> u128 {
+        let start = Instant::now();
+        let mut pace = Pace::new(start, 1000);
+        (0..rounds).for_each(|_| pace.hurry());
+        pace.pause(busy_percent, start, start + Duration::from_millis(chunk_ms), commands).as_millis()
+    }
+
+    #[test]
+    fn only_a_busy_node_pauses() {
+        assert_eq!(pause_ms(5, 0, 10, 1002), 0);
+        assert_eq!(pause_ms(5, 0, 10, 1003), 190);
+        assert_eq!(pause_ms(5, 0, 10, 7), 0, "the count was reset");
+    }
+
+    #[test]
+    fn the_directive_sets_the_length_up_to_a_limit() {
+        assert_eq!([100, 50, 1].map(|percent| pause_ms(percent, 0, 10, 2000)), [0, 10, 990]);
+        assert_eq!(pause_ms(5, 0, 5000, 50_000), PAUSE_MAX.as_millis());
+    }
+
+    #[test]
+    fn later_rounds_pause_less() {
+        assert_eq!([0, 1, 2, 40].map(|rounds| pause_ms(20, rounds, 10, 2000)), [40, 20, 10, 0]);
+    }
+}
