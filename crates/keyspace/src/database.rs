@@ -8,7 +8,7 @@ use crate::fenwick::Counts;
 use crate::part::{Part, Placed};
 use crate::span::{SPAN_COUNT, Span, position, span_of};
 
-/// The keys of a database by span of slots, the counts by slot, and the deadlines. Needs about 72 KiB without any key,
+/// The keys of a database by span of slots, the counts by slot, and the deadlines. Needs about 80 KiB without any key,
 /// so a database is created on first use.
 pub struct Database {
     /// Each span is shared with frozen views as a whole, so freezing costs one step per span.
@@ -19,6 +19,8 @@ pub struct Database {
     pub(crate) field_deadlines: Deadlines,
     /// The bytes of the records, the pointers to them, and the values beside keys.
     pub(crate) allocated_bytes: usize,
+    /// The same for each span, so that a span can change hands without a look at its keys.
+    pub(crate) span_bytes: Vec<usize>,
 }
 
 impl Database {
@@ -29,6 +31,7 @@ impl Database {
             deadlines: Deadlines::default(),
             field_deadlines: Deadlines::default(),
             allocated_bytes: 0,
+            span_bytes: vec![0; SPAN_COUNT],
         }
     }
 
@@ -40,6 +43,7 @@ impl Database {
             deadlines: self.deadlines.totals(),
             field_deadlines: self.field_deadlines.totals(),
             allocated_bytes: self.allocated_bytes,
+            span_bytes: self.span_bytes.clone(),
         }
     }
 
@@ -75,9 +79,11 @@ impl Database {
         self.counts.total()
     }
 
-    /// Records that something that used `before` bytes now uses `after` bytes.
-    pub(crate) fn account(&mut self, before: usize, after: usize) {
-        debug_assert!(self.allocated_bytes + after >= before, "what is freed was booked");
+    /// Records that something of this slot that used `before` bytes now uses `after` bytes.
+    pub(crate) fn account(&mut self, slot: Slot, before: usize, after: usize) {
+        let span_bytes = &mut self.span_bytes[span_of(slot)];
+        debug_assert!(*span_bytes + after >= before, "what is freed was booked");
+        *span_bytes = *span_bytes + after - before;
         self.allocated_bytes = self.allocated_bytes + after - before;
     }
 

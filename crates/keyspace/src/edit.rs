@@ -207,7 +207,7 @@ impl<T: CollectionValue> Edit<'_, T> {
             Some(Home::Beside { place: at, bytes, deadline_ms: before_ms }) => {
                 self.keyspace.part_mut(place).put_back(at, collection);
                 let database = self.keyspace.database_mut(place);
-                database.account(bytes, after);
+                database.account(place.slot, bytes, after);
                 database.field_deadlines.change(before_ms, deadline_ms, place.slot.number(), place.hash);
             }
         }

@@ -494,9 +494,9 @@ impl Keyspace {
         database.deadlines.change(before_ms, deadline_ms, slot, place.hash);
         let field_before_ms = put.collection.as_ref().and_then(Collection::next_deadline_ms);
         database.field_deadlines.change(field_before_ms, field_deadline_ms, slot, place.hash);
-        database.account(put.record_bytes.0, put.record_bytes.1 + beside_bytes);
+        database.account(place.slot, put.record_bytes.0, put.record_bytes.1 + beside_bytes);
         if let Some(collection) = put.collection {
-            database.account(collection.allocated_bytes(), 0);
+            database.account(place.slot, collection.allocated_bytes(), 0);
             self.discard(collection);
         }
         put.replaced
@@ -522,7 +522,7 @@ impl Keyspace {
         let collection = if let Value::Collection(collection) = &removed.value { Some(collection) } else { None };
         let field_deadline_ms = collection.and_then(Collection::next_deadline_ms);
         database.field_deadlines.change(field_deadline_ms, None, place.slot.number(), place.hash);
-        database.account(removed.bytes, 0);
+        database.account(place.slot, removed.bytes, 0);
         self.note_touched(place, key);
         Some(removed)
     }
@@ -557,7 +557,7 @@ impl Keyspace {
         let part = database.part_mut(place.slot, place.hash).expect("the key is there");
         let put = part.restamp(&mut self.scratch, place.hash, key, revision, deadline_ms);
         database.deadlines.change(put.replaced.flatten(), deadline_ms, place.slot.number(), place.hash);
-        database.account(put.record_bytes.0, put.record_bytes.1);
+        database.account(place.slot, put.record_bytes.0, put.record_bytes.1);
     }
 
     /// Removes a key; says whether it was there.

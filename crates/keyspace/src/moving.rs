@@ -17,7 +17,7 @@ use crate::deletions::Deleted;
 use crate::events::EventClasses;
 use crate::keyspace::Keyspace;
 use crate::part::{NewBody, Removed, Stamp, hash_of};
-use crate::span::{SPAN_COUNT, slots_of};
+use crate::span::{SPAN_COUNT, Span, slots_of};
 
 impl Keyspace {
     /// Gives an arriving key a value and a deadline, whatever it was.
@@ -152,13 +152,20 @@ fn carry_span(from: &mut Database, to: &mut Database, number: usize, hash_key: [
             to.counts.add(slot.index(), count);
         }
     }
+    let (first, bytes) = (slots_of(number).next().expect("a span has slots"), from.span_bytes[number]);
+    from.account(first, bytes, 0);
+    to.account(first, 0, bytes);
+    if from.deadlines.count() + from.field_deadlines.count() > 0 {
+        carry_deadlines(from, to, &span, hash_key);
+    }
+    to.spans[number] = Some(span);
+}
+
+/// Moves the deadlines of a span's keys. This reads every key of the span.
+fn carry_deadlines(from: &mut Database, to: &mut Database, span: &Span, hash_key: [u64; 2]) {
     for part in span.parts_from(0) {
         for record in (0..part.len()).map(|index| part.record(index)) {
-            let beside = record.place().map(|place| part.value(place));
-            let bytes = record.allocated_bytes() + beside.map_or(0, Collection::allocated_bytes);
-            from.account(bytes, 0);
-            to.account(0, bytes);
-            let field_deadline_ms = beside.and_then(Collection::next_deadline_ms);
+            let field_deadline_ms = record.place().and_then(|place| part.value(place).next_deadline_ms());
             if record.deadline_ms.is_some() || field_deadline_ms.is_some() {
                 let (slot, hash) = (Slot::of_key(record.key).number(), hash_of(hash_key, record.key));
                 from.deadlines.change(record.deadline_ms, None, slot, hash);
@@ -168,7 +175,6 @@ fn carry_span(from: &mut Database, to: &mut Database, number: usize, hash_key: [
             }
         }
     }
-    to.spans[number] = Some(span);
 }
 
 /// Moves one key to a database that does not have it.
@@ -177,7 +183,7 @@ fn carry_key(from: &mut Database, to: &mut Database, hash_key: [u64; 2], (slot, 
     let access_mark = part.find(hash, key).expect("the key is there").access_mark();
     let Removed { value, deadline_ms, revision, bytes } = part.remove(hash, key).expect("the key is there");
     from.count_removed(slot, hash);
-    from.account(bytes, 0);
+    from.account(slot, bytes, 0);
     let field_deadline_ms = match &value {
         Value::Collection(collection) => collection.next_deadline_ms(),
         Value::String(..) => None,
@@ -196,7 +202,7 @@ fn carry_key(from: &mut Database, to: &mut Database, hash_key: [u64; 2], (slot, 
     let stamp = Stamp { revision, deadline_ms, access_mark, keeps_mark: false };
     let put = to.part_or_new(slot, hash).put(&stamp, hash, key, body);
     to.note_put(hash_key, slot, hash, true);
-    to.account(0, put.record_bytes.1 + beside_bytes);
+    to.account(slot, 0, put.record_bytes.1 + beside_bytes);
     to.deadlines.change(None, deadline_ms, number, hash);
     to.field_deadlines.change(None, field_deadline_ms, number, hash);
 }

@@ -294,18 +294,21 @@ pub(crate) fn assert_in_step(keyspace: &Keyspace) {
     for (number, database) in keyspace.databases.iter().enumerate() {
         let Some(database) = database else { continue };
         let (mut deadlines, mut field_deadlines) = (Deadlines::default(), Deadlines::default());
-        let (mut bytes, mut count, mut in_slots) = (0, 0, vec![0; usize::from(slot::SLOT_COUNT)]);
+        let (mut count, mut in_slots) = (0, vec![0; usize::from(slot::SLOT_COUNT)]);
+        let mut span_bytes = vec![0; span::SPAN_COUNT];
         for key in database.walk(keyspace.settings().hash_key, Slot::FIRST, 0) {
             let (slot, place) = (key.slot.number(), keyspace.place(number, key.record.key));
             let part = database.part(place.slot, place.hash).unwrap();
             let beside = key.record.place().map(|at| part.value(at));
             deadlines.change(None, key.record.deadline_ms, slot, key.hash);
             field_deadlines.change(None, beside.and_then(Collection::next_deadline_ms), slot, key.hash);
-            bytes += key.record.allocated_bytes() + beside.map_or(0, Collection::allocated_bytes);
+            span_bytes[span::span_of(key.slot)] +=
+                key.record.allocated_bytes() + beside.map_or(0, Collection::allocated_bytes);
             count += 1;
             in_slots[key.slot.index()] += 1;
         }
-        assert_eq!((database.counts.total(), database.allocated_bytes), (count, bytes));
+        assert_eq!((database.counts.total(), database.allocated_bytes), (count, span_bytes.iter().sum()));
+        assert_eq!(database.span_bytes, span_bytes);
         assert!((0..in_slots.len()).all(|slot| in_slots[slot] == 0 || database.counts.at(slot) == in_slots[slot]));
         assert!(database.deadlines == deadlines && database.field_deadlines == field_deadlines);
     }

@@ -92,6 +92,22 @@ fn slots_move_from_one_keyspace_to_another() {
 }
 
 #[test]
+fn keys_without_deadlines_take_their_bytes_along() {
+    let mut keyspace = Keyspace::new(Settings::new(SETTINGS));
+    for number in 0..3000u32 {
+        keyspace.put_arriving(0, &number.to_le_bytes(), Value::String(vec![b'x'; 50], false), None);
+    }
+    let bytes = keyspace.allocated_bytes();
+    keyspace.begin_command();
+    keyspace.show_arriving(&SlotSet::all());
+    assert_eq!((keyspace.key_count(0), keyspace.allocated_bytes()), (3000, bytes));
+    keyspace.drop_slots(&"0-9000".parse().unwrap());
+    crate::properties::assert_in_step(&keyspace);
+    keyspace.drop_slots(&SlotSet::all());
+    assert_eq!(keyspace.allocated_bytes(), 0);
+}
+
+#[test]
 fn what_arrives_can_be_dropped_and_disturbs_nobody() {
     let mut keyspace = Keyspace::new(Settings::new(SETTINGS));
     let context = Context::of_entry(0, 1, 0);
