@@ -34,7 +34,9 @@ from servers import (
 
 SLOTS = 5461
 COUNTERS = 100
-STEADY_S = 3.0
+BUSY_PERCENT = "cluster-move-busy-percent"
+SETTLE_S = 3.0
+STEADY_S = 10.0
 
 
 def moving(prefix: bytes, count: int) -> Iterator[bytes]:
@@ -93,26 +95,41 @@ def move(nodes: list[Server], counters: Counters) -> Figures:
     first, second, third, _ = nodes
     ids = [cluster(node, "MYID") for node in nodes]
 
-    def at_once() -> None:
-        cluster(first, "MIGRATESLOTS", "SLOTSRANGE", 0, SLOTS - 1, "NODE", ids[1])
-        wait_for("the slots", lambda: agree([second], second))
+    def at_once(source: int, target: int) -> None:
+        cluster(nodes[source], "MIGRATESLOTS", "SLOTSRANGE", 0, SLOTS - 1, "NODE", ids[target])
+        wait_for("the slots", lambda: agree([nodes[target]], nodes[target]))
+
+    def only_watch() -> None:
+        """Asks as often as `at_once` does, because that takes processor time, too."""
+        until = time.monotonic() + STEADY_S
+        wait_for("the time", lambda: agree([second], first) and time.monotonic() > until)
 
     def slot_by_slot() -> None:
         cluster_tool("reshard", second.address, "--cluster-from", ids[1], "--cluster-to", ids[0], "--cluster-slots", SLOTS, "--cluster-pipeline", 200)
         wait_for("the slots", lambda: agree(nodes, first))
 
-    _, steady = timed(lambda: time.sleep(STEADY_S), third)
-    counters.times_ms.clear()
-    seconds, rate = timed(at_once, third)
-    time.sleep(0.5)
-    figures = {
-        "`MIGRATESLOTS`, s": seconds,
-        "meanwhile: a write to these slots, p99, ms": p99(counters.times_ms),
-        "meanwhile: a write to these slots, worst, ms": max(counters.times_ms),
-        "meanwhile: writes to another master ÷ before": rate / steady,
-    }
-    wait_for("agreement", lambda: agree(nodes, second))
+    def measured(name: str, source: int, target: int) -> Figures:
+        _, steady = timed(only_watch, third)
+        counters.times_ms.clear()
+        seconds, rate = timed(lambda: at_once(source, target), third)
+        time.sleep(0.5)
+        wait_for("agreement", lambda: agree(nodes, nodes[target]))
+        return {
+            f"{name}, s": seconds,
+            f"{name}: a write to these slots, p99, ms": p99(counters.times_ms),
+            f"{name}: a write to these slots, worst, ms": max(counters.times_ms),
+            f"{name}: writes to another master ÷ before": rate / steady,
+        }
+
+    figures = measured("`MIGRATESLOTS`", 0, 1)
     figures["`redis-cli --cluster reshard`, s"] = timed(slot_by_slot, third)[0]
+    for node in nodes:
+        # Valkey has no such directive, and never pauses.
+        if node.client.config_get(BUSY_PERCENT):
+            node.client.config_set(BUSY_PERCENT, 100)
+    figures |= measured("without pauses", 0, 1)
+    at_once(1, 0)
+    wait_for("agreement", lambda: agree(nodes, first))
     return figures
 
 
@@ -136,7 +153,7 @@ def measure(program: pathlib.Path, count: int) -> Figures:
         cluster_tool("add-node", nodes[3].address, nodes[0].address)
         wait_for("a cluster", lambda: agree(nodes, nodes[0]) and all("state:ok" in cluster(node, "INFO") for node in nodes))
         nodes[0].load(command(b"SET", key, VALUE) for key in moving(b"moved", count))
-        time.sleep(STEADY_S)
+        time.sleep(SETTLE_S)
         counters = Counters(nodes[0])
         with writers(nodes[0], "--cluster", "-c", 6) as load:
             counters.start()
@@ -144,7 +161,7 @@ def measure(program: pathlib.Path, count: int) -> Figures:
             if load.poll() is not None:
                 sys.exit("redis-benchmark has ended")
         figures["`redis-cli --cluster rebalance`, s"] = rebalance(nodes[0])
-        time.sleep(STEADY_S)
+        time.sleep(SETTLE_S)
         counters.finish()
         found = sum(len(node.client.keys("moved:*")) for node in nodes)
         return figures | {"keys and increments lost or doubled": abs(found - count) + counters.wrong}

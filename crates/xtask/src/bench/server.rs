@@ -93,6 +93,11 @@ impl Scratch {
         self.server("cairn", binary, &[])?.started()
     }
 
+    /// A single Cairn with one thread for connections.
+    pub(crate) fn cairn_with_one_io_thread(&mut self, binary: &Path) -> Outcome<Server> {
+        self.server("cairn", binary, &["--io-threads", "1"])?.started()
+    }
+
     /// A server that also takes TLS, and the port for that.
     pub(crate) fn with_tls(
         &mut self,

@@ -118,6 +118,7 @@ pub(crate) fn standalone(setting: &Setting<'_>) -> Outcome {
     let mut scratch = Scratch::new(setting.tree)?;
     let contenders = [
         Contender::cairn("Cairn", vec![scratch.cairn(&setting.binary)?]),
+        Contender::cairn("Cairn, io-threads 1", vec![scratch.cairn_with_one_io_thread(&setting.binary)?]),
         Contender::alone("Valkey, in memory", scratch.valkey(&setting.valkey()?)?),
         Contender::alone("Redis, appendfsync always", scratch.redis_always()?),
     ];
