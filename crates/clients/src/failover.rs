@@ -45,10 +45,10 @@ pub(crate) enum Aborted {
 
 /// See the module.
 #[derive(Default)]
-pub(crate) struct Failover(watch::Sender<State>);
+pub(crate) struct Failover(watch::Sender<FailoverStatus>);
 
 #[derive(Clone, Copy, Default)]
-struct State {
+struct FailoverStatus {
     stage: Stage,
     /// The number of the newest failover. An older one that is still running ends.
     number: u64,
@@ -70,7 +70,7 @@ impl Failover {
         let begins = self.0.send_if_modified(|state| {
             let begins = state.stage == Stage::None;
             if begins {
-                *state = State { stage: Stage::WaitingForSync, number: state.number + 1, is_last: false };
+                *state = FailoverStatus { stage: Stage::WaitingForSync, number: state.number + 1, is_last: false };
             }
             begins
         });
@@ -123,7 +123,7 @@ impl Failover {
     }
 
     /// Changes the state of this failover. False if it is over.
-    fn step(&self, number: u64, change: impl FnOnce(&mut State)) -> bool {
+    fn step(&self, number: u64, change: impl FnOnce(&mut FailoverStatus)) -> bool {
         self.0.send_if_modified(|state| {
             let is_on = state.is_on(number);
             if is_on {
@@ -134,7 +134,7 @@ impl Failover {
     }
 }
 
-impl State {
+impl FailoverStatus {
     fn is_on(&self, number: u64) -> bool {
         self.number == number && self.stage != Stage::None
     }

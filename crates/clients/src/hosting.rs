@@ -34,7 +34,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::clients::{Client, WaitsOn, end_once};
-pub(crate) use message::{Request, Run, State};
+pub(crate) use message::{Progress, Request, Run};
 use talk::Talk;
 
 /// A connection that was not used for so long is dropped. If its client watched keys there, its next EXEC answers nil.
@@ -101,11 +101,11 @@ impl membership::Host for Host {
                 Some(Request::Run(run)) => self.run(from, run).await,
                 Some(Request::GoOn { number, wait_ms }) => match self.take((from, number)) {
                     Some((talk, busy)) => talk.go_on(busy, wait_ms).await,
-                    None => State::Closed.with(b""),
+                    None => Progress::Closed.with(b""),
                 },
-                Some(Request::End { .. } | Request::Unblock { .. }) => State::Done.with(b""),
+                Some(Request::End { .. } | Request::Unblock { .. }) => Progress::Done.with(b""),
                 // A newer version may know it.
-                None => State::Gone.with(b""),
+                None => Progress::Gone.with(b""),
             }
         })
     }
@@ -135,10 +135,10 @@ impl Host {
         let key = (from, run.number);
         let (mut talk, busy) = match self.take(key) {
             Some(taken) => taken,
-            None if run.must_exist => return State::Gone.with(b""),
+            None if run.must_exist => return Progress::Gone.with(b""),
             None => match self.open(key, &run) {
                 Some(opened) => opened,
-                None => return State::Full.with(b""),
+                None => return Progress::Full.with(b""),
             },
         };
         let wait_ms = run.wait_ms;

@@ -21,12 +21,12 @@ use crate::service::Service;
 
 /// What a number does: a gauge goes up and down, a counter only up.
 #[derive(Clone, Copy)]
-enum Kind {
+enum NumberKind {
     Gauge,
     Counter,
 }
 
-use Kind::{Counter, Gauge};
+use NumberKind::{Counter, Gauge};
 
 /// A number of any type.
 trait Number: Copy {
@@ -49,12 +49,18 @@ struct Page(Vec<MetricFamily>);
 
 impl Page {
     /// Adds a number. `exporter`: its name in redis_exporter; empty if that has none.
-    fn add(&mut self, (name, exporter): (&str, &str), kind: Kind, help: &str, value: impl Number) {
+    fn add(&mut self, (name, exporter): (&str, &str), kind: NumberKind, help: &str, value: impl Number) {
         self.add_each((name, exporter), kind, help, &[(Vec::new(), value)]);
     }
 
     /// Adds a number for each of some things, which labels name: `{db="db0"}`.
-    fn add_each<T: Number>(&mut self, names: (&str, &str), kind: Kind, help: &str, samples: &[(Vec<LabelPair>, T)]) {
+    fn add_each<T: Number>(
+        &mut self,
+        names: (&str, &str),
+        kind: NumberKind,
+        help: &str,
+        samples: &[(Vec<LabelPair>, T)],
+    ) {
         for name in [names.0, names.1].into_iter().filter(|name| !name.is_empty() && !samples.is_empty()) {
             let mut family = MetricFamily::default();
             family.set_name(name.to_owned());
@@ -72,7 +78,7 @@ impl Page {
     }
 }
 
-fn sample(kind: Kind, labels: Vec<LabelPair>, value: f64) -> Metric {
+fn sample(kind: NumberKind, labels: Vec<LabelPair>, value: f64) -> Metric {
     let mut metric = Metric::default();
     metric.set_label(labels);
     match kind {

@@ -40,20 +40,20 @@ const CANCELLED: &str = "the background save was cancelled";
 pub(crate) struct Saving {
     create: Arc<CreateFile>,
     pub(crate) threads: Starter,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<SaveStatus>>,
     /// Notified when `save` changes.
     pub(crate) points_changed: Notify,
 }
 
 /// A file that is being written. Another one can begin when this is dropped.
 pub(crate) struct Begun {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<SaveStatus>>,
     is_cancelled: Arc<AtomicBool>,
 }
 
 /// What INFO and LASTSAVE say.
 #[derive(Clone, Default)]
-pub(crate) struct State {
+pub(crate) struct SaveStatus {
     /// Since when a file is being written, by the wall clock, and whether to stop.
     running: Option<(u64, Arc<AtomicBool>)>,
     /// When the last file was complete; 0: none since the start.
@@ -68,7 +68,7 @@ pub(crate) struct State {
     pub(crate) failed_ms: Option<u64>,
 }
 
-impl State {
+impl SaveStatus {
     /// Since when a file is being written, in ms since 1970.
     pub(crate) fn running_since_ms(&self) -> Option<u64> {
         self.running.as_ref().map(|(since_ms, _)| *since_ms)
@@ -81,7 +81,7 @@ impl Saving {
     }
 
     /// What happened so far.
-    pub(crate) fn state(&self) -> State {
+    pub(crate) fn state(&self) -> SaveStatus {
         self.state.lock().clone()
     }
 

@@ -200,7 +200,7 @@ impl<'a> Sender<'a> {
                 let link = self.link(&address)?;
                 link.push(command.database, at as u64, command.raw);
                 if link.waiting_bytes() >= SENT_BYTES {
-                    self.settle(&address, &commands)?;
+                    self.flush(&address, &commands)?;
                 }
             }
         }
@@ -210,7 +210,7 @@ impl<'a> Sender<'a> {
             let address = link.address().to_owned();
             link.flush().map_err(|error| lost(&address, &error))?;
         }
-        addresses.iter().try_for_each(|address| self.settle(address, &commands))
+        addresses.iter().try_for_each(|address| self.flush(address, &commands))
     }
 
     /// The servers that a command is for: the master of its key's slot, or all masters.
@@ -228,7 +228,7 @@ impl<'a> Sender<'a> {
     }
 
     /// Sends what waits for a server, and reads all of its replies.
-    fn settle(&mut self, address: &str, commands: &[Command<'_>]) -> Result<(), String> {
+    fn flush(&mut self, address: &str, commands: &[Command<'_>]) -> Result<(), String> {
         let mut again = Vec::new();
         let link = self.link(address)?;
         link.flush().map_err(|error| lost(address, &error))?;

@@ -30,7 +30,7 @@ const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 
 /// What comes next for a slot that a client gives away.
 #[derive(Debug, PartialEq, Eq)]
-enum Next {
+enum SlotAction {
     /// It has arrived, or will without further help.
     Done,
     /// An earlier move of the slot comes to its end, or too many slots are on their way.
@@ -41,21 +41,21 @@ enum Next {
     Taken,
 }
 
-fn next_for(topology: &Topology, slot: Slot, target: ShardId) -> Next {
+fn next_for(topology: &Topology, slot: Slot, target: ShardId) -> SlotAction {
     let Some(known) = topology.move_of(slot) else {
-        return if topology.owner(slot) == Some(target) { Next::Done } else { Next::Give };
+        return if topology.owner(slot) == Some(target) { SlotAction::Done } else { SlotAction::Give };
     };
     let is_same = known.target.shard == target;
     match known.phase {
-        MovePhase::Moved if is_same => Next::Done,
-        MovePhase::Announced if is_same => Next::Give,
+        MovePhase::Moved if is_same => SlotAction::Done,
+        MovePhase::Announced if is_same => SlotAction::Give,
         _ if known.is_under_way() && is_same => {
             let leaving = topology.moves_of(known.source.shard).filter(|other| other.is_given());
             let count: usize = leaving.map(|other| other.slots.len()).sum();
-            if count <= UNDER_WAY_MAX { Next::Done } else { Next::Wait }
+            if count <= UNDER_WAY_MAX { SlotAction::Done } else { SlotAction::Wait }
         }
-        MovePhase::Announced | MovePhase::Gathering | MovePhase::Running => Next::Taken,
-        MovePhase::Moved | MovePhase::Undone { .. } => Next::Wait,
+        MovePhase::Announced | MovePhase::Gathering | MovePhase::Running => SlotAction::Taken,
+        MovePhase::Moved | MovePhase::Undone { .. } => SlotAction::Wait,
     }
 }
 
@@ -83,10 +83,10 @@ impl<P: Platform> Membership<P> {
             news.mark_unchanged();
             let topology = cluster.topology().ok_or("The cluster is not known yet")?;
             match next_for(&topology, slot, target.shard) {
-                Next::Done => return Ok(()),
-                Next::Taken => return Err(format!("Slot {slot} is being moved to another node").into()),
-                Next::Wait => (),
-                Next::Give => {
+                SlotAction::Done => return Ok(()),
+                SlotAction::Taken => return Err(format!("Slot {slot} is being moved to another node").into()),
+                SlotAction::Wait => (),
+                SlotAction::Give => {
                     let new = self.by_hand(slot, source, target);
                     // A tool gives thousands of slots away. The first one of a series is checked.
                     if !topology.moves_of(target.shard).any(|known| known.is_given()) {

@@ -48,7 +48,7 @@ pub(crate) enum NotTaken {
 
 /// What the link's task does after a sweep.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Next {
+pub(crate) enum AfterSweep {
     /// Sweep again at this time.
     SweepAt(Instant),
     /// End: the link was closed, or was idle for long.
@@ -280,20 +280,20 @@ impl Link {
     }
 
     /// Fails the requests whose deadline has passed, and returns when to sweep again.
-    pub(crate) fn sweep(&self, now: Instant) -> Next {
+    pub(crate) fn sweep(&self, now: Instant) -> AfterSweep {
         let mut state = self.state.lock();
         let expired: BTreeMap<_, _> = state.waiting.extract_if(.., |_, waiting| waiting.deadline <= now).collect();
         state.next_sweep = state.waiting.values().map(|waiting| waiting.deadline).min();
         let idle_at = state.last_request + self.idle_max;
         let next = match state.phase {
-            Phase::Ended => Next::End,
-            Phase::Closing if state.waiting.is_empty() => Next::End,
+            Phase::Ended => AfterSweep::End,
+            Phase::Closing if state.waiting.is_empty() => AfterSweep::End,
             _ if state.waiting.is_empty() && idle_at <= now => {
                 // Under the lock, so that no request is accepted between this decision and the end of the task.
                 state.phase = Phase::Ended;
-                Next::End
+                AfterSweep::End
             }
-            _ => Next::SweepAt(state.next_sweep.map_or(idle_at, |at| at.max(now + SWEEP_PAUSE))),
+            _ => AfterSweep::SweepAt(state.next_sweep.map_or(idle_at, |at| at.max(now + SWEEP_PAUSE))),
         };
         drop(state);
         fail_all(expired, "it could not be sent before its deadline");
@@ -304,7 +304,7 @@ impl Link {
     pub(crate) async fn attend<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut work = std::pin::pin!(work);
         loop {
-            let Next::SweepAt(at) = self.sweep(Instant::now()) else { return None };
+            let AfterSweep::SweepAt(at) = self.sweep(Instant::now()) else { return None };
             tokio::select! {
                 biased;
                 done = &mut work => return Some(done),

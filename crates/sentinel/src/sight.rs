@@ -204,14 +204,14 @@ impl Sight {
                 of.servers.entry(other).or_insert_with(|| Server { known_since_ms: now_ms, ..Server::default() });
             }
         }
-        of.settle(now_ms);
+        of.choose_master(now_ms);
     }
 
     /// The connection to a server has broken.
     pub(crate) fn lose(&mut self, name: &str, at: &Address, now_ms: u64) {
         let Some(of) = self.masters.get_mut(name) else { return };
         of.servers.get_mut(at).into_iter().for_each(|server| server.is_gone = true);
-        of.settle(now_ms);
+        of.choose_master(now_ms);
     }
 
     /// Whether this server was the master, has lost its data and has no other since: it is to follow the present master.
@@ -247,7 +247,7 @@ impl Sight {
 
 impl Sighted {
     /// Decides who is the master.
-    fn settle(&mut self, now_ms: u64) {
+    fn choose_master(&mut self, now_ms: u64) {
         let known = &self.data_id;
         let is_it = |server: &Server| server.is_master(now_ms) && (known.is_empty() || server.told.data_id == *known);
         let newest = self.servers.iter().filter(|(_, server)| is_it(server));

@@ -41,7 +41,7 @@ struct Kept {
     /// The log index up to which the stream tells what has happened.
     index: u64,
     kept_bytes: u64,
-    readers: Vec<Place>,
+    readers: Vec<ReaderPosition>,
     /// The number of the next reader.
     next: u64,
 }
@@ -61,7 +61,7 @@ impl Chunk {
 }
 
 /// Where a reader is.
-struct Place {
+struct ReaderPosition {
     number: u64,
     offset: u64,
     /// How far it may be behind; 0: as far as it likes.
@@ -124,7 +124,7 @@ impl Kept {
 
     fn join(&mut self, offset: u64) -> u64 {
         self.next += 1;
-        self.readers.push(Place { number: self.next, offset, behind_max: 0, cut: None });
+        self.readers.push(ReaderPosition { number: self.next, offset, behind_max: 0, cut: None });
         self.next
     }
 }

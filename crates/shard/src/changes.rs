@@ -54,7 +54,7 @@ pub fn gate() -> (Gatekeeper, Gate) {
 
 impl Gate {
     /// Waits until the gate opens, though never for long.
-    pub(crate) async fn pass(mut self) {
+    pub(crate) async fn opened(mut self) {
         // It fails when the sender is dropped; nobody sends anything.
         drop(tokio::time::timeout(GATE_TIMEOUT, self.0.changed()).await);
     }

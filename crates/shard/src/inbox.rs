@@ -86,7 +86,7 @@ impl Inbox {
             std::mem::swap(&mut *self.queue.lock(), &mut taken);
             for mut delivery in taken.drain(..) {
                 if let Some(gate) = delivery.gate.take() {
-                    gate.pass().await;
+                    gate.opened().await;
                 }
                 hand_out(delivery);
             }

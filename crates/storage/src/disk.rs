@@ -1,7 +1,7 @@
 //! Combines the journal and sled: every change is written to the journal first and applied to sled later, in the same
 //! order.
 //!
-//! sled lags behind the journal by the records in `unapplied` and by those that wait for its thread. [`Disk::settle`]
+//! sled lags behind the journal by the records in `unapplied` and by those that wait for its thread. [`Disk::make_readable`]
 //! applies them all, for readers. Each batch for sled contains the number of its last record, so the next start knows
 //! from which record on to replay the journal.
 
@@ -91,7 +91,7 @@ impl Disk {
         self.sled.has_large()
     }
 
-    /// Writes a record to the journal. It is durable after [`Disk::sync`], and readers see it after [`Disk::settle`].
+    /// Writes a record to the journal. It is durable after [`Disk::sync`], and readers see it after [`Disk::make_readable`].
     pub(crate) fn write(&mut self, record: Record) -> io::Result<()> {
         // After a failed sync of sled nothing may be acknowledged any more, even though nobody waits for that sync.
         self.sled.check()?;
@@ -133,12 +133,12 @@ impl Disk {
     }
 
     /// Makes everything that was written visible to readers.
-    pub(crate) fn settle(&mut self) -> io::Result<()> {
+    pub(crate) fn make_readable(&mut self) -> io::Result<()> {
         if self.withheld.as_ref().is_some_and(|(_, records)| !records.is_empty()) {
             self.sync()?;
         }
         self.apply()?;
-        self.sled.settle()
+        self.sled.wait_until_idle()
     }
 
     /// Background work after each round: hands records to sled when many have gathered, and changes the journal's file
@@ -175,7 +175,7 @@ impl Disk {
         self.sled.wait_for_sync()?;
         self.apply()?;
         self.sled.sync();
-        self.sled.settle()
+        self.sled.wait_until_idle()
     }
 
     /// Continues in the journal's other file, and starts a sync of sled, after which the current file can be reused.

@@ -114,8 +114,8 @@ impl Unapplied {
 /// Applies a long record change by change, in order, and then its number with that of the `start`. `before_step` gets the
 /// length of each few changes. The record must be readable and durable: after a crash the next start applies it again.
 ///
-/// While sled applies a batch it reuses no space, and it takes the changes in random order. As one batch, an entry of 4 MiB
-/// makes its file grow by ten times that.
+/// While sled applies a batch it reuses no space, and it takes the changes in random order. As one batch, a long record
+/// would make its file grow by several times the record's length.
 pub(crate) fn apply_long(
     db: &sled::Db,
     (number, start): (u64, u64),
@@ -288,7 +288,7 @@ impl SledThread {
     }
 
     /// Waits until the queue is empty.
-    pub(crate) fn settle(&self) -> io::Result<()> {
+    pub(crate) fn wait_until_idle(&self) -> io::Result<()> {
         self.wait_while(|state| !state.jobs.is_empty())
     }
 

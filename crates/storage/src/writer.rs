@@ -251,7 +251,7 @@ impl Writer {
     fn forget(&mut self, group: GroupId, round: &mut Round) -> io::Result<()> {
         // The search must find the keys that were planned before, so they have to be in the tree first.
         self.commit(round)?;
-        self.disk.settle()?;
+        self.disk.make_readable()?;
         self.shared.groups.lock().remove(&group);
         self.uncommitted.remove(&group);
         self.unsynced.remove(&group);
@@ -278,7 +278,7 @@ impl Writer {
         }
         // Readers read the tree, so it must first get what the journal has.
         if !round.barriers.is_empty() {
-            self.disk.settle()?;
+            self.disk.make_readable()?;
         }
         if std::mem::take(&mut round.has_vote) {
             self.write_marks()?;

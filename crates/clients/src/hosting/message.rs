@@ -65,7 +65,7 @@ pub(crate) enum Request {
 
 /// How far the commands are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum Progress {
     /// These are the last of the replies.
     Done,
     /// There are more: [`Request::GoOn`] gets them.
@@ -78,9 +78,9 @@ pub(crate) enum State {
     Full,
 }
 
-const STATES: [State; 5] = [State::Done, State::More, State::Gone, State::Closed, State::Full];
+const STATES: [Progress; 5] = [Progress::Done, Progress::More, Progress::Gone, Progress::Closed, Progress::Full];
 
-impl State {
+impl Progress {
     /// An answer with these replies.
     pub(crate) fn with(self, replies: &[u8]) -> Bytes {
         let mut answer = BytesMut::with_capacity(1 + replies.len());
@@ -216,8 +216,8 @@ mod tests {
         }
         assert_eq!(Request::decode(Bytes::from_static(&[9; 20])), None);
         for state in STATES {
-            assert_eq!(State::parse(state.with(b"+OK\r\n")), Some((state, Bytes::from_static(b"+OK\r\n"))));
+            assert_eq!(Progress::parse(state.with(b"+OK\r\n")), Some((state, Bytes::from_static(b"+OK\r\n"))));
         }
-        assert_eq!(State::parse(Bytes::from_static(&[9])), None);
+        assert_eq!(Progress::parse(Bytes::from_static(&[9])), None);
     }
 }

@@ -11,7 +11,7 @@ use bytes::{Buf, Bytes};
 use resp::ReplyEnds;
 use tokio::io::{AsyncReadExt, AsyncWrite, DuplexStream};
 
-use super::{Busy, Run, State};
+use super::{Busy, Progress, Run};
 use crate::clients::Client;
 
 /// The most bytes of replies in one answer.
@@ -52,23 +52,23 @@ impl Talk {
         let moved = tokio::select! {
             biased;
             moved = tokio::time::timeout(Duration::from_millis(wait_ms.into()), self.transfer()) => moved,
-            () = ending.notified() => return State::Closed.with(b""),
+            () = ending.notified() => return Progress::Closed.with(b""),
         };
         match moved {
             Ok(Ok(())) => (),
             // The connection has closed before it looked at the commands, perhaps because the node is stopping.
-            Ok(Err(_)) if !self.client.has_seen_orders() => return State::Gone.with(b""),
-            Ok(Err(_)) => return State::Closed.with(&self.output),
+            Ok(Err(_)) if !self.client.has_seen_orders() => return Progress::Gone.with(b""),
+            Ok(Err(_)) => return Progress::Closed.with(&self.output),
             Err(_) => {
                 busy.host.keep(self, busy);
-                return State::More.with(b"");
+                return Progress::More.with(b"");
             }
         }
         if !self.output.is_empty() {
             self.rest = std::mem::take(&mut self.output).into();
         }
         let piece = self.rest.split_to(self.rest.len().min(ANSWER_BYTES_MAX));
-        let answer = if self.rest.is_empty() { State::Done.with(&piece) } else { State::More.with(&piece) };
+        let answer = if self.rest.is_empty() { Progress::Done.with(&piece) } else { Progress::More.with(&piece) };
         busy.host.keep(self, busy);
         answer
     }

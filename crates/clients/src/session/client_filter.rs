@@ -24,7 +24,7 @@ pub(super) struct ClientFilter {
 
 /// The kinds of clients that TYPE names.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum ClientType {
     /// Without subscriptions.
     Normal,
     /// With subscriptions.
@@ -39,7 +39,7 @@ enum Kind {
 #[derive(Default)]
 struct Conditions {
     ids: Option<Vec<u64>>,
-    kind: Option<Kind>,
+    kind: Option<ClientType>,
     user: Option<Vec<u8>>,
     address: Option<Vec<u8>>,
     local_address: Option<Vec<u8>>,
@@ -186,11 +186,11 @@ impl Conditions {
     }
 }
 
-fn kind_of(summary: &Summary) -> Kind {
+fn kind_of(summary: &Summary) -> ClientType {
     match (summary.reads_feed, summary.is_subscribed()) {
-        (true, _) => Kind::Replica,
-        (false, true) => Kind::Subscriber,
-        (false, false) => Kind::Normal,
+        (true, _) => ClientType::Replica,
+        (false, true) => ClientType::Subscriber,
+        (false, false) => ClientType::Normal,
     }
 }
 
@@ -219,12 +219,12 @@ fn positive(name: &str, value: &[u8]) -> Result<u64, String> {
         .ok_or_else(|| format!("ERR {name} should be greater than 0"))
 }
 
-fn parse_kind(value: &[u8]) -> Result<Kind, String> {
+fn parse_kind(value: &[u8]) -> Result<ClientType, String> {
     match value.to_ascii_lowercase().as_slice() {
-        b"normal" => Ok(Kind::Normal),
-        b"pubsub" => Ok(Kind::Subscriber),
-        b"master" | b"primary" => Ok(Kind::Master),
-        b"replica" | b"slave" => Ok(Kind::Replica),
+        b"normal" => Ok(ClientType::Normal),
+        b"pubsub" => Ok(ClientType::Subscriber),
+        b"master" | b"primary" => Ok(ClientType::Master),
+        b"replica" | b"slave" => Ok(ClientType::Replica),
         _ => Err(format!("ERR Unknown client type '{}'", String::from_utf8_lossy(value))),
     }
 }

@@ -36,7 +36,7 @@ const FORCED_WITHIN: Duration = Duration::from_secs(5);
 /// After this time, every thread has noticed that writes are held.
 const NOTICED_AFTER: Duration = Duration::from_millis(2);
 /// How often to look whether everything has its reply.
-const SETTLED_LOOK_EVERY: Duration = Duration::from_millis(1);
+const ANSWERED_LOOK_EVERY: Duration = Duration::from_millis(1);
 
 /// What a client asks for.
 #[derive(Debug, PartialEq, Eq)]
@@ -206,12 +206,12 @@ impl<P: Platform> Begun<P> {
     async fn attempt(&self, successor: ReplicaId) {
         let (failover, home) = (&self.node.failover, &self.home);
         self.node.pause.hold();
-        let is_settled = tokio::select! {
+        let is_answered = tokio::select! {
             biased;
             () = failover.aborted(self.number) => false,
-            settled = tokio::time::timeout(HOLD_MAX, self.settled()) => settled.is_ok(),
+            answered = tokio::time::timeout(HOLD_MAX, self.all_answered()) => answered.is_ok(),
         };
-        if is_settled && failover.proceed(self.number) {
+        if is_answered && failover.proceed(self.number) {
             home.transfer_leadership(|member| member.replica == successor).await;
             drop(tokio::time::timeout(HOLD_MAX, self.next_leader()).await);
             if home.leads() {
@@ -222,10 +222,10 @@ impl<P: Platform> Begun<P> {
     }
 
     /// Waits until all writes that were accepted have their replies.
-    async fn settled(&self) {
+    async fn all_answered(&self) {
         tokio::time::sleep(NOTICED_AFTER).await;
         while !self.home.shard.is_idle() {
-            tokio::time::sleep(SETTLED_LOOK_EVERY).await;
+            tokio::time::sleep(ANSWERED_LOOK_EVERY).await;
         }
     }
 
@@ -239,7 +239,7 @@ impl<P: Platform> Begun<P> {
             match self.home.shard.standing() {
                 Standing::Leading => return,
                 Standing::Following if answers(&self.home).await => return,
-                _ => tokio::time::sleep(SETTLED_LOOK_EVERY).await,
+                _ => tokio::time::sleep(ANSWERED_LOOK_EVERY).await,
             }
         }
     }

@@ -77,8 +77,8 @@ impl<'a> Reading<'a> {
         self.guard.is_none()
     }
 
-    /// After a read: loads the keys of the next commands of a pipeline into the processor's cache (see `Keyspace::fetch`). `input`
-    /// begins with the next command. Returns up to which of its bytes that need not be done again.
+    /// Loads the keys of a pipeline's next commands into the processor's cache (see `Keyspace::fetch`), if an earlier read holds the
+    /// lock. `input` begins with the next command. Returns how many of its bytes can be processed before the next call.
     pub(crate) fn fetch_ahead(&self, database: usize, input: &[u8]) -> usize {
         let Some(data) = self.guard.as_ref().filter(|_| !input.is_empty()) else { return 0 };
         if data.key_count(database) < FAR_KEYS_MIN {

@@ -43,7 +43,7 @@ pub(crate) const NOT_YET: &str =
     "ERR scripts that write need a newer version on some node of the cluster, or hold-formats is set";
 
 /// Where a script runs.
-enum Place {
+enum RunsIn {
     /// In an entry. With this hash, the entry need not contain the script.
     Entry(Option<ScriptHash>),
     /// Here, as a read. `refusal`: what a command that writes is told; `None`: then the script runs in an entry.
@@ -127,12 +127,12 @@ impl<P: Platform> Session<P> {
             return refuse(OOM, exchange);
         }
         let (refusal, remember) = match self.place((run, call), &found, spec, data, right == Right::Linearizable) {
-            Place::Entry(hash) => {
+            RunsIn::Entry(hash) => {
                 reading.release();
                 self.note_writer(&found);
                 return self.stage_script(spec, arguments, hash, exchange);
             }
-            Place::Here { refusal, remember } => (refusal, remember),
+            RunsIn::Here { refusal, remember } => (refusal, remember),
         };
         // It says that it may write.
         if let Some(why) = refusal.filter(|_| found.has_flags && !found.only_reads(run)) {
@@ -196,7 +196,7 @@ impl<P: Platform> Session<P> {
         spec: &'static Spec,
         data: &Data,
         leads: bool,
-    ) -> Place {
+    ) -> RunsIn {
         let refusal = self.write_refusal(spec, leads);
         let can_write = refusal.is_none();
         let table = &data.scripts.table;
@@ -205,9 +205,9 @@ impl<P: Platform> Session<P> {
             None => (true, data.scripts.functions.writes(call.name), None),
         };
         if can_write && has_written && !found.only_reads(run) {
-            return Place::Entry(kept.filter(|_| run.by == ScriptName::Body));
+            return RunsIn::Entry(kept.filter(|_| run.by == ScriptName::Body));
         }
-        Place::Here { refusal, remember: can_write && !is_known }
+        RunsIn::Here { refusal, remember: can_write && !is_known }
     }
 
     /// Why a script cannot write here; `None` if it can.

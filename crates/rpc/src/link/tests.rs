@@ -95,8 +95,8 @@ async fn one_sweep_meets_all_deadlines() {
     assert_eq!(sent(&mut writer).len(), 1);
     let mut queued = ask(&link, b"queued");
     let mut later = link.request(Bytes::from_static(b"later").into(), 3 * SOON).unwrap();
-    assert_eq!(link.sweep(start), Next::SweepAt(start + SOON));
-    assert_eq!(link.sweep(start + SOON), Next::SweepAt(start + 3 * SOON));
+    assert_eq!(link.sweep(start), AfterSweep::SweepAt(start + SOON));
+    assert_eq!(link.sweep(start + SOON), AfterSweep::SweepAt(start + 3 * SOON));
     assert_eq!(outcome(&mut sent_one), Some(Err(TransportError::Lost)));
     assert!(matches!(outcome(&mut queued), Some(Err(TransportError::Unreachable(_)))), "it was never sent");
     assert_eq!(outcome(&mut later), None);
@@ -139,8 +139,8 @@ async fn an_idle_link_ends_but_not_under_a_request() {
     let start = Instant::now();
     let idle_max = Limits::default().idle_max;
     let _waiting = link.request(Pieces::default(), 2 * idle_max).unwrap();
-    assert_ne!(link.sweep(start + idle_max), Next::End);
-    assert_eq!(link.sweep(start + 2 * idle_max), Next::End);
+    assert_ne!(link.sweep(start + idle_max), AfterSweep::End);
+    assert_eq!(link.sweep(start + 2 * idle_max), AfterSweep::End);
     assert!(matches!(link.request(Pieces::default(), SOON), Err(NotTaken::Ended)));
 }
 
@@ -151,9 +151,9 @@ async fn a_closing_link_takes_nothing_and_ends_with_its_last_answer() {
     let _waiting = ask(&link, b"x");
     link.close();
     assert!(matches!(link.request(Pieces::default(), SOON), Err(NotTaken::Unreachable(_))));
-    assert_ne!(link.sweep(Instant::now()), Next::End);
+    assert_ne!(link.sweep(Instant::now()), AfterSweep::End);
     assert_eq!(sent(&mut writer).len(), 1, "what was taken is still sent");
     link.take_answers(answers(&[(0, b"")]), &mut assembly()).unwrap();
     assert!(link.is_finished());
-    assert_eq!(link.sweep(Instant::now()), Next::End);
+    assert_eq!(link.sweep(Instant::now()), AfterSweep::End);
 }

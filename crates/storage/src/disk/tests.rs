@@ -67,7 +67,7 @@ fn a_crash_at_any_step_of_the_end_of_a_turn_loses_nothing() {
         match key % 8 {
             0 => crash("synced"),
             2 => {
-                disk.settle().unwrap();
+                disk.make_readable().unwrap();
                 crash("applied");
             }
             4 => {
@@ -75,7 +75,7 @@ fn a_crash_at_any_step_of_the_end_of_a_turn_loses_nothing() {
                 disk.sled.wait_for_sync().unwrap();
                 disk.journal.turn().unwrap();
                 crash("turned");
-                disk.settle().unwrap();
+                disk.make_readable().unwrap();
                 crash("turned, applied");
                 disk.sled.sync();
                 crash("asked for the sync");
@@ -156,7 +156,7 @@ fn small_writes_do_not_wait_for_a_large_batch() {
         written += 1;
     }
     assert!(written > 100, "only {written} records were written beside it");
-    disk.settle().unwrap();
+    disk.make_readable().unwrap();
     assert_eq!(count(&disk), written);
 }
 
@@ -249,6 +249,6 @@ fn a_long_record_of_which_sled_has_a_part_is_completed_at_the_next_start() {
     disk.db.flush().unwrap();
     assert!((1..PARTS as usize).contains(&disk.db.scan_prefix(b"K").count()));
     assert_eq!(count(&open(&dir.copy())), PARTS);
-    disk.settle().unwrap();
+    disk.make_readable().unwrap();
     assert_eq!(count(&disk), PARTS);
 }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use topology::NodeId;
 
-use crate::hosting::{Request, Run, State};
+use crate::hosting::{Progress, Request, Run};
 use crate::service::Service;
 
 /// How much longer than the host waits an answer may take to arrive. After that the host counts as lost.
@@ -63,13 +63,13 @@ pub(super) async fn ask<P: Platform>(
         };
         let is_first = count == 0;
         let (state, replies) = match answer {
-            Ok(answer) => State::parse(answer).unwrap_or((State::Closed, Bytes::new())),
+            Ok(answer) => Progress::parse(answer).unwrap_or((Progress::Closed, Bytes::new())),
             Err(TransportError::Unreachable(why)) if is_first => {
                 return Outcome::not_run(format!("CLUSTERDOWN the leader of the shard cannot be reached: {why}"));
             }
-            Err(_) => (State::Closed, Bytes::new()),
+            Err(_) => (Progress::Closed, Bytes::new()),
         };
-        if state == State::More {
+        if state == Progress::More {
             all.extend_from_slice(&replies);
             answering = send(&Request::GoOn { number, wait_ms });
             continue;
@@ -81,10 +81,10 @@ pub(super) async fn ask<P: Platform>(
             all.freeze()
         };
         let end = match state {
-            State::Done => End::Done,
-            State::Gone => End::NotRun(DOWN.to_owned()),
-            State::Full => End::NotRun("ERR max number of clients reached".to_owned()),
-            State::Closed | State::More => End::Unknown,
+            Progress::Done => End::Done,
+            Progress::Gone => End::NotRun(DOWN.to_owned()),
+            Progress::Full => End::NotRun("ERR max number of clients reached".to_owned()),
+            Progress::Closed | Progress::More => End::Unknown,
         };
         return Outcome { replies, end };
     }

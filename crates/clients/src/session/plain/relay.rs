@@ -200,7 +200,7 @@ impl<P: Platform> Relay<P> {
         for mut call in calls {
             let link = self.links.link(call.shard, call.leader);
             if call.is_watched && self.links.watch().is_none_or(|watch| watch.is_lost) {
-                self.settle(&call, &Outcome { replies: Bytes::new(), end: End::NotRun(DOWN.to_owned()) });
+                self.keep_replies(&call, &Outcome { replies: Bytes::new(), end: End::NotRun(DOWN.to_owned()) });
                 continue;
             }
             let wait_ms = if self.ending.is_some() { BLOCKED_ANSWERS_WITHIN_MS } else { ANSWERS_WITHIN_MS };
@@ -218,13 +218,13 @@ impl<P: Platform> Relay<P> {
         }
         while !running.is_empty() {
             let (call, outcome) = tasks::next(&mut running).await;
-            not_run = self.settle(&call, &outcome).or(not_run);
+            not_run = self.keep_replies(&call, &outcome).or(not_run);
         }
         not_run
     }
 
     /// Keeps the replies to a request. Returns why some of its commands were not run.
-    fn settle(&mut self, call: &Call, outcome: &Outcome) -> Option<String> {
+    fn keep_replies(&mut self, call: &Call, outcome: &Outcome) -> Option<String> {
         let (mut ends, mut start, mut why) = (ReplyEnds::default(), 0, None);
         for &(place, at) in &call.parts {
             let item = &mut self.relayed.items[place];
