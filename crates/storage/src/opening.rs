@@ -30,7 +30,7 @@ pub(crate) struct Parts {
 pub fn open(options: &Options) -> Result<Opened, Error> {
     let dir = &options.dir;
     files::create_dir(dir)?;
-    let lock = lock(dir)?;
+    let lock = DirectoryLock::take(dir)?;
     copies::tidy(dir)?;
     let is_copy = copies::is_copy(dir);
     let own = options.clone();
@@ -84,12 +84,40 @@ fn open_parts(options: &Options, is_copy: bool) -> Result<(Identity, Parts, bool
     Ok((identity, Parts { groups, disk, marks, snapshots }, is_new))
 }
 
-/// Locks the directory until the returned file is closed.
-fn lock(dir: &Path) -> Result<File, Error> {
-    let file = File::open(dir).map_err(|source| Error::from_io(dir, source))?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(Error::Locked { dir: dir.to_path_buf() }),
-        Err(error) => Err(Error::from_io(dir, error.into())),
+/// Keeps other processes out of a data directory until it is dropped.
+pub(crate) struct DirectoryLock(File);
+
+impl DirectoryLock {
+    fn take(dir: &Path) -> Result<Self, Error> {
+        let file = File::open(dir).map_err(|source| Error::from_io(dir, source))?;
+        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => Ok(Self(file)),
+            Err(rustix::io::Errno::WOULDBLOCK) => Err(Error::Locked { dir: dir.to_path_buf() }),
+            Err(error) => Err(Error::from_io(dir, error.into())),
+        }
+    }
+}
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        // Closing the file is not enough: a child process that is just being started shares it, and with it the lock.
+        let _unlocked = flock(&self.0, FlockOperation::Unlock);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::TestDir;
+
+    #[test]
+    fn a_shared_file_does_not_keep_the_directory_locked() {
+        let dir = TestDir::new();
+        files::create_dir(&dir.data()).unwrap();
+        let lock = DirectoryLock::take(&dir.data()).unwrap();
+        let _of_a_child = lock.0.try_clone().unwrap();
+        assert!(matches!(DirectoryLock::take(&dir.data()), Err(Error::Locked { .. })));
+        drop(lock);
+        assert!(DirectoryLock::take(&dir.data()).is_ok());
     }
 }

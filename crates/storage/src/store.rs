@@ -1,6 +1,5 @@
 //! The store's handle, which implements [`raft::LogStore`] with the log thread and the files thread.
 
-use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use tokio::sync::{oneshot, watch};
 use crate::files_thread::FilesThread;
 use crate::identity::Identity;
 use crate::notes::Notes;
-use crate::opening::Parts;
+use crate::opening::{DirectoryLock, Parts};
 use crate::queue::{Queue, Work};
 use crate::reserve::{Reserve, Room};
 use crate::writer::{Shared, Writer};
@@ -74,8 +73,8 @@ struct Inner {
 }
 
 impl Store {
-    /// Starts the threads. `lock` is the lock of the directory.
-    pub(crate) fn start(lock: File, parts: Parts) -> io::Result<Self> {
+    /// Starts the threads.
+    pub(crate) fn start(lock: DirectoryLock, parts: Parts) -> io::Result<Self> {
         let Parts { groups, disk, marks, snapshots } = parts;
         let shared = Arc::new(Shared {
             queue: Queue::new(),
