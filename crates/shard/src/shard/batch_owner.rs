@@ -72,11 +72,9 @@ impl ProposalOwner for BatchOwner {
     }
 
     fn rejected(mut self, reason: Rejection) {
+        self.shard.open.lock().is_rejected = true;
         match reason {
-            Rejection::NotLeader | Rejection::NoLease => {
-                self.shard.open.lock().is_rejected = true;
-                self.hold_batch();
-            }
+            Rejection::NotLeader | Rejection::NoLease => self.hold_batch(),
             Rejection::Stopping => {
                 let why = self.shard.refusal().unwrap_or(NOREPLICAS);
                 self.shard.answer(&self.ticket, |batch| self.shard.refuse(batch, why));

@@ -45,6 +45,13 @@ fn a_rejected_batch_is_not_sealed_again_before_a_tick() {
 }
 
 #[test]
+fn a_group_that_has_stopped_is_not_asked_again_and_again_to_remove_keys() {
+    let (shard, hurried) = (leading_shard(), SealContext { hurries: true, ..context() });
+    shard.seal(hurried).unwrap().owner.rejected(Rejection::Stopping);
+    assert!(shard.seal(hurried).is_none(), "the sealer would never give its thread up");
+}
+
+#[test]
 fn a_rejected_batch_is_sealed_again_when_the_standing_changes() {
     let shard = leading_shard();
     add_write(&shard);
