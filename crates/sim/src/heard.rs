@@ -70,10 +70,11 @@ pub(crate) fn is_unavailable(reply: &Value) -> bool {
 
 /// Whether the error promises that the command has no effect, now or later.
 fn is_definite(line: &[u8]) -> bool {
-    let codes: [&[u8]; 15] = [
+    let codes: [&[u8]; 16] = [
         b"READONLY",
         b"NOREPLICAS",
         b"MISCONF",
+        b"OOM",
         b"LOADING",
         b"MASTERDOWN",
         b"EXECABORT",

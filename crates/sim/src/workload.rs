@@ -28,6 +28,8 @@ const BURST_PUSHES: std::ops::RangeInclusive<usize> = 32..=40;
 /// How many keys clients fill the memory with, and how long the values are, in numbers.
 const FILLERS: usize = 400;
 const FILLER_REPEATS: usize = 150;
+/// A write gets `-OOM` only if evictions are not committed within 100 ms, by the node's clock.
+const OOM_AFTER: Duration = Duration::from_millis(95);
 /// A client that found no node waits this long before it tries again.
 pub(crate) const PAUSE: Duration = Duration::from_millis(20);
 
@@ -260,8 +262,12 @@ impl<R: Reach> Client<R> {
 
     /// Sends commands about a key, and about other keys of its slot, to a node that accepts them.
     async fn call(&mut self, key: &str, commands: &[Command]) -> Heard {
-        let timeout = self.timeout();
-        self.reach.call(&mut self.random, key, commands, timeout).await
+        let (timeout, sent) = (self.timeout(), time::Instant::now());
+        let heard = self.reach.call(&mut self.random, key, commands, timeout).await;
+        let is_oom = |reply: &Value| matches!(reply, Value::Error(line) if line.starts_with(b"OOM"));
+        let has_waited = sent.elapsed() >= OOM_AFTER;
+        assert!(has_waited || !heard.replies.iter().any(is_oom), "-OOM without a wait, although keys can be evicted");
+        heard
     }
 
     /// Sends commands over the connection of the last call, which must still be open.
@@ -523,12 +529,14 @@ impl<R: Reach> Client<R> {
         Some(count)
     }
 
-    /// Writes values until one is stored by the asked node and at least one other. Returns its key.
-    pub(crate) async fn keep_on_two(&mut self) -> String {
+    /// Writes values until one is on so many disks, among them that of the asked node. Returns its key.
+    pub(crate) async fn keep_on(&mut self, disks: u8) -> String {
+        let wanted = (disks - 1).to_string();
         loop {
             let value = self.value();
-            if let Some(Count::Stored { here: true, others: 1.. }) =
-                self.keep_and(value, command(["WAITAOF", "1", "1", "0"])).await
+            if let Some(Count::Stored { here: true, others }) =
+                self.keep_and(value, command(["WAITAOF", "1", &wanted, "0"])).await
+                && others >= (disks - 1).into()
             {
                 return Kept::key(value);
             }

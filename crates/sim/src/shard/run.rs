@@ -265,16 +265,18 @@ impl Run {
         }
     }
 
-    /// Cuts the power of all hosts just after a client was told that two of them have stored its write.
+    /// Cuts the power of all hosts just after a client was told that its write is stored. The first time all replicas vote and
+    /// the longest log has to win, so one disk is enough. Later it takes two.
     async fn black_out(&mut self) -> Result<(), String> {
         for round in 0..BLACKOUTS {
             let mut client = self.client(self.plan.clients + 1 + round);
-            let key = client.keep_on_two().await;
+            let disks = if round == 0 { 1 } else { 2 };
+            let key = client.keep_on(disks).await;
             let down_ms = self.stage.seed.of("blackout", round as u64) % 300 + 1;
             self.injector.inject(HostFault::Blackout(down_ms));
             self.injector.returning().all_on().await?;
             if !client.finds(&key).await {
-                return Err(format!("two had stored {key}, and it is gone after all lost their power"));
+                return Err(format!("{key} was on {disks} of the disks, and it is gone after all lost their power"));
             }
             self.look()?;
         }

@@ -110,7 +110,7 @@ impl Run {
             self.look()?;
             time::sleep(LOOK_EVERY).await;
         }
-        Client::new(number, reach, oracle, start, Tags::default(), seed).keep_on_two().await;
+        Client::new(number, reach, oracle, start, Tags::default(), seed).keep_on(2).await;
         Ok(())
     }
 }
