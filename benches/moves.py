@@ -108,12 +108,13 @@ def move(nodes: list[Server], counters: Counters) -> Figures:
         cluster_tool("reshard", second.address, "--cluster-from", ids[1], "--cluster-to", ids[0], "--cluster-slots", SLOTS, "--cluster-pipeline", 200)
         wait_for("the slots", lambda: agree(nodes, first))
 
-    def measured(name: str, source: int, target: int) -> Figures:
+    def measured(name: str) -> Figures:
+        """Moves the slots from the first master to the second."""
         _, steady = timed(only_watch, third)
         counters.times_ms.clear()
-        seconds, rate = timed(lambda: at_once(source, target), third)
+        seconds, rate = timed(lambda: at_once(0, 1), third)
         time.sleep(0.5)
-        wait_for("agreement", lambda: agree(nodes, nodes[target]))
+        wait_for("agreement", lambda: agree(nodes, second))
         return {
             f"{name}, s": seconds,
             f"{name}: a write to these slots, p99, ms": p99(counters.times_ms),
@@ -121,13 +122,13 @@ def move(nodes: list[Server], counters: Counters) -> Figures:
             f"{name}: writes to another master ÷ before": rate / steady,
         }
 
-    figures = measured("`MIGRATESLOTS`", 0, 1)
+    figures = measured("`MIGRATESLOTS`")
     figures["`redis-cli --cluster reshard`, s"] = timed(slot_by_slot, third)[0]
     for node in nodes:
         # Valkey has no such directive, and never pauses.
         if node.client.config_get(BUSY_PERCENT):
             node.client.config_set(BUSY_PERCENT, 100)
-    figures |= measured("without pauses", 0, 1)
+    figures |= measured("without pauses")
     at_once(1, 0)
     wait_for("agreement", lambda: agree(nodes, first))
     return figures

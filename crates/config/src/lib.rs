@@ -328,8 +328,8 @@ impl Plan {
         &self.shard
     }
 
-    /// All settings of the shard that the client has named, also those that have their value here already. A replica that lags behind
-    /// cannot tell which of them change.
+    /// Every setting of the shard that the client has named, even if it seems unchanged. A replica that lags behind has old values,
+    /// so it cannot tell.
     pub fn named_of_shard(&self) -> &[(&'static str, String)] {
         &self.named_of_shard
     }

@@ -430,8 +430,8 @@ impl Settings {
 
     /// How many threads serve connections on a machine with this many cores.
     ///
-    /// One thread limits the rate of pipelined reads to one core. Each further thread has to be woken for each entry, which costs
-    /// writes more than it gains them. So the default is two.
+    /// With one thread, all reads share one core. Each further thread has to be woken for the replies of each entry, which costs
+    /// processor time. So the default is two.
     pub fn io_threads_on(&self, cores: usize) -> usize {
         if self.io_threads == 0 { cores.clamp(1, 2) } else { self.io_threads as usize }
     }

@@ -502,7 +502,7 @@ pub const PARAMS: &[Param] = &[
         Home::Node,
         integer(1, 100, |s| s.cluster_move_busy_percent.into(), |s, v| s.cluster_move_busy_percent = v as u32),
         "5",
-        "Percent of the time in which a master with busy clients copies moving slots; 100 for no pauses.",
+        "Percent of the time in which a busy master copies moving slots; 100 for no pauses.",
     ),
     Param::new(
         "hold-formats",

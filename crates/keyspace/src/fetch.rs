@@ -42,12 +42,13 @@ impl Keyspace {
         }
         look(parts.iter().flatten().map(|part| part.len()));
         look(parts.iter().flatten().map(|part| part.look_at_prints()));
-        let (keys, count) = first_of(
+        // For each key: its part, and its index there if it seems to exist.
+        let (keys, key_count) = first_of(
             parts.iter().zip(spots).map(|(part, spot)| part.map(|part| (part, part.likely_index(spot.0.hash)))),
         );
-        let keys = || keys[..count].iter().flatten();
-        let (records, count) = first_of(keys().filter_map(|(part, index)| Some(part.bytes_from((*index)?))));
-        look(records[..count].iter().map(|record| look_at_record(record)));
+        let keys = || keys[..key_count].iter().flatten();
+        let (records, record_count) = first_of(keys().filter_map(|(part, index)| Some(part.bytes_from((*index)?))));
+        look(records[..record_count].iter().map(|record| look_at_record(record)));
         // A write adds an absent key at the end of its part.
         look(keys().filter(|(_, index)| index.is_none()).map(|(part, _)| part.look_at_end()));
     }

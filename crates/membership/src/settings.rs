@@ -18,7 +18,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(2);
 const NOT_HERE_YET: &str = "UNCERTAIN the settings were proposed, and may or may not have been applied";
 
 impl<P: Platform> Membership<P> {
-    /// Has the leader change those settings of this replica's shard that have other values, and waits until they are applied here.
+    /// Sets settings of this replica's shard. The replica catches up, has its leader propose the values that differ, and waits until
+    /// they are applied here.
     ///
     /// # Errors
     /// The text is the reply to the client.

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-/// A shard without keys takes this much, which counts as in use.
+/// A shard without keys takes about this much, which counts as in use.
 pub(crate) const EMPTY_BYTES: u64 = 72 << 10;
 /// While keys are evicted, commands may add data up to this part of the limit above it.
 const TOLERANCE: u64 = 32;

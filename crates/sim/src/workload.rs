@@ -531,12 +531,12 @@ impl<R: Reach> Client<R> {
 
     /// Writes values until one is on so many disks, among them that of the asked node. Returns its key.
     pub(crate) async fn keep_on(&mut self, disks: u8) -> String {
-        let wanted = (disks - 1).to_string();
+        let others_min = i64::from(disks) - 1;
         loop {
             let value = self.value();
             if let Some(Count::Stored { here: true, others }) =
-                self.keep_and(value, command(["WAITAOF", "1", &wanted, "0"])).await
-                && others >= (disks - 1).into()
+                self.keep_and(value, command(["WAITAOF", "1", &others_min.to_string(), "0"])).await
+                && others >= others_min
             {
                 return Kept::key(value);
             }
