@@ -72,7 +72,9 @@ fn slots_move_under_load_and_whoever_dies() {
     assert_eq!(nodes.client(now).run(&line), Value::ok());
     nodes.list[now].kill();
     wait_for("the slot at its new master", || {
-        let is_there = nodes.ask(other, "GET {a}counter") == Some(Value::bulk(&counted.to_string()));
+        // A right answer is not enough: the new master also votes in the old shard, and may lead that for a moment.
+        let is_over = !texts(&nodes.ask(other, "CLUSTER OPERATIONS")?).contains(&"running".to_owned());
+        let is_there = is_over && nodes.ask(other, "GET {a}counter") == Some(Value::bulk(&counted.to_string()));
         is_there.then_some(())
     });
     let book = load.finish();

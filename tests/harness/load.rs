@@ -76,8 +76,9 @@ impl Book {
     pub(crate) fn check(&self, client: &mut Client) {
         let (mut lost, mut undead) = (Vec::new(), Vec::new());
         for key in &self.acknowledged {
-            if client.call(&[b"GET", key.as_bytes()]) != wire::Value::bulk(key) {
-                lost.push(key);
+            let reply = client.call(&[b"GET", key.as_bytes()]);
+            if reply != wire::Value::bulk(key) {
+                lost.push((key, reply));
             }
         }
         for key in &self.refused {
