@@ -23,8 +23,10 @@ use std::time::Duration;
 
 use api::{Node, Outcome, Question};
 use platform::Platform;
+use resp::ErrorLine;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use topology::Refusal;
 
 use crate::service::Service;
 
@@ -33,8 +35,24 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(1500);
 /// The same for one that has it change something.
 const DONE_WITHIN: Duration = Duration::from_secs(10);
 
-/// The result of a call. The error is the line for the client; without a code it gets `ERR`.
-pub(crate) type Called<T = Outcome> = Result<T, String>;
+/// The result of a call. The code of an error decides the status that gRPC reports.
+pub(crate) type Called<T = Outcome> = Result<T, ErrorLine>;
+
+/// The answer to a question, as it is sent to the node that has asked.
+fn encode<T: Serialize>(answer: Called<T>) -> Vec<u8> {
+    json(&answer.map_err(|why| why.to_string()))
+}
+
+/// Reads what [`encode`] has written. A node that does not know the question answers nothing.
+fn decode<T: DeserializeOwned>(answer: &[u8]) -> Called<T> {
+    let answer: Result<T, _> = serde_json::from_slice(answer).map_err(|_| "ERR its version is too old for that")?;
+    answer.map_err(ErrorLine::new)
+}
+
+/// The error for a change that the topology refuses.
+fn refused(refusal: Refusal) -> ErrorLine {
+    ErrorLine::new(faces::refusal_line(refusal))
+}
 
 /// Asks the wanted nodes. Returns what they answer in time, by their ids.
 async fn ask<P: Platform, T: DeserializeOwned>(
@@ -45,17 +63,16 @@ async fn ask<P: Platform, T: DeserializeOwned>(
 ) -> BTreeMap<String, Called<T>> {
     let answers =
         node.membership.ask_for_operator(|id| is_wanted(&id.to_string()), json(question).into(), timeout).await;
-    let read = |answer: &[u8]| {
-        serde_json::from_slice(answer).unwrap_or_else(|_| Err("its version is too old for that".to_owned()))
-    };
-    answers.iter().map(|(id, answer)| (id.to_string(), read(answer))).collect()
+    answers.iter().map(|(id, answer)| (id.to_string(), decode(answer))).collect()
 }
 
 /// Has one node do something.
 async fn order<P: Platform, T: DeserializeOwned>(node: &Service<P>, to: &Node, question: &Question) -> Called<T> {
     match ask(node, |id| id == to.id, question, DONE_WITHIN).await.remove(&to.id) {
-        Some(answer) => answer.map_err(|why| format!("On {}: {}", to.address, why.trim_start_matches("ERR "))),
-        None => Err(format!("UNCERTAIN {} has not answered: it may or may not have done that", to.address)),
+        Some(answer) => answer.map_err(|why| why.reworded(|why| format!("On {}: {why}", to.address))),
+        None => {
+            Err(ErrorLine::new(format!("UNCERTAIN {} has not answered: it may or may not have done that", to.address)))
+        }
     }
 }
 
@@ -87,6 +104,14 @@ pub(crate) fn shown(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_error_of_another_node_arrives_with_its_code() {
+        let uncertain: Called<u8> = Err("UNCERTAIN it may be done".into());
+        assert_eq!(decode(&encode(uncertain.clone())), uncertain);
+        assert_eq!(decode(&encode(Ok(7))), Ok(7));
+        assert_eq!(decode::<u8>(b""), Err("ERR its version is too old for that".into()));
+    }
 
     #[test]
     fn names_are_shown_as_text() {

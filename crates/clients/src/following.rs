@@ -11,6 +11,7 @@
 //!
 //! One thread does this as long as there is a source. `source_link.rs` has the connection.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,6 +22,7 @@ use parking_lot::Mutex;
 use platform::Platform;
 use platform::tasks::Starter;
 use raft::Clock;
+use resp::ErrorLine;
 use shard::{DEMOTED, Import, ImportStopped, NOREPLICAS, Stage};
 use tokio::sync::watch;
 
@@ -104,15 +106,21 @@ enum Broken {
     Over,
 }
 
-impl From<String> for Broken {
-    fn from(why: String) -> Self {
-        Self::Link(why)
+impl Broken {
+    fn link(why: impl std::fmt::Display) -> Self {
+        Self::Link(why.to_string())
+    }
+}
+
+impl From<io::Error> for Broken {
+    fn from(why: io::Error) -> Self {
+        Self::link(why)
     }
 }
 
 impl From<ImportStopped> for Broken {
     fn from(why: ImportStopped) -> Self {
-        Self::Link(why.to_string())
+        Self::link(why)
     }
 }
 
@@ -127,7 +135,7 @@ impl<P: Platform> Service<P> {
     ///
     /// # Errors
     /// If no thread can be started.
-    pub(crate) async fn follow(self: &Arc<Self>, address: Member) -> Result<bool, String> {
+    pub(crate) async fn follow(self: &Arc<Self>, address: Member) -> Result<bool, ErrorLine> {
         if self.following.source().is_some_and(|source| source.address == address) {
             return Ok(false);
         }
@@ -136,7 +144,7 @@ impl<P: Platform> Service<P> {
         if has_others && self.logged_source().as_ref() != Some(&address) {
             // BEFORE the reply: the next leader has to know the source.
             let begun = Loader::begin_beside(Arc::clone(&self.membership), format!("{SCHEME}{address}")).await;
-            begun.map_err(|why| format!("ERR {why}"))?;
+            begun.map_err(ErrorLine::err)?;
         }
         let (is_over, has_ended) = (watch::Sender::new(false), watch::Sender::new(false));
         let progress = Mutex::new(Progress { changed_ms: self.clock.wall_ms(), ..Progress::default() });
@@ -154,7 +162,7 @@ impl<P: Platform> Service<P> {
         if let Err(why) = self.following.threads.give(Box::new(work)) {
             *self.following.source.lock() = None;
             self.membership.home().shard.follow_source(false);
-            return Err(format!("ERR {why}"));
+            return Err(ErrorLine::err(why));
         }
         Ok(true)
     }
@@ -173,7 +181,7 @@ impl<P: Platform> Service<P> {
     ///
     /// # Errors
     /// If its log does not take that now.
-    pub(crate) async fn be_master(&self) -> Result<(), String> {
+    pub(crate) async fn be_master(&self) -> Result<(), ErrorLine> {
         self.stop_following().await;
         self.membership.home().shard.follow_source(false);
         // An entry that was on its way may come between.
@@ -185,17 +193,17 @@ impl<P: Platform> Service<P> {
                 return Ok(());
             }
         }
-        Err(NOREPLICAS.to_owned())
+        Err(NOREPLICAS.into())
     }
 
     /// `PSYNC id offset FAILOVER`: the source has held its writes until all of them were here, and hands over.
     ///
     /// # Errors
     /// The reply if this is not the source.
-    pub(crate) async fn take_over(&self, id: &str) -> Result<(), String> {
+    pub(crate) async fn take_over(&self, id: &str) -> Result<(), ErrorLine> {
         let source = self.following.source().ok_or("ERR PSYNC FAILOVER can't be sent to a master.")?;
         if self.place_in(&source.address).is_none_or(|(known, ..)| known != id) {
-            return Err("ERR PSYNC FAILOVER replid must match my replid.".to_owned());
+            return Err("ERR PSYNC FAILOVER replid must match my replid.".into());
         }
         self.be_master().await
     }
@@ -280,7 +288,7 @@ impl<P: Platform> Service<P> {
         let is_alone = !self.membership.is_peered() && !settings.has_peers();
         if is_alone && let Some(invitation) = link.invitation().await? {
             tracing::info!("{address} is a server of Cairn: this one gives up its data, and joins its shard");
-            self.join_shard(invitation).await?;
+            self.join_shard(invitation).await.map_err(Broken::link)?;
             return Err(Broken::Over);
         }
         link.introduce(settings.client_port()).await?;
@@ -299,11 +307,12 @@ impl<P: Platform> Service<P> {
                 (loader, offset, 0, id)
             }
             Answer::Rest { id } => {
-                let (old_id, offset, database) = known.ok_or_else(|| "it sends what was not asked for".to_owned())?;
+                let (old_id, offset, database) =
+                    known.ok_or_else(|| Broken::link("it sends what was not asked for"))?;
                 let loader = Loader::resume(Arc::clone(&self.membership)).ok_or(Broken::Over)?;
                 // An entry of the broken link may have been applied since the source was asked.
                 if self.place_in(&source.address) != Some((old_id.clone(), offset, database)) {
-                    return Err(Broken::Link("the shard is further than it was".to_owned()));
+                    return Err(Broken::link("the shard is further than it was"));
                 }
                 (loader, offset, database, id.unwrap_or(old_id))
             }
@@ -333,7 +342,8 @@ impl<P: Platform> Service<P> {
         let mut pushed = 0;
         loop {
             let wants = reader.read(&mut batch, ENTRY_BYTES, &mut report);
-            let wants = wants.map_err(|(offset, why)| format!("its data cannot be read, at byte {offset}: {why}"))?;
+            let wants = wants
+                .map_err(|(offset, why)| Broken::Link(format!("its data cannot be read, at byte {offset}: {why}")))?;
             if wants != Wants::Bytes && !batch.is_empty() {
                 run(loader, &batch)?;
                 loader.send().await?;
@@ -378,7 +388,7 @@ impl<P: Platform> Service<P> {
             match tokio::time::timeout(ACKNOWLEDGE_EVERY, link.take(None)).await {
                 Ok(bytes) => unread.extend_from_slice(&bytes?),
                 Err(_) if self.clock.monotonic_ns().saturating_sub(heard_ns) > SILENT_MAX.as_nanos() as u64 => {
-                    return Err(Broken::Link(SILENT.to_owned()));
+                    return Err(Broken::link(SILENT));
                 }
                 Err(_) => {
                     loader.applied().await.or_else(go_on_after_error)?;
@@ -389,8 +399,9 @@ impl<P: Platform> Service<P> {
             let now_ms = self.clock.wall_ms();
             loop {
                 let taken = commands.take(&unread, *offset, &mut batch, ENTRY_BYTES, now_ms, &mut report);
-                let taken = taken
-                    .map_err(|(at, why)| format!("its stream cannot be read, at {}: {why}", *offset + at as u64))?;
+                let taken = taken.map_err(|(at, why)| {
+                    Broken::Link(format!("its stream cannot be read, at {}: {why}", *offset + at as u64))
+                })?;
                 unread.drain(..taken);
                 *offset += taken as u64;
                 if batch.is_empty() {
@@ -418,8 +429,7 @@ impl<P: Platform> Service<P> {
 }
 
 fn run<P: Platform>(loader: &mut Loader<P>, batch: &Batch) -> Result<(), Broken> {
-    batch.iter().try_for_each(|command| loader.run(command.database, command.raw, command.offset))?;
-    Ok(())
+    batch.iter().try_for_each(|command| loader.run(command.database, command.raw, command.offset)).map_err(Broken::link)
 }
 
 /// A command that fails here has succeeded at the source. As Redis does, a replica goes on, and says so.

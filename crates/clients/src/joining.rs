@@ -6,12 +6,15 @@
 //! ```
 //! A server of Redis does not know the command, and is followed by its stream.
 
+use std::io;
 use std::net::IpAddr;
 
+use membership::NotDone;
 use platform::Platform;
 use resp::Reply;
 
 use crate::clients::Client;
+use crate::not_done::error_line;
 use crate::replication::split_address;
 use crate::service::{Restart, Service};
 use crate::source_link::Link;
@@ -26,13 +29,16 @@ pub(crate) struct Invitation {
 
 impl<P: Platform> Link<P> {
     /// Asks the other server for an invitation; `None` if it is not one of Cairn.
-    pub(crate) async fn invitation(&mut self) -> Result<Option<Invitation>, String> {
+    pub(crate) async fn invitation(&mut self) -> io::Result<Option<Invitation>> {
         let line = self.ask(&[b"SHARDJOIN"]).await?;
         if line.starts_with("-ERR unknown command") {
             return Ok(None);
         }
         if line != "*2" {
-            return Err(format!("it does not take this server in: {}", line.trim_start_matches("-ERR ")));
+            return Err(io::Error::other(format!(
+                "it does not take this server in: {}",
+                line.trim_start_matches("-ERR ")
+            )));
         }
         let mut words = Vec::new();
         for _ in 0..2 {
@@ -40,7 +46,7 @@ impl<P: Platform> Link<P> {
             self.line().await?;
             words.push(self.line().await?);
         }
-        let [peer, host] = <[String; 2]>::try_from(words).map_err(|_| "it answers nonsense")?;
+        let [peer, host] = <[String; 2]>::try_from(words).map_err(|_| io::Error::other("it answers nonsense"))?;
         Ok(Some(Invitation { peer, host }))
     }
 }
@@ -64,12 +70,12 @@ impl<P: Platform> Service<P> {
                 reply.bulk(peer);
                 reply.bulk(theirs);
             }
-            Err(why) => reply.error(format!("ERR {why}")),
+            Err(why) => reply.error(error_line(why)),
         }
     }
 
     /// Becomes a member of the shard of the server that has sent this invitation. The process has to start anew.
-    pub(crate) async fn join_shard(&self, invitation: Invitation) -> Result<(), String> {
+    pub(crate) async fn join_shard(&self, invitation: Invitation) -> Result<(), NotDone> {
         let Invitation { peer, host } = invitation;
         self.membership.leave_for(peer, host).await?;
         self.ask_to_start_anew(Restart::Joined);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use keyspace::DATABASE_COUNT;
 use membership::Membership;
 use platform::{Platform, Random};
-use resp::ArgumentRanges;
+use resp::{ArgumentRanges, ErrorLine};
 use shard::{Functions, Holder as _, ImportStopped, Importer, Libraries, RestorePolicy, Stage};
 
 /// Runs the commands that create the data. Nobody sees it before [`Self::finish`] or [`Self::follow`].
@@ -51,7 +51,7 @@ impl<P: Platform> Loader<P> {
     ///
     /// # Errors
     /// If it is about functions and fails.
-    pub fn run(&mut self, database: u8, raw: &[u8], place: u64) -> Result<(), String> {
+    pub fn run(&mut self, database: u8, raw: &[u8], place: u64) -> Result<(), ErrorLine> {
         match change_libraries(&self.functions.libraries, raw) {
             Some(libraries) => {
                 self.functions = self.functions.changed(libraries?);
@@ -118,7 +118,7 @@ impl<P: Platform> Loader<P> {
 }
 
 /// The libraries after a FUNCTION command, which is given as an RESP array. `None`: it is another command.
-fn change_libraries(libraries: &Libraries, raw: &[u8]) -> Option<Result<Libraries, String>> {
+fn change_libraries(libraries: &Libraries, raw: &[u8]) -> Option<Result<Libraries, ErrorLine>> {
     const NAME: &[u8] = b"$8\r\nFUNCTION\r\n";
     let name_at = raw.iter().position(|byte| *byte == b'\n')? + 1;
     if !raw.get(name_at..name_at + NAME.len())?.eq_ignore_ascii_case(NAME) {
@@ -141,7 +141,7 @@ fn change_libraries(libraries: &Libraries, raw: &[u8]) -> Option<Result<Librarie
             };
             shard::restore_libraries(word(2)).and_then(|restored| libraries.restored(restored, policy))
         }
-        _ => Err("this FUNCTION command changes nothing".to_owned()),
+        _ => Err("ERR this FUNCTION command changes nothing".into()),
     })
 }
 

@@ -14,6 +14,7 @@ use membership::{Guide, Membership, Subscribers};
 use platform::tasks::Starter;
 use platform::{CreateFile, NodeThread, Platform, Socket, Threads};
 use raft::Clock;
+use resp::ErrorLine;
 use shard::{Holder, Inbox, Names, Stats};
 use tokio::sync::{mpsc, watch};
 
@@ -296,7 +297,7 @@ impl<P: Platform> Reception<P> {
     ///
     /// # Errors
     /// The text is the reply to the client.
-    pub async fn replace_master(&self, name: &str) -> Result<(), String> {
+    pub async fn replace_master(&self, name: &str) -> Result<(), ErrorLine> {
         self.service.replace_master(name).await
     }
 

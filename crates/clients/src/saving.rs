@@ -9,6 +9,7 @@
 //! ```
 //! One file is written at a time.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -96,10 +97,10 @@ impl Saving {
     ///
     /// # Errors
     /// If one is being written already.
-    pub(crate) fn begin(&self, now_ms: u64) -> Result<Begun, String> {
+    pub(crate) fn begin(&self, now_ms: u64) -> io::Result<Begun> {
         let mut state = self.state.lock();
         if state.running.is_some() {
-            return Err(IN_PROGRESS.to_owned());
+            return Err(io::Error::other(IN_PROGRESS));
         }
         let is_cancelled = Arc::new(AtomicBool::new(false));
         state.running = Some((now_ms, Arc::clone(&is_cancelled)));
@@ -142,13 +143,13 @@ impl<P: Platform> Service<P> {
     ///
     /// # Errors
     /// Why there is no new file. The old one is still there.
-    pub(crate) async fn save_file(&self) -> Result<(), String> {
+    pub(crate) async fn save_file(&self) -> io::Result<()> {
         let begun = self.saving.begin(self.clock.wall_ms())?;
         self.write_file(begun).await
     }
 
     /// The same for a file that was begun.
-    pub(crate) async fn write_file(&self, begun: Begun) -> Result<(), String> {
+    pub(crate) async fn write_file(&self, begun: Begun) -> io::Result<()> {
         let replica = self.membership.home();
         let contents = loop {
             if let Some(data) = replica.shard.glance() {
@@ -176,10 +177,11 @@ impl<P: Platform> Service<P> {
             })
         }));
         let outcome = match started {
-            Ok(()) => written.await.unwrap_or_else(|_| Err("the node is stopping".to_owned())),
-            Err(why) => Err(why.to_string()),
+            Ok(()) => written.await.unwrap_or_else(|_| Err(io::Error::other("the node is stopping"))),
+            Err(not_started) => Err(not_started),
         };
-        let outcome = outcome.map_err(|why| format!("{} was not written: {why}", settings.files.dump));
+        let outcome =
+            outcome.map_err(|why| io::Error::other(format!("{} was not written: {why}", settings.files.dump)));
         match &outcome {
             Ok(keys) => tracing::info!(keys, "DB saved on disk: {}", settings.files.dump),
             Err(why) => tracing::warn!("{why}"),
@@ -212,7 +214,7 @@ impl<P: Platform> Service<P> {
 
     /// Writes the file whenever `save` wants it, as long as the node runs.
     pub(crate) async fn follow_save_points(self: Arc<Self>) {
-        if self.membership.ready().await.is_err() {
+        if !self.membership.becomes_ready().await {
             return;
         }
         loop {
@@ -259,15 +261,14 @@ fn write(
     mut writer: FileWriter,
     free_bytes_min: u64,
     is_cancelled: &AtomicBool,
-) -> Result<u64, String> {
-    let text = |why: std::io::Error| why.to_string();
-    let mut file: Box<dyn NewFile> = create(name).map_err(text)?;
+) -> io::Result<u64> {
+    let mut file: Box<dyn NewFile> = create(name)?;
     while let Some(chunk) = writer.next_chunk(CHUNK_BYTES) {
         if is_cancelled.load(Ordering::Relaxed) {
-            return Err(CANCELLED.to_owned());
+            return Err(io::Error::other(CANCELLED));
         }
-        file.write_all(&chunk).map_err(text)?;
+        file.write_all(&chunk)?;
     }
-    file.keep(free_bytes_min).map_err(text)?;
+    file.keep(free_bytes_min)?;
     Ok(writer.key_count())
 }

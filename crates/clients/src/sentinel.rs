@@ -6,8 +6,10 @@
 use faces::sentinel::{Colleague, Instance, Master, Replica, Rules, Watched};
 use platform::Platform;
 use raft::GroupId;
+use resp::ErrorLine;
 use topology::{Mark, View, ViewNode};
 
+use crate::not_done::error_line;
 use crate::replication::{is_master, split_address};
 use crate::service::Service;
 
@@ -29,12 +31,12 @@ impl<P: Platform> Service<P> {
     }
 
     /// Makes a replica of this master the master.
-    pub(crate) async fn replace_master(&self, name: &str) -> Result<(), String> {
+    pub(crate) async fn replace_master(&self, name: &str) -> Result<(), ErrorLine> {
         let group = match self.membership.cluster() {
             Some(_) => u128::from_str_radix(name, 16).map(GroupId).ok(),
             None => self.membership.home().group().map(raft::Group::id),
         };
-        self.membership.replace_leader(group.ok_or("ERR No such master with that name")?).await
+        self.membership.replace_leader(group.ok_or("ERR No such master with that name")?).await.map_err(error_line)
     }
 
     /// Redis's Sentinels tell each other every two seconds whom they take for the master. If one names a follower of this

@@ -1,5 +1,6 @@
 //! The connection to a server that is followed, as a replica of Redis speaks on it.
 
+use std::io;
 use std::time::Duration;
 
 use platform::{Platform, Socket};
@@ -45,9 +46,9 @@ pub(crate) struct Link<P: Platform> {
 
 impl<P: Platform> Link<P> {
     /// Connects and logs in.
-    pub(crate) async fn open(address: String, login: &Login) -> Result<Self, String> {
+    pub(crate) async fn open(address: String, login: &Login) -> io::Result<Self> {
         let connecting = tokio::time::timeout(SILENT_MAX, P::Socket::connect(address));
-        let stream = connecting.await.map_err(|_| "it does not answer")?.map_err(|why| why.to_string())?;
+        let stream = connecting.await.map_err(|_| io::Error::other("it does not answer"))??;
         let mut link = Self { stream, unread: Vec::new(), block: vec![0; BLOCK_BYTES] };
         // It may want a password first.
         link.ask(&[b"PING"]).await?;
@@ -60,7 +61,7 @@ impl<P: Platform> Link<P> {
     }
 
     /// Says that this server is a replica, with this port for clients.
-    pub(crate) async fn introduce(&mut self, port: u16) -> Result<(), String> {
+    pub(crate) async fn introduce(&mut self, port: u16) -> io::Result<()> {
         refuse_error(self.ask(&[b"REPLCONF", b"listening-port", port.to_string().as_bytes()]).await?)?;
         refuse_error(self.ask(&[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"]).await?)?;
         // Only Valkey knows this, and needs it to send fields that expire.
@@ -68,7 +69,7 @@ impl<P: Platform> Link<P> {
     }
 
     /// Asks for the stream from this place on, or for everything.
-    pub(crate) async fn synchronize(&mut self, known: Option<&(String, u64, u8)>) -> Result<Answer, String> {
+    pub(crate) async fn synchronize(&mut self, known: Option<&(String, u64, u8)>) -> io::Result<Answer> {
         let (id, next) = match known {
             Some((id, offset, _)) => (id.as_str(), (offset + 1).to_string()),
             None => ("?", "-1".to_owned()),
@@ -77,27 +78,27 @@ impl<P: Platform> Link<P> {
         let words: Vec<&str> = line.split(' ').collect();
         match words[..] {
             ["+FULLRESYNC", id, offset] => {
-                let offset = offset.parse().map_err(|_| format!("it has no offset: {line}"))?;
+                let offset = offset.parse().map_err(|_| io::Error::other(format!("it has no offset: {line}")))?;
                 Ok(Answer::Full { id: id.to_owned(), offset })
             }
             ["+CONTINUE", id] => Ok(Answer::Rest { id: Some(id.to_owned()) }),
             ["+CONTINUE"] => Ok(Answer::Rest { id: None }),
-            _ => Err(format!("it refuses PSYNC: {line}")),
+            _ => Err(io::Error::other(format!("it refuses PSYNC: {line}"))),
         }
     }
 
     /// Reads the line in front of the file.
-    pub(crate) async fn transfer(&mut self) -> Result<Transfer, String> {
+    pub(crate) async fn transfer(&mut self) -> io::Result<Transfer> {
         let line = self.line().await?;
         match line.strip_prefix('$').map(|rest| rest.strip_prefix("EOF:").ok_or(rest)) {
             Some(Ok(mark)) if mark.len() == MARK_BYTES => Ok(Transfer::Mark(mark.as_bytes().to_vec())),
             Some(Err(length)) if let Ok(length) = length.parse() => Ok(Transfer::Length(length)),
-            _ => Err(format!("it sends no data: {line}")),
+            _ => Err(io::Error::other(format!("it sends no data: {line}"))),
         }
     }
 
     /// Called when the whole file was read. `behind`: what has come after its end.
-    pub(crate) async fn end_transfer(&mut self, transfer: &Transfer, behind: &[u8]) -> Result<(), String> {
+    pub(crate) async fn end_transfer(&mut self, transfer: &Transfer, behind: &[u8]) -> io::Result<()> {
         let Transfer::Mark(mark) = transfer else { return Ok(()) };
         let mut rest = behind.to_vec();
         rest.append(&mut self.unread);
@@ -105,11 +106,11 @@ impl<P: Platform> Link<P> {
             rest.extend_from_slice(&self.take(None).await?);
         }
         self.unread = rest.split_off(MARK_BYTES);
-        if rest == *mark { Ok(()) } else { Err("the end of its data is not where it should be".to_owned()) }
+        if rest == *mark { Ok(()) } else { Err(io::Error::other("the end of its data is not where it should be")) }
     }
 
     /// The next bytes, at most this many.
-    pub(crate) async fn take(&mut self, bytes_max: Option<u64>) -> Result<Vec<u8>, String> {
+    pub(crate) async fn take(&mut self, bytes_max: Option<u64>) -> io::Result<Vec<u8>> {
         if self.unread.is_empty() {
             self.read().await?;
         }
@@ -119,19 +120,19 @@ impl<P: Platform> Link<P> {
     }
 
     /// Tells the source that this side is alive while it loads the file.
-    pub(crate) async fn keep_alive(&mut self) -> Result<(), String> {
+    pub(crate) async fn keep_alive(&mut self) -> io::Result<()> {
         self.write(b"\n").await
     }
 
     /// Tells the source how much of its stream is safe here.
-    pub(crate) async fn acknowledge(&mut self, offset: u64) -> Result<(), String> {
+    pub(crate) async fn acknowledge(&mut self, offset: u64) -> io::Result<()> {
         let mut command = Vec::new();
         resp::write_command(&mut command, [b"REPLCONF", &b"ACK"[..], offset.to_string().as_bytes()]);
         self.write(&command).await
     }
 
     /// Sends a command, and returns the line that it is answered with.
-    pub(crate) async fn ask(&mut self, words: &[&[u8]]) -> Result<String, String> {
+    pub(crate) async fn ask(&mut self, words: &[&[u8]]) -> io::Result<String> {
         let mut command = Vec::new();
         resp::write_command(&mut command, words);
         self.write(&command).await?;
@@ -139,7 +140,7 @@ impl<P: Platform> Link<P> {
     }
 
     /// The next line that is not empty. While the source prepares something, it sends empty ones.
-    pub(crate) async fn line(&mut self) -> Result<String, String> {
+    pub(crate) async fn line(&mut self) -> io::Result<String> {
         loop {
             if let Some(end) = self.unread.iter().position(|byte| *byte == b'\n') {
                 let rest = self.unread.split_off(end + 1);
@@ -149,7 +150,7 @@ impl<P: Platform> Link<P> {
                     return Ok(line);
                 }
             } else if self.unread.len() > LINE_BYTES_MAX {
-                return Err("it sends a line without an end: is it a server?".to_owned());
+                return Err(io::Error::other("it sends a line without an end: is it a server?"));
             } else {
                 self.read().await?;
             }
@@ -157,10 +158,10 @@ impl<P: Platform> Link<P> {
     }
 
     /// If this is dropped before it is ready, nothing is lost.
-    async fn read(&mut self) -> Result<(), String> {
+    async fn read(&mut self) -> io::Result<()> {
         let reading = tokio::time::timeout(SILENT_MAX, self.stream.read(&mut self.block)).await;
-        match reading.map_err(|_| SILENT)?.map_err(|why| why.to_string())? {
-            0 => Err("it has closed the connection".to_owned()),
+        match reading.map_err(|_| io::Error::other(SILENT))?? {
+            0 => Err(io::Error::other("it has closed the connection")),
             count => {
                 self.unread.extend_from_slice(&self.block[..count]);
                 Ok(())
@@ -168,12 +169,12 @@ impl<P: Platform> Link<P> {
         }
     }
 
-    async fn write(&mut self, bytes: &[u8]) -> Result<(), String> {
+    async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         let writing = tokio::time::timeout(SILENT_MAX, self.stream.write_all(bytes)).await;
-        writing.map_err(|_| "it does not read")?.map_err(|why| why.to_string())
+        writing.map_err(|_| io::Error::other("it does not read"))?
     }
 }
 
-fn refuse_error(line: String) -> Result<(), String> {
-    if line.starts_with('-') { Err(line) } else { Ok(()) }
+fn refuse_error(line: String) -> io::Result<()> {
+    if line.starts_with('-') { Err(io::Error::other(line)) } else { Ok(()) }
 }

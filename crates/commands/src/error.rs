@@ -14,6 +14,7 @@ mod strings;
 use std::fmt;
 
 use keyspace::DataError;
+use resp::ErrorLine;
 
 pub use bitmaps::BitmapError;
 pub use blocking::TimeoutError;
@@ -301,6 +302,12 @@ impl fmt::Display for CommandError {
 }
 
 impl std::error::Error for CommandError {}
+
+impl From<CommandError> for ErrorLine {
+    fn from(error: CommandError) -> Self {
+        Self::new(error.to_string())
+    }
+}
 
 fn data_error(error: DataError) -> &'static str {
     match error {

@@ -19,9 +19,9 @@ use shard::{FEED_FORMAT, Replica};
 use crate::ask::ask;
 use crate::membership::Membership;
 use crate::messages::{Answer, Request};
+use crate::not_done::NotDone;
 use crate::upgrades;
 
-const NOT_NOW: &str = "the shard has no leader at the moment";
 const FORMATS: &str = "hold-formats is yes, or some node runs an older version that knows no change feed";
 
 /// The groups whose feed has to begin anew, each with the id that it gets.
@@ -52,8 +52,8 @@ impl<P: Platform> Membership<P> {
     ///
     /// # Errors
     /// Why it may end, or not begin.
-    pub async fn keep_feed(&self, replica: &Replica) -> Result<(), String> {
-        let Some(group) = replica.group().map(raft::Group::id) else { return Err(NOT_NOW.to_owned()) };
+    pub async fn keep_feed(&self, replica: &Replica) -> Result<(), NotDone> {
+        let Some(group) = replica.group().map(raft::Group::id) else { return Err(NotDone::NoMajority) };
         let renewed = if self.trusts_feed(replica) { None } else { Some(self.renewed_id(group)) };
         if renewed.is_none() && !self.is_feed_due(replica) {
             return Ok(());
@@ -65,13 +65,13 @@ impl<P: Platform> Membership<P> {
             return self.propose_feed(replica, renewed);
         }
         let (Some(transport), Some(leader)) = (self.transport(), replica.status().leader) else {
-            return Err(NOT_NOW.to_owned());
+            return Err(NotDone::NoMajority);
         };
         let request = Request::ReadsFeed(group, renewed.unwrap_or_default().into());
         match ask(transport, &leader.address(), &request).await {
             Some(Answer::Accepted(_)) => Ok(()),
-            Some(Answer::Refused(why)) => Err(why),
-            _ => Err(NOT_NOW.to_owned()),
+            Some(Answer::Refused(why)) => Err(why.into()),
+            _ => Err(NotDone::NoMajority),
         }
     }
 
@@ -81,13 +81,13 @@ impl<P: Platform> Membership<P> {
         let renewed = std::str::from_utf8(id).ok().filter(|id| id.len() == ID_LENGTH).map(ToOwned::to_owned);
         match self.propose_feed(&replica, renewed) {
             Ok(()) => Answer::Accepted(None),
-            Err(why) => Answer::Refused(why),
+            Err(why) => Answer::Refused(why.to_string()),
         }
     }
 
-    fn propose_feed(&self, replica: &Replica, renewed: Option<String>) -> Result<(), String> {
+    fn propose_feed(&self, replica: &Replica, renewed: Option<String>) -> Result<(), NotDone> {
         if !replica.shard.formats.allows(FEED_FORMAT) {
-            return Err(FORMATS.to_owned());
+            return Err(FORMATS.into());
         }
         let now_ns = self.clock.monotonic_ns();
         // Several readers may ask before the entry is applied.

@@ -235,14 +235,14 @@ impl<P: Platform> Membership<P> {
         self.own.holdings().joining.map(|joining| joining.address)
     }
 
-    /// Waits until clients can be served. The error says why the node cannot go on.
-    pub async fn ready(&self) -> Result<(), String> {
+    /// Waits until clients can be served. Returns false if the node fails first: [`Self::failure`] says why.
+    pub async fn becomes_ready(&self) -> bool {
         let mut failed = self.failed.subscribe();
         let mut loaded = self.loaded.subscribe();
         tokio::select! {
             biased;
-            _ = failed.wait_for(Option::is_some) => Err(self.known_failure()),
-            _ = loaded.wait_for(|loaded| *loaded) => Ok(()),
+            _ = failed.wait_for(Option::is_some) => false,
+            _ = loaded.wait_for(|loaded| *loaded) => true,
         }
     }
 
@@ -250,10 +250,6 @@ impl<P: Platform> Membership<P> {
     pub async fn failure(&self) -> String {
         let mut failed = self.failed.subscribe();
         let _ = failed.wait_for(Option::is_some).await;
-        self.known_failure()
-    }
-
-    fn known_failure(&self) -> String {
         self.failed.borrow().clone().unwrap_or_default()
     }
 

@@ -1,24 +1,54 @@
-//! The error of what an operator asks of a node.
+//! The error of what a client or an operator asks of a node.
 
-/// Why the node did not do what an operator asked for. All that the caller can do is show the text to the operator.
+use std::{fmt, io};
+
+/// Why the node did not do what it was asked, by what the asker can do next. `Display` is the reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NotDone(String);
+pub enum NotDone {
+    /// The reason says what is in the way. Asking again does no harm.
+    Failed(String),
+    /// Nothing was changed, because no leader or no majority answers. Ask again later.
+    NoMajority,
+    /// No majority confirms that this node's users are the newest. Ask again later.
+    UsersUnconfirmed,
+    /// The leader runs a version that takes no such request from a follower. Ask the leader itself.
+    OnlyOnLeader,
+    /// No replica can become the leader. Add one, or wait until one has caught up.
+    NoSuccessor,
+    /// The change was proposed, and its outcome is unknown. Look before asking again.
+    Uncertain(&'static str),
+}
 
 impl From<&str> for NotDone {
     fn from(why: &str) -> Self {
-        Self(why.to_owned())
+        Self::Failed(why.to_owned())
     }
 }
 
 impl From<String> for NotDone {
     fn from(why: String) -> Self {
-        Self(why)
+        Self::Failed(why)
     }
 }
 
-impl std::fmt::Display for NotDone {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
+impl From<io::Error> for NotDone {
+    fn from(why: io::Error) -> Self {
+        Self::Failed(why.to_string())
+    }
+}
+
+impl fmt::Display for NotDone {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Failed(why) => why,
+            Self::NoMajority => "the shard has no leader at the moment",
+            Self::UsersUnconfirmed => {
+                "this node reaches no majority, so it cannot tell whether it has the newest users"
+            }
+            Self::OnlyOnLeader => "the leader takes this only from its own clients",
+            Self::NoSuccessor => "No suitable replica to promote",
+            Self::Uncertain(why) => why,
+        })
     }
 }
 

@@ -22,6 +22,7 @@ use crate::ask::ask;
 use crate::holdings::Peering;
 use crate::membership::Membership;
 use crate::messages::{Answer, Identity, Request};
+use crate::not_done::NotDone;
 use crate::roster::{hidden_address, is_hidden, look, needs_helper};
 
 /// The pause between two rounds of questions.
@@ -32,7 +33,7 @@ const ASK_AGAIN_EVERY: Duration = Duration::from_secs(2);
 const ASKS_MAX: usize = 16;
 
 /// Opens the port for peers on this number, if it is not open yet.
-pub type OpenPort = Box<dyn Fn(u16) -> Result<(), String> + Send + Sync>;
+pub type OpenPort = Box<dyn Fn(u16) -> io::Result<()> + Send + Sync>;
 
 impl<P: Platform> Membership<P> {
     /// Whether this server is one of several that found each other without a list.
@@ -53,9 +54,10 @@ impl<P: Platform> Membership<P> {
         Some(Member { replica, node: self.id(), peer_address, client_address })
     }
 
-    fn open_port(&self) -> Result<(), String> {
+    fn open_port(&self) -> io::Result<()> {
         let port = self.config.current().later_peer_port();
-        (self.open_port)(port.ok_or("port + 10000 exceeds 65535, so there is no port for other servers")?)
+        let too_high = || io::Error::other("port + 10000 exceeds 65535, so there is no port for other servers");
+        (self.open_port)(port.ok_or_else(too_high)?)
     }
 
     /// Makes this server reachable for others that want to join its shard, and returns its peer address. `host`: where the
@@ -63,27 +65,24 @@ impl<P: Platform> Membership<P> {
     ///
     /// # Errors
     /// Why it cannot have others.
-    pub fn invite(&self, host: &str) -> Result<String, String> {
+    pub fn invite(&self, host: &str) -> Result<String, NotDone> {
         let settings = self.config.current();
         if self.cluster.is_some() {
-            return Err("it is a node of a cluster: CLUSTER REPLICATE makes replicas there".to_owned());
+            return Err("it is a node of a cluster: CLUSTER REPLICATE makes replicas there".into());
         }
         if self.own_member.is_some() {
-            return Err("its voters are those of initial-members: list this server there".to_owned());
+            return Err("its voters are those of initial-members: list this server there".into());
         }
         let is_loopback = |host: &str| host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback());
         if !is_loopback(host) && settings.peer_secret().is_empty() && !settings.encrypts_peers() {
-            return Err(
-                "servers on different machines need the same masterauth, which this one does not have".to_owned()
-            );
+            return Err("servers on different machines need the same masterauth, which this one does not have".into());
         }
         self.open_port()?;
         let known = self.own.holdings().peering;
         // Others on this machine reach it there, too.
         if known.is_none_or(|known| is_loopback(&known.host) && !is_loopback(host)) {
             let peering = Peering { host: host.to_owned(), only_votes: false, asks: Vec::new(), given_up: None };
-            let noted = self.own.change_holdings(|holdings| holdings.peering = Some(peering));
-            noted.map_err(|why| why.to_string())?;
+            self.own.change_holdings(|holdings| holdings.peering = Some(peering))?;
             tracing::info!("this server gets others beside it: they reach it on its port for peers");
         }
         let own = self.peering_member(ReplicaId(0));
@@ -95,22 +94,23 @@ impl<P: Platform> Membership<P> {
     ///
     /// # Errors
     /// If the other one cannot be reached. Then nothing has changed.
-    pub async fn leave_for(&self, peer: String, host: String) -> Result<(), String> {
+    pub async fn leave_for(&self, peer: String, host: String) -> Result<(), NotDone> {
         self.open_port()?;
         let transport = self.transport().ok_or("this server is not ready yet")?;
         if !matches!(ask(transport, &anyone_at(&peer), &Request::Probe).await, Some(Answer::Node { .. })) {
             return Err(format!(
                 "its port for other servers, {peer}, does not answer: open it, and give both the same masterauth"
-            ));
+            )
+            .into());
         }
         let given_up = self.own.identity().map(|identity| identity.group);
         let peering = Peering { host, only_votes: false, asks: vec![peer], given_up };
         // Clients cannot write here any more, and the next process forgets the log.
-        let noted = self.own.change_holdings(|holdings| {
+        self.own.change_holdings(|holdings| {
             holdings.shards.clear();
             holdings.peering = Some(peering);
-        });
-        noted.map_err(|why| why.to_string())
+        })?;
+        Ok(())
     }
 }
 
@@ -133,7 +133,7 @@ pub(crate) async fn begin<P: Platform>(
         store.submit_and_wait(group, LogChange::Forget).await?;
         node.own.change_holdings(|own| own.peering.iter_mut().for_each(|peering| peering.given_up = None))?;
     }
-    node.open_port().map_err(io::Error::other)
+    node.open_port()
 }
 
 /// Asks to be taken in until that happens. Returns the identity of the new replica, which is recorded.
@@ -144,7 +144,7 @@ pub(crate) async fn enlist<P: Platform, T: Transport>(
 ) -> io::Result<Identity> {
     let me = node.peering_member(ReplicaId(node.random.next_u64()));
     let me = me.ok_or_else(|| io::Error::other("this server does not know its own address"))?;
-    let mut said = String::new();
+    let mut said = None;
     loop {
         match ask_all(transport, &me, known).await {
             Ok(identity) => {
@@ -152,9 +152,9 @@ pub(crate) async fn enlist<P: Platform, T: Transport>(
                 node.own.save_identity(&identity)?;
                 return Ok(identity);
             }
-            Err(why) if why != said => {
+            Err(why) if said.as_ref() != Some(&why) => {
                 tracing::info!("waiting to be taken in: {why}");
-                said = why;
+                said = Some(why);
             }
             Err(_) => (),
         }
@@ -163,7 +163,7 @@ pub(crate) async fn enlist<P: Platform, T: Transport>(
 }
 
 /// Asks each of these nodes once, and their leader.
-async fn ask_all<T: Transport>(transport: &T, me: &Member, known: &[String]) -> Result<Identity, String> {
+async fn ask_all<T: Transport>(transport: &T, me: &Member, known: &[String]) -> Result<Identity, NotDone> {
     let mut why = "no server answers".to_owned();
     let mut asked: Vec<String> = known.iter().take(ASKS_MAX).cloned().collect();
     let mut at = 0;
@@ -177,7 +177,7 @@ async fn ask_all<T: Transport>(transport: &T, me: &Member, known: &[String]) -> 
         }
         at += 1;
     }
-    Err(why)
+    Err(why.into())
 }
 
 /// Answers somebody who wants to be taken in.

@@ -14,6 +14,7 @@ use crate::announced::{SENTINEL, Sentinels};
 use crate::ask::{ANSWER_WITHIN, ask, ask_each};
 use crate::membership::Membership;
 use crate::messages::{Answer, Request};
+use crate::not_done::NotDone;
 use crate::roster::is_hidden;
 use crate::steward;
 use crate::upgrades::others;
@@ -46,8 +47,6 @@ pub(crate) async fn watch<P: Platform, T: Transport>(node: Arc<Membership<P>>, t
     }
 }
 
-const NOBODY: &str = "NOGOODSLAVE No suitable replica to promote";
-
 impl<P: Platform> Membership<P> {
     /// Where other nodes answer as Sentinels.
     pub fn sentinels(&self) -> Sentinels {
@@ -63,7 +62,7 @@ impl<P: Platform> Membership<P> {
     ///
     /// # Errors
     /// Why that is not possible now.
-    pub async fn replace_leader(self: &Arc<Self>, group: GroupId) -> Result<(), String> {
+    pub async fn replace_leader(self: &Arc<Self>, group: GroupId) -> Result<(), NotDone> {
         let (leader, successor) = match &self.cluster {
             Some(_) => self.leader_and_successor(ShardId(group.0)),
             None => {
@@ -77,7 +76,7 @@ impl<P: Platform> Membership<P> {
                 status.leader.as_ref().map(raft::Member::address).zip(successor)
             }
         }
-        .ok_or(NOBODY)?;
+        .ok_or(NotDone::NoSuccessor)?;
         self.ask_for_transfer(group, leader, successor).await
     }
 
@@ -85,9 +84,9 @@ impl<P: Platform> Membership<P> {
     ///
     /// # Errors
     /// Why that is not possible now.
-    pub async fn take_leadership(self: &Arc<Self>) -> Result<(), String> {
+    pub async fn take_leadership(self: &Arc<Self>) -> Result<(), NotDone> {
         let home = self.home();
-        let (group, leader) = home.group().zip(home.status().leader).ok_or("ERR No master is known: ask again")?;
+        let (group, leader) = home.group().zip(home.status().leader).ok_or("No master is known: ask again")?;
         self.ask_for_transfer(group.id(), leader.address(), group.me().replica).await
     }
 
@@ -96,17 +95,17 @@ impl<P: Platform> Membership<P> {
         group: GroupId,
         leader: raft::PeerAddress,
         successor: ReplicaId,
-    ) -> Result<(), String> {
+    ) -> Result<(), NotDone> {
         let answer = if leader.node == self.id() {
             Some(steward::transfer_leader(Arc::clone(self), group, successor).await)
         } else {
-            let transport = self.transport().ok_or(NOBODY)?;
+            let transport = self.transport().ok_or(NotDone::NoSuccessor)?;
             ask(transport, &leader, &Request::TransferLeader { group, to: successor }).await
         };
         match answer {
             Some(Answer::Accepted(_)) => Ok(()),
-            Some(Answer::Refused(why)) => Err(format!("ERR {why}")),
-            _ => Err("ERR The master did not hand over in time: it may still happen".to_owned()),
+            Some(Answer::Refused(why)) => Err(why.into()),
+            _ => Err("The master did not hand over in time: it may still happen".into()),
         }
     }
 

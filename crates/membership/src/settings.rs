@@ -5,39 +5,40 @@ use std::time::Duration;
 use bytes::Bytes;
 use platform::Platform;
 use raft::{Clock, GroupId};
-use shard::{NOREPLICAS, READONLY, Replica, ShardSettings};
+use shard::{Replica, ShardSettings};
 
 use crate::ask::ask;
 use crate::membership::Membership;
 use crate::messages::{Answer, Request};
+use crate::not_done::NotDone;
 
 /// How long settings that the leader has proposed may take to arrive here.
 const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(2);
 
-const NOT_HERE_YET: &str = "UNCERTAIN the settings were proposed, and may or may not have been applied";
+const UNCERTAIN: NotDone = NotDone::Uncertain("the settings were proposed, and may or may not have been applied");
 
 impl<P: Platform> Membership<P> {
     /// Sets settings of this replica's shard. The replica catches up, has its leader propose the values that differ, and waits until
     /// they are applied here.
     ///
     /// # Errors
-    /// The text is the reply to the client.
-    pub async fn set_by_leader(&self, replica: &Replica, pairs: &[(&'static str, String)]) -> Result<(), &'static str> {
+    /// If no leader takes them, or they do not arrive here in time.
+    pub async fn set_by_leader(&self, replica: &Replica, pairs: &[(&'static str, String)]) -> Result<(), NotDone> {
         if pairs.is_empty() {
             return Ok(());
         }
         // BEFORE the values are compared: those of a replica that lags behind are old.
         let catching_up = replica.confirm_reading(async |leader, group| self.read_index(leader, group).await);
         if tokio::time::timeout(APPLIED_WITHIN, catching_up).await != Ok(true) {
-            return Err(NOREPLICAS);
+            return Err(NotDone::NoMajority);
         }
         let pairs = &self.differing(pairs);
         if pairs.is_empty() {
             return Ok(());
         }
-        let (leader, group) = (replica.status().leader, replica.group().ok_or(NOREPLICAS)?.id());
-        let (leader, transport) = (leader.ok_or(NOREPLICAS)?, self.transport().ok_or(NOREPLICAS)?);
+        let (leader, group) = (replica.status().leader, replica.group().ok_or(NotDone::NoMajority)?.id());
+        let (leader, transport) = (leader.ok_or(NotDone::NoMajority)?, self.transport().ok_or(NotDone::NoMajority)?);
         let lines: String = pairs.iter().map(|(name, value)| format!("{name} {value}\n")).collect();
         let answer = match replica.leads() {
             true => Some(self.propose_settings_of_peer(group, &lines.into())),
@@ -46,15 +47,15 @@ impl<P: Platform> Membership<P> {
         match answer {
             Some(Answer::Accepted(_)) => (),
             // Its version does not know the question.
-            Some(Answer::Refused(_)) => return Err(READONLY),
-            _ => return Err(NOREPLICAS),
+            Some(Answer::Refused(_)) => return Err(NotDone::OnlyOnLeader),
+            _ => return Err(NotDone::NoMajority),
         }
         let applied = async {
             while !self.differing(pairs).is_empty() {
                 tokio::time::sleep(LOOK_EVERY).await;
             }
         };
-        tokio::time::timeout(APPLIED_WITHIN, applied).await.map_err(|_| NOT_HERE_YET)
+        tokio::time::timeout(APPLIED_WITHIN, applied).await.map_err(|_| UNCERTAIN)
     }
 
     /// Those of the settings that have other values here.

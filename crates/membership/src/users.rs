@@ -13,13 +13,14 @@ use std::time::Duration;
 use config::Config;
 use platform::Platform;
 use raft::{Clock, GroupId, NodeId, PeerAddress};
-use shard::{NOREPLICAS, READONLY, Replica, USERS_FORMAT};
+use shard::{Replica, USERS_FORMAT};
 use topology::{Change, Mark, Refusal, Topology};
 
 use crate::ask::{ask, ask_each};
 use crate::cluster::{Meta, Undecided};
 use crate::membership::Membership;
 use crate::messages::{Answer, Request};
+use crate::not_done::NotDone;
 use crate::upgrades::{agree_now, may_write, others};
 
 /// How long a client waits until all nodes have the new users.
@@ -31,9 +32,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(5);
 /// How long users that were proposed to a shard may take to be applied here.
 const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(1);
-const UNKNOWN: &str = "UNCERTAIN the users may or may not have been changed";
-const NOT_CONFIRMED: &str =
-    "NOREPLICAS this node reaches no majority, so it cannot tell whether it has the newest users";
+const UNCERTAIN: NotDone = NotDone::Uncertain("the users may or may not have been changed");
 
 /// The nodes that may still have older users than this version.
 #[derive(Debug, Default)]
@@ -57,8 +56,8 @@ impl<P: Platform> Membership<P> {
     /// has changed them since: read them and try again.
     ///
     /// # Errors
-    /// The text is the reply to the client.
-    pub async fn replace_users(&self, replica: &Replica, version: u64, payload: &[u8]) -> Result<bool, String> {
+    /// If the change was refused, no leader was reached, or the outcome is unknown.
+    pub async fn replace_users(&self, replica: &Replica, version: u64, payload: &[u8]) -> Result<bool, NotDone> {
         let Some(cluster) = &self.cluster else { return self.replace_in_shard(replica, version, payload).await };
         match self.change_topology(vec![Change::SetUsers { version, payload: payload.into() }]).await {
             Ok(Ok(_)) => {
@@ -66,8 +65,8 @@ impl<P: Platform> Membership<P> {
                 Ok(true)
             }
             Ok(Err(Refusal::UsersChanged(_))) => Ok(false),
-            Ok(Err(refusal)) => Err(format!("ERR {refusal}")),
-            Err(Undecided) => Err(UNKNOWN.to_owned()),
+            Ok(Err(refusal)) => Err(refusal.to_string().into()),
+            Err(Undecided) => Err(UNCERTAIN),
         }
     }
 
@@ -75,8 +74,8 @@ impl<P: Platform> Membership<P> {
     /// change that has no effect on them be acknowledged.
     ///
     /// # Errors
-    /// If no majority confirms it. The text is the reply to the client.
-    pub async fn are_users_newest(&self, replica: &Replica, version: u64) -> Result<bool, String> {
+    /// If no majority confirms it.
+    pub async fn are_users_newest(&self, replica: &Replica, version: u64) -> Result<bool, NotDone> {
         let is_confirmed = match &self.cluster {
             // This node has applied everything before its own change.
             Some(_) => self.change_topology(Vec::new()).await.is_ok(),
@@ -85,16 +84,16 @@ impl<P: Platform> Membership<P> {
                 tokio::time::timeout(APPLIED_WITHIN, confirming).await.unwrap_or(false)
             }
         };
-        if is_confirmed { Ok(self.users_version() == version) } else { Err(NOT_CONFIRMED.to_owned()) }
+        if is_confirmed { Ok(self.users_version() == version) } else { Err(NotDone::UsersUnconfirmed) }
     }
 
-    async fn replace_in_shard(&self, replica: &Replica, version: u64, payload: &[u8]) -> Result<bool, String> {
+    async fn replace_in_shard(&self, replica: &Replica, version: u64, payload: &[u8]) -> Result<bool, NotDone> {
         if replica.leads() {
             if !replica.shard.formats.allows(USERS_FORMAT) {
                 agree_now(self, replica).await;
             }
             if !replica.shard.formats.allows(USERS_FORMAT) {
-                return Err(format!("ERR {}", Refusal::Unreadable));
+                return Err(Refusal::Unreadable.to_string().into());
             }
             replica.shard.propose_users(version, payload, self.clock.monotonic_ns());
         } else {
@@ -105,20 +104,20 @@ impl<P: Platform> Membership<P> {
                 tokio::time::sleep(LOOK_EVERY).await;
             }
         };
-        tokio::time::timeout(APPLIED_WITHIN, arrived).await.map_err(|_| UNKNOWN)?;
+        tokio::time::timeout(APPLIED_WITHIN, arrived).await.map_err(|_| UNCERTAIN)?;
         Ok(self.config.current().shard.users.payload == payload)
     }
 
     /// Has the leader of this replica's shard propose users.
-    async fn ask_leader(&self, replica: &Replica, version: u64, payload: &[u8]) -> Result<(), &'static str> {
-        let (leader, group) = (replica.status().leader, replica.group().ok_or(NOREPLICAS)?.id());
-        let (leader, transport) = (leader.ok_or(NOREPLICAS)?, self.transport().ok_or(NOREPLICAS)?);
+    async fn ask_leader(&self, replica: &Replica, version: u64, payload: &[u8]) -> Result<(), NotDone> {
+        let (leader, group) = (replica.status().leader, replica.group().ok_or(NotDone::NoMajority)?.id());
+        let (leader, transport) = (leader.ok_or(NotDone::NoMajority)?, self.transport().ok_or(NotDone::NoMajority)?);
         let users = [&version.to_be_bytes()[..], payload].concat();
         match ask(transport, &leader.address(), &Request::Users(group, users.into())).await {
             Some(Answer::Accepted(_)) => Ok(()),
             // Its version does not know the question.
-            Some(Answer::Refused(_)) => Err(READONLY),
-            _ => Err(NOREPLICAS),
+            Some(Answer::Refused(_)) => Err(NotDone::OnlyOnLeader),
+            _ => Err(NotDone::NoMajority),
         }
     }
 

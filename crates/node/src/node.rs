@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use clients::{AuditTrail, MemoryProbe, ProcessorTimes, Programs, Reception, Restart, Setup, Watched};
+use clients::{AuditTrail, ErrorLine, MemoryProbe, ProcessorTimes, Programs, Reception, Restart, Setup, Watched};
 use config::Config;
 use membership::{Beginning, ClusterProbe, Formats, Membership, Notes, OpenPort, Peering, Peers, Record};
 use platform::tasks::{self, Crews};
@@ -88,7 +88,7 @@ impl<P: Platform> Clone for Node<P> {
 }
 
 impl<P: Platform> Node<P> {
-    /// Starts a node's threads. Returns at once; see [`Self::ready`].
+    /// Starts a node's threads. Returns at once; see [`Self::becomes_ready`].
     pub fn start(start: Start<P>) -> io::Result<Self> {
         let Start { config, log_store, network, threads, memory, processor_times, audit, create_file, .. } = start;
         let setup = Setup::new(&config, threads.io_threads(), memory, audit);
@@ -124,9 +124,9 @@ impl<P: Platform> Node<P> {
         Ok(Self { membership, reception })
     }
 
-    /// Waits until clients are served. An error says why the node cannot go on.
-    pub async fn ready(&self) -> Result<(), String> {
-        self.membership.ready().await
+    /// Waits until clients are served. Returns false if the node fails first: [`Self::failure`] says why.
+    pub async fn becomes_ready(&self) -> bool {
+        self.membership.becomes_ready().await
     }
 
     /// Waits for a failure that the node cannot survive, and returns the reason.
@@ -173,8 +173,8 @@ impl<P: Platform> Node<P> {
     /// Makes a replica of this master the master.
     ///
     /// # Errors
-    /// The text is the reply to the client.
-    pub async fn replace_master(&self, name: &str) -> Result<(), String> {
+    /// If there is no such master, or no replica takes over.
+    pub async fn replace_master(&self, name: &str) -> Result<(), ErrorLine> {
         self.reception.replace_master(name).await
     }
 

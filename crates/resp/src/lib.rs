@@ -18,6 +18,7 @@
 mod arguments;
 mod decoder;
 mod error;
+mod error_line;
 mod inline;
 mod number;
 mod reply;
@@ -27,6 +28,7 @@ mod value;
 pub use arguments::{ArgumentRanges, Arguments, MalformedCommand, parse_stored, write_command};
 pub use decoder::{Decoded, Limits, RequestDecoder};
 pub use error::ProtocolError;
+pub use error_line::ErrorLine;
 pub use number::Decimal;
 pub use reply::{Deferred, Mark, Protocol, Reply};
 pub use skip::{ReplyEnds, skip_value};

@@ -11,7 +11,7 @@ use crate::run::{Code, Halt, Host, Run};
 use crate::sandbox::Sandbox;
 use crate::state::State;
 use mlua::{LuaString, MultiValue, Table, Value};
-use resp::Reply;
+use resp::{ErrorLine, Reply};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -92,7 +92,7 @@ impl Engine {
             }
             Ok((false, text, place)) => reply.error(error_line(&text, place.as_ref())),
             Err(error) if is_out_of_memory(&error) => return Err(Halt::OutOfMemory),
-            Err(error) => reply.error(error_text(&error)),
+            Err(error) => reply.error(error_of(&error)),
         }
         Ok(())
     }
@@ -151,12 +151,12 @@ impl Engine {
     ///
     /// # Errors
     ///
-    /// The text of the error, its code first, if the script does not compile.
-    pub fn check(&mut self, hash: &str, body: &[u8]) -> Result<(), String> {
+    /// If the script does not compile.
+    pub fn check(&mut self, hash: &str, body: &[u8]) -> Result<(), ErrorLine> {
         Header::parse(body)?;
         self.tidy();
         if !self.scripts.contains_key(hash) {
-            let function = compile_script(&self.sandbox, body).map_err(|error| error_text(&error))?;
+            let function = compile_script(&self.sandbox, body).map_err(|error| error_of(&error))?;
             self.scripts.insert(hash.to_owned(), Script { function, used: true });
         }
         Ok(())
@@ -166,8 +166,8 @@ impl Engine {
     ///
     /// # Errors
     ///
-    /// Valkey's text of the error, its code first.
-    pub fn load_library(&mut self, code: &[u8]) -> Result<Library, String> {
+    /// Valkey's error if the library does not load.
+    pub fn load_library(&mut self, code: &[u8]) -> Result<Library, ErrorLine> {
         let name = library_name(code)?;
         let memory_bytes_max = self.tidy();
         self.state.reset(0);
@@ -176,21 +176,24 @@ impl Engine {
         self.sandbox.limit_memory(memory_bytes_max);
         let Sandbox { lua, library_globals, load_library, .. } = &self.sandbox;
         let registered = compile(lua, code, "=user_function", library_globals)
-            .map_err(|error| format!("ERR Error compiling function: {}", describe(&error)))
+            .map_err(|error| ErrorLine::err(format!("Error compiling function: {}", describe(&error))))
             .and_then(|function| {
-                let failed = |text: String| format!("ERR Error registering functions: {text}");
-                match load_library.call::<(bool, Value)>(function).map_err(|error| failed(error_text(&error)))? {
+                let failed = |text: String| ErrorLine::err(format!("Error registering functions: {text}"));
+                match load_library
+                    .call::<(bool, Value)>(function)
+                    .map_err(|error| failed(error_of(&error).to_string()))?
+                {
                     (true, Value::Table(registered)) => Ok(registered),
                     (_, text) => Err(failed(String::from_utf8_lossy(&error_line(&text, None)).into_owned())),
                 }
             });
         self.sandbox.limit_memory(0);
         match self.state.meter.end() {
-            Some(Halt::OutOfMemory) => return Err("ERR Error registering functions: ERR not enough memory".to_owned()),
-            Some(_) => return Err("ERR Error registering functions: ERR FUNCTION LOAD timeout".to_owned()),
+            Some(Halt::OutOfMemory) => return Err("ERR Error registering functions: ERR not enough memory".into()),
+            Some(_) => return Err("ERR Error registering functions: ERR FUNCTION LOAD timeout".into()),
             None => {}
         }
-        let functions = functions(&registered?).map_err(|error| error_text(&error))?;
+        let functions = functions(&registered?).map_err(|error| error_of(&error))?;
         Ok(Library { name, code: code.to_vec(), functions: checked(functions)? })
     }
 
@@ -240,7 +243,7 @@ fn refused(lua: &mlua::Lua, error: &mlua::Error) -> mlua::Result<Outcome> {
     if is_out_of_memory(error) {
         return Err(error.clone());
     }
-    Ok((false, Value::String(lua.create_string(error_text(error))?), None))
+    Ok((false, Value::String(lua.create_string(error_of(error))?), None))
 }
 
 /// The compiled code of a library, from the last time if it is the same library.
@@ -276,16 +279,16 @@ fn functions(registered: &Table) -> mlua::Result<Vec<Function>> {
 }
 
 /// The functions sorted by name, if the names are right.
-fn checked(mut functions: Vec<Function>) -> Result<Vec<Function>, String> {
+fn checked(mut functions: Vec<Function>) -> Result<Vec<Function>, ErrorLine> {
     if functions.is_empty() {
-        return Err("ERR No functions registered".to_owned());
+        return Err("ERR No functions registered".into());
     }
     if functions.iter().any(|function| !is_name(function.name.as_bytes())) {
-        return Err(format!("ERR Function {NAME_RULE}"));
+        return Err(ErrorLine::err(format!("Function {NAME_RULE}")));
     }
     functions.sort_by(|left, right| left.name.cmp(&right.name));
     if functions.windows(2).any(|pair| pair[0].name == pair[1].name) {
-        return Err("ERR Function already exists in the library".to_owned());
+        return Err("ERR Function already exists in the library".into());
     }
     Ok(functions)
 }
@@ -303,11 +306,11 @@ fn error_line(text: &Value, place: Option<&LuaString>) -> Vec<u8> {
 }
 
 /// The error line for an error of the VM outside of the script.
-fn error_text(error: &mlua::Error) -> String {
+fn error_of(error: &mlua::Error) -> ErrorLine {
     match error {
         mlua::Error::SyntaxError { message, .. } => {
-            format!("ERR Error compiling script (new function): {message}")
+            ErrorLine::err(format!("Error compiling script (new function): {message}"))
         }
-        other => format!("ERR {}", describe(other)),
+        other => ErrorLine::err(describe(other)),
     }
 }

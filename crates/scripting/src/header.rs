@@ -3,6 +3,8 @@
 //! Both are split into words at spaces; a word may be quoted. The line stays in the code that is compiled, as an empty
 //! one, so that the numbers of lines are right.
 
+use resp::ErrorLine;
+
 /// What a script promises or asks for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent, and have these names for users")]
@@ -63,8 +65,8 @@ impl Header {
     ///
     /// # Errors
     ///
-    /// Valkey's text, with `ERR` in front, if the line begins with `#!` and is not understood.
-    pub fn parse(body: &[u8]) -> Result<Self, String> {
+    /// Valkey's error if the line begins with `#!` and is not understood.
+    pub fn parse(body: &[u8]) -> Result<Self, ErrorLine> {
         if !body.starts_with(b"#!") {
             return Ok(Self::default());
         }
@@ -73,44 +75,44 @@ impl Header {
         let mut flags = ScriptFlags::default();
         for word in &words[1..] {
             let Some(names) = word.strip_prefix(b"flags=") else {
-                return Err(format!("ERR Unknown lua shebang option: {}", text(word)));
+                return Err(ErrorLine::err(format!("Unknown lua shebang option: {}", text(word))));
             };
             let mut names = names.split(|&byte| byte == b',').filter(|_| !names.is_empty());
             if let Some(unknown) = names.find(|name| !flags.set(name)) {
-                return Err(format!("ERR Unexpected flag in script shebang: {}", text(unknown)));
+                return Err(ErrorLine::err(format!("Unexpected flag in script shebang: {}", text(unknown))));
             }
         }
         let engine = &words[0][2..];
         if !engine.eq_ignore_ascii_case(b"lua") {
-            return Err(format!("ERR Could not find scripting engine '{}'", text(engine)));
+            return Err(ErrorLine::err(format!("Could not find scripting engine '{}'", text(engine))));
         }
         Ok(Self { has_shebang: true, flags })
     }
 }
 
 /// Reads the first line of a library, and returns the library's name.
-pub(crate) fn library_name(code: &[u8]) -> Result<String, String> {
+pub(crate) fn library_name(code: &[u8]) -> Result<String, ErrorLine> {
     if !code.starts_with(b"#!") {
-        return Err("ERR Missing library metadata".to_owned());
+        return Err("ERR Missing library metadata".into());
     }
     let end = code.iter().position(|&byte| byte == b'\n').ok_or("ERR Invalid library metadata")?;
     let words = words(&code[..end]).ok_or("ERR Invalid library metadata")?;
     let mut name = None;
     for word in &words[1..] {
         if !word.get(..5).is_some_and(|prefix| prefix.eq_ignore_ascii_case(b"name=")) {
-            return Err(format!("ERR Invalid metadata value given: {}", text(word)));
+            return Err(ErrorLine::err(format!("Invalid metadata value given: {}", text(word))));
         }
         if name.replace(&word[5..]).is_some() {
-            return Err("ERR Invalid metadata value, name argument was given multiple times".to_owned());
+            return Err("ERR Invalid metadata value, name argument was given multiple times".into());
         }
     }
     let name = name.ok_or("ERR Library name was not given")?;
     if !is_name(name) {
-        return Err(format!("ERR Library {NAME_RULE}"));
+        return Err(ErrorLine::err(format!("Library {NAME_RULE}")));
     }
     let engine = &words[0][2..];
     if !engine.eq_ignore_ascii_case(b"lua") {
-        return Err(format!("ERR Engine '{}' not found", text(engine)));
+        return Err(ErrorLine::err(format!("Engine '{}' not found", text(engine))));
     }
     Ok(text(name))
 }
@@ -184,7 +186,7 @@ mod tests {
             ("#!lua flags=no-writes,\n", "Unexpected flag in script shebang: "),
             ("#!lua \"flags=no-writes\n", "Invalid engine in script shebang"),
         ] {
-            assert_eq!(Header::parse(body.as_bytes()), Err(format!("ERR {error}")), "{body}");
+            assert_eq!(Header::parse(body.as_bytes()), Err(ErrorLine::err(error)), "{body}");
         }
     }
 
@@ -201,9 +203,9 @@ mod tests {
             ("#!lua name=ab foo=c\n", "Invalid metadata value given: foo=c"),
             ("#!js name=ab\n", "Engine 'js' not found"),
         ] {
-            assert_eq!(library_name(code.as_bytes()), Err(format!("ERR {error}")), "{code}");
+            assert_eq!(library_name(code.as_bytes()), Err(ErrorLine::err(error)), "{code}");
         }
-        assert_eq!(library_name(b"#!js name=a-b\n"), Err(format!("ERR Library {NAME_RULE}")));
-        assert_eq!(library_name(b"#!lua name=\n"), Err(format!("ERR Library {NAME_RULE}")));
+        assert_eq!(library_name(b"#!js name=a-b\n"), Err(ErrorLine::err(format!("Library {NAME_RULE}"))));
+        assert_eq!(library_name(b"#!lua name=\n"), Err(ErrorLine::err(format!("Library {NAME_RULE}"))));
     }
 }

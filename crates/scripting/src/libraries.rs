@@ -4,6 +4,8 @@
 //! compared byte by byte, names of functions without regard to case, as in Valkey. No two libraries of a set have a
 //! function with the same name.
 
+use resp::ErrorLine;
+
 use crate::header::ScriptFlags;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -86,10 +88,10 @@ impl Libraries {
     ///
     /// # Errors
     ///
-    /// Valkey's text, with `ERR` in front, if the library or one of its functions exists.
-    pub fn with(&self, library: Library, replace: bool) -> Result<Self, String> {
+    /// Valkey's error if the library or one of its functions exists.
+    pub fn with(&self, library: Library, replace: bool) -> Result<Self, ErrorLine> {
         if !replace && self.get(&library.name).is_some() {
-            return Err(format!("ERR Library '{}' already exists", library.name));
+            return Err(ErrorLine::err(format!("Library '{}' already exists", library.name)));
         }
         self.merged(vec![library])
     }
@@ -98,8 +100,8 @@ impl Libraries {
     ///
     /// # Errors
     ///
-    /// Valkey's text, with `ERR` in front, if there is no such library.
-    pub fn without(&self, name: &str) -> Result<Self, String> {
+    /// Valkey's error if there is no such library.
+    pub fn without(&self, name: &str) -> Result<Self, ErrorLine> {
         let mut set = Set::clone(&self.0);
         let library = set.libraries.remove(name).ok_or("ERR Library not found")?;
         set.forget_functions(&library);
@@ -110,20 +112,20 @@ impl Libraries {
     ///
     /// # Errors
     ///
-    /// Valkey's text, with `ERR` in front, if a name exists that may not be replaced.
-    pub fn restored(&self, libraries: Vec<Library>, policy: RestorePolicy) -> Result<Self, String> {
+    /// Valkey's error if a name exists that may not be replaced.
+    pub fn restored(&self, libraries: Vec<Library>, policy: RestorePolicy) -> Result<Self, ErrorLine> {
         if policy == RestorePolicy::Flush {
             return Self::default().merged(libraries);
         }
         let taken = libraries.iter().find(|library| self.get(&library.name).is_some());
         match taken.filter(|_| policy == RestorePolicy::Append) {
-            Some(library) => Err(format!("ERR Library {} already exists", library.name)),
+            Some(library) => Err(ErrorLine::err(format!("Library {} already exists", library.name))),
             None => self.merged(libraries),
         }
     }
 
     /// The set with these libraries instead of those with the same names.
-    fn merged(&self, libraries: Vec<Library>) -> Result<Self, String> {
+    fn merged(&self, libraries: Vec<Library>) -> Result<Self, ErrorLine> {
         let mut set = Set::clone(&self.0);
         for library in &libraries {
             if let Some(old) = set.libraries.remove(&library.name) {
@@ -135,7 +137,7 @@ impl Libraries {
             for (place, function) in library.functions.iter().enumerate() {
                 let name = function.name.to_ascii_lowercase().into_bytes();
                 if set.functions.insert(name, (Arc::clone(&library), place)).is_some() {
-                    return Err(format!("ERR Function {} already exists", function.name));
+                    return Err(ErrorLine::err(format!("Function {} already exists", function.name)));
                 }
             }
             set.libraries.insert(library.name.clone(), library);
@@ -186,14 +188,14 @@ mod tests {
     #[test]
     fn names_are_taken_once() {
         let set = Libraries::default().with(library("one", &["a", "b"]), false).unwrap();
-        let taken = set.with(library("one", &["c"]), false).unwrap_err();
+        let taken = set.with(library("one", &["c"]), false).unwrap_err().to_string();
         assert_eq!(taken, "ERR Library 'one' already exists");
-        let taken = set.with(library("two", &["B"]), false).unwrap_err();
+        let taken = set.with(library("two", &["B"]), false).unwrap_err().to_string();
         assert_eq!(taken, "ERR Function B already exists");
         let replaced = set.with(library("one", &["b", "c"]), true).unwrap();
         assert!(replaced.function(b"a").is_none() && replaced.function(b"c").is_some());
         assert!(set.function(b"a").is_some(), "the older set is as it was");
-        assert_eq!(set.without("two").unwrap_err(), "ERR Library not found");
+        assert_eq!(set.without("two").unwrap_err().to_string(), "ERR Library not found");
         assert_eq!(replaced.without("one").unwrap(), Libraries::default());
     }
 
@@ -202,11 +204,11 @@ mod tests {
         let set = Libraries::default().with(library("one", &["a"]), false).unwrap();
         let set = set.with(library("two", &["b"]), false).unwrap();
         let new = || vec![library("one", &["c"]), library("three", &["d"])];
-        let taken = set.restored(new(), RestorePolicy::Append).unwrap_err();
+        let taken = set.restored(new(), RestorePolicy::Append).unwrap_err().to_string();
         assert_eq!(taken, "ERR Library one already exists");
         assert_eq!(names(&set.restored(new(), RestorePolicy::Replace).unwrap()), ["one", "three", "two"]);
         assert_eq!(names(&set.restored(new(), RestorePolicy::Flush).unwrap()), ["one", "three"]);
-        let clash = set.restored(vec![library("three", &["b"])], RestorePolicy::Replace).unwrap_err();
+        let clash = set.restored(vec![library("three", &["b"])], RestorePolicy::Replace).unwrap_err().to_string();
         assert_eq!(clash, "ERR Function b already exists");
     }
 }

@@ -120,7 +120,7 @@ async fn load_files(node: &Node<Production>, found: &Found, options: SourceOptio
         }
         for command in batch.iter() {
             let run = loader.run(command.database, command.raw, command.offset);
-            run.map_err(|why| stopped(&source, ImportStopped::Refused(command.offset, why)))?;
+            run.map_err(|why| stopped(&source, ImportStopped::Refused(command.offset, why.to_string())))?;
         }
         loader.send().await.map_err(|why| stopped(&source, why))?;
         // An error of the next file's commands must not be taken for one of this file.

@@ -196,9 +196,10 @@ fn later_port(settings: &Settings) -> (OpenPort, mpsc::Receiver<TcpListener>) {
         if *known == Some(port) {
             return Ok(());
         }
-        let listeners = listen::open(&addresses, "cluster-port", port, backlog).map_err(|why| why.to_string())?;
+        let listeners =
+            listen::open(&addresses, "cluster-port", port, backlog).map_err(|why| io::Error::other(why.to_string()))?;
         for listener in listeners {
-            opened.try_send(listener).map_err(|_| "too many addresses in bind".to_owned())?;
+            opened.try_send(listener).map_err(|_| io::Error::other("too many addresses in bind"))?;
         }
         *known = Some(port);
         Ok(())

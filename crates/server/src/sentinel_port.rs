@@ -34,7 +34,9 @@ impl Watcher for OfNode {
 
     async fn carry_out(&self, order: Order) -> Result<Done, String> {
         match order {
-            Order::Failover(name) => self.0.replace_master(&name).await.map(|()| Done::Ok),
+            Order::Failover(name) => {
+                self.0.replace_master(&name).await.map(|()| Done::Ok).map_err(|why| why.to_string())
+            }
             // What it knows is always what is there.
             Order::Reset(_) => Ok(Done::Count(0)),
             Order::Flush => Ok(Done::Ok),

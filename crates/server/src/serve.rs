@@ -128,7 +128,7 @@ async fn load_and_greet(
     sets_appendonly: bool,
     left_at: Option<String>,
 ) -> anyhow::Error {
-    if node.ready().await.is_err() {
+    if !node.becomes_ready().await {
         // Whoever waits for failures ends the process.
         return pending().await;
     }

@@ -9,6 +9,7 @@ mod table;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use resp::ErrorLine;
 use scripting::Libraries;
 
 pub(crate) use callers::take_caller;
@@ -74,7 +75,7 @@ impl Functions {
     ///
     /// # Errors
     /// If it is none, or a library does not load.
-    pub fn load(version: u64, payload: Bytes) -> Result<Self, String> {
+    pub fn load(version: u64, payload: Bytes) -> Result<Self, ErrorLine> {
         let libraries = if payload.is_empty() { Vec::new() } else { restore_libraries(&payload)? };
         let libraries = Libraries::default().restored(libraries, scripting::RestorePolicy::Append)?;
         Ok(Self { version, payload, libraries, writers: BTreeSet::new() })

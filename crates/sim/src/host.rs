@@ -154,7 +154,7 @@ impl Host {
             audit: Arc::default(),
             create_file: Arc::new(|_| Ok(Box::new(NoFile))),
             disk_room: Box::new(|| None),
-            open_port: Box::new(|_| Err("the simulation has no ports".to_owned())),
+            open_port: Box::new(|_| Err(std::io::Error::other("the simulation has no ports"))),
             peering: None,
         };
         let node = Node::start(start).map_err(|why| format!("a node did not start: {why}"))?;

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use api::{Cluster, Question, SetRequest};
 use platform::{Platform, tasks};
+use resp::ErrorLine;
 use serde::Serialize;
 
 use super::jobs::{JobOrder, Jobs, Programs};
-use super::{Called, json, keys, report};
+use super::{Called, encode, keys, report};
+use crate::not_done::error_line;
 use crate::service::{Restart, Service};
 
 /// How often jobs are looked at.
@@ -34,7 +36,7 @@ pub(crate) async fn serve<P: Platform>(node: Arc<Service<P>>, programs: Box<dyn 
             tasks::beside(async move {
                 let answer = match serde_json::from_slice(&question) {
                     Ok(_) if Rc::strong_count(&jobs) > QUESTIONS_MAX => {
-                        json(&Err::<(), _>("it has too many questions"))
+                        encode::<()>(Err("ERR it has too many questions".into()))
                     }
                     Ok(question) => answer(&node, &jobs, question).await,
                     // A newer version has asked.
@@ -56,34 +58,36 @@ async fn answer<P: Platform>(node: &Arc<Service<P>>, jobs: &Jobs, question: Ques
             certain(Cluster { operations, ..report::report(node, jobs.programs.is_replaced()) })
         }
         Question::Activity => certain(report::activity(node)),
-        Question::HotKeys(request) => json(&keys::hot(node, request).await),
+        Question::HotKeys(request) => encode(keys::hot(node, request).await),
         Question::BigKeys(request) => certain(keys::big(node, request).await),
         Question::Settings(request) => certain(report::settings(node, &request.pattern)),
-        Question::Set(request) => json(&set(node, request).await),
+        Question::Set(request) => encode(set(node, request).await),
         Question::Lead if membership.cluster().is_some() => {
-            json(&membership::request_leadership(membership, false).await.map_err(|why| why.to_string()))
+            encode(membership::request_leadership(membership, false).await.map_err(error_line))
         }
-        Question::Lead => json(&membership.take_leadership().await),
-        Question::Restart => json(&restart(node, jobs, Restart::Upgraded)),
-        Question::Recover => json(&restart(node, jobs, Restart::Alone)),
+        Question::Lead => encode(membership.take_leadership().await.map_err(error_line)),
+        Question::Restart => encode(restart(node, jobs, Restart::Upgraded)),
+        Question::Recover => encode(restart(node, jobs, Restart::Alone)),
         Question::BeginJob(import) => {
-            json(&async { jobs.begin(node, JobOrder::of(import.as_ref(), &node.config.current())?).await }.await)
+            encode(async { jobs.begin(node, JobOrder::of(import.as_ref(), &node.config.current())?).await }.await)
         }
         Question::KeepImport(id, request) => {
             jobs.keep_import(id, request);
             certain(())
         }
-        Question::CancelJob(id) => json(&jobs.cancel(&id)),
+        Question::CancelJob(id) => encode(jobs.cancel(&id)),
     }
 }
 
 /// The answer to a question that cannot fail.
 fn certain(answer: impl Serialize) -> Vec<u8> {
-    json(&Called::Ok(answer))
+    encode(Ok(answer))
 }
 
 fn restart<P: Platform>(node: &Arc<Service<P>>, jobs: &Jobs, why: Restart) -> Called<()> {
-    jobs.programs.check().map_err(|why| format!("it goes on running, because it could not start again: {why}"))?;
+    jobs.programs
+        .check()
+        .map_err(|why| ErrorLine::err(format!("it goes on running, because it could not start again: {why}")))?;
     let node = Arc::clone(node);
     tasks::beside(async move {
         tokio::time::sleep(RESTART_AFTER).await;
@@ -94,14 +98,14 @@ fn restart<P: Platform>(node: &Arc<Service<P>>, jobs: &Jobs, why: Restart) -> Ca
 
 async fn set<P: Platform>(node: &Service<P>, request: SetRequest) -> Called<()> {
     let pair = (request.name.as_bytes(), request.value.as_bytes());
-    let plan = node.config.plan(&[pair], false).map_err(|why| why.to_string())?;
+    let plan = node.config.plan(&[pair], false).map_err(|why| ErrorLine::new(why.to_string()))?;
     if request.save && node.config.file().is_none() {
-        return Err("it runs without a configuration file, so nothing can be saved".to_owned());
+        return Err("ERR it runs without a configuration file, so nothing can be saved".into());
     }
     if request.dry_run {
         return Ok(());
     }
-    node.membership.set_by_leader(&node.membership.home(), plan.named_of_shard()).await?;
+    node.membership.set_by_leader(&node.membership.home(), plan.named_of_shard()).await.map_err(error_line)?;
     node.change_settings(&plan);
-    if request.save { node.config.rewrite_file().map_err(|why| why.to_string()) } else { Ok(()) }
+    if request.save { node.config.rewrite_file().map_err(|why| ErrorLine::new(why.to_string())) } else { Ok(()) }
 }

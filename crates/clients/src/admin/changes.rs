@@ -5,17 +5,18 @@ use std::time::Duration;
 
 use api::{Cluster, JoinRequest, MoveSlotsRequest, Node, NodeRequest, Outcome, ReplaceRequest};
 use config::PEER_PORT_OFFSET;
-use faces::refusal_line;
 use membership::Meet;
 use platform::{Platform, Random};
 use raft::Clock;
+use resp::ErrorLine;
 use slot::SlotSet;
 use topology::{
     Change, Ending, Move, MoveEnd, NewMove, NodeId, OperationKind, OperationState, ReplicaId, ShardId, Topology,
 };
 
 use super::picture::{NOT_READY, address, picture};
-use super::{Called, step};
+use super::{Called, refused, step};
+use crate::not_done::error_line;
 use crate::replication::split_address;
 use crate::service::Service;
 
@@ -25,23 +26,23 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 fn topology<P: Platform>(node: &Service<P>) -> Called<Arc<Topology>> {
     let cluster =
-        node.membership.cluster().ok_or("This needs a cluster, and this server runs without cluster-enabled")?;
+        node.membership.cluster().ok_or("ERR This needs a cluster, and this server runs without cluster-enabled")?;
     Ok(cluster.topology().ok_or(NOT_READY)?)
 }
 
 /// The id of a node, and its home shard.
 fn place(topology: &Topology, shown: &Node) -> Called<(NodeId, ShardId)> {
     let id = NodeId::parse(shown.id.as_bytes()).expect("it was written from an id");
-    Ok((id, topology.node(id).ok_or_else(|| format!("{} has just left", shown.address))?.home))
+    Ok((id, topology.node(id).ok_or_else(|| ErrorLine::err(format!("{} has just left", shown.address)))?.home))
 }
 
 /// Makes changes together, or with `dry_run` only checks them. Returns the topology that they lead to.
 pub(super) async fn change<P: Platform>(node: &Service<P>, changes: Vec<Change>, dry_run: bool) -> Called<Topology> {
     let mut next = Topology::clone(&*topology(node)?);
-    next.apply_all(&changes).map_err(refusal_line)?;
+    next.apply_all(&changes).map_err(refused)?;
     if !dry_run {
         let undecided = |_| "UNCERTAIN Too few nodes answer to decide on this: it may or may not be done later";
-        node.membership.change_topology(changes).await.map_err(undecided)?.map_err(refusal_line)?;
+        node.membership.change_topology(changes).await.map_err(undecided)?.map_err(refused)?;
         node.membership.until_shown().await;
     }
     Ok(next)
@@ -53,8 +54,11 @@ fn begin<P: Platform>(node: &Service<P>, kind: OperationKind, about: NodeId, for
 
 pub(crate) async fn join<P: Platform>(node: &Service<P>, request: JoinRequest) -> Called {
     let (known, cluster) = (topology(node)?, picture(node).await?);
-    let master =
-        Some(&request.replica_of).filter(|name| !name.is_empty()).map(|name| cluster.node(name)).transpose()?;
+    let master = Some(&request.replica_of)
+        .filter(|name| !name.is_empty())
+        .map(|name| cluster.node(name))
+        .transpose()
+        .map_err(ErrorLine::err)?;
     let id = take_in(node, &request.address, request.dry_run).await?;
     let Some(master) = master else {
         return Ok(step(format!("add {} as a master; `cairn-admin rebalance` gives it slots", request.address)));
@@ -73,25 +77,27 @@ fn replicate<P: Platform>(node: &Service<P>, id: NodeId, shard: ShardId) -> Chan
 async fn take_in<P: Platform>(node: &Service<P>, address: &str, dry_run: bool) -> Called<NodeId> {
     let (host, port) = split_address(address);
     let port = port.parse::<u16>().ok().and_then(|port| port.checked_add(PEER_PORT_OFFSET));
-    let port = port.ok_or_else(|| format!("'{address}' is no address of a node: write HOST:PORT"))?;
+    let port = port.ok_or_else(|| ErrorLine::err(format!("'{address}' is no address of a node: write HOST:PORT")))?;
     let meet = Meet::at(host.trim_matches(['[', ']']), port);
     let (id, count) = node.membership.look_at(&meet).await.ok_or_else(|| {
-        format!("No node answers at {address}: start it with cluster-enabled yes and this cluster's secret, and open port {port}")
+        ErrorLine::err(format!("No node answers at {address}: start it with cluster-enabled yes and this cluster's secret, and open port {port}"))
     })?;
     let is_member = || topology(node).is_ok_and(|known| known.node(id).is_some());
     if !is_member() && count > 1 {
-        return Err(format!("{address} belongs to another cluster, or was removed: start it with an empty dir"));
+        return Err(ErrorLine::err(format!(
+            "{address} belongs to another cluster, or was removed: start it with an empty dir"
+        )));
     }
     if dry_run || is_member() {
         return Ok(id);
     }
     let until = tokio::time::Instant::now() + JOINED_WITHIN;
     if !node.membership.cluster().is_some_and(|cluster| cluster.meet(meet)) {
-        return Err("Too many nodes are joining: ask again".to_owned());
+        return Err("ERR Too many nodes are joining: ask again".into());
     }
     while !is_member() {
         if tokio::time::Instant::now() >= until {
-            return Err(format!("UNCERTAIN {address} has not joined yet: its log says why"));
+            return Err(ErrorLine::new(format!("UNCERTAIN {address} has not joined yet: its log says why")));
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
@@ -102,13 +108,13 @@ async fn take_in<P: Platform>(node: &Service<P>, address: &str, dry_run: bool) -
 /// Drain and Remove.
 pub(crate) async fn drain<P: Platform>(node: &Service<P>, kind: OperationKind, request: NodeRequest) -> Called {
     let (known, cluster) = (topology(node)?, picture(node).await?);
-    let leaving = cluster.node(&request.node)?;
+    let leaving = cluster.node(&request.node).map_err(ErrorLine::err)?;
     let others =
         cluster.nodes.iter().filter(|other| other.id != leaving.id && other.answers && !other.is_draining).count();
     if others < known.replication_factor().into() && !request.force {
-        return Err(format!(
+        return Err(ErrorLine::err(format!(
             "Only {others} other nodes answer, so the next failure would cost a majority: start or add a node first, or use --force"
-        ));
+        )));
     }
     let id = place(&known, leaving)?.0;
     let next = change(node, vec![begin(node, kind, id, request.force)], request.dry_run).await?;
@@ -128,7 +134,7 @@ fn drained(next: &Topology, id: NodeId, dry_run: bool) -> Outcome {
 
 pub(crate) async fn replace<P: Platform>(node: &Service<P>, request: ReplaceRequest) -> Called {
     let (known, cluster) = (topology(node)?, picture(node).await?);
-    let (old, home) = place(&known, cluster.node(&request.node)?)?;
+    let (old, home) = place(&known, cluster.node(&request.node).map_err(ErrorLine::err)?)?;
     // BEFORE the new node joins, which makes up for the old one.
     let mut changes = vec![begin(node, OperationKind::Replace, old, true)];
     change(node, changes.clone(), true).await?;
@@ -138,7 +144,7 @@ pub(crate) async fn replace<P: Platform>(node: &Service<P>, request: ReplaceRequ
         None => take_in(node, &request.by, request.dry_run).await?,
     };
     if new == old || known.node(new).is_some_and(|found| found.home != home && known.is_in_use(found.home)) {
-        return Err(format!("{} has a place already: name a new node", request.by));
+        return Err(ErrorLine::err(format!("{} has a place already: name a new node", request.by)));
     }
     if topology(node)?.node(new).is_some() {
         changes.insert(0, replicate(node, new, home));
@@ -151,7 +157,9 @@ pub(crate) async fn replace<P: Platform>(node: &Service<P>, request: ReplaceRequ
 /// Slots move only between shards that work.
 fn refuse_outage(cluster: &Cluster) -> Called<()> {
     let outage = cluster.problems.iter().find(|problem| problem.is_outage && problem.topic == "leader");
-    outage.map_or(Ok(()), |problem| Err(format!("Nothing is moved while {}: {}", problem.text, problem.advice)))
+    outage.map_or(Ok(()), |problem| {
+        Err(ErrorLine::err(format!("Nothing is moved while {}: {}", problem.text, problem.advice)))
+    })
 }
 
 fn described(known: &Topology, slots: &SlotSet, source: MoveEnd, target: MoveEnd) -> String {
@@ -161,15 +169,16 @@ fn described(known: &Topology, slots: &SlotSet, source: MoveEnd, target: MoveEnd
 pub(crate) async fn move_slots<P: Platform>(node: &Service<P>, request: MoveSlotsRequest) -> Called {
     let (known, cluster) = (topology(node)?, picture(node).await?);
     let wanted = request.slots.replace(',', " ").parse::<SlotSet>().ok().filter(|slots| !slots.is_empty());
-    let wanted =
-        wanted.ok_or_else(|| format!("'{}' are no slots: write them as 0-99,200, up to 16383", request.slots))?;
-    let to = cluster.node(&request.to)?;
+    let wanted = wanted.ok_or_else(|| {
+        ErrorLine::err(format!("'{}' are no slots: write them as 0-99,200, up to 16383", request.slots))
+    })?;
+    let to = cluster.node(&request.to).map_err(ErrorLine::err)?;
     if !to.answers || to.is_draining {
-        return Err(format!("{} does not answer, or is drained: name another node", to.address));
+        return Err(ErrorLine::err(format!("{} does not answer, or is drained: name another node", to.address)));
     }
     refuse_outage(&cluster)?;
     if let Some(slot) = wanted.iter().find(|slot| known.owner(*slot).is_none()) {
-        return Err(format!("Slot {slot} has no master: CLUSTER ADDSLOTS gives it one"));
+        return Err(ErrorLine::err(format!("Slot {slot} has no master: CLUSTER ADDSLOTS gives it one")));
     }
     let target = place(&known, to).map(|(node, shard)| MoveEnd { shard, node })?;
     let (mut changes, mut outcome) = (Vec::new(), Outcome::default());
@@ -178,7 +187,7 @@ pub(crate) async fn move_slots<P: Platform>(node: &Service<P>, request: MoveSlot
     {
         let (mut slots, id) = (wanted.clone(), node.membership.draw_move_id());
         slots.intersect_with(&owner.slots);
-        let source = MoveEnd { shard, node: owner.leader.ok_or("A shard has no leader: ask again")?.node };
+        let source = MoveEnd { shard, node: owner.leader.ok_or("ERR A shard has no leader: ask again")?.node };
         outcome.steps.push(described(&known, &slots, source, target));
         outcome.operations.extend((!request.dry_run).then(|| id.to_string()));
         changes.push(Change::BeginMove(Box::new(NewMove {
@@ -191,7 +200,7 @@ pub(crate) async fn move_slots<P: Platform>(node: &Service<P>, request: MoveSlot
         })));
     }
     if !changes.is_empty() {
-        node.membership.check_moves(&changes).await.map_err(|why| why.to_string())?;
+        node.membership.check_moves(&changes).await.map_err(error_line)?;
         change(node, changes, request.dry_run).await?;
     }
     Ok(outcome)
@@ -215,7 +224,7 @@ pub(crate) async fn rebalance<P: Platform>(node: &Service<P>, dry_run: bool) -> 
     let id = match running(&known) {
         None => {
             for (slots, source, target) in &moves {
-                node.membership.check_move(slots, source.shard, target.shard).await.map_err(|why| why.to_string())?;
+                node.membership.check_move(slots, source.shard, target.shard).await.map_err(error_line)?;
             }
             let beginning = begin(node, OperationKind::Rebalance, NodeId(node.membership.id().0), false);
             running(&change(node, vec![beginning], dry_run).await?)
@@ -239,7 +248,7 @@ pub(super) async fn cancel<P: Platform>(node: &Service<P>, id: &str, dry_run: bo
         moves.map(|moving| Change::EndMove { id: moving.id, ending: Ending::Undone(String::new()), at_ms }).collect();
     changes.extend(operation.map(|operation| operation.update(OperationState::Cancelled, "", at_ms)));
     if changes.is_empty() {
-        return Err(super::jobs::OVER.to_owned());
+        return Err(super::jobs::OVER.into());
     }
     change(node, changes, dry_run).await.map(drop)
 }

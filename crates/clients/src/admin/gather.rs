@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use api::{Incident, Key, Keys, KeysRequest, Question, RecentActivity, Setting, SettingList, SettingsRequest};
 use platform::Platform;
+use resp::ErrorLine;
 use serde::de::DeserializeOwned;
 
 use super::picture::picture;
@@ -27,7 +28,7 @@ async fn of_all<P: Platform, T: DeserializeOwned>(
     nodes.retain(|shown| shown.role != "voter");
     let is_there = |id: &str| nodes.iter().any(|shown| shown.id == id && shown.answers);
     let mut answers = ask(node, is_there, question, work + ANSWER_WITHIN).await;
-    let silent = || Err("it does not answer".to_owned());
+    let silent = || Err("ERR it does not answer".into());
     Ok(nodes.into_iter().map(|shown| (shown.address, answers.remove(&shown.id).unwrap_or_else(silent))).collect())
 }
 
@@ -48,13 +49,16 @@ async fn keys<P: Platform>(
     let count = if request.count == 0 { KEYS_DEFAULT } else { request.count };
     let seconds = if request.seconds == 0 { seconds_default } else { request.seconds };
     if count > KEYS_MAX || seconds > SECONDS_MAX {
-        return Err(format!("A search finds at most {KEYS_MAX} keys, and takes at most {SECONDS_MAX} seconds"));
+        return Err(ErrorLine::err(format!(
+            "A search finds at most {KEYS_MAX} keys, and takes at most {SECONDS_MAX} seconds"
+        )));
     }
     let mut all = Keys::default();
     for (address, answer) in
         of_all(node, &question(KeysRequest { count, seconds }), Duration::from_secs(seconds.into())).await?
     {
-        let Keys { keys, gaps } = answer.unwrap_or_else(|why| Keys { keys: Vec::new(), gaps: vec![why] });
+        let Keys { keys, gaps } =
+            answer.unwrap_or_else(|why| Keys { keys: Vec::new(), gaps: vec![why.message().to_owned()] });
         all.keys.extend(keys.into_iter().map(|key| Key { node: address.clone(), ..key }));
         all.gaps.extend(gaps.iter().map(|why| format!("{address}: {why}")));
     }

@@ -11,16 +11,17 @@ use api::ImportRequest;
 use config::{ImportFrom, Settings};
 use platform::Platform;
 use raft::Clock;
+use resp::ErrorLine;
 use topology::{Change, Mark, MoveId, NodeId, Operation, OperationKind, OperationState, Topology};
 
-use super::{Called, changes};
+use super::{Called, changes, refused};
 use crate::replication::master_address;
 use crate::service::Service;
 
 /// How many jobs a node remembers.
 const JOBS_MAX: usize = 32;
 
-pub(super) const OVER: &str = "That operation is over";
+pub(super) const OVER: &str = "ERR That operation is over";
 
 /// What a node needs from its machine for operators.
 pub trait Programs {
@@ -58,13 +59,13 @@ impl JobOrder {
     pub(super) fn of(import: Option<&ImportRequest>, settings: &Settings) -> Called<Self> {
         match import.map(|request| (ImportFrom::parse(request.source.as_bytes()), request.replace)) {
             None if settings.backup_dir.is_empty() => {
-                Err("This node has no backup-dir: set that, or name a directory on your machine".to_owned())
+                Err("ERR This node has no backup-dir: set that, or name a directory on your machine".into())
             }
             None => Ok(Self::Backup),
             Some((Some(ImportFrom::Server { address, user, password }), replaces)) => {
                 Ok(Self::Import { address, login: (user, password), replaces })
             }
-            Some(_) => Err("The source is written as redis://USER:PASSWORD@HOST:PORT".to_owned()),
+            Some(_) => Err("ERR The source is written as redis://USER:PASSWORD@HOST:PORT".into()),
         }
     }
 }
@@ -93,7 +94,7 @@ impl Jobs {
     pub(super) async fn begin<P: Platform>(&self, node: &Service<P>, order: JobOrder) -> Called<String> {
         let kind = if matches!(order, JobOrder::Backup) { OperationKind::Backup } else { OperationKind::Import };
         if let Some(other) = self.all.borrow().iter().find(|job| job.record.kind == kind && !job.record.is_over()) {
-            return Err(faces::refusal_line(topology::Refusal::OperationRuns(other.record.id)));
+            return Err(refused(topology::Refusal::OperationRuns(other.record.id)));
         }
         let (id, me, at_ms) = (node.membership.draw_move_id(), NodeId(node.membership.id().0), node.clock.wall_ms());
         let (state, note) = (OperationState::Running, String::new());
@@ -128,9 +129,9 @@ impl Jobs {
     fn start<P: Platform>(&self, node: &Service<P>, id: MoveId, order: Called<JobOrder>) {
         let master = master_address(node).filter(|_| node.membership.cluster().is_none());
         if let Some(job) = self.all.borrow_mut().iter_mut().find(|job| job.record.id == id) {
-            match order.and_then(|order| self.programs.start(&order, master).map_err(|why| why.to_string())) {
+            match order.and_then(|order| self.programs.start(&order, master).map_err(ErrorLine::err)) {
                 Ok(process) => job.process = Some(process),
-                Err(why) => (job.record.state, job.record.note) = (OperationState::Failed, why),
+                Err(why) => (job.record.state, job.record.note) = (OperationState::Failed, why.message().to_owned()),
             }
         }
     }
@@ -196,7 +197,7 @@ impl Jobs {
             let order = match (known.kind, import) {
                 (OperationKind::Backup, _) => JobOrder::of(None, &node.config.current()),
                 (_, Some((_, request))) => JobOrder::of(Some(&request), &node.config.current()),
-                (_, None) => Err("the node that was copying has stopped: begin again with --replace".to_owned()),
+                (_, None) => Err("ERR the node that was copying has stopped: begin again with --replace".into()),
             };
             self.start(node, known.id, order);
         }

@@ -2,6 +2,7 @@
 
 use api::{CancelRequest, Cluster, ImportRequest, Node, NodeRequest, Question, SetRequest, short_id};
 use platform::Platform;
+use resp::ErrorLine;
 use topology::{Change, Setting};
 
 use super::jobs::JobOrder;
@@ -12,8 +13,12 @@ use crate::service::Service;
 
 /// The node of this name, if it can take an order.
 fn answering<'a>(cluster: &'a Cluster, name: &str) -> Called<&'a Node> {
-    let found = cluster.node(name)?;
-    if found.answers { Ok(found) } else { Err(format!("{} does not answer: start it first", found.address)) }
+    let found = cluster.node(name).map_err(ErrorLine::err)?;
+    if found.answers {
+        Ok(found)
+    } else {
+        Err(ErrorLine::err(format!("{} does not answer: start it first", found.address)))
+    }
 }
 
 async fn order_unless_dry<P: Platform>(node: &Service<P>, to: &Node, question: Question, dry_run: bool) -> Called<()> {
@@ -22,7 +27,7 @@ async fn order_unless_dry<P: Platform>(node: &Service<P>, to: &Node, question: Q
 
 pub(crate) async fn failover<P: Platform>(node: &Service<P>, request: NodeRequest) -> Called {
     let cluster = picture(node).await?;
-    let named = cluster.node(&request.node)?;
+    let named = cluster.node(&request.node).map_err(ErrorLine::err)?;
     let next = match &*named.role {
         "replica" => answering(&cluster, &named.id)?,
         _ => {
@@ -30,13 +35,16 @@ pub(crate) async fn failover<P: Platform>(node: &Service<P>, request: NodeReques
                 other.shard == named.shard && other.role == "replica" && other.answers && !other.is_draining
             };
             let none = || {
-                format!("{} has no replica that answers: add one with `cairn-admin join --replica-of`", named.address)
+                ErrorLine::err(format!(
+                    "{} has no replica that answers: add one with `cairn-admin join --replica-of`",
+                    named.address
+                ))
             };
             cluster.nodes.iter().find(is_fit).ok_or_else(none)?
         }
     };
     if next.is_draining {
-        return Err(format!("{} is drained: cancel that first", next.address));
+        return Err(ErrorLine::err(format!("{} is drained: cancel that first", next.address)));
     }
     order_unless_dry(node, next, Question::Lead, request.dry_run).await?;
     Ok(step(format!("make {} the master of shard {}", next.address, short_id(&next.shard))))
@@ -46,7 +54,10 @@ pub(crate) async fn restart<P: Platform>(node: &Service<P>, request: NodeRequest
     let cluster = picture(node).await?;
     let named = answering(&cluster, &request.node)?;
     if let Some(problem) = cluster.problems.first().filter(|_| !request.force) {
-        return Err(format!("No node is restarted while {}: {}. Or use --force", problem.text, problem.advice));
+        return Err(ErrorLine::err(format!(
+            "No node is restarted while {}: {}. Or use --force",
+            problem.text, problem.advice
+        )));
     }
     order_unless_dry(node, named, Question::Restart, request.dry_run).await?;
     Ok(step(format!("restart {}", named.address)))
@@ -59,14 +70,14 @@ pub(crate) async fn recover<P: Platform>(node: &Service<P>, request: NodeRequest
         let voters = shard.replicas.iter().filter(|replica| replica.votes);
         2 * voters.clone().filter(|voter| answers(&voter.node)).count() <= voters.count()
     };
-    let lost = cluster.shards.iter().find(is_lost).ok_or("Every shard has a majority: there is nothing to recover")?;
+    let lost =
+        cluster.shards.iter().find(is_lost).ok_or("ERR Every shard has a majority: there is nothing to recover")?;
     if cluster.mode == "cluster" {
-        return Err("A cluster is recovered into a new one. Stop a node that is left, run `cairn-server --recover --into rescued --dir DIR` \
-                    there, and then `cairn-admin restore rescued` with the new cluster. The page on disasters has each step"
-            .to_owned());
+        return Err("ERR A cluster is recovered into a new one. Stop a node that is left, run `cairn-server --recover --into rescued --dir DIR` \
+                    there, and then `cairn-admin restore rescued` with the new cluster. The page on disasters has each step".into());
     }
     let left = lost.replicas.iter().filter(|replica| answers(&replica.node) && !replica.is_hidden);
-    let best = left.max_by_key(|replica| replica.applied_index).ok_or("No server answers")?;
+    let best = left.max_by_key(|replica| replica.applied_index).ok_or("ERR No server answers")?;
     let named = answering(&cluster, if request.node.is_empty() { &best.node } else { &request.node })?;
     let others: Vec<&str> =
         cluster.nodes.iter().filter(|other| other.id != named.id).map(|other| &*other.address).collect();
@@ -76,7 +87,7 @@ pub(crate) async fn recover<P: Platform>(node: &Service<P>, request: NodeRequest
         others.join(" and ")
     );
     if !request.force && !request.dry_run {
-        return Err(format!("This would {plan}. Confirm that with --force"));
+        return Err(ErrorLine::err(format!("This would {plan}. Confirm that with --force")));
     }
     order_unless_dry(node, named, Question::Recover, request.dry_run).await?;
     Ok(step(plan))
@@ -90,7 +101,7 @@ pub(crate) async fn job<P: Platform>(node: &Service<P>, import: Option<ImportReq
         JobOrder::Import { address, .. } => format!("copy the keys of {address}, until nothing changes there"),
     });
     if !dry_run {
-        let own = cluster.node(&node.membership.id().to_string())?;
+        let own = cluster.node(&node.membership.id().to_string()).map_err(ErrorLine::err)?;
         let id: String = order(node, own, &Question::BeginJob(import.clone())).await?;
         // Without `replace`, a second attempt would stop at the keys of the first.
         if let Some(import) = import.filter(|import| import.replace && cluster.mode == "cluster") {
@@ -104,11 +115,11 @@ pub(crate) async fn job<P: Platform>(node: &Service<P>, import: Option<ImportReq
 
 pub(crate) async fn cancel<P: Platform>(node: &Service<P>, request: CancelRequest) -> Called {
     let cluster = picture(node).await?;
-    let operation = cluster.operation(&request.operation)?;
+    let operation = cluster.operation(&request.operation).map_err(ErrorLine::err)?;
     if cluster.mode == "cluster" {
         changes::cancel(node, &operation.id, request.dry_run).await?;
     } else {
-        let worker = cluster.node(operation.subject.trim_start_matches("on "))?;
+        let worker = cluster.node(operation.subject.trim_start_matches("on ")).map_err(ErrorLine::err)?;
         order_unless_dry(node, worker, Question::CancelJob(operation.id.clone()), request.dry_run).await?;
     }
     Ok(step(format!("cancel: {}", operation.title())))
@@ -128,7 +139,7 @@ pub(crate) async fn set<P: Platform>(node: &Service<P>, request: SetRequest) -> 
     }
     for (count, shown) in nodes.iter().enumerate() {
         let done = order_unless_dry(node, shown, Question::Set(request.clone()), request.dry_run).await;
-        done.map_err(|why| format!("{why}. {count} nodes have the new value: repeat the call"))?;
+        done.map_err(|why| why.reworded(|why| format!("{why}. {count} nodes have the new value: repeat the call")))?;
     }
     Ok(step(format!("set {} on all nodes", request.name)))
 }
@@ -145,5 +156,5 @@ fn of_topology(SetRequest { name, value, .. }: &SetRequest) -> Option<Called<Set
         }
         _ => return None,
     };
-    Some(setting.ok_or_else(|| format!("The value of {name} must be {range}")))
+    Some(setting.ok_or_else(|| ErrorLine::err(format!("The value of {name} must be {range}"))))
 }

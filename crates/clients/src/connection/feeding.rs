@@ -222,7 +222,9 @@ impl<P: Platform> Connection<P> {
             }
             let asked = self.meanwhile(node.membership.keep_feed(replica), stream).await?;
             if Instant::now() >= until {
-                return Err(End::Refused(asked.err().unwrap_or_else(|| "the change feed did not begin".to_owned())));
+                return Err(End::Refused(
+                    asked.map_or_else(|why| why.to_string(), |()| "the change feed did not begin".to_owned()),
+                ));
             }
             self.meanwhile(tokio::time::sleep(BEGUN_LOOK_EVERY), stream).await?;
         }

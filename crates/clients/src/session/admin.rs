@@ -3,7 +3,7 @@
 use api::{Cluster, ClusterRequest, ImportRequest, UserList, UserRequest};
 use commands::{AdminCommand, Handler, NodeCommand, Spec};
 use platform::Platform;
-use resp::{ArgumentRanges, Arguments, Protocol, Reply};
+use resp::{ArgumentRanges, Arguments, ErrorLine, Reply};
 use serde::de::DeserializeOwned;
 use topology::OperationKind;
 
@@ -42,20 +42,14 @@ pub(super) fn noted(request: &[u8]) -> Vec<String> {
 }
 
 fn read<T: DeserializeOwned>(request: &[u8]) -> Called<T> {
-    serde_json::from_slice(request).map_err(|why| format!("The request cannot be read: {why}"))
+    serde_json::from_slice(request).map_err(|why| ErrorLine::err(format!("The request cannot be read: {why}")))
 }
 
 impl<P: Platform> Session<P> {
     pub(super) async fn finish_admin(&self, command: AdminCommand, request: &[u8], reply: &mut Reply) {
-        let has_code = |why: &str| {
-            why.split(' ')
-                .next()
-                .is_some_and(|word| word.len() > 2 && word.bytes().all(|letter| letter.is_ascii_uppercase()))
-        };
         match self.call(command, request).await {
             Ok(answer) => reply.bulk(answer),
-            Err(why) if has_code(&why) => reply.error(why),
-            Err(why) => reply.error(format!("ERR {why}")),
+            Err(why) => reply.error(why),
         }
     }
 
@@ -98,24 +92,20 @@ impl<P: Platform> Session<P> {
     async fn change_user(&self, command: AdminCommand, UserRequest { dry_run, name, rules }: UserRequest) -> Called {
         let users = self.node.config.users();
         let (verb, change) = match command {
-            _ if name.is_empty() => return Err("The name of the user is missing".to_owned()),
+            _ if name.is_empty() => return Err("ERR The name of the user is missing".into()),
             AdminCommand::SetUser => {
                 ("set", UserChange::Set(name.clone().into(), rules.into_iter().map(Vec::from).collect()))
             }
             _ if users.find(name.as_bytes()).is_none() => {
-                return Err(format!("Unknown user '{name}': `cairn-admin users` lists them"));
+                return Err(ErrorLine::err(format!("Unknown user '{name}': `cairn-admin users` lists them")));
             }
             _ => ("delete", UserChange::Delete(vec![name.clone().into()])),
         };
         change.apply(&users, &self.node.config.current())?;
-        let mut reply = Reply::new(Protocol::Resp2);
         if !dry_run {
-            self.change_users(&change, &mut reply).await;
+            self.change_users(&change).await?;
         }
-        match reply.as_bytes().strip_prefix(b"-") {
-            Some(why) => Err(String::from_utf8_lossy(why.trim_ascii_end()).into_owned()),
-            None => Ok(step(format!("{verb} the user {name} on all nodes"))),
-        }
+        Ok(step(format!("{verb} the user {name} on all nodes")))
     }
 
     /// The calls that the client's user may make.

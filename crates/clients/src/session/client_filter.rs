@@ -1,7 +1,7 @@
 //! The filters of CLIENT LIST and CLIENT KILL, as in Valkey 9.1: pairs of an option and a value. The prefix NOT-
 //! negates most of them.
 
-use resp::Arguments;
+use resp::{Arguments, ErrorLine};
 
 use crate::clients::{Client, Summary};
 use crate::replication::split_address;
@@ -54,7 +54,7 @@ struct Conditions {
 
 impl ClientFilter {
     /// Parses the options, from the third argument on.
-    pub(super) fn parse(arguments: Arguments<'_>, databases: u32) -> Result<Self, String> {
+    pub(super) fn parse(arguments: Arguments<'_>, databases: u32) -> Result<Self, ErrorLine> {
         let mut filter = Self::default();
         let mut at = 2;
         while let Some(option) = arguments.get(at) {
@@ -113,7 +113,7 @@ impl ClientFilter {
 
 impl Conditions {
     /// Takes all ids from argument `at` on, at least one, and returns where they end.
-    fn take_ids(&mut self, arguments: Arguments<'_>, mut at: usize) -> Result<usize, String> {
+    fn take_ids(&mut self, arguments: Arguments<'_>, mut at: usize) -> Result<usize, ErrorLine> {
         let start = at;
         let mut ids = Vec::new();
         while let Some(id) = arguments.get(at).and_then(keyspace::parse_integer) {
@@ -125,7 +125,7 @@ impl Conditions {
         if at > start { Ok(at) } else { Err(syntax()) }
     }
 
-    fn take(&mut self, bare: &[u8], value: &[u8], option: &[u8], databases: u32) -> Result<(), String> {
+    fn take(&mut self, bare: &[u8], value: &[u8], option: &[u8], databases: u32) -> Result<(), ErrorLine> {
         let text = match bare {
             b"type" => {
                 self.kind = Some(parse_kind(value)?);
@@ -198,42 +198,42 @@ fn contains_all(letters: &str, wanted: &[u8]) -> bool {
     wanted.iter().all(|letter| letters.as_bytes().contains(letter))
 }
 
-fn syntax() -> String {
-    "ERR syntax error".to_owned()
+fn syntax() -> ErrorLine {
+    "ERR syntax error".into()
 }
 
-fn unknown_letters(of: &str, option: &[u8], value: &[u8]) -> String {
+fn unknown_letters(of: &str, option: &[u8], value: &[u8]) -> ErrorLine {
     let filter = match option.starts_with(b"not-") {
         true => format!("{} filter", String::from_utf8_lossy(option).to_ascii_uppercase()),
         false => "provided filter".to_owned(),
     };
-    format!("ERR Unknown {of} found in the {filter}: {}", String::from_utf8_lossy(value))
+    ErrorLine::err(format!("Unknown {of} found in the {filter}: {}", String::from_utf8_lossy(value)))
 }
 
-fn positive(name: &str, value: &[u8]) -> Result<u64, String> {
-    let number =
-        keyspace::parse_integer(value).ok_or_else(|| format!("ERR {name} is not an integer or out of range"))?;
+fn positive(name: &str, value: &[u8]) -> Result<u64, ErrorLine> {
+    let number = keyspace::parse_integer(value)
+        .ok_or_else(|| ErrorLine::err(format!("{name} is not an integer or out of range")))?;
     u64::try_from(number)
         .ok()
         .filter(|&number| number > 0)
-        .ok_or_else(|| format!("ERR {name} should be greater than 0"))
+        .ok_or_else(|| ErrorLine::err(format!("{name} should be greater than 0")))
 }
 
-fn parse_kind(value: &[u8]) -> Result<ClientType, String> {
+fn parse_kind(value: &[u8]) -> Result<ClientType, ErrorLine> {
     match value.to_ascii_lowercase().as_slice() {
         b"normal" => Ok(ClientType::Normal),
         b"pubsub" => Ok(ClientType::Subscriber),
         b"master" | b"primary" => Ok(ClientType::Master),
         b"replica" | b"slave" => Ok(ClientType::Replica),
-        _ => Err(format!("ERR Unknown client type '{}'", String::from_utf8_lossy(value))),
+        _ => Err(ErrorLine::err(format!("Unknown client type '{}'", String::from_utf8_lossy(value)))),
     }
 }
 
-fn parse_database(value: &[u8], option: &[u8], databases: u32) -> Result<usize, String> {
+fn parse_database(value: &[u8], option: &[u8], databases: u32) -> Result<usize, ErrorLine> {
     let option = String::from_utf8_lossy(option).to_ascii_uppercase();
-    let number =
-        keyspace::parse_integer(value).ok_or_else(|| format!("ERR {option} is not an integer or out of range"))?;
+    let number = keyspace::parse_integer(value)
+        .ok_or_else(|| ErrorLine::err(format!("{option} is not an integer or out of range")))?;
     let last = databases.saturating_sub(1);
     let inside = usize::try_from(number).ok().filter(|&number| number <= last as usize);
-    inside.ok_or_else(|| format!("ERR {option} number should be between 0 and {last}"))
+    inside.ok_or_else(|| ErrorLine::err(format!("{option} number should be between 0 and {last}")))
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use platform::Platform;
 use raft::Clock;
-use resp::{Arguments, Reply};
+use resp::{Arguments, ErrorLine, Reply};
 
 use super::client_filter::ClientFilter;
 use super::{Next, Session};
@@ -26,12 +26,13 @@ impl<P: Platform> Session<P> {
         reply.verbatim(b"txt", lines);
     }
 
-    fn client_filter(&self, arguments: Arguments<'_>) -> Result<ClientFilter, String> {
+    fn client_filter(&self, arguments: Arguments<'_>) -> Result<ClientFilter, ErrorLine> {
         let filter = ClientFilter::parse(arguments, self.node.config.current().database_count())?;
         let users = self.node.config.users();
-        let unknown = filter.users().find(|name| users.find(name).is_none());
-        let refusal = unknown.map(|name| format!("ERR No such user '{}'", String::from_utf8_lossy(name)));
-        refusal.map_or(Ok(filter), Err)
+        if let Some(name) = filter.users().find(|name| users.find(name).is_none()) {
+            return Err(ErrorLine::err(format!("No such user '{}'", String::from_utf8_lossy(name))));
+        }
+        Ok(filter)
     }
 
     /// CLIENT KILL. With an address alone it replies OK, with filters the number of killed clients.

@@ -18,6 +18,7 @@ use topology::{Change, MoveEnd, OperationKind, OperationState, Refusal, ReplicaI
 use super::transaction::Transaction;
 use super::{Deferred, Exchange, Next, Session};
 use crate::facts::{Facts, links};
+use crate::not_done::error_line;
 
 /// After slots were assigned, the reply waits until they are served, but no longer than this.
 const SERVED_WITHIN: Duration = Duration::from_secs(1);
@@ -247,7 +248,7 @@ impl<P: Platform> Session<P> {
         match work {
             ClusterWork::Propose { changes, answer } => {
                 if let Err(why) = self.node.membership.check_moves(&changes).await {
-                    return exchange.reply.error(format!("ERR {why}"));
+                    return exchange.reply.error(error_line(why));
                 }
                 let gives = changes.iter().any(|change| matches!(change, Change::AddSlots { .. }));
                 let is_shown = |change: &Change| {
@@ -271,7 +272,7 @@ impl<P: Platform> Session<P> {
             ClusterWork::GiveSlot { slot, source, target } => {
                 match self.node.membership.give_slot(slot, source, target).await {
                     Ok(()) => exchange.reply.ok(),
-                    Err(why) => exchange.reply.error(format!("ERR {why}")),
+                    Err(why) => exchange.reply.error(error_line(why)),
                 }
             }
             ClusterWork::CloseSlot(slot) => match self.node.membership.close_for_good(slot).await {
@@ -297,12 +298,12 @@ impl<P: Platform> Session<P> {
             ClusterWork::Failover(mode) => {
                 match membership::request_leadership(&self.node.membership, mode == FailoverMode::Force).await {
                     Ok(()) => exchange.reply.ok(),
-                    Err(why) => exchange.reply.error(format!("ERR {why}")),
+                    Err(why) => exchange.reply.error(error_line(why)),
                 }
             }
             ClusterWork::Reset { hard } => match membership::reset(&self.node.membership, hard).await {
                 Ok(()) => exchange.reply.ok(),
-                Err(why) => exchange.reply.error(format!("ERR {why}")),
+                Err(why) => exchange.reply.error(error_line(why)),
             },
         }
     }

@@ -6,6 +6,7 @@ use resp::{Arguments, Reply};
 use shard::READONLY;
 
 use super::{Deferred, Next, Session};
+use crate::not_done::error_line;
 
 impl<P: Platform> Session<P> {
     pub(super) fn config_get(&self, arguments: Arguments<'_>, reply: &mut Reply) {
@@ -56,7 +57,7 @@ impl<P: Platform> Session<P> {
                 self.node.change_settings(plan);
                 reply.ok();
             }
-            Err(why) => reply.error(why),
+            Err(why) => reply.error(error_line(why)),
         }
     }
 }

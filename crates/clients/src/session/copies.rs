@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use commands::CommandError;
 use platform::Platform;
 use raft::Clock;
-use resp::{Arguments, Reply};
+use resp::{Arguments, ErrorLine, Reply};
 use shard::{DEMOTED, Standing};
 
 use super::{Deferred, Next, Session};
@@ -41,40 +42,40 @@ impl<P: Platform> Session<P> {
         let call = self.waitaof_call(arguments);
         let call = call.and_then(|call| self.refuses_to_count(WAITAOF_ON_REPLICA).map_or(Ok(call), Err));
         let misses_log = |call: &WaitCall| call.needs_log() && !self.node.config.current().appendonly;
-        then_wait(call.and_then(|call| if misses_log(&call) { Err(NO_APPENDONLY.to_owned()) } else { Ok(call) }), reply)
+        then_wait(call.and_then(|call| if misses_log(&call) { Err(NO_APPENDONLY.into()) } else { Ok(call) }), reply)
     }
 
-    fn wait_call(&self, arguments: Arguments<'_>) -> Result<WaitCall, String> {
+    fn wait_call(&self, arguments: Arguments<'_>) -> Result<WaitCall, ErrorLine> {
         let others = arguments.get(1).and_then(keyspace::parse_integer).ok_or(NOT_AN_INTEGER)?;
         let timeout = self.timeout_of(arguments.get(2))?;
         Ok(WaitCall { copies: Copies::Held, others: usize::try_from(others).unwrap_or(0), timeout })
     }
 
-    fn waitaof_call(&self, arguments: Arguments<'_>) -> Result<WaitCall, String> {
+    fn waitaof_call(&self, arguments: Arguments<'_>) -> Result<WaitCall, ErrorLine> {
         let here = match arguments.get(1).and_then(keyspace::parse_integer).ok_or(NOT_AN_INTEGER)? {
             0 => false,
             1 => true,
-            _ => return Err(NEITHER_0_NOR_1.to_owned()),
+            _ => return Err(NEITHER_0_NOR_1.into()),
         };
         let others = arguments.get(2).and_then(keyspace::parse_integer);
         let others = others.and_then(|others| usize::try_from(others).ok()).ok_or(NOT_POSITIVE)?;
         Ok(WaitCall { copies: Copies::Stored { here }, others, timeout: self.timeout_of(arguments.get(3))? })
     }
 
-    fn timeout_of(&self, text: Option<&[u8]>) -> Result<Option<Duration>, String> {
+    fn timeout_of(&self, text: Option<&[u8]>) -> Result<Option<Duration>, ErrorLine> {
         let ms = commands::block_ms(text.unwrap_or_default(), self.node.clock.wall_ms());
-        let ms = ms.map_err(|why| why.to_string())?;
+        let ms = ms.map_err(CommandError::Timeout)?;
         Ok((ms > 0).then(|| Duration::from_millis(ms)))
     }
 
     /// Why this replica cannot count copies; `None` if it can.
-    fn refuses_to_count(&self, on_replica: &str) -> Option<String> {
+    fn refuses_to_count(&self, on_replica: &'static str) -> Option<ErrorLine> {
         let shard = &self.replica.shard;
         match shard.standing() {
             Standing::Leading => None,
-            Standing::Following => Some(on_replica.to_owned()),
+            Standing::Following => Some(on_replica.into()),
             Standing::Leaderless | Standing::Awaiting => {
-                shard.refusal().map(|why| shard.not_applied_error(why, None, self.id()))
+                shard.refusal().map(|why| ErrorLine::new(shard.not_applied_error(why, None, self.id())))
             }
         }
     }
@@ -104,7 +105,7 @@ pub(crate) fn write_count(copies: Copies, count: Count, reply: &mut Reply) {
     reply.count(count.others);
 }
 
-fn then_wait(call: Result<WaitCall, String>, reply: &mut Reply) -> Next {
+fn then_wait(call: Result<WaitCall, ErrorLine>, reply: &mut Reply) -> Next {
     match call {
         Ok(call) => Next::Deferred(Deferred::Wait(call)),
         Err(why) => {

@@ -16,7 +16,7 @@ use std::time::Duration;
 use commands::{Args, CommandError};
 use platform::{Platform, tasks};
 use raft::{Member, ReplicaId};
-use resp::{Arguments, Reply};
+use resp::{Arguments, ErrorLine, Reply};
 use shard::{Replica, Standing};
 use tokio::time::Instant;
 
@@ -45,24 +45,23 @@ enum Call {
     Begin { to: Option<(String, i64)>, timeout: Option<Duration>, is_forced: bool },
 }
 
-fn parse(arguments: Arguments<'_>) -> Result<Call, String> {
+fn parse(arguments: Arguments<'_>) -> Result<Call, ErrorLine> {
     let mut args = Args::new(arguments, 1);
     if args.remaining() == 1 && args.keyword("ABORT") {
         return Ok(Call::Abort);
     }
     let (mut to, mut timeout, mut is_forced) = (None, None, false);
-    let text = |error: CommandError| error.to_string();
     while !args.is_empty() {
         if timeout.is_none() && args.remaining() > 1 && args.keyword("TIMEOUT") {
-            let ms = u64::try_from(args.integer().map_err(text)?).ok().filter(|&ms| ms > 0);
+            let ms = u64::try_from(args.integer()?).ok().filter(|&ms| ms > 0);
             timeout = Some(Duration::from_millis(ms.ok_or("ERR FAILOVER timeout must be greater than 0")?));
         } else if to.is_none() && args.remaining() > 2 && args.keyword("TO") {
-            let host = String::from_utf8_lossy(args.bytes().map_err(text)?).into_owned();
-            to = Some((host, args.integer().map_err(text)?));
+            let host = String::from_utf8_lossy(args.bytes()?).into_owned();
+            to = Some((host, args.integer()?));
         } else if !is_forced && args.keyword("FORCE") {
             is_forced = true;
         } else {
-            return Err(text(CommandError::Syntax));
+            return Err(CommandError::Syntax.into());
         }
     }
     Ok(Call::Begin { to, timeout, is_forced })
@@ -79,33 +78,32 @@ impl<P: Platform> Session<P> {
         }
     }
 
-    fn begin_or_abort(&self, call: Call) -> Result<(), String> {
+    fn begin_or_abort(&self, call: Call) -> Result<(), ErrorLine> {
         let failover = &self.node.failover;
         let Call::Begin { to, timeout, is_forced } = call else {
             return match failover.abort() {
                 Aborted::Yes => Ok(()),
-                Aborted::NothingToAbort => Err("ERR No failover in progress.".to_owned()),
+                Aborted::NothingToAbort => Err("ERR No failover in progress.".into()),
                 Aborted::TooLate => {
-                    Err("ERR The replica is taking over at this moment. If it cannot, nothing more is tried."
-                        .to_owned())
+                    Err("ERR The replica is taking over at this moment. If it cannot, nothing more is tried.".into())
                 }
             };
         };
         // In this order, as Valkey.
         if failover.is_running() {
-            return Err("ERR FAILOVER already in progress.".to_owned());
+            return Err("ERR FAILOVER already in progress.".into());
         }
         if !is_master(&self.node) {
-            return Err("ERR FAILOVER is not valid when server is a replica.".to_owned());
+            return Err("ERR FAILOVER is not valid when server is a replica.".into());
         }
         let home = self.node.membership.home();
         let replicas: Vec<Member> = home.heard().into_iter().map(|(member, _)| member).collect();
         if replicas.is_empty() {
-            return Err("ERR FAILOVER requires connected replicas.".to_owned());
+            return Err("ERR FAILOVER requires connected replicas.".into());
         }
         if is_forced && (to.is_none() || timeout.is_none()) {
             let why = "ERR FAILOVER with force option requires both a timeout and target HOST and IP.";
-            return Err(why.to_owned());
+            return Err(why.into());
         }
         let target = match &to {
             None => None,
@@ -114,7 +112,7 @@ impl<P: Platform> Session<P> {
                 let target = replicas.iter().find(is_meant);
                 let target = target.ok_or("ERR FAILOVER target HOST and PORT is not a replica.")?;
                 if !home.status().voters.contains_key(&target.replica) {
-                    return Err("ERR FAILOVER target replica is not online.".to_owned());
+                    return Err("ERR FAILOVER target replica is not online.".into());
                 }
                 Some(target.replica)
             }
@@ -251,7 +249,7 @@ mod tests {
 
     use super::*;
 
-    fn parsed(line: &str) -> Result<Call, String> {
+    fn parsed(line: &str) -> Result<Call, ErrorLine> {
         let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
         resp::write_command(&mut raw, line.split(' ').collect::<Vec<_>>());
         parse(resp::parse_stored(&raw, &mut ranges).unwrap())
@@ -276,7 +274,7 @@ mod tests {
             ("FAILOVER TIMEOUT 0", "ERR FAILOVER timeout must be greater than 0"),
             ("FAILOVER TIMEOUT x", "ERR value is not an integer or out of range"),
         ] {
-            assert_eq!(parsed(line), Err(why.to_owned()), "{line}");
+            assert_eq!(parsed(line), Err(why.into()), "{line}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 use commands::FeedCommand;
 use platform::Platform;
-use resp::{Arguments, Reply};
+use resp::{Arguments, ErrorLine, Reply};
 
 use super::{Deferred, Next, Session};
 
@@ -91,9 +91,9 @@ pub(crate) fn acknowledged(arguments: Arguments<'_>) -> Option<u64> {
 
 impl Announced {
     /// Reads the pairs of a REPLCONF.
-    fn take(&mut self, arguments: Arguments<'_>) -> Result<(), String> {
+    fn take(&mut self, arguments: Arguments<'_>) -> Result<(), ErrorLine> {
         if arguments.len().is_multiple_of(2) {
-            return Err("ERR syntax error".to_owned());
+            return Err("ERR syntax error".into());
         }
         for place in (1..arguments.len()).step_by(2) {
             let word = |place| arguments.get(place).map(String::from_utf8_lossy).unwrap_or_default();
@@ -118,12 +118,12 @@ impl Announced {
                     self.wants = match value.trim() {
                         "" => Some(Wanted::Nothing),
                         "functions" => Some(Wanted::Functions),
-                        other => return Err(format!("ERR Unsupported rdb-filter-only option: {other}")),
+                        other => return Err(ErrorLine::err(format!("Unsupported rdb-filter-only option: {other}"))),
                     }
                 }
                 // Only from a client that reads already.
                 "ack" | "fack" => (),
-                _ => return Err(format!("ERR Unrecognized REPLCONF option: {}", word(place))),
+                _ => return Err(ErrorLine::err(format!("Unrecognized REPLCONF option: {}", word(place)))),
             }
         }
         Ok(())
@@ -136,7 +136,7 @@ mod tests {
 
     use super::*;
 
-    fn told(lines: &[&str]) -> Result<Announced, String> {
+    fn told(lines: &[&str]) -> Result<Announced, ErrorLine> {
         let mut announced = Announced::default();
         for line in lines {
             let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
@@ -164,7 +164,7 @@ mod tests {
             ("REPLCONF listening-port x", "ERR value is not an integer or out of range"),
             ("REPLCONF Colour red", "ERR Unrecognized REPLCONF option: Colour"),
         ] {
-            assert_eq!(told(&[line]).unwrap_err(), why);
+            assert_eq!(told(&[line]).unwrap_err(), why.into());
         }
     }
 }

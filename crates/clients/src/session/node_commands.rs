@@ -1,6 +1,7 @@
 //! Commands about the node, such as ROLE, TIME, SAVE, DEBUG SLEEP and SHUTDOWN. INFO, CONFIG, CLIENT and WAIT have
 //! files of their own.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -121,7 +122,7 @@ impl<P: Platform> Session<P> {
             },
             Deferred::Follow(source) => Box::pin(self.replica_of(source, true, &mut exchange.reply)).await,
             Deferred::Shutdown { is_forced } => self.finish_shutdown(is_forced, exchange).await,
-            Deferred::Users(change) => self.change_users(&change, &mut exchange.reply).await,
+            Deferred::Users(change) => self.finish_user_change(&change, &mut exchange.reply).await,
             Deferred::Unblock(unblock) => unblock.finish(&mut exchange.reply).await,
             Deferred::Cluster(work) => self.finish_cluster(work, exchange).await,
             Deferred::Script(slow) => self.finish_script(*slow, exchange).await,
@@ -256,7 +257,7 @@ impl<P: Platform> Session<P> {
 }
 
 /// Takes a snapshot, which shortens the log, and writes the file of `dbfilename`.
-async fn save<P: Platform>(node: &Service<P>, replica: &Replica, begun: Begun) -> Result<(), String> {
+async fn save<P: Platform>(node: &Service<P>, replica: &Replica, begun: Begun) -> io::Result<()> {
     if let Err(why) = take_snapshot(replica).await {
         begun.end(node.clock.wall_ms(), None);
         return Err(why);
@@ -265,9 +266,9 @@ async fn save<P: Platform>(node: &Service<P>, replica: &Replica, begun: Begun) -
 }
 
 /// Takes a snapshot of what is applied now.
-async fn take_snapshot(replica: &Replica) -> Result<(), String> {
-    let group = replica.group().ok_or("the data is not there yet")?;
-    group.take_snapshot().await.map(drop).map_err(|why| why.to_string())
+async fn take_snapshot(replica: &Replica) -> io::Result<()> {
+    let group = replica.group().ok_or_else(|| io::Error::other("the data is not there yet"))?;
+    group.take_snapshot().await.map(drop).map_err(io::Error::other)
 }
 
 /// DEBUG SLEEP. If the argument only begins with a number, that is the time; without a number it is 0.

@@ -13,9 +13,10 @@ use std::time::Duration;
 
 use config::Member;
 use platform::Platform;
-use resp::{Arguments, Reply};
+use resp::{Arguments, ErrorLine, Reply};
 
 use super::Session;
+use crate::not_done::error_line;
 use crate::service::Restart;
 
 /// Within this time a shard that has a majority also has a leader, and a follower notices that its leader is gone.
@@ -43,12 +44,11 @@ impl<P: Platform> Session<P> {
         let done = match source {
             Some(source) if self.is_member(&source) => Ok(true),
             Some(_) if !self.replica.leads() => {
-                Err("ERR This server is a replica in a shard: send REPLICAOF to its master".to_owned())
+                Err("ERR This server is a replica in a shard: send REPLICAOF to its master".into())
             }
             // A Sentinel may know a member by another address.
             Some(_) if !may_leave && self.has_others() => {
-                Err("ERR A shard of several servers follows another server only by REPLICAOF outside of MULTI"
-                    .to_owned())
+                Err("ERR A shard of several servers follows another server only by REPLICAOF outside of MULTI".into())
             }
             Some(source) => self.node.follow(source).await,
             None => self.become_master(may_leave).await.map(|()| true),
@@ -71,15 +71,15 @@ impl<P: Platform> Session<P> {
         members.any(|member| self.node.membership.client_address(member) == address)
     }
 
-    async fn become_master(&self, may_leave: bool) -> Result<(), String> {
+    async fn become_master(&self, may_leave: bool) -> Result<(), ErrorLine> {
         let (membership, until) = (&self.node.membership, tokio::time::Instant::now() + LEADER_WITHIN);
-        let mut refusal = "ERR The master did not hand over in time: it may still happen".to_owned();
+        let mut refusal = "ERR The master did not hand over in time: it may still happen".into();
         while tokio::time::Instant::now() < until {
             if self.replica.leads() {
                 return self.node.be_master().await;
             }
             if let Err(why) = membership.take_leadership().await {
-                refusal = why;
+                refusal = error_line(why);
             }
             tokio::time::sleep(AGAIN_AFTER).await;
         }

@@ -17,7 +17,7 @@ use commands::{Handler, ScriptCall, ScriptCommand, ScriptName, ScriptRun, Spec};
 use keyspace::Context;
 use platform::Platform;
 use raft::Clock;
-use resp::{Arguments, Reply};
+use resp::{Arguments, ErrorLine, Reply};
 use shard::{
     Data, Found, Halt, NO_SCRIPT, NoteRead, OOM, Publication, ReadCall, ScriptHash, Shortage, Shown, show_hash,
 };
@@ -361,7 +361,7 @@ impl<P: Platform> Session<P> {
             reply.error(shard::READONLY);
             return Vec::new();
         };
-        let call = ScriptCall::parse(arguments).map_err(|why| why.to_string());
+        let call = ScriptCall::parse(arguments).map_err(ErrorLine::from);
         let found = call.and_then(|call| Ok((call, Found::of_call(run, call, &data.scripts)?)));
         let (call, found) = match found {
             Ok(found) => found,
@@ -434,13 +434,13 @@ fn refuse(why: impl AsRef<[u8]>, exchange: &mut Exchange) -> Next {
 }
 
 /// Checks the arguments of SCRIPT FLUSH and FUNCTION FLUSH.
-pub(super) fn check_flush(command: &str, arguments: Arguments<'_>) -> Result<(), String> {
+pub(super) fn check_flush(command: &str, arguments: Arguments<'_>) -> Result<(), ErrorLine> {
     let is_mode = |word: &[u8]| word.eq_ignore_ascii_case(b"sync") || word.eq_ignore_ascii_case(b"async");
     match (arguments.len(), arguments.get(2)) {
         (2, _) => Ok(()),
         (3, Some(word)) if is_mode(word) => Ok(()),
-        (_, _) if command == "SCRIPT FLUSH" => Err(format!("ERR {command} only support SYNC|ASYNC option")),
-        (3, _) => Err(format!("ERR {command} only supports SYNC|ASYNC option")),
-        _ => Err("ERR unknown subcommand or wrong number of arguments for 'FLUSH'. Try FUNCTION HELP.".to_owned()),
+        (_, _) if command == "SCRIPT FLUSH" => Err(ErrorLine::err(format!("{command} only support SYNC|ASYNC option"))),
+        (3, _) => Err(ErrorLine::err(format!("{command} only supports SYNC|ASYNC option"))),
+        _ => Err("ERR unknown subcommand or wrong number of arguments for 'FLUSH'. Try FUNCTION HELP.".into()),
     }
 }

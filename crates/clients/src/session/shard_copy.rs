@@ -17,7 +17,7 @@ use commands::ShardCopyCommand;
 use platform::Platform;
 use raft::{Clock, StoredSnapshot};
 use rdb::SnapshotReader;
-use resp::{Arguments, Reply};
+use resp::{Arguments, ErrorLine, Reply};
 use shard::{Replica, entry_time_ms};
 use slot::SlotSet;
 
@@ -104,17 +104,17 @@ impl<P: Platform> Session<P> {
         copied.collect()
     }
 
-    async fn open_snapshot(&mut self, words: &[Vec<u8>], reply: &mut Reply) -> Result<(), String> {
+    async fn open_snapshot(&mut self, words: &[Vec<u8>], reply: &mut Reply) -> Result<(), ErrorLine> {
         self.copied = None;
         let replica = self.led_replica(&words[0])?;
         let key = replica.shard.data.read().settings().hash_key;
-        let newest = replica.group().ok_or(NOT_LEADING)?.stored_snapshot().map_err(|error| unreadable(&error))?;
+        let newest = replica.group().ok_or(NOT_LEADING)?.stored_snapshot().map_err(ErrorLine::err)?;
         let Some(mut snapshot) = newest else {
             reply.array(2);
             key.iter().for_each(|word| reply.bulk(word.to_string()));
             return Ok(());
         };
-        let first = snapshot.read().await.map_err(|error| unreadable(&error))?;
+        let first = snapshot.read().await.map_err(ErrorLine::err)?;
         let mut reader = SnapshotReader::new();
         // If it is damaged, whoever reads all of it is told how.
         let is_read = first.as_ref().is_some_and(|first| reader.push(first).is_ok());
@@ -129,13 +129,13 @@ impl<P: Platform> Session<P> {
         Ok(())
     }
 
-    async fn next_chunk(&mut self, reply: &mut Reply) -> Result<(), String> {
+    async fn next_chunk(&mut self, reply: &mut Reply) -> Result<(), ErrorLine> {
         let copied = self.copied.as_mut().ok_or(NO_SNAPSHOT)?;
         if let Some(first) = copied.first.take() {
             reply.bulk(first);
             return Ok(());
         }
-        match copied.snapshot.read().await.map_err(|error| unreadable(&error))? {
+        match copied.snapshot.read().await.map_err(ErrorLine::err)? {
             Some(chunk) => reply.bulk(chunk),
             None => {
                 self.copied = None;
@@ -145,7 +145,7 @@ impl<P: Platform> Session<P> {
         Ok(())
     }
 
-    async fn copy_log(&self, words: &[Vec<u8>], reply: &mut Reply) -> Result<(), String> {
+    async fn copy_log(&self, words: &[Vec<u8>], reply: &mut Reply) -> Result<(), ErrorLine> {
         let from: u64 = std::str::from_utf8(&words[1])
             .ok()
             .and_then(|text| text.parse().ok())
@@ -157,11 +157,13 @@ impl<P: Platform> Session<P> {
         group.read_barrier().await.map_err(|_| NOT_LEADING)?;
         let end = replica.shard.applied_index() + 1;
         if from > end {
-            return Err(format!("ERR the log of this shard ends before {from}"));
+            return Err(ErrorLine::err(format!("the log of this shard ends before {from}")));
         }
         let entries = group.stored_entries(from, end, LOG_BYTES_MAX).await.map_err(|error| match error.kind() {
-            std::io::ErrorKind::NotFound => format!("LOGGAP the log does not go back to {from} any more"),
-            _ => unreadable(&error),
+            std::io::ErrorKind::NotFound => {
+                ErrorLine::new(format!("LOGGAP the log does not go back to {from} any more"))
+            }
+            _ => ErrorLine::err(error),
         })?;
         reply.array(2 + 3 * entries.len());
         let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
@@ -182,10 +184,6 @@ impl<P: Platform> Session<P> {
         let is_it = |replica: &Arc<Replica>| replica.leads() && replica.group().map(|group| group.id().0) == id;
         replicas.find(is_it).ok_or(NOT_LEADING)
     }
-}
-
-fn unreadable(error: &std::io::Error) -> String {
-    format!("ERR {error}")
 }
 
 /// Slots as in `CLUSTER NODES`, with commas between the ranges.

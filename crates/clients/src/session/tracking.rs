@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use commands::{SessionCommand, Spec};
 use platform::Platform;
-use resp::{Arguments, Reply};
+use resp::{Arguments, ErrorLine, Reply};
 use shard::Gatekeeper;
 
 use super::{Session, Transaction};
@@ -105,7 +105,7 @@ impl<'a> Options<'a> {
     }
 
     /// Checks the options against each other, and against how the client tracks already.
-    fn check(&self, present: Option<&Tracker>) -> Result<Choice, String> {
+    fn check(&self, present: Option<&Tracker>) -> Result<Choice, ErrorLine> {
         let is_broadcast = self.mode.is_broadcast;
         let had = |choice| present.is_some_and(|present| present.choice == choice);
         let wrong = [
@@ -116,7 +116,7 @@ impl<'a> Options<'a> {
             (self.is_opt_in && had(Choice::OptOut) || self.is_opt_out && had(Choice::OptIn), OTHER_CHOICE),
         ];
         if let Some((_, why)) = wrong.iter().find(|(is_wrong, _)| *is_wrong) {
-            return Err((*why).to_owned());
+            return Err((*why).into());
         }
         self.check_prefixes(present)?;
         Ok(match (self.is_opt_in, self.is_opt_out) {
@@ -127,7 +127,7 @@ impl<'a> Options<'a> {
     }
 
     /// No key may begin with two prefixes of the client: it would be told twice.
-    fn check_prefixes(&self, present: Option<&Tracker>) -> Result<(), String> {
+    fn check_prefixes(&self, present: Option<&Tracker>) -> Result<(), ErrorLine> {
         let collide = |one: &[u8], other: &[u8]| one.starts_with(other) || other.starts_with(one);
         let text = |prefix: &[u8]| String::from_utf8_lossy(prefix).into_owned();
         let known = present.map(|present| &present.prefixes);
@@ -140,14 +140,14 @@ impl<'a> Options<'a> {
                 },
             };
             let prefix = text(prefix);
-            return Err(format!(
-                "ERR Prefix '{prefix}' overlaps with {other}. Prefixes for a single client must not overlap."
-            ));
+            return Err(ErrorLine::err(format!(
+                "Prefix '{prefix}' overlaps with {other}. Prefixes for a single client must not overlap."
+            )));
         }
         let count = self.prefixes.len() + known.map_or(0, BTreeSet::len);
         let bytes = |prefixes: &BTreeSet<Vec<u8>>| prefixes.iter().map(Vec::len).sum::<usize>();
         let all_bytes = self.prefixes.iter().map(|prefix| prefix.len()).sum::<usize>() + known.map_or(0, bytes);
-        if count > PREFIXES_MAX || all_bytes > PREFIXES_BYTES_MAX { Err(TOO_MANY.to_owned()) } else { Ok(()) }
+        if count > PREFIXES_MAX || all_bytes > PREFIXES_BYTES_MAX { Err(TOO_MANY.into()) } else { Ok(()) }
     }
 }
 
@@ -158,7 +158,7 @@ impl<P: Platform> Session<P> {
         let changed = match command {
             SessionCommand::ClientGetRedir => return reply.integer(self.redirection_target()),
             SessionCommand::ClientTrackingInfo => return self.tracking_info(reply),
-            SessionCommand::ClientCaching => self.choose_caching(word).map_err(str::to_owned),
+            SessionCommand::ClientCaching => self.choose_caching(word),
             _ => self.change_tracking(word, arguments),
         };
         match changed {
@@ -167,14 +167,14 @@ impl<P: Platform> Session<P> {
         }
     }
 
-    fn change_tracking(&mut self, word: &[u8], arguments: Arguments<'_>) -> Result<(), String> {
+    fn change_tracking(&mut self, word: &[u8], arguments: Arguments<'_>) -> Result<(), ErrorLine> {
         let options = Options::parse(arguments, |id| self.node.clients.get(id).is_some())?;
         if word.eq_ignore_ascii_case(b"off") {
             self.end_tracking();
             return Ok(());
         }
         if !word.eq_ignore_ascii_case(b"on") {
-            return Err(SYNTAX.to_owned());
+            return Err(SYNTAX.into());
         }
         let choice = options.check(self.tracker.as_deref())?;
         let mut added = options.prefixes;
@@ -197,15 +197,15 @@ impl<P: Platform> Session<P> {
         }
     }
 
-    fn choose_caching(&mut self, word: &[u8]) -> Result<(), &'static str> {
+    fn choose_caching(&mut self, word: &[u8]) -> Result<(), ErrorLine> {
         let tracker = self.tracker.as_mut().ok_or(NO_CHOICE)?;
         let (choice, refusal) = match word.to_ascii_lowercase().as_slice() {
             b"yes" => (Choice::OptIn, NOT_OPTIN),
             b"no" => (Choice::OptOut, NOT_OPTOUT),
-            _ => return Err(SYNTAX),
+            _ => return Err(SYNTAX.into()),
         };
         if tracker.choice != choice {
-            return Err(refusal);
+            return Err(refusal.into());
         }
         tracker.is_chosen = true;
         Ok(())

@@ -582,7 +582,7 @@ impl<P: Platform> Session<P> {
                 self.config_set_by_leader(&plan, &mut exchange.reply).await;
             }
             Next::Deferred(Deferred::Unblock(_)) => exchange.reply.integer(0),
-            Next::Deferred(Deferred::Users(change)) => self.change_users(&change, &mut exchange.reply).await,
+            Next::Deferred(Deferred::Users(change)) => self.finish_user_change(&change, &mut exchange.reply).await,
             Next::Deferred(Deferred::Cluster(ClusterWork::Shards)) => {
                 self.shards(&Facts::of(&self.node.membership), &mut exchange.reply)
             }

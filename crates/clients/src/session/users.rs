@@ -7,11 +7,12 @@ use acl::{Asker, LogReason, Reason, Refusal, User, Users};
 use commands::{AclCommand, Flags, Handler, ScriptCommand, Spec};
 use platform::{Platform, Random};
 use raft::Clock;
-use resp::{ArgumentRanges, Arguments, Reply, parse_stored};
+use resp::{ArgumentRanges, Arguments, ErrorLine, Reply, parse_stored};
 use shard::{Caller, CallerRules, SCRIPTS_FORMAT, USERS_FORMAT};
 
 use super::transaction::runs_at_once;
 use super::{Deferred, Next, Session};
+use crate::not_done::error_line;
 use crate::refused::By;
 
 /// How often a change is made again if others are faster.
@@ -63,17 +64,17 @@ pub(super) enum Done {
 }
 
 impl UserChange {
-    pub(super) fn apply(&self, users: &Users, settings: &config::Settings) -> Result<(Users, Done), String> {
+    pub(super) fn apply(&self, users: &Users, settings: &config::Settings) -> Result<(Users, Done), ErrorLine> {
         let mut users = users.clone();
         let done = match self {
             Self::Set(name, rules) => {
                 let changed = users.changed(name, rules.iter().map(Vec::as_slice), settings.acl_pubsub_default);
-                users.insert(changed.map_err(|error| error.to_string())?);
+                users.insert(changed.map_err(|error| ErrorLine::new(error.to_string()))?);
                 Done::Ok
             }
-            Self::Delete(names) => {
-                Done::Count(users.remove(names.iter().map(Vec::as_slice)).map_err(|error| error.to_string())?)
-            }
+            Self::Delete(names) => Done::Count(
+                users.remove(names.iter().map(Vec::as_slice)).map_err(|error| ErrorLine::new(error.to_string()))?,
+            ),
             Self::Load(loaded) => {
                 users =
                     loaded.clone().beside_requirepass(&settings.requirepass).with_requirepass(&settings.requirepass);
@@ -306,35 +307,35 @@ impl<P: Platform> Session<P> {
         Next::Command
     }
 
+    /// Finishes ACL SETUSER, DELUSER and LOAD.
+    pub(super) async fn finish_user_change(&self, change: &UserChange, reply: &mut Reply) {
+        match self.change_users(change).await {
+            Ok(Done::Ok) => reply.ok(),
+            Ok(Done::Count(count)) => reply.count(count),
+            Err(why) => reply.error(why),
+        }
+    }
+
     /// Makes a change of the users, and waits until it counts on all nodes.
-    pub(super) async fn change_users(&self, change: &UserChange, reply: &mut Reply) {
+    pub(super) async fn change_users(&self, change: &UserChange) -> Result<Done, ErrorLine> {
         let (config, membership) = (&self.node.config, &self.node.membership);
         for _ in 0..TRIES_MAX {
             // BEFORE the users are read: so they have at least this version.
             let version = membership.users_version();
             let users = config.users();
-            let (next, done) = match change.apply(&users, &config.current()) {
-                Ok(made) => made,
-                Err(why) => return reply.error(why),
-            };
+            let (next, done) = change.apply(&users, &config.current())?;
             // Some clients send ACL SETUSER to every node.
             let is_news = next != *users;
             let is_done = match is_news {
                 true => membership.replace_users(&self.replica, version + 1, &next.to_stored()).await,
                 false => membership.are_users_newest(&self.replica, version).await,
             };
-            match is_done {
-                Ok(true) => (),
-                Ok(false) => continue,
-                Err(why) => return reply.error(why),
+            if is_done.map_err(error_line)? {
+                membership.users_are_everywhere(version + u64::from(is_news)).await;
+                return Ok(done);
             }
-            membership.users_are_everywhere(version + u64::from(is_news)).await;
-            return match done {
-                Done::Ok => reply.ok(),
-                Done::Count(count) => reply.count(count),
-            };
         }
-        reply.error(CHANGED);
+        Err(CHANGED.into())
     }
 }
 

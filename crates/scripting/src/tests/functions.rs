@@ -3,9 +3,9 @@
 use super::host::TestHost;
 use super::{MEMORY_BYTES_MAX, escaped};
 use crate::{Code, Engine, Libraries, Library, Run, ScriptFlags};
-use resp::{Protocol, Reply};
+use resp::{ErrorLine, Protocol, Reply};
 
-fn load(code: &str) -> Result<Library, String> {
+fn load(code: &str) -> Result<Library, ErrorLine> {
     Engine::new(MEMORY_BYTES_MAX).load_library(code.as_bytes())
 }
 
@@ -54,7 +54,7 @@ fn errors_of_loading_are_those_of_valkey() {
             "Function already exists in the library".to_owned(),
         ),
     ] {
-        assert_eq!(load(&format!("#!lua name=ab\n{code}")), Err(format!("ERR {error}")), "{code}");
+        assert_eq!(load(&format!("#!lua name=ab\n{code}")), Err(ErrorLine::err(error)), "{code}");
     }
     for (arguments, error) in [
         ("()", "wrong number of arguments to server.register_function"),
@@ -78,12 +78,12 @@ fn errors_of_loading_are_those_of_valkey() {
         ("{function_name='a'}", "server.register_function must get a callback argument"),
     ] {
         let code = format!("#!lua name=ab\nredis.register_function{arguments}");
-        assert_eq!(load(&code), Err(format!("ERR Error registering functions: ERR {error}")), "{code}");
+        assert_eq!(load(&code), Err(ErrorLine::err(format!("Error registering functions: ERR {error}"))), "{code}");
     }
-    let syntax = load("#!lua name=ab\nreturn {").unwrap_err();
+    let syntax = load("#!lua name=ab\nreturn {").unwrap_err().to_string();
     assert!(syntax.starts_with("ERR Error compiling function: user_function:2: "), "{syntax}");
     let endless = load("#!lua name=ab\nwhile true do end");
-    assert_eq!(endless, Err("ERR Error registering functions: ERR FUNCTION LOAD timeout".to_owned()));
+    assert_eq!(endless, Err("ERR Error registering functions: ERR FUNCTION LOAD timeout".into()));
 }
 
 #[test]

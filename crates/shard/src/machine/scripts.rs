@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use commands::{Handler, ScriptCall, ScriptCommand, ScriptName, ScriptRun, Spec};
 use keyspace::Context;
 use raft::Clock;
-use resp::{Arguments, Reply};
+use resp::{Arguments, ErrorLine, Reply};
 use scripting::{Halt, Host, LogLevel, Run};
 
 use super::Turn;
@@ -68,8 +68,8 @@ impl<C: Clock> Turn<'_, C> {
         arguments: Arguments<'_>,
         context: &Context,
         reply: &mut Reply,
-    ) -> Result<(), String> {
-        let call = ScriptCall::parse(arguments).map_err(|why| why.to_string())?;
+    ) -> Result<(), ErrorLine> {
+        let call = ScriptCall::parse(arguments)?;
         let found = self.find_script(run, head, call)?;
         let rules = Rules::new(run, &found, &self.data.fence, call, head.database)?.limited_to(self.databases);
         let rules = rules.of_caller(self.caller.clone());
@@ -82,13 +82,13 @@ impl<C: Clock> Turn<'_, C> {
         };
         match outcome {
             Ok(()) => Ok(()),
-            Err(Halt::OutOfMemory) => Err(OUT_OF_MEMORY.to_owned()),
-            Err(_) => Err(OVER_BUDGET.to_owned()),
+            Err(Halt::OutOfMemory) => Err(OUT_OF_MEMORY.into()),
+            Err(_) => Err(OVER_BUDGET.into()),
         }
     }
 
     /// Finds the script that a call is about, and counts its use.
-    fn find_script(&mut self, run: ScriptRun, head: CommandHead, call: ScriptCall<'_>) -> Result<Found, String> {
+    fn find_script(&mut self, run: ScriptRun, head: CommandHead, call: ScriptCall<'_>) -> Result<Found, ErrorLine> {
         let table = &mut self.data.scripts.table;
         let parsed = || scripts::parse_hash(call.name).ok_or(scripts::NO_SCRIPT);
         let (hash, body) = match run.by {

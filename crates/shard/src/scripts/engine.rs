@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 
+use resp::ErrorLine;
 use scripting::{Engine, Library};
 
 /// How much memory a script may use.
@@ -32,7 +33,7 @@ pub(crate) fn renew_engine() -> bool {
 ///
 /// # Errors
 /// Valkey's text if it does not.
-pub fn check_script(body: &[u8]) -> Result<(), String> {
+pub fn check_script(body: &[u8]) -> Result<(), ErrorLine> {
     let hash = super::show_hash(&commands::script_hash(body));
     scripting::Header::parse(body)?;
     with_engine(|engine| engine.check(&hash, body))
@@ -42,7 +43,7 @@ pub fn check_script(body: &[u8]) -> Result<(), String> {
 ///
 /// # Errors
 /// Valkey's text if it does not load.
-pub fn load_library(code: &[u8]) -> Result<Library, String> {
+pub fn load_library(code: &[u8]) -> Result<Library, ErrorLine> {
     with_engine(|engine| engine.load_library(code))
 }
 
@@ -50,11 +51,11 @@ pub fn load_library(code: &[u8]) -> Result<Library, String> {
 ///
 /// # Errors
 /// Valkey's text if it is none, or a library does not load.
-pub fn restore_libraries(payload: &[u8]) -> Result<Vec<Library>, String> {
+pub fn restore_libraries(payload: &[u8]) -> Result<Vec<Library>, ErrorLine> {
     let codes = rdb::restore_libraries(payload).map_err(|why| match why {
-        rdb::PayloadError::Footer => "ERR DUMP payload version or checksum are wrong".to_owned(),
-        rdb::PayloadError::Value(rdb::Error::Malformed(what)) => format!("ERR {what}"),
-        rdb::PayloadError::Value(why) => format!("ERR {why}"),
+        rdb::PayloadError::Footer => "ERR DUMP payload version or checksum are wrong".into(),
+        rdb::PayloadError::Value(rdb::Error::Malformed(what)) => ErrorLine::err(what),
+        rdb::PayloadError::Value(why) => ErrorLine::err(why),
     })?;
     codes.iter().map(|code| load_library(code)).collect()
 }

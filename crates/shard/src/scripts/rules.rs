@@ -4,7 +4,7 @@
 use acl::{Asker, Reason};
 use bytes::Bytes;
 use commands::{Flags, Handler, NodeCommand, PubSubCommand, ScriptCall, ScriptName, ScriptRun, SessionCommand, Spec};
-use resp::{Arguments, Reply};
+use resp::{Arguments, ErrorLine, Reply};
 use scripting::{Code, Header, Libraries, ScriptFlags};
 use slot::Slot;
 
@@ -44,7 +44,7 @@ impl Found {
     ///
     /// # Errors
     /// If nobody knows it, or its first line is wrong.
-    pub fn of_call(run: ScriptRun, call: ScriptCall<'_>, scripts: &Scripts) -> Result<Self, String> {
+    pub fn of_call(run: ScriptRun, call: ScriptCall<'_>, scripts: &Scripts) -> Result<Self, ErrorLine> {
         let (hash, known) = match run.by {
             ScriptName::Function => return Self::function(scripts, call.name),
             ScriptName::Body => {
@@ -64,7 +64,7 @@ impl Found {
     ///
     /// # Errors
     /// If its first line is wrong.
-    pub(crate) fn script(hash: ScriptHash, body: Bytes) -> Result<Self, String> {
+    pub(crate) fn script(hash: ScriptHash, body: Bytes) -> Result<Self, ErrorLine> {
         let header = Header::parse(&body)?;
         Ok(Self { script: Some((hash, body)), flags: header.flags, has_flags: header.has_shebang })
     }
@@ -73,7 +73,7 @@ impl Found {
     ///
     /// # Errors
     /// If there is none with this name.
-    pub(crate) fn function(scripts: &Scripts, name: &[u8]) -> Result<Self, String> {
+    pub(crate) fn function(scripts: &Scripts, name: &[u8]) -> Result<Self, ErrorLine> {
         let (_, function) = scripts.functions.libraries.function(name).ok_or(NO_FUNCTION)?;
         Ok(Self { script: None, flags: function.flags, has_flags: true })
     }
@@ -190,17 +190,17 @@ impl Rules {
     ///
     /// # Errors
     /// If the script must not call it. The script gets the text.
-    pub(crate) fn check(&mut self, fence: &Fence, command: Arguments<'_>) -> Result<&'static Spec, String> {
+    pub(crate) fn check(&mut self, fence: &Fence, command: Arguments<'_>) -> Result<&'static Spec, ErrorLine> {
         let spec = commands::resolve(command).map_err(|error| match error {
             commands::CommandError::WrongArity(_) => "ERR Wrong number of args calling command from script",
             _ => "ERR Unknown command called from script",
         })?;
         if spec.flags.contains(Flags::NOSCRIPT) {
-            return Err(NOT_FROM_SCRIPTS.to_owned());
+            return Err(NOT_FROM_SCRIPTS.into());
         }
         self.check_caller(spec, command)?;
         if self.is_read_only && (spec.changes_data() || spec.leaves.is_some()) {
-            return Err("ERR Write commands are not allowed from read-only scripts.".to_owned());
+            return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
         if *fence != Fence::All {
             self.check_slots(fence, spec, command)?;
@@ -210,16 +210,16 @@ impl Rules {
     }
 
     /// Checks that the user who runs the script may call a command.
-    fn check_caller(&mut self, spec: &Spec, command: Arguments<'_>) -> Result<(), String> {
+    fn check_caller(&mut self, spec: &Spec, command: Arguments<'_>) -> Result<(), ErrorLine> {
         let Some(Caller { user, .. }) = &self.caller else { return Ok(()) };
         let database = usize::from(self.database);
         if let Err(refusal) = user.check(spec, command, database) {
             if self.denied.len() < DENIED_MAX {
                 self.denied.push((refusal.reason, refusal.object(spec, command)));
             }
-            return Err(refusal.error(user, spec, Asker::Script));
+            return Err(ErrorLine::new(refusal.error(user, spec, Asker::Script)));
         }
-        user.sort_refusal(spec, command, database).map_or(Ok(()), |why| Err(why.to_owned()))
+        user.sort_refusal(spec, command, database).map_or(Ok(()), |why| Err(why.into()))
     }
 
     /// Notes what the user was refused, once it is known that the result of the script counts.
@@ -257,17 +257,19 @@ impl Rules {
         }
     }
 
-    fn check_slots(&mut self, fence: &Fence, spec: &Spec, command: Arguments<'_>) -> Result<(), String> {
+    fn check_slots(&mut self, fence: &Fence, spec: &Spec, command: Arguments<'_>) -> Result<(), ErrorLine> {
         let crosses = |_| {
             let name = spec.name.to_ascii_lowercase();
-            format!("ERR Command '{name}' in script attempted to access keys that don't hash to the same slot")
+            ErrorLine::err(format!(
+                "Command '{name}' in script attempted to access keys that don't hash to the same slot"
+            ))
         };
         let Some(slot) = commands::slot_of(spec, command).map_err(crosses)? else { return Ok(()) };
         if !fence.serves(slot) {
-            return Err("ERR Attempted to access a non local key in a cluster node".to_owned());
+            return Err("ERR Attempted to access a non local key in a cluster node".into());
         }
         if *self.slot.get_or_insert(slot) != slot && !self.crosses_slots {
-            return Err("ERR Script attempted to access keys that do not hash to the same slot".to_owned());
+            return Err("ERR Script attempted to access keys that do not hash to the same slot".into());
         }
         Ok(())
     }

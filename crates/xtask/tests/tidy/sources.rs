@@ -14,6 +14,9 @@ const IMPURE: [&str; 8] = ["fs", "net", "env", "process", "thread", "io", "time:
 /// The pure crates. The table of dependencies must say the same.
 const PURE: [&str; 5] = ["slot", "resp", "keyspace", "commands", "acl"];
 
+/// The crates of a node. Their errors reach clients, operators and the log, and the type says which.
+const TYPED_ERRORS: [&str; 5] = ["node", "clients", "membership", "shard", "scripting"];
+
 /// Endings of type names that carry no meaning.
 const EMPTY_WORDS: [&str; 6] = ["Manager", "Helper", "Util", "Utils", "Impl", "Info"];
 
@@ -87,6 +90,18 @@ fn names_say_something() {
 }
 
 #[test]
+fn errors_of_a_node_are_not_strings() {
+    let mut wrong = Vec::new();
+    for file in tree::rust_files() {
+        if file.crate_name().is_some_and(|name| TYPED_ERRORS.contains(&name)) {
+            let lines = code_lines(&file.text).filter(|(_, line)| fails_with_string(line));
+            wrong.extend(lines.map(|(number, _)| format!("{}:{number}", file.path)));
+        }
+    }
+    assert_none("A String as an error (use `resp::ErrorLine`, `membership::NotDone` or `io::Error`):", &wrong);
+}
+
+#[test]
 fn open_ends_carry_an_issue_number() {
     let marks = [["TO", "DO"].concat(), ["FIX", "ME"].concat(), ["X", "XX"].concat()];
     let mut wrong = Vec::new();
@@ -156,6 +171,18 @@ fn empty_word(line: &str) -> Option<&'static str> {
     EMPTY_WORDS.into_iter().find(|word| name.ends_with(word))
 }
 
+/// Whether this line has a `Result` whose error is a `String`.
+fn fails_with_string(line: &str) -> bool {
+    line.match_indices("Result<").any(|(at, start)| {
+        let (rest, mut depth) = (&line[at + start.len()..], 0);
+        let end = rest.find(|letter| {
+            depth += i32::from(letter == '<') - i32::from(letter == '>');
+            depth < 0
+        });
+        end.is_some_and(|end| rest[..end].ends_with(", String"))
+    })
+}
+
 /// Whether `word` occurs in `line`, not as a part of a longer name.
 fn contains_word(line: &str, word: &str) -> bool {
     line.match_indices(word).any(|(at, _)| {
@@ -170,6 +197,9 @@ fn the_readers_of_lines_read_well() {
     assert_eq!(empty_word("pub struct LogManager {"), Some("Manager"));
     assert_eq!(empty_word("pub struct Implied;"), None);
     assert_eq!(empty_word("fn getrange() {"), None);
+    assert!(fails_with_string("fn parse() -> Option<Result<Vec<u8>, String>> {"));
+    assert!(!fails_with_string("fn all() -> Result<BTreeMap<u8, String>, NotDone> {"));
+    assert!(!fails_with_string("fn line() -> io::Result<String> {"));
     assert!(contains_word("use std::fs;", "std::fs"));
     assert!(!contains_word("use std::fsync;", "std::fs"));
     assert!(!contains_word("my_std::fs", "std::fs"));

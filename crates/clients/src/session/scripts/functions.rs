@@ -4,7 +4,7 @@
 use commands::ScriptCommand;
 use platform::Platform;
 use raft::Clock;
-use resp::{Arguments, Reply};
+use resp::{Arguments, ErrorLine, Reply};
 use shard::{Functions, Libraries, Library, RestorePolicy};
 
 use super::super::{Deferred, Next, Session};
@@ -19,7 +19,7 @@ pub(crate) enum FunctionChange {
 }
 
 impl FunctionChange {
-    fn parse(command: ScriptCommand, arguments: Arguments<'_>) -> Result<Self, String> {
+    fn parse(command: ScriptCommand, arguments: Arguments<'_>) -> Result<Self, ErrorLine> {
         let last = arguments.get(arguments.len() - 1).unwrap_or_default();
         match command {
             ScriptCommand::FunctionLoad => {
@@ -28,7 +28,7 @@ impl FunctionChange {
                     (4, Some(word)) if word.eq_ignore_ascii_case(b"replace") => true,
                     (_, word) => {
                         let word = String::from_utf8_lossy(word.unwrap_or_default());
-                        return Err(format!("ERR Unknown option given: {word}"));
+                        return Err(ErrorLine::err(format!("Unknown option given: {word}")));
                     }
                 };
                 Ok(Self::Load { library: Box::new(shard::load_library(last)?), replaces })
@@ -44,7 +44,7 @@ impl FunctionChange {
     }
 
     /// The libraries after the change.
-    pub(crate) fn apply(&self, libraries: &Libraries) -> Result<Libraries, String> {
+    pub(crate) fn apply(&self, libraries: &Libraries) -> Result<Libraries, ErrorLine> {
         match self {
             Self::Load { library, replaces } => libraries.with(Library::clone(library), *replaces),
             Self::Delete(name) => libraries.without(&String::from_utf8_lossy(name)),
@@ -62,7 +62,7 @@ impl FunctionChange {
     }
 }
 
-fn restore_policy(arguments: Arguments<'_>) -> Result<RestorePolicy, String> {
+fn restore_policy(arguments: Arguments<'_>) -> Result<RestorePolicy, ErrorLine> {
     let Some(word) = arguments.get(3) else { return Ok(RestorePolicy::Append) };
     if arguments.len() > 4 {
         return Err("ERR unknown subcommand or wrong number of arguments for 'RESTORE'. Try FUNCTION HELP.".into());
@@ -71,7 +71,7 @@ fn restore_policy(arguments: Arguments<'_>) -> Result<RestorePolicy, String> {
         [("append", RestorePolicy::Append), ("replace", RestorePolicy::Replace), ("flush", RestorePolicy::Flush)];
     let found = policies.iter().find(|(name, _)| word.eq_ignore_ascii_case(name.as_bytes()));
     let wrong = "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.";
-    found.map(|(_, policy)| *policy).ok_or_else(|| wrong.to_owned())
+    found.map(|(_, policy)| *policy).ok_or_else(|| wrong.into())
 }
 
 impl<P: Platform> Session<P> {
@@ -79,7 +79,7 @@ impl<P: Platform> Session<P> {
     ///
     /// # Errors
     /// If a slow script holds them.
-    pub(crate) fn functions(&self) -> Result<Functions, String> {
+    pub(crate) fn functions(&self) -> Result<Functions, ErrorLine> {
         let own = self.replica.shard.glance().ok_or(super::super::BUSY)?.scripts.functions.clone();
         match self.node.membership.functions() {
             Some(newest) if newest.version > own.version => {
