@@ -137,7 +137,7 @@ impl Mailboxes {
     pub(crate) fn deliver(&self, delivery: &Delivery) {
         let table = self.table.borrow();
         // BEFORE the replies: one of them may belong to a command that was blocked only for a moment.
-        delivery.parked.iter().filter_map(|route| table.mailbox(*route)).for_each(|mailbox| mailbox.block());
+        delivery.blocked.iter().filter_map(|route| table.mailbox(*route)).for_each(|mailbox| mailbox.block());
         let mut start = 0;
         for &(route, end) in &delivery.parts {
             if let Some(mailbox) = table.mailbox(route) {

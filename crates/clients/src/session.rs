@@ -458,7 +458,7 @@ impl<P: Platform> Session<P> {
             _ if has_no_reply_yet => (),
             Next::Deferred(Deferred::Wait(_)) => (),
             Next::Deferred(deferred) => {
-                self.count_later(spec, arguments, deferred, start_ns);
+                self.count_deferred(spec, arguments, deferred, start_ns);
                 return next;
             }
             _ => self.count_at(place, spec, arguments, start_ns.map(|start_ns| self.passed_ns(start_ns)), reply),

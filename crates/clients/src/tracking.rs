@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use shard::{Gate, Gatekeeper, Step};
+use shard::{Gate, Gatekeeper, KeyStep};
 
 use crate::clients::{Client, Clients, TrackingMode};
 use crate::invalidations::Stale;
@@ -115,7 +115,7 @@ impl Tracking {
     }
 
     /// Tells clients what has changed, in the order of the log. The gate opens when they have the messages.
-    pub(crate) fn follow(&self, steps: &[Step]) -> Option<Gate> {
+    pub(crate) fn follow(&self, steps: &[KeyStep]) -> Option<Gate> {
         if steps.is_empty() {
             return None;
         }
@@ -123,13 +123,13 @@ impl Tracking {
         let mut told = Vec::new();
         for step in steps {
             match step {
-                Step::Changed { key, by } => {
+                KeyStep::Changed { key, by } => {
                     let clients = self.readers.lock().take(key);
                     clients.iter().for_each(|client| self.tell_reader(*client, key, *by, Some(&keeper)));
                     told.push((&key[..], *by));
                 }
-                Step::Read { key, client } => self.remember(*client, std::iter::once(&key[..])),
-                Step::AllChanged => {
+                KeyStep::Read { key, client } => self.remember(*client, std::iter::once(&key[..])),
+                KeyStep::AllChanged => {
                     self.broadcast(told.drain(..), &keeper);
                     self.tell_all(Some(&keeper));
                 }

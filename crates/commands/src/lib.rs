@@ -115,7 +115,8 @@ pub use shard_copy::ShardCopyCommand;
 pub use slots::{CLUSTER_DOWN, CROSS_SLOT, NOT_SERVED, slot_of};
 pub use spec::{Arity, CATEGORIES, Flags, Handler, KeyPlaces, KeyUse, Keys, KeywordKeys, ReadFn, Spec, WriteFn};
 pub use table::{
-    Family, Group, Place, families, group_of, lookup, place_of, resolve, rows, subcommands, unknown_command, write_help,
+    Family, Group, RowNumber, families, group_of, lookup, place_of, resolve, rows, subcommands, unknown_command,
+    write_help,
 };
 
 /// The version of Redis that the server claims to be. Clients choose their behaviour by it (CLIENTS: from 8.4 on tools

@@ -271,10 +271,10 @@ fn lmpop(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply:
 }
 
 /// An end of the list at a key.
-type Place<'a> = (&'a [u8], ListEnd);
+type KeyAndEnd<'a> = (&'a [u8], ListEnd);
 
 /// Takes the source and the target of a move: two keys, and then an end of each.
-fn take_way<'a>(args: &mut Args<'a>) -> Result<(Place<'a>, Place<'a>), CommandError> {
+fn take_way<'a>(args: &mut Args<'a>) -> Result<(KeyAndEnd<'a>, KeyAndEnd<'a>), CommandError> {
     let (source, target) = (args.bytes()?, args.bytes()?);
     Ok(((source, take_end(args)?), (target, take_end(args)?)))
 }
@@ -326,8 +326,8 @@ fn move_element(
 fn report_move(
     keyspace: &mut Keyspace,
     context: &Context,
-    (source, from): Place<'_>,
-    (target, to): Place<'_>,
+    (source, from): KeyAndEnd<'_>,
+    (target, to): KeyAndEnd<'_>,
     is_emptied: bool,
 ) {
     pushed(to).iter().for_each(|name| keyspace.notify(context, EventClass::List, name, target));

@@ -172,12 +172,12 @@ const ONE_COMMAND: &str = "DEBUG";
 struct Row {
     spec: &'static Spec,
     has_subcommands: bool,
-    place: Place,
+    place: RowNumber,
 }
 
 /// The place of a row among all rows, for statistics by command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct RowNumber {
     /// Counts from 0 through [`rows`].
     pub number: usize,
     /// Whether it takes about the same short time whatever its arguments are: it is O(1), or flagged as fast.
@@ -194,7 +194,7 @@ pub fn rows() -> impl Iterator<Item = &'static Spec> {
 }
 
 /// The place of a row.
-pub fn place_of(spec: &Spec) -> Place {
+pub fn place_of(spec: &Spec) -> RowNumber {
     find(hash(START, spec.name.as_bytes()), |row| row == spec.name).expect("every row is in the table").place
 }
 
@@ -209,7 +209,7 @@ fn table() -> &'static Table {
                 at = at.wrapping_add(1);
             }
             slots[at % TABLE_SLOTS] =
-                Some(Row { spec, has_subcommands, place: Place { number, is_quick: spec.is_quick() } });
+                Some(Row { spec, has_subcommands, place: RowNumber { number, is_quick: spec.is_quick() } });
         }
         Table { slots }
     })

@@ -99,7 +99,7 @@ pub enum Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailoverMode {
     /// The leader transfers its leadership.
-    HandOver,
+    Transfer,
     /// FORCE: does not ask the leader; a majority of the voters elects a new one.
     Force,
     /// TAKEOVER: Redis does this without a majority, which a Raft group cannot.

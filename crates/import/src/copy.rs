@@ -57,7 +57,7 @@ impl Origin<'_> {
 
 /// How far a copy is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum CopyProgress {
     /// It goes over all keys.
     Pass(Pass),
     /// The source's stream cannot be read, for this reason. Passes do the rest.
@@ -102,7 +102,7 @@ pub fn copy(
     origin: &Origin<'_>,
     target: &Target<'_>,
     now_ms: &dyn Fn() -> u64,
-    progress: &mut dyn FnMut(Step),
+    progress: &mut dyn FnMut(CopyProgress),
 ) -> Result<Report, String> {
     let mut links = masters(origin)?;
     let mut sender = Sender::open(target)?;
@@ -125,7 +125,7 @@ pub fn copy(
     while !is_done {
         copier.pass_over(&mut links, progress)?;
         if copier.pass.changed == 0 {
-            progress(Step::Level);
+            progress(CopyProgress::Level);
             is_done = !origin.follows;
             if origin.follows {
                 (origin.pause)(PASS_AGAIN_AFTER);
@@ -174,7 +174,7 @@ struct Copier<'a> {
 
 impl Copier<'_> {
     /// Goes over all keys once.
-    fn pass_over(&mut self, links: &mut [Link], progress: &mut dyn FnMut(Step)) -> Result<(), String> {
+    fn pass_over(&mut self, links: &mut [Link], progress: &mut dyn FnMut(CopyProgress)) -> Result<(), String> {
         self.pass = Pass { number: self.pass.number + 1, ..Pass::default() };
         for link in links {
             for database in databases_of(link)? {
@@ -182,7 +182,7 @@ impl Copier<'_> {
             }
         }
         self.delete_gone()?;
-        progress(Step::Pass(Pass { is_over: true, ..self.pass }));
+        progress(CopyProgress::Pass(Pass { is_over: true, ..self.pass }));
         // From here on the target has what this copy has put there.
         self.replaces = true;
         Ok(())
@@ -200,7 +200,12 @@ impl Copier<'_> {
         self.sender.send(&batch)
     }
 
-    fn database(&mut self, link: &mut Link, database: u8, progress: &mut dyn FnMut(Step)) -> Result<(), String> {
+    fn database(
+        &mut self,
+        link: &mut Link,
+        database: u8,
+        progress: &mut dyn FnMut(CopyProgress),
+    ) -> Result<(), String> {
         link.ask(&[b"SELECT", database.to_string().as_bytes()])?;
         let (mut cursor, mut batch) = (b"0".to_vec(), Batch::default());
         loop {
@@ -214,7 +219,7 @@ impl Copier<'_> {
                     batch.clear();
                 }
             }
-            progress(Step::Pass(self.pass));
+            progress(CopyProgress::Pass(self.pass));
             if next == b"0" {
                 return self.sender.send(&batch);
             }

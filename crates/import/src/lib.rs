@@ -32,7 +32,7 @@ mod source;
 
 pub use absolute::absolute;
 pub use batch::{Batch, Command};
-pub use copy::{Origin, Pass, Step, copy};
+pub use copy::{CopyProgress, Origin, Pass, copy};
 pub use error::ImportError;
 pub use link::{Connect, Failure, Link, Stream};
 pub use log::{Damage, LogCommands};

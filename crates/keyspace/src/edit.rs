@@ -8,7 +8,7 @@ use crate::collection::CollectionValue;
 use crate::context::Context;
 use crate::error::DataError;
 use crate::events::EventClass;
-use crate::keyspace::{Keyspace, Place};
+use crate::keyspace::{KeyPlace, Keyspace};
 use crate::part::NewBody;
 use crate::record::Body;
 
@@ -26,7 +26,7 @@ const FREED_AT_ONCE_MAX: usize = 10_000;
 /// has any element. Then the events are reported: see [`Edit::report`].
 pub struct Edit<'a, T: CollectionValue> {
     keyspace: &'a mut Keyspace,
-    place: Place,
+    place: KeyPlace,
     key: &'a [u8],
     /// Taken only by `drop`.
     value: Option<Arc<T>>,
@@ -85,7 +85,7 @@ impl Keyspace {
     /// Borrows the collection of type `T` at a place, or a new one. The key may have expired.
     pub(crate) fn edit_at<'a, T: CollectionValue>(
         &'a mut self,
-        place: Place,
+        place: KeyPlace,
         key: &'a [u8],
     ) -> Result<Edit<'a, T>, DataError> {
         let Some(found) = self.find(place, key) else {

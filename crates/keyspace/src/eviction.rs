@@ -19,7 +19,7 @@ use slot::Slot;
 
 use crate::access::last_access_ms;
 use crate::context::DATABASE_COUNT;
-use crate::keyspace::{Keyspace, Place};
+use crate::keyspace::{KeyPlace, Keyspace};
 use crate::part::hash_of;
 use crate::random::Random;
 use crate::sample::{DeadlinePlace, Sampled};
@@ -74,7 +74,7 @@ type Score = (u64, Reverse<u64>);
 
 struct Candidate {
     score: Score,
-    place: Place,
+    place: KeyPlace,
 }
 
 /// What one choice leaves for the next. See the module.
@@ -181,7 +181,7 @@ fn add(candidates: &mut Vec<Candidate>, keyspace: &Keyspace, score: Score, sampl
     }
     let key = sampled.record.key;
     let hash = hash_of(keyspace.settings().hash_key, key);
-    let place = Place { database: sampled.database, slot: Slot::of_key(key), hash };
+    let place = KeyPlace { database: sampled.database, slot: Slot::of_key(key), hash };
     candidates.insert(at, Candidate { score, place });
     if candidates.len() > CANDIDATES_MAX {
         candidates.remove(0);

@@ -8,15 +8,15 @@ use crate::deadlines::Deadlines;
 use crate::effects::{Expired, TouchedKey};
 use crate::events::EventClass;
 use crate::hash::HashValue;
-use crate::keyspace::{Keyspace, Place};
+use crate::keyspace::{KeyPlace, Keyspace};
 use crate::records::Kept;
 
 /// The next deadline, and the place of its key, or of several keys with the same hash.
-type Due = (u64, Place);
+type Due = (u64, KeyPlace);
 
 impl Keyspace {
     /// Notes what is removed because it has expired, if somebody listens.
-    pub(crate) fn note_expired(&mut self, place: Place, key: &[u8], field: Option<&[u8]>) {
+    pub(crate) fn note_expired(&mut self, place: KeyPlace, key: &[u8], field: Option<&[u8]>) {
         if self.listening {
             let key = TouchedKey { database: place.database, key: key.into() };
             self.effects.expired.push(Expired { key, field: field.map(Into::into) });
@@ -60,7 +60,7 @@ impl Keyspace {
         for _ in 0..count_max {
             let first = self.databases[database].as_ref().and_then(|found| found.deadlines.first());
             let Some((deadline_ms, slot, hash)) = first.filter(|first| first.0 <= self.clock_ms) else { return };
-            let place = Place { database, slot: Slot::new(slot).expect("deadlines list slots of keys"), hash };
+            let place = KeyPlace { database, slot: Slot::new(slot).expect("deadlines list slots of keys"), hash };
             let key = self.first_key(place, |_, record| record.deadline_ms == Some(deadline_ms));
             self.expire(place, &key);
         }
@@ -82,13 +82,13 @@ impl Keyspace {
         let firsts = databases.filter_map(|(database, found)| {
             let (deadline_ms, slot, hash) = deadlines(found.as_ref()?).first()?;
             let slot = Slot::new(slot).expect("deadlines list slots of keys");
-            Some((deadline_ms, Place { database, slot, hash }))
+            Some((deadline_ms, KeyPlace { database, slot, hash }))
         });
         firsts.min_by_key(|due| (due.0, due.1.database))
     }
 
     /// The first key at a place for which `applies` is true.
-    fn first_key(&self, place: Place, applies: impl Fn(&Self, Kept<'_>) -> bool) -> Vec<u8> {
+    fn first_key(&self, place: KeyPlace, applies: impl Fn(&Self, Kept<'_>) -> bool) -> Vec<u8> {
         let part = self.part(place).expect("a listed deadline belongs to a key");
         let due =
             part.with_hash(self.settings().hash_key, place.slot, place.hash).filter(|record| applies(self, *record));
@@ -97,7 +97,7 @@ impl Keyspace {
 
     /// Removes at most this many fields with this deadline from the first hash at a place that has any. Returns how
     /// many.
-    fn expire_fields(&mut self, place: Place, deadline_ms: u64, count_max: usize) -> usize {
+    fn expire_fields(&mut self, place: KeyPlace, deadline_ms: u64, count_max: usize) -> usize {
         let key = self.first_key(place, |keyspace, record| {
             let part = keyspace.part(place).expect("the key is there");
             record.place().is_some_and(|at| part.value(at).next_deadline_ms() == Some(deadline_ms))

@@ -7,7 +7,7 @@
 
 use slot::Slot;
 
-use crate::keyspace::{Keyspace, Place};
+use crate::keyspace::{KeyPlace, Keyspace};
 use crate::part::Part;
 
 /// The most keys that are fetched at once. With more, they would push each other out of the processor's first cache.
@@ -21,11 +21,11 @@ pub(crate) const FAR_ROWS_MIN: usize = 10_000;
 
 /// The place of a key, whether the key exists or not.
 #[derive(Clone, Copy)]
-pub struct Spot(Place);
+pub struct Spot(KeyPlace);
 
 impl Spot {
     /// A default value for arrays.
-    pub const NOWHERE: Self = Self(Place { database: 0, slot: Slot::FIRST, hash: 0 });
+    pub const NOWHERE: Self = Self(KeyPlace { database: 0, slot: Slot::FIRST, hash: 0 });
 }
 
 impl Keyspace {

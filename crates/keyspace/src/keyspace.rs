@@ -40,7 +40,7 @@ pub struct Keyspace {
 
 /// Where a key is kept, or would be.
 #[derive(Clone, Copy)]
-pub(crate) struct Place {
+pub(crate) struct KeyPlace {
     pub(crate) database: usize,
     pub(crate) slot: Slot,
     pub(crate) hash: u64,
@@ -207,16 +207,16 @@ impl Keyspace {
 
     // Places.
 
-    pub(crate) fn place(&self, database: usize, key: &[u8]) -> Place {
-        Place { database, slot: Slot::of_key(key), hash: hash_of(self.settings.hash_key, key) }
+    pub(crate) fn place(&self, database: usize, key: &[u8]) -> KeyPlace {
+        KeyPlace { database, slot: Slot::of_key(key), hash: hash_of(self.settings.hash_key, key) }
     }
 
-    pub(crate) fn part(&self, place: Place) -> Option<&Part> {
+    pub(crate) fn part(&self, place: KeyPlace) -> Option<&Part> {
         self.databases[place.database].as_ref()?.part(place.slot, place.hash)
     }
 
     /// The part of a key that exists.
-    pub(crate) fn part_mut(&mut self, place: Place) -> &mut Part {
+    pub(crate) fn part_mut(&mut self, place: KeyPlace) -> &mut Part {
         let database = self.databases[place.database].as_mut().expect("the key is there");
         database.part_mut(place.slot, place.hash).expect("the key is there")
     }
@@ -228,7 +228,7 @@ impl Keyspace {
         self.peek_at(context, self.place(context.database, key), key)
     }
 
-    fn peek_at(&self, context: &Context, place: Place, key: &[u8]) -> Option<Found<'_>> {
+    fn peek_at(&self, context: &Context, place: KeyPlace, key: &[u8]) -> Option<Found<'_>> {
         let found = self.find(place, key).filter(|found| !self.is_hidden(context, &found.record));
         let counter = if found.is_some() { &context.hits } else { &context.misses };
         counter.set(counter.get() + 1);
@@ -272,7 +272,7 @@ impl Keyspace {
 
     /// Marks the access to a key, unless the client asked for no marks. Several looks at one key in a row count as one
     /// access.
-    pub(crate) fn mark_access(&self, context: &Context, place: Place, found: Found<'_>) {
+    pub(crate) fn mark_access(&self, context: &Context, place: KeyPlace, found: Found<'_>) {
         if !context.no_touch && context.marked.replace(Some(place.hash)) != Some(place.hash) {
             let mark = self.accesses.next(found.record.access_mark(), context.wall_ms, context.seed ^ place.hash);
             found.record.mark_access(mark);
@@ -280,7 +280,7 @@ impl Keyspace {
     }
 
     /// Finds a key, due or not.
-    pub(crate) fn find(&self, place: Place, key: &[u8]) -> Option<Found<'_>> {
+    pub(crate) fn find(&self, place: KeyPlace, key: &[u8]) -> Option<Found<'_>> {
         let part = self.part(place)?;
         Some(Found { record: part.find(place.hash, key)?, part })
     }
@@ -392,7 +392,7 @@ impl Keyspace {
 
     /// The place of a key that a command is about to change. Removes the key first if it is due, so that the command
     /// never sees it. Marks the access if the key exists.
-    pub(crate) fn place_to_write(&mut self, context: &Context, key: &[u8]) -> Place {
+    pub(crate) fn place_to_write(&mut self, context: &Context, key: &[u8]) -> KeyPlace {
         let place = self.place_to_put(context, key);
         if let Some(found) = self.find(place, key) {
             self.mark_access(context, place, found);
@@ -401,7 +401,7 @@ impl Keyspace {
     }
 
     /// The same for a command that has looked at the key before: marks no access.
-    pub(crate) fn place_to_put(&mut self, context: &Context, key: &[u8]) -> Place {
+    pub(crate) fn place_to_put(&mut self, context: &Context, key: &[u8]) -> KeyPlace {
         self.report_misses(context);
         let place = self.place(context.database, key);
         if let Some(found) = self.find(place, key)
@@ -414,7 +414,7 @@ impl Keyspace {
 
     /// Removes a due key. WATCH must not take this for a change, because the key has counted as absent since its
     /// deadline. So the deletion is noted with the revision of the key's last change.
-    pub(crate) fn expire(&mut self, place: Place, key: &[u8]) {
+    pub(crate) fn expire(&mut self, place: KeyPlace, key: &[u8]) {
         let Some(removed) = self.unlink_at(place, key) else { return };
         self.effects.expired_count += 1;
         self.note_expired(place, key, None);
@@ -436,7 +436,7 @@ impl Keyspace {
         self.revision
     }
 
-    fn note_touched(&mut self, place: Place, key: &[u8]) {
+    fn note_touched(&mut self, place: KeyPlace, key: &[u8]) {
         if self.listening {
             self.effects.touched.push(TouchedKey { database: place.database, key: key.into() });
         }
@@ -449,12 +449,12 @@ impl Keyspace {
     }
 
     /// The database of a key that exists.
-    pub(crate) fn database_mut(&mut self, place: Place) -> &mut Database {
+    pub(crate) fn database_mut(&mut self, place: KeyPlace) -> &mut Database {
         self.databases[place.database].as_mut().expect("the key is there")
     }
 
     /// Gives a key a value and a deadline, whatever was there.
-    pub(crate) fn put_at(&mut self, place: Place, key: &[u8], new: NewBody<'_>, deadline_ms: Option<u64>) {
+    pub(crate) fn put_at(&mut self, place: KeyPlace, key: &[u8], new: NewBody<'_>, deadline_ms: Option<u64>) {
         let revision = self.draw_revision();
         self.note_touched(place, key);
         if let NewBody::Beside(collection) = &new {
@@ -479,7 +479,7 @@ impl Keyspace {
     /// Stores a value and updates counts, deadlines and totals. Returns the deadline that the key had, if it was there.
     pub(crate) fn store_at(
         &mut self,
-        place: Place,
+        place: KeyPlace,
         key: &[u8],
         new: NewBody<'_>,
         stamp: &Stamp,
@@ -503,7 +503,7 @@ impl Keyspace {
     }
 
     /// Removes a key and gives back what it held, and its deadline.
-    pub(crate) fn take_at(&mut self, place: Place, key: &[u8]) -> Option<(Value, Option<u64>)> {
+    pub(crate) fn take_at(&mut self, place: KeyPlace, key: &[u8]) -> Option<(Value, Option<u64>)> {
         let removed = self.unlink_at(place, key)?;
         let revision = self.draw_revision();
         self.note_deleted(place, revision);
@@ -511,7 +511,7 @@ impl Keyspace {
     }
 
     /// Removes a key and updates counts, deadlines and totals, but does not note the deletion.
-    pub(crate) fn unlink_at(&mut self, place: Place, key: &[u8]) -> Option<Removed> {
+    pub(crate) fn unlink_at(&mut self, place: KeyPlace, key: &[u8]) -> Option<Removed> {
         if self.undo_log.is_running() {
             self.keep(place, key);
         }
@@ -527,12 +527,12 @@ impl Keyspace {
         Some(removed)
     }
 
-    fn note_deleted(&mut self, Place { database, slot, hash }: Place, revision: u64) {
+    fn note_deleted(&mut self, KeyPlace { database, slot, hash }: KeyPlace, revision: u64) {
         self.remember_deletion(revision, Deleted::Key { database, slot: slot.number(), hash });
     }
 
     /// Removes a key; says whether it was there.
-    pub(crate) fn remove_at(&mut self, place: Place, key: &[u8]) -> bool {
+    pub(crate) fn remove_at(&mut self, place: KeyPlace, key: &[u8]) -> bool {
         let Some((value, _)) = self.take_at(place, key) else { return false };
         if let Value::Collection(collection) = value {
             self.discard(collection);
@@ -541,13 +541,13 @@ impl Keyspace {
     }
 
     /// Stamps an existing key with the command's revision, after its value was changed in place.
-    pub(crate) fn stamp_at(&mut self, place: Place, key: &[u8]) {
+    pub(crate) fn stamp_at(&mut self, place: KeyPlace, key: &[u8]) {
         let deadline_ms = self.find(place, key).expect("the key is there").record.deadline_ms;
         self.restamp_at(place, key, deadline_ms);
     }
 
     /// Stamps an existing key with the command's revision and a deadline.
-    fn restamp_at(&mut self, place: Place, key: &[u8], deadline_ms: Option<u64>) {
+    fn restamp_at(&mut self, place: KeyPlace, key: &[u8], deadline_ms: Option<u64>) {
         let revision = self.draw_revision();
         self.note_touched(place, key);
         if self.undo_log.is_running() {
@@ -668,7 +668,13 @@ impl Keyspace {
             })
     }
 
-    fn restore_with(&mut self, database: usize, key: &[u8], revision: u64, put: impl FnOnce(&mut Self, Place)) -> bool {
+    fn restore_with(
+        &mut self,
+        database: usize,
+        key: &[u8],
+        revision: u64,
+        put: impl FnOnce(&mut Self, KeyPlace),
+    ) -> bool {
         if revision > self.revision.min(REVISION_MAX) || database >= 2 * DATABASE_COUNT {
             return false;
         }

@@ -6,7 +6,7 @@
 use crate::collection::Value;
 use crate::context::Context;
 use crate::events::{Event, EventClass, EventClasses};
-use crate::keyspace::{Keyspace, Place};
+use crate::keyspace::{KeyPlace, Keyspace};
 
 impl Keyspace {
     /// Chooses the events that [`crate::Effects::events`] gets from now on. At first there are none.
@@ -31,7 +31,7 @@ impl Keyspace {
 
     /// The same, at the place of the key.
     #[inline]
-    pub(crate) fn report(&mut self, place: Place, class: EventClass, name: &'static str, key: &[u8]) {
+    pub(crate) fn report(&mut self, place: KeyPlace, class: EventClass, name: &'static str, key: &[u8]) {
         if self.reports() {
             self.push_event(place.database, class, name, key);
         }
@@ -58,7 +58,7 @@ impl Keyspace {
     /// Reports a key that got a value, if that makes it a new key. `replaced` is the deadline that it had, if it was
     /// there.
     #[inline]
-    pub(crate) fn report_put(&mut self, place: Place, key: &[u8], replaced: Option<Option<u64>>) {
+    pub(crate) fn report_put(&mut self, place: KeyPlace, key: &[u8], replaced: Option<Option<u64>>) {
         if !self.reports() {
             return;
         }

@@ -7,7 +7,7 @@
 use slot::Slot;
 
 use crate::database::Database;
-use crate::keyspace::{Keyspace, Place};
+use crate::keyspace::{KeyPlace, Keyspace};
 use crate::part::Part;
 use crate::random::Random;
 use crate::records::Kept;
@@ -109,12 +109,12 @@ impl Keyspace {
         database: usize,
         (deadline_ms, slot, hash): DeadlinePlace,
     ) -> Option<Sampled<'_>> {
-        let place = Place { database, slot: Slot::new(slot)?, hash };
+        let place = KeyPlace { database, slot: Slot::new(slot)?, hash };
         self.at_place(place, |record| record.deadline_ms == Some(deadline_ms))
     }
 
     /// The first key at a place that suits.
-    pub(crate) fn at_place(&self, place: Place, suits: impl Fn(&Kept<'_>) -> bool) -> Option<Sampled<'_>> {
+    pub(crate) fn at_place(&self, place: KeyPlace, suits: impl Fn(&Kept<'_>) -> bool) -> Option<Sampled<'_>> {
         let part = self.part(place)?;
         let record = part.with_hash(self.settings().hash_key, place.slot, place.hash).find(suits)?;
         Some(Sampled { database: place.database, part, record })

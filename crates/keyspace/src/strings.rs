@@ -17,7 +17,7 @@ use crate::error::DataError;
 use crate::events::EventClass;
 use crate::hash::HashValue;
 use crate::integer::{format_integer, parse_integer};
-use crate::keyspace::{Found, Keyspace, Place};
+use crate::keyspace::{Found, KeyPlace, Keyspace};
 use crate::part::NewBody;
 use crate::record::Body;
 
@@ -172,7 +172,7 @@ impl Keyspace {
 
     pub(crate) fn put_string_at(
         &mut self,
-        place: Place,
+        place: KeyPlace,
         key: &[u8],
         bytes: &[u8],
         raw: bool,
@@ -217,7 +217,7 @@ impl Keyspace {
     /// Writes to a place from `Keyspace::place_to_write`. The string becomes raw.
     pub(crate) fn write_at(
         &mut self,
-        place: Place,
+        place: KeyPlace,
         key: &[u8],
         offset: usize,
         bytes: &[u8],

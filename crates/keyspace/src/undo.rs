@@ -6,7 +6,7 @@
 //! [`Keyspace::begin_undo`].
 
 use crate::collection::Collection;
-use crate::keyspace::{Found, Keyspace, Place};
+use crate::keyspace::{Found, KeyPlace, Keyspace};
 use crate::part::{NewBody, Part, Stamp};
 use crate::record::Body;
 use crate::undo_log::{Form, Start, Undone, Was};
@@ -74,7 +74,7 @@ impl Keyspace {
     /// Makes a key what it was.
     fn put_back(&mut self, undone: Undone<'_>) {
         let Undone { database, slot, hash, name, was, bytes, value } = undone;
-        let place = Place { database, slot, hash };
+        let place = KeyPlace { database, slot, hash };
         let Some(Was { revision, deadline_ms, access_mark, form }) = was else {
             if let Some(Value::Collection(collection)) = self.unlink_at(place, name).map(|removed| removed.value) {
                 self.discard(collection);
@@ -90,7 +90,7 @@ impl Keyspace {
     }
 
     /// Called before a key is put while changes may be undone: keeps what it is, or that there is none.
-    pub(crate) fn keep_or_absent(&mut self, place: Place, key: &[u8]) {
+    pub(crate) fn keep_or_absent(&mut self, place: KeyPlace, key: &[u8]) {
         if !self.keep(place, key) {
             self.undo_log.keep((place.database, place.slot, place.hash), key, None, &[], None);
         }
@@ -98,18 +98,18 @@ impl Keyspace {
 
     /// Called before an existing key is changed while changes may be undone: keeps what it is, unless that is kept
     /// already. `false`: there is no such key.
-    pub(crate) fn keep(&mut self, place: Place, key: &[u8]) -> bool {
+    pub(crate) fn keep(&mut self, place: KeyPlace, key: &[u8]) -> bool {
         self.keep_with(place, key, |part, at| part.value(at).clone())
     }
 
     /// The same. `beside` returns a value that stands beside its key.
     pub(crate) fn keep_with(
         &mut self,
-        place: Place,
+        place: KeyPlace,
         key: &[u8],
         beside: impl FnOnce(&Part, u32) -> Collection,
     ) -> bool {
-        let Place { database, slot, hash } = place;
+        let KeyPlace { database, slot, hash } = place;
         if self.undo_log.has(database, slot, hash, key) {
             return true;
         }

@@ -6,7 +6,7 @@
 
 use crate::context::Context;
 use crate::deletions::Deleted;
-use crate::keyspace::{Found, Keyspace, Place};
+use crate::keyspace::{Found, KeyPlace, Keyspace};
 
 /// Before a database is emptied or exchanged, at most this many due keys are removed, so that it may turn out to be
 /// empty.
@@ -37,14 +37,14 @@ impl Keyspace {
         if let Some(found) = self.live(context, place, key) {
             return mark.present && found.record.revision == mark.revision;
         }
-        let Place { database, slot, hash } = place;
+        let KeyPlace { database, slot, hash } = place;
         // A due key that is not removed yet may have been set after the mark.
         let came = self.find(place, key).is_some_and(|found| found.record.revision > mark.revision);
         !mark.present && !came && !self.deletions.any_since(mark.revision, database, slot.number(), hash)
     }
 
     /// A key that is due by neither clock.
-    fn live(&self, context: &Context, place: Place, key: &[u8]) -> Option<Found<'_>> {
+    fn live(&self, context: &Context, place: KeyPlace, key: &[u8]) -> Option<Found<'_>> {
         self.find(place, key).filter(|found| found.record.deadline_ms.is_none_or(|at_ms| at_ms > context.wall_ms))
     }
 

@@ -238,11 +238,11 @@ fn is_needed(
     others: &BTreeMap<ReplicaId, VoterLog>,
     can_decide: impl Fn(&BTreeSet<ReplicaId>) -> bool,
 ) -> bool {
-    let doubtful = others.iter().filter_map(|(&replica, known)| match known {
+    let unsure = others.iter().filter_map(|(&replica, known)| match known {
         VoterLog::Unsure(last) => Some((*last, replica)),
         VoterLog::Complete | VoterLog::Gone => None,
     });
-    let mut ranked: Vec<_> = doubtful.chain([own]).collect();
+    let mut ranked: Vec<_> = unsure.chain([own]).collect();
     ranked.sort_unstable_by(|one, other| other.cmp(one));
     let mut together = complete_logs(others);
     let (longest, is_none_complete) = (ranked[0].0, together.is_empty());

@@ -32,13 +32,13 @@ const LINGER: Duration = Duration::from_secs(1);
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Listening {
-    state: Mutex<State>,
+    state: Mutex<Interest>,
     /// Told of each change of the state.
     news: watch::Sender<()>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct Interest {
     /// How many clients have subscriptions.
     clients: usize,
     /// When the last of them has gone.
@@ -57,7 +57,7 @@ struct Asker {
     answered_at: Instant,
 }
 
-impl State {
+impl Interest {
     /// Whether this node wants what others publish; and until when it only does so because the last subscriber has just
     /// gone.
     fn wants(&self, now: Instant) -> (bool, Option<Instant>) {

@@ -70,7 +70,7 @@ pub struct Beginning<P: Platform> {
     /// Runs the commands of plain clients of other nodes.
     pub host: Arc<dyn Host>,
     /// The free space on the disk that holds `dir`; `None` if the platform cannot tell.
-    pub disk_room: Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>,
+    pub ask_disk_space: Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>,
     /// Called about once a second with the size of all replicas' data in bytes.
     pub note_data_bytes: Box<dyn Fn(u64) + Send + Sync>,
     /// Opens the port for peers of a server that gets some without a list.
@@ -121,7 +121,7 @@ pub struct Membership<P: Platform> {
     /// Fresh replicas to be made voters. A task on the raft thread does this one at a time.
     pub(crate) newcomers: mpsc::Sender<Member>,
     pub(crate) arriving: Mutex<Option<mpsc::Receiver<Member>>>,
-    disk_room: Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>,
+    ask_disk_space: Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>,
     note_data_bytes: Box<dyn Fn(u64) + Send + Sync>,
     pub(crate) open_port: OpenPort,
     /// What it is told at its start, until it is noted.
@@ -139,7 +139,8 @@ impl<P: Platform> Membership<P> {
     /// A node that holds no data yet. The settings of its home shard will be applied to this log store.
     pub fn new(beginning: Beginning<P>, log_store: &P::LogStore) -> io::Result<Self> {
         let Beginning { id, run, own_member, own_ip, formats, record, notes, config, clock, random, .. } = beginning;
-        let Beginning { crews, inboxes, stats, guide, subscribers, host, disk_room, note_data_bytes, .. } = beginning;
+        let Beginning { crews, inboxes, stats, guide, subscribers, host, ask_disk_space, note_data_bytes, .. } =
+            beginning;
         let Beginning { open_port, peering, .. } = beginning;
         let wished = config.current().shard.clone();
         let only_group = Arc::new(OnceLock::new());
@@ -178,7 +179,7 @@ impl<P: Platform> Membership<P> {
             only_group,
             newcomers,
             arriving: Mutex::new(Some(arriving)),
-            disk_room,
+            ask_disk_space,
             note_data_bytes,
             open_port,
             first_peering: Mutex::new(peering),
@@ -435,7 +436,7 @@ impl<P: Platform> Membership<P> {
             replica.transfer_leadership_to_any(self).await;
         }
         if let Some(meta) = self.cluster.as_ref().and_then(Cluster::meta) {
-            meta.transfer_leader().await;
+            meta.transfer_leadership_to_any().await;
         }
     }
 
@@ -524,7 +525,7 @@ impl<P: Platform> Holder for Membership<P> {
     }
 
     fn disk_space(&self) -> Option<DiskSpace> {
-        (self.disk_room)()
+        (self.ask_disk_space)()
     }
 
     fn time_ms(&self) -> u64 {

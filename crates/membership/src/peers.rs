@@ -113,7 +113,7 @@ impl<P: Platform> PeerService for Peers<P> {
                 Work::Boxed(serving) => serving.await,
                 Work::Raft(serving) => serving.await,
                 Work::Meta(serving) => serving.await,
-                Work::TransferLeader(node, group, to) => steward::transfer_leader(node, group, to).await.encode(),
+                Work::TransferLeader(node, group, to) => steward::answer_transfer(node, group, to).await.encode(),
                 Work::Import(node, group, keys) => node.import(group, &keys).await.encode(),
                 Work::MoveCheck(node, request) => node.answer_move_check(&request).await.encode(),
                 Work::Where(node, request) => one_process::answer(node, request).await.encode(),

@@ -17,7 +17,7 @@ use std::time::Duration;
 use platform::Platform;
 use raft::{Clock, Group, Member, NodeId, ReplicaId, Status};
 use shard::BatchOwner;
-use topology::{Members, Standing, Step, next_step};
+use topology::{MemberStep, Members, Standing, next_step};
 
 use crate::membership::Membership;
 use crate::one_process;
@@ -207,18 +207,20 @@ async fn take_step<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>,
     let members = Members { voters: ids(&status.voters), learners: ids(&status.learners), caught_up };
     let raft_ids = |ids: BTreeSet<topology::ReplicaId>| ids.into_iter().map(|id| ReplicaId(id.0)).collect();
     match next_step(&replicas, &members) {
-        Some(Step::AddLearner(id, _)) => {
+        Some(MemberStep::AddLearner(id, _)) => {
             let Some((member, _)) = seen.iter().find(|(_, of)| of.replica.0 == id.0) else { return };
             tracing::info!(member = member.client_address, "a server joins the shard");
             report("adding a server", group.add_learner(member.clone())).await;
         }
-        Some(Step::ChangeVoters(voters)) => {
+        Some(MemberStep::ChangeVoters(voters)) => {
             tracing::info!(voters = voters.len(), "changing who votes");
             report("changing who votes", group.change_voters(raft_ids(voters), true)).await;
         }
-        Some(Step::RemoveLearners(gone)) => report("removing members", group.remove_learners(raft_ids(gone))).await,
+        Some(MemberStep::RemoveLearners(gone)) => {
+            report("removing members", group.remove_learners(raft_ids(gone))).await
+        }
         // There is no topology to tell.
-        Some(Step::Confirm) | None => (),
+        Some(MemberStep::Confirm) | None => (),
     }
 }
 

@@ -97,7 +97,7 @@ impl<P: Platform> Membership<P> {
         successor: ReplicaId,
     ) -> Result<(), NotDone> {
         let answer = if leader.node == self.id() {
-            Some(steward::transfer_leader(Arc::clone(self), group, successor).await)
+            Some(steward::answer_transfer(Arc::clone(self), group, successor).await)
         } else {
             let transport = self.transport().ok_or(NotDone::NoSuccessor)?;
             ask(transport, &leader, &Request::TransferLeader { group, to: successor }).await

@@ -46,8 +46,8 @@ use topology::{
 
 pub(crate) use joining::answer as answer_joiner;
 pub use joining::forbids as forbids_meeting;
+pub(crate) use leader_transfer::answer_transfer;
 pub use leader_transfer::request_leadership;
-pub(crate) use leader_transfer::transfer_leader;
 pub(crate) use leaving::is_member;
 pub use leaving::reset;
 pub(crate) use open::run;

@@ -61,7 +61,7 @@ pub struct Start<P: Platform> {
     /// Creates files in `dir` for other servers.
     pub create_file: Arc<CreateFile>,
     /// The free space on the disk that holds `dir`, if the platform can tell. Asked before each batch.
-    pub disk_room: Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>,
+    pub ask_disk_space: Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>,
     /// Opens the port for peers of a server that gets some without a list.
     pub open_port: OpenPort,
     /// For a node that only votes: where it asks for a vote.
@@ -111,7 +111,7 @@ impl<P: Platform> Node<P> {
             guide: setup.guide(),
             subscribers: setup.subscribers(),
             host: setup.host(),
-            disk_room: start.disk_room,
+            ask_disk_space: start.ask_disk_space,
             note_data_bytes: setup.note_data_bytes(),
             open_port: start.open_port,
             peering: start.peering,
@@ -209,7 +209,7 @@ impl<P: Platform> Node<P> {
     }
 
     /// Transfers the leadership of the home shard, if this node has it. If nobody takes it, the node continues to lead.
-    pub async fn transfer_leader(&self) {
+    pub async fn transfer_leadership_to_any(&self) {
         self.membership.home().transfer_leadership_to_any(&*self.membership).await;
     }
 

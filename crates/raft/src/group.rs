@@ -37,7 +37,7 @@ use crate::responder::{Owners, ProposalResponder};
 use crate::runtime::{self, Local, LocalInstant, SeededRuntime};
 use crate::serve::Server;
 use crate::snapshot::{GroupSnapshots, Snapshots};
-use crate::state::State;
+use crate::state::StateMachine;
 use crate::status::Status;
 use crate::transport::{Class, Transport};
 use crate::types::{Types, log_id};
@@ -56,7 +56,7 @@ impl<O: ProposalOwner> Clone for Group<O> {
 }
 
 struct Inner<O: ProposalOwner> {
-    raft: Raft<Types<O>, State<O>>,
+    raft: Raft<Types<O>, StateMachine<O>>,
     server: Arc<Server<O>>,
     config: GroupConfig,
     log: Arc<LogState<O>>,
@@ -149,7 +149,7 @@ impl<O: ProposalOwner> Group<O> {
         let snapshots: Arc<dyn Snapshots> = Arc::new(GroupSnapshots { store, group });
         let owners = Arc::new(Owners::new());
         let progress = Arc::new(Progress::new(config.snapshot_log_bytes));
-        let state = State::new(machine, snapshots.clone(), owners.clone(), progress.clone());
+        let state = StateMachine::new(machine, snapshots.clone(), owners.clone(), progress.clone());
         let eligible = network::ask_eligible(transport.clone(), group, me, config.lease_length());
         let (timeout, disk_timeout) = (config.answer_timeout(), config.disk_timeout());
         let network = Network { transport, log: log.state().clone(), group, me, timeout, disk_timeout };
@@ -528,7 +528,7 @@ impl<O: ProposalOwner> Group<O> {
 
     /// How long a leader that wants to leave may keep asking voters that refuse: three leases. A voter that has just
     /// started refuses for a lease and a tenth.
-    pub fn transfer_patience(&self) -> Duration {
+    pub fn transfer_timeout(&self) -> Duration {
         self.inner.config.lease_length() * 3
     }
 

@@ -39,7 +39,7 @@ const PIECE_BYTES_MIN: usize = 32 << 10;
 
 /// The kinds of requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum MessageKind {
     Append = 1,
     Vote = 2,
     PreVote = 3,
@@ -51,7 +51,7 @@ pub(crate) enum Kind {
     Eligible = 8,
 }
 
-impl Kind {
+impl MessageKind {
     /// Whether it is sent as [`crate::Class::Snapshot`].
     pub(crate) fn is_of_snapshot(self) -> bool {
         matches!(self, Self::SnapshotStart | Self::SnapshotChunk | Self::SnapshotFinish)
@@ -90,7 +90,7 @@ pub fn group_of(message: &Bytes) -> Option<GroupId> {
     Some(GroupId(u128::from_be_bytes(group)))
 }
 
-fn header(kind: Kind, route: &Route, body_bytes: usize) -> BytesMut {
+fn header(kind: MessageKind, route: &Route, body_bytes: usize) -> BytesMut {
     let mut out = BytesMut::with_capacity(HEADER_BYTES + body_bytes);
     out.put_u8(VERSION);
     out.put_u8(kind as u8);
@@ -101,12 +101,12 @@ fn header(kind: Kind, route: &Route, body_bytes: usize) -> BytesMut {
 }
 
 /// Decodes the header of a request. The reader then contains the body.
-pub(crate) fn read_header(message: Bytes) -> Option<(Kind, Route, Reader)> {
+pub(crate) fn read_header(message: Bytes) -> Option<(MessageKind, Route, Reader)> {
     let mut reader = Reader::new(message);
     if reader.u8()? != VERSION {
         return None;
     }
-    let kind = Kind::from_byte(reader.u8()?)?;
+    let kind = MessageKind::from_byte(reader.u8()?)?;
     let group = GroupId(reader.u128()?);
     let (to, from) = (ReplicaId(reader.u64()?), ReplicaId(reader.u64()?));
     Some((kind, Route { group, to, from }, reader))
@@ -117,7 +117,7 @@ pub(crate) fn encode_append<O: ProposalOwner>(route: &Route, request: &AppendEnt
     let copied = |entry: &Entry| ENTRY_HEADER_BYTES + if is_large(entry) { 0 } else { entry.body.0.len() };
     let entry_bytes: usize = request.entries.iter().map(copied).sum();
     let mut pieces = Pieces::default();
-    let mut out = header(Kind::Append, route, 17 + 17 + 17 + 4 + entry_bytes);
+    let mut out = header(MessageKind::Append, route, 17 + 17 + 17 + 4 + entry_bytes);
     put_vote(&mut out, &request.vote);
     put_log_id(&mut out, request.prev_log_id.as_ref());
     put_log_id(&mut out, request.leader_commit.as_ref());
@@ -187,7 +187,11 @@ pub(crate) fn read_append_answer<O: ProposalOwner>(mut reader: Reader) -> Option
     Some(answer)
 }
 
-pub(crate) fn encode_vote<O: ProposalOwner>(route: &Route, kind: Kind, request: &VoteRequest<Types<O>>) -> Bytes {
+pub(crate) fn encode_vote<O: ProposalOwner>(
+    route: &Route,
+    kind: MessageKind,
+    request: &VoteRequest<Types<O>>,
+) -> Bytes {
     let mut out = header(kind, route, 17 + 17 + 1);
     put_vote(&mut out, &request.vote);
     put_log_id(&mut out, request.last_log_id.as_ref());
@@ -203,7 +207,7 @@ pub(crate) fn read_vote<O: ProposalOwner>(mut reader: Reader) -> Option<VoteRequ
 }
 
 pub(crate) fn encode_eligible(route: &Route) -> Bytes {
-    header(Kind::Eligible, route, 0).freeze()
+    header(MessageKind::Eligible, route, 0).freeze()
 }
 
 pub(crate) fn encode_vote_answer<O: ProposalOwner>(answer: &VoteResponse<Types<O>>) -> Bytes {
@@ -222,7 +226,7 @@ pub(crate) fn read_vote_answer<O: ProposalOwner>(mut reader: Reader) -> Option<V
 }
 
 pub(crate) fn encode_transfer<O: ProposalOwner>(route: &Route, request: &TransferLeaderRequest<Types<O>>) -> Bytes {
-    let mut out = header(Kind::Transfer, route, 17 + 8 + 17);
+    let mut out = header(MessageKind::Transfer, route, 17 + 8 + 17);
     put_vote(&mut out, request.from_leader());
     out.put_u64(*request.to_node_id());
     put_log_id(&mut out, request.last_log_id());
@@ -269,7 +273,7 @@ pub(crate) fn read_transfer_answer<O: ProposalOwner>(mut reader: Reader) -> Opti
 
 /// Announces a snapshot. `attempt` is a random number that all its messages repeat.
 pub(crate) fn encode_snapshot_start(route: &Route, attempt: u64, meta: &SnapshotMeta) -> Bytes {
-    let mut out = header(Kind::SnapshotStart, route, 8 + 16 + 8 + meta.membership.len());
+    let mut out = header(MessageKind::SnapshotStart, route, 8 + 16 + 8 + meta.membership.len());
     out.put_u64(attempt);
     out.put_u64(meta.last.term);
     out.put_u64(meta.last.index);
@@ -286,7 +290,7 @@ pub(crate) fn read_snapshot_start(mut reader: Reader) -> Option<(u64, SnapshotMe
 }
 
 pub(crate) fn encode_snapshot_chunk(route: &Route, attempt: u64, offset: u64, chunk: &[u8]) -> Bytes {
-    let mut out = header(Kind::SnapshotChunk, route, 16 + chunk.len());
+    let mut out = header(MessageKind::SnapshotChunk, route, 16 + chunk.len());
     out.put_u64(attempt);
     out.put_u64(offset);
     out.put_slice(chunk);
@@ -298,7 +302,7 @@ pub(crate) fn read_snapshot_chunk(mut reader: Reader) -> Option<(u64, u64, Bytes
 }
 
 pub(crate) fn encode_snapshot_finish(route: &Route, attempt: u64, vote: &RaftVote) -> Bytes {
-    let mut out = header(Kind::SnapshotFinish, route, 8 + 17);
+    let mut out = header(MessageKind::SnapshotFinish, route, 8 + 17);
     out.put_u64(attempt);
     put_vote(&mut out, vote);
     out.freeze()

@@ -28,7 +28,7 @@ use crate::log::LogState;
 use crate::log_store::SnapshotReader;
 use crate::machine::ProposalOwner;
 use crate::member::Member;
-use crate::message::{self, Kind, Route, Status};
+use crate::message::{self, MessageKind, Route, Status};
 use crate::runtime;
 use crate::snapshot::{BoxFuture, SnapshotData};
 use crate::transport::{Class, PeerAddress, Pieces, Transport, TransportError};
@@ -212,7 +212,7 @@ impl<T: Transport, O: ProposalOwner> NetVote<Types<O>> for Client<T, O> {
         request: VoteRequest<Types<O>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<O>>, Error<O>> {
-        let message = message::encode_vote(&self.route, Kind::Vote, &request);
+        let message = message::encode_vote(&self.route, MessageKind::Vote, &request);
         let answer = self.ask(Class::Control, message.into(), option.hard_ttl()).await?;
         message::read_vote_answer(answer).ok_or_else(unread)
     }
@@ -222,7 +222,7 @@ impl<T: Transport, O: ProposalOwner> NetVote<Types<O>> for Client<T, O> {
         request: VoteRequest<Types<O>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<O>>, Error<O>> {
-        let message = message::encode_vote(&self.route, Kind::PreVote, &request);
+        let message = message::encode_vote(&self.route, MessageKind::PreVote, &request);
         let answer = self.ask(Class::Control, message.into(), option.hard_ttl()).await?;
         message::read_vote_answer(answer).ok_or_else(unread)
     }

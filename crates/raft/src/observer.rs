@@ -20,7 +20,7 @@ use crate::machine::ProposalOwner;
 use crate::member::next_voters;
 use crate::progress::Progress;
 use crate::runtime::{LocalInstant, SeededRuntime};
-use crate::state::State;
+use crate::state::StateMachine;
 use crate::status::{Role, Status};
 use crate::types::{Types, log_id};
 
@@ -32,7 +32,7 @@ const WALL_JUMP_MAX_MS: u64 = 20;
 
 /// The observer of one group.
 pub(crate) struct Observer<O: ProposalOwner, C> {
-    pub(crate) raft: Raft<Types<O>, State<O>>,
+    pub(crate) raft: Raft<Types<O>, StateMachine<O>>,
     pub(crate) me: ReplicaId,
     pub(crate) clock: C,
     pub(crate) lease: Arc<Lease>,

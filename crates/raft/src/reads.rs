@@ -15,7 +15,7 @@ use tokio::sync::{Notify, oneshot};
 use crate::machine::ProposalOwner;
 use crate::member::Member;
 use crate::runtime::SeededRuntime;
-use crate::state::State;
+use crate::state::StateMachine;
 use crate::types::Types;
 
 /// The most callers that wait for a round; further ones get an error.
@@ -73,7 +73,11 @@ impl Reads {
     }
 
     /// Runs rounds until the future is dropped.
-    pub(crate) async fn run<O: ProposalOwner>(self: Arc<Self>, raft: Raft<Types<O>, State<O>>, timeout: Duration) {
+    pub(crate) async fn run<O: ProposalOwner>(
+        self: Arc<Self>,
+        raft: Raft<Types<O>, StateMachine<O>>,
+        timeout: Duration,
+    ) {
         loop {
             self.wake.notified().await;
             loop {
@@ -91,7 +95,7 @@ impl Reads {
     }
 }
 
-async fn round<O: ProposalOwner>(raft: &Raft<Types<O>, State<O>>, timeout: Duration) -> Result<(), ReadError> {
+async fn round<O: ProposalOwner>(raft: &Raft<Types<O>, StateMachine<O>>, timeout: Duration) -> Result<(), ReadError> {
     let asked = SeededRuntime::timeout(timeout, raft.get_read_linearizer(ReadPolicy::ReadIndex)).await;
     let linearizer = match asked {
         Err(_) => return Err(ReadError::Timeout),

@@ -36,10 +36,10 @@ use crate::log::LogState;
 use crate::log_store::SnapshotMeta;
 use crate::machine::ProposalOwner;
 use crate::member::decode_stored;
-use crate::message::{self, Kind, Status};
+use crate::message::{self, MessageKind, Status};
 use crate::runtime::{LocalInstant, SeededRuntime};
 use crate::snapshot::{Sink, SnapshotData, Snapshots};
-use crate::state::State;
+use crate::state::StateMachine;
 use crate::transport::Class;
 use crate::types::{RaftSnapshotMeta, RaftVote, Types, raft_log_id};
 
@@ -47,7 +47,7 @@ type Answer = Pin<Box<dyn Future<Output = Bytes> + Send>>;
 
 /// Answers the peers of one group.
 pub(crate) struct Server<O: ProposalOwner> {
-    pub(crate) raft: Raft<Types<O>, State<O>>,
+    pub(crate) raft: Raft<Types<O>, StateMachine<O>>,
     pub(crate) group: GroupId,
     pub(crate) me: ReplicaId,
     pub(crate) snapshots: Arc<dyn Snapshots>,
@@ -85,11 +85,11 @@ impl<O: ProposalOwner> Server<O> {
             return answer(Status::Gone);
         }
         match kind {
-            Kind::Append => self.append(class, body),
-            Kind::Vote | Kind::PreVote => self.vote(kind, body),
-            Kind::Transfer => self.transfer(body),
-            Kind::Eligible => answer(if *self.may_vote.borrow() { Status::Done } else { Status::Retry }),
-            Kind::SnapshotStart | Kind::SnapshotChunk | Kind::SnapshotFinish => {
+            MessageKind::Append => self.append(class, body),
+            MessageKind::Vote | MessageKind::PreVote => self.vote(kind, body),
+            MessageKind::Transfer => self.transfer(body),
+            MessageKind::Eligible => answer(if *self.may_vote.borrow() { Status::Done } else { Status::Retry }),
+            MessageKind::SnapshotStart | MessageKind::SnapshotChunk | MessageKind::SnapshotFinish => {
                 let server = self.clone();
                 Box::pin(async move {
                     let answer = server.snapshot(kind, body).await;
@@ -139,7 +139,7 @@ impl<O: ProposalOwner> Server<O> {
         }
     }
 
-    fn vote(&self, kind: Kind, body: Reader) -> Answer {
+    fn vote(&self, kind: MessageKind, body: Reader) -> Answer {
         let Some(request) = message::read_vote(body) else { return answer(Status::Gone) };
         // RAFT: a voter that has restarted does not know whether it promised a lease, so it does not vote for as long
         // as a lease lasts.
@@ -149,7 +149,7 @@ impl<O: ProposalOwner> Server<O> {
         let raft = self.raft.clone();
         started(async move {
             let voted = match kind {
-                Kind::PreVote => raft.pre_vote(request).await,
+                MessageKind::PreVote => raft.pre_vote(request).await,
                 _ => raft.vote(request).await,
             };
             match voted {
@@ -174,17 +174,17 @@ impl<O: ProposalOwner> Server<O> {
     }
 
     /// `None` if the sender must start again from the beginning.
-    async fn snapshot(&self, kind: Kind, body: Reader) -> Option<Bytes> {
+    async fn snapshot(&self, kind: MessageKind, body: Reader) -> Option<Bytes> {
         let mut receiving = self.receiving.lock().await;
         match kind {
-            Kind::SnapshotStart => {
+            MessageKind::SnapshotStart => {
                 let (attempt, meta) = message::read_snapshot_start(body)?;
                 *receiving = None;
                 let sink = self.snapshots.create().await.ok()?;
                 *receiving = Some(Receiving { attempt, sink, meta });
                 Some(message::encode_status(Status::Done))
             }
-            Kind::SnapshotChunk => {
+            MessageKind::SnapshotChunk => {
                 let (attempt, offset, chunk) = message::read_snapshot_chunk(body)?;
                 let current = receiving.as_mut().filter(|current| current.attempt == attempt)?;
                 let fits =

@@ -52,7 +52,7 @@ impl<M: Machine> AnyMachine<M::Owner> for M {
 }
 
 /// The state machine for openraft.
-pub(crate) struct State<O: ProposalOwner> {
+pub(crate) struct StateMachine<O: ProposalOwner> {
     /// openraft requires `Sync`, but a machine is only `Send`. The lock is never taken, because the code uses
     /// `get_mut`.
     machine: Mutex<Box<dyn AnyMachine<O>>>,
@@ -63,7 +63,7 @@ pub(crate) struct State<O: ProposalOwner> {
     membership: StoredMembership,
 }
 
-impl<O: ProposalOwner> State<O> {
+impl<O: ProposalOwner> StateMachine<O> {
     pub(crate) fn new<M: Machine<Owner = O>>(
         machine: M,
         snapshots: Arc<dyn Snapshots>,
@@ -90,7 +90,7 @@ struct Batch<O: ProposalOwner> {
     bytes: usize,
 }
 
-impl<O: ProposalOwner> State<O> {
+impl<O: ProposalOwner> StateMachine<O> {
     /// Takes the next entry and all further ones that are ready.
     async fn next_batch<S>(&self, entries: &mut S) -> io::Result<Option<Batch<O>>>
     where
@@ -121,7 +121,7 @@ impl<O: ProposalOwner> State<O> {
     }
 }
 
-impl<O: ProposalOwner> RaftStateMachine<Types<O>> for State<O> {
+impl<O: ProposalOwner> RaftStateMachine<Types<O>> for StateMachine<O> {
     type SnapshotData = SnapshotData;
     type SnapshotBuilder = Builder;
 
@@ -203,7 +203,7 @@ fn invalid(what: &str) -> io::Error {
 
 /// Writes one frozen state to the store, while the machine continues.
 pub(crate) struct Builder {
-    /// The lock only provides `Sync`, as in [`State`].
+    /// The lock only provides `Sync`, as in [`StateMachine`].
     frozen: Mutex<Box<dyn Frozen>>,
     snapshots: Arc<dyn Snapshots>,
     progress: Arc<Progress>,

@@ -51,10 +51,10 @@ pub(crate) struct ValueReader {
     left: u64,
     /// Whether the fields of a hash have deadlines.
     has_deadlines: bool,
-    state: State,
+    state: PartialValue,
 }
 
-enum State {
+enum PartialValue {
     Begin,
     String(BigString),
     List(ListValue),
@@ -70,32 +70,32 @@ impl ValueReader {
         let limits = if shape.packed { NO_LIMITS } else { NOTHING_PACKED };
         let set_integers_max = if shape.integers { usize::MAX } else { 0 };
         let settings = Settings { hash: limits, set: limits, sorted_set: limits, set_integers_max, ..*settings };
-        Self { shape, settings, left: 0, has_deadlines: false, state: State::Begin }
+        Self { shape, settings, left: 0, has_deadlines: false, state: PartialValue::Begin }
     }
 
     /// Reads the next element. Returns the value if that was the last one. If bytes are missing, nothing changes.
     pub(crate) fn read(&mut self, input: &mut Input<'_>) -> Read<Option<Value>> {
         let (left, settings) = (self.left, &self.settings);
         let taken = match &mut self.state {
-            State::Begin => return self.begin(input),
-            State::Stream(stream) => return Ok(if stream.read(input)? { self.finish() } else { None }),
-            State::String(big) => read_piece_of_string(input, big, left)?,
-            State::List(list) => {
+            PartialValue::Begin => return self.begin(input),
+            PartialValue::Stream(stream) => return Ok(if stream.read(input)? { self.finish() } else { None }),
+            PartialValue::String(big) => read_piece_of_string(input, big, left)?,
+            PartialValue::List(list) => {
                 read_piece_of_list(input, list)?;
                 1
             }
-            State::Set(set) => {
+            PartialValue::Set(set) => {
                 let member = read_string(input)?;
                 new(set.insert(&member, settings))?;
                 1
             }
-            State::SortedSet(set) => {
+            PartialValue::SortedSet(set) => {
                 let member = read_string(input)?;
                 let score = checked_score(f64::from_le_bytes(input.array()?))?;
                 new(set.insert(&member, score, settings).is_none())?;
                 1
             }
-            State::Hash(hash) => {
+            PartialValue::Hash(hash) => {
                 let (field, value) = (read_string(input)?, read_string(input)?);
                 let deadline = if self.has_deadlines { read_deadline(input)? } else { DeadlineChange::Clear };
                 new(hash.insert(&field, &value, deadline, settings))?;
@@ -107,14 +107,14 @@ impl ValueReader {
     }
 
     fn finish(&mut self) -> Option<Value> {
-        match std::mem::replace(&mut self.state, State::Begin) {
-            State::Begin => None,
-            State::String(big) => Some(Value::of(big)),
-            State::List(list) => Some(Value::of(list)),
-            State::Set(set) => Some(Value::of(set)),
-            State::SortedSet(set) => Some(Value::of(set)),
-            State::Hash(hash) => Some(Value::of(hash)),
-            State::Stream(stream) => Some(Value::of(stream.finish())),
+        match std::mem::replace(&mut self.state, PartialValue::Begin) {
+            PartialValue::Begin => None,
+            PartialValue::String(big) => Some(Value::of(big)),
+            PartialValue::List(list) => Some(Value::of(list)),
+            PartialValue::Set(set) => Some(Value::of(set)),
+            PartialValue::SortedSet(set) => Some(Value::of(set)),
+            PartialValue::Hash(hash) => Some(Value::of(hash)),
+            PartialValue::Stream(stream) => Some(Value::of(stream.finish())),
         }
     }
 
@@ -122,7 +122,7 @@ impl ValueReader {
         let (state, left) = match input.byte()? {
             STRING => match self.read_string_value(input)? {
                 Ok(value) => return Ok(Some(value)),
-                Err(length) => (State::String(BigString::empty()), length as u64),
+                Err(length) => (PartialValue::String(BigString::empty()), length as u64),
             },
             LIST_PIECES => {
                 let (mut list, pieces) = (ListValue::empty(), read_length(input)?);
@@ -131,17 +131,17 @@ impl ValueReader {
                 } else if pieces != 1 {
                     return bad("a small list in several pieces");
                 }
-                (State::List(list), pieces)
+                (PartialValue::List(list), pieces)
             }
-            SET => (State::Set(self.empty_set()), read_length(input)?),
-            SORTED_SET => (State::SortedSet(self.empty_sorted_set()), read_length(input)?),
-            HASH => (State::Hash(self.empty_hash()), read_length(input)?),
+            SET => (PartialValue::Set(self.empty_set()), read_length(input)?),
+            SORTED_SET => (PartialValue::SortedSet(self.empty_sorted_set()), read_length(input)?),
+            HASH => (PartialValue::Hash(self.empty_hash()), read_length(input)?),
             HASH_EXPIRING => {
                 self.has_deadlines = true;
-                (State::Hash(self.empty_hash()), read_length(input)?)
+                (PartialValue::Hash(self.empty_hash()), read_length(input)?)
             }
             STREAM_WHOLE => {
-                self.state = State::Stream(Box::new(StreamReader::new(STREAM_WHOLE, input)?));
+                self.state = PartialValue::Stream(Box::new(StreamReader::new(STREAM_WHOLE, input)?));
                 return Ok(None);
             }
             packed @ (SET_INTEGERS | SET_PACKED | SORTED_SET_PACKED | HASH_PACKED) => {

@@ -102,21 +102,21 @@ impl Access {
 
 /// How a dialer begins a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Way<'a> {
+pub(crate) struct DialMode<'a> {
     pub(crate) is_encrypted: bool,
     pub(crate) secret: &'a [u8],
 }
 
 impl Rules {
     /// All ways to a peer, in the order in which they are tried.
-    pub(crate) fn ways(&self) -> impl Iterator<Item = Way<'_>> {
+    pub(crate) fn ways(&self) -> impl Iterator<Item = DialMode<'_>> {
         let plain = (!self.needs_encryption).then_some(false);
         let encrypted = self.encryption.is_some().then_some(true);
         let secrets = || self.secrets.iter();
         plain
             .into_iter()
             .chain(encrypted)
-            .flat_map(move |is_encrypted| secrets().map(move |secret| Way { is_encrypted, secret }))
+            .flat_map(move |is_encrypted| secrets().map(move |secret| DialMode { is_encrypted, secret }))
     }
 }
 
@@ -204,7 +204,7 @@ mod tests {
     #[test]
     fn a_dialer_tries_what_it_may_in_order() {
         let mut rules = Rules { secrets: vec![b"new".to_vec(), b"old".to_vec()], ..Rules::default() };
-        let way = |is_encrypted, secret| Way { is_encrypted, secret };
+        let way = |is_encrypted, secret| DialMode { is_encrypted, secret };
         assert!(rules.ways().eq([way(false, b"new"), way(false, b"old")]));
         rules.encryption = Some(Arc::new(Nothing));
         assert!(rules.ways().eq([way(false, b"new"), way(false, b"old"), way(true, b"new"), way(true, b"old")]));

@@ -19,7 +19,7 @@ use raft::{Class, NodeId};
 use tonic::{Status, Streaming};
 
 use crate::config::ClassLimits;
-use crate::frame::{Assembly, Frames, Kind, Malformed, Packer};
+use crate::frame::{Assembly, FrameKind, Frames, Malformed, Packer};
 use crate::generated::Message;
 use crate::links;
 
@@ -109,7 +109,7 @@ where
             match inbound.poll_next_unpin(context) {
                 Poll::Ready(Some(Ok(message))) => {
                     self.context.config.counters.received(self.class, &message);
-                    let (wall_ms, frames) = Frames::open(message, Kind::Request).map_err(refuse)?;
+                    let (wall_ms, frames) = Frames::open(message, FrameKind::Request).map_err(refuse)?;
                     self.context.heard(self.from, self.class, wall_ms);
                     self.arrived = Some(frames);
                 }

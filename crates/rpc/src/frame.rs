@@ -28,7 +28,7 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = PACK_BYTES + FRAME_HEAD_BYTES + 4 + 
 
 /// The kinds of payloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum FrameKind {
     /// A request, from the dialer to the listener.
     Request = 0,
     /// The answer to the request of the same id.
@@ -55,7 +55,7 @@ impl fmt::Display for Malformed {
 
 /// Packs frames into messages. Its buffer is reused.
 pub(crate) struct Packer {
-    kind: Kind,
+    kind: FrameKind,
     buffer: BytesMut,
     /// The rest of a large payload that is sent in parts: the request id and the bytes.
     rest: Option<(u64, Pieces)>,
@@ -63,7 +63,7 @@ pub(crate) struct Packer {
 
 impl Packer {
     /// An empty pack for frames of this kind.
-    pub(crate) fn new(kind: Kind) -> Self {
+    pub(crate) fn new(kind: FrameKind) -> Self {
         Self { kind, buffer: BytesMut::new(), rest: None }
     }
 
@@ -160,13 +160,13 @@ impl Assembly {
 
 /// The frames of a message that were not read yet. All must be of the same kind.
 pub(crate) struct Frames {
-    kind: Kind,
+    kind: FrameKind,
     rest: Bytes,
 }
 
 impl Frames {
     /// Opens a message whose frames must be of this kind. Returns the sender's wall clock in ms, and the frames.
-    pub(crate) fn open(message: Message, kind: Kind) -> Result<(u64, Self), Malformed> {
+    pub(crate) fn open(message: Message, kind: FrameKind) -> Result<(u64, Self), Malformed> {
         let mut rest = message.frames;
         let Some(&[version, ref wall_ms @ ..]) = rest.first_chunk::<MESSAGE_HEAD_BYTES>() else {
             return Err(Malformed("no head"));
@@ -210,7 +210,7 @@ impl Frames {
 mod tests {
     use super::*;
 
-    fn pack(kind: Kind, payloads: &[&[u8]]) -> Message {
+    fn pack(kind: FrameKind, payloads: &[&[u8]]) -> Message {
         let mut packer = Packer::new(kind);
         for (id, payload) in (7..).zip(payloads) {
             packer.push(id, Bytes::copy_from_slice(payload).into());
@@ -224,8 +224,8 @@ mod tests {
 
     #[test]
     fn frames_come_back_in_order() {
-        let message = pack(Kind::Request, &[b"one", b"", b"three"]);
-        let (wall_ms, mut frames) = Frames::open(message, Kind::Request).unwrap();
+        let message = pack(FrameKind::Request, &[b"one", b"", b"three"]);
+        let (wall_ms, mut frames) = Frames::open(message, FrameKind::Request).unwrap();
         assert_eq!(wall_ms, 1234);
         for expected in [(7, &b"one"[..]), (8, b""), (9, b"three")] {
             let (id, payload) = frames.next(&mut assembly()).unwrap().unwrap();
@@ -236,12 +236,12 @@ mod tests {
 
     #[test]
     fn an_empty_pack_is_no_message() {
-        assert!(Packer::new(Kind::Answer).take(|| 0).is_none());
+        assert!(Packer::new(FrameKind::Answer).take(|| 0).is_none());
     }
 
     #[test]
     fn a_pack_takes_what_fits_and_a_large_payload_first() {
-        let mut packer = Packer::new(Kind::Request);
+        let mut packer = Packer::new(FrameKind::Request);
         assert!(packer.takes(10 * PACK_BYTES));
         packer.push(1, Bytes::from_static(b"x").into());
         assert!(packer.takes(1000) && !packer.takes(PACK_BYTES));
@@ -251,7 +251,7 @@ mod tests {
     fn a_large_payload_travels_in_parts_and_what_follows_waits() {
         for length in [PACK_BYTES + 1, 2 * PACK_BYTES, 3 * PACK_BYTES + 7] {
             let large: Bytes = (0..length).map(|at| at as u8).collect::<Vec<_>>().into();
-            let mut packer = Packer::new(Kind::Answer);
+            let mut packer = Packer::new(FrameKind::Answer);
             packer.push(1, large.clone().into());
             let (mut assembly, mut arrived, mut messages) = (assembly(), Vec::new(), 0);
             loop {
@@ -261,7 +261,7 @@ mod tests {
                 let Some(message) = packer.take(|| 1).filter(|_| arrived.len() < 2) else { break };
                 assert!(message.frames.len() <= MESSAGE_BYTES_MAX);
                 messages += 1;
-                let (_, mut frames) = Frames::open(message, Kind::Answer).unwrap();
+                let (_, mut frames) = Frames::open(message, FrameKind::Answer).unwrap();
                 while let Some(payload) = frames.next(&mut assembly).unwrap() {
                     arrived.push(payload);
                 }
@@ -275,19 +275,19 @@ mod tests {
     fn parts_that_do_not_belong_together_are_an_error() {
         let large = Bytes::from(vec![7; PACK_BYTES + 10]);
         let messages = |id| {
-            let mut packer = Packer::new(Kind::Request);
+            let mut packer = Packer::new(FrameKind::Request);
             packer.push(id, large.clone().into());
             [packer.take(|| 0).unwrap(), packer.take(|| 0).unwrap()]
         };
         let read = |messages: &[Message], bytes_max| {
             let mut assembly = Assembly::new(bytes_max);
             messages.iter().try_for_each(|message| {
-                let (_, mut frames) = Frames::open(message.clone(), Kind::Request)?;
+                let (_, mut frames) = Frames::open(message.clone(), FrameKind::Request)?;
                 while frames.next(&mut assembly)?.is_some() {}
                 Ok::<_, Malformed>(())
             })
         };
-        let ([first, further], [_, of_another], small) = (messages(1), messages(2), pack(Kind::Request, &[b"x"]));
+        let ([first, further], [_, of_another], small) = (messages(1), messages(2), pack(FrameKind::Request, &[b"x"]));
         assert!(read(&[first.clone(), further.clone()], large.len()).is_ok());
         assert!(read(&[first.clone(), further.clone()], large.len() - 1).is_err());
         assert!(read(&[first.clone(), of_another], large.len()).is_err());
@@ -300,10 +300,10 @@ mod tests {
     /// A message that was cut anywhere, or has one wrong byte, is rejected or read in full, without a panic.
     #[test]
     fn damage_is_an_error() {
-        let whole = pack(Kind::Request, &[b"abc", b"de"]).frames;
+        let whole = pack(FrameKind::Request, &[b"abc", b"de"]).frames;
         for cut in 0..whole.len() {
             let message = Message { frames: whole.slice(..cut) };
-            let read = Frames::open(message, Kind::Request).and_then(|(_, mut frames)| {
+            let read = Frames::open(message, FrameKind::Request).and_then(|(_, mut frames)| {
                 while frames.next(&mut assembly())?.is_some() {}
                 Ok(())
             });
@@ -313,10 +313,16 @@ mod tests {
         for at in 0..whole.len() {
             let mut bytes = whole.to_vec();
             bytes[at] ^= 0xff;
-            if let Ok((_, mut frames)) = Frames::open(Message { frames: bytes.into() }, Kind::Request) {
+            if let Ok((_, mut frames)) = Frames::open(Message { frames: bytes.into() }, FrameKind::Request) {
                 while let Ok(Some(_)) = frames.next(&mut assembly()) {}
             }
         }
-        assert!(Frames::open(pack(Kind::Answer, &[b"x"]), Kind::Request).unwrap().1.next(&mut assembly()).is_err());
+        assert!(
+            Frames::open(pack(FrameKind::Answer, &[b"x"]), FrameKind::Request)
+                .unwrap()
+                .1
+                .next(&mut assembly())
+                .is_err()
+        );
     }
 }

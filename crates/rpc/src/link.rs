@@ -25,7 +25,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::config::{ClassLimits, Limits, RpcConfig};
-use crate::frame::{Assembly, Frames, Kind, Malformed, Packer};
+use crate::frame::{Assembly, FrameKind, Frames, Malformed, Packer};
 use crate::generated::Message;
 
 /// A request may fail this much after its deadline, so that one sweep handles many of them.
@@ -64,14 +64,14 @@ pub(crate) struct Link {
     bounds: ClassLimits,
     message_bytes_max: usize,
     idle_max: Duration,
-    state: Mutex<State>,
+    state: Mutex<LinkState>,
     /// Wakes the task because a sweep is needed earlier than planned.
     attention: Notify,
     /// Ends the task's wait before the next attempt to connect, because the peer has connected to this node.
     retry: Notify,
 }
 
-struct State {
+struct LinkState {
     phase: Phase,
     /// Counts the connections, so that the writer of an earlier connection notices that it is outdated.
     connection: u64,
@@ -115,7 +115,7 @@ impl Waiting {
 impl Link {
     /// A link that is not connected yet and accepts requests.
     pub(crate) fn new(to: PeerAddress, class: Class, limits: &Limits) -> Self {
-        let state = State {
+        let state = LinkState {
             phase: Phase::Open,
             connection: 0,
             next_id: 0,
@@ -189,7 +189,7 @@ impl Link {
             link: Arc::clone(self),
             config: Arc::clone(config),
             connection: state.connection,
-            packer: Packer::new(Kind::Request),
+            packer: Packer::new(FrameKind::Request),
         }
     }
 
@@ -268,7 +268,7 @@ impl Link {
     /// Passes the answers of one message to their callers. `assembly` belongs to the connection. Returns the peer's
     /// wall clock in ms.
     pub(crate) fn take_answers(&self, message: Message, assembly: &mut Assembly) -> Result<u64, Malformed> {
-        let (wall_ms, mut frames) = Frames::open(message, Kind::Answer)?;
+        let (wall_ms, mut frames) = Frames::open(message, FrameKind::Answer)?;
         while let Some((id, payload)) = frames.next(assembly)? {
             let waiting = self.state.lock().waiting.remove(&id);
             // If the request is missing, the answer came after its deadline.
@@ -325,7 +325,7 @@ impl Link {
     }
 }
 
-impl State {
+impl LinkState {
     fn clear(&mut self) -> BTreeMap<u64, Waiting> {
         self.connected_to = None;
         self.connection += 1;
@@ -357,7 +357,7 @@ impl Stream for Writer {
         if state.connection != this.connection || matches!(state.phase, Phase::Ended) {
             return Poll::Ready(None);
         }
-        let State { queue, queued_bytes, waiting, .. } = &mut *state;
+        let LinkState { queue, queued_bytes, waiting, .. } = &mut *state;
         while let Some((id, message)) = queue.pop_front_if(|(_, message)| this.packer.takes(message.len())) {
             *queued_bytes -= message.len();
             // Requests whose deadline has passed are not sent.

@@ -33,7 +33,7 @@ use crate::access::{Access, Wire};
 use crate::config::GRPC_BYTES_MAX;
 use crate::dial::{CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES_MAX, KEEPALIVE, STREAM_WINDOW_BYTES};
 use crate::exchange::{Exchange, Served, Stage};
-use crate::frame::{Assembly, Kind, Packer};
+use crate::frame::{Assembly, FrameKind, Packer};
 use crate::generated::Message;
 use crate::generated::peer_server::{Peer, PeerServer};
 use crate::handshake::{self, HandshakeError, Proved};
@@ -213,7 +213,7 @@ impl<S: PeerService> Listening<S> {
             serving: FuturesUnordered::new(),
             serving_bytes: 0,
             bounds: self.context.config.limits.of(class),
-            packer: Packer::new(Kind::Answer),
+            packer: Packer::new(FrameKind::Answer),
             assembly: Assembly::new(self.context.config.limits.message_bytes_max),
             from,
             class,

@@ -4,7 +4,7 @@ use crate::natives::halted;
 use crate::number::NumberText;
 use crate::reply_reader::{ReplyReader, Shape};
 use crate::run::{Halt, Host};
-use crate::state::{Request, State};
+use crate::state::{Request, RunState};
 use mlua::{BorrowedBytes, Lua, MultiValue, Result, Value};
 use resp::{ArgumentRanges, Arguments, Protocol, Reply, parse_stored, write_command};
 
@@ -24,7 +24,7 @@ pub(crate) struct Buffers {
 /// The calls of one run.
 pub(crate) struct Calls<'a> {
     pub(crate) host: &'a mut dyn Host,
-    pub(crate) state: &'a State,
+    pub(crate) state: &'a RunState,
     pub(crate) buffers: &'a mut Buffers,
 }
 

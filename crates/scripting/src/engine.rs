@@ -9,7 +9,7 @@ use crate::libraries::{Function, Library};
 use crate::reply_writer::{FieldNames, ReplyWriter};
 use crate::run::{Code, Halt, Host, Run};
 use crate::sandbox::Sandbox;
-use crate::state::State;
+use crate::state::RunState;
 use mlua::{LuaString, MultiValue, Table, Value};
 use resp::{ErrorLine, Reply};
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ const IDLE_BYTES_MAX: usize = 64 << 20;
 /// A sandboxed VM that runs scripts one after the other. It is not `Send`: each thread makes its own.
 pub struct Engine {
     sandbox: Sandbox,
-    state: Rc<State>,
+    state: Rc<RunState>,
     names: FieldNames,
     buffers: Buffers,
     scripts: BTreeMap<String, Script>,
@@ -54,7 +54,7 @@ impl Engine {
     ///
     /// If the machine has no memory left.
     pub fn new(memory_bytes_max: usize) -> Self {
-        let state = Rc::new(State::new());
+        let state = Rc::new(RunState::new());
         let sandbox = Sandbox::new(&state).expect("the bridge runs in a new VM");
         let names = FieldNames::new(&sandbox.lua).expect("a new VM has room for a few strings");
         Self {

@@ -1,11 +1,11 @@
 //! The functions in Rust that the bridge (`bridge/*.luau`) uses. They live as long as the VM, and know the run by its
-//! [`State`].
+//! [`RunState`].
 
 use crate::compile::compile;
 use crate::errors::{describe, is_out_of_memory, reword};
 use crate::random::Random;
 use crate::run::{Halt, LogLevel};
-use crate::state::{Request, State};
+use crate::state::{Request, RunState};
 use mlua::{Error, FromLuaMulti, IntoLuaMulti, Lua, LuaString, Result, Table, Value};
 use resp::Protocol;
 use sha1::{Digest, Sha1};
@@ -22,7 +22,7 @@ pub(crate) fn halted(halt: Halt) -> Error {
 }
 
 /// Creates the functions.
-pub(crate) fn install(lua: &Lua, state: &Rc<State>) -> Result<Table> {
+pub(crate) fn install(lua: &Lua, state: &Rc<RunState>) -> Result<Table> {
     let natives = Natives { lua, state, table: lua.create_table()? };
     natives.add("explain", explain)?;
     natives.add("compile", compile_text)?;
@@ -62,12 +62,12 @@ pub(crate) fn install(lua: &Lua, state: &Rc<State>) -> Result<Table> {
 
 struct Natives<'a> {
     lua: &'a Lua,
-    state: &'a Rc<State>,
+    state: &'a Rc<RunState>,
     table: Table,
 }
 
 impl Natives<'_> {
-    fn add<A, R>(&self, name: &str, function: fn(&Lua, &State, A) -> Result<R>) -> Result<()>
+    fn add<A, R>(&self, name: &str, function: fn(&Lua, &RunState, A) -> Result<R>) -> Result<()>
     where
         A: FromLuaMulti + 'static,
         R: IntoLuaMulti + 'static,
@@ -81,7 +81,7 @@ impl Natives<'_> {
 /// Makes the text of an error that the script may see. If the run was halted, or the VM is out of memory, it sees
 /// nothing more.
 #[expect(clippy::needless_pass_by_value, reason = "the VM passes values")]
-fn explain(lua: &Lua, state: &State, error: Value) -> Result<LuaString> {
+fn explain(lua: &Lua, state: &RunState, error: Value) -> Result<LuaString> {
     let text = match &error {
         Value::String(text) => {
             let text = text.as_bytes();
@@ -105,7 +105,7 @@ fn explain(lua: &Lua, state: &State, error: Value) -> Result<LuaString> {
 /// `load` and `loadstring`: the function, or nil and the error.
 fn compile_text(
     lua: &Lua,
-    state: &State,
+    state: &RunState,
     (source, name, globals): (LuaString, LuaString, Table),
 ) -> Result<(Value, Value)> {
     let source = source.as_bytes();

@@ -4,7 +4,7 @@
 //! read-only, so a script leaves nothing behind. `KEYS` and `ARGV` are set for each run.
 
 use crate::compile::compiler;
-use crate::state::State;
+use crate::state::RunState;
 use crate::{bits, json, msgpack, natives, pack};
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, LuaString, Result, StdLib, Table, VmState};
@@ -32,7 +32,7 @@ pub(crate) struct Sandbox {
 
 impl Sandbox {
     /// Creates a VM.
-    pub(crate) fn new(state: &Rc<State>) -> Result<Self> {
+    pub(crate) fn new(state: &Rc<RunState>) -> Result<Self> {
         let libraries = StdLib::COROUTINE | StdLib::TABLE | StdLib::STRING | StdLib::MATH | StdLib::DEBUG;
         let lua = Lua::new_with(libraries, LuaOptions::new())?;
         // Lets the bridge use Luau's own functions without looking them up.
@@ -84,7 +84,7 @@ impl Sandbox {
     }
 
     /// Has the VM call the meter at every step. The garbage collector's own calls do not arrive here.
-    fn count_steps(&self, state: &Rc<State>) {
+    fn count_steps(&self, state: &Rc<RunState>) {
         let state = Rc::clone(state);
         self.lua.set_interrupt(move |lua| {
             state.meter.step().map_err(natives::halted)?;

@@ -7,7 +7,7 @@ use resp::Protocol;
 use std::cell::Cell;
 
 /// The state of the run; between two runs that of the next one.
-pub(crate) struct State {
+pub(crate) struct RunState {
     pub(crate) meter: Meter,
     /// Of `math.random`.
     pub(crate) random: Cell<Random>,
@@ -30,7 +30,7 @@ pub(crate) enum Request {
     Log(LogLevel),
 }
 
-impl State {
+impl RunState {
     pub(crate) fn new() -> Self {
         let state = Self {
             meter: Meter::default(),

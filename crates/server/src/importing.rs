@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::ffi::OsStringExt as _;
 
 use anyhow::anyhow;
-use import::{Origin, Pass, Progress, Report, SourceOptions, Step, Target};
+use import::{CopyProgress, Origin, Pass, Progress, Report, SourceOptions, Target};
 use node::config::{Import, ImportFrom};
 use raft::Clock;
 
@@ -65,23 +65,23 @@ pub(crate) fn import(import: Import) -> anyhow::Result<String> {
 fn copy(origin: &Origin<'_>, target: &Target<'_>) -> anyhow::Result<String> {
     let mut said_ns = SystemClock.monotonic_ns();
     let from = &origin.address;
-    let mut say = |step: Step| {
+    let mut say = |step: CopyProgress| {
         let now_ns = SystemClock.monotonic_ns();
         let line = match step {
-            Step::Pass(Pass { is_over: false, .. }) if now_ns - said_ns < SAY_EVERY_NS => return,
-            Step::Pass(Pass { is_over: true, changed: 0, .. }) => return,
-            Step::Pass(Pass { number, keys, changed, is_over: false }) => {
+            CopyProgress::Pass(Pass { is_over: false, .. }) if now_ns - said_ns < SAY_EVERY_NS => return,
+            CopyProgress::Pass(Pass { is_over: true, changed: 0, .. }) => return,
+            CopyProgress::Pass(Pass { number, keys, changed, is_over: false }) => {
                 format!("pass {number}: {keys} keys so far, {changed} sent")
             }
-            Step::Pass(Pass { number, keys, changed, .. }) => format!(
+            CopyProgress::Pass(Pass { number, keys, changed, .. }) => format!(
                 "pass {number}: {keys} keys, {changed} sent. The copy is complete when a pass finds no change: stop the \
                  programs that write to {from}"
             ),
-            Step::NoStream(why) => format!("{why}. The keys are read with SCAN and DUMP"),
-            Step::Following => {
+            CopyProgress::NoStream(why) => format!("{why}. The keys are read with SCAN and DUMP"),
+            CopyProgress::Following => {
                 format!("all keys are sent, and changes follow: now stop the programs that write to {from}")
             }
-            Step::Level => {
+            CopyProgress::Level => {
                 format!("{}: nothing changes, and everything is copied", backup::show_moment(SystemClock.wall_ms()))
             }
         };

@@ -145,7 +145,7 @@ pub(crate) fn start(
         processor_times,
         audit,
         create_file: data_files::creator(&settings.dir, &store),
-        disk_room: {
+        ask_disk_space: {
             let store = store.clone();
             Box::new(move || {
                 let storage::Room { free_bytes, unfinished_bytes, is_full } = store.room().ok()?;

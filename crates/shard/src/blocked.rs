@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!         launched: the command is put into an entry
-//! parked --------------------------------------------> in flight --> found something: the client gets it
+//! waiting -------------------------------------------> in flight --> found something: the client gets it
 //!    ^                                                     | |
 //!    `------ found nothing: back to its old place ---------' `-----> the entry is lost: UNCERTAIN
 //! ```
@@ -50,14 +50,14 @@ pub(crate) struct BlockedCommand {
     pub(crate) writes: bool,
     /// It accepts stale data, so it may wait on a follower.
     pub(crate) stale: bool,
-    state: State,
+    phase: BlockedPhase,
     reason: Option<UnblockReason>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    Parked,
-    /// Still parked, but the sealer was told to launch it.
+enum BlockedPhase {
+    Waiting,
+    /// Still waiting, but the sealer was told to launch it.
     Due,
     InFlight,
 }
@@ -103,9 +103,9 @@ pub(crate) struct BlockedCommands {
 impl BlockedCommand {
     /// A blocked command, from the call that found nothing.
     pub(crate) fn new(route: Route, protocol: Protocol, database: u8, raw: &[u8], spec: &Spec, stale: bool) -> Self {
-        let wants = spec.waits.expect("only what waits is parked").wants;
+        let wants = spec.waits.expect("only a blocking command blocks").wants;
         let (writes, raw) = (spec.is_write(), raw.into());
-        Self { route, protocol, database, raw, wants, writes, stale, state: State::Parked, reason: None }
+        Self { route, protocol, database, raw, wants, writes, stale, phase: BlockedPhase::Waiting, reason: None }
     }
 
     /// The row of the command, and its arguments.
@@ -165,8 +165,8 @@ impl BlockedCommands {
     /// Notes whether the replica leads. If it does not, no command is due any more. Returns whether this is a change.
     pub(crate) fn lead(&mut self, leads: bool) -> bool {
         if !leads {
-            let due = self.commands.values_mut().filter(|command| command.state == State::Due);
-            due.for_each(|command| command.state = State::Parked);
+            let due = self.commands.values_mut().filter(|command| command.phase == BlockedPhase::Due);
+            due.for_each(|command| command.phase = BlockedPhase::Waiting);
         }
         std::mem::replace(&mut self.leads, leads) != leads
     }
@@ -177,11 +177,11 @@ impl BlockedCommands {
     }
 
     /// Adds a command at the end of the queue. Returns it if it may not wait here.
-    pub(crate) fn park(&mut self, command: BlockedCommand) -> Result<(), BlockedCommand> {
+    pub(crate) fn block(&mut self, command: BlockedCommand) -> Result<(), BlockedCommand> {
         if self.leads || command.stale { self.keep(command) } else { Err(command) }
     }
 
-    /// As [`Self::park`], but also accepts a command if the replica has just stopped leading: its client is redirected
+    /// As [`Self::block`], but also accepts a command if the replica has just stopped leading: its client is redirected
     /// later.
     pub(crate) fn keep(&mut self, command: BlockedCommand) -> Result<(), BlockedCommand> {
         if self.closed {
@@ -227,23 +227,23 @@ impl BlockedCommands {
     pub(crate) fn withdraw(&mut self, client: u64, reason: UnblockReason, is_noted: bool) -> Withdrawn {
         let Some(&id) = self.clients.get(&client) else { return Withdrawn::NotThere };
         let command = self.commands.get_mut(&id).expect("every client's command is there");
-        if command.state == State::InFlight {
+        if command.phase == BlockedPhase::InFlight {
             if is_noted {
                 command.reason = Some(reason);
             }
             return Withdrawn::InFlight;
         }
-        let was_due = command.state == State::Due;
+        let was_due = command.phase == BlockedPhase::Due;
         let Some(command) = self.remove(id) else { return Withdrawn::NotThere };
         let successors = if was_due { self.successors(&command) } else { Vec::new() };
         Withdrawn::Yes(command, successors)
     }
 
-    /// After a due command was removed: for each of its keys makes the next parked command due instead.
+    /// After a due command was removed: for each of its keys makes the next waiting command due instead.
     pub(crate) fn successors(&mut self, left: &BlockedCommand) -> Vec<BlockedId> {
         let mut ids = Vec::new();
         for_each_key(left, |key| {
-            let next = self.parked_on(left.database, key).next().map(|(id, _)| id);
+            let next = self.waiting_on(left.database, key).next().map(|(id, _)| id);
             if let Some(id) = next {
                 ids.extend(Some(id).filter(|_| self.make_due(id)));
             }
@@ -270,8 +270,8 @@ impl BlockedCommands {
     }
 
     /// Of those, the ones that are run in entries and are neither due nor in flight.
-    pub(crate) fn parked_on(&self, database: u8, key: &[u8]) -> impl Iterator<Item = (BlockedId, &BlockedCommand)> {
-        self.on(database, key).filter(|(_, command)| command.writes && command.state == State::Parked)
+    pub(crate) fn waiting_on(&self, database: u8, key: &[u8]) -> impl Iterator<Item = (BlockedId, &BlockedCommand)> {
+        self.on(database, key).filter(|(_, command)| command.writes && command.phase == BlockedPhase::Waiting)
     }
 
     /// All keys that are waited for, with their databases.
@@ -282,13 +282,13 @@ impl BlockedCommands {
 
     /// Marks a command as due. Returns false if it is already due or in flight, or if the replica does not lead.
     pub(crate) fn make_due(&mut self, id: BlockedId) -> bool {
-        self.leads() && self.change(id, State::Parked, State::Due)
+        self.leads() && self.change(id, BlockedPhase::Waiting, BlockedPhase::Due)
     }
 
     /// Marks a command as in flight. Returns `None` if it already is.
     pub(crate) fn launch(&mut self, id: BlockedId) -> Option<&BlockedCommand> {
-        let is_launched =
-            self.change(id, State::Parked, State::InFlight) || self.change(id, State::Due, State::InFlight);
+        let is_launched = self.change(id, BlockedPhase::Waiting, BlockedPhase::InFlight)
+            || self.change(id, BlockedPhase::Due, BlockedPhase::InFlight);
         self.commands.get(&id).filter(|_| is_launched)
     }
 
@@ -300,22 +300,24 @@ impl BlockedCommands {
         most: usize,
         fits: impl Fn(ValueType) -> bool,
     ) -> Vec<BlockedId> {
-        let parked = self.on(database, key).filter(|(_, command)| command.writes && command.state != State::InFlight);
-        parked.filter(|(_, command)| fits(command.wants)).take(most).map(|(id, _)| id).collect()
+        let waiting =
+            self.on(database, key).filter(|(_, command)| command.writes && command.phase != BlockedPhase::InFlight);
+        waiting.filter(|(_, command)| fits(command.wants)).take(most).map(|(id, _)| id).collect()
     }
 
     /// Returns a command that found nothing to its old place. If its client wants to leave, removes it and returns it
     /// with the reason.
-    pub(crate) fn repark(&mut self, id: BlockedId) -> Option<(BlockedCommand, UnblockReason)> {
-        self.change(id, State::InFlight, State::Parked);
+    pub(crate) fn put_back(&mut self, id: BlockedId) -> Option<(BlockedCommand, UnblockReason)> {
+        self.change(id, BlockedPhase::InFlight, BlockedPhase::Waiting);
         let reason = self.commands.get(&id)?.reason?;
         Some((self.remove(id)?, reason))
     }
 
     /// Removes all commands for which `has_to_go` is true, except those in flight.
     pub(crate) fn dismiss(&mut self, has_to_go: impl Fn(&BlockedCommand) -> bool) -> Vec<BlockedCommand> {
-        let parked = self.commands.iter().filter(|(_, command)| command.state != State::InFlight && has_to_go(command));
-        let ids: Vec<BlockedId> = parked.map(|(id, _)| *id).collect();
+        let waiting =
+            self.commands.iter().filter(|(_, command)| command.phase != BlockedPhase::InFlight && has_to_go(command));
+        let ids: Vec<BlockedId> = waiting.map(|(id, _)| *id).collect();
         ids.into_iter().filter_map(|id| self.remove(id)).collect()
     }
 
@@ -358,9 +360,9 @@ impl BlockedCommands {
         self.leads && !self.closed
     }
 
-    fn change(&mut self, id: BlockedId, from: State, to: State) -> bool {
-        let Some(command) = self.commands.get_mut(&id).filter(|command| command.state == from) else { return false };
-        command.state = to;
+    fn change(&mut self, id: BlockedId, from: BlockedPhase, to: BlockedPhase) -> bool {
+        let Some(command) = self.commands.get_mut(&id).filter(|command| command.phase == from) else { return false };
+        command.phase = to;
         true
     }
 }

@@ -79,12 +79,12 @@ pub struct Report {
     /// There were more events than a report holds, and some are missing.
     pub are_events_lost: bool,
     /// What happened to keys, in order.
-    pub steps: Vec<Step>,
+    pub steps: Vec<KeyStep>,
 }
 
 /// Something that happened to keys. Their database does not matter.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum KeyStep {
     /// A key was changed or removed.
     Changed {
         /// The key.
@@ -117,5 +117,5 @@ pub(crate) struct Observed {
     /// Clients of this node are shown the replica even while it does not lead.
     pub(crate) is_home: AtomicBool,
     /// Another replica may lead without this one having noticed.
-    pub(crate) is_doubtful: AtomicBool,
+    pub(crate) is_lease_lost: AtomicBool,
 }

@@ -31,7 +31,7 @@ pub struct Delivery {
     /// For each run, its connection and where its replies end. They begin where those before them end.
     pub parts: Vec<(Route, usize)>,
     /// Connections whose client is blocked now. Their replies come later.
-    pub parked: Vec<Route>,
+    pub blocked: Vec<Route>,
     /// What scripts of these connections have published, in order. It leaves the node before the replies.
     pub published: Vec<Publication>,
     /// The log index up to which the shard had applied when it sent these replies; 0 if they do not come from apply.
@@ -42,7 +42,7 @@ pub struct Delivery {
 
 impl Delivery {
     pub(crate) fn is_empty(&self) -> bool {
-        self.parts.is_empty() && self.parked.is_empty()
+        self.parts.is_empty() && self.blocked.is_empty()
     }
 
     /// Adds a reply.

@@ -138,7 +138,7 @@ impl Machine {
     }
 
     /// Runs a command that only reads, and blocks its client if it finds nothing. The reply comes through the inbox.
-    pub async fn read_or_park(&self, read: BlockingRead) {
+    pub async fn read_or_block(&self, read: BlockingRead) {
         // Without its apply thread the node is stopping, and its connections with it.
         drop(self.jobs.send(Job::Read(Box::new(read))).await);
     }
@@ -245,7 +245,7 @@ impl<C: Clock> Apply<C> {
                 tokio::time::sleep(time).await;
                 let _ = done.send(());
             }
-            Job::Read(read) => self.read_or_park(*read),
+            Job::Read(read) => self.read_or_block(*read),
             Job::Copy(done) => drop(done.send(FeedCopy::take(&self.shard))),
         }
     }
@@ -586,11 +586,11 @@ fn answering<C: Clock>(
         let delivery = &mut deliveries[usize::from(run.route.io)];
         let mut reply = Reply::over(std::mem::take(&mut delivery.bytes), run.protocol);
         (turn.client, turn.no_touch, turn.is_tracked) = (Some(run.route.client), run.no_touch, run.is_tracked);
-        let mut is_parked = false;
+        let mut is_blocked = false;
         for _ in 0..run.ops {
             match *ops.next().expect("a run has as many ops as it says") {
                 Op::Item => run_item(turn, reader, position, &mut reply)?,
-                Op::MayBlock => is_parked = turn.run_or_park(reader, position, run, &mut reply)?,
+                Op::MayBlock => is_blocked = turn.run_or_block(reader, position, run, &mut reply)?,
                 Op::Blocked(_) => unreachable!("they are taken with the op in front of them"),
                 Op::Read { database, start, end } => {
                     let raw = &batch.reads[start as usize..end as usize];
@@ -601,8 +601,8 @@ fn answering<C: Clock>(
         }
         delivery.bytes = reply.into_bytes();
         delivery.published.append(&mut turn.published);
-        if is_parked {
-            delivery.parked.push(run.route);
+        if is_blocked {
+            delivery.blocked.push(run.route);
         } else {
             delivery.parts.push((run.route, delivery.bytes.len()));
         }

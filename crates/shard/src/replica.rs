@@ -242,7 +242,7 @@ impl Replica {
         self.shard.pause(true);
         // If leadership ended earlier, the outcome of these proposals would be uncertain.
         if tokio::time::timeout(ANSWERS_TIMEOUT, self.all_answered()).await.is_err() {
-            tracing::warn!("leadership was not handed over: what was proposed is not committed in time");
+            tracing::warn!("leadership was not transferred: what was proposed is not committed in time");
             return false;
         }
         // Another election has happened in the meantime. The caller did not want to give that leadership away.
@@ -251,7 +251,7 @@ impl Replica {
         }
         let transferred = group.transfer_leader(successor).await;
         if let Err(why) = &transferred {
-            tracing::warn!(%why, "leadership was not handed over");
+            tracing::warn!(%why, "leadership was not transferred");
         }
         transferred.is_ok()
     }
@@ -289,7 +289,7 @@ impl Replica {
         let prefers = |member: &Member| node.is_visible(group.id(), member);
         // Of two calls at the same time, one would end the pause of the other.
         let _alone = self.transferring.lock().await;
-        let until = tokio::time::Instant::now() + group.transfer_patience();
+        let until = tokio::time::Instant::now() + group.transfer_timeout();
         loop {
             let successors = self.successors(prefers);
             for (_, successor) in &successors {

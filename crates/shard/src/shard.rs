@@ -324,8 +324,8 @@ impl Shard {
         let mut open = self.open.lock();
         // Under the lock, so that whoever changes the standing also finds the commands that were added just before.
         // While the data follows another server, reads and settings still need an entry.
-        let may_pass = self.standing() == Standing::Leading && !staged.changes_data() && !self.disk.is_full();
-        let refusal = self.refusal().filter(|_| !may_pass && !self.holds_for_next_leader());
+        let is_exempt = self.standing() == Standing::Leading && !staged.changes_data() && !self.disk.is_full();
+        let refusal = self.refusal().filter(|_| !is_exempt && !self.holds_for_next_leader());
         if let Some(why) = refusal.or_else(|| self.is_closing().then_some(NOREPLICAS)) {
             return Added::Refused(why);
         }
@@ -504,10 +504,10 @@ impl Shard {
             let open = &mut *self.open.lock();
             open.tickets.retain(|ticket| Arc::strong_count(ticket) > 1);
             // Large entries need time, and so do those behind them.
-            let under_way_mib = open.tickets.iter().map(|ticket| ticket.bytes).sum::<usize>() as u64 >> 20;
-            open.fault_timer.note(now_ns, may_commit, open.in_flight == 0, under_way_mib * STALLED_PER_MIB_NS);
+            let in_flight_mib = open.tickets.iter().map(|ticket| ticket.bytes).sum::<usize>() as u64 >> 20;
+            open.fault_timer.note(now_ns, may_commit, open.in_flight == 0, in_flight_mib * STALLED_PER_MIB_NS);
             let too_old = |since_ns: u64, limit_ns: u64| open.fault_timer.is_over(now_ns, since_ns, limit_ns);
-            let longer_ns = under_way_mib * TIMEOUT_PER_MIB_NS;
+            let longer_ns = in_flight_mib * TIMEOUT_PER_MIB_NS;
             let hold_max_ns = if self.standing() == Standing::Awaiting { AWAIT_MAX_NS } else { HOLD_MAX_NS };
             let (uncertain_after_ns, hold_max_ns) = (UNCERTAIN_AFTER_NS + longer_ns, hold_max_ns + longer_ns);
             overdue.extend(open.tickets.iter().filter(|t| too_old(t.sealed_ns, uncertain_after_ns)).cloned());
@@ -673,7 +673,7 @@ impl Shard {
 
     /// Answers a batch that certainly had no effect.
     fn refuse(&self, batch: &Batch, why: &'static str) {
-        self.repark_blocked(batch);
+        self.put_back_blocked(batch);
         self.deliver(batch.failed(self.io_threads(), |slot, client| self.not_applied_error(why, slot, client)));
     }
 

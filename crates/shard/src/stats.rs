@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use acl::{Reason, User};
-use commands::{Flags, Place, Spec};
+use commands::{Flags, RowNumber, Spec};
 use parking_lot::Mutex;
 use resp::Arguments;
 
@@ -109,7 +109,7 @@ pub struct Counts {
 /// A command that has run.
 pub struct Ran<'a> {
     /// The position of its row in the command table.
-    pub place: Place,
+    pub place: RowNumber,
     /// The row.
     pub spec: &'a Spec,
     /// Its arguments.
@@ -214,7 +214,7 @@ impl Stats {
     }
 
     /// Whether the next call of a command is to be timed.
-    pub fn times(&self, tally: &Tally, place: Place) -> bool {
+    pub fn times(&self, tally: &Tally, place: RowNumber) -> bool {
         tally.times(place, &self.slow) || self.hot_keys.is_active()
     }
 

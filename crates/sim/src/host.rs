@@ -153,7 +153,7 @@ impl Host {
             processor_times: || None,
             audit: Arc::default(),
             create_file: Arc::new(|_| Ok(Box::new(NoFile))),
-            disk_room: Box::new(|| None),
+            ask_disk_space: Box::new(|| None),
             open_port: Box::new(|_| Err(std::io::Error::other("the simulation has no ports"))),
             peering: None,
         };

@@ -28,7 +28,7 @@ use crate::tasks;
 use crate::trace::{Topic, Trace};
 
 /// The most messages on all links of a run. More than that means that a queue is unbounded.
-const UNDER_WAY_MAX: usize = 100_000;
+const IN_FLIGHT_MAX: usize = 100_000;
 
 /// After losing a message, a link is reported as broken after this time; a link that is cut, after up to twice as long.
 /// Each side expects a sign of life from the other every second.
@@ -68,7 +68,7 @@ struct Inner {
     inboxes: Vec<Option<Arc<Inbox>>>,
     /// The current start of each host. Messages of earlier starts are ignored.
     lives: Vec<u64>,
-    under_way: BTreeMap<(Instant, u64), Message>,
+    in_flight: BTreeMap<(Instant, u64), Message>,
     sent: u64,
     last_arrival: BTreeMap<(usize, usize, Class), Instant>,
 }
@@ -111,7 +111,7 @@ impl Net {
             clocks: BTreeMap::new(),
             inboxes: vec![None; hosts],
             lives: vec![0; hosts],
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             sent: 0,
             last_arrival: BTreeMap::new(),
         };
@@ -175,7 +175,7 @@ impl Net {
     /// Delivers messages forever.
     pub(crate) async fn run(self) {
         loop {
-            let next = self.0.inner.lock().under_way.first_key_value().map(|(&(at, _), _)| at);
+            let next = self.0.inner.lock().in_flight.first_key_value().map(|(&(at, _), _)| at);
             match next {
                 Some(at) if at <= Instant::now() => self.arrive(),
                 Some(at) => tokio::select! {
@@ -191,7 +191,7 @@ impl Net {
     /// Delivers the next message.
     fn arrive(&self) {
         let mut inner = self.0.inner.lock();
-        let Some((_, message)) = inner.under_way.pop_first() else { return };
+        let Some((_, message)) = inner.in_flight.pop_first() else { return };
         let (from, to) = match message {
             Message::Request { from, to, .. } | Message::Answer { from, to, .. } => (from, to),
         };
@@ -230,7 +230,7 @@ impl Net {
 
     fn send(&self, from: usize, to: usize, class: Option<Class>, message: Message) {
         let mut inner = self.0.inner.lock();
-        assert!(inner.under_way.len() < UNDER_WAY_MAX, "messages without end: a queue of the node has no bound");
+        assert!(inner.in_flight.len() < IN_FLIGHT_MAX, "messages without end: a queue of the node has no bound");
         let latency_ms_max = inner.links.latency_ms_max;
         let latency_ms = inner.random.random_range(1..=latency_ms_max);
         let mut at = Instant::now() + Duration::from_millis(latency_ms);
@@ -241,7 +241,7 @@ impl Net {
         }
         inner.sent += 1;
         let number = inner.sent;
-        inner.under_way.insert((at, number), message);
+        inner.in_flight.insert((at, number), message);
         drop(inner);
         self.0.queued.notify_one();
     }

@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 
 use raft::GroupId;
 
-use crate::keys::{self, Kind};
+use crate::keys::{self, KeyKind};
 use crate::scan::Scanned;
 use crate::{Error, Options, disk, files, journal, snapshot};
 
@@ -121,7 +121,7 @@ impl Copied {
 /// Updates the last entry of a group by one change of the journal.
 fn follow(tails: &mut BTreeMap<GroupId, u64>, (key, value): journal::Change<'_>) {
     let Some(group) = keys::group_of(key) else { return };
-    match (keys::index_and_part(key).filter(|_| key[0] == Kind::Entry.byte()), value) {
+    match (keys::index_and_part(key).filter(|_| key[0] == KeyKind::Entry.byte()), value) {
         (Some((index, _)), Some(_)) => drop(tails.insert(group, index)),
         // Entries are removed in the order of their indexes: a purge removes the first ones, a truncation everything
         // from its first index on.

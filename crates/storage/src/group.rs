@@ -8,7 +8,7 @@ use bytes::Bytes;
 use raft::{GroupId, GroupLog, LogId, StoredEntry};
 
 use crate::journal::Record;
-use crate::keys::{self, Kind};
+use crate::keys::{self, KeyKind};
 use crate::marks::{Mark, VOTE_BYTES_MAX};
 
 /// The state of one group after all changes that the log thread has taken from the queue.
@@ -167,7 +167,7 @@ impl GroupState {
         if vote.len() > VOTE_BYTES_MAX {
             return Err(misfit(group, &format!("a vote of {} bytes", vote.len())));
         }
-        let key = keys::group_key(Kind::Vote, group);
+        let key = keys::group_key(KeyKind::Vote, group);
         self.vote_sequence += 1;
         plan.insert(&key, &keys::encode_vote(&key, self.vote_sequence, &vote));
         self.vote = Some(vote);
@@ -183,7 +183,7 @@ impl GroupState {
     /// Adds the commit index to the plan if the tree has an older one.
     pub(crate) fn write_committed(&mut self, group: GroupId, plan: &mut Plan) {
         if let (true, Some(committed)) = (self.committed_is_stale, self.committed) {
-            let key = keys::group_key(Kind::Committed, group);
+            let key = keys::group_key(KeyKind::Committed, group);
             plan.insert(&key, &keys::encode_id(&key, committed));
             self.committed_is_stale = false;
         }
@@ -194,7 +194,7 @@ impl GroupState {
         if self.snapshot.is_some_and(|newest| newest.index >= last.index) {
             return;
         }
-        let key = keys::group_key(Kind::Snapshot, group);
+        let key = keys::group_key(KeyKind::Snapshot, group);
         plan.insert(&key, &keys::encode_id(&key, last));
         self.snapshot = Some(last);
     }
@@ -224,7 +224,7 @@ impl GroupState {
         if self.purged.is_some_and(|purged| purged.index >= id.index) {
             return;
         }
-        let key = keys::group_key(Kind::Purged, group);
+        let key = keys::group_key(KeyKind::Purged, group);
         plan.insert(&key, &keys::encode_id(&key, id));
         self.hide(id);
     }
@@ -277,19 +277,19 @@ impl GroupState {
     }
 
     /// Restores one of the group's single values from the tree.
-    pub(crate) fn restore_value(&mut self, kind: Kind, body: &[u8]) -> Option<()> {
+    pub(crate) fn restore_value(&mut self, kind: KeyKind, body: &[u8]) -> Option<()> {
         match kind {
-            Kind::Vote => {
+            KeyKind::Vote => {
                 let (sequence, vote) = keys::decode_vote(body)?;
                 (self.vote_sequence, self.vote) = (sequence, Some(vote));
             }
-            Kind::Committed => self.committed = Some(keys::decode_id(body)?),
-            Kind::Snapshot => self.snapshot = Some(keys::decode_id(body)?),
-            Kind::Purged => {
+            KeyKind::Committed => self.committed = Some(keys::decode_id(body)?),
+            KeyKind::Snapshot => self.snapshot = Some(keys::decode_id(body)?),
+            KeyKind::Purged => {
                 let id = keys::decode_id(body)?;
                 (self.purged, self.last, self.first) = (Some(id), Some(id), id.index + 1);
             }
-            Kind::Entry => return None,
+            KeyKind::Entry => return None,
         }
         Some(())
     }

@@ -35,7 +35,7 @@ pub(crate) const HELD_KEY: &[u8] = b"J";
 
 /// The first byte of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum KeyKind {
     /// A part of an entry.
     Entry,
     /// The vote.
@@ -48,7 +48,7 @@ pub(crate) enum Kind {
     Snapshot,
 }
 
-impl Kind {
+impl KeyKind {
     /// The kinds with one value per group.
     pub(crate) const PER_GROUP: [Self; 4] = [Self::Vote, Self::Committed, Self::Purged, Self::Snapshot];
 
@@ -64,7 +64,7 @@ impl Kind {
 }
 
 /// The key of a group's single value of this kind. For `Entry`, the prefix of the keys of all its entries.
-pub(crate) fn group_key(kind: Kind, group: GroupId) -> [u8; 17] {
+pub(crate) fn group_key(kind: KeyKind, group: GroupId) -> [u8; 17] {
     let mut key = [0; 17];
     key[0] = kind.byte();
     key[1..].copy_from_slice(&group.0.to_be_bytes());
@@ -74,7 +74,7 @@ pub(crate) fn group_key(kind: Kind, group: GroupId) -> [u8; 17] {
 /// The key of one part of an entry. Keys sort by group, then index, then part.
 pub(crate) fn entry_key(group: GroupId, index: u64, part: u32) -> [u8; 29] {
     let mut key = [0; 29];
-    key[..17].copy_from_slice(&group_key(Kind::Entry, group));
+    key[..17].copy_from_slice(&group_key(KeyKind::Entry, group));
     key[17..25].copy_from_slice(&index.to_be_bytes());
     key[25..].copy_from_slice(&part.to_be_bytes());
     key

@@ -48,7 +48,7 @@ enum Sleep {
     Deep,
 }
 
-struct State {
+struct QueueState {
     work: VecDeque<Work>,
     sleep: Sleep,
     closing: bool,
@@ -57,13 +57,13 @@ struct State {
 /// The queue, which only the log thread reads. Its length is limited by the callers: `raft` sends only a few appends
 /// ahead.
 pub(crate) struct Queue {
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     wake: Condvar,
 }
 
 impl Queue {
     pub(crate) fn new() -> Self {
-        let state = State { work: VecDeque::new(), sleep: Sleep::Awake, closing: false };
+        let state = QueueState { work: VecDeque::new(), sleep: Sleep::Awake, closing: false };
         Self { state: Mutex::new(state), wake: Condvar::new() }
     }
 

@@ -9,7 +9,7 @@ use raft::{GroupId, LogId, StoredEntry};
 use crate::Error;
 use crate::disk::{self, Disk};
 use crate::group::GroupState;
-use crate::keys::{self, Kind};
+use crate::keys::{self, KeyKind};
 use crate::marks::Marks;
 
 /// A group's state, or the reason why it cannot be used. A damaged group does not affect the others.
@@ -19,7 +19,7 @@ pub(crate) type Scanned = Result<GroupState, String>;
 /// result with `marks`.
 pub(crate) fn scan(disk: &Disk, marks: &Marks) -> Result<BTreeMap<GroupId, Scanned>, Error> {
     let mut groups = BTreeMap::new();
-    for kind in Kind::PER_GROUP {
+    for kind in KeyKind::PER_GROUP {
         scan_group_values(disk, kind, &mut groups)?;
     }
     scan_entries(disk, &mut groups)?;
@@ -34,7 +34,7 @@ pub(crate) fn scan(disk: &Disk, marks: &Marks) -> Result<BTreeMap<GroupId, Scann
     Ok(groups)
 }
 
-fn scan_group_values(disk: &Disk, kind: Kind, groups: &mut BTreeMap<GroupId, Scanned>) -> Result<(), Error> {
+fn scan_group_values(disk: &Disk, kind: KeyKind, groups: &mut BTreeMap<GroupId, Scanned>) -> Result<(), Error> {
     for item in disk.tree().scan_prefix([kind.byte()]) {
         let (key, value) = item.map_err(|error| disk::sort(disk.path(), error))?;
         let Some(group) = keys::group_of(&key) else {
@@ -53,7 +53,7 @@ fn scan_group_values(disk: &Disk, kind: Kind, groups: &mut BTreeMap<GroupId, Sca
 
 fn scan_entries(disk: &Disk, groups: &mut BTreeMap<GroupId, Scanned>) -> Result<(), Error> {
     let mut open: Option<(GroupId, Parts)> = None;
-    for item in disk.tree().scan_prefix([Kind::Entry.byte()]) {
+    for item in disk.tree().scan_prefix([KeyKind::Entry.byte()]) {
         let (key, value) = item.map_err(|error| disk::sort(disk.path(), error))?;
         let (Some(group), Some((index, part))) = (keys::group_of(&key), keys::index_and_part(&key)) else {
             return Err(Error::damaged(disk.path(), format!("it holds a key that nobody wrote: {key:?}")));

@@ -178,7 +178,7 @@ enum Job {
 }
 
 #[derive(Default)]
-struct State {
+struct JobQueue {
     /// The queue. The first job is the one being done.
     jobs: VecDeque<Job>,
     /// The cost of all queued batches except a large one.
@@ -190,7 +190,7 @@ struct State {
 
 #[derive(Default)]
 struct Shared {
-    state: Mutex<State>,
+    state: Mutex<JobQueue>,
     /// Wakes the thread when there is a job.
     work: Condvar,
     /// Wakes the waiting callers when a job is done.
@@ -201,7 +201,7 @@ struct Shared {
 
 impl Shared {
     /// Whether a batch of this cost must wait.
-    fn is_full(&self, state: &State, cost_bytes: usize) -> bool {
+    fn is_full(&self, state: &JobQueue, cost_bytes: usize) -> bool {
         let has_large = self.has_large.load(Ordering::Relaxed);
         match is_large(cost_bytes) {
             true => has_large || state.cost_bytes >= QUEUED_COST_BYTES_MAX,
@@ -255,7 +255,7 @@ impl SledThread {
         self.submit(&mut state, Job::Sync);
     }
 
-    fn submit(&self, state: &mut State, job: Job) {
+    fn submit(&self, state: &mut JobQueue, job: Job) {
         state.jobs.push_back(job);
         if state.jobs.len() == 1 {
             self.shared.work.notify_one();
@@ -292,7 +292,7 @@ impl SledThread {
         self.wait_while(|state| !state.jobs.is_empty())
     }
 
-    fn wait_while(&self, is_early: impl Fn(&State) -> bool) -> io::Result<()> {
+    fn wait_while(&self, is_early: impl Fn(&JobQueue) -> bool) -> io::Result<()> {
         let mut state = self.shared.state.lock();
         while is_early(&state) {
             self.shared.done.wait(&mut state);
@@ -311,7 +311,7 @@ impl Drop for SledThread {
     }
 }
 
-fn result(state: &State) -> io::Result<()> {
+fn result(state: &JobQueue) -> io::Result<()> {
     match &state.failed {
         Some((kind, why)) => Err(io::Error::new(*kind, why.clone())),
         None => Ok(()),

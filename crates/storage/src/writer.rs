@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use crate::disk::Disk;
 use crate::files_thread::FilesThread;
 use crate::group::{GroupState, Plan};
-use crate::keys::{self, Kind};
+use crate::keys::{self, KeyKind};
 use crate::marks::{GROUPS_MAX, Marks};
 use crate::queue::{Queue, ROUND_CHANGES_MAX, Work};
 use crate::scan::Scanned;
@@ -255,10 +255,10 @@ impl Writer {
         self.shared.groups.lock().remove(&group);
         self.uncommitted.remove(&group);
         self.unsynced.remove(&group);
-        for key in self.disk.tree().scan_prefix(keys::group_key(Kind::Entry, group)).keys() {
+        for key in self.disk.tree().scan_prefix(keys::group_key(KeyKind::Entry, group)).keys() {
             self.plan.remove(&key?);
         }
-        for kind in Kind::PER_GROUP {
+        for kind in KeyKind::PER_GROUP {
             self.plan.remove(&keys::group_key(kind, group));
         }
         round.marks_first |= self.marks.groups.remove(&group).is_some();

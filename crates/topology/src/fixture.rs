@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use slot::{Slot, SlotRange, SlotSet};
 
 use crate::{
-    Change, ClusterId, Endpoint, First, Group, Liveness, Members, NodeId, Outcome, QUIET_MS, ReplicaId, ShardId,
-    Standing, Step, Topology, next_step, plan,
+    Change, ClusterId, Endpoint, First, Group, Liveness, MemberStep, Members, NodeId, Outcome, QUIET_MS, ReplicaId,
+    ShardId, Standing, Topology, next_step, plan,
 };
 
 pub(crate) fn slots(text: &str) -> SlotSet {
@@ -111,14 +111,14 @@ impl World {
     }
 
     /// Plans changes and lets the leaders change members, until nothing is left to do.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn converge(&mut self) {
         let liveness = self.liveness();
-        self.settle_with(&liveness);
+        self.converge_with(&liveness);
     }
 
-    pub(crate) fn settle_with(&mut self, liveness: &Liveness) {
+    pub(crate) fn converge_with(&mut self, liveness: &Liveness) {
         for round in 0.. {
-            assert!(round < 100, "it does not settle");
+            assert!(round < 100, "it does not converge");
             let mut drawn = self.drawn;
             let mut draw = || {
                 drawn += 1;
@@ -174,21 +174,21 @@ impl World {
         self.at += 1;
         match next_step(&replicas, members) {
             None => return false,
-            Some(Step::AddLearner(id, on)) => {
+            Some(MemberStep::AddLearner(id, on)) => {
                 assert!(replicas.iter().any(|replica| replica.id == id && replica.node == on));
                 members.learners.insert(id);
             }
-            Some(Step::ChangeVoters(voters)) => {
+            Some(MemberStep::ChangeVoters(voters)) => {
                 assert!(voters.len() % 2 == 1 && has_majority(&voters), "a majority of the new voters is there");
                 members.learners.extend(members.voters.iter().filter(|id| !voters.contains(id)));
                 members.learners.retain(|id| !voters.contains(id));
                 members.voters = voters;
             }
-            Some(Step::RemoveLearners(gone)) => {
+            Some(MemberStep::RemoveLearners(gone)) => {
                 assert!(!gone.is_empty());
                 members.learners.retain(|id| !gone.contains(id));
             }
-            Some(Step::Confirm) => {
+            Some(MemberStep::Confirm) => {
                 let (voters, learners) = (&members.voters, &members.learners);
                 let change = Change::MembershipDone {
                     group,

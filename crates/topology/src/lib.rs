@@ -59,7 +59,7 @@ pub use change::{Change, DecodeError, Joiner, Outcome, Setting, batch_format, de
 pub use codec::{FIRST_FORMAT, NEWEST_FORMAT};
 pub use ids::{ClusterId, Group, NodeId, ReplicaId, ShardId};
 pub use member::{Endpoint, Node, Replica, Standing};
-pub use membership::{Members, Step, next_step};
+pub use membership::{MemberStep, Members, next_step};
 pub use moves::{Ending, Move, MoveEnd, MoveId, MovePhase, NewMove};
 pub use operations::{Operation, OperationKind, OperationState, Remaining, balance, next_steps};
 pub use placement::{LIVE_WITHIN_MS, Liveness, QUIET_MS, plan, promote, release};

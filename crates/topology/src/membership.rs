@@ -22,7 +22,7 @@ pub struct Members {
 
 /// The next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum MemberStep {
     /// Add a learner.
     AddLearner(ReplicaId, NodeId),
     /// Make these the voters, in one joint change. Former voters stay as learners.
@@ -39,22 +39,22 @@ pub enum Step {
 /// `replicas` are those of the group in the topology ([`Topology::replicas`](crate::Topology::replicas)). Call this
 /// only while no change of the membership is running, and again after each step. A leader that should not be a voter
 /// transfers its leadership before it does the step that removes it.
-pub fn next_step(replicas: &[Replica], members: &Members) -> Option<Step> {
+pub fn next_step(replicas: &[Replica], members: &Members) -> Option<MemberStep> {
     let is_member = |id| members.voters.contains(id) || members.learners.contains(id);
     let wanted = || replicas.iter().filter(|replica| replica.wanted != Standing::Absent);
     if let Some(missing) = wanted().find(|replica| !is_member(&replica.id)) {
-        return Some(Step::AddLearner(missing.id, missing.node));
+        return Some(MemberStep::AddLearner(missing.id, missing.node));
     }
     let voters: BTreeSet<ReplicaId> =
         wanted().filter(|replica| replica.wanted == Standing::Voter).map(|replica| replica.id).collect();
     let are_ready = voters.iter().all(|id| members.voters.contains(id) || members.caught_up.contains(id));
     if voters != members.voters && voters.len() % 2 == 1 && are_ready {
-        return Some(Step::ChangeVoters(voters));
+        return Some(MemberStep::ChangeVoters(voters));
     }
     let is_wanted = |id: &&ReplicaId| wanted().any(|replica| replica.id == **id);
     let spare: BTreeSet<ReplicaId> = members.learners.iter().filter(|id| !is_wanted(id)).copied().collect();
     if !spare.is_empty() {
-        return Some(Step::RemoveLearners(spare));
+        return Some(MemberStep::RemoveLearners(spare));
     }
     let is_told = |replica: &Replica| {
         let is = match &replica.id {
@@ -64,7 +64,7 @@ pub fn next_step(replicas: &[Replica], members: &Members) -> Option<Step> {
         };
         is == replica.is && (is, replica.wanted) != (Standing::Absent, Standing::Absent)
     };
-    (!replicas.iter().all(is_told)).then_some(Step::Confirm)
+    (!replicas.iter().all(is_told)).then_some(MemberStep::Confirm)
 }
 
 #[cfg(test)]

@@ -64,8 +64,8 @@ pub fn plan(
     quiet_ms: u64,
     draw: &mut dyn FnMut() -> ReplicaId,
 ) -> Vec<Vec<Change>> {
-    let is_settled = quiet_ms >= QUIET_MS || topology.is_complete();
-    if !is_settled || topology.phase() != Phase::Living {
+    let is_quiet = quiet_ms >= QUIET_MS || topology.is_complete();
+    if !is_quiet || topology.phase() != Phase::Living {
         return Vec::new();
     }
     let mut planner = Planner::new(topology, liveness);

@@ -32,7 +32,7 @@ use std::time::Duration;
 use crate::setup;
 use crate::stage::{Error, Outcome, expect_success};
 use crate::tree::Tree;
-use load::{Kind, Load};
+use load::{Load, Workload};
 use pauses::{TYPES, Type};
 
 /// One thing to measure.
@@ -112,7 +112,7 @@ pub(crate) struct Setting<'a> {
 
 impl Setting<'_> {
     /// A load that uses the loaded keys.
-    fn load(&self, kind: Kind, clients: u32, pipeline: u32) -> Load {
+    fn load(&self, kind: Workload, clients: u32, pipeline: u32) -> Load {
         Load { kind, clients, pipeline, keys: self.keys, is_tls: false }
     }
 

@@ -82,7 +82,7 @@ impl<P: Platform> Connection<P> {
                 let reading =
                     BlockingRead { route, protocol, database: reads.database, raw: reads.raw, stale: reads.stale };
                 self.mailbox.expect_one();
-                self.session.replica().machine.read_or_park(reading).await;
+                self.session.replica().machine.read_or_block(reading).await;
             }
         }
         if self.mailbox.is_blocked().await {

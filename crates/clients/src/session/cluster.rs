@@ -112,7 +112,7 @@ impl<P: Platform> Session<P> {
                 return Next::Command;
             }
             Action::Meet { ip, peer_port, .. } => ClusterWork::Meet(Meet::at(&ip, peer_port)),
-            Action::Failover(mode @ (FailoverMode::HandOver | FailoverMode::Force)) => ClusterWork::Failover(mode),
+            Action::Failover(mode @ (FailoverMode::Transfer | FailoverMode::Force)) => ClusterWork::Failover(mode),
             Action::Reset { hard } => ClusterWork::Reset { hard },
             at_once => {
                 self.answer_at_once(at_once, face, reply);

@@ -1,6 +1,6 @@
 //! Counts the session's commands, for INFO, COMMANDLOG and LATENCY. Apply counts those that it runs.
 
-use commands::{Place, Spec};
+use commands::{RowNumber, Spec};
 use platform::Platform;
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, parse_stored};
@@ -33,7 +33,7 @@ impl<P: Platform> Session<P> {
     /// As [`Self::count`], if the place of the row is known.
     pub(super) fn count_at(
         &self,
-        place: Place,
+        place: RowNumber,
         spec: &Spec,
         arguments: Arguments<'_>,
         nanoseconds: Option<u64>,
@@ -49,7 +49,7 @@ impl<P: Platform> Session<P> {
     }
 
     /// Notes a command that the connection finishes.
-    pub(super) fn count_later(
+    pub(super) fn count_deferred(
         &mut self,
         spec: &'static Spec,
         arguments: Arguments<'_>,

@@ -412,8 +412,8 @@ impl<P: Platform> Session<P> {
     /// Whether a script has held the data for longer than `busy-reply-threshold`.
     pub(crate) fn is_busy_for_long(&self) -> bool {
         self.replica.shard.slow_script_since_ns().is_some_and(|since_ns| {
-            let patience_ns = self.node.config.current().busy_reply_threshold_ms.saturating_mul(1_000_000);
-            patience_ns > 0 && self.node.clock.monotonic_ns().saturating_sub(since_ns) > patience_ns
+            let threshold_ns = self.node.config.current().busy_reply_threshold_ms.saturating_mul(1_000_000);
+            threshold_ns > 0 && self.node.clock.monotonic_ns().saturating_sub(since_ns) > threshold_ns
         })
     }
 

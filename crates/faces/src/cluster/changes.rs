@@ -141,7 +141,7 @@ impl Face {
 
     /// CLUSTER FAILOVER [FORCE | TAKEOVER]
     pub(super) fn failover(&self, arguments: Arguments<'_>) -> Result<Action, Refused> {
-        let mut mode = FailoverMode::HandOver;
+        let mut mode = FailoverMode::Transfer;
         for place in 2..arguments.len() {
             mode = match () {
                 () if is(arguments, place, "force") => FailoverMode::Force,
@@ -156,7 +156,7 @@ impl Face {
         };
         let master = &self.view().nodes()[place];
         let is_gone = master.mark == Mark::Failed || !self.link(master.id).is_up;
-        if mode == FailoverMode::HandOver && is_gone {
+        if mode == FailoverMode::Transfer && is_gone {
             return Err(Refused::FailoverOfDead);
         }
         Ok(Action::Failover(mode))

@@ -515,7 +515,7 @@ fn actions() {
     assert_eq!(action(&face, "cluster reset soft"), Action::Reset { hard: false });
     assert_eq!(action(&face, "asking"), Action::Asking);
     let replica = face_of(&cluster(), &Overlay::default(), 4, PreferredEndpoint::Ip);
-    assert_eq!(action(&replica, "cluster failover"), Action::Failover(FailoverMode::HandOver));
+    assert_eq!(action(&replica, "cluster failover"), Action::Failover(FailoverMode::Transfer));
     assert_eq!(action(&replica, "cluster failover FORCE"), Action::Failover(FailoverMode::Force));
     assert_eq!(action(&replica, "cluster failover takeover"), Action::Failover(FailoverMode::Takeover));
     assert_eq!(reply(&replica, &format!("cluster replicate {}", name(1))), "+OK\r\n", "it is so already");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{BATCH_BYTES, Copied, Copier, Origin, Pass, Step, VALUES_AT_ONCE};
+use super::{BATCH_BYTES, Copied, Copier, CopyProgress, Origin, Pass, VALUES_AT_ONCE};
 use crate::batch::Batch;
 use crate::changes::{Changed, Changes};
 use crate::link::Link;
@@ -21,7 +21,7 @@ impl Copier<'_> {
         origin: &Origin<'_>,
         links: &mut [Link],
         report: &mut Report,
-        progress: &mut dyn FnMut(Step),
+        progress: &mut dyn FnMut(CopyProgress),
     ) -> Result<bool, String> {
         let mut streams: Vec<Changes> = Vec::new();
         for link in links.iter_mut() {
@@ -31,13 +31,13 @@ impl Copier<'_> {
                     streams.push(stream);
                 }
                 Err(why) => {
-                    progress(Step::NoStream(why));
+                    progress(CopyProgress::NoStream(why));
                     return Ok(false);
                 }
             }
         }
         self.replaces = true;
-        progress(Step::Following);
+        progress(CopyProgress::Following);
         let mut quiet = 0;
         while quiet < QUIET_ROUNDS || origin.follows {
             let (mut is_quiet, mut needs_pass) = (true, false);
@@ -45,7 +45,7 @@ impl Copier<'_> {
                 let changed = match read(origin, link, stream, (self.now_ms)()) {
                     Ok(changed) => changed,
                     Err(why) => {
-                        progress(Step::NoStream(why));
+                        progress(CopyProgress::NoStream(why));
                         return Ok(false);
                     }
                 };
@@ -58,7 +58,7 @@ impl Copier<'_> {
             }
             quiet = if is_quiet { quiet.saturating_add(1) } else { 0 };
             if quiet == QUIET_ROUNDS {
-                progress(Step::Level);
+                progress(CopyProgress::Level);
             }
             if is_quiet {
                 (origin.pause)(LOOK_EVERY);
@@ -72,7 +72,7 @@ impl Copier<'_> {
         stream: &mut Changes,
         others: &mut [Changes],
         report: &mut Report,
-        progress: &mut dyn FnMut(Step),
+        progress: &mut dyn FnMut(CopyProgress),
     ) -> Result<(), String> {
         let options =
             ReaderOptions { now_ms: (self.now_ms)(), replaces: self.replaces, is_log: false, keeps_due: false };
@@ -85,7 +85,7 @@ impl Copier<'_> {
             // A link that has broken is resumed when its stream is read.
             others.iter_mut().for_each(|other| drop(other.keep_alive()));
             let keys = self.copied.len() as u64;
-            progress(Step::Pass(Pass { number: 1, keys, changed: keys, is_over: false }));
+            progress(CopyProgress::Pass(Pass { number: 1, keys, changed: keys, is_over: false }));
             Ok(())
         })
     }

@@ -54,7 +54,7 @@ pub struct Undecided;
 /// See the module. Exists as long as the node belongs to this cluster.
 pub struct Meta {
     pub(crate) identity: Identity,
-    group: OnceLock<Group<MetaWaiter>>,
+    group: OnceLock<Group<MetaOwner>>,
     shared: Arc<Shared>,
     status: watch::Sender<Status>,
     /// The newest term whose leader has said which nodes have failed.
@@ -87,11 +87,11 @@ impl Meta {
     }
 
     /// Sets the group, once it is open.
-    pub(crate) fn opened(&self, group: Group<MetaWaiter>) {
+    pub(crate) fn opened(&self, group: Group<MetaOwner>) {
         assert!(self.group.set(group).is_ok(), "a replica opens its group once");
     }
 
-    pub(crate) fn group(&self) -> Option<&Group<MetaWaiter>> {
+    pub(crate) fn group(&self) -> Option<&Group<MetaOwner>> {
         self.group.get()
     }
 
@@ -146,7 +146,7 @@ impl Meta {
         let mut payload = vec![first.format(), FOUND];
         payload.extend_from_slice(&first.encode());
         if let Some(group) = self.group.get() {
-            group.propose(payload.into(), MetaWaiter(None), term);
+            group.propose(payload.into(), MetaOwner(None), term);
         }
     }
 
@@ -156,7 +156,7 @@ impl Meta {
         let is_change = matches!(payload[..], [FIRST_FORMAT..=NEWEST_FORMAT, CHANGE, ..]);
         let (Some(group), true) = (self.group.get(), is_change && self.leads()) else { return false };
         let term = self.status.borrow().term;
-        group.propose(payload, MetaWaiter(None), term);
+        group.propose(payload, MetaOwner(None), term);
         true
     }
 
@@ -200,7 +200,7 @@ impl Meta {
         let accepted = match (leads, leader, self.group.get()) {
             (true, _, Some(group)) => {
                 let (tell, refused) = oneshot::channel();
-                group.propose(payload, MetaWaiter(Some(tell)), term);
+                group.propose(payload, MetaOwner(Some(tell)), term);
                 // A dropped sender means that the proposal was not refused.
                 tokio::time::timeout(again_after, refused).await.is_ok_and(|refused| refused.is_err())
             }
@@ -215,7 +215,7 @@ impl Meta {
     }
 
     /// Transfers leadership to the voter that has most of the log, if this replica leads and there is another voter.
-    pub(crate) async fn transfer_leader(&self) {
+    pub(crate) async fn transfer_leadership_to_any(&self) {
         let (Some(group), status) = (self.group.get(), self.status()) else { return };
         if let Some(successor) = status.furthest(|_| true).filter(|_| status.leads()) {
             // If this fails, the others notice that nobody leads and elect a leader.
@@ -240,9 +240,9 @@ pub(crate) fn encode_change(id: u64, commands: &[Vec<Change>]) -> Vec<u8> {
 }
 
 /// Waits for a proposal of this node, and reports a refusal at once. It reports nothing else.
-pub(crate) struct MetaWaiter(Option<oneshot::Sender<()>>);
+pub(crate) struct MetaOwner(Option<oneshot::Sender<()>>);
 
-impl ProposalOwner for MetaWaiter {
+impl ProposalOwner for MetaOwner {
     fn committed(&mut self, _: LogId) {}
 
     fn rejected(mut self, _: Rejection) {
@@ -357,10 +357,10 @@ impl MetaMachine {
 }
 
 impl raft::Machine for MetaMachine {
-    type Owner = MetaWaiter;
+    type Owner = MetaOwner;
     type Frozen = FrozenMeta;
 
-    async fn apply(&mut self, entries: Vec<CommittedEntry<MetaWaiter>>) {
+    async fn apply(&mut self, entries: Vec<CommittedEntry<MetaOwner>>) {
         let mut decisions = Vec::new();
         let mut is_new = false;
         for entry in entries {

@@ -155,7 +155,7 @@ async fn become_voter<P: Platform>(
 }
 
 /// On the leader: transfers leadership to this replica.
-pub(crate) async fn transfer_leader<P: Platform>(node: Arc<Membership<P>>, group: GroupId, to: ReplicaId) -> Answer {
+pub(crate) async fn answer_transfer<P: Platform>(node: Arc<Membership<P>>, group: GroupId, to: ReplicaId) -> Answer {
     let Some(replica) = node.replica_of(group).filter(|replica| replica.leads()) else {
         return Answer::Refused("Another node leads by now, ask again".to_owned());
     };

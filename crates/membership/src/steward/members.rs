@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft::{Group, GroupError, Member, NodeId, ProposalOwner, Status};
-use topology::{Change, Endpoint, Group as Wanted, Members, ReplicaId, Standing, Step, Topology, next_step};
+use topology::{Change, Endpoint, Group as Wanted, MemberStep, Members, ReplicaId, Standing, Topology, next_step};
 
 use crate::addresses::address;
 
@@ -43,17 +43,17 @@ pub(super) async fn change_members<O: ProposalOwner>(
     }
     let present = members(&status);
     match next_step(topology.replicas(wanted), &present)? {
-        Step::AddLearner(replica, node) => {
+        MemberStep::AddLearner(replica, node) => {
             let member = member_at(raft::ReplicaId(replica.0), NodeId(node.0), &topology.node(node)?.endpoint);
             report("adding a learner", within(group.add_learner(member)).await);
             None
         }
-        Step::ChangeVoters(voters) => {
+        MemberStep::ChangeVoters(voters) => {
             let voters: BTreeSet<_> = voters.into_iter().map(|id| raft::ReplicaId(id.0)).collect();
             let successor = change_voters(group, &status, voters).await;
             successor.map(|to| Remaining::TransferLeader { to, is_logged: false })
         }
-        Step::RemoveLearners(mut learners) => {
+        MemberStep::RemoveLearners(mut learners) => {
             if wanted == Wanted::Meta {
                 learners.retain(|learner| !is_counted_on(&status, *learner, topology));
             }
@@ -64,7 +64,7 @@ pub(super) async fn change_members<O: ProposalOwner>(
             report("removing learners", within(group.remove_learners(learners)).await);
             None
         }
-        Step::Confirm => {
+        MemberStep::Confirm => {
             let (voters, learners) = (present.voters.into_iter().collect(), present.learners.into_iter().collect());
             Some(Remaining::Tell(Change::MembershipDone { group: wanted, at: status.members_at, voters, learners }))
         }

@@ -9,7 +9,7 @@ use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use super::machine::TestOwner;
 use crate::entry::{Body, Entry};
 use crate::member::{Member, decode_stored, encode_stored};
-use crate::message::{self, Kind, Route};
+use crate::message::{self, MessageKind, Route};
 use crate::types::{Membership, RaftVote, StoredMembership, Types, raft_log_id};
 use crate::{GroupId, LogId, NodeId, ReplicaId};
 
@@ -56,7 +56,7 @@ fn an_append_survives_the_way_without_a_copy() {
     let bytes = bytes.freeze();
     assert_eq!(message::group_of(&bytes), Some(GroupId(9)));
     let (kind, route, body) = message::read_header(bytes.clone()).unwrap();
-    assert_eq!((kind, route), (Kind::Append, ROUTE));
+    assert_eq!((kind, route), (MessageKind::Append, ROUTE));
     let read = message::read_append::<TestOwner>(body).unwrap();
     assert_eq!(read.entries, request.entries);
     assert_eq!(
@@ -78,9 +78,9 @@ fn a_snapshots_membership_survives() {
 fn votes_survive() {
     let mut request = VoteRequest::<Types<TestOwner>>::new(RaftVote::new(8, 3), None);
     request.leadership_transfer = true;
-    let bytes = message::encode_vote(&ROUTE, Kind::PreVote, &request);
+    let bytes = message::encode_vote(&ROUTE, MessageKind::PreVote, &request);
     let (kind, _, body) = message::read_header(bytes).unwrap();
-    assert_eq!(kind, Kind::PreVote);
+    assert_eq!(kind, MessageKind::PreVote);
     assert_eq!(message::read_vote(body), Some(request));
 }
 

@@ -48,7 +48,7 @@ pub struct FileWriter {
     string: WriteString,
     field_deadlines: bool,
     digest: Option<Digest<'static, u64, Table<16>>>,
-    next: Place,
+    next: Resume,
     /// The database of the last key.
     database: Option<usize>,
     out: Vec<u8>,
@@ -58,7 +58,7 @@ pub struct FileWriter {
 
 /// Where to continue.
 #[derive(Clone, Copy, Default)]
-struct Place {
+struct Resume {
     span: usize,
     part: usize,
     key: usize,
@@ -101,7 +101,7 @@ impl FileWriter {
             string(&mut out, code);
         }
         let digest = options.has_checksum.then(|| CHECKSUM.digest());
-        let (next, database, key_count, is_ended) = (Place::default(), None, 0, false);
+        let (next, database, key_count, is_ended) = (Resume::default(), None, 0, false);
         let field_deadlines = options.field_deadlines;
         Self { contents, string, field_deadlines, digest, next, database, out, key_count, is_ended }
     }
@@ -154,12 +154,12 @@ impl FileWriter {
                             self.next.element = element;
                             return;
                         }
-                        None => self.next = Place { key: self.next.key + 1, element: 0, ..self.next },
+                        None => self.next = Resume { key: self.next.key + 1, element: 0, ..self.next },
                     }
                 }
-                self.next = Place { span: self.next.span, part: self.next.part + 1, ..Place::default() };
+                self.next = Resume { span: self.next.span, part: self.next.part + 1, ..Resume::default() };
             }
-            self.next = Place { span: self.next.span + 1, ..Place::default() };
+            self.next = Resume { span: self.next.span + 1, ..Resume::default() };
         }
     }
 }

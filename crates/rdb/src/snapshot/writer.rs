@@ -10,7 +10,7 @@ use crate::write::{Room, Shape, write_value};
 /// Writes a frozen state in chunks. Holds one chunk, or one element of a value if that is longer.
 pub struct SnapshotWriter {
     frozen: Frozen,
-    next: Place,
+    next: Resume,
     key_count: u64,
     /// The bytes that were written. Those before `given` were already returned.
     out: Vec<u8>,
@@ -21,7 +21,7 @@ pub struct SnapshotWriter {
 
 /// Where to continue.
 #[derive(Clone, Copy, Default)]
-struct Place {
+struct Resume {
     span: usize,
     part: usize,
     key: usize,
@@ -37,7 +37,7 @@ impl SnapshotWriter {
         write_head(&mut out, &frozen, owner, format);
         let mut digest = Digest::new();
         digest.stream(&out);
-        Self { frozen, next: Place::default(), key_count: 0, out, given: 0, digest, is_ended: false }
+        Self { frozen, next: Resume::default(), key_count: 0, out, given: 0, digest, is_ended: false }
     }
 
     /// The next chunk, of at most `bytes_max` bytes but at least one; `None` at the end. The reader accepts chunks of
@@ -79,12 +79,12 @@ impl SnapshotWriter {
                             self.next.element = element;
                             return;
                         }
-                        None => self.next = Place { key: self.next.key + 1, element: 0, ..self.next },
+                        None => self.next = Resume { key: self.next.key + 1, element: 0, ..self.next },
                     }
                 }
-                self.next = Place { span: self.next.span, part: self.next.part + 1, ..Place::default() };
+                self.next = Resume { span: self.next.span, part: self.next.part + 1, ..Resume::default() };
             }
-            self.next = Place { span: self.next.span + 1, ..Place::default() };
+            self.next = Resume { span: self.next.span + 1, ..Resume::default() };
         }
     }
 

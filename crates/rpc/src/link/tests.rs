@@ -35,7 +35,7 @@ fn wide() -> ClassLimits {
 fn sent(writer: &mut Writer) -> Vec<(u64, Bytes)> {
     let mut context = Context::from_waker(Waker::noop());
     let Poll::Ready(Some(message)) = Pin::new(writer).poll_next(&mut context) else { return Vec::new() };
-    let (wall_ms, mut frames) = Frames::open(message, Kind::Request).unwrap();
+    let (wall_ms, mut frames) = Frames::open(message, FrameKind::Request).unwrap();
     assert_eq!(wall_ms, 77);
     std::iter::from_fn(|| frames.next(&mut assembly()).unwrap()).collect()
 }
@@ -45,7 +45,7 @@ fn assembly() -> Assembly {
 }
 
 fn answers(of: &[(u64, &'static [u8])]) -> Message {
-    let mut packer = Packer::new(Kind::Answer);
+    let mut packer = Packer::new(FrameKind::Answer);
     of.iter().for_each(|(id, payload)| packer.push(*id, Bytes::from_static(payload).into()));
     packer.take(|| 5).unwrap()
 }

@@ -21,11 +21,11 @@ struct Decoder<'a> {
 /// A table that is not complete yet.
 struct Open {
     table: Table,
-    place: Place,
+    place: Destination,
 }
 
 /// Where the next value belongs.
-enum Place {
+enum Destination {
     Index(u64),
     Under(Value),
 }
@@ -54,7 +54,7 @@ impl Decoder<'_> {
                     let table = self.open_table()?;
                     token = self.tokens.next()?;
                     if !matches!(token, Token::ArrayEnd) {
-                        self.open.push(Open { table, place: Place::Index(1) });
+                        self.open.push(Open { table, place: Destination::Index(1) });
                         continue;
                     }
                     Value::Table(table)
@@ -63,7 +63,7 @@ impl Decoder<'_> {
                     let table = self.open_table()?;
                     token = self.tokens.next()?;
                     if !matches!(token, Token::ObjectEnd) {
-                        let place = Place::Under(self.read_key(token)?);
+                        let place = Destination::Under(self.read_key(token)?);
                         self.open.push(Open { table, place });
                         token = self.tokens.next()?;
                         continue;
@@ -102,20 +102,20 @@ impl Decoder<'_> {
     fn complete(&mut self, mut value: Value) -> Result<Next> {
         while let Some(Open { table, place }) = self.open.pop() {
             let place = match place {
-                Place::Index(index) => {
+                Destination::Index(index) => {
                     table.raw_set(index, value)?;
                     match self.tokens.next()? {
-                        Token::Comma => Some(Place::Index(index + 1)),
+                        Token::Comma => Some(Destination::Index(index + 1)),
                         Token::ArrayEnd => None,
                         other => return Err(self.tokens.unexpected("comma or array end", &other)),
                     }
                 }
-                Place::Under(key) => {
+                Destination::Under(key) => {
                     table.raw_set(key, value)?;
                     match self.tokens.next()? {
                         Token::Comma => {
                             let first = self.tokens.next()?;
-                            Some(Place::Under(self.read_key(first)?))
+                            Some(Destination::Under(self.read_key(first)?))
                         }
                         Token::ObjectEnd => None,
                         other => return Err(self.tokens.unexpected("comma or object end", &other)),

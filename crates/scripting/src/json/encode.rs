@@ -25,11 +25,11 @@ struct Encoder<'a> {
 /// A table that is not complete yet.
 struct Open {
     table: Table,
-    place: Place,
+    place: LastWritten,
 }
 
 /// What was written last.
-enum Place {
+enum LastWritten {
     Element { index: i32, length: i32 },
     Entry(Value),
 }
@@ -69,11 +69,11 @@ impl Encoder<'_> {
         let place = match self.array_length(table)? {
             Some(length) => {
                 self.text.push(b'[');
-                Place::Element { index: 0, length }
+                LastWritten::Element { index: 0, length }
             }
             None => {
                 self.text.push(b'{');
-                Place::Entry(Value::Nil)
+                LastWritten::Entry(Value::Nil)
             }
         };
         self.open.push(Open { table: table.clone(), place });
@@ -109,16 +109,16 @@ impl Encoder<'_> {
     /// Writes the next value of the innermost table, or its last bracket.
     fn write_next(&mut self, mut open: Open) -> Result<()> {
         let value = match &mut open.place {
-            Place::Element { index, length } if index == length => {
+            LastWritten::Element { index, length } if index == length => {
                 self.text.push(b']');
                 return Ok(());
             }
-            Place::Element { index, .. } => {
+            LastWritten::Element { index, .. } => {
                 self.write_comma(*index > 0);
                 *index += 1;
                 open.table.raw_get(*index)?
             }
-            Place::Entry(last) => {
+            LastWritten::Entry(last) => {
                 let (key, value): (Value, Value) = self.next.call((&open.table, &*last))?;
                 if key.is_nil() {
                     self.text.push(b'}');

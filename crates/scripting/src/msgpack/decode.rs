@@ -22,13 +22,13 @@ enum Start {
 /// A table that is not complete yet.
 struct Open {
     table: Table,
-    place: Place,
+    place: Destination,
     /// How many values are still to come; of a map, keys and values.
     left: u64,
 }
 
 /// Where the next value belongs.
-enum Place {
+enum Destination {
     Index(u64),
     Key,
     Under(Value),
@@ -37,15 +37,15 @@ enum Place {
 impl Open {
     fn add(&mut self, value: Value) -> Result<()> {
         self.left -= 1;
-        self.place = match std::mem::replace(&mut self.place, Place::Key) {
-            Place::Index(index) => {
+        self.place = match std::mem::replace(&mut self.place, Destination::Key) {
+            Destination::Index(index) => {
                 self.table.raw_set(index, value)?;
-                Place::Index(index + 1)
+                Destination::Index(index + 1)
             }
-            Place::Key => Place::Under(value),
-            Place::Under(key) => {
+            Destination::Key => Destination::Under(value),
+            Destination::Under(key) => {
                 self.table.raw_set(key, value)?;
-                Place::Key
+                Destination::Key
             }
         };
         Ok(())
@@ -82,8 +82,8 @@ impl<'a> Decoder<'a> {
                     }
                     continue;
                 }
-                Start::Array(count) => (Place::Index(1), count),
-                Start::Map(count) => (Place::Key, 2 * count),
+                Start::Array(count) => (Destination::Index(1), count),
+                Start::Map(count) => (Destination::Key, 2 * count),
             };
             let table = self.lua.create_table()?;
             if left > 0 {

@@ -261,7 +261,7 @@ mod tests {
             let (raw, mut ranges) = (raw(line), ArgumentRanges::default());
             let spec = commands::resolve(resp::parse_stored(&raw, &mut ranges).unwrap()).unwrap();
             let route = Route { client, ..ROUTE };
-            assert!(blocked.park(BlockedCommand::new(route, Protocol::Resp2, 0, &raw, spec, false)).is_ok());
+            assert!(blocked.block(BlockedCommand::new(route, Protocol::Resp2, 0, &raw, spec, false)).is_ok());
         }
         blocked
     }

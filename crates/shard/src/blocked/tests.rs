@@ -11,7 +11,7 @@ fn waiting(lines: &[&str]) -> BlockedCommands {
     let mut blocked = BlockedCommands::default();
     blocked.lead(true);
     for (client, line) in (1..).zip(lines) {
-        assert!(blocked.park(command(client, line)).is_ok());
+        assert!(blocked.block(command(client, line)).is_ok());
     }
     blocked
 }
@@ -26,7 +26,7 @@ fn they_stand_in_the_order_in_which_they_came() {
     assert_eq!(blocked.launchable(0, b"a", 9, |_| true), [1]);
     assert!(blocked.launch(1).is_some() && blocked.launch(1).is_none());
     assert_eq!(blocked.launchable(0, b"b", 9, |_| true), [2, 3]);
-    assert!(blocked.repark(1).is_none());
+    assert!(blocked.put_back(1).is_none());
     assert_eq!(blocked.launchable(0, b"b", 9, |_| true), [1, 2, 3]);
     assert_eq!(blocked.key_counts(), (2, 0));
 }
@@ -37,7 +37,7 @@ fn who_is_in_flight_leaves_with_the_outcome() {
     blocked.launch(1);
     assert!(matches!(blocked.withdraw(1, UnblockReason::Timeout, true), Withdrawn::InFlight));
     assert!(blocked.dismiss(|_| true).iter().all(|command| command.route.client == 2));
-    let (left, reason) = blocked.repark(1).unwrap();
+    let (left, reason) = blocked.put_back(1).unwrap();
     assert_eq!(left.reply_when_unblocked(reason).unwrap(), b"*-1\r\n");
     assert!(matches!(blocked.withdraw(1, UnblockReason::ClientGone, true), Withdrawn::NotThere));
     assert_eq!((blocked.len(), blocked.key_counts()), (0, (0, 0)));
@@ -47,11 +47,11 @@ fn who_is_in_flight_leaves_with_the_outcome() {
 fn nobody_waits_for_a_pop_where_another_replica_leads() {
     let mut blocked = waiting(&[]);
     blocked.lead(false);
-    assert!(blocked.park(command(1, "BLPOP a 0")).is_err());
+    assert!(blocked.block(command(1, "BLPOP a 0")).is_err());
     let stale = BlockedCommand { stale: true, ..command(2, "XREAD BLOCK 0 STREAMS a 0") };
-    assert!(blocked.park(stale).is_ok());
+    assert!(blocked.block(stale).is_ok());
     blocked.close();
-    assert!(blocked.park(BlockedCommand { stale: true, ..command(3, "XREAD BLOCK 0 STREAMS a 0") }).is_err());
+    assert!(blocked.block(BlockedCommand { stale: true, ..command(3, "XREAD BLOCK 0 STREAMS a 0") }).is_err());
 }
 
 #[test]

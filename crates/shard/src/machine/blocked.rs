@@ -31,7 +31,7 @@ pub struct BlockingRead {
 impl<C: Clock> Apply<C> {
     /// Runs the read again, and blocks its client if it finds nothing. No entry is applied in between, so no change is
     /// missed.
-    pub(super) fn read_or_park(&self, read: BlockingRead) {
+    pub(super) fn read_or_block(&self, read: BlockingRead) {
         let BlockingRead { route, protocol, database, raw, stale } = read;
         let (mut reply, mut ranges) = (Reply::new(protocol), ArgumentRanges::default());
         let arguments = resp::parse_stored(&raw, &mut ranges).expect("it was a command that decoded");
@@ -51,8 +51,8 @@ impl<C: Clock> Apply<C> {
             None => delivery.add(route, reply.as_bytes()),
             Some(raw) => {
                 let command = BlockedCommand::new(route, protocol, database, &raw, spec, stale);
-                match self.shard.park(command) {
-                    Ok(()) => delivery.parked.push(route),
+                match self.shard.block(command) {
+                    Ok(()) => delivery.blocked.push(route),
                     Err(told) => delivery.add(route, &told),
                 }
             }
@@ -64,7 +64,7 @@ impl<C: Clock> Apply<C> {
 
 impl<C: Clock> Turn<'_, C> {
     /// Runs a command of an entry that blocks its client if it finds nothing. Returns whether it does.
-    pub(super) fn run_or_park(
+    pub(super) fn run_or_block(
         &mut self,
         reader: &mut Reader<'_>,
         position: &mut EntryPosition,
@@ -78,21 +78,21 @@ impl<C: Clock> Turn<'_, C> {
         self.may_block = true;
         run_command(self, head, arguments, &context, reply);
         self.may_block = false;
-        let is_parked = match commands::resolve(arguments) {
+        let is_blocked = match commands::resolve(arguments) {
             Ok(spec) if commands::is_null(reply.since(mark)) => {
                 reply.rollback(mark);
-                self.park(run, head.database, spec, arguments, reply)
+                self.block(run, head.database, spec, arguments, reply)
             }
             _ => false,
         };
         self.serve_blocked_reads();
         self.let_readers_in();
-        Ok(is_parked)
+        Ok(is_blocked)
     }
 
-    fn park(&mut self, run: &Run, database: u8, spec: &Spec, arguments: Arguments<'_>, reply: &mut Reply) -> bool {
+    fn block(&mut self, run: &Run, database: u8, spec: &Spec, arguments: Arguments<'_>, reply: &mut Reply) -> bool {
         let command = BlockedCommand::new(run.route, run.protocol, database, arguments.raw(), spec, false);
-        match self.shard.park(command) {
+        match self.shard.block(command) {
             Ok(()) => {
                 // From now on the keyspace has to note changed keys.
                 self.data.listen(true);
@@ -121,7 +121,7 @@ impl<C: Clock> Turn<'_, C> {
         run_item(self, reader, position, &mut reply)?;
         ((self.client, self.no_touch), self.may_block) = (before, false);
         if commands::is_null(reply.as_bytes()) || self.is_in_vain(id, reply.as_bytes()) {
-            let left = self.shard.with_blocked(|blocked| blocked.repark(id));
+            let left = self.shard.with_blocked(|blocked| blocked.put_back(id));
             let last = left.and_then(|(command, reason)| Some((command.route, command.reply_when_unblocked(reason)?)));
             self.answers.extend(last);
         } else if let Some(command) = self.shard.with_blocked(|blocked| blocked.remove(id)) {

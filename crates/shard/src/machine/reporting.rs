@@ -6,7 +6,7 @@ use raft::Clock;
 use resp::Arguments;
 
 use super::Turn;
-use crate::changes::{Interest, Report, Step, missed_events};
+use crate::changes::{Interest, KeyStep, Report, missed_events};
 
 /// A report that would have more steps says that all keys have changed.
 const STEPS_MAX: usize = 100_000;
@@ -36,10 +36,10 @@ impl Reporting {
         effects.events.drain(..).filter(is_here).for_each(|event| self.add_event(event));
         if self.interest.keys {
             for touched in &effects.touched {
-                self.add(Step::Changed { key: touched.key.clone(), by });
+                self.add(KeyStep::Changed { key: touched.key.clone(), by });
             }
             if effects.swapped || !effects.flushed.is_empty() {
-                self.add(Step::AllChanged);
+                self.add(KeyStep::AllChanged);
             }
         }
     }
@@ -54,9 +54,9 @@ impl Reporting {
     }
 
     /// Adds a step, unless it only repeats the last one.
-    fn add(&mut self, step: Step) {
+    fn add(&mut self, step: KeyStep) {
         if self.report.steps.len() >= STEPS_MAX {
-            self.report.steps = vec![Step::AllChanged];
+            self.report.steps = vec![KeyStep::AllChanged];
         }
         if self.report.steps.last() != Some(&step) {
             self.report.steps.push(step);
@@ -66,7 +66,7 @@ impl Reporting {
     /// Notes that any key may have changed.
     pub(super) fn all_changed(&mut self) {
         if self.interest.keys {
-            self.add(Step::AllChanged);
+            self.add(KeyStep::AllChanged);
         }
     }
 
@@ -112,7 +112,7 @@ impl<C: Clock> Turn<'_, C> {
             (Handler::Read(_), Some(client)) if self.is_tracked => {
                 let places = spec.keys(arguments).into_iter().flatten();
                 for key in places.filter_map(|place| arguments.get(place)) {
-                    self.reporting.add(Step::Read { key: key.into(), client });
+                    self.reporting.add(KeyStep::Read { key: key.into(), client });
                 }
             }
             (Handler::Write(_), _) if matches!(spec.name, "FLUSHALL" | "FLUSHDB") => self.reporting.all_changed(),
@@ -145,7 +145,7 @@ mod tests {
         reporting.all_changed();
         reporting.roll_back(mark);
         let report = reporting.finish();
-        let step = |key: &str| Step::Changed { key: key.as_bytes().into(), by: Some(7) };
+        let step = |key: &str| KeyStep::Changed { key: key.as_bytes().into(), by: Some(7) };
         assert_eq!((report.events.len(), report.steps), (3, vec![step("1"), step("2")]));
         assert!(reporting.finish().steps.is_empty());
     }
@@ -156,7 +156,7 @@ mod tests {
             Reporting { interest: Interest { keys: true, ..Interest::default() }, ..Reporting::default() };
         reporting.take(&mut changed(0..STEPS_MAX + 2), None);
         let report = reporting.finish();
-        assert_eq!((&report.steps[0], report.steps.len(), report.are_events_lost), (&Step::AllChanged, 3, false));
+        assert_eq!((&report.steps[0], report.steps.len(), report.are_events_lost), (&KeyStep::AllChanged, 3, false));
         let mut large = changed(0..3);
         large.events.iter_mut().for_each(|event| event.key = vec![0; EVENTS_BYTES_MAX / 2].into());
         reporting.take(&mut large, None);

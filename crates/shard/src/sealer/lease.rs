@@ -12,9 +12,9 @@ pub(super) fn is_relied_on(replica: &Replica) -> bool {
 /// Called with every tick. Without its lease a leader may have been replaced, and does not hear of changes any more. Clients
 /// must not rely on what they have read here.
 pub(super) fn look(replica: &Replica, now_ns: u64) {
-    let is_doubtful = is_relied_on(replica) && !replica.holds_lease(now_ns) && replica.status().voters.len() > 1;
-    let was_doubtful = replica.shard.observed.is_doubtful.swap(is_doubtful, Ordering::Relaxed);
-    if is_doubtful && !was_doubtful {
+    let is_lease_lost = is_relied_on(replica) && !replica.holds_lease(now_ns) && replica.status().voters.len() > 1;
+    let was_lease_lost = replica.shard.observed.is_lease_lost.swap(is_lease_lost, Ordering::Relaxed);
+    if is_lease_lost && !was_lease_lost {
         replica.shard.report_all_changed();
     }
 }

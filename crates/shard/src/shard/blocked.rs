@@ -72,16 +72,16 @@ impl Shard {
     }
 
     /// Adds a command that found nothing to the table. If it may not wait here, returns the error for its client.
-    pub(crate) fn park(&self, command: BlockedCommand) -> Result<(), Vec<u8>> {
-        let (parked, leads) = self.with_blocked(|blocked| {
-            let parked = if self.in_cluster { blocked.keep(command) } else { blocked.park(command) };
-            (parked, blocked.leads())
+    pub(crate) fn block(&self, command: BlockedCommand) -> Result<(), Vec<u8>> {
+        let (added, leads) = self.with_blocked(|blocked| {
+            let added = if self.in_cluster { blocked.keep(command) } else { blocked.block(command) };
+            (added, blocked.leads())
         });
         if !leads {
             // The sealer will find out where the client is redirected.
             self.due.notify_one();
         }
-        parked.map_err(|command| self.dismissal(&command))
+        added.map_err(|command| self.dismissal(&command))
     }
 
     /// The error for a client that may not wait here any longer. In a cluster it redirects the client.
@@ -206,12 +206,12 @@ impl Shard {
 
     /// Returns the blocked commands of a refused batch to their old places in the queue, and launches them again if
     /// this replica still leads.
-    pub(super) fn repark_blocked(&self, batch: &Batch) {
+    pub(super) fn put_back_blocked(&self, batch: &Batch) {
         let mut due = Vec::new();
         let told: Vec<(Route, Vec<u8>)> = self.with_blocked(|blocked| {
             let mut told = Vec::new();
             for id in batch.blocked() {
-                if let Some((command, reason)) = blocked.repark(id) {
+                if let Some((command, reason)) = blocked.put_back(id) {
                     due.extend(blocked.successors(&command));
                     told.extend(command.reply_when_unblocked(reason).map(|reply| (command.route, reply)));
                 } else if blocked.leads() {
@@ -262,7 +262,7 @@ fn ready_on(blocked: &mut BlockedCommands, database: u8, key: &[u8], keyspace: &
     let mut ranges = ArgumentRanges::default();
     let mut left = None;
     let mut ready: Vec<BlockedId> = Vec::new();
-    for (id, command) in blocked.parked_on(database, key) {
+    for (id, command) in blocked.waiting_on(database, key) {
         // A key has one type, so all commands that want this type share what it holds.
         let servable = commands::servable(keyspace, &context, key, command.wants);
         let (spec, arguments) = command.parsed(&mut ranges);

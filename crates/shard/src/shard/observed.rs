@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{GLANCE, Shard, Standing};
-use crate::changes::{ChangeObserver, Gate, Interest, Report, Step};
+use crate::changes::{ChangeObserver, Gate, Interest, KeyStep, Report};
 
 /// How often to look for the lock of the data before giving up.
 const LOOKS: usize = 100;
@@ -52,6 +52,6 @@ impl Shard {
     /// Tells the observer that any key may have changed.
     pub(crate) fn report_all_changed(&self) {
         // There are no replies that could wait.
-        let _ = self.report(Report { steps: vec![Step::AllChanged], ..Report::default() });
+        let _ = self.report(Report { steps: vec![KeyStep::AllChanged], ..Report::default() });
     }
 }

@@ -257,11 +257,11 @@ fn what_is_large_and_what_is_behind_it_is_given_more_time_and_keeps_its_bytes() 
 }
 
 /// Blocks a client that waits for `k`.
-fn park(shard: &Shard) {
+fn block(shard: &Shard) {
     let (raw, mut ranges) = (b"*3\r\n$5\r\nBLPOP\r\n$1\r\nk\r\n$1\r\n0\r\n", resp::ArgumentRanges::default());
     let spec = commands::resolve(resp::parse_stored(raw, &mut ranges).unwrap()).unwrap();
     let command = crate::blocked::BlockedCommand::new(ROUTE, Protocol::Resp2, 0, raw, spec, false);
-    assert!(shard.park(command).is_ok());
+    assert!(shard.block(command).is_ok());
 }
 
 fn add_push(shard: &Shard) {
@@ -273,7 +273,7 @@ fn add_push(shard: &Shard) {
 #[test]
 fn who_waits_is_told_when_leadership_ends() {
     let shard = leading_shard();
-    park(&shard);
+    block(&shard);
     shard.set_standing(Standing::Leaderless);
     assert!(shard.inboxes[0].take().starts_with("-UNBLOCKED force unblock"));
     assert!(!shard.has_blocked());
@@ -282,7 +282,7 @@ fn who_waits_is_told_when_leadership_ends() {
 #[test]
 fn in_a_cluster_who_waits_is_sent_on_as_soon_as_it_is_known_where() {
     let (shard, is_known) = leading_shard_of_a_cluster();
-    park(&shard);
+    block(&shard);
     shard.set_standing(Standing::Leaderless);
     shard.give_up_overdue(1, false);
     assert_eq!(shard.inboxes[0].take(), "");
@@ -292,7 +292,7 @@ fn in_a_cluster_who_waits_is_sent_on_as_soon_as_it_is_known_where() {
     assert_eq!(shard.inboxes[0].take(), "-MOVED 7629 there\r\n");
     assert!(shard.is_idle() && !shard.has_blocked());
     // This command found nothing just after that.
-    park(&shard);
+    block(&shard);
     shard.set_standing(Standing::Following);
     assert_eq!(shard.inboxes[0].take(), "-MOVED 7629 there\r\n");
 }
@@ -300,7 +300,7 @@ fn in_a_cluster_who_waits_is_sent_on_as_soon_as_it_is_known_where() {
 #[test]
 fn in_a_cluster_who_waits_has_his_place_again_or_is_told_that_nobody_serves_it() {
     let (shard, _) = leading_shard_of_a_cluster();
-    park(&shard);
+    block(&shard);
     shard.set_standing(Standing::Leaderless);
     let (raw, mut ranges) = (b"*3\r\n$5\r\nRPUSH\r\n$1\r\nk\r\n$1\r\nx\r\n", resp::ArgumentRanges::default());
     let arguments = resp::parse_stored(raw, &mut ranges).unwrap();
@@ -313,7 +313,7 @@ fn in_a_cluster_who_waits_has_his_place_again_or_is_told_that_nobody_serves_it()
     assert_eq!(shard.unblock(ROUTE.client, crate::blocked::UnblockReason::Error), UnblockOutcome::NotYet);
 
     let (shard, _) = leading_shard_of_a_cluster();
-    park(&shard);
+    block(&shard);
     shard.set_standing(Standing::Leaderless);
     shard.give_up_overdue(1, false);
     shard.give_up_overdue(1 + HOLD_MAX_NS, false);
@@ -325,7 +325,7 @@ fn in_a_cluster_who_waits_has_his_place_again_or_is_told_that_nobody_serves_it()
 #[test]
 fn what_a_blocked_client_popped_in_a_lost_entry_is_uncertain() {
     let shard = leading_shard();
-    park(&shard);
+    block(&shard);
     add_push(&shard);
     let sealed = shard.seal(context()).unwrap();
     assert_eq!(shard.unblock(ROUTE.client, crate::blocked::UnblockReason::Error), UnblockOutcome::NotYet);
@@ -337,7 +337,7 @@ fn what_a_blocked_client_popped_in_a_lost_entry_is_uncertain() {
 #[test]
 fn a_blocked_command_whose_entry_is_rejected_has_its_place_again() {
     let shard = leading_shard();
-    park(&shard);
+    block(&shard);
     add_push(&shard);
     shard.seal(context()).unwrap().owner.rejected(Rejection::NoLease);
     shard.give_up_overdue(2 + HOLD_MAX_NS, false);

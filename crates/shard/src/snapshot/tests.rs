@@ -9,7 +9,7 @@ use raft::{Clock, CommittedEntry, Frozen, LogId, Machine as _};
 
 use super::*;
 use crate::batch::Batch;
-use crate::changes::{ChangeObserver, Gate, Interest, Report, Step};
+use crate::changes::{ChangeObserver, Gate, Interest, KeyStep, Report};
 use crate::entry::{self, EntryKind, Header};
 use crate::import::{Import, Stage};
 use crate::inbox::Inbox;
@@ -173,7 +173,7 @@ fn a_damaged_snapshot_leaves_the_state_alone() {
 
 /// What an observer was told of keys.
 #[derive(Default)]
-struct Told(Mutex<Vec<Step>>);
+struct Told(Mutex<Vec<KeyStep>>);
 
 impl ChangeObserver for Told {
     fn interest(&self) -> Interest {
@@ -198,16 +198,16 @@ fn clients_that_keep_copies_are_told_when_the_data_is_replaced_or_the_leadership
         shard.report_to(&observer, true);
         machine.apply(entries(5, 5)).await;
         let changed = taken();
-        assert!(changed.len() > 10 && changed.iter().all(|step| matches!(step, Step::Changed { by: None, .. })));
+        assert!(changed.len() > 10 && changed.iter().all(|step| matches!(step, KeyStep::Changed { by: None, .. })));
         let chunks = snapshot_of(&mut machine).await;
         machine.install(LogId { term: 1, index: 10 }, Chunks(chunks.into())).await.expect("just written");
-        assert_eq!(taken(), [Step::AllChanged]);
+        assert_eq!(taken(), [KeyStep::AllChanged]);
         shard.report_to(&observer, false);
         machine.apply(entries(10, 5)).await;
         shard.set_standing(Standing::Leading);
         assert_eq!(taken(), [], "clients are not shown the replica");
         shard.set_standing(Standing::Leaderless);
-        assert_eq!(taken(), [Step::AllChanged]);
+        assert_eq!(taken(), [KeyStep::AllChanged]);
     };
     run(test, work);
 }

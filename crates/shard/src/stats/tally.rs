@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use commands::Place;
+use commands::RowNumber;
 
 use super::CommandLog;
 
@@ -57,14 +57,14 @@ impl Tally {
     }
 
     /// Whether the next call should be timed.
-    pub fn times(&self, place: Place, slow: &CommandLog) -> bool {
+    pub fn times(&self, place: RowNumber, slow: &CommandLog) -> bool {
         !place.is_quick
             || self.rows[place.number].calls.load(Ordering::Relaxed).is_multiple_of(TIMED_ONE_IN)
             || slow.wants_all()
     }
 
     /// Counts a call.
-    pub fn called(&self, place: Place, nanoseconds: Option<u64>, failed: bool) {
+    pub fn called(&self, place: RowNumber, nanoseconds: Option<u64>, failed: bool) {
         let row = &self.rows[place.number];
         let calls = add(&row.calls, 1);
         if failed {
@@ -84,7 +84,7 @@ impl Tally {
     }
 
     /// Counts a call that was refused before it ran.
-    pub fn rejected(&self, place: Place) {
+    pub fn rejected(&self, place: RowNumber) {
         add(&self.rows[place.number].rejected, 1);
     }
 

@@ -58,11 +58,11 @@ pub(crate) enum Whom {
 
 /// The kinds of runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum RunKind {
     /// No faults: the operator sends each command once, and no shard may change its leader.
     Calm,
-    /// Faults begin when the cluster is formed; or, if `settled`, when every shard has its three voters.
-    Ordinary { settled: bool },
+    /// Faults begin when the cluster is formed; or, if `stable`, when every shard has its three voters.
+    Ordinary { stable: bool },
     /// Faults begin at once, and joining nodes lose power while they join.
     Early,
     /// A host is away for so long that its voters are replaced on other hosts.
@@ -77,18 +77,18 @@ pub(crate) enum Kind {
     Moves,
 }
 
-/// How long the host is away in [`Kind::Absence`].
+/// How long the host is away in [`RunKind::Absence`].
 pub(crate) const ABSENCE_MS: u64 = 16_000;
-/// How long the meta group receives nothing in [`Kind::Silence`].
+/// How long the meta group receives nothing in [`RunKind::Silence`].
 pub(crate) const SILENCE_MS: u64 = 6000;
 
-/// How many moves a run of [`Kind::Moves`] has.
+/// How many moves a run of [`RunKind::Moves`] has.
 const MOVE_COUNT: usize = 6;
 
 /// The plan of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
-    pub(crate) kind: Kind,
+    pub(crate) kind: RunKind,
     pub(crate) clients: usize,
     /// How long faults are injected.
     pub(crate) length: Duration,
@@ -109,7 +109,7 @@ pub(crate) struct Plan {
     pub(crate) carries: bool,
     /// Ordered by time.
     pub(crate) events: Vec<(Duration, Event)>,
-    /// For [`Kind::Moves`], in order.
+    /// For [`RunKind::Moves`], in order.
     pub(crate) moves: Vec<PlannedMove>,
 }
 
@@ -118,20 +118,20 @@ impl Plan {
     pub(crate) fn draw(seed: Seed) -> Self {
         let mut random = SmallRng::seed_from_u64(seed.of("plan", 0));
         let kind = match random.random_range(0..16) {
-            0 => Kind::Calm,
-            1 | 2 => Kind::Absence { host: random.random_range(0..MEMBERS) },
-            3 => Kind::Silence { shard: random.random_range(0..SHARDS) },
-            4..9 => Kind::Early,
-            _ => Kind::Ordinary { settled: random.random_range(0..4) > 0 },
+            0 => RunKind::Calm,
+            1 | 2 => RunKind::Absence { host: random.random_range(0..MEMBERS) },
+            3 => RunKind::Silence { shard: random.random_range(0..SHARDS) },
+            4..9 => RunKind::Early,
+            _ => RunKind::Ordinary { stable: random.random_range(0..4) > 0 },
         };
         let kind = match kind {
-            Kind::Ordinary { settled: true } if seed.of("older copy", 0).is_multiple_of(4) => {
-                Kind::Restored { host: random.random_range(0..MEMBERS) }
+            RunKind::Ordinary { stable: true } if seed.of("older copy", 0).is_multiple_of(4) => {
+                RunKind::Restored { host: random.random_range(0..MEMBERS) }
             }
-            Kind::Absence { host } if seed.of("return", 0).is_multiple_of(4) => Kind::Return { host },
+            RunKind::Absence { host } if seed.of("return", 0).is_multiple_of(4) => RunKind::Return { host },
             other => other,
         };
-        let is_rough = matches!(kind, Kind::Early | Kind::Ordinary { .. });
+        let is_rough = matches!(kind, RunKind::Early | RunKind::Ordinary { .. });
         let lost_ppm = [0, 0, 1000, 10_000][random.random_range(0..4)];
         let clocks = (0..HOSTS).map(|_| (random.random_range(-500..=500), random.random_range(-200..=200))).collect();
         let mut plan = Self {
@@ -164,7 +164,7 @@ impl Plan {
             plan.draw_jobs(&mut random);
             plan.events.sort_by_key(|(at, _)| *at);
         }
-        if kind == Kind::Early {
+        if kind == RunKind::Early {
             let is_cut = |_: &usize| random.random_range(0..2) == 0;
             let hosts: Vec<usize> = (0..MEMBERS).filter(is_cut).collect();
             let times = hosts.into_iter().map(|host| (host, random.random_range(0..250), random.random_range(1..2000)));
@@ -177,7 +177,7 @@ impl Plan {
     pub(crate) fn draw_moves(seed: Seed) -> Self {
         let mut random = SmallRng::seed_from_u64(seed.of("moves", 0));
         Self {
-            kind: Kind::Moves,
+            kind: RunKind::Moves,
             cut_joiners: Vec::new(),
             undercut_ms: None,
             last_failover_ms: None,
@@ -189,7 +189,7 @@ impl Plan {
 
     /// Whether the run has no faults.
     pub(crate) fn is_calm(&self) -> bool {
-        self.kind == Kind::Calm
+        self.kind == RunKind::Calm
     }
 
     /// Whether wall clocks jump in this run.

@@ -23,7 +23,7 @@ use tokio::time::{self, Instant};
 use super::guided::Guided;
 use super::moves::{Party, PlannedMove};
 use super::operator::Operator;
-use super::plan::{ABSENCE_MS, Event, Job, Kind, Plan, SILENCE_MS, Whom};
+use super::plan::{ABSENCE_MS, Event, Job, Plan, RunKind, SILENCE_MS, Whom};
 use super::watch::{self, HEARD_WITHIN, Level, Probes, Watch, is_whole, leader_of, meta_leader};
 use super::{HOSTS, MEMBERS, SHARDS, STEADY, VOTER_REPLACE_AFTER_MS, WANDERING, steady_slot};
 use crate::host::{CLIENT_PORT, Part, ip};
@@ -97,7 +97,7 @@ impl Run {
         let client =
             |tags| Client::new(number, reach, Rc::clone(oracle), start, tags, seed.of("client", number as u64));
         match self.plan.kind {
-            Kind::Moves => client(Tags { lasting: all(&WANDERING), expiring: all(&WANDERING) }).who_looks_back(),
+            RunKind::Moves => client(Tags { lasting: all(&WANDERING), expiring: all(&WANDERING) }).who_looks_back(),
             _ => client(Tags { lasting: all(&STEADY), expiring: all(wandering) }),
         }
     }
@@ -122,7 +122,7 @@ impl Run {
     }
 
     /// Waits until every shard has its three voters.
-    async fn settle(&self) -> Result<(), String> {
+    async fn wait_until_stable(&self) -> Result<(), String> {
         self.whole(&(0..MEMBERS).collect::<Vec<_>>(), Level::No).await
     }
 
@@ -232,7 +232,7 @@ impl Run {
 
     /// Makes the moves of the plan, one after the other.
     async fn moves(&mut self) -> Result<(), String> {
-        self.settle().await?;
+        self.wait_until_stable().await?;
         for PlannedMove { tag, shard, method, fault } in self.plan.moves.clone() {
             let (slot, probes, start) = (Slot::of_key(WANDERING[tag].as_bytes()), self.look()?, Instant::now());
             let source = leader_of(&probes, slot).unwrap_or(shard);
@@ -259,7 +259,7 @@ impl Run {
 
     /// Turns a host off for so long that its voters must be replaced on other hosts by the end.
     async fn absence(&mut self, host: usize) -> Result<(), String> {
-        self.settle().await?;
+        self.wait_until_stable().await?;
         self.inject(HostFault::PowerCut(host, ABSENCE_MS));
         self.go_on(Duration::from_millis(ABSENCE_MS - 100)).await?;
         let probes = self.look()?;
@@ -271,7 +271,7 @@ impl Run {
     /// Replaces a host's directory by a copy that is some seconds old. All groups have continued since, the meta group
     /// too.
     async fn restored(&mut self, host: usize) -> Result<(), String> {
-        self.settle().await?;
+        self.wait_until_stable().await?;
         self.stage.hosts.borrow_mut().all[host].copy();
         for shard in 0..SHARDS {
             let follower = whom_of(&self.look()?, Whom::Follower(shard));
@@ -284,7 +284,7 @@ impl Run {
 
     /// Restarts a node, which cannot reach one other node at first. That node must hear soon after that it is back.
     async fn unheard_return(&mut self, host: usize) -> Result<(), String> {
-        self.settle().await?;
+        self.wait_until_stable().await?;
         self.inject(HostFault::Restart(host, 200));
         while self.stage.hosts.borrow().all[host].node().is_some() {
             self.go_on(LOOK_EVERY).await?;
@@ -298,7 +298,7 @@ impl Run {
     /// Silences the meta group, cuts the power of a shard's leader, and checks that every shard continues to serve its
     /// clients.
     async fn silence(&mut self, shard: usize) -> Result<(), String> {
-        self.settle().await?;
+        self.wait_until_stable().await?;
         let probes = self.look()?;
         let group = probes[0].as_ref().ok_or("the first host is off")?.cluster;
         self.stage.hosts.borrow().trace().note(Topic::Fault, 0, "silence", &[]);
@@ -370,21 +370,21 @@ impl Play for Run {
     async fn live_through(&mut self) -> Result<(), String> {
         drop(tasks::beside(self.operator.clone().work()));
         let clients: Vec<_> = (0..self.plan.clients).map(|number| self.begin_client(number)).collect();
-        if self.plan.kind != Kind::Early {
+        if self.plan.kind != RunKind::Early {
             self.form().await?;
         }
         match self.plan.kind {
-            Kind::Calm => self.go_on(self.plan.length).await?,
-            Kind::Early | Kind::Ordinary { settled: false } => self.follow_plan().await?,
-            Kind::Ordinary { settled: true } => {
-                self.settle().await?;
+            RunKind::Calm => self.go_on(self.plan.length).await?,
+            RunKind::Early | RunKind::Ordinary { stable: false } => self.follow_plan().await?,
+            RunKind::Ordinary { stable: true } => {
+                self.wait_until_stable().await?;
                 self.follow_plan().await?;
             }
-            Kind::Moves => self.moves().await?,
-            Kind::Absence { host } => self.absence(host).await?,
-            Kind::Silence { shard } => self.silence(shard).await?,
-            Kind::Restored { host } => self.restored(host).await?,
-            Kind::Return { host } => self.unheard_return(host).await?,
+            RunKind::Moves => self.moves().await?,
+            RunKind::Absence { host } => self.absence(host).await?,
+            RunKind::Silence { shard } => self.silence(shard).await?,
+            RunKind::Restored { host } => self.restored(host).await?,
+            RunKind::Return { host } => self.unheard_return(host).await?,
         }
         self.injector.borrow().mend();
         let returning = self.injector.borrow_mut().returning();

@@ -42,7 +42,7 @@ impl Run {
         let mut random = SmallRng::seed_from_u64(self.stage.seed.of("lost pops", 0));
         for round in 0..ROUNDS {
             let (list, mark) = (format!("lost{round}"), format!("lost{round}:mark"));
-            let leader = self.settled_leader().await?;
+            let leader = self.stable_leader().await?;
             let waits = self.call(leader, 1, vec![command(["BLPOP", &list, "0"])]);
             while !self.somebody_waits_at(leader).await && !waits.is_finished() {
                 time::sleep(LOOK_EVERY).await;
@@ -65,7 +65,7 @@ impl Run {
     }
 
     /// Waits until all replicas vote and are equal, and returns the leader.
-    async fn settled_leader(&self) -> Result<usize, String> {
+    async fn stable_leader(&self) -> Result<usize, String> {
         loop {
             self.look()?;
             match self.newest_leader().filter(|_| self.is_level()) {

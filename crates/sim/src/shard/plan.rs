@@ -12,7 +12,7 @@ use crate::net::Links;
 use crate::seed::Seed;
 
 /// Without faults, the shard has formed by now and every node knows the leader.
-pub(super) const SETTLED_AFTER: Duration = Duration::from_secs(2);
+pub(super) const STABLE_AFTER: Duration = Duration::from_secs(2);
 
 /// One fault. All times are in ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,7 +189,7 @@ impl Plan {
             if random.random_range(0..2) == 0 {
                 let sync_ms_max = [300, 1500, 4000][random.random_range(0..3)];
                 let slow = |host| Fault::Host(HostFault::SlowDisk(Whom::Host(host), sync_ms_max, length_ms));
-                plan.faults.extend((0..voters).map(|host| (SETTLED_AFTER, slow(host))));
+                plan.faults.extend((0..voters).map(|host| (STABLE_AFTER, slow(host))));
             }
             return plan;
         }
@@ -219,7 +219,7 @@ impl Plan {
     /// Whether the run has no faults except slow disks after the first election, and loses no messages.
     pub(crate) fn is_calm(&self) -> bool {
         let is_slow_disk = |(at, fault): &(Duration, Fault)| {
-            *at >= SETTLED_AFTER && matches!(fault, Fault::Host(HostFault::SlowDisk(..)))
+            *at >= STABLE_AFTER && matches!(fault, Fault::Host(HostFault::SlowDisk(..)))
         };
         self.faults.iter().all(is_slow_disk) && self.links.lost_ppm == 0
     }

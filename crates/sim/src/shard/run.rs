@@ -22,7 +22,7 @@ use tokio::time::{self, Instant};
 
 use super::any_host::AnyHost;
 use super::older::Older;
-use super::plan::{Fault, Plan, SETTLED_AFTER, Whom};
+use super::plan::{Fault, Plan, STABLE_AFTER, Whom};
 use crate::host::{Host, Part, client_address};
 use crate::host_fault::{HostFault, Injector};
 use crate::hosts::Making;
@@ -93,7 +93,7 @@ impl Run {
             time::sleep(LOOK_EVERY).await;
             self.look()?;
             self.look_at_leader()?;
-            if start.elapsed() >= SETTLED_AFTER {
+            if start.elapsed() >= STABLE_AFTER {
                 self.look_at_answers()?;
             }
             self.inject_postponed();
@@ -198,7 +198,7 @@ impl Run {
         let node = hosts.all[host].node().cloned();
         drop(tasks::beside(async move {
             if let Some(node) = node {
-                node.transfer_leader().await;
+                node.transfer_leadership_to_any().await;
             }
         }));
     }

@@ -29,15 +29,15 @@ fn a_voter_is_replaced() {
     let next = |voters: &[u64], learners: &[u64], caught_up: &[u64]| {
         next_step(&replicas, &members(voters, learners, caught_up))
     };
-    assert_eq!(next(&[1, 2, 3], &[], &[]), Some(Step::AddLearner(ReplicaId(4), node(4))));
+    assert_eq!(next(&[1, 2, 3], &[], &[]), Some(MemberStep::AddLearner(ReplicaId(4), node(4))));
     // The membership is confirmed, so that the topology knows the learner. After that, the step waits for it to catch
     // up.
-    assert_eq!(next(&[1, 2, 3], &[4], &[]), Some(Step::Confirm));
+    assert_eq!(next(&[1, 2, 3], &[4], &[]), Some(MemberStep::Confirm));
     let told = [replicas[0], replicas[1], replicas[2], replica(4, Learner, Voter)];
     assert_eq!(next_step(&told, &members(&[1, 2, 3], &[4], &[])), None);
-    assert_eq!(next(&[1, 2, 3], &[4], &[4]), Some(Step::ChangeVoters(ids(&[1, 2, 4]))));
-    assert_eq!(next(&[1, 2, 4], &[3], &[]), Some(Step::RemoveLearners(ids(&[3]))));
-    assert_eq!(next(&[1, 2, 4], &[], &[]), Some(Step::Confirm));
+    assert_eq!(next(&[1, 2, 3], &[4], &[4]), Some(MemberStep::ChangeVoters(ids(&[1, 2, 4]))));
+    assert_eq!(next(&[1, 2, 4], &[3], &[]), Some(MemberStep::RemoveLearners(ids(&[3]))));
+    assert_eq!(next(&[1, 2, 4], &[], &[]), Some(MemberStep::Confirm));
     let done = [replica(1, Voter, Voter), replica(2, Voter, Voter), replica(4, Voter, Voter)];
     assert_eq!(next_step(&done, &members(&[1, 2, 4], &[], &[])), None);
 }
@@ -53,15 +53,15 @@ fn an_even_number_of_voters_is_waited_out() {
 #[test]
 fn what_the_topology_does_not_know_is_removed() {
     let replicas = [replica(1, Voter, Voter)];
-    assert_eq!(next_step(&replicas, &members(&[1], &[9], &[])), Some(Step::RemoveLearners(ids(&[9]))));
-    assert_eq!(next_step(&replicas, &members(&[1, 9, 8], &[], &[])), Some(Step::ChangeVoters(ids(&[1]))));
+    assert_eq!(next_step(&replicas, &members(&[1], &[9], &[])), Some(MemberStep::RemoveLearners(ids(&[9]))));
+    assert_eq!(next_step(&replicas, &members(&[1, 9, 8], &[], &[])), Some(MemberStep::ChangeVoters(ids(&[1]))));
 }
 
 #[test]
 fn a_dismissed_voter_stays_until_the_others_are_ready() {
     let replicas = [replica(1, Voter, Voter), replica(2, Learner, Voter), replica(3, Learner, Voter)];
     assert_eq!(next_step(&replicas, &members(&[1], &[2, 3], &[2])), None);
-    assert_eq!(next_step(&replicas, &members(&[1], &[2, 3], &[2, 3])), Some(Step::ChangeVoters(ids(&[1, 2, 3]))));
+    assert_eq!(next_step(&replicas, &members(&[1], &[2, 3], &[2, 3])), Some(MemberStep::ChangeVoters(ids(&[1, 2, 3]))));
 }
 
 fn a_standing() -> impl Strategy<Value = Standing> {
@@ -96,22 +96,22 @@ proptest! {
                 match next_step(&replicas, &is) {
                     None if behind != 0 => {}
                     None => break,
-                    Some(Step::AddLearner(id, on)) => {
+                    Some(MemberStep::AddLearner(id, on)) => {
                         prop_assert_eq!(on, node(u8::try_from(id.0).unwrap()));
                         prop_assert!(!is.voters.contains(&id) && is.learners.insert(id));
                     }
-                    Some(Step::ChangeVoters(voters)) => {
+                    Some(MemberStep::ChangeVoters(voters)) => {
                         prop_assert!(voters.len() % 2 == 1);
                         prop_assert!(voters.iter().all(|id| is.voters.contains(id) || is.caught_up.contains(id)));
                         is.learners.extend(is.voters.iter().filter(|id| !voters.contains(id)));
                         is.learners.retain(|id| !voters.contains(id));
                         is.voters = voters;
                     }
-                    Some(Step::RemoveLearners(gone)) => {
+                    Some(MemberStep::RemoveLearners(gone)) => {
                         prop_assert!(!gone.is_empty() && gone.is_subset(&is.learners));
                         is.learners.retain(|id| !gone.contains(id));
                     }
-                    Some(Step::Confirm) => {
+                    Some(MemberStep::Confirm) => {
                         for replica in &mut replicas {
                             replica.is = match replica.id {
                                 id if is.voters.contains(&id) => Voter,

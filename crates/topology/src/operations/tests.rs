@@ -18,7 +18,7 @@ fn begin(id: u8, kind: OperationKind, number: u8, force: bool) -> Change {
 fn go_on(world: &mut World) -> Vec<(ShardId, usize)> {
     let (mut given, mut drawn) = (Vec::new(), u8::try_from(world.topology.past_moves().len()).unwrap());
     for _ in 0..9 {
-        world.settle();
+        world.converge();
         let mut draw = || {
             drawn += 1;
             MoveId([100 + drawn; 20])
@@ -40,7 +40,7 @@ fn go_on(world: &mut World) -> Vec<(ShardId, usize)> {
 #[test]
 fn a_master_without_replicas_gives_its_slots_and_votes_away() {
     let mut world = World::create(4, 0);
-    world.settle();
+    world.converge();
     assert_eq!(world.apply(&drain(4, false)), Outcome::Changed);
     assert_eq!(world.topology.apply(&drain(4, false)), Ok(Outcome::Unchanged));
     let before = world.topology.remaining(node(4));
@@ -57,7 +57,7 @@ fn a_master_without_replicas_gives_its_slots_and_votes_away() {
 #[test]
 fn slots_stay_with_a_replica_that_stays() {
     let mut world = World::create(6, 1);
-    world.settle();
+    world.converge();
     world.apply(&drain(1, false));
     assert!(go_on(&mut world).is_empty());
     let remaining = world.topology.remaining(node(1));
@@ -72,7 +72,7 @@ fn slots_stay_with_a_replica_that_stays() {
 #[test]
 fn what_would_cost_copies_is_refused_and_a_drain_can_be_cancelled() {
     let mut world = World::create(3, 0);
-    world.settle();
+    world.converge();
     assert_eq!(world.topology.apply(&drain(9, false)), Err(Refusal::UnknownNode(node(9))));
     assert_eq!(world.topology.apply(&drain(3, false)), Err(Refusal::TooFewNodes(2)));
     world.apply(&drain(3, true));

@@ -26,7 +26,7 @@ fn assert_any_loss_is_survived(world: &World) {
 fn any_single_loss_leaves_every_shard_a_majority() {
     for (nodes, replicas) in CLUSTERS {
         let mut world = World::create(nodes, replicas);
-        world.settle();
+        world.converge();
         assert_any_loss_is_survived(&world);
         for group in world.serving() {
             assert_eq!(world.voters(group).len(), 3, "{nodes} nodes, {replicas} replicas");
@@ -39,7 +39,7 @@ fn any_single_loss_leaves_every_shard_a_majority() {
 fn hidden_voters_are_spread_evenly() {
     for (nodes, replicas) in CLUSTERS {
         let mut world = World::create(nodes, replicas);
-        world.settle();
+        world.converge();
         let held: Vec<usize> =
             world.topology.nodes().keys().map(|&node| world.topology.held_by(node).count()).collect();
         // One replica of each node belongs to the meta group.
@@ -53,7 +53,7 @@ fn a_learner_is_promoted_in_the_place_of_the_least_voter_but_never_beside_a_lead
     // The number of nodes and replicas, and the voters of the first shard after node `nodes` was promoted.
     for (nodes, replicas, expected) in [(2, 1, vec![2]), (8, 3, vec![1, 3, 7]), (8, 7, vec![1, 2, 8])] {
         let mut world = World::create(nodes, replicas);
-        world.settle();
+        world.converge();
         let learner = if replicas == 3 { 7 } else { nodes };
         let group = Group::Shard(shard(1));
         let learns = |world: &World| !world.voters(group).contains(&node(learner));
@@ -61,7 +61,7 @@ fn a_learner_is_promoted_in_the_place_of_the_least_voter_but_never_beside_a_lead
         for change in promote(&world.topology, node(learner)) {
             world.apply(&change);
         }
-        world.settle();
+        world.converge();
         assert_eq!(world.voters(group), expected.iter().map(|&number| node(number)).collect(), "{nodes}/{replicas}");
         assert!(promote(&world.topology, node(learner)).is_empty(), "it votes");
     }
@@ -72,9 +72,9 @@ fn a_lost_node_is_replaced_and_then_another_may_be_lost() {
     for (nodes, replicas) in CLUSTERS {
         for lost in 1..=nodes {
             let mut world = World::create(nodes, replicas);
-            world.settle();
+            world.converge();
             world.dead.insert(node(lost));
-            world.settle();
+            world.converge();
             if nodes == 3 {
                 // No other node can vote instead, so a voter that may come back stays.
                 assert!(world.serving().into_iter().all(|group| world.voters(group).len() == 3));
@@ -90,7 +90,7 @@ fn a_lost_node_is_replaced_and_then_another_may_be_lost() {
             assert!(nodes == 4 || !world.voters(Group::Meta).contains(&node(lost)) || nodes == 5);
             // When the nodes are back, home replicas are preferred to hidden ones again.
             world.dead.clear();
-            world.settle();
+            world.converge();
             assert_any_loss_is_survived(&world);
             for (id, shard) in world.topology.shards() {
                 let homes = world.topology.homes(*id).count();
@@ -105,10 +105,10 @@ fn a_lost_node_is_replaced_and_then_another_may_be_lost() {
 #[test]
 fn nodes_may_die_one_by_one() {
     let mut world = World::create(9, 2);
-    world.settle();
+    world.converge();
     for lost in 1..=6 {
         world.dead.insert(node(lost));
-        world.settle();
+        world.converge();
         for group in world.serving() {
             let live = world.voters(group).iter().filter(|voter| !world.dead.contains(voter)).count();
             assert_eq!(live, 3, "{group:?} after {lost}");
@@ -119,12 +119,12 @@ fn nodes_may_die_one_by_one() {
 #[test]
 fn a_home_node_that_appears_retires_a_hidden_voter() {
     let mut world = World::create(3, 0);
-    world.settle();
+    world.converge();
     for number in [4, 5] {
         meet(&mut world.topology, &mut single(number), 600 + u64::from(number));
         let replica = world.draw();
         world.apply(&Change::Replicate { node: node(number), shard: shard(1), replica });
-        world.settle();
+        world.converge();
         let hidden = world.topology.shards()[&shard(1)].replicas.iter().filter(|replica| replica.hidden).count();
         assert_eq!(hidden, usize::from(5 - number));
         assert!(world.voters(Group::Shard(shard(1))).contains(&node(number)));
@@ -133,7 +133,7 @@ fn a_home_node_that_appears_retires_a_hidden_voter() {
     meet(&mut world.topology, &mut single(6), 606);
     let replica = world.draw();
     world.apply(&Change::Replicate { node: node(6), shard: shard(1), replica });
-    world.settle();
+    world.converge();
     assert_eq!(world.voters(Group::Shard(shard(1))).len(), 3);
     let newest = *world.topology.shards()[&shard(1)].replica_on(node(6)).unwrap();
     assert_eq!((newest.is, newest.wanted), (Standing::Learner, Standing::Learner));
@@ -143,22 +143,22 @@ fn a_home_node_that_appears_retires_a_hidden_voter() {
 fn shards_without_slots_have_one_voter() {
     let mut world = World::create(3, 0);
     meet(&mut world.topology, &mut single(4), 604);
-    world.settle();
+    world.converge();
     assert_eq!(world.voters(Group::Shard(shard(4))), BTreeSet::from([node(4)]));
     // A shard gets further replicas with its first slot, and loses them with its last.
     world.apply(&Change::DelSlots { node: node(1), slots: "0".parse().unwrap() });
     let number = world.topology.shards()[&shard(1)].closing[0].number;
     world.apply(&Change::SlotsClosed { shard: shard(1), number, kept: slot::SlotSet::new() });
     world.apply(&Change::AddSlots { node: node(4), slots: "0".parse().unwrap() });
-    world.settle();
+    world.converge();
     assert_eq!(world.voters(Group::Shard(shard(4))).len(), 3);
     world.apply(&Change::FlushSlots { node: node(4) });
     let number = world.topology.shards()[&shard(4)].closing[0].number;
     world.apply(&Change::SlotsClosed { shard: shard(4), number, kept: "0".parse().unwrap() });
-    world.settle();
+    world.converge();
     assert_eq!(world.voters(Group::Shard(shard(4))).len(), 3, "it has keys still");
     world.apply(&Change::KeysGone { shard: shard(4), slots: "0".parse().unwrap() });
-    world.settle();
+    world.converge();
     assert_eq!(world.voters(Group::Shard(shard(4))), BTreeSet::from([node(4)]));
     assert_eq!(world.topology.shards()[&shard(4)].replicas.len(), 1);
 }
@@ -166,7 +166,7 @@ fn shards_without_slots_have_one_voter() {
 #[test]
 fn two_nodes_have_one_voter_each_group() {
     let mut world = World::create(2, 1);
-    world.settle();
+    world.converge();
     assert_eq!(world.voters(Group::Shard(shard(1))), BTreeSet::from([node(1)]));
     assert_eq!(world.voters(Group::Meta), BTreeSet::from([node(1)]));
     assert_eq!(world.topology.underreplicated_shards(|_, _| true), 1);
@@ -176,12 +176,12 @@ fn two_nodes_have_one_voter_each_group() {
     for changes in release(&world.topology, &world.liveness(), node(1)) {
         world.topology.apply_all(&changes).unwrap();
     }
-    world.settle();
+    world.converge();
     assert_eq!(world.voters(Group::Shard(shard(1))), BTreeSet::from([node(2)]));
     assert_eq!(world.voters(Group::Meta), BTreeSet::from([node(2)]));
     world.apply(&Change::LeaderChanged { shard: shard(1), term: 9, node: node(2) });
     world.apply(&Change::Forget { node: node(1) });
-    world.settle();
+    world.converge();
     assert_eq!(world.topology.nodes().len(), 1);
     assert_eq!(world.topology.replicas(Group::Meta).len(), 1);
 }
@@ -242,15 +242,15 @@ fn a_cluster_that_is_not_complete_must_be_quiet_before_anything_is_placed() {
 #[test]
 fn a_voter_is_replaced_only_after_its_time() {
     let mut world = World::create(6, 1);
-    world.settle();
+    world.converge();
     let before = world.topology.clone();
     let mut liveness = Liveness::all_live(&world.topology);
     liveness.silent_ms.insert(node(1), world.topology.voter_replace_after_ms() - 1);
-    world.settle_with(&liveness);
+    world.converge_with(&liveness);
     assert_eq!(world.topology, before);
     liveness.silent_ms.insert(node(1), world.topology.voter_replace_after_ms());
     world.dead.insert(node(1));
-    world.settle_with(&liveness);
+    world.converge_with(&liveness);
     assert!(!world.voters(Group::Shard(shard(1))).contains(&node(1)));
 }
 
@@ -263,7 +263,7 @@ fn no_machine_has_two_voters_if_there_are_three() {
         endpoint.ip = format!("10.0.1.{}", (number - 1) % 3);
         world.apply(&Change::NodeChanged { node: node(number), endpoint });
     }
-    world.settle();
+    world.converge();
     for group in world.serving() {
         let addresses: BTreeSet<_> =
             world.voters(group).iter().map(|voter| world.topology.nodes()[voter].endpoint.ip.clone()).collect();
@@ -280,7 +280,7 @@ fn a_zone_is_worth_more_than_a_host_and_a_host_more_than_an_address() {
     {
         world.put(number, zone, host);
     }
-    world.settle();
+    world.converge();
     let first = Group::Shard(shard(1));
     let zones = |world: &World, group| {
         let zone = |voter: &NodeId| world.topology.nodes()[voter].endpoint.availability_zone.clone();
@@ -290,7 +290,7 @@ fn a_zone_is_worth_more_than_a_host_and_a_host_more_than_an_address() {
     assert_eq!(world.topology.risks(), []);
     // Zone c is gone: two voters must share a zone, but not a host.
     world.put(6, "a", "h1");
-    world.settle();
+    world.converge();
     assert_eq!(zones(&world, first), 2);
     let hosts: BTreeSet<_> =
         world.voters(first).iter().map(|voter| world.topology.nodes()[voter].host.clone()).collect();
@@ -305,14 +305,14 @@ fn a_replica_that_is_to_lead_replaces_a_master_of_its_zone() {
     for (number, zone) in [(1, "a"), (4, "a"), (2, "b"), (5, "b"), (3, "c"), (6, "c")] {
         world.put(number, zone, "");
     }
-    world.settle();
+    world.converge();
     let group = Group::Shard(shard(1));
     assert!(world.voters(group).contains(&node(1)) && !world.voters(group).contains(&node(4)));
     for change in promote(&world.topology, node(4)) {
         world.apply(&change);
     }
     // `settle` checks that the plan agrees.
-    world.settle();
+    world.converge();
     assert!(world.voters(group).contains(&node(4)) && !world.voters(group).contains(&node(1)));
 }
 
@@ -445,10 +445,10 @@ proptest! {
         let (nodes, replicas) = CLUSTERS[shape];
         let mut world = World::create(nodes, replicas);
         let mut joined = nodes;
-        world.settle();
+        world.converge();
         for happening in &happenings {
             world.happen(happening, &mut joined);
-            world.settle();
+            world.converge();
             for group in world.serving().into_iter().chain([Group::Meta]) {
                 let voters = world.voters(group);
                 let live = voters.iter().filter(|voter| !world.dead.contains(voter)).count();
@@ -457,7 +457,7 @@ proptest! {
             }
         }
         world.dead.clear();
-        world.settle();
+        world.converge();
         let count = world.topology.nodes().len();
         let expected = odd(count.min(usize::from(world.topology.replication_factor())));
         for group in world.serving() {
@@ -483,13 +483,13 @@ proptest! {
             world.put(number, &format!("zone{zone}"), &format!("host{host}"));
         }
         let mut joined = nodes;
-        world.settle();
+        world.converge();
         for happening in &happenings {
             world.happen(happening, &mut joined);
-            world.settle();
+            world.converge();
         }
         world.dead.clear();
-        world.settle();
+        world.converge();
         let zones = world.zones();
         for group in world.serving().into_iter().chain([Group::Meta]) {
             let voters = world.voters(group);

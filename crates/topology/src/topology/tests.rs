@@ -164,7 +164,7 @@ fn fences_rise_across_a_join() {
 #[test]
 fn replicate_moves_an_empty_node_home() {
     let mut world = World::create(6, 1);
-    world.settle();
+    world.converge();
     let refused = |world: &mut World, number, of| {
         let replica = world.draw();
         world.topology.apply(&Change::Replicate { node: node(number), shard: shard(of), replica })
@@ -176,7 +176,7 @@ fn replicate_moves_an_empty_node_home() {
     // A replica may change its master. Its replica of the old one is removed.
     assert_eq!(refused(&mut world, 4, 2), Ok(Outcome::Changed));
     assert_eq!(refused(&mut world, 4, 1), Err(Refusal::ReplicaLeaving));
-    world.settle();
+    world.converge();
     assert_eq!(world.topology.shards()[&shard(1)].replica_on(node(4)).map(|replica| replica.hidden), None);
     assert_eq!(world.topology.homes(shard(2)).count(), 3);
     assert_eq!(world.voters(Group::Shard(shard(1))).len(), 3);
@@ -193,7 +193,7 @@ fn replicate_moves_an_empty_node_home() {
 #[test]
 fn forgetting_keeps_majorities_and_is_remembered() {
     let mut world = World::create(6, 1);
-    world.settle();
+    world.converge();
     let forget = |number| Change::Forget { node: node(number) };
     assert_eq!(world.topology.apply(&forget(9)), Err(Refusal::UnknownNode(node(9))));
     assert_eq!(world.topology.apply(&forget(1)), Err(Refusal::LeadsSlots));
@@ -206,7 +206,7 @@ fn forgetting_keeps_majorities_and_is_remembered() {
     assert_eq!(world.topology.apply(&forget(1)), Err(Refusal::LastHome));
     assert_eq!(world.topology.apply(&Change::Forget { node: hidden }), Err(Refusal::LeadsSlots));
     world.apply(&led(4, 1, 1));
-    world.settle();
+    world.converge();
     assert_eq!(world.voters(Group::Shard(shard(1))).len(), 3);
     assert_eq!(world.voters(Group::Meta).len(), 5);
     // The node comes back as a new cluster of one, not under its old id.
@@ -222,7 +222,7 @@ fn forgetting_keeps_majorities_and_is_remembered() {
 #[test]
 fn a_renewed_replica_takes_the_place_of_the_old_one() {
     let mut world = World::create(6, 1);
-    world.settle();
+    world.converge();
     let of = Group::Shard(shard(1));
     let old = *world.topology.shards()[&shard(1)].replicas.iter().find(|replica| replica.node == node(4)).unwrap();
     let renew = |old, replica| Change::Renew { shard: shard(1), old, replica: ReplicaId(replica) };
@@ -234,7 +234,7 @@ fn a_renewed_replica_takes_the_place_of_the_old_one() {
     let fresh = Replica { id: ReplicaId(9000), is: Standing::Absent, ..old };
     assert_eq!(held, [(of, &fresh)], "the node ends the old one");
     assert_eq!(world.voters(of).len(), 3, "the old one votes until the fresh one does");
-    world.settle();
+    world.converge();
     assert_eq!(world.voters(of).len(), 3);
     let replicas = &world.topology.shards()[&shard(1)].replicas;
     let on_node: Vec<_> = replicas.iter().filter(|replica| replica.node == node(4)).collect();
@@ -244,7 +244,7 @@ fn a_renewed_replica_takes_the_place_of_the_old_one() {
 #[test]
 fn a_majority_is_not_given_away() {
     let mut world = World::create(3, 0);
-    world.settle();
+    world.converge();
     meet(&mut world.topology, &mut single(4), 604);
     // The fourth node leads no shard and does not vote, so it may go at once.
     assert_eq!(world.topology.apply(&Change::Forget { node: node(4) }), Ok(Outcome::Changed));
@@ -276,10 +276,10 @@ fn settings_have_ranges() {
 fn a_higher_factor_brings_more_voters() {
     let mut world = World::create(6, 1);
     world.apply(&Change::Set(Setting::ReplicationFactor(5)));
-    world.settle();
+    world.converge();
     assert!(world.serving().into_iter().all(|group| world.voters(group).len() == 5));
     world.apply(&Change::Set(Setting::ReplicationFactor(1)));
-    world.settle();
+    world.converge();
     assert!(world.serving().into_iter().all(|group| world.voters(group).len() == 1));
 }
 

@@ -15,7 +15,7 @@ fn roles(view: &View) -> Vec<Option<NodeId>> {
 #[test]
 fn masters_serve_and_replicas_follow() {
     let mut world = World::create(6, 1);
-    world.settle();
+    world.converge();
     let view = View::new(&world.topology, &Overlay::default());
     let expected = [None, None, None, Some(node(1)), Some(node(2)), Some(node(3))];
     assert_eq!(roles(&view), expected);
@@ -60,7 +60,7 @@ fn the_higher_term_is_believed() {
 #[test]
 fn a_hidden_leader_is_shown_as_one_master() {
     let mut world = World::create(6, 1);
-    world.settle();
+    world.converge();
     let hidden = world.topology.shards()[&shard(1)].replicas.iter().find(|replica| replica.hidden).unwrap().node;
     let mut overlay = Overlay::default();
     overlay.announce(shard(1), 9, hidden);
@@ -80,7 +80,7 @@ fn a_hidden_leader_is_shown_as_one_master() {
 #[test]
 fn what_is_closing_or_without_a_leader_is_not_served() {
     let mut world = World::create(6, 1);
-    world.settle();
+    world.converge();
     world.apply(&Change::DelSlots { node: node(1), slots: "0-9".parse().unwrap() });
     let view = View::new(&world.topology, &Overlay::default());
     assert!(view.route(slot(9)).is_none() && view.route(slot(10)).is_some());
@@ -100,7 +100,7 @@ fn what_is_closing_or_without_a_leader_is_not_served() {
 #[test]
 fn a_shard_without_a_majority_is_not_ok() {
     let mut world = World::create(6, 1);
-    world.settle();
+    world.converge();
     let mut voters = world.topology.shards()[&shard(1)].replicas.clone();
     voters.retain(|replica| replica.node != node(1));
     let mut overlay = Overlay::default();
@@ -118,7 +118,7 @@ fn a_new_replica_is_no_member_yet() {
     let view = View::new(&world.topology, &Overlay::default());
     let members: Vec<bool> = view.nodes().iter().map(|node| node.is_member).collect();
     assert_eq!(members, [true, true, true, false, false, false]);
-    world.settle();
+    world.converge();
     assert!(world.voters(Group::Shard(shard(1))).contains(&node(4)));
     assert!(View::new(&world.topology, &Overlay::default()).nodes().iter().all(|node| node.is_member));
 }

@@ -24,12 +24,12 @@ const GRACE: Duration = Duration::from_secs(30);
 
 /// The commands that are measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum Workload {
     Get,
     Set,
 }
 
-impl std::fmt::Display for Kind {
+impl std::fmt::Display for Workload {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Get => "GET",
@@ -41,7 +41,7 @@ impl std::fmt::Display for Kind {
 /// The arguments of redis-benchmark.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Load {
-    pub(crate) kind: Kind,
+    pub(crate) kind: Workload,
     /// `-c`
     pub(crate) clients: u32,
     /// `-P`, requests in flight for each client

@@ -15,10 +15,10 @@ use super::table::Table;
 use super::{Setting, client::Client};
 use crate::stage::{Error, Outcome};
 
-/// The memory counts as settled when it changed by less than this for [`REST`].
+/// The memory counts as stable when it changed by less than this for [`REST`].
 const REST_BYTES: u64 = 256 << 10;
 const REST: Duration = Duration::from_secs(3);
-/// How long the memory may take to settle.
+/// How long the memory may take to become stable.
 const REST_LIMIT: Duration = Duration::from_secs(60);
 /// How often the memory is checked.
 const LOOK: Duration = Duration::from_millis(200);
@@ -216,15 +216,15 @@ fn ask(server: &Server, words: &[&str]) -> Outcome {
 /// Waits until the resident memory of a server no longer changes, and returns it.
 fn at_rest(server: &Server) -> Outcome<u64> {
     let start = clock::now();
-    let (mut since, mut settled) = (start, server.resident_bytes()?);
+    let (mut since, mut stable) = (start, server.resident_bytes()?);
     while clock::since(since) < REST {
         if clock::since(start) > REST_LIMIT {
             return Err(Error::Failed("the memory of a server did not come to rest".into()));
         }
         clock::pause(LOOK);
         let now = server.resident_bytes()?;
-        if now.abs_diff(settled) > REST_BYTES {
-            (since, settled) = (clock::now(), now);
+        if now.abs_diff(stable) > REST_BYTES {
+            (since, stable) = (clock::now(), now);
         }
     }
     server.resident_bytes()

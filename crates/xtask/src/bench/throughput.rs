@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::Setting;
 use super::clock;
-use super::load::{Kind, Load, load_keys};
+use super::load::{Load, Workload, load_keys};
 use super::server::{Scratch, Server, info_number, leader_of};
 use super::statistics::{Ratio, median};
 use super::table::Table;
@@ -94,7 +94,7 @@ impl Contender {
             let (entries, commands) = self.log_counts(port)?;
             let (entries, commands) = (entries - entries_before, commands - commands_before);
             let report = report?;
-            let log = (entries > 0 && load.kind == Kind::Set)
+            let log = (entries > 0 && load.kind == Workload::Set)
                 .then(|| LogUse { cpu_us_per_entry: per(cpu_us, entries), commands_per_entry: per(commands, entries) });
             return Ok(Sample {
                 requests_per_second: report.requests_per_second,
@@ -122,7 +122,7 @@ pub(crate) fn standalone(setting: &Setting<'_>) -> Outcome {
         Contender::alone("Valkey, in memory", scratch.valkey(&setting.valkey()?)?),
         Contender::alone("Redis, appendfsync always", scratch.redis_always()?),
     ];
-    let kinds = [Kind::Get, Kind::Set];
+    let kinds = [Workload::Get, Workload::Set];
     let loads = kinds.into_iter().flat_map(|kind| [1, 16].map(|pipeline| setting.load(kind, 50, pipeline)));
     let title = "Standalone: requests a second against peers";
     compare(setting, title, &contenders, &loads.collect::<Vec<_>>())
@@ -135,10 +135,10 @@ pub(crate) fn shard(setting: &Setting<'_>) -> Outcome {
         Contender::cairn("Cairn, three voters", scratch.cairn_shard(&setting.binary)?),
         Contender::alone("Redis, appendfsync always", scratch.redis_always()?),
     ];
-    let loads = [(1, 1), (50, 1), (50, 16)].map(|(clients, pipeline)| setting.load(Kind::Set, clients, pipeline));
+    let loads = [(1, 1), (50, 1), (50, 16)].map(|(clients, pipeline)| setting.load(Workload::Set, clients, pipeline));
     compare(setting, "A shard of three voters: SET against Redis with a synced log", &contenders, &loads)?;
     contenders[1] = Contender::alone("Valkey, in memory", scratch.valkey(&setting.valkey()?)?);
-    let loads = [1, 16].map(|pipeline| setting.load(Kind::Get, 50, pipeline));
+    let loads = [1, 16].map(|pipeline| setting.load(Workload::Get, 50, pipeline));
     compare(setting, "A shard of three voters: linearizable GET against Valkey", &contenders, &loads)
 }
 

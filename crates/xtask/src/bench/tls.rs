@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use super::Setting;
-use super::load::{Kind, Load, load_keys};
+use super::load::{Load, Workload, load_keys};
 use super::server::{Scratch, Server};
 use super::statistics::{Ratio, median};
 use super::table::Table;
@@ -40,7 +40,7 @@ pub(crate) fn tls(setting: &Setting<'_>) -> Outcome {
     );
     let mut table = Table::new(&["load", "server", "plain, k/s", "TLS, k/s", "TLS / plain", "that of Cairn / Redis"]);
     for pipeline in [1, 16] {
-        let load = setting.load(Kind::Get, 50, pipeline);
+        let load = setting.load(Workload::Get, 50, pipeline);
         let [cairn, redis] = in_turn(setting, &servers, load)?;
         let kept = |rates: &Rates| -> Vec<f64> {
             rates.encrypted.iter().zip(&rates.plain).map(|(encrypted, plain)| encrypted / plain).collect()

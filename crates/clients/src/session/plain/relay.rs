@@ -5,7 +5,7 @@
 //!          a reply             is kept
 //!          not run             the part waits for the next round, when the cluster has changed or a moment later
 //!          outcome unknown     a write gets -UNCERTAIN, and is never sent again. A read goes into the next round
-//! end      the replies in the order of the commands; after `PATIENCE` an error for those without one
+//! end      the replies in the order of the commands; after `RELAY_TIMEOUT` an error for those without one
 //! ```
 //! Commands of one shard keep their order: the host refuses whatever stands behind a command that it has refused.
 
@@ -34,7 +34,7 @@ use crate::not_run::{ELSEWHERE, was_not_run};
 use crate::service::Service;
 
 /// How long a command waits for a leader that runs it. An election takes less time.
-const PATIENCE: Duration = Duration::from_secs(10);
+const RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between two rounds, unless the view of the cluster changes. It doubles each time.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
@@ -132,7 +132,7 @@ impl<P: Platform> Relay<P> {
             if self.ending.is_some() && begun.elapsed() >= HAS_WAITED {
                 (refused_since, pause) = (Instant::now(), PAUSE_MIN);
             }
-            if refused_since.elapsed() >= PATIENCE {
+            if refused_since.elapsed() >= RELAY_TIMEOUT {
                 self.give_up(&why);
                 break;
             }
