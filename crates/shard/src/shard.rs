@@ -39,14 +39,15 @@ mod memory_limit;
 mod moves;
 mod observed;
 mod open;
+mod outcomes;
 mod proposing;
 mod redirecting;
+mod sealing;
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
 use keyspace::Keyspace;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use resp::Protocol;
@@ -59,12 +60,12 @@ use crate::blocked::BlockedCommands;
 use crate::changes::Observed;
 use crate::data::Data;
 use crate::disk::{self, DiskGauge};
-use crate::entry::{ALL_DATABASES, EVICTION_SEED};
-use crate::fence::{Fence, FencedSlots};
+use crate::entry::ALL_DATABASES;
+use crate::fence::Fence;
 use crate::held::HeldSlots;
 use crate::inbox::{Delivery, Inbox, Route};
 use crate::memory::MemoryGauge;
-use crate::refusals::{NOREPLICAS, READONLY, STALLED, UNCERTAIN};
+use crate::refusals::{NOREPLICAS, READONLY, UNCERTAIN};
 use crate::stats::{Stats, Tally};
 pub use batch_owner::BatchOwner;
 pub use blocked::UnblockOutcome;
@@ -75,6 +76,7 @@ pub use importing::Imported;
 pub use memory_limit::Reserved;
 pub use moves::{Closing, KeysImport};
 use open::Open;
+pub(crate) use sealing::SealContext;
 
 /// At most this many entries are in flight.
 pub(crate) const IN_FLIGHT_MAX: u32 = 4;
@@ -84,11 +86,6 @@ pub const HOLD_MAX_NS: u64 = 2_000_000_000;
 pub const AWAIT_MAX_NS: u64 = 2 * HOLD_MAX_NS;
 /// How long nothing may be heard of a sealed batch before it is uncertain. Time counts as for [`HOLD_MAX_NS`].
 pub(crate) const UNCERTAIN_AFTER_NS: u64 = 5_000_000_000;
-/// Added to these times for each MiB in flight, because a slow disk or network needs it.
-const TIMEOUT_PER_MIB_NS: u64 = 100_000_000;
-/// Added to [`STALLED_AFTER_NS`] for each MiB in flight.
-const STALLED_PER_MIB_NS: u64 = 1_000_000_000;
-
 /// If a key is still there so long after its deadline, entries without commands follow until the others are gone.
 const REMOVAL_BEHIND_MS: u64 = 50;
 
@@ -223,26 +220,6 @@ pub enum Added {
     Refused(&'static str),
 }
 
-/// A sealed batch, ready to be proposed.
-pub(crate) struct Sealed {
-    pub(crate) payload: Bytes,
-    pub(crate) owner: BatchOwner,
-    pub(crate) term: u64,
-}
-
-/// The context that the sealer gives to an entry.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SealContext {
-    pub(crate) term: u64,
-    pub(crate) now_ns: u64,
-    pub(crate) wall_ms: u64,
-    pub(crate) seed: u64,
-    /// Seal an entry even without commands, if none is in flight: a tick, which moves the shard's clock.
-    pub(crate) tick: bool,
-    /// Seal an entry even without commands, because each one removes some of the many keys that are due.
-    pub(crate) hurries: bool,
-}
-
 impl Shard {
     pub(crate) fn new(keyspace: Keyspace, fence: Fence, inboxes: Arc<[Inbox]>, stats: Arc<Stats>) -> Self {
         let in_cluster = fence != Fence::All;
@@ -348,25 +325,6 @@ impl Shard {
         Added::Accepted
     }
 
-    /// Proposes settings of the shard. They come before everything in the open batch, and nobody gets a reply.
-    pub fn propose_settings(&self, pairs: &[(&'static str, String)], now_ns: u64) {
-        self.hold(Batch::of_settings(pairs, now_ns));
-        self.due.notify_one();
-    }
-
-    /// Proposes the key of the shard's hash tables, in the same way. It has an effect only on a shard that never had
-    /// data.
-    pub fn propose_hash_key(&self, key: [u64; 2], now_ns: u64) {
-        self.hold(Batch::of_hash_key(key, now_ns));
-        self.due.notify_one();
-    }
-
-    /// Proposes a change of the fence, in the same way.
-    pub fn propose_fence(&self, fence: &FencedSlots, now_ns: u64) {
-        self.hold(Batch::of_fence(fence, now_ns));
-        self.due.notify_one();
-    }
-
     /// When the script began that has been running for a while as part of an entry; `None` if there is none. Until it ends
     /// nobody else can read the data.
     pub fn slow_script_since_ns(&self) -> Option<u64> {
@@ -387,75 +345,6 @@ impl Shard {
                 return Some(data);
             }
         }
-    }
-
-    /// Seals the next batch if one is due.
-    pub(crate) fn seal(self: &Arc<Self>, context: SealContext) -> Option<Sealed> {
-        if self.standing() != Standing::Leading {
-            return None;
-        }
-        let mut open = self.open.lock();
-        if open.leadership != context.term {
-            if open.unanswered > 0 {
-                return None;
-            }
-            open.leadership = context.term;
-            open.next_sequence = 0;
-            open.undecided = 0;
-        }
-        let mut batch = open.next_batch(context)?;
-        if batch.is_fresh() && !batch.evicts() {
-            let due = std::mem::take(&mut open.due_blocked);
-            if self.has_blocked() {
-                open.due_blocked = self.with_blocked(|blocked| batch.place(blocked, due));
-            }
-        }
-        if batch.is_empty() && !batch.evicts() && !context.tick && !context.hurries {
-            // Only blocked commands were due, and their clients have gone.
-            return None;
-        }
-        if open.undecided == 0 {
-            // The outcome of every entry is known, so the next number follows that of the last applied entry.
-            let (term, last) = open.applied;
-            open.next_sequence = if term == context.term { last.map_or(0, |last| last + 1) } else { 0 };
-        }
-        open.last_now_ms = open.last_now_ms.max(context.wall_ms);
-        batch.databases = self.open_databases.load(Ordering::Relaxed);
-        let seed = if batch.evicts() { EVICTION_SEED } else { context.seed };
-        let payload = batch.seal(open.last_now_ms, seed, open.next_sequence);
-        if batch.first_sealed_ns == 0 {
-            batch.first_sealed_ns = context.now_ns;
-        }
-        if batch.ordinal.is_none() {
-            open.sealed += 1;
-            batch.ordinal = Some(open.sealed);
-        }
-        open.next_sequence += 1;
-        open.in_flight += 1;
-        open.unanswered += 1;
-        open.undecided += 1;
-        let commands = batch.commands() as u64;
-        let ticket =
-            Arc::new(Ticket { bytes: payload.len(), batch: Mutex::new(Some(batch)), sealed_ns: context.now_ns });
-        open.tickets.push_back(Arc::clone(&ticket));
-        drop(open);
-        self.room.notify_waiters();
-        self.disk.note_batch(payload.len());
-        self.entries.fetch_add(1, Ordering::Relaxed);
-        self.commands.fetch_add(commands, Ordering::Relaxed);
-        let owner = BatchOwner::new(Arc::clone(self), ticket, context.term);
-        Some(Sealed { payload, owner, term: context.term })
-    }
-
-    /// Moves the clock of entries forward to the clock in the data. Called when leadership begins.
-    pub(crate) fn raise_clock(&self, log_clock_ms: u64) {
-        let mut open = self.open.lock();
-        open.last_now_ms = open.last_now_ms.max(log_clock_ms);
-    }
-
-    /// Notes whether this replica is the only voter.
-    pub(crate) fn set_alone(&self, is_alone: bool) {
-        self.open.lock().is_alone = is_alone;
     }
 
     /// Changes the standing. If leadership ends, all sealed batches become uncertain. The open and the held batches are
@@ -487,56 +376,6 @@ impl Shard {
         self.retry();
         self.due.notify_one();
         self.room.notify_waiters();
-    }
-
-    /// Lets rejected batches be sealed again. Called with every tick, so that a leader without a majority asks Raft now
-    /// and then instead of all the time.
-    pub(crate) fn retry(&self) {
-        self.open.lock().is_rejected = false;
-    }
-
-    /// Answers what has waited too long. The sealer calls it with every tick. `may_commit`: this replica leads and
-    /// holds its lease.
-    pub(crate) fn give_up_overdue(&self, now_ns: u64, may_commit: bool) {
-        let mut overdue = Vec::new();
-        let mut refused = Vec::new();
-        {
-            let open = &mut *self.open.lock();
-            open.tickets.retain(|ticket| Arc::strong_count(ticket) > 1);
-            // Large entries need time, and so do those behind them.
-            let in_flight_mib = open.tickets.iter().map(|ticket| ticket.bytes).sum::<usize>() as u64 >> 20;
-            open.fault_timer.note(now_ns, may_commit, open.in_flight == 0, in_flight_mib * STALLED_PER_MIB_NS);
-            let too_old = |since_ns: u64, limit_ns: u64| open.fault_timer.is_over(now_ns, since_ns, limit_ns);
-            let longer_ns = in_flight_mib * TIMEOUT_PER_MIB_NS;
-            let hold_max_ns = if self.standing() == Standing::Awaiting { AWAIT_MAX_NS } else { HOLD_MAX_NS };
-            let (uncertain_after_ns, hold_max_ns) = (UNCERTAIN_AFTER_NS + longer_ns, hold_max_ns + longer_ns);
-            overdue.extend(open.tickets.iter().filter(|t| too_old(t.sealed_ns, uncertain_after_ns)).cloned());
-            while open.held.front().is_some_and(|batch| too_old(batch.first_sealed_ns, hold_max_ns)) {
-                refused.extend(open.held.pop_front());
-            }
-            // The open batch was never proposed: nobody leads, or this leader commits nothing because it has lost its
-            // majority. Its age counts from now on.
-            if !open.batch.is_empty() {
-                if open.batch.first_sealed_ns == 0 {
-                    open.batch.first_sealed_ns = now_ns;
-                } else if too_old(open.batch.first_sealed_ns, hold_max_ns) {
-                    refused.push(std::mem::take(&mut open.batch));
-                }
-            }
-        }
-        for ticket in overdue {
-            self.uncertain(&ticket);
-        }
-        let why = self.refusal().unwrap_or(if may_commit { STALLED } else { NOREPLICAS });
-        for batch in refused {
-            self.refuse(&batch, why);
-        }
-        self.give_up_kept(now_ns);
-    }
-
-    /// Whether a connection that found the open batch full should wait longer.
-    pub fn may_make_room(&self, now_ns: u64) -> bool {
-        !self.open.lock().fault_timer.is_over(now_ns, 0, HOLD_MAX_NS)
     }
 
     /// Called by apply when the effects of entries are visible: notes the last entry, and the last accepted one.
@@ -587,12 +426,6 @@ impl Shard {
         self.open.lock().applied
     }
 
-    /// Stops sealing, for a leader transfer or a stop, or continues.
-    pub fn pause(&self, paused: bool) {
-        self.open.lock().paused = paused;
-        self.due.notify_one();
-    }
-
     /// Whether something large is in flight.
     pub(crate) fn carries_large(&self) -> bool {
         self.open.lock().tickets.iter().any(|ticket| ticket.bytes >= LARGE_BYTES)
@@ -638,90 +471,6 @@ impl Shard {
 
     pub(crate) fn io_threads(&self) -> usize {
         self.inboxes.len()
-    }
-
-    fn abandon(&self) {
-        let tickets: Vec<_> = self.open.lock().tickets.drain(..).collect();
-        for ticket in tickets {
-            self.uncertain(&ticket);
-        }
-    }
-
-    fn refuse_unproposed(&self, why: &'static str) {
-        let (open, held) = {
-            let mut open = self.open.lock();
-            (std::mem::take(&mut open.batch), std::mem::take(&mut open.held))
-        };
-        for batch in held.iter().chain([&open]) {
-            self.refuse(batch, why);
-        }
-    }
-
-    fn uncertain(&self, ticket: &Ticket) {
-        self.answer(ticket, |batch| {
-            self.lose_blocked(batch);
-            self.deliver(batch.failed(self.io_threads(), |_, _| UNCERTAIN.to_owned()));
-        });
-    }
-
-    /// Answers a sealed batch, unless it was answered or held before.
-    fn answer(&self, ticket: &Ticket, answer: impl FnOnce(&Batch)) {
-        let Some(batch) = ticket.batch.lock().take() else { return };
-        answer(&batch);
-        self.count_answered();
-    }
-
-    /// Answers a batch that certainly had no effect.
-    fn refuse(&self, batch: &Batch, why: &'static str) {
-        self.put_back_blocked(batch);
-        self.deliver(batch.failed(self.io_threads(), |slot, client| self.not_applied_error(why, slot, client)));
-    }
-
-    /// Counts a sealed batch that was answered or held.
-    fn count_answered(&self) {
-        let mut open = self.open.lock();
-        open.unanswered -= 1;
-        while open.tickets.front().is_some_and(|ticket| ticket.batch.lock().is_none()) {
-            open.tickets.pop_front();
-        }
-        let due = open.is_due();
-        drop(open);
-        if due {
-            self.due.notify_one();
-        }
-    }
-
-    fn landed(&self) {
-        let mut open = self.open.lock();
-        open.in_flight -= 1;
-        open.fault_timer.moved();
-        let due = open.is_due();
-        drop(open);
-        if due {
-            self.due.notify_one();
-        }
-    }
-
-    /// Counts an entry that was rejected, applied or lost.
-    fn count_decided(&self, term: u64) {
-        let mut open = self.open.lock();
-        if open.leadership == term {
-            open.undecided -= 1;
-        }
-        let due = open.is_due();
-        drop(open);
-        if due {
-            self.due.notify_one();
-        }
-    }
-
-    fn hold(&self, batch: Batch) {
-        let mut open = self.open.lock();
-        // Batches come back in the order of their proposals, except those that apply found out of sequence. So sort by
-        // the order of first sealing. Batches that were never sealed come last.
-        let place = |batch: &Batch| batch.ordinal.unwrap_or(u64::MAX);
-        let at = open.held.partition_point(|held| place(held) <= place(&batch));
-        open.held.insert(at, batch);
     }
 }
 

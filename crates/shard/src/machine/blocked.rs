@@ -8,7 +8,8 @@ use keyspace::{Context, Effects, ValueType};
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply};
 
-use super::{Applied, Apply, EntryPosition, Turn, run_command, run_item};
+use super::items::{run_command, run_item};
+use super::{Applied, Apply, EntryPosition, Turn};
 use crate::batch::Run;
 use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId};
 use crate::entry::{EntryError, Item, Reader};

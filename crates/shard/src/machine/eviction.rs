@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use raft::Clock;
 use slot::Slot;
 
-use super::{Applied, EntryPosition, Turn, holds};
+use super::items::holds;
+use super::{Applied, EntryPosition, Turn};
 use crate::entry::{EntryError, Item, Reader};
 
 /// Runs an entry of evictions: as version 0.1.0 does, to which they are transactions of one DEL each. `is_own`: this

@@ -6,7 +6,8 @@ use resp::{Protocol, Reply};
 use scripting::Libraries;
 use slot::SlotSet;
 
-use super::{Applied, EntryPosition, Turn, run_item};
+use super::items::run_item;
+use super::{Applied, EntryPosition, Turn};
 use crate::entry::{EntryError, Item, Reader};
 use crate::import::{Import, Stage};
 

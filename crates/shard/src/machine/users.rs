@@ -7,7 +7,8 @@ use keyspace::Context;
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply, parse_stored, write_command};
 
-use super::{Turn, run_command};
+use super::Turn;
+use super::items::run_command;
 use crate::entry::{CommandHead, EntryError, Reader};
 use crate::scripts::{Caller, NoteDenied, take_caller};
 use crate::settings::ShardSettings;

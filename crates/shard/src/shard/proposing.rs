@@ -1,12 +1,32 @@
-//! Proposes what is replaced as a whole: functions and users. They come before everything in the open batch, and have an
-//! effect if their version is newer than that of those which the shard has. Nobody gets a reply. The same for the change
-//! feed.
+//! Proposes entries that no connection has staged. They come before the open batch, and nobody gets a reply.
+//!
+//! Functions and users are replaced as a whole, and only by a newer version.
 
 use super::Shard;
 use crate::batch::Batch;
 use crate::feed::Feed;
+use crate::fence::FencedSlots;
 
 impl Shard {
+    /// Proposes settings of the shard.
+    pub fn propose_settings(&self, pairs: &[(&'static str, String)], now_ns: u64) {
+        self.hold(Batch::of_settings(pairs, now_ns));
+        self.due.notify_one();
+    }
+
+    /// Proposes the key of the shard's hash tables. It has an effect only on a shard that never had
+    /// data.
+    pub fn propose_hash_key(&self, key: [u64; 2], now_ns: u64) {
+        self.hold(Batch::of_hash_key(key, now_ns));
+        self.due.notify_one();
+    }
+
+    /// Proposes a change of the fence.
+    pub fn propose_fence(&self, fence: &FencedSlots, now_ns: u64) {
+        self.hold(Batch::of_fence(fence, now_ns));
+        self.due.notify_one();
+    }
+
     /// Proposes all libraries of functions.
     pub fn propose_functions(&self, version: u64, payload: &[u8], now_ns: u64) {
         self.hold(Batch::of_functions(version, payload, now_ns));

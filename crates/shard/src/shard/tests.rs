@@ -1,7 +1,10 @@
 use raft::{LogId, ProposalOwner, Rejection};
 
 use super::open::LARGE_BATCH_COMMANDS;
+use super::outcomes::TIMEOUT_PER_MIB_NS;
+use super::sealing::Sealed;
 use super::*;
+use crate::refusals::STALLED;
 
 const ROUTE: Route = Route { io: 0, place: 0, generation: 0, client: 0 };
 

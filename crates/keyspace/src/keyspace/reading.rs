@@ -1,0 +1,177 @@
+//! Finds keys for commands that read: hides those that are due, and marks accesses.
+
+use super::{Found, KeyPlace, Keyspace};
+use crate::access::{self, Accesses};
+use crate::collection::{KeptBeside, Value, ValueType};
+use crate::context::Context;
+use crate::error::DataError;
+use crate::events::EventClass;
+use crate::hash::LiveHash;
+use crate::records::Kept;
+
+impl Keyspace {
+    /// A key as a read sees it, without marking the access.
+    pub(crate) fn peek(&self, context: &Context, key: &[u8]) -> Option<Found<'_>> {
+        self.peek_at(context, self.place(context.database, key), key)
+    }
+
+    fn peek_at(&self, context: &Context, place: KeyPlace, key: &[u8]) -> Option<Found<'_>> {
+        let found = self.find(place, key).filter(|found| !self.is_hidden(context, &found.record));
+        let counter = if found.is_some() { &context.hits } else { &context.misses };
+        counter.set(counter.get() + 1);
+        if found.is_none() && self.reported.contains(EventClass::KeyMiss) {
+            context.note_missed(key);
+        }
+        found
+    }
+
+    /// Whether a read must not see a key because it is due. Notes the key in the context if nothing else removes it.
+    pub(crate) fn is_hidden(&self, context: &Context, record: &Kept<'_>) -> bool {
+        let is_due = context.is_due(record.deadline_ms);
+        if !self.expires_actively && (is_due || context.met_deadline.get()) {
+            context.leaves.set(true);
+            if is_due {
+                context.met_due.borrow_mut().push(record.key.into());
+            }
+        }
+        is_due
+    }
+
+    /// Ends a command of an entry: removes the due keys that the command has met, and reports those that it has missed.
+    pub fn remove_met(&mut self, context: &Context) {
+        for key in context.met_due.take() {
+            let place = self.place(context.database, &key);
+            // The command may have changed the key since.
+            if self.find(place, &key).is_some_and(|found| context.is_due(found.record.deadline_ms)) {
+                self.expire(place, &key);
+            }
+        }
+        self.report_misses(context);
+    }
+
+    /// A key as a read sees it. Marks the access.
+    pub(crate) fn look_up(&self, context: &Context, key: &[u8]) -> Option<Found<'_>> {
+        let place = self.place(context.database, key);
+        let found = self.peek_at(context, place, key)?;
+        self.mark_access(context, place, found);
+        Some(found)
+    }
+
+    /// Marks the access to a key, unless the client asked for no marks. Several looks at one key in a row count as one
+    /// access.
+    pub(crate) fn mark_access(&self, context: &Context, place: KeyPlace, found: Found<'_>) {
+        if !context.no_touch && context.marked.replace(Some(place.hash)) != Some(place.hash) {
+            let mark = self.accesses.next(found.record.access_mark(), context.wall_ms, context.seed ^ place.hash);
+            found.record.mark_access(mark);
+        }
+    }
+
+    /// Finds a key, due or not.
+    pub(crate) fn find(&self, place: KeyPlace, key: &[u8]) -> Option<Found<'_>> {
+        let part = self.part(place)?;
+        Some(Found { record: part.find(place.hash, key)?, part })
+    }
+
+    /// The collection of type `T` at a key, for a command that only reads. `None`: no such key.
+    pub fn read<T: KeptBeside>(&self, context: &Context, key: &[u8]) -> Result<Option<&T>, DataError> {
+        self.look_up(context, key).map(Found::value).transpose()
+    }
+
+    /// The hash at a key, for a command that only reads. `None`: no such key, or all of its fields are due.
+    pub fn read_hash<'a>(&'a self, context: &'a Context, key: &[u8]) -> Result<Option<LiveHash<'a>>, DataError> {
+        let hash = self.look_up(context, key).map(Found::hash).transpose()?.map(|hash| hash.live(context));
+        Ok(hash.filter(|hash| !hash.is_empty()))
+    }
+
+    /// Whether the key is there.
+    pub fn exists(&self, context: &Context, key: &[u8]) -> bool {
+        self.peek(context, key).is_some()
+    }
+
+    /// The same for a command that changes the key if it may: this counts as an access.
+    pub fn finds(&self, context: &Context, key: &[u8]) -> bool {
+        self.look_up(context, key).is_some()
+    }
+
+    /// Marks the access, also for a client that leaves no marks, and says whether the key is there.
+    pub fn touch(&self, context: &Context, key: &[u8]) -> bool {
+        let place = self.place(context.database, key);
+        let found = self.peek_at(context, place, key);
+        if let Some(found) = found {
+            let mark = self.accesses.next(found.record.access_mark(), context.wall_ms, context.seed ^ place.hash);
+            found.record.mark_access(mark);
+        }
+        found.is_some()
+    }
+
+    /// The type of a key's value.
+    pub fn value_type(&self, context: &Context, key: &[u8]) -> Option<ValueType> {
+        Some(self.peek(context, key)?.record.value_type())
+    }
+
+    /// The deadline of a key: `None`, no such key; `Some(None)`, it does not expire.
+    pub fn deadline_ms(&self, context: &Context, key: &[u8]) -> Option<Option<u64>> {
+        Some(self.peek(context, key)?.record.deadline_ms)
+    }
+
+    /// The same for a command that changes the key if it may: this counts as an access.
+    pub fn deadline_to_change(&self, context: &Context, key: &[u8]) -> Option<Option<u64>> {
+        Some(self.look_up(context, key)?.record.deadline_ms)
+    }
+
+    /// The seconds since the last access of a key, on this replica.
+    pub fn idle_seconds(&self, context: &Context, key: &[u8]) -> Option<u64> {
+        let mark = self.peek(context, key)?.record.access_mark();
+        Some(u64::from(access::idle_seconds(mark, context.wall_ms)))
+    }
+
+    /// How often a key was accessed lately, on this replica, on the logarithmic scale of the LFU policies.
+    pub fn frequency(&self, context: &Context, key: &[u8]) -> Option<u8> {
+        let mark = self.peek(context, key)?.record.access_mark();
+        Some(self.accesses.frequency(mark, context.wall_ms))
+    }
+
+    /// Makes a key look as if its last access was this many seconds ago, on this replica. Does nothing unless marks
+    /// keep times.
+    pub fn set_idle_seconds(&self, context: &Context, key: &[u8], idle_seconds: u64) {
+        if self.accesses == Accesses::Timed
+            && let Some(found) = self.inspect(context, key)
+        {
+            found.record.mark_access(access::idle_for(idle_seconds, context.wall_ms));
+        }
+    }
+
+    /// Makes a key look as if it was accessed so often, on this replica. Does nothing if marks keep times.
+    pub fn set_frequency(&self, context: &Context, key: &[u8], frequency: u8) {
+        if self.accesses != Accesses::Timed
+            && let Some(found) = self.inspect(context, key)
+        {
+            found.record.mark_access(access::counted(frequency, context.wall_ms));
+        }
+    }
+
+    /// Finds a key for a command that inspects the keyspace. A due key is hidden, but not noted for removal.
+    fn inspect(&self, context: &Context, key: &[u8]) -> Option<Found<'_>> {
+        let found = self.find(self.place(context.database, key), key)?;
+        Some(found).filter(|found| !context.is_due(found.record.deadline_ms))
+    }
+
+    /// The bytes of memory that a key and its value take.
+    pub fn key_bytes(&self, context: &Context, key: &[u8]) -> Option<usize> {
+        let found = self.inspect(context, key)?;
+        let beside = found.record.place().map_or(0, |place| found.part.value(place).allocated_bytes());
+        Some(found.record.allocated_bytes() + beside)
+    }
+
+    /// A copy of a key's value, with its deadline. Shares the data of a big one.
+    pub fn value(&self, context: &Context, key: &[u8]) -> Option<(Value, Option<u64>)> {
+        let found = self.look_up(context, key)?;
+        Some((found.to_value(), found.record.deadline_ms))
+    }
+
+    /// The same for a command that inspects the keyspace: this does not count as an access.
+    pub fn inspect_value(&self, context: &Context, key: &[u8]) -> Option<(Value, Option<u64>)> {
+        let found = self.inspect(context, key)?;
+        Some((found.to_value(), found.record.deadline_ms))
+    }
+}

@@ -1,0 +1,96 @@
+//! Fills a keyspace from a frozen state: each key keeps its revision.
+
+use super::{KeyPlace, Keyspace};
+use crate::collection::Value;
+use crate::context::DATABASE_COUNT;
+use crate::deletions::Deletions;
+use crate::frozen::FrozenKey;
+use crate::part::NewBody;
+use crate::record::REVISION_MAX;
+use crate::settings::Settings;
+
+impl Keyspace {
+    /// A keyspace at this clock and revision, to be filled by [`Keyspace::restore_key`]: the counterpart of
+    /// [`crate::Frozen`].
+    pub fn restore(settings: Settings, clock_ms: u64, revision: u64, deletions: Deletions) -> Self {
+        Self { clock_ms, revision, deletions, ..Self::new(settings) }
+    }
+
+    /// Puts back a key from a frozen state: with its own revision, whether or not it is due. `false`: nothing was put,
+    /// because the value is empty or too long, or its revision is newer than the keyspace's.
+    pub fn restore_key(
+        &mut self,
+        database: usize,
+        key: &[u8],
+        value: Value,
+        deadline_ms: Option<u64>,
+        revision: u64,
+    ) -> bool {
+        let is_sound = match &value {
+            Value::String(bytes, _) => bytes.len() <= crate::STRING_BYTES_MAX,
+            Value::Collection(collection) => !collection.is_empty(),
+        };
+        is_sound
+            && self.restore_with(database, key, revision, |keyspace, place| match value {
+                Value::String(bytes, raw) => keyspace.put_string_at(place, key, &bytes, raw, deadline_ms),
+                Value::Collection(collection) => {
+                    keyspace.put_at(place, key, NewBody::Beside(collection), deadline_ms);
+                }
+            })
+    }
+
+    /// [`Keyspace::restore_key`] for a string, copied directly from the buffer that it was read into.
+    pub fn restore_string(
+        &mut self,
+        database: usize,
+        key: &[u8],
+        bytes: &[u8],
+        raw: bool,
+        deadline_ms: Option<u64>,
+        revision: u64,
+    ) -> bool {
+        bytes.len() <= crate::STRING_BYTES_MAX
+            && self.restore_with(database, key, revision, |keyspace, place| {
+                keyspace.put_string_at(place, key, bytes, raw, deadline_ms);
+            })
+    }
+
+    fn restore_with(
+        &mut self,
+        database: usize,
+        key: &[u8],
+        revision: u64,
+        put: impl FnOnce(&mut Self, KeyPlace),
+    ) -> bool {
+        if revision > self.revision.min(REVISION_MAX) || database >= 2 * DATABASE_COUNT {
+            return false;
+        }
+        if let Some(database) = database.checked_sub(DATABASE_COUNT) {
+            return self.among_arriving(|keyspace| keyspace.restore_with(database, key, revision, put));
+        }
+        let place = self.place(database, key);
+        let now_at = std::mem::replace(&mut self.revision, revision);
+        self.drawn = true;
+        put(self, place);
+        self.revision = now_at;
+        self.begin_command();
+        true
+    }
+
+    /// Replaces the contents by a copy of them that was written and read back; `load` rebuilds each value. `false`: the
+    /// copy differs, and nothing was changed.
+    pub fn reload(&mut self, read_back: Self, load: impl Fn(&FrozenKey<'_>) -> Value) -> bool {
+        if read_back.freeze().digest() != self.freeze().digest() || read_back.settings != self.settings {
+            return false;
+        }
+        let mut loaded = Self::restore(self.settings, self.clock_ms, self.revision, Deletions::default());
+        for key in read_back.freeze().keys() {
+            let is_sound = loaded.restore_key(key.database, key.key, load(&key), key.deadline_ms, key.revision);
+            assert!(is_sound, "a value was there");
+        }
+        let old = std::mem::replace(&mut self.databases, loaded.databases);
+        old.into_iter().enumerate().for_each(|(database, held)| self.let_go(database, held));
+        self.effects.flushed.extend(read_back.databases.into_iter().flatten());
+        true
+    }
+}

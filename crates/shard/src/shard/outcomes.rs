@@ -1,0 +1,143 @@
+//! What becomes of batches that are not applied: they are held, refused or uncertain. Also counts the sealed batches
+//! whose outcome is not known yet.
+
+use std::sync::Arc;
+
+use super::{AWAIT_MAX_NS, HOLD_MAX_NS, Shard, Standing, Ticket, UNCERTAIN_AFTER_NS};
+use crate::batch::Batch;
+use crate::refusals::{NOREPLICAS, STALLED, UNCERTAIN};
+
+/// Added to the times after which a batch is refused or uncertain, for each MiB in flight, because a slow disk or network needs it.
+pub(super) const TIMEOUT_PER_MIB_NS: u64 = 100_000_000;
+/// Added to [`super::STALLED_AFTER_NS`] for each MiB in flight.
+const STALLED_PER_MIB_NS: u64 = 1_000_000_000;
+
+impl Shard {
+    /// Answers what has waited too long. The sealer calls it with every tick. `may_commit`: this replica leads and
+    /// holds its lease.
+    pub(crate) fn give_up_overdue(&self, now_ns: u64, may_commit: bool) {
+        let mut overdue = Vec::new();
+        let mut refused = Vec::new();
+        {
+            let open = &mut *self.open.lock();
+            open.tickets.retain(|ticket| Arc::strong_count(ticket) > 1);
+            // Large entries need time, and so do those behind them.
+            let in_flight_mib = open.tickets.iter().map(|ticket| ticket.bytes).sum::<usize>() as u64 >> 20;
+            open.fault_timer.note(now_ns, may_commit, open.in_flight == 0, in_flight_mib * STALLED_PER_MIB_NS);
+            let too_old = |since_ns: u64, limit_ns: u64| open.fault_timer.is_over(now_ns, since_ns, limit_ns);
+            let longer_ns = in_flight_mib * TIMEOUT_PER_MIB_NS;
+            let hold_max_ns = if self.standing() == Standing::Awaiting { AWAIT_MAX_NS } else { HOLD_MAX_NS };
+            let (uncertain_after_ns, hold_max_ns) = (UNCERTAIN_AFTER_NS + longer_ns, hold_max_ns + longer_ns);
+            overdue.extend(open.tickets.iter().filter(|t| too_old(t.sealed_ns, uncertain_after_ns)).cloned());
+            while open.held.front().is_some_and(|batch| too_old(batch.first_sealed_ns, hold_max_ns)) {
+                refused.extend(open.held.pop_front());
+            }
+            // The open batch was never proposed: nobody leads, or this leader commits nothing because it has lost its
+            // majority. Its age counts from now on.
+            if !open.batch.is_empty() {
+                if open.batch.first_sealed_ns == 0 {
+                    open.batch.first_sealed_ns = now_ns;
+                } else if too_old(open.batch.first_sealed_ns, hold_max_ns) {
+                    refused.push(std::mem::take(&mut open.batch));
+                }
+            }
+        }
+        for ticket in overdue {
+            self.uncertain(&ticket);
+        }
+        let why = self.refusal().unwrap_or(if may_commit { STALLED } else { NOREPLICAS });
+        for batch in refused {
+            self.refuse(&batch, why);
+        }
+        self.give_up_kept(now_ns);
+    }
+
+    /// Whether a connection that found the open batch full should wait longer.
+    pub fn may_make_room(&self, now_ns: u64) -> bool {
+        !self.open.lock().fault_timer.is_over(now_ns, 0, HOLD_MAX_NS)
+    }
+
+    pub(super) fn abandon(&self) {
+        let tickets: Vec<_> = self.open.lock().tickets.drain(..).collect();
+        for ticket in tickets {
+            self.uncertain(&ticket);
+        }
+    }
+
+    pub(super) fn refuse_unproposed(&self, why: &'static str) {
+        let (open, held) = {
+            let mut open = self.open.lock();
+            (std::mem::take(&mut open.batch), std::mem::take(&mut open.held))
+        };
+        for batch in held.iter().chain([&open]) {
+            self.refuse(batch, why);
+        }
+    }
+
+    pub(super) fn uncertain(&self, ticket: &Ticket) {
+        self.answer(ticket, |batch| {
+            self.lose_blocked(batch);
+            self.deliver(batch.failed(self.io_threads(), |_, _| UNCERTAIN.to_owned()));
+        });
+    }
+
+    /// Answers a sealed batch, unless it was answered or held before.
+    pub(super) fn answer(&self, ticket: &Ticket, answer: impl FnOnce(&Batch)) {
+        let Some(batch) = ticket.batch.lock().take() else { return };
+        answer(&batch);
+        self.count_answered();
+    }
+
+    /// Answers a batch that certainly had no effect.
+    pub(super) fn refuse(&self, batch: &Batch, why: &'static str) {
+        self.put_back_blocked(batch);
+        self.deliver(batch.failed(self.io_threads(), |slot, client| self.not_applied_error(why, slot, client)));
+    }
+
+    /// Counts a sealed batch that was answered or held.
+    pub(super) fn count_answered(&self) {
+        let mut open = self.open.lock();
+        open.unanswered -= 1;
+        while open.tickets.front().is_some_and(|ticket| ticket.batch.lock().is_none()) {
+            open.tickets.pop_front();
+        }
+        let due = open.is_due();
+        drop(open);
+        if due {
+            self.due.notify_one();
+        }
+    }
+
+    pub(super) fn landed(&self) {
+        let mut open = self.open.lock();
+        open.in_flight -= 1;
+        open.fault_timer.moved();
+        let due = open.is_due();
+        drop(open);
+        if due {
+            self.due.notify_one();
+        }
+    }
+
+    /// Counts an entry that was rejected, applied or lost.
+    pub(super) fn count_decided(&self, term: u64) {
+        let mut open = self.open.lock();
+        if open.leadership == term {
+            open.undecided -= 1;
+        }
+        let due = open.is_due();
+        drop(open);
+        if due {
+            self.due.notify_one();
+        }
+    }
+
+    pub(super) fn hold(&self, batch: Batch) {
+        let mut open = self.open.lock();
+        // Batches come back in the order of their proposals, except those that apply found out of sequence. So sort by
+        // the order of first sealing. Batches that were never sealed come last.
+        let place = |batch: &Batch| batch.ordinal.unwrap_or(u64::MAX);
+        let at = open.held.partition_point(|held| place(held) <= place(&batch));
+        open.held.insert(at, batch);
+    }
+}

@@ -1,0 +1,113 @@
+//! Makes an entry of the next batch. The head of shard.rs says when, and in which order.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::{BatchOwner, Shard, Standing, Ticket};
+use crate::entry::EVICTION_SEED;
+
+/// A sealed batch, ready to be proposed.
+pub(crate) struct Sealed {
+    pub(crate) payload: Bytes,
+    pub(crate) owner: BatchOwner,
+    pub(crate) term: u64,
+}
+
+/// The context that the sealer gives to an entry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SealContext {
+    pub(crate) term: u64,
+    pub(crate) now_ns: u64,
+    pub(crate) wall_ms: u64,
+    pub(crate) seed: u64,
+    /// Seal an entry even without commands, if none is in flight: a tick, which moves the shard's clock.
+    pub(crate) tick: bool,
+    /// Seal an entry even without commands, because each one removes some of the many keys that are due.
+    pub(crate) hurries: bool,
+}
+
+impl Shard {
+    /// Seals the next batch if one is due.
+    pub(crate) fn seal(self: &Arc<Self>, context: SealContext) -> Option<Sealed> {
+        if self.standing() != Standing::Leading {
+            return None;
+        }
+        let mut open = self.open.lock();
+        if open.leadership != context.term {
+            if open.unanswered > 0 {
+                return None;
+            }
+            open.leadership = context.term;
+            open.next_sequence = 0;
+            open.undecided = 0;
+        }
+        let mut batch = open.next_batch(context)?;
+        if batch.is_fresh() && !batch.evicts() {
+            let due = std::mem::take(&mut open.due_blocked);
+            if self.has_blocked() {
+                open.due_blocked = self.with_blocked(|blocked| batch.place(blocked, due));
+            }
+        }
+        if batch.is_empty() && !batch.evicts() && !context.tick && !context.hurries {
+            // Only blocked commands were due, and their clients have gone.
+            return None;
+        }
+        if open.undecided == 0 {
+            // The outcome of every entry is known, so the next number follows that of the last applied entry.
+            let (term, last) = open.applied;
+            open.next_sequence = if term == context.term { last.map_or(0, |last| last + 1) } else { 0 };
+        }
+        open.last_now_ms = open.last_now_ms.max(context.wall_ms);
+        batch.databases = self.open_databases.load(Ordering::Relaxed);
+        let seed = if batch.evicts() { EVICTION_SEED } else { context.seed };
+        let payload = batch.seal(open.last_now_ms, seed, open.next_sequence);
+        if batch.first_sealed_ns == 0 {
+            batch.first_sealed_ns = context.now_ns;
+        }
+        if batch.ordinal.is_none() {
+            open.sealed += 1;
+            batch.ordinal = Some(open.sealed);
+        }
+        open.next_sequence += 1;
+        open.in_flight += 1;
+        open.unanswered += 1;
+        open.undecided += 1;
+        let commands = batch.commands() as u64;
+        let ticket =
+            Arc::new(Ticket { bytes: payload.len(), batch: Mutex::new(Some(batch)), sealed_ns: context.now_ns });
+        open.tickets.push_back(Arc::clone(&ticket));
+        drop(open);
+        self.room.notify_waiters();
+        self.disk.note_batch(payload.len());
+        self.entries.fetch_add(1, Ordering::Relaxed);
+        self.commands.fetch_add(commands, Ordering::Relaxed);
+        let owner = BatchOwner::new(Arc::clone(self), ticket, context.term);
+        Some(Sealed { payload, owner, term: context.term })
+    }
+
+    /// Moves the clock of entries forward to the clock in the data. Called when leadership begins.
+    pub(crate) fn raise_clock(&self, log_clock_ms: u64) {
+        let mut open = self.open.lock();
+        open.last_now_ms = open.last_now_ms.max(log_clock_ms);
+    }
+
+    /// Notes whether this replica is the only voter.
+    pub(crate) fn set_alone(&self, is_alone: bool) {
+        self.open.lock().is_alone = is_alone;
+    }
+
+    /// Lets rejected batches be sealed again. Called with every tick, so that a leader without a majority asks Raft now
+    /// and then instead of all the time.
+    pub(crate) fn retry(&self) {
+        self.open.lock().is_rejected = false;
+    }
+
+    /// Stops sealing, for a leader transfer or a stop, or continues.
+    pub fn pause(&self, paused: bool) {
+        self.open.lock().paused = paused;
+        self.due.notify_one();
+    }
+}
