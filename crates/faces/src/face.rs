@@ -181,10 +181,7 @@ impl Face {
 
     /// CLUSTER NODES: a line for each node, in the order of their ids.
     pub fn nodes(&self, transport: Transport, reply: &mut Reply) -> Action {
-        self.nodes.reply(transport, reply, |reply| {
-            let lines = self.view.nodes().iter().map(|node| self.node_line(node, transport) + "\n");
-            reply.verbatim(b"txt", lines.collect::<String>());
-        });
+        self.nodes.reply(transport, reply, |reply| self.nodes_with_open(transport, &[], reply));
         Action::Replied
     }
 
