@@ -14,7 +14,7 @@ use shard::Gatekeeper;
 /// From so many bytes on the client is told to drop everything, in place of single keys.
 const BYTES_MAX: usize = 1 << 20;
 
-/// So many replies wait at most for a connection that does not write its messages: it is busy with something else.
+/// The most replies to other clients that may wait until one busy connection has written its invalidations.
 const KEEPERS_MAX: usize = 2;
 
 /// The channel of these messages for a subscriber with RESP2.
@@ -105,7 +105,7 @@ impl Notice {
 }
 
 impl Waiting {
-    /// Replaces all messages by one that says more than they do.
+    /// Replaces all messages by "drop everything", and keeps the last [`Stale::Unknown`].
     fn shorten(&mut self) {
         let is_redirected = self.notices.iter().any(|notice| notice.is_redirected);
         let unknown = self.notices.iter().rfind(|notice| matches!(notice.stale, Stale::Unknown(_))).cloned();

@@ -46,7 +46,7 @@ pub(crate) async fn run<P: Platform>(number: u16, node: Arc<Service<P>>, mut acc
         tasks::beside(async move {
             let mut stopping = io.node.stop.subscribe();
             while !*stopping.borrow_and_update() {
-                // So does a change of the users.
+                // A change of the users wakes this task, too.
                 if std::mem::replace(&mut version, io.node.config.users_version()) != version {
                     let users = io.node.config.users();
                     pubsub.kill_forbidden(|client, to, name| {

@@ -311,10 +311,10 @@ pub const PARAMS: &[Param] = &[
         Home::Node,
         integer(0, 128, |s| s.apply_threads.into(), |s, v| s.apply_threads = v as u32),
         "0",
-        "Threads that run commands on the data, a shard always on the same one; 0 chooses.",
+        "Threads that run commands on the data.",
     )
     .fixed()
-    .inert("more than one has no effect: one thread runs the commands of all shards"),
+    .inert("has no effect: each replica has its own apply thread"),
     // Raft.
     Param::new(
         "initial-members",

@@ -118,8 +118,8 @@ impl Listening {
         }
     }
 
-    /// Answers the question of another node, once it has to do something else than it does: whether it shall send
-    /// everything. Dropped early, the node counts as one without a connection.
+    /// Whether `from` should send all publications here. Returns once that differs from `sends_all`, or after
+    /// [`ANSWERED_WITHIN`]. If the future is dropped before, the node counts as one without a connection.
     pub(crate) async fn answer(&self, from: NodeId, sends_all: bool) -> bool {
         let mut news = self.news.subscribe();
         let question = Question::new(self, from, sends_all);

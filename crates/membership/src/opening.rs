@@ -39,7 +39,7 @@ impl<P: Platform> Membership<P> {
         }
     }
 
-    /// Whether it has, and the slot was not closed here since.
+    /// Whether this node got SETSLOT MIGRATING for the slot and has not closed it since.
     pub fn is_migrating(&self, slot: Slot) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.open_slots.is_migrating(slot))
     }

@@ -28,11 +28,11 @@ const VOTERS_MAX: usize = 5;
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// How long a step may take. After that it is tried again.
 const STEP_WITHIN: Duration = Duration::from_secs(5);
-/// After this time another one takes over from somebody who only votes: that costs a copy of the data.
+/// A member that only votes is replaced after this silence. Its successor needs a copy of the data.
 const VOTER_LOST_MS: u64 = 5_000;
-/// Who has asked to be taken in is expected for so long.
+/// How long the leader remembers a request to join.
 const EXPECTED_MS: u64 = 10_000;
-/// How many may be expected at a time.
+/// How many such requests it remembers.
 const GUESTS_MAX: usize = 64;
 
 /// Addresses of clients begin with this for those who only vote, and have no clients.
@@ -54,15 +54,16 @@ pub(crate) struct Seen {
     /// Whether it is lost. The fields are in the order in which votes are given.
     pub(crate) is_lost: bool,
     pub(crate) only_votes: bool,
-    /// Whether it does not lead, and does not vote.
+    /// It is not the leader.
     pub(crate) follows: bool,
+    /// It has no vote.
     pub(crate) learns: bool,
     pub(crate) replica: ReplicaId,
 }
 
 /// Who should vote: an odd number.
 pub(crate) fn voters(seen: &[Seen]) -> BTreeSet<ReplicaId> {
-    // Who is lost and does not vote is missed by nobody.
+    // Ignore learners that are lost.
     let mut order: Vec<Seen> = seen.iter().filter(|one| !one.is_lost || !one.learns).copied().collect();
     order.sort_unstable();
     let servers = order.iter().filter(|one| !one.only_votes).count();
@@ -110,7 +111,7 @@ pub(crate) fn look<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>)
     for (member, learns) in members {
         let only_votes = is_hidden(member);
         let lost_ms = if only_votes { VOTER_LOST_MS } else { server_lost_ms };
-        // Who was not heard since this server leads may still answer.
+        // Silence counts only from when this node became the leader.
         let silent_ms = heard_ms.get(&member.replica).copied().unwrap_or(u64::MAX).min(led_ms);
         let is_lost = member.replica != me && silent_ms >= lost_ms;
         let follows = member.replica != me;
@@ -118,7 +119,7 @@ pub(crate) fn look<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>)
     }
     roster.guests.retain(|_, (_, at_ns)| now_ns.saturating_sub(*at_ns) / 1_000_000 < EXPECTED_MS);
     for (member, _) in roster.guests.values() {
-        // A server that comes back with an empty directory takes its own place.
+        // A server that comes back with an empty directory replaces its old member.
         seen.retain(|(known, of)| {
             of.replica == member.replica || known.client_address != member.client_address && known.node != member.node
         });
@@ -131,7 +132,7 @@ pub(crate) fn look<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>)
     seen
 }
 
-/// Whether a vote of somebody who only votes is missing.
+/// Whether a new member that only votes would get a vote.
 pub(crate) fn needs_helper(seen: &[(Member, Seen)]) -> bool {
     let mut all: Vec<Seen> = seen.iter().map(|(_, of)| *of).collect();
     let helper = Seen { is_lost: false, only_votes: true, follows: true, learns: true, replica: ReplicaId(u64::MAX) };
@@ -194,7 +195,7 @@ async fn take_step<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>,
         };
         let wanted = match of {
             _ if voters.contains(&of.replica) => Standing::Voter,
-            // Who only votes and has no vote costs memory for nothing, and who is lost can ask again.
+            // A member that is there only to vote wastes memory without a vote. A lost one can ask to join again.
             Seen { only_votes: true, .. } | Seen { is_lost: true, .. } => Standing::Absent,
             _ => Standing::Learner,
         };

@@ -22,7 +22,7 @@ use crate::upgrades::others;
 /// The pause between two rounds of questions.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
-/// Keeps that up to date, for as long as the node lives.
+/// Asks the other nodes for their Sentinel ports every [`ASK_EVERY`], for as long as the node lives.
 pub(crate) async fn watch<P: Platform, T: Transport>(node: Arc<Membership<P>>, transport: T) {
     loop {
         let asked = others(&node);

@@ -46,7 +46,7 @@ pub(crate) async fn keep_track<P: Platform, O: ProposalOwner>(node: Arc<Membersh
             return;
         }
         node.acknowledged.note_voters(group.id(), &now);
-        // What changes before the next announcement is due is told then.
+        // A leader wakes at `due` to announce the changes that came too early to be sent.
         let mut is_behind = now.leads();
         if now.leads() && Instant::now() >= due {
             let voters = of_leader(&group).filter(|(replica, _)| now.voters.contains_key(replica));

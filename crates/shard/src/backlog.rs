@@ -166,7 +166,7 @@ impl Backlog {
         self.kept.lock().kept_bytes = bytes;
     }
 
-    /// Whether another entry for the feed may be proposed. It may have been lost after a while.
+    /// Whether another entry for the feed may be proposed. True again after `PROPOSE_AGAIN_NS`: the last one may be lost.
     pub fn may_propose(&self, now_ns: u64) -> bool {
         let last_ns = self.proposed_ns.load(Ordering::Relaxed);
         let may = last_ns == 0 || now_ns.saturating_sub(last_ns) >= PROPOSE_AGAIN_NS;
@@ -179,7 +179,7 @@ impl Backlog {
         BacklogState { id: kept.id.clone(), start: kept.start(), end: kept.end, kept_bytes: kept.kept_bytes }
     }
 
-    /// Up to which log index somebody knows what has happened who has the stream up to this offset.
+    /// The last log index that the feed covers up to this offset; 0 if that is not known.
     pub fn index_at(&self, offset: u64) -> u64 {
         let kept = self.kept.lock();
         if offset >= kept.end {

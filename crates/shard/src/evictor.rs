@@ -16,7 +16,7 @@ use crate::entry::{self, CommandHead, Precondition};
 use crate::settings::{EvictionPolicy, ShardSettings};
 use crate::shard::{Shard, Standing};
 
-/// At the limit so much more is evicted at once, as a part of the limit and in bytes, so that not every entry of writes is
+/// An eviction frees an extra `limit / AHEAD_SHARE` bytes, at most [`AHEAD_BYTES_MAX`], so that not every entry of writes is
 /// followed by one of deletions.
 const AHEAD_SHARE: u64 = 256;
 const AHEAD_BYTES_MAX: u64 = 64 << 10;
@@ -107,7 +107,7 @@ impl Evictor {
             put_deletion(&mut payload, &victim);
             bytes += victim.bytes as u64;
             keys += 1;
-            // At least as much goes as has come, or writes would be faster.
+            // Ignore the time limit until as much is evicted as was added, or writes would outrun eviction.
             if keys % KEYS_PER_LOOK == 0 && bytes >= grown && clock.monotonic_ns() >= until_ns {
                 break;
             }

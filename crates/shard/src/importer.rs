@@ -205,7 +205,7 @@ async fn wait<T>(replica: &Replica, timeout: Duration, known: impl Fn() -> Optio
         if !replica.leads() || tokio::time::Instant::now() >= until {
             return Err(ImportStopped::NotLeading);
         }
-        // It times out only to look at the two again.
+        // The timeout only makes the loop check leadership and the deadline again.
         drop(tokio::time::timeout(LOOK_EVERY, advanced).await);
     }
 }

@@ -201,7 +201,7 @@ impl<C: Clock> Apply<C> {
     async fn run(&mut self, job: Job) {
         match job {
             Job::Apply(entries, done) => {
-                self.apply(entries);
+                self.apply_entries(entries);
                 let _ = done.send(());
             }
             Job::Freeze(done) => {
@@ -274,7 +274,7 @@ impl<C: Clock> Apply<C> {
         }
     }
 
-    fn apply(&mut self, entries: Vec<CommittedEntry<BatchOwner>>) {
+    fn apply_entries(&mut self, entries: Vec<CommittedEntry<BatchOwner>>) {
         let mut owners = Vec::with_capacity(entries.len());
         let shard = Arc::clone(&self.shard);
         let clock = self.clock.clone();

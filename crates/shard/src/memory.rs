@@ -16,11 +16,11 @@ use tokio::sync::Notify;
 
 /// A shard without keys takes about this much, which counts as in use.
 pub(crate) const EMPTY_BYTES: u64 = 72 << 10;
-/// While keys are evicted, commands may add data up to this part of the limit above it.
+/// While keys are evicted, commands may add data up to `limit + limit / TOLERANCE`.
 const TOLERANCE: u64 = 32;
-/// Commands on their way may lead to this part of the limit above it.
+/// Used and reserved bytes together may reach `limit + limit / EXCESS`.
 const EXCESS: u64 = 20;
-/// Room is made for commands of at most this part of the limit.
+/// At most `limit / MADE_ROOM` bytes are evicted for one waiting command.
 const MADE_ROOM: u64 = 2;
 
 /// The defaults of `maxmemory-samples` and `maxmemory-eviction-tenacity`.
@@ -71,8 +71,8 @@ impl MemoryGauge {
         self.used_bytes.load(Ordering::Relaxed)
     }
 
-    /// Asks whether a command of this length may add data. `used_before`: it has waited as long as it may, and so much
-    /// was in use when that began.
+    /// Asks whether a command of this length may add data. `used_before` is set once its wait has timed out: the
+    /// bytes that were in use when it began to wait.
     pub(crate) fn ask(&self, bytes: u64, used_before: Option<u64>) -> Room {
         let (limit, used) = (self.limit_bytes.load(Ordering::Relaxed), self.used_bytes());
         let may_evict = self.may_evict.load(Ordering::Relaxed);
@@ -81,7 +81,7 @@ impl MemoryGauge {
         }
         if used > limit + if may_evict { limit / TOLERANCE } else { 0 } {
             return match used_before {
-                // The limit was lowered: it goes on slowly as long as there is progress.
+                // After the limit was lowered, a command that has waited runs if eviction has freed memory meanwhile.
                 Some(before) if may_evict && used < before => self.reserve(bytes),
                 None if may_evict => Room::Soon,
                 _ => Room::No,

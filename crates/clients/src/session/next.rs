@@ -86,7 +86,7 @@ impl Next {
 pub(crate) enum Deferred {
     /// DEBUG SLEEP.
     Sleep(Duration),
-    /// A login has failed, and has its answer: that waits for so long.
+    /// A failed login: its reply is delayed by this time.
     WrongLogin(Duration),
     /// WAIT or WAITAOF.
     Wait(WaitCall),

@@ -284,7 +284,7 @@ impl<P: Platform> Session<P> {
     /// Writes the invalidations that have arrived. `is_behind`: the client does not take its output. Returns what has to be
     /// dropped when the reply is on its way.
     pub(crate) fn take_invalidations(&mut self, is_behind: bool, reply: &mut Reply) -> Vec<Gatekeeper> {
-        // To say twice in a row that everything is stale would fill the memory with it.
+        // Do not repeat "drop everything" to a client that does not read: its output would keep growing.
         self.drops_everything &= is_behind && reply.is_empty();
         let invalidations = &self.client.invalidations;
         if !invalidations.are_there() {

@@ -225,7 +225,7 @@ impl<P: Platform> Drive<P> {
         }
     }
 
-    /// Lets a move begin that gathers slots, as soon as the one before it has the keys over.
+    /// Starts a gathering move once no other move by hand runs from this source to this target.
     async fn start(&self) {
         let cluster = self.steward.cluster();
         let mut news = cluster.news();
@@ -282,7 +282,7 @@ impl<P: Platform> Drive<P> {
             }
             copy.pace.hurry();
         }
-        // Only a majority of the metadata can end the time in which the slots are closed.
+        // Do not close the slots while the meta group has no majority: only it can end the move.
         while self.steward.cluster().meta().is_none_or(|meta| meta.is_cut_off()) {
             tokio::time::sleep(AGAIN_AFTER).await;
         }

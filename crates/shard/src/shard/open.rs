@@ -24,8 +24,8 @@ pub(super) struct Open {
     pub(super) held: VecDeque<Batch>,
     /// Evictions, which are sealed before the batch.
     pub(super) evictions: Option<Batch>,
-    /// Steps of moves, which are sealed one after the other before the batch. If the flag is set, the commands go first that
-    /// are in the batch now.
+    /// Steps of moves, which are sealed one after the other before the batch. If the flag is set, the open batch is
+    /// sealed before that step.
     pub(super) steps: VecDeque<(Batch, bool)>,
     pub(super) tickets: VecDeque<Arc<Ticket>>,
     pub(super) in_flight: u32,
