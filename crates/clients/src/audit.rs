@@ -61,7 +61,8 @@ impl AuditTrail {
         }
         let line = line.end();
         let mut waiting = self.waiting.lock();
-        // Once a line is missing, so are all until the others are taken: then the count stands where they are missing.
+        // After one line is dropped, all are until the queue is taken. So the count of dropped lines marks a single
+        // gap.
         if waiting.dropped > 0 || waiting.lines.len() + line.len() > WAITING_BYTES_MAX {
             waiting.dropped += 1;
             self.dropped.fetch_add(1, Ordering::Relaxed);
@@ -75,8 +76,8 @@ impl AuditTrail {
         }
     }
 
-    /// Waits until there are lines or [`Self::wake`] is called, but no longer than this. Puts the lines in the place of
-    /// `lines`, and returns how many are missing behind them.
+    /// Waits until there are lines or [`Self::wake`] is called, at most for `timeout`. Replaces the contents of `lines`
+    /// with the waiting lines, and returns how many were dropped after them.
     pub fn take(&self, lines: &mut Vec<u8>, timeout: Duration) -> u64 {
         lines.clear();
         let mut waiting = self.waiting.lock();

@@ -29,7 +29,7 @@ const LOGGED_EVERY_MS: u64 = 60_000;
 pub(crate) struct Clients {
     last_id: AtomicU64,
     list: Mutex<BTreeMap<u64, Arc<Client>>>,
-    /// Those of hosted connections. Their clients are in the list of the node that took them.
+    /// The hosted connections. CLIENT LIST shows their clients on the node that accepted them.
     hosted: Mutex<BTreeMap<u64, Arc<Client>>>,
     /// Connections accepted since the start.
     pub(crate) accepted: AtomicU64,
@@ -297,9 +297,9 @@ impl Summary {
         self.subscriptions != [0; 3]
     }
 
-    /// The flags in CLIENT LIST: O monitors, P has subscriptions, x inside MULTI, b blocked, t tracks keys, R redirects
-    /// invalidations to a client that is gone, B tracks prefixes, U Unix socket, e NO-EVICT, T NO-TOUCH, or N for none of
-    /// them.
+    /// The flags in CLIENT LIST: O monitors, S reads the change feed, P has subscriptions, x inside MULTI, b blocked, t
+    /// tracks keys, R redirects invalidations to a client that is gone, B tracks prefixes, U Unix socket, e NO-EVICT, T
+    /// NO-TOUCH, or N for none of them.
     pub(crate) fn flags(&self, is_unix: bool) -> String {
         let tracking = self.tracking.unwrap_or_default();
         let letters = [

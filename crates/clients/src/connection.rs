@@ -63,7 +63,7 @@ const START_LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// How long the first script of a new shard waits for the answers of the shard's members.
 const FORMATS_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a command looks whether the slow script has ended that holds the data.
+/// How often a waiting command checks whether the slow script that holds the data has ended.
 const SCRIPT_LOOK_EVERY: Duration = Duration::from_millis(2);
 
 /// What the connections of one I/O thread share. Never leaves the thread.
@@ -483,8 +483,8 @@ impl<P: Platform> Connection<P> {
         if cluster.version() != self.session.routes_version() {
             return;
         }
-        // It also looks without a change of the view, because a leader that clients are not shown causes none, nor does a log
-        // that follows the view.
+        // Also check periodically: the view does not change when a hidden replica begins to lead, or when a shard's log
+        // catches up with the view.
         let look_every = if self.session.waits_for_slot() { SLOT_LOOK_EVERY } else { LEADERLESS_LOOK_EVERY };
         let waiting = tokio::time::timeout(timeout.min(look_every), news.changed()).await;
         if waiting.is_err() && timeout <= look_every {
@@ -492,7 +492,7 @@ impl<P: Platform> Connection<P> {
         }
     }
 
-    /// Waits until the script ends that holds the data. After `busy-reply-threshold` the command gets an error.
+    /// Waits for the end of the script that holds the data. After `busy-reply-threshold` the command gets an error.
     async fn wait_for_script(&mut self) {
         self.await_replies().await;
         while self.session.replica().shard.slow_script_since_ns().is_some() {

@@ -23,7 +23,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// How long the first pause is between two looks at what the others hold. Each pause is twice as long as the one
 /// before.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
-/// The longest pause. After it, a change of the group's status tells when there is something new: that is updated as
+/// The longest pause. From then on the counter waits for changes of the group's status, which is updated about as
 /// often.
 const LAST_PAUSE: Duration = Duration::from_millis(64);
 
@@ -86,8 +86,8 @@ impl Written {
         }
     }
 
-    /// The entries whose copies are counted; none of `home` if nothing was written. If another node now leads one of
-    /// the shards, its copies cannot be counted: that is an error once, and then forgotten.
+    /// The entries whose copies are counted; index 0 of `home` if nothing was written. If this node no longer leads one
+    /// of the shards, returns an error once and forgets that shard.
     pub(crate) fn parts(&mut self, home: &Arc<Replica>) -> Result<Vec<Part>, Demoted> {
         let parts = self.0.iter().filter_map(|(replica, index)| Some((replica.upgrade()?, *index)));
         let parts: Vec<Part> = parts.filter(|(replica, _)| replica.leads()).collect();

@@ -30,7 +30,7 @@ use crate::loader::Loader;
 use crate::service::Service;
 use crate::source_link::{Answer, Link, Login, SILENT, SILENT_MAX, Transfer};
 
-/// How the source of such an import is written. Imports of files have a path instead.
+/// The prefix of an import's source if that is a server. Imports of files have a path instead.
 const SCHEME: &str = "redis://";
 /// How many bytes of commands become one entry.
 const ENTRY_BYTES: usize = 2 << 20;
@@ -50,7 +50,7 @@ pub(crate) struct Following {
     source: Mutex<Option<Arc<Source>>>,
     /// The last term in which this node, as the leader, has decided whom to follow.
     decided_term: AtomicU64,
-    /// If this server has left the shard of a master that was gone: the moment of the last write that it got from there.
+    /// If this server has left a shard whose master was gone: the time of the last write that it got from that shard.
     pub(crate) left_at: Mutex<Option<String>>,
 }
 
@@ -64,7 +64,7 @@ pub(crate) struct Source {
     has_ended: watch::Sender<bool>,
 }
 
-/// What INFO says of it.
+/// The state of the link to the source, for INFO.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
     /// The stream is coming.
@@ -98,11 +98,11 @@ impl Following {
     }
 }
 
-/// Why something ended.
+/// Why following the source has stopped.
 enum Broken {
-    /// The link, or what came over it. It is tried again.
+    /// The link has failed, or its data was bad. The node connects again.
     Link(String),
-    /// It is not to go on.
+    /// The source must not be followed any more.
     Over,
 }
 
@@ -173,7 +173,7 @@ impl<P: Platform> Service<P> {
         self.following.decided_term.store(term, Ordering::Relaxed);
         let Some(source) = self.following.source.lock().take() else { return };
         source.is_over.send_replace(true);
-        // The sender is part of the source.
+        // This cannot fail, because `source` owns the sender.
         let _ = source.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;
     }
 
@@ -184,7 +184,7 @@ impl<P: Platform> Service<P> {
     pub(crate) async fn be_master(&self) -> Result<(), ErrorLine> {
         self.stop_following().await;
         self.membership.home().shard.follow_source(false);
-        // An entry that was on its way may come between.
+        // An import entry that is still in flight may be applied first. Then the end is proposed again.
         for _ in 0..TRIES_MAX {
             let Some(import) = self.membership.home().shard.data.read().import.clone() else { return Ok(()) };
             let Some(loader) = Loader::resume(Arc::clone(&self.membership)) else { continue };
@@ -196,7 +196,7 @@ impl<P: Platform> Service<P> {
         Err(NOREPLICAS.into())
     }
 
-    /// `PSYNC id offset FAILOVER`: the source has held its writes until all of them were here, and hands over.
+    /// `PSYNC id offset FAILOVER`: the source has held its writes until all of them were here, and becomes the replica.
     ///
     /// # Errors
     /// The reply if this is not the source.
@@ -248,7 +248,7 @@ impl<P: Platform> Service<P> {
 
     /// The server from which the data comes, according to the shard's log.
     fn logged_source(&self) -> Option<Member> {
-        // A slow script holds the data only where clients can write.
+        // If a slow script holds the data, clients can write here, so there is no source.
         self.membership.home().shard.glance()?.import.as_ref().and_then(address_of)
     }
 
@@ -284,7 +284,7 @@ impl<P: Platform> Service<P> {
             password: settings.masterauth.clone(),
         };
         let mut link = Link::<P>::open(address.clone(), &login).await?;
-        // A shard of several servers stays what it is, and reads the change feed of another Cairn.
+        // A server with peers does not join the shard of another Cairn server. It reads that server's change feed.
         let is_alone = !self.membership.is_peered() && !settings.has_peers();
         if is_alone && let Some(invitation) = link.invitation().await? {
             tracing::info!("{address} is a server of Cairn: this one gives up its data, and joins its shard");

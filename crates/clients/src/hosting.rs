@@ -37,11 +37,11 @@ use crate::clients::{Client, WaitsOn, end_once};
 pub(crate) use message::{Progress, Request, Run};
 use talk::Talk;
 
-/// A connection that was not used for so long is dropped. If its client watched keys there, its next EXEC answers nil.
+/// A connection is dropped after this idle time. If its client watched keys there, its next EXEC replies nil.
 const IDLE_MAX: Duration = Duration::from_secs(300);
 /// How often unused connections are looked for.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// At the limit, connections that were unused for so long give way to new ones.
+/// At the limit of connections, those that were idle for this long are dropped to make room for new ones.
 const GIVES_WAY_AFTER: Duration = Duration::from_secs(5);
 
 /// Opens a hosted connection: its client, and the other end of its pipe. `None`: there are too many.
@@ -65,9 +65,9 @@ type Key = (NodeId, u64);
 
 /// A hosted connection, as the host keeps it.
 enum Hosted {
-    /// Nothing runs. Since when.
+    /// No request uses the connection. Holds the time at which it became idle.
     Idle(Box<Talk>, Instant),
-    /// A request has it. `ending` tells that to drop it.
+    /// A request uses the connection. `ending` tells that request to drop it.
     Busy { client: Arc<Client>, ending: Arc<Notify> },
 }
 
@@ -119,7 +119,7 @@ impl membership::Host for Host {
 }
 
 impl Host {
-    /// The questions of the admin API from now on, of which so many may wait.
+    /// Returns the receiver of the admin API's questions. At most `count_max` of them may wait. Called once.
     pub(crate) fn questions(&self, count_max: usize) -> mpsc::Receiver<Asked> {
         let (sender, questions) = mpsc::channel(count_max);
         assert!(self.agent.set(sender).is_ok(), "a node has one agent");
@@ -146,7 +146,7 @@ impl Host {
         talk.go_on(busy, wait_ms).await
     }
 
-    /// Takes an idle connection out of the table, where a mark stays.
+    /// Takes an idle connection out of the table, and marks its entry as busy.
     fn take(&self, key: Key) -> Option<(Box<Talk>, Busy<'_>)> {
         let mut table = self.table.lock();
         let hosted = table.get_mut(&key)?;

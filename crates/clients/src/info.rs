@@ -1,7 +1,7 @@
 //! INFO: sections of `name:value` lines in the format of Redis 7.2, and a section `# Raft`.
 //!
-//! A field is there only if its value is true. Redis's fields about things that Cairn does not have (forks, rewriting the
-//! append-only file, scripts) are left out, except those that tools are known to read.
+//! A field is shown only if Cairn has a real value for it. Redis's fields about things that Cairn does not have (forks,
+//! rewriting the append-only file) are left out, except those that tools are known to read.
 
 use std::collections::BTreeSet;
 use std::fmt::{Arguments as Format, Write as _};
@@ -197,8 +197,8 @@ fn memory<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     lines.add("lazyfreed_objects", sum(|shard| &shard.freed));
 }
 
-/// The data of this node's replicas, by what they are. `maxmemory` is a limit for each shard, so it is compared with what
-/// one of them takes.
+/// The bytes of this node's replicas, by role: led, followed or hidden. `maxmemory` is a limit for each shard, so it is
+/// compared with the bytes of one shard.
 fn shards<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     let home = node.membership.home();
     let (mut led, mut followed, mut hidden) = (0, 0, 0);
@@ -465,7 +465,7 @@ fn raft_section<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     let leader = status.leader.as_ref().filter(|_| home.is_in_touch());
     lines.add("raft_leader", leader.map_or_else(String::new, |leader| node.membership.client_address(leader)));
     lines.add("raft_voters", status.voters.len());
-    // Those of Sentinels, which have no clients.
+    // The voters that run in Sentinels and serve no clients.
     let hidden = status.voters.values().filter(|voter| !node.membership.is_shown(voter));
     lines.add("raft_hidden_voters", hidden.map(|voter| voter.peer_address.as_str()).collect::<Vec<_>>().join(" "));
     if home.leads() {

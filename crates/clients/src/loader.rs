@@ -25,7 +25,8 @@ impl<P: Platform> Loader<P> {
         Self::begin_at(Stage::Copying, membership, source).await
     }
 
-    /// Begins a copy beside what the shard has. [`Self::follow`] puts it in the place of that, [`Self::finish`] drops it.
+    /// Begins a copy beside the shard's data. [`Self::follow`] replaces the data with the copy; [`Self::finish`] drops
+    /// the copy.
     pub(crate) async fn begin_beside(membership: Arc<Membership<P>>, source: String) -> Result<Self, ImportStopped> {
         let has_functions = membership.home().shard.data.read().functions_version() > 0;
         Ok(Self { are_functions_changed: has_functions, ..Self::begin_at(Stage::Arriving, membership, source).await? })
@@ -47,7 +48,7 @@ impl<P: Platform> Loader<P> {
         Some(Self { membership, importer, functions, are_functions_changed: false })
     }
 
-    /// Adds a command. `place`: what the caller knows it by.
+    /// Adds a command. `place`: a number by which the caller identifies the command.
     ///
     /// # Errors
     /// If it is about functions and fails.

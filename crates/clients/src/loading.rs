@@ -21,7 +21,7 @@ impl Loading {
         self.is_on.store(true, Ordering::Release);
     }
 
-    /// Begins to load so many bytes.
+    /// Begins to load files of this total size.
     pub fn begin(&self, now_ms: u64, total_bytes: u64) {
         self.since_ms.store(now_ms, Ordering::Relaxed);
         self.total_bytes.store(total_bytes, Ordering::Relaxed);

@@ -202,7 +202,7 @@ impl Mailbox {
         } else {
             messages.extend_from_slice(message);
             if self.protocol.get() == Protocol::Resp3 {
-                // This is all that differs.
+                // A message in RESP3 differs only in its first byte.
                 messages[start] = b'>';
             }
         }

@@ -12,7 +12,7 @@ use shard::{ChangeObserver, Gate, Interest, Report, Shard};
 use crate::pubsub::{Audience, KeyEvents};
 use crate::tracking::Tracking;
 
-/// So many events at most reach an I/O thread at once. Then its other work gets a turn.
+/// The most events that an I/O thread gets at once. Then its other work gets a turn.
 const EVENTS_AT_ONCE: usize = 1024;
 
 /// See the module. All replicas of the node report to it.

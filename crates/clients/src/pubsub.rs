@@ -38,7 +38,7 @@ pub(crate) use key_events::KeyEvents;
 use subscribers::{Registry, Subscriber};
 pub(crate) use subscriptions::Subscriptions;
 
-/// After so many deliveries the other tasks of the thread get a turn.
+/// After this many deliveries the other tasks of the thread get a turn.
 const DELIVERIES_PER_TURN: usize = 65_536;
 
 /// What an I/O thread needs to publish, and its subscribers. Never leaves the thread.

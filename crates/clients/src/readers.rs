@@ -44,7 +44,7 @@ pub(crate) struct ShownReader {
     pub(crate) host: String,
     pub(crate) port: String,
     state: &'static str,
-    /// The log index up to which it knows what has happened.
+    /// The log index that corresponds to the reader's offset in the feed.
     pub(crate) index: u64,
     silent_seconds: u64,
 }
@@ -85,7 +85,7 @@ impl Readers {
 }
 
 impl Reader {
-    /// Notes how far it is with its full copy.
+    /// Sets the reader's state, as INFO shows it.
     pub(crate) fn is_at(&self, state: &'static str) {
         self.progress.lock().state = state;
     }

@@ -123,8 +123,8 @@ impl Setup {
     }
 }
 
-/// What the logs of commands need: the names of clients, and which directives are secret. And where what scripts are
-/// refused is noted.
+/// The callbacks for statistics: they look up a client's name, tell which directives are secret, and note the commands
+/// that a script was refused.
 fn names(clients: &Arc<Clients>, refused: &Arc<Refused>) -> Names {
     let (clients, refused) = (Arc::clone(clients), Arc::clone(refused));
     let denied = move |client: u64, user: &User, reason: Reason, object: &[u8]| {
@@ -311,8 +311,9 @@ impl<P: Platform> Reception<P> {
         self.service.follows()
     }
 
-    /// After a start: follows the server that `replicaof` names, or goes on with the one from which the data comes.
-    /// `left_at`: if this server has left a shard whose master was gone, the moment up to which it has that shard's writes.
+    /// After a start: follows the server that `replicaof` names, or else the source in the shard's log. `left_at` is
+    /// set if this server has left a shard whose master was gone: the time of the last write that it got from that
+    /// shard.
     pub async fn resume_following(&self, left_at: Option<String>) {
         self.service.resume_following(left_at).await;
     }

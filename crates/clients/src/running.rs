@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-/// At most so many scripts run on threads of their own. A further one is refused.
+/// The most scripts that run on threads of their own. A further one is refused.
 const RUNNING_MAX: usize = 16;
 
 /// See the module.

@@ -131,7 +131,7 @@ impl Begun {
 impl Drop for Begun {
     fn drop(&mut self) {
         let mut state = self.state.lock();
-        // After `end` it may be another file.
+        // After `end`, `running` may already belong to the next save.
         if state.running.as_ref().is_some_and(|(_, is_cancelled)| Arc::ptr_eq(is_cancelled, &self.is_cancelled)) {
             state.running = None;
         }

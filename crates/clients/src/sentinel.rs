@@ -13,7 +13,7 @@ use crate::not_done::error_line;
 use crate::replication::{is_master, split_address};
 use crate::service::Service;
 
-/// How many Sentinels have to agree: nobody asks them, so one is enough for whoever looks at this.
+/// The quorum that clients are shown. Raft decides failovers, not Sentinels, so 1 is enough.
 const QUORUM: usize = 1;
 
 impl<P: Platform> Service<P> {
@@ -52,7 +52,7 @@ impl<P: Platform> Service<P> {
         let Master { at, replicas, .. } = self.only_master();
         replicas.iter().find(|replica| replica.at.host == host && port.parse() == Ok(replica.at.port))?;
         let epoch = epoch.parse::<u64>().ok()?.max(master_epoch.parse().ok()?).checked_add(1)?;
-        // One id for the whole shard: each further Sentinel would make their majority harder.
+        // One id for the whole shard: each further id would raise the majority that the Sentinels need.
         let id = self.membership.home().group()?.id().0;
         Some(format!("{0},{own_port},{id:040x},{epoch},{name},{0},{1},{epoch}", at.host, at.port))
     }

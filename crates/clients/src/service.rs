@@ -74,7 +74,7 @@ pub(crate) struct Service<P: Platform> {
     /// ACL LOG.
     pub(crate) refused: Arc<Refused>,
     pub(crate) stats: Arc<Stats>,
-    /// Since when the node has been cut off from its cluster, by the monotonic clock, as far as was asked; 0: it is not.
+    /// When a check first found the node cut off from its cluster, by the monotonic clock; 0 if it is not cut off.
     pub(crate) cut_off_since_ns: AtomicU64,
     /// CLIENT PAUSE.
     pub(crate) pause: Pause,
@@ -160,7 +160,7 @@ impl<P: Platform> Service<P> {
     /// Carries out a CONFIG SET for the settings of the node.
     pub(crate) fn change_settings(&self, plan: &Plan) {
         self.config.commit(plan);
-        // It may be about events of keys.
+        // `notify-keyspace-events` may have changed.
         self.membership.replicas().iter().for_each(|replica| replica.shard.renew_interest());
     }
 
@@ -182,7 +182,7 @@ impl<P: Platform> Service<P> {
         self.ask_to_stop();
     }
 
-    /// The time of the processor that this process has used: its own and the system's.
+    /// The processor time that this process has used, in ms: user time and system time.
     pub(crate) fn processor_ms(&self) -> [u64; 2] {
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         (self.processor_times)().map_or([0; 2], |times| [ms(times.user), ms(times.system)])

@@ -19,8 +19,8 @@ const GIVES_WAY_AFTER_MS: u64 = 5_000;
 pub(crate) struct Strangers(Mutex<BTreeMap<u64, Arc<Client>>>);
 
 impl Strangers {
-    /// Adds a client of a node that serves so many. If there are too many strangers, returns the one that must go, which
-    /// may be this one.
+    /// Adds a stranger. `clients_max` is the node's limit of clients. If there are too many strangers, returns the one
+    /// that must be closed, which may be the new one.
     pub(crate) fn add(&self, client: &Arc<Client>, clients_max: usize) -> Option<Arc<Client>> {
         let mut all = self.0.lock();
         all.insert(client.id, Arc::clone(client));

@@ -107,7 +107,7 @@ impl Tracking {
         self.tell_forgotten(&forgotten);
     }
 
-    /// Tells clients to drop keys of which nobody would tell them that they have changed.
+    /// Tells clients to drop keys that the table has forgotten, because changes of these keys are no longer reported.
     fn tell_forgotten(&self, forgotten: &[(Box<[u8]>, Vec<u64>)]) {
         for (key, clients) in forgotten {
             clients.iter().for_each(|client| self.tell_reader(*client, key, None, None));

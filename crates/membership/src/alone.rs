@@ -1,8 +1,8 @@
 //! A node that has become the only voter of its shard by hand: its data comes from a backup, or it is what is left of a
 //! shard that has lost its majority. Programs that prepare such a data directory write the record of the node here.
 //!
-//! Its group is new, so no other node can know more of it. Until others have joined, a start asks nobody whether the
-//! directory is an older copy: those whom `initial-members` names may be gone for good.
+//! The node's group is new, so no other node knows more about it. Until others have joined, the node does not ask at
+//! its start whether its directory is an older copy: the nodes in `initial-members` may be gone for good.
 
 use std::io;
 
@@ -16,7 +16,7 @@ use crate::listed::Listed;
 use crate::membership::Membership;
 use crate::messages::Identity;
 
-/// In place of a version of the topology, which there is only in a cluster: nobody has joined yet.
+/// Stored in place of a topology version, which only a cluster has. It means that no other node has joined yet.
 const ALONE: u64 = u64::MAX;
 
 /// A replica of a shard as the record of a node has it.
@@ -75,7 +75,7 @@ pub struct StoredCluster {
 }
 
 impl StoredCluster {
-    /// Reads it from the log of the meta group. `None` if that cannot be read.
+    /// Reads the stored topology from the log of the meta group. `None` if that log cannot be read.
     pub async fn read<L: LogStore>(store: &L, meta: GroupId) -> Option<Self> {
         let topology = stored_topology(store, meta).await?;
         Some(Self { users: topology.users().payload.to_vec(), topology })
@@ -87,7 +87,7 @@ impl StoredCluster {
     }
 }
 
-/// Whom a start asks about this node's replica, beside the members that its log knows.
+/// The nodes that are asked about this node's replica at the start, besides the members that its log knows.
 pub(crate) fn others<P: Platform>(node: &Membership<P>, listed: Option<&Listed>) -> Vec<PeerAddress> {
     if node.own.holdings().shards.iter().any(|held| held.since == ALONE) {
         return Vec::new();
@@ -95,7 +95,7 @@ pub(crate) fn others<P: Platform>(node: &Membership<P>, listed: Option<&Listed>)
     listed.map_or_else(Vec::new, Listed::others)
 }
 
-/// Notes it when others have joined. From then on they may know more than an older copy of the directory.
+/// Clears the `ALONE` mark once the group has other voters. They may know more than an older copy of the directory.
 pub(crate) fn follow<P: Platform>(node: &Membership<P>, status: &Status) -> io::Result<()> {
     if status.voters.len() < 2 || node.own.holdings().shards.iter().all(|held| held.since != ALONE) {
         return Ok(());

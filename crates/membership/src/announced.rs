@@ -1,4 +1,4 @@
-//! Where the clients of each listener reach the nodes, as these said last.
+//! Where the clients of each listener reach the nodes, according to each node's last answer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use topology::NodeId;
 /// The addresses that a node announces, by the names of its listeners.
 pub(crate) type Announced = BTreeMap<String, Member>;
 
-/// Those of all nodes that have been asked.
+/// The announced addresses of all nodes that have been asked.
 pub(crate) type AllAnnounced = Arc<BTreeMap<NodeId, Announced>>;
 
 /// The name under which a node announces its `sentinel-port`, without a host. No listener can be called this.

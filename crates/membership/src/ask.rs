@@ -9,10 +9,10 @@ use crate::messages::{Answer, Request};
 
 /// How long a node waits for the answer of another one.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_millis(1000);
-/// A larger request goes the way of log entries, where it delays no small ones.
+/// A larger request is sent in the class of log entries, so that it does not delay small requests.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
-/// How much longer something takes because of so many bytes, on a slow disk or network.
+/// The extra time that this many bytes may take on a slow disk or network: 100 ms for each MiB.
 pub(crate) fn time_for(bytes: usize) -> Duration {
     Duration::from_millis(100).saturating_mul(u32::try_from(bytes >> 20).unwrap_or(u32::MAX))
 }

@@ -17,9 +17,9 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use raft::Clock;
 
-/// The node warns if its clock differs by so much.
+/// The node warns if its clock is off by at least this many ms.
 pub(crate) const OFF_MS: u64 = 500;
-/// A clock that differs by so much is wrong.
+/// A clock that is off by at least this many ms counts as wrong.
 const WRONG_MS: i64 = 5000;
 /// Longer than the transport remembers how much clocks differed.
 const UNSURE_FOR_NS: u64 = 12_000_000_000;

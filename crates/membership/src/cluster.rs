@@ -239,7 +239,7 @@ impl Cluster {
         done.await.unwrap_or_else(|_| Err(stopping()))
     }
 
-    /// Takes over which nodes have failed, as the leader of the meta group says. Ignores a leader of an earlier term.
+    /// Notes which nodes have failed, according to the leader of the meta group. Ignores a leader of an earlier term.
     pub(crate) fn note_failed(&self, report: &FailedNodes) {
         let Some(meta) = self.meta().filter(|meta| meta.identity.group == report.cluster) else { return };
         let Some(topology) = meta.topology() else { return };
@@ -284,7 +284,7 @@ impl Cluster {
         stopping.iter().filter(|(_, until_ns)| **until_ns > now_ns).map(|(node, _)| *node).collect()
     }
 
-    /// Takes over which nodes have no connection to this one. All others have one.
+    /// Notes which nodes have no connection to this one. All others have one.
     pub(crate) fn unlinked(&self, nodes: BTreeSet<NodeId>) {
         let is_new = {
             let mut unlinked = self.unlinked.lock();
@@ -353,7 +353,7 @@ impl Cluster {
         // Locked before the topology is read, so that an older view never replaces a newer one.
         let mut overlay = self.overlay.lock();
         let Some(topology) = self.topology() else { return };
-        // BEFORE clients are served because of this topology. Others are from before this node has joined.
+        // BEFORE clients are served with this topology. A topology that is not current predates this node's join.
         if self.is_current(&topology) {
             let users = topology.users();
             self.config.adopt_users(topology.cluster().0, users.version, &users.payload);

@@ -3,10 +3,11 @@
 //! ```text
 //! a reader, every second -> keep_feed -> the leader proposes a PING, if the last one is too old
 //! ```
-//! The PINGs are part of the stream, and say that it is still needed. So no node has to know of the readers of others.
+//! The PINGs are part of the stream and show that the feed is still needed. So no node has to know the readers on other
+//! nodes.
 //!
-//! If the log of a replica may have lost its end (doubt.rs), readers may have more than the shard, and what comes next would
-//! have the same offsets as something else. So the feed begins anew before anybody can go on with it at that replica.
+//! If the log of a replica may have lost its end (doubt.rs), readers may be ahead of the shard, and new changes would
+//! reuse offsets that they have already read. So the feed begins anew before any reader may resume at that replica.
 
 use std::collections::BTreeMap;
 
@@ -75,7 +76,7 @@ impl<P: Platform> Membership<P> {
         }
     }
 
-    /// The same for a reader at another node, if this one leads the group.
+    /// As `keep_feed`, for a reader on another node. Works only if this node leads the group.
     pub(crate) fn note_feed_reader_of_peer(&self, group: GroupId, id: &Bytes) -> Answer {
         let Some(replica) = self.replica_of(group).filter(|replica| replica.leads()) else { return Answer::NotNow };
         let renewed = std::str::from_utf8(id).ok().filter(|id| id.len() == ID_LENGTH).map(ToOwned::to_owned);

@@ -1,7 +1,7 @@
 //! The replicas that a node holds, as recorded in its `dir`: those of shards and, in a cluster, that of the meta group.
 //!
 //! ```text
-//! u8 0xfe | u8 version, 2
+//! u8 0xfe | u8 version, 2 or 3
 //! u8 1 and the identity in the meta group, or u8 0     in a cluster
 //! u8 1, cluster u128, replica u64, address; or u8 0    a cluster that the node is joining
 //! u16 count | identities, each with a u64 version      replicas of shards, the oldest first
@@ -15,7 +15,7 @@ use raft::{GroupId, ReplicaId};
 use crate::messages::{Identity, MARK, Reader, Writer};
 
 const VERSION: u8 = 2;
-/// The version that has a peering.
+/// The record version that includes the `peering` field.
 const WITH_PEERING: u8 = 3;
 /// The most replicas in a record. A node holds few; a higher count means damage.
 const REPLICAS_MAX: usize = 1024;
@@ -29,11 +29,11 @@ pub(crate) struct Holdings {
     pub(crate) joining: Option<Joining>,
     /// The replicas of shards.
     pub(crate) shards: Vec<Held>,
-    /// Outside of a cluster: what makes the node one of several without a list.
+    /// Outside of a cluster: set if the node has peers that it found without `initial-members`.
     pub(crate) peering: Option<Peering>,
 }
 
-/// What makes a node without a list one of several.
+/// What a node records about the peers that it found without `initial-members`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peering {
     /// The host at which the others reach it.

@@ -1,4 +1,5 @@
-//! The state of a node that the parts of this crate share. What only one part needs has a type of its own there.
+//! The state of a node that the parts of this crate share. State that only one part needs has its own type in that
+//! part.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -124,9 +125,9 @@ pub struct Membership<P: Platform> {
     ask_disk_space: Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>,
     note_data_bytes: Box<dyn Fn(u64) + Send + Sync>,
     pub(crate) open_port: OpenPort,
-    /// What it is told at its start, until it is noted.
+    /// The peering that the node was started with, until it is saved in the node's record.
     pub(crate) first_peering: Mutex<Option<Peering>>,
-    /// If it leads servers without a list: who is to join them.
+    /// On the leader of a group without `initial-members`: the servers that are expected to join.
     pub(crate) roster: Mutex<Roster>,
     pub(crate) transport: OnceLock<Rerouted<P::Transport>>,
     /// Set once clients can be served; see [`Self::ready`].

@@ -94,7 +94,7 @@ pub(crate) enum Request {
     Import(GroupId, Bytes),
     /// How many bytes do the keys of these slots take at least, in this shard, which you lead? See move_check.rs.
     SlotBytes(GroupId, String),
-    /// Does this shard, which you lead, lack room for keys of so many bytes?
+    /// Does this shard, which you lead, lack room for keys of this total size in bytes?
     LackOfRoom(GroupId, u64),
     /// Somebody reads the change feed of this group at the asking node. With an id, the feed has to begin anew.
     ReadsFeed(GroupId, Bytes),
@@ -410,7 +410,7 @@ impl Answer {
 }
 
 impl Identity {
-    /// As version 1 of the node's record kept it.
+    /// Encodes the identity as a node record of version 1.
     #[cfg(test)]
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();

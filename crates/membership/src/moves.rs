@@ -17,11 +17,11 @@ use crate::upgrades;
 
 /// How long a client waits until a slot that it gives away is accepted.
 const GIVEN_WITHIN: Duration = Duration::from_secs(60);
-/// So many slots may be on their way from one shard before the next one has to wait.
+/// The most slots that may be moving out of one shard before the client that gives away another one has to wait.
 const UNDER_WAY_MAX: usize = 256;
 /// The pause before another look, if no news comes.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(250);
-/// How long clients that want to see the cluster as it will be wait for slots on their way.
+/// How long a client that asks for the cluster's layout waits for given slots to arrive.
 const ARRIVED_WITHIN: Duration = Duration::from_secs(3);
 /// How long the log of a shard may take to follow the topology. After that the client is answered all the same.
 const FOLLOWED_WITHIN: Duration = Duration::from_secs(1);
@@ -33,7 +33,7 @@ const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 enum SlotAction {
     /// It has arrived, or will without further help.
     Done,
-    /// An earlier move of the slot comes to its end, or too many slots are on their way.
+    /// Wait: an earlier move of the slot is ending, or too many slots are moving.
     Wait,
     /// The topology has to learn of it.
     Give,
@@ -88,7 +88,7 @@ impl<P: Platform> Membership<P> {
                 SlotAction::Wait => (),
                 SlotAction::Give => {
                     let new = self.by_hand(slot, source, target);
-                    // A tool gives thousands of slots away. The first one of a series is checked.
+                    // A tool gives away thousands of slots, so only the first move of a series is checked.
                     if !topology.moves_of(target.shard).any(|known| known.is_given()) {
                         self.check_move(&new.slots, source.shard, target.shard).await?;
                     }
@@ -111,7 +111,7 @@ impl<P: Platform> Membership<P> {
         let is_given = |topology: &Topology| topology.moves().iter().any(|known| known.is_given());
         let arrived = async {
             while cluster.topology().is_some_and(|topology| is_given(&topology)) {
-                // It fails only with the node.
+                // This fails only if the node is gone.
                 drop(news.changed().await);
             }
         };
@@ -128,7 +128,7 @@ impl<P: Platform> Membership<P> {
         let mut news = cluster.news();
         let shown = async {
             while cluster.routes().view().is_none_or(|view| view.version() < known.version()) {
-                // It fails only with the node.
+                // This fails only if the node is gone.
                 drop(news.changed().await);
             }
         };

@@ -3,8 +3,8 @@
 //! redis-cli opens each slot and gives it away a moment later. Only if a slot stays open for longer, the topology learns of it:
 //! see opening.rs. So moving a slot takes one change of the topology and not two.
 //!
-//! The node also remembers on which slots it got MIGRATING itself: only for those it answers `-ASK`. That is no state of the
-//! cluster. A node that has forgotten it serves the slot as before.
+//! The node also remembers for which slots it received MIGRATING itself, and answers `-ASK` only for those. This is not
+//! cluster state: a node that has forgotten it serves the slot as before.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +23,7 @@ pub(crate) struct OpenSlots {
     moves: Mutex<BTreeMap<Slot, NewMove>>,
     opened: Notify,
     migrating: Mutex<BTreeSet<Slot>>,
-    /// Whether `migrating` has any. Every command asks.
+    /// Whether `migrating` has any slots. Every command checks this.
     is_any_migrating: AtomicBool,
 }
 

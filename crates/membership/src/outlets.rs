@@ -8,16 +8,16 @@ use parking_lot::Mutex;
 use shard::Publication;
 use tokio::sync::Notify;
 
-/// How much of one I/O thread may wait. More is lost, as for a node that is too slow.
+/// The most bytes that may wait in the outlet of one I/O thread. Further publications are dropped.
 const BYTES_MAX: usize = 64 << 20;
 
-/// See the module. Each I/O thread has an outlet of its own, so they do not wait for each other. Numbers tell the order:
-/// whoever publishes after somebody else has got a reply comes behind.
+/// See the module. Each I/O thread has its own outlet, so the threads do not wait for each other. Publications are
+/// numbered across all outlets: one that is sent after the reply to another one gets a higher number.
 pub struct Outlets {
     all: Box<[Mutex<Outlet>]>,
     next_number: AtomicU64,
     filled: Notify,
-    /// Whether another node may want what is published. As long as nobody was asked, that is so.
+    /// Whether another node may want what is published. True until the other nodes have been asked.
     is_wanted: AtomicBool,
 }
 

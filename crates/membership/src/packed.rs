@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use shard::Publication;
 
-/// Publications of another node, in the order in which they were published. Nonsense ends them.
+/// Publications of another node, in the order in which they were published. Iteration stops at malformed bytes.
 #[derive(Clone, Debug)]
 pub struct Packed(pub(crate) Bytes);
 
@@ -54,7 +54,7 @@ mod tests {
         let mut bytes = Vec::new();
         sent.iter().for_each(|publication| Packed::put(publication, &mut bytes));
         assert_eq!(Packed(bytes.clone().into()).collect::<Vec<_>>(), sent);
-        // What is cut off in the middle is no publication.
+        // A truncated publication is skipped.
         bytes.pop();
         assert_eq!(Packed(bytes.into()).collect::<Vec<_>>(), sent[..1]);
         assert_eq!(Packed(vec![0, 255, 255, 255, 255].into()).count(), 0);

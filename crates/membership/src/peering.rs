@@ -29,7 +29,7 @@ use crate::roster::{hidden_address, is_hidden, look, needs_helper};
 const ASK_EVERY: Duration = Duration::from_millis(200);
 /// The same for a member that hears no leader.
 const ASK_AGAIN_EVERY: Duration = Duration::from_secs(2);
-/// How many addresses of others are noted.
+/// The most known addresses that are asked in one round. Redirections to a leader may add as many again.
 const ASKS_MAX: usize = 16;
 
 /// Opens the port for peers on this number, if it is not open yet.
@@ -60,8 +60,8 @@ impl<P: Platform> Membership<P> {
         (self.open_port)(port.ok_or_else(too_high)?)
     }
 
-    /// Makes this server reachable for others that want to join its shard, and returns its peer address. `host`: where the
-    /// asking one has reached it.
+    /// Opens this server to others that want to join its shard, and returns its peer address. `host`: the host at which
+    /// the asking server has reached this one.
     ///
     /// # Errors
     /// Why it cannot have others.
@@ -79,7 +79,7 @@ impl<P: Platform> Membership<P> {
         }
         self.open_port()?;
         let known = self.own.holdings().peering;
-        // Others on this machine reach it there, too.
+        // Replaces a loopback address: servers on this machine can reach the other address, too.
         if known.is_none_or(|known| is_loopback(&known.host) && !is_loopback(host)) {
             let peering = Peering { host: host.to_owned(), only_votes: false, asks: Vec::new(), given_up: None };
             self.own.change_holdings(|holdings| holdings.peering = Some(peering))?;
@@ -89,8 +89,8 @@ impl<P: Platform> Membership<P> {
         Ok(own.ok_or("it does not know its own address")?.peer_address)
     }
 
-    /// Gives up this server's data for those of the shard of another one, which is at this peer address. The node has to
-    /// start anew afterwards. `host`: where the others reach this server.
+    /// Gives up this server's data in order to join the shard of the server at the address `peer`. The node must
+    /// restart afterwards. `host`: where the others reach this server.
     ///
     /// # Errors
     /// If the other one cannot be reached. Then nothing has changed.
@@ -207,8 +207,8 @@ pub(crate) fn take_in<P: Platform>(node: &Membership<P>, member: Member) -> Answ
     }
 }
 
-/// As long as the node runs: if it hears no leader, asks to be taken in again, because the others may have given its place
-/// away while it was gone. Fails the node if they have, and it has none any more.
+/// Runs as long as the node does. Whenever the node hears no leader, asks to be taken in again, because the others may
+/// have given its vote to another server. If they have, drops the replica and fails the node.
 pub(crate) async fn stay<P: Platform, T: Transport>(
     node: Arc<Membership<P>>,
     group: raft::Group<shard::BatchOwner>,

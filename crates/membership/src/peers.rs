@@ -252,7 +252,7 @@ impl<P: Platform> Peers<P> {
             };
         }
         let known = |member: &Member| status.voters.values().any(|voter| voter.client_address == member.client_address);
-        // A group that was restored, or has lost its other voters for good, begins with one.
+        // A group that was restored, or has lost its other voters for good, begins with a single voter.
         let wanted = |member: &Member| {
             let settings = self.node.config.current();
             settings

@@ -53,12 +53,12 @@ const QUEUE_BYTES_MAX: usize = 32 << 20;
 const PASSED_ON_WITHIN: Duration = Duration::from_secs(10);
 /// The pause after a request that has failed.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// A stream ends if nothing was published for so long.
+/// A stream ends after this time without a publication.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 /// Outside of a cluster: how often the members of the group are looked at while there are streams.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Something that takes a while.
+/// A future that is ready when the subscribers have room for more publications.
 pub type Passing = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The clients that listen to channels.
@@ -115,7 +115,7 @@ pub(crate) fn serve(
 /// What is sent to one other node.
 struct Stream {
     to: PeerAddress,
-    /// Whether it is sent what is published. If not, it has no subscribers.
+    /// Whether publications are sent to the other node. False if it has no subscribers.
     sends_all: Cell<bool>,
     queue: RefCell<VecDeque<Arc<Publication>>>,
     queue_bytes: Cell<usize>,
@@ -269,7 +269,7 @@ impl Stream {
         }
     }
 
-    /// Asks the other node whether it wants what is published, until nothing was for a while.
+    /// Keeps asking the other node whether it wants publications, until the stream has been idle for `IDLE_MAX`.
     async fn ask<T: Transport>(&self, transport: &T, outlets: &Outlets) {
         while self.last_used.get().elapsed() < IDLE_MAX {
             let question = Bytes::from(vec![QUESTION, u8::from(self.sends_all.get())]);

@@ -345,7 +345,7 @@ fn fence<P: Platform>(
 ) {
     let wanted = known.fence();
     let (version, keyless) = {
-        // While a slow script holds the data, the next look comes soon.
+        // If a slow script holds the data, leave this to the next check.
         let Some(data) = replica.shard.glance() else { return };
         (data.fence.version().unwrap_or(u64::MAX), data.settings().hash_key == [0; 2])
     };
@@ -376,7 +376,8 @@ fn fence<P: Platform>(
     }
 }
 
-/// On the leader of the meta group: lets the other nodes apply each change at once. Whoever has asked for one waits for that.
+/// On the leader of the meta group: tells the other nodes of each commit at once, because the node that asked for a
+/// change waits until it has applied it.
 async fn spread_changes(meta: Arc<Meta>) {
     let Some(group) = meta.group() else { return };
     let mut changes = meta.changes();

@@ -68,7 +68,8 @@ impl std::fmt::Display for Shared {
 pub(crate) struct Twins(BTreeMap<(NodeId, Shared), (u64, bool)>);
 
 impl Twins {
-    /// Warns of each twin that has been there for so long that it would have failed if it did not run.
+    /// Warns of each twin that has existed for twice `cluster-node-timeout`. By then a node that does not run would
+    /// have been marked as failed.
     pub(crate) fn look<P: Platform>(&mut self, node: &Membership<P>, cluster: &Cluster, topology: &Topology) {
         let runs = |id: NodeId| cluster.overlay.lock().mark_of(id) != Mark::Failed;
         let mut found = twins(topology, &cluster.announced_by_all(), cluster.me());
@@ -122,7 +123,8 @@ fn shares_address(one: &Endpoint, other: &Endpoint) -> bool {
             || is_same(one.peer_port, other.peer_port))
 }
 
-/// Why a node cannot be at this endpoint: another one is there, which is told as well. `None` also if nobody answers.
+/// Why a node cannot use this endpoint: another node answers there, and is told about the claim. `None` if the endpoint
+/// is free or nobody answers.
 pub(crate) async fn is_taken<P: Platform>(
     node: &Membership<P>,
     topology: &Topology,

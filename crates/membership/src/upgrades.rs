@@ -22,7 +22,7 @@ use crate::users;
 
 /// The version of this program.
 const CAIRN_VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The pause between two rounds of questions. A node that was upgraded may stay cut off for as long.
+/// The pause between two rounds of questions. An upgraded node may stay cut off until the next round.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 /// The same while a replica is not open yet.
 const ASK_WHILE_OPENING_EVERY: Duration = Duration::from_millis(100);
@@ -106,7 +106,7 @@ pub(crate) async fn forbids_joining<P: Platform>(
     if topology.format() <= Formats::FIRST.topology {
         return None;
     }
-    // Not noted: it is none of the cluster yet.
+    // The answer is not noted, because that node does not belong to the cluster yet.
     let said = formats_in(ask(node.transport()?, joiner, &Request::Formats).await)?;
     (said.reads.topology < topology.format()).then(|| {
         format!(
@@ -141,7 +141,7 @@ fn agree<P: Platform>(node: &Membership<P>, replica: &Replica) -> bool {
     true
 }
 
-/// The same on the leader of the meta group. What that writes depends on what the topology has.
+/// On the leader of the meta group: cuts off members that cannot read the format of the current topology.
 fn agree_on_topology<P: Platform>(node: &Membership<P>) {
     let Some(meta) = node.cluster.as_ref().and_then(Cluster::meta).filter(|meta| meta.leads()) else { return };
     let Some(topology) = meta.topology() else { return };

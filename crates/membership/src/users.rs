@@ -171,7 +171,7 @@ impl<P: Platform> Membership<P> {
         cluster.overlay.lock().mark_of(topology::NodeId(node.0)) == Mark::Failed
     }
 
-    /// The nodes that may have older users than this one, as far as this one has changed them.
+    /// The nodes that have not confirmed the last change of users that this node made.
     pub fn behind_with_users(&self) -> Vec<String> {
         self.behind.lock().nodes.iter().map(ToString::to_string).collect()
     }
@@ -213,7 +213,7 @@ pub(crate) async fn maybe_share<P: Platform>(node: &Membership<P>, meta: &Meta, 
     }
 }
 
-/// Says in the log which users of the node's files do not count, or not as they are.
+/// Logs which users in the node's files differ from the shared users, and so do not take effect.
 pub(crate) fn name_unused(config: &Config) {
     let lost = config.lost_users(&config.current().users);
     if config.shared_users_version() > 0 && !lost.is_empty() {
@@ -224,7 +224,7 @@ pub(crate) fn name_unused(config: &Config) {
     }
 }
 
-/// The same on a node that has joined a cluster, for the users that it had.
+/// After a join: logs which of the node's own users were replaced, or that the cluster has no users.
 pub(crate) fn name_lost(config: &Config, own: &config::Users, topology: &Topology) {
     if topology.users().version > 0 {
         let lost = config.lost_users(own);

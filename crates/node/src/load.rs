@@ -25,13 +25,14 @@ impl<P: Platform> Node<P> {
         self.membership.home().shard.imported.is_incomplete.load(Ordering::Relaxed)
     }
 
-    /// Whether the data comes from another server, and changes with that.
+    /// Whether this node follows another server, and gets its data from there.
     pub fn follows(&self) -> bool {
         self.reception.follows()
     }
 
-    /// After a start: follows the server that `replicaof` names, or goes on with the one from which the data comes.
-    /// `left_at`: if this server has left a shard whose master was gone, the moment up to which it has that shard's writes.
+    /// After a start: follows the server that `replicaof` names, or else the source in the shard's log. `left_at` is
+    /// set if this server has left a shard whose master was gone: the time of the last write that it got from that
+    /// shard.
     pub async fn resume_following(&self, left_at: Option<String>) {
         self.reception.resume_following(left_at).await;
     }

@@ -40,7 +40,7 @@ pub struct Start<P: Platform> {
     pub formats: Formats,
     /// Where the replica's identity is kept.
     pub record: Box<dyn Record>,
-    /// Where it writes down what other nodes have acknowledged.
+    /// Keeps what the replicas on other nodes have acknowledged.
     pub notes: Box<dyn Notes>,
     /// The logs and snapshots.
     pub log_store: P::LogStore,
@@ -56,13 +56,13 @@ pub struct Start<P: Platform> {
     pub memory: MemoryProbe,
     /// The process's time on processors, for INFO.
     pub processor_times: fn() -> Option<ProcessorTimes>,
-    /// Where it notes who does what.
+    /// The audit log.
     pub audit: Arc<AuditTrail>,
     /// Creates files in `dir` for other servers.
     pub create_file: Arc<CreateFile>,
     /// The free space on the disk that holds `dir`, if the platform can tell. Asked before each batch.
     pub ask_disk_space: Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>,
-    /// Opens the port for peers of a server that gets some without a list.
+    /// Opens the peer port when this server gets peers without `initial-members`.
     pub open_port: OpenPort,
     /// For a node that only votes: where it asks for a vote.
     pub peering: Option<Peering>,
@@ -160,7 +160,7 @@ impl<P: Platform> Node<P> {
         self.reception.metrics()
     }
 
-    /// Answers what calls of the admin API ask of this node, forever. It scans keys, so it wants a thread without clients.
+    /// Answers the admin API's questions to this node, forever. This scans keys, so run it on a thread without clients.
     pub async fn answer_operators(&self, programs: Box<dyn Programs>) {
         self.reception.answer_operators(programs).await;
     }
@@ -170,7 +170,7 @@ impl<P: Platform> Node<P> {
         self.reception.watched()
     }
 
-    /// Makes a replica of this master the master.
+    /// Promotes a replica of the master with this name.
     ///
     /// # Errors
     /// If there is no such master, or no replica takes over.
@@ -240,7 +240,7 @@ impl<P: Platform> Node<P> {
     }
 }
 
-/// For whoever watches a node from outside: the simulator judges whole clusters by this.
+/// Probes for the simulator, which uses them to check whole clusters.
 impl<P: Platform> Node<P> {
     /// The status of the home shard's group.
     pub fn status(&self) -> Status {

@@ -290,7 +290,7 @@ pub(crate) struct Run {
     pub(crate) is_tracked: bool,
 }
 
-/// Deletions on their way. When this is dropped, they are applied or will not be.
+/// Evictions in flight. This is dropped once they are applied, or will never be.
 pub(crate) struct Evicting {
     pending_bytes: Arc<AtomicU64>,
     bytes: u64,
@@ -399,7 +399,7 @@ impl Batch {
         Self::of_words(&fence::hash_key_words(key), now_ns)
     }
 
-    /// Somebody reads the change feed. Nobody gets a reply.
+    /// An entry that notes that the change feed has a reader. Nobody gets a reply.
     pub(crate) fn of_feed(words: &[String], now_ns: u64) -> Self {
         Self { kind: EntryKind::Feed, ..Self::of_step(&[], words, 0, now_ns) }
     }

@@ -337,7 +337,7 @@ impl BlockedCommands {
         self.kept().filter_map(BlockedCommand::slot).collect()
     }
 
-    /// Removes those whose slot is meant, except those in flight.
+    /// Removes the kept commands for whose slot `is_meant` is true, except those in flight.
     pub(crate) fn dismiss_kept(&mut self, is_meant: impl Fn(Slot) -> bool) -> Vec<BlockedCommand> {
         if self.leads {
             return Vec::new();
@@ -345,7 +345,7 @@ impl BlockedCommands {
         self.dismiss(|command| !command.stale && command.slot().is_some_and(&is_meant))
     }
 
-    /// Removes all of them once there have been some for `after_ns`.
+    /// Removes all kept commands once clients have waited to be redirected for more than `after_ns`.
     pub(crate) fn dismiss_overdue(&mut self, now_ns: u64, after_ns: u64) -> Vec<BlockedCommand> {
         if !self.keeps_any() {
             self.kept_since_ns = None;

@@ -46,7 +46,7 @@ impl Gatekeeper {
     }
 }
 
-/// A gate, and who keeps it closed.
+/// A new closed gate, and its gatekeeper.
 pub fn gate() -> (Gatekeeper, Gate) {
     let (keeper, gate) = watch::channel(());
     (Gatekeeper(Arc::new(keeper)), Gate(gate))
@@ -103,7 +103,7 @@ pub enum KeyStep {
     AllChanged,
 }
 
-/// The events of the keys that a read has looked for in vain.
+/// The `keymiss` events for the keys that a read did not find.
 pub fn missed_events(context: &Context) -> impl Iterator<Item = Event> + use<> {
     let database = u8::try_from(context.database).expect("there are 16 databases");
     let event = move |key| Event { class: EventClass::KeyMiss, name: "keymiss", database, key };

@@ -7,8 +7,8 @@ use raft::{Group, Member, NodeId, ProposalOwner, ReplicaId};
 
 use crate::replica::Replica;
 
-/// A replica that heard nothing for so many ms has lost contact. It must be more than a second, because a leader
-/// without a majority can be silent for that long.
+/// A replica that has heard nothing for this many ms has lost contact. This must be more than a second, because a
+/// leader without a majority can be silent for a second.
 pub(crate) const SILENT_AFTER_MS: u64 = 2000;
 
 /// Whether a replica hears its leader or, if it leads, a majority.

@@ -23,7 +23,7 @@ pub struct Data {
     pub fence: Fence,
     /// The scripts and functions that are known.
     pub scripts: Scripts,
-    /// The import that is not over.
+    /// The unfinished import, if there is one.
     pub import: Option<Import>,
     /// The moves of slots in which the shard takes part.
     pub moves: Moves,
@@ -32,7 +32,7 @@ pub struct Data {
 }
 
 impl Data {
-    /// A shard that begins.
+    /// The data of a new shard.
     pub(crate) fn new(keyspace: Keyspace, fence: Fence) -> Self {
         let (scripts, moves) = (Scripts::default(), Moves::default());
         Self { keyspace, fence, scripts, import: None, moves, feed: None }

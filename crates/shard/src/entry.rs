@@ -63,7 +63,7 @@ pub const USERS_FORMAT: u8 = 3;
 /// The number of databases of a keyspace.
 pub(crate) const ALL_DATABASES: u8 = DATABASE_COUNT as u8;
 
-/// The seed of an entry with evictions. No other entry has it, but for one in 2^64.
+/// The seed of an entry with evictions. Any other entry draws this seed with a chance of one in 2^64.
 pub(crate) const EVICTION_SEED: u64 = 0xe71c_7104_5eed_0001;
 
 const ITEM_COMMAND: u8 = 0;
@@ -77,14 +77,14 @@ pub(crate) struct CommandHead {
     pub(crate) by_hash: bool,
     /// The rules of the user who calls it stand behind its arguments.
     pub(crate) has_rules: bool,
-    /// What there is not enough of.
+    /// Whether the disk or the memory is too full for a script to add data.
     pub(crate) shortage: Shortage,
 }
 
 /// Why a script's commands that add data are refused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Shortage {
-    /// They are not.
+    /// They are accepted.
     #[default]
     None,
     /// The disk is nearly full.
@@ -322,7 +322,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whether the next item has at most so many arguments, over all its commands. Reads no more than these.
+    /// Whether the commands of the next item have at most `arguments` arguments in total. Reads no more than that.
     pub(crate) fn has_at_most(&self, arguments: usize) -> bool {
         let mut ranges = ArgumentRanges::default();
         let mut ahead = self.fork(&mut ranges);

@@ -15,7 +15,8 @@
 
 use resp::Arguments;
 
-/// The newest way in which changes are told. It is state of the shard, so that different versions write the same bytes.
+/// The newest format of the feed. The format is part of the shard's state, so that replicas with different versions of
+/// Cairn write the same bytes.
 const FORMAT: u8 = 1;
 
 /// The first word of the entry.
@@ -25,7 +26,7 @@ const ANEW: &str = "ANEW";
 /// The feed of a shard that has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Feed {
-    /// The way in which changes are told.
+    /// The format of the stream.
     format: u8,
     /// The name of the stream: 40 hexadecimal digits.
     pub id: String,
@@ -38,12 +39,12 @@ pub struct Feed {
 }
 
 impl Feed {
-    /// The words of the entry that says that somebody reads. `is_anew`: whatever there is now.
+    /// The words of the entry that notes a reader. `is_anew`: begin a new feed even if there is one.
     pub(crate) fn entry(id: &str, kept_ms: u64, is_anew: bool) -> Vec<String> {
         vec![if is_anew { ANEW } else { FEED }.to_owned(), id.to_owned(), kept_ms.to_string()]
     }
 
-    /// The feed behind such an entry. `None`: this version does not know these words.
+    /// The feed after such an entry is applied. `None` if this version does not know these words.
     pub(crate) fn going_on(present: Option<&Self>, words: Arguments<'_>, now_ms: u64) -> Option<Self> {
         let text = |place| std::str::from_utf8(words.get(place)?).ok();
         let (id, kept_ms) = (text(1)?.to_owned(), text(2)?.parse().ok()?);
@@ -59,7 +60,7 @@ impl Feed {
         self.kept_ms > 0 && now_ms > self.read_ms.saturating_add(self.kept_ms)
     }
 
-    /// As the snapshot has it.
+    /// The words that represent the feed in a snapshot.
     pub(crate) fn to_words(&self) -> Vec<String> {
         let Self { format, id, offset, read_ms, kept_ms } = self;
         vec![format.to_string(), id.clone(), offset.to_string(), read_ms.to_string(), kept_ms.to_string()]

@@ -56,7 +56,8 @@ impl Fence {
         places.filter_map(|place| arguments.get(place)).all(|key| fenced.slots.contains(Slot::of_key(key)))
     }
 
-    /// The last slot of those in a row from this one on that are served. `None` if there is no fence.
+    /// The last slot of the served range that contains `slot`; `slot` itself if it is not served. `None` without a
+    /// fence.
     pub fn last_in_row(&self, slot: Slot) -> Option<Slot> {
         let Self::Slots(fenced) = self else { return None };
         let range = fenced.slots.ranges().find(|range| range.first() <= slot && slot <= range.last());

@@ -57,7 +57,7 @@ impl HeldSlots {
         self.change(|sets| sets.closing.subtract(slots));
     }
 
-    /// Takes over what the log says.
+    /// Updates the closed and the arrived slots from the moves in the shard's log.
     pub(crate) fn follow(&self, moves: &Moves) {
         let (mut closed, mut arrived) = (SlotSet::new(), SlotSet::new());
         moves.closed.values().for_each(|slots| closed.union_with(slots));

@@ -1,5 +1,5 @@
-//! Data that comes from elsewhere: files of Redis, or a running server. What the shard knows of it is part of its state, so
-//! that a half of it never counts as the whole, whatever stops.
+//! Imports: data that comes from files of Redis or from a running server. The progress of an import is part of the
+//! shard's state, so a partial import never counts as complete, even after a crash.
 //!
 //! ```text
 //! entry (kind 13):  words | command command ...
@@ -22,11 +22,11 @@ use resp::Arguments;
 /// See the module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Import {
-    /// A random number of who proposes the entries.
+    /// A random number that identifies the importer which proposes the entries.
     pub id: u64,
     /// The id of the entry before.
     pub after: u64,
-    /// That of its last entry.
+    /// The number of the import's last entry.
     pub number: u64,
     /// Where the data comes from, for people.
     pub source: String,
@@ -55,7 +55,7 @@ pub enum Stage {
 }
 
 impl Import {
-    /// As the entry and the snapshot have it.
+    /// The words that represent the import in an entry and in a snapshot.
     pub(crate) fn to_words(&self) -> Vec<String> {
         let mut words = vec![self.id.to_string(), self.after.to_string(), self.number.to_string(), self.source.clone()];
         match &self.stage {
@@ -98,12 +98,12 @@ impl Import {
         })
     }
 
-    /// Whether it may take the place of what is there now.
+    /// Whether this state may replace `present`: it begins an import, or is the next step of that one.
     pub(crate) fn follows(&self, present: Option<&Self>) -> bool {
         self.number == 0 || present.is_some_and(|present| present.id == self.after && present.number + 1 == self.number)
     }
 
-    /// Whether not everything is there.
+    /// Whether the earlier data is gone and the imported data is still incomplete.
     pub fn is_copying(&self) -> bool {
         self.stage == Stage::Copying
     }

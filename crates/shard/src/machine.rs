@@ -339,7 +339,7 @@ impl<C: Clock> Apply<C> {
                 let applied = rules::move_fence(&mut turn.data, &mut reader, header);
                 turn.shard.redirect_fenced_out(&turn.data);
                 turn.renew_interest();
-                // What a client has read of a slot that has left may be changed elsewhere.
+                // Keys that clients have cached may now change on another shard, if their slot has left.
                 turn.reporting.all_changed();
                 applied
             }

@@ -136,8 +136,8 @@ impl Moves {
         self.closed.contains_key(&number) || self.arriving.contains_key(&number)
     }
 
-    /// The next chunk that this move expects in this term, as far as it goes. `Err`: it cannot succeed, or a later term has
-    /// taken over.
+    /// The number of the next chunk that this move expects in this term. `Err` if a key arrived damaged, or if a later
+    /// term has taken over.
     pub fn next_chunk(&self, number: u64, term: u64) -> Result<u64, &'static str> {
         match self.arriving.get(&number) {
             Some(arriving) if arriving.is_broken => Err("a key arrived damaged"),
@@ -147,7 +147,7 @@ impl Moves {
         }
     }
 
-    /// Takes the slots that are closed out of others.
+    /// Removes the closed slots from `from`.
     pub(crate) fn subtract_closed(&self, from: &mut SlotSet) {
         self.closed.values().for_each(|slots| from.subtract(slots));
     }

@@ -34,7 +34,8 @@ pub struct Owned {
 }
 
 impl Owned {
-    /// Those of its slots whose keys count here, where the others say this of theirs.
+    /// The slots whose keys are taken from this shard, given the slots of the other shards. See the module for the
+    /// rule.
     pub fn beside(&self, others: &[Self]) -> SlotSet {
         let mut own = self.closed.clone();
         let mut arrived = self.arrived.clone();
@@ -113,7 +114,7 @@ impl Replay {
         owned
     }
 
-    /// Keeps the keys of these slots alone, also those that had arrived.
+    /// Keeps only the keys of these slots, including those that had arrived and were not shown yet.
     pub fn keep(&mut self, slots: &SlotSet) {
         let arrived = self.owned().arrived;
         let (mut shown, mut others) = (slots.clone(), SlotSet::all());

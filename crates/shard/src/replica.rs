@@ -336,8 +336,8 @@ impl Replica {
         }
     }
 
-    /// Takes over the state of the group, so that connections see it. `is_shown`: clients are shown the leader. Returns
-    /// whether this replica has just begun to lead.
+    /// Publishes the state of the group to connections. `is_shown`: clients are shown the leader. Returns whether this
+    /// replica has just begun to lead.
     pub fn observe(&self, status: &Status, is_shown: bool, wall_ms: u64) -> bool {
         let leads = status.leads() && status.ready;
         let standing = if leads {

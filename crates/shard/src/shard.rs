@@ -86,11 +86,11 @@ pub const HOLD_MAX_NS: u64 = 2_000_000_000;
 pub const AWAIT_MAX_NS: u64 = 2 * HOLD_MAX_NS;
 /// How long nothing may be heard of a sealed batch before it is uncertain. Time counts as for [`HOLD_MAX_NS`].
 pub(crate) const UNCERTAIN_AFTER_NS: u64 = 5_000_000_000;
-/// If a key is still there so long after its deadline, entries without commands follow until the others are gone.
+/// If a key still exists this long after its deadline, the leader proposes empty entries until removal has caught up.
 const REMOVAL_BEHIND_MS: u64 = 50;
 
-/// Writing so many bytes keeps a disk busy for a second or more. So a run of this size waits until no other one is in
-/// flight: small writes then wait behind one of them at most.
+/// Writing this many bytes keeps a disk busy for a second or more. So a run of this size waits until no other large run
+/// is in flight, and small writes wait behind one of them at most.
 pub const LARGE_BYTES: usize = 32 << 20;
 
 /// How long to wait for the lock of the data before looking whether a slow script holds it.
@@ -340,7 +340,7 @@ impl Shard {
             if self.slow_script_since_ns().is_some() {
                 return None;
             }
-            // Whoever changes the data at the moment is quick, or becomes a slow script.
+            // The writer either releases the lock soon, or is marked as a slow script.
             if let Some(data) = self.data.try_read_for(GLANCE) {
                 return Some(data);
             }

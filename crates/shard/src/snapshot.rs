@@ -153,7 +153,7 @@ impl OwnerPart<'_> {
         out
     }
 
-    /// What only the newest format has.
+    /// The sections with their tags. Snapshots have them from format 5 on.
     fn sections(&self) -> Vec<(u8, Vec<u8>)> {
         let mut sections = Vec::new();
         let SharedUsers { version, payload } = &self.settings.users;

@@ -16,7 +16,7 @@ use crate::service::{Restart, Service};
 
 /// How often jobs are looked at.
 const TEND_EVERY: Duration = Duration::from_millis(500);
-/// A node that starts anew waits so long before, so that its answer arrives.
+/// The delay before a restart, so that the node's answer arrives first.
 const RESTART_AFTER: Duration = Duration::from_millis(200);
 /// The most questions that are answered at a time.
 const QUESTIONS_MAX: usize = 256;

@@ -135,10 +135,10 @@ fn drained(next: &Topology, id: NodeId, dry_run: bool) -> Outcome {
 pub(crate) async fn replace<P: Platform>(node: &Service<P>, request: ReplaceRequest) -> Called {
     let (known, cluster) = (topology(node)?, picture(node).await?);
     let (old, home) = place(&known, cluster.node(&request.node).map_err(ErrorLine::err)?)?;
-    // BEFORE the new node joins, which makes up for the old one.
+    // Checked BEFORE the new node joins, because afterwards it would make up for the old one.
     let mut changes = vec![begin(node, OperationKind::Replace, old, true)];
     change(node, changes.clone(), true).await?;
-    // A new node may have the address of the dead one.
+    // A new node may have the address of the failed one.
     let new = match cluster.node(&request.by).ok().filter(|member| member.answers) {
         Some(member) => place(&known, member)?.0,
         None => take_in(node, &request.by, request.dry_run).await?,
@@ -220,7 +220,7 @@ pub(crate) async fn rebalance<P: Platform>(node: &Service<P>, dry_run: bool) -> 
             topology.operations().iter().find(|known| known.kind == OperationKind::Rebalance && !known.is_over());
         found.map(|known| known.id.to_string())
     };
-    // Whoever was interrupted asks again, and follows the same operation.
+    // A caller that was interrupted and calls again gets the running operation.
     let id = match running(&known) {
         None => {
             for (slots, source, target) in &moves {

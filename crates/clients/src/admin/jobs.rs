@@ -35,7 +35,7 @@ pub trait Programs {
 
 /// The process of a job. It ends when this is dropped.
 pub trait Job {
-    /// The last thing that it has said, and once it has ended, whether it has succeeded.
+    /// The job's last message and, once it has ended, whether it has succeeded.
     fn look(&mut self) -> (String, Option<bool>);
 }
 
@@ -55,7 +55,7 @@ pub enum JobOrder {
 }
 
 impl JobOrder {
-    /// This import, or else a backup.
+    /// The order for this import; without one, the order for a backup.
     pub(super) fn of(import: Option<&ImportRequest>, settings: &Settings) -> Called<Self> {
         match import.map(|request| (ImportFrom::parse(request.source.as_bytes()), request.replace)) {
             None if settings.backup_dir.is_empty() => {
@@ -156,7 +156,7 @@ impl Jobs {
         self.all.borrow().iter().map(shown).collect()
     }
 
-    /// Looks at the processes, and brings them and the topology into line.
+    /// Checks the processes of the jobs, and reconciles the jobs with their records in the topology.
     pub(super) async fn tend<P: Platform>(&self, node: &Service<P>) {
         for job in self.all.borrow_mut().iter_mut() {
             let Some((note, ended)) = job.process.as_mut().map(|process| process.look()) else { continue };

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::{Called, shown};
 use crate::service::Service;
 
-/// So many keys are looked at under the lock of the data: about a tenth of a millisecond.
+/// How many keys one step scans under the lock of the data. That takes about a tenth of a millisecond.
 const STEP_KEYS: usize = 400;
 /// The pause between two steps, in which clients have the data for themselves.
 const PAUSE: Duration = Duration::from_millis(1);

@@ -105,7 +105,7 @@ pub(crate) async fn job<P: Platform>(node: &Service<P>, import: Option<ImportReq
         let id: String = order(node, own, &Question::BeginJob(import.clone())).await?;
         // Without `replace`, a second attempt would stop at the keys of the first.
         if let Some(import) = import.filter(|import| import.replace && cluster.mode == "cluster") {
-            // A node that does not answer lets the import fail if it takes it over.
+            // If a node misses this request and later takes over the import, the import fails.
             ask::<P, ()>(node, |_| true, &Question::KeepImport(id.clone(), import), ANSWER_WITHIN).await;
         }
         outcome.operations.push(id);

@@ -1,4 +1,4 @@
-//! What a node says about itself when another one asks for an operator.
+//! What a node reports about itself for the admin API.
 
 use api::{Cluster, Incident, Node, Process, RecentActivity, Replica, Setting, SettingList, Shard};
 use keyspace::DATABASE_COUNT;

@@ -12,7 +12,7 @@ use super::date;
 
 /// How many bytes of a name are shown.
 const NAME_BYTES_MAX: usize = 256;
-/// Once a line has so many bytes, the rest of a list is only counted.
+/// Once a line is longer than this, the remaining items of a list are only counted.
 const LISTING_BYTES_MAX: usize = 512;
 
 /// A line that is being written.

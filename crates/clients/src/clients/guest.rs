@@ -49,7 +49,7 @@ impl Client {
         guest.given.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Whether the session has looked at the commands behind the last orders.
+    /// Whether the session has taken the latest orders. If not, it has run none of the commands that came with them.
     pub(crate) fn has_seen_orders(&self) -> bool {
         let guest = self.guest.as_ref().expect("only hosted connections get orders");
         guest.seen.load(Ordering::Acquire) == guest.given.load(Ordering::Acquire)

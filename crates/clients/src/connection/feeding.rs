@@ -129,7 +129,7 @@ impl<P: Platform> Connection<P> {
         };
         self.send_file(call, contents, None, None, stream).await?;
         drop(permit);
-        // It closes when it has everything. One more byte would be part of its file.
+        // Wait until the client closes. It would take any further byte for a part of the file.
         let until = Instant::now() + Duration::from_secs(self.settings.feed.timeout_seconds);
         while Instant::now() < until {
             self.step(pending(), stream).await?;
@@ -177,7 +177,8 @@ impl<P: Platform> Connection<P> {
                 self.send_file(call, contents, Some((id, offset)), Some(&mut reading), stream).await?;
                 drop(permit);
                 if call.announced.takes_endless_files {
-                    // Some look for the end of the file at the end of what they have read.
+                    // Some readers look for the file's end mark only at the end of a read, so the stream must not
+                    // follow yet.
                     self.acknowledgement(&mut reading, stream).await?;
                 }
             }
@@ -374,7 +375,7 @@ impl<P: Platform> Connection<P> {
         }
     }
 
-    /// Writes or reads once, or returns when there are news or a while has passed. Says whether the client has done its part.
+    /// Writes or reads once, unless `news` is ready or `LOOK_EVERY` passes first. Returns whether it wrote or read.
     async fn step(&mut self, news: impl Future<Output = ()>, stream: &mut Stream<P>) -> Result<bool, End> {
         let mailbox = std::rc::Rc::clone(&self.mailbox);
         let moving = async {

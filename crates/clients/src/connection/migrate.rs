@@ -34,7 +34,7 @@ use target::Destination;
 
 /// How many keys are sent before they are removed.
 const KEYS_AT_ONCE: usize = 64;
-/// How often a key is sent that keeps changing.
+/// The most attempts to send a key that keeps changing.
 const ATTEMPTS_MAX: usize = 10;
 
 const TOO_BUSY: &str = "ERR a key changes faster than it can be migrated: it was copied, and stays";

@@ -13,7 +13,7 @@ use super::waiting::ShownAsBlocked;
 use crate::clients::WaitsOn;
 
 impl<P: Platform> Connection<P> {
-    /// Has the commands run that wait for that, and appends their replies.
+    /// Relays the waiting commands to the leaders of their shards, and appends the replies.
     pub(super) async fn relay(&mut self) {
         let relayed = std::mem::take(&mut self.exchange.relayed);
         let mut relay = self.session.begin_relay(relayed, self.exchange.reply.protocol());

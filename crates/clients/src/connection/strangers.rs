@@ -24,13 +24,13 @@ impl<P: Platform> Connection<P> {
             (false, Some(_)) => {}
             (false, None) => {
                 self.login_until = Some(Instant::now() + LOGIN_TIMEOUT);
-                // One that was served stays, however many there are.
+                // A client that was logged in before is not closed, however many strangers there are.
                 drop(strangers.add(self.session.client(), usize::MAX));
             }
         }
     }
 
-    /// As [`Self::transfer`], but fails if the client has not logged in by then.
+    /// As [`Self::transfer`], but fails at `until`, the deadline for the client's login.
     pub(super) async fn transfer_until_login(
         &mut self,
         until: Instant,

@@ -240,7 +240,7 @@ impl<P: Platform> Connection<P> {
         Ok(())
     }
 
-    /// Whether the client has not taken more replies than usually gather before they are written.
+    /// Whether the replies that the client has not taken amount to `OUTPUT_BYTES_FLUSH` or more.
     pub(super) const fn has_backlog(&self) -> bool {
         self.outgoing.left() >= OUTPUT_BYTES_FLUSH
     }
@@ -256,7 +256,7 @@ impl<P: Platform> Connection<P> {
                 return;
             }
         }
-        // What was encrypted may still wait.
+        // TLS may still hold buffered bytes.
         let _ = mailbox.unless_killed(stream.flush()).await;
     }
 
@@ -272,7 +272,7 @@ impl<P: Platform> Connection<P> {
             let idle_until = Instant::now().checked_add(Duration::from_secs(seconds)).filter(|_| seconds > 0);
             return self.transfer_until_login(idle_until.map_or(until, |idle| idle.min(until)), stream).await;
         }
-        // A subscriber has nothing to say.
+        // A subscriber may be idle for any time.
         if seconds == 0 || self.session.has_subscriptions() {
             return self.transfer(stream).await;
         }
@@ -385,7 +385,7 @@ impl<P: Platform> Connection<P> {
 
     /// Drops the processed input, and makes space for the next read.
     fn make_room(&mut self) {
-        // So moving the rest to the front costs no more than processing did.
+        // Move the rest to the front only if it is no longer than the processed part. That bounds the cost of copying.
         if self.input.len() - self.consumed <= self.consumed {
             self.input.drain(..self.consumed);
             self.consumed = 0;

@@ -30,7 +30,7 @@ impl ShownAsBlocked {
         let mut summary = client.summary.lock();
         (summary.waits, summary.last_command) = (true, command);
         drop(summary);
-        // The client of a hosted connection is counted where it is.
+        // The client of a hosted connection is counted on the node that accepted it.
         clients.waiting.fetch_add(u64::from(client.guest.is_none()), Ordering::Relaxed);
         Self { client: Arc::clone(client), clients: Arc::clone(clients) }
     }

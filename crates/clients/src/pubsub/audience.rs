@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use super::arrivals::{Arrival, Arrivals};
 use super::key_events::{KeyEvents, may_get_events};
 
-/// Channels are spread over so many tables, each with a lock of its own.
+/// The number of tables over which channels are spread. Each has its own lock.
 const TABLES: usize = 64;
 
 /// The name of a channel, or a pattern.

@@ -48,7 +48,7 @@ impl KeyEvents {
     }
 }
 
-/// Whether who listens to this channel or pattern may get notifications.
+/// Whether a subscriber of this channel or pattern may get notifications.
 pub(super) fn may_get_events(to: Subscribed, name: &[u8]) -> bool {
     let starts = [OF_KEY, OF_EVENT].map(str::as_bytes);
     match to {

@@ -47,15 +47,15 @@ enum Awaiting {
     Transaction(Vec<(usize, &'static Spec, Vec<u8>)>),
 }
 
-/// Whose texts the errors are.
+/// Who wrote the text of an error.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ErrorsOf {
     Server,
-    /// Its author may have put anything there.
+    /// The script's author may have put anything into the error, even a secret.
     Script,
 }
 
-/// What a command is to the trail. The last one is part of it only if `audit-log-commands` says so.
+/// The topic of a command in the trail. `Command` is logged only if `audit-log-commands` says so.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Topic {
     Users,
@@ -344,7 +344,7 @@ impl<'a> Replies<'a> {
         is_array.then_some(Self { bytes: reply, at: header, number: 0 })
     }
 
-    /// What begins with the reply of this number. Numbers only rise.
+    /// The bytes from the start of the reply with this number. Numbers must not decrease between calls.
     fn from(&mut self, number: usize) -> &'a [u8] {
         while self.number < number {
             self.at = resp::skip_value(self.bytes, self.at).unwrap_or(self.bytes.len());
@@ -354,7 +354,7 @@ impl<'a> Replies<'a> {
     }
 }
 
-/// Errors that also follow scripts.
+/// Error codes that are logged even for scripts. Any other error of a script is logged as `ERR`.
 const CODES: &[&[u8]] = &[
     b"ASK",
     b"BUSY",

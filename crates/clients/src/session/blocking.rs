@@ -104,7 +104,7 @@ impl<P: Platform> Session<P> {
 }
 
 impl Unblock {
-    /// Waits until the entry in flight is applied, and ends the client's wait if that has not.
+    /// Waits until the entry in flight is applied, and unblocks the client if it is still blocked then.
     pub(super) async fn finish(self, reply: &mut Reply) {
         let Self { client, shard, leaving } = self;
         let ending = async {

@@ -45,7 +45,7 @@ impl<P: Platform> Session<P> {
             }
             SessionCommand::PubSub(PubSubCommand::Subscribe(_) | PubSubCommand::Unsubscribe(_)) => exchange
                 .write_unmuted(|reply| {
-                    // What has arrived stands before the confirmation: behind that of UNSUBSCRIBE, nobody expects it.
+                    // Write pending messages before the confirmation: clients expect none after that of UNSUBSCRIBE.
                     self.subscriptions.take_messages(reply);
                     self.session_command_queued(command, arguments, reply)
                 }),

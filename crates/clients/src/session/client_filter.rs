@@ -31,7 +31,7 @@ enum ClientType {
     Subscriber,
     /// Those that read the change feed. The node's own replicas connect to another port, and are not listed.
     Replica,
-    /// Its master connects to nobody.
+    /// Matches no client: a master never connects to this node as a client.
     Master,
 }
 

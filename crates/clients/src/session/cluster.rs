@@ -22,7 +22,7 @@ use crate::not_done::error_line;
 
 /// After slots were assigned, the reply waits until they are served, but no longer than this.
 const SERVED_WITHIN: Duration = Duration::from_secs(1);
-/// An earlier move of the same slots may take so long to come to its end.
+/// How long a command waits for an earlier move of the same slots to end.
 const SETTLED_WITHIN: Duration = Duration::from_secs(5);
 /// The pause before another attempt.
 const AGAIN_AFTER: Duration = Duration::from_millis(20);
@@ -282,7 +282,7 @@ impl<P: Platform> Session<P> {
             ClusterWork::Transaction(transaction) => self.run_cluster_transaction(&transaction, exchange).await,
             ClusterWork::Nodes => {
                 self.node.membership.show_open_slots().await;
-                // BEFORE the view is taken: a slot leaves these only when the topology has it.
+                // BEFORE the view is taken: a slot leaves this list only once the topology has it, so none is missed.
                 let untold = self.node.membership.untold_slots();
                 self.node.membership.until_arrived().await;
                 self.renew_routes();

@@ -17,9 +17,10 @@ pub(super) struct Unfinished {
 
 /// How long a command runs that has to await something.
 enum Time {
-    /// Nanoseconds. That it waits for the log or for other nodes does not count.
+    /// The time in nanoseconds, without waits for the log or for other nodes.
     Known(Option<u64>),
-    /// Until it is finished: it holds up others all the time. When it began, by the monotonic clock.
+    /// The command holds up others until it is finished, so all that time counts. Holds its start, by the monotonic
+    /// clock.
     Since(u64),
 }
 

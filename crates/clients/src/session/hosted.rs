@@ -12,7 +12,7 @@ use topology::ShardId;
 use super::{Exchange, Next, Session};
 use crate::not_run::{ELSEWHERE, UNKNOWN_USER, was_not_run};
 
-/// What a hosted session knows beside the others.
+/// The extra state of a hosted session.
 pub(super) struct Hosted {
     /// Its commands run on this shard or not at all.
     shard: ShardId,
@@ -36,7 +36,8 @@ impl<P: Platform> Session<P> {
         self.hosted = Some(Hosted { shard: orders.shard, refusal: (!is_known).then_some(UNKNOWN_USER) });
     }
 
-    /// The arguments with the original name of the command. Hosted connections get that in any case.
+    /// Resolves a command, and returns its arguments with the original name. Hosted connections already get the
+    /// original name, so `rename-command` does not apply to them.
     #[inline]
     pub(super) fn resolve<'a>(
         &self,

@@ -36,7 +36,8 @@ impl ForMemory {
 }
 
 impl<P: Platform> Session<P> {
-    /// Asks the shard, which has a memory limit, whether a command may add data. `None`: it may, or does not.
+    /// Asks the shard, which has a memory limit, whether a command may add data. `None` if the command can go on: it
+    /// may add data, adds none, or is a script that runs without adding any.
     pub(super) fn ask_for_memory(
         &mut self,
         spec: &'static Spec,
@@ -75,7 +76,7 @@ impl<P: Platform> Session<P> {
         }
         self.for_memory.is_short = room == Room::No;
         if spec.waits.is_some() {
-            // Nobody knows when it will have its reply.
+            // A blocking command may wait for any time, so it must not keep its reservation.
             self.for_memory.release();
         }
         None

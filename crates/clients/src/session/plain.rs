@@ -279,7 +279,7 @@ impl<P: Platform> Session<P> {
         })
     }
 
-    /// What sends these commands, as those of this client. It takes the client's links along, until
+    /// Creates the relay that sends these commands for this client. It holds the client's links until
     /// [`Self::end_relay`].
     pub(crate) fn begin_relay(&mut self, relayed: Relayed, protocol: Protocol) -> Relay<P> {
         let orders = Orders {
@@ -312,7 +312,7 @@ fn may_change(spec: &Spec) -> bool {
         || matches!(spec.handler, Handler::Session(SessionCommand::PubSub(_)))
 }
 
-/// Whether the shards keep what a command about scripts is about. Functions belong to the cluster, and each node knows them.
+/// Whether a command about scripts must go to the shards. The others are about functions, which each node knows.
 fn is_of_shards(command: ScriptCommand) -> bool {
     use ScriptCommand::{Exists, Flush, FunctionKill, Kill, Load, Run, Show};
     matches!(command, Run(_) | Load | Flush | Exists | Show | Kill | FunctionKill)

@@ -14,7 +14,7 @@ use shard::{NoteRead, missed_events};
 use super::Session;
 use crate::tracking::Tracking;
 
-/// Collects this for the commands of a script or a transaction.
+/// Collects the keys that the commands of a script or a transaction have read or missed.
 #[derive(Clone, Default)]
 pub(super) struct ReadNotes {
     /// Called with each command, under the lock of the data. `None`: nobody wants to know.
@@ -57,7 +57,7 @@ impl<P: Platform> Session<P> {
         }
     }
 
-    /// What collects it for several commands.
+    /// A collector for the keys that several commands read or miss.
     pub(super) fn read_notes(&self, is_tracked: bool) -> ReadNotes {
         let reader = is_tracked.then(|| (Arc::clone(&self.node.tracking), self.client.id));
         ReadNotes::new(reader, self.node.notifier.wants_misses())

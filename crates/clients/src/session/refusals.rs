@@ -4,7 +4,7 @@ use commands::Spec;
 use resp::Arguments;
 use slot::Slot;
 
-/// Why a cluster with so many databases refuses a command, whatever its keys are; `None` if it does not.
+/// Why a cluster with this number of databases refuses a command, whatever its slot is; `None` if it does not.
 pub(super) fn in_cluster(spec: &Spec, arguments: Arguments<'_>, databases: u32) -> Option<&'static str> {
     match spec.name {
         "MOVE" if databases == 1 => Some("ERR MOVE is not allowed in cluster mode"),

@@ -130,8 +130,8 @@ impl<P: Platform> Session<P> {
         if is_held { Routed::NoLeader { hidden: false } } else { routed }
     }
 
-    /// Called when the fence refuses a read that the view sends here: one of the two is about to follow the other. Returns
-    /// whether the command waits for that.
+    /// Called when the fence refuses a read that the view routes here. One of the two lags and will soon catch up.
+    /// Returns whether the command waits for that.
     pub(super) fn waits_for_fence(&mut self) -> bool {
         let now_ns = self.node.clock.monotonic_ns();
         let since_ns = *self.routing.fenced_since_ns.get_or_insert(now_ns);

@@ -179,7 +179,7 @@ impl<P: Platform> Session<P> {
 
     /// Runs a slow script on its copy of the data, which is still locked.
     fn run_on_copy(&self, mut slow: SlowScript, call: ScriptCall<'_>) -> Next {
-        // What it reads of the copy is not noted then, because it may have changed by that time.
+        // Note the keys now. By the time the script reads its copy, they may have changed already.
         if self.tracks_reads() {
             self.node.tracking.remember(self.client.id, call.keys());
         }

@@ -10,7 +10,7 @@ use resp::Arguments;
 
 use super::Session;
 
-/// Commands are held only for so long after the start of the process.
+/// Commands are held only during this time after the start of the process.
 const HELD_WITHIN_MS: u64 = 5000;
 
 impl<P: Platform> Session<P> {

@@ -190,7 +190,7 @@ impl<P: Platform> Session<P> {
         Ok(())
     }
 
-    /// Ends tracking, if the client does.
+    /// Ends tracking, if it is on.
     pub(crate) fn end_tracking(&mut self) {
         if let Some(tracker) = self.tracker.take() {
             self.node.tracking.end(&self.client, tracker.prefixes.iter().map(Vec::as_slice));

@@ -102,7 +102,7 @@ impl<P: Platform> Session<P> {
         self.identity.version == self.node.config.users_version() || self.look_up_user()
     }
 
-    /// The users who count now, and a version that is theirs or an older one.
+    /// The current users with their version. The version may be older than the users, but never newer.
     fn users_now(&self) -> (u64, Arc<Users>) {
         // BEFORE the users are read, so that a change in between is noticed the next time.
         let version = self.node.config.users_version();
@@ -124,15 +124,15 @@ impl<P: Platform> Session<P> {
         true
     }
 
-    /// Makes the session that of this user.
+    /// Switches the session to this user.
     fn become_user(&mut self, user: &Arc<User>, version: u64) {
         self.client.summary.lock().user = user.name().to_vec();
         self.identity =
             Identity { user: Arc::clone(user), version, is_known: true, is_early: false, rules: OnceCell::new() };
     }
 
-    /// Makes the session that of the user with this name, whom another session has checked. Returns false if this node does
-    /// not know the user.
+    /// Switches the session to the user with this name, whom another session has authenticated. Returns false if this
+    /// node does not know the user.
     pub(super) fn become_named(&mut self, name: &[u8]) -> bool {
         if self.identity.is_known && self.identity.user.name() == name {
             return true;
@@ -252,7 +252,7 @@ impl<P: Platform> Session<P> {
         if self.identity.user.is_unrestricted() { SCRIPTS_FORMAT } else { USERS_FORMAT }
     }
 
-    /// Why the user may not run a command that was queued when this was allowed; `None` if it is still.
+    /// Why the user may no longer run a command that was allowed when it was queued; `None` if it is still allowed.
     pub(super) fn exec_refusal(&self, spec: &Spec, arguments: Arguments<'_>, database: usize) -> Option<String> {
         let user = &self.identity.user;
         match user.check(spec, arguments, database) {

@@ -39,7 +39,8 @@ impl Prefixes {
         self.clients.len()
     }
 
-    /// Sorts changed keys by prefix. Returns the clients of each prefix with its keys, those of no prefix excepted.
+    /// Groups changed keys by prefix. Returns the clients and the keys of each prefix. Keys that match none are left
+    /// out.
     pub(super) fn sort<'a>(
         &self,
         changed: impl Iterator<Item = (&'a [u8], Option<u64>)>,

@@ -5,7 +5,7 @@
 //! alone, and others are together       it joins them
 //! alone, and so are all others         the first of the list meets the second; the rest joins these two
 //! together, and no slot has an owner   the first of the list makes masters and replicas, once all are there
-//! together, and slots have owners      a node without a place replaces a dead one that had its address
+//! together, and slots have owners      a node without a place replaces a failed one that had its address
 //! ```
 //!
 //! A cluster is founded only while every listed node answers and is alone. So a first node that comes back without its
@@ -25,7 +25,7 @@ use crate::cluster::{Cluster, Meet};
 use crate::membership::Membership;
 use crate::messages::{Answer, Request};
 
-/// Between two looks.
+/// The pause between two checks.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// How long the others may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
@@ -36,7 +36,7 @@ const MEET_AGAIN_AFTER: Duration = Duration::from_secs(2);
 struct Found {
     /// Their ids, in the order of the list; `None` for one that did not answer.
     ids: Vec<Option<NodeId>>,
-    /// The peer address of one that is of a cluster with others.
+    /// The peer address of a listed node that is already in a cluster of several nodes.
     company: Option<String>,
 }
 
@@ -82,7 +82,7 @@ fn peer_address(member: &Member) -> String {
     address(&member.host, member.port.saturating_add(PEER_PORT_OFFSET))
 }
 
-/// Asks all other listed nodes at once which cluster they are of.
+/// Asks all other listed nodes at once which cluster they belong to.
 async fn ask_around<P: Platform>(steward: &Steward<P>, members: &[Member], own: usize) -> Found {
     let others: Vec<usize> = (0..members.len()).filter(|at| *at != own).collect();
     let peers: Vec<_> = others.iter().map(|at| anyone_at(&peer_address(&members[*at]))).collect();
@@ -99,7 +99,7 @@ async fn ask_around<P: Platform>(steward: &Steward<P>, members: &[Member], own: 
     found
 }
 
-/// Logs which listed nodes do not answer, when these are others than before.
+/// Logs which listed nodes do not answer, whenever that set changes.
 fn tell_silent(members: &[Member], found: &Found, told: &mut Vec<String>) {
     let silent = members.iter().zip(&found.ids).filter(|(_, id)| id.is_none());
     let silent: Vec<String> = silent.map(|(member, _)| member.to_string()).collect();
@@ -157,8 +157,8 @@ fn twin(topology: &Topology, me: NodeId, replaced: Option<NodeId>) -> Option<(No
     topology.nodes().iter().find(|(id, node)| **id != me && is_same(**id, node)).map(|(id, node)| (*id, node))
 }
 
-/// Takes the place of a dead node, and then has that one forgotten. The cluster refuses both while it still counts on
-/// the dead node.
+/// Takes the place of a failed node, and then makes the cluster forget that node. The cluster refuses both steps while
+/// it still counts on that node.
 async fn replace<P: Platform>(node: &Membership<P>, topology: &Topology, dead: NodeId, known: &Node) {
     let me = NodeId(node.id().0);
     let home = topology.node(me).map(|own| own.home);

@@ -45,7 +45,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 const ROUNDS_MAX: usize = 20;
 /// A round that took less time leaves so little to do that the slots can be closed.
 const SHORT_ROUND: Duration = Duration::from_millis(20);
-/// With so few keys, the slots are closed after the first round.
+/// If the slots have at most this many keys, they are closed after the first round.
 const FEW_KEYS: usize = 200;
 /// How long the target may be silent before the move is undone.
 const SILENT_MAX: Duration = Duration::from_secs(30);
@@ -213,7 +213,7 @@ impl<P: Platform> Drive<P> {
         }
         let end = Change::EndMove { id: self.known.id, ending, at_ms: self.steward.node.clock.wall_ms() };
         let ended = async {
-            // Without a majority of the metadata, closed slots wait for it.
+            // While the meta group has no majority, closed slots stay closed.
             while !matches!(self.steward.node.change_topology(vec![end.clone()]).await, Ok(Ok(_))) {
                 tokio::time::sleep(AGAIN_AFTER).await;
             }
@@ -293,7 +293,7 @@ impl<P: Platform> Drive<P> {
         self.send_round(&mut copy, true, CLOSED_MAX).await.map_err(|_| Stop::Interrupted)
     }
 
-    /// Waits until a shard without slots has the replicas that it should get with its first ones.
+    /// If the target has no slots yet, waits until it has its voters.
     async fn until_replicated(&self) {
         let is_replicated = |topology: &Topology| {
             let Some(target) = topology.shard(self.known.target.shard) else { return true };
@@ -305,7 +305,7 @@ impl<P: Platform> Drive<P> {
         let mut news = self.steward.cluster().news();
         let waiting = async {
             while !self.steward.cluster().topology().is_some_and(|topology| is_replicated(&topology)) {
-                // It fails only with the node.
+                // This fails only if the node is gone.
                 drop(news.changed().await);
             }
         };
@@ -352,7 +352,7 @@ impl<P: Platform> Drive<P> {
         Ok(())
     }
 
-    /// Waits after a chunk of so many bytes, as long as the directives ask. `is_followed`: the round has more chunks.
+    /// Pauses after a chunk of this size, as long as the directives ask. `is_followed`: the round has more chunks.
     async fn pause(&self, pace: &mut Pace, bytes: usize, sent: Instant, is_followed: bool) {
         let (node, settings) = (&self.steward.node, self.steward.node.config.current());
         // A client may wait for a slot that was given away by hand.

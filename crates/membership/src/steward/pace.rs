@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 /// The longest pause. A chunk with a very large key takes seconds, and so does one that waits for an election.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Up to so many commands a second the node is not busy. Monitoring stays below this.
+/// The node counts as busy above this many commands a second. Monitoring stays below this.
 const QUIET_PER_SECOND: u128 = 200;
 
 /// The pauses of one copy.

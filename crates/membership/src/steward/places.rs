@@ -20,7 +20,8 @@ pub(super) async fn tell_host<P: Platform>(steward: &Steward<P>, meta: &Meta, to
     }
 }
 
-/// Warns in the log if the loss of one place would take a majority of a shard's voters. `told`: what the log says already.
+/// Logs a warning if the loss of one place would take a majority of a shard's voters. `told`: the risks that were
+/// already logged.
 pub(super) fn warn(topology: &Topology, told: &mut Vec<Risk>) {
     if !topology.is_complete() {
         return;

@@ -20,7 +20,7 @@ const GUESSED_MAX: usize = 64;
 /// A larger batch is not rewritten, because that would hold up the sealer. If it has a single item, blocked commands
 /// are placed behind that.
 const WRITTEN_ANEW_BYTES_MAX: usize = 4 * BATCH_BYTES_MAX;
-/// But not if the item has more arguments than this: searching them would take too long.
+/// The most arguments of such a single item. Searching more of them would take too long.
 const LOOKED_THROUGH_ARGUMENTS_MAX: usize = 1 << 16;
 
 /// The blocked commands that were chosen so far, and their places.

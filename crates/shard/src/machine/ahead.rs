@@ -6,7 +6,7 @@ use resp::ArgumentRanges;
 
 use crate::entry::Reader;
 
-/// With fewer items it does not pay.
+/// Fetching ahead is not worth it for fewer items.
 const ITEMS_MIN: u32 = 4;
 /// Looks no further ahead than this: long commands take their time anyway.
 const LOOK_BYTES_MAX: usize = 16 << 10;
@@ -22,7 +22,7 @@ pub(super) struct Ahead {
 }
 
 impl Ahead {
-    /// Called before an entry with so many items.
+    /// Called before an entry, with the number of its items.
     pub(super) fn begin(&mut self, items: u32) {
         (self.left, self.fetched) = (items, 0);
     }

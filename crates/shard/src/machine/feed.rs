@@ -29,7 +29,7 @@ impl Telling {
         self.told.mark()
     }
 
-    /// Forgets what was told since: it was undone.
+    /// Drops what was added to the feed since `mark`, because those changes were undone.
     pub(super) fn roll_back(&mut self, mark: ToldMark) {
         self.told.roll_back(mark);
         self.forget();
@@ -57,7 +57,8 @@ impl<C: Clock> Turn<'_, C> {
         self.telling.forget();
     }
 
-    /// For commands whose replies nobody gets. What some of them have changed is found in their replies.
+    /// A reply buffer for commands without a client. With a feed the replies are kept, because the changes of some
+    /// commands are read from them.
     pub(super) fn unread_reply(&self) -> Reply {
         if self.data.feed.is_some() { Reply::new(Protocol::Resp2) } else { Reply::discarding(Protocol::Resp2) }
     }
@@ -79,7 +80,7 @@ impl<C: Clock> Turn<'_, C> {
         self.end_feed_item();
     }
 
-    /// Called behind each item: readers see all that it has changed, or nothing.
+    /// Called after each item. Readers of the feed see all of the item's changes, or none.
     pub(super) fn end_feed_item(&mut self) {
         if self.data.feed.is_none() {
             return;
@@ -101,7 +102,7 @@ impl<C: Clock> Turn<'_, C> {
         }
     }
 
-    /// Called behind an entry with functions. Readers that know none log an error, and go on.
+    /// Called after an entry with functions. Readers that do not support functions log an error and continue.
     pub(super) fn tell_functions(&mut self, is_news: bool) {
         if is_news && self.data.feed.is_some() {
             self.telling.told.functions(&self.data.scripts.functions.payload);
@@ -136,7 +137,7 @@ pub(super) fn go_on<C: Clock>(turn: &mut Turn<'_, C>, reader: &mut Reader<'_>) -
 
 /// All data at one moment, and a reader that gets what comes after it.
 pub struct FeedCopy {
-    /// The data, twice: whoever has to know the length of the file first must write it twice.
+    /// Two copies of the data: to learn the length of the file in advance, the caller must encode it twice.
     pub contents: [FileContents; 2],
     /// The id of the feed.
     pub id: String,

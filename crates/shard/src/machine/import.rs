@@ -41,7 +41,7 @@ pub(super) fn import<C: Clock>(
     Ok(())
 }
 
-/// Removes or shows what the stage of this entry asks for.
+/// Drops or shows the arriving keys, or removes the earlier data, as the stage of this entry requires.
 fn begin_stage<C: Clock>(turn: &mut Turn<'_, C>, next: &Import) {
     let was_arriving = turn.data.import.as_ref().is_some_and(|import| import.stage == Stage::Arriving);
     if was_arriving && (next.number == 0 || next.stage == Stage::Ended) {

@@ -51,7 +51,7 @@ fn take_slots<C: Clock>(turn: &mut Turn<'_, C>, next: SlotsOf) {
     turn.handle_effects();
     turn.shard.redirect_fenced_out(&turn.data);
     turn.renew_interest();
-    // What a client has read of a slot that has left may be changed elsewhere.
+    // Keys that clients have cached may now change on another shard, if their slot has left.
     turn.reporting.all_changed();
 }
 

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use crate::shard::Shard;
 
-/// Something to be freed, and as how many values or keys INFO counts it.
+/// Something to be freed, with the number of values or keys that INFO counts for it.
 pub(super) struct Garbage {
     pub(super) what: Box<dyn Any + Send>,
     pub(super) objects: u64,

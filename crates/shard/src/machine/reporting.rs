@@ -74,7 +74,7 @@ impl Reporting {
         ReportMark { events: self.report.events.len(), steps: self.report.steps.len() }
     }
 
-    /// Forgets what was collected since: it was undone.
+    /// Drops what was collected since `mark`, because those changes were undone.
     pub(super) fn roll_back(&mut self, mark: ReportMark) {
         self.report.events.truncate(mark.events);
         self.report.steps.truncate(mark.steps);
@@ -102,7 +102,7 @@ impl<C: Clock> Turn<'_, C> {
     /// read if its client tracks them, and that it has emptied databases, even if they were empty.
     pub(super) fn note_uses(&mut self, spec: &Spec, arguments: Arguments<'_>, context: &Context) {
         if context.misses.get() > 0 {
-            // Those of a read that rides along. The others are among the effects.
+            // The misses of a read that rides along. Those of other commands are among the effects.
             missed_events(context).for_each(|event| self.reporting.add_event(event));
         }
         if !self.reporting.interest.keys {

@@ -55,7 +55,7 @@ impl<C: Clock> Turn<'_, C> {
                 self.data.scripts.table.flush();
                 reply.ok();
             }
-            // Nobody puts the others into an entry.
+            // The other commands about scripts are never proposed.
             _ => reply.error("ERR this command is not part of the log"),
         }
     }

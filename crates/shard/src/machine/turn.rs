@@ -20,9 +20,9 @@ use crate::scripts::Caller;
 use crate::shard::Shard;
 use crate::stats::Ran;
 
-/// After so many commands waiting readers get the lock,
+/// Waiting readers get the lock after this many commands, or after `TURN_NS`.
 const COMMANDS_PER_TURN: u32 = 64;
-/// or after so much time.
+/// The time after which waiting readers get the lock, even if fewer commands have run.
 const TURN_NS: u64 = 50_000;
 
 /// The data while apply has its lock. Between commands, waiting readers get the lock now and then.
@@ -168,7 +168,7 @@ impl<'a, C: Clock> Turn<'a, C> {
 pub(super) struct EntryPosition {
     pub(super) header: Header,
     pub(super) number: u64,
-    /// Its commands ignore deadlines: where they come from, the keys were there.
+    /// The entry belongs to an import. Its commands ignore deadlines, because the keys existed at the source.
     pub(super) is_import: bool,
 }
 

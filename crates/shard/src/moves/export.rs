@@ -71,7 +71,7 @@ impl Export {
                     self.read += 1;
                 }
             } else if let Some(earlier) = &self.earlier {
-                // The names of a part are few, so they stay together.
+                // A part has few deleted keys, so they all go into the same chunk.
                 for (database, key) in earlier.0.gone_of_part(part, &self.now.0, &self.slots) {
                     resp::write_command(&mut chunk.bytes, [database.to_string().as_bytes(), key]);
                     chunk.count += 1;

@@ -1,5 +1,5 @@
-//! Who runs a script. One of a restricted user runs on all replicas with the rules that counted when it was proposed. They
-//! go into the log once, and then by their hash, like scripts.
+//! Who runs a script. A script of a restricted user runs on all replicas with the rules that the user had when it was
+//! proposed. The rules go into the log once. Later entries name them by their hash, as they do with scripts.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ pub(crate) fn take_caller(known: &mut ScriptTable, command: Arguments<'_>) -> Op
     Some((ready(hash, &line)?, own))
 }
 
-/// The user of a line, who is kept ready for the next scripts of this thread.
+/// Parses the user in a line of rules, and caches the user for the next scripts on this thread.
 fn ready(hash: ScriptHash, line: &[u8]) -> Option<Arc<User>> {
     thread_local! {
         static READY: RefCell<Vec<(ScriptHash, Arc<User>)>> = const { RefCell::new(Vec::new()) };

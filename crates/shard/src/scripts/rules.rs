@@ -35,7 +35,7 @@ pub struct Found {
     pub script: Option<(ScriptHash, Bytes)>,
     /// What its first line says, or the flags of the function.
     pub flags: ScriptFlags,
-    /// Whether it has said so: a script without a first line follows older rules.
+    /// Whether it declares flags. A script without a `#!` line follows older rules.
     pub has_flags: bool,
 }
 
@@ -176,12 +176,12 @@ impl Rules {
         })
     }
 
-    /// The same for a script that this user runs.
+    /// Sets the restricted user who runs the script.
     pub(crate) fn of_caller(self, caller: Option<Caller>) -> Self {
         Self { caller, ..self }
     }
 
-    /// The same for the first so many databases.
+    /// Sets how many databases the script may use.
     pub(crate) fn limited_to(self, databases: u8) -> Self {
         Self { databases, ..self }
     }

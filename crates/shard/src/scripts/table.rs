@@ -23,16 +23,17 @@ const UNLOADED_MAX: usize = 1000;
 const UNLOADED_BYTES_MAX: usize = 16 << 20;
 /// How many bytes of scripts SCRIPT LOAD accepts in all.
 const LOADED_BYTES_MAX: usize = 64 << 20;
-/// A use counts if so many other scripts were used since the last one.
+/// A script's last use is updated only once it is at least this many recorded uses old.
 const RENEWED_AFTER: u64 = 64;
-/// A script that was used after all but this many others is certainly still kept when the next entries are applied.
+/// A script whose last use is fewer than this many recorded uses old is certainly still kept when the next entries are
+/// applied.
 const SAFE_AGE: u64 = 250;
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScriptTable {
     known: BTreeMap<ScriptHash, Known>,
-    /// Those that were not loaded, by their last use.
+    /// The scripts that do not come from SCRIPT LOAD, or are hidden, by their last use.
     by_use: BTreeMap<u64, ScriptHash>,
     /// The last use of any script.
     last_use: u64,

@@ -26,7 +26,8 @@ impl Shard {
         self.imported.has_source.load(Ordering::Relaxed) || self.imported.is_importing.load(Ordering::Relaxed)
     }
 
-    /// Refuses writes from now on, because the data will follow another server; or no longer, once no import is there.
+    /// With `true`, refuses writes from now on, because the data will follow another server. With `false`, accepts them
+    /// again once no import is left.
     pub fn follow_source(&self, follows: bool) {
         self.imported.has_source.store(follows, Ordering::Relaxed);
     }

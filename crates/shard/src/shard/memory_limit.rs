@@ -43,8 +43,8 @@ pub struct Reserved {
 }
 
 impl Reserved {
-    /// Asks whether a command of this length may add data, and reserves room for it. `used_before`: as long as it may, it
-    /// has waited, and [`crate::MemoryGauge::used_bytes`] when that began.
+    /// Asks whether a command of this length may add data, and reserves room for it. `used_before` is set once the
+    /// command's wait has timed out: it is [`crate::MemoryGauge::used_bytes`] from when the wait began.
     pub fn ask(&mut self, shard: &Arc<Shard>, bytes: usize, used_before: Option<u64>) -> Room {
         if self.shard.as_ref().is_none_or(|known| !Arc::ptr_eq(known, shard)) {
             self.release();

@@ -59,7 +59,8 @@ impl Shard {
         }
     }
 
-    /// The same for all keys of a move, which take so many bytes of memory.
+    /// Why a whole move does not fit into memory or onto the disk; `None` if it fits. `bytes`: the memory that its keys
+    /// take.
     pub fn lacks_room_for_move(&self, bytes: u64) -> Option<&'static str> {
         match bytes {
             0 => None,

@@ -22,7 +22,7 @@ impl Shard {
     /// Called when the interest of the observer may have changed. Apply asks for it before each batch of entries, but reads
     /// between them report what they miss, too.
     pub fn renew_interest(&self) {
-        // If a slow script holds the data, apply does this when it ends; otherwise with the next entry.
+        // If the lock is not free, apply renews the interest: when a slow script ends, or with the next entry.
         for _ in 0..LOOKS {
             if self.slow_script_since_ns().is_some() {
                 return;

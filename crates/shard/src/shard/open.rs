@@ -8,7 +8,8 @@ use super::{IN_FLIGHT_MAX, SealContext, Ticket};
 use crate::batch::{BATCH_BYTES_MAX, Batch};
 use crate::blocked::BlockedId;
 
-/// A batch with so many commands is large: it does not wait for the answers to earlier ones, which may need a trip over the network.
+/// A batch with this many commands is large: it does not wait for the replies to earlier batches, which may need a trip
+/// over the network.
 pub(super) const LARGE_BATCH_COMMANDS: usize = 32;
 /// The same in bytes.
 const LARGE_BATCH_BYTES: usize = 8 * 1024;

@@ -33,8 +33,8 @@ impl Shard {
         self.due.notify_one();
     }
 
-    /// Proposes that somebody reads the change feed, which begins with this id if there is none. It goes on for so long
-    /// without readers; 0: for ever. `is_anew`: it begins anew, even if there is one.
+    /// Proposes an entry that notes a reader of the change feed. It begins a feed with this id if there is none, or if
+    /// `is_anew` is set. `kept_ms`: how long the feed continues without readers; 0: for ever.
     pub fn propose_feed(&self, id: &str, kept_ms: u64, is_anew: bool, now_ns: u64) {
         self.hold(Batch::of_feed(&Feed::entry(id, kept_ms, is_anew), now_ns));
         self.due.notify_one();

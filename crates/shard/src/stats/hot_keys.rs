@@ -12,7 +12,7 @@ use slot::{Slot, SlotSet};
 
 use super::Ran;
 
-/// For each key that is shown, so many are counted.
+/// How many keys are counted for each key that is shown.
 const COUNTED_PER_SHOWN: usize = 64;
 
 /// What HOTKEYS START asks for.
@@ -26,7 +26,7 @@ pub struct HotKeysOrder {
     pub count: usize,
     /// How long to look for them; `None`: until somebody ends it.
     pub duration_ms: Option<u64>,
-    /// One of so many commands is counted.
+    /// The sampling ratio: one in `ratio` commands is counted.
     pub ratio: u64,
     /// Only keys of these slots; `None`: all keys.
     pub slots: Option<SlotSet>,
@@ -39,7 +39,7 @@ pub struct Hot {
     pub order: HotKeysOrder,
     /// When it began, in ms since 1970.
     pub since_ms: u64,
-    /// The time of the processor that the process had used, in ms: its own and the system's.
+    /// The processor time that the process had used, in ms: user time and system time.
     pub processor_ms: [u64; 2],
     /// When it ended; `None`: it goes on.
     pub ended_ms: Option<u64>,
@@ -148,7 +148,7 @@ impl HotKeys {
         true
     }
 
-    /// Ends it, and keeps what was found. False if nobody looks for hot keys.
+    /// Stops counting, and keeps the results. False if keys were not being counted.
     pub fn stop(&self, now_ms: u64) -> bool {
         let mut found = self.found.lock();
         self.end_in_time(&mut found, now_ms);

@@ -11,7 +11,7 @@ use commands::RowNumber;
 
 use super::CommandLog;
 
-/// One in so many calls of a quick command is timed.
+/// A quick command is timed once in this many calls.
 const TIMED_ONE_IN: u64 = 16;
 
 /// Bucket `n` counts the calls of up to 2^n µs; the last bucket also counts all longer ones.

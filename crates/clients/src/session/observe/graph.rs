@@ -15,7 +15,7 @@
 
 use std::iter::repeat_n;
 
-/// So many spikes stand beside each other. Further ones follow below.
+/// How many spikes are drawn side by side. Further ones follow below.
 const COLUMNS: usize = 80;
 /// How many lines the highest spike takes.
 const LINES: u64 = 4;

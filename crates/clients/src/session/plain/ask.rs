@@ -15,7 +15,7 @@ use topology::NodeId;
 use crate::hosting::{Progress, Request, Run};
 use crate::service::Service;
 
-/// How much longer than the host waits an answer may take to arrive. After that the host counts as lost.
+/// The time that an answer may take on top of the host's own wait. After that the host counts as lost.
 const ON_ITS_WAY: Duration = Duration::from_secs(3);
 /// CLIENT UNBLOCK may reach the host before the command has begun to wait there, so it is told again after this time.
 const UNBLOCK_AGAIN_AFTER: Duration = Duration::from_millis(10);
@@ -39,7 +39,7 @@ impl Outcome {
     }
 }
 
-/// What CLIENT UNBLOCK has to say to a command, once it does.
+/// Receives the reason if CLIENT UNBLOCK ends the command's wait.
 pub(super) type Ending = watch::Receiver<Option<UnblockReason>>;
 
 /// See the module.

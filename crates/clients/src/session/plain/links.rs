@@ -95,7 +95,7 @@ impl<P: Platform> Links<P> {
         self.watch = None;
     }
 
-    /// UNWATCH and what includes it.
+    /// Forgets the watched keys by ending their connection, for UNWATCH and the commands that imply it.
     pub(super) fn forget_watch(&mut self) {
         if let Some(watch) = self.watch.take() {
             self.end(watch.shard);

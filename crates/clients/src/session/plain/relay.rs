@@ -38,13 +38,14 @@ const RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between two rounds, unless the view of the cluster changes. It doubles each time.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
-/// A command that has waited for a key for so long has found a leader, which has changed since.
+/// If a round of a blocking command took this long, the command had reached a leader and waited there. Then
+/// `RELAY_TIMEOUT` begins again.
 const HAS_WAITED: Duration = Duration::from_secs(2);
-/// A host answers within this time, if only that it needs more.
+/// A host answers within this time, even if only to say that more replies will come.
 const ANSWERS_WITHIN_MS: u32 = 2_000;
 /// The same for a command that may wait for a key.
 const BLOCKED_ANSWERS_WITHIN_MS: u32 = 20_000;
-/// Once so many bytes wait, they are sent before more commands are read.
+/// Once this many bytes wait, they are sent before more commands are read.
 const BYTES_MAX: usize = 1 << 20;
 
 /// Commands that wait to be sent.
@@ -58,7 +59,7 @@ pub(crate) struct Relayed {
 struct Item {
     spec: &'static Spec,
     plan: Plan,
-    /// Those that have come, for each part.
+    /// The replies that have arrived, for each part.
     replies: Vec<Option<Bytes>>,
     /// Whether its outcome matters if the reply is lost.
     writes: bool,
@@ -117,7 +118,7 @@ struct Call {
 }
 
 impl<P: Platform> Relay<P> {
-    /// Ends a wait for a key from now on by what comes through here.
+    /// Sets the channel through which CLIENT UNBLOCK ends a wait for a key.
     pub(crate) fn end_by(&mut self, ending: watch::Receiver<Option<UnblockReason>>) {
         self.ending = Some(ending);
     }
@@ -310,7 +311,7 @@ impl Call {
     }
 }
 
-/// What a client is told for good where a host has refused a command.
+/// The error that the client finally gets for a command that a host has refused.
 fn said(refusal: &[u8]) -> String {
     let line = String::from_utf8_lossy(refusal.strip_prefix(b"-").unwrap_or(refusal));
     let line = line.trim_end();
