@@ -20,6 +20,8 @@ use crate::platform::Production;
 const ENTRY_BYTES: usize = 2 << 20;
 /// How often the free space on the disk is checked while a file is written.
 const CHECK_EVERY_BYTES: u64 = 8 << 20;
+/// How often a file is synced while it is written. A sync of the log waits for all that the disk is writing.
+const SYNC_EVERY_BYTES: u64 = 1 << 20;
 /// How often the log says how far loading is.
 const SAY_EVERY_NS: u64 = 10_000_000_000;
 
@@ -164,7 +166,7 @@ pub(crate) fn creator(directory: &str, store: &Store) -> Arc<CreateFile> {
         let unfinished = directory.join(format!("temp-{}.rdb", std::process::id()));
         let file = File::create(&unfinished)?;
         let (path, store) = (directory.join(name), store.clone());
-        Ok(Box::new(Unfinished { file, unfinished, path, store, written_bytes: 0, is_kept: false }))
+        Ok(Box::new(Unfinished { file, unfinished, path, store, written_bytes: 0, synced_bytes: 0, is_kept: false }))
     })
 }
 
@@ -175,6 +177,7 @@ struct Unfinished {
     path: PathBuf,
     store: Store,
     written_bytes: u64,
+    synced_bytes: u64,
     is_kept: bool,
 }
 
@@ -189,6 +192,10 @@ impl Write for Unfinished {
         }
         let count = self.file.write(bytes)?;
         self.written_bytes += count as u64;
+        if self.written_bytes - self.synced_bytes >= SYNC_EVERY_BYTES {
+            self.file.sync_data()?;
+            self.synced_bytes = self.written_bytes;
+        }
         Ok(count)
     }
 
