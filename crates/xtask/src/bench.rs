@@ -55,7 +55,7 @@ enum Chore {
 /// The names of those programs.
 const IN_PYTHON: [&str; 7] = ["subscribers", "expiry", "moves", "files", "families", "latency", "six_nodes"];
 
-/// What is measured without an argument. `pauses` is missing because it takes a quarter of an hour, `log` because it
+/// What is measured without an argument. `pauses` is missing because it takes half an hour, `log` because it
 /// measures no server.
 const ALL: [Chore; 15] = [
     Chore::Standalone,
