@@ -1,8 +1,8 @@
-//! The error of what a client or an operator asks of a node.
+//! The error for a request of a client or an operator that the node did not carry out.
 
 use std::{fmt, io};
 
-/// Why the node did not do what it was asked, by what the asker can do next. `Display` is the reason.
+/// Why a request was not carried out. The variant says what the caller can do next, `Display` gives the reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NotDone {
     /// The reason says what is in the way. Asking again does no harm.

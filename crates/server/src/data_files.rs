@@ -20,7 +20,7 @@ use crate::platform::Production;
 const ENTRY_BYTES: usize = 2 << 20;
 /// How often the free space on the disk is checked while a file is written.
 const CHECK_EVERY_BYTES: u64 = 8 << 20;
-/// How often a file is synced while it is written. A sync of the log waits for all that the disk is writing.
+/// How often a file is synced while it is written. Otherwise syncs of the log would wait for the whole file.
 const SYNC_EVERY_BYTES: u64 = 1 << 20;
 /// How often the log says how far loading is.
 const SAY_EVERY_NS: u64 = 10_000_000_000;

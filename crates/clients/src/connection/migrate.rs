@@ -30,6 +30,7 @@ use shard::Precondition;
 use slot::Slot;
 
 use super::Connection;
+use crate::not_done::error_line;
 use target::Destination;
 
 /// How many keys are sent before they are removed.
@@ -86,7 +87,7 @@ impl<P: Platform> Connection<P> {
         };
         let marks = self.marks(&migration.keys);
         let given = self.io.node.membership.give_slot(slot, source, target).await;
-        given.map_err(|why| format!("ERR {why}"))?;
+        given.map_err(|why| error_line(why).to_string())?;
         Ok(Some(marks.iter().filter(|mark| mark.present).count()))
     }
 

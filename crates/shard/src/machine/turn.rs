@@ -1,4 +1,4 @@
-//! Apply's hold on the data: what running commands share, and when readers get the lock in between.
+//! What the commands of an entry share while apply has locked the data, and when readers get the lock.
 
 use std::sync::atomic::Ordering;
 

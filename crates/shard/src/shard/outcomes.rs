@@ -7,7 +7,7 @@ use super::{AWAIT_MAX_NS, HOLD_MAX_NS, Shard, Standing, Ticket, UNCERTAIN_AFTER_
 use crate::batch::Batch;
 use crate::refusals::{NOREPLICAS, STALLED, UNCERTAIN};
 
-/// Added to the times after which a batch is refused or uncertain, for each MiB in flight, because a slow disk or network needs it.
+/// The timeouts of a batch grow by this for each MiB in flight, to allow for a slow disk or network.
 pub(super) const TIMEOUT_PER_MIB_NS: u64 = 100_000_000;
 /// Added to [`super::STALLED_AFTER_NS`] for each MiB in flight.
 const STALLED_PER_MIB_NS: u64 = 1_000_000_000;
