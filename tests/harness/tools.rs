@@ -39,6 +39,16 @@ pub(crate) fn valkey_binary() -> PathBuf {
     String::from_utf8_lossy(&found.stdout).trim().into()
 }
 
+/// The program of a real redis-server 8.8. `CAIRN_TEST_REDIS8` names another one.
+pub(crate) fn redis_8_binary() -> PathBuf {
+    let binary = std::env::var_os("CAIRN_TEST_REDIS8").map_or_else(
+        || Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("redis8").join("bin/redis-server"),
+        PathBuf::from,
+    );
+    assert!(binary.exists(), "no redis-server 8.8 at {}: {SET_UP}", binary.display());
+    binary
+}
+
 /// The server of the previous release; `None` if it could not be built.
 pub(crate) fn released() -> Option<&'static str> {
     let path = std::env::var("CAIRN_TEST_RELEASED").ok().unwrap_or_else(|| {
@@ -53,7 +63,7 @@ pub(crate) struct Valkey {
     /// Where clients connect.
     pub(crate) port: u16,
     _process: Process,
-    _directory: Directory,
+    directory: Directory,
 }
 
 impl Valkey {
@@ -67,6 +77,11 @@ impl Valkey {
         Self::start_binary(Path::new("redis-server"), arguments)
     }
 
+    /// Starts a real redis-server 8.8 instead.
+    pub(crate) fn start_redis_8(arguments: &[&str]) -> Self {
+        Self::start_binary(&redis_8_binary(), arguments)
+    }
+
     fn start_binary(binary: &Path, arguments: &[&str]) -> Self {
         let (port, directory) = (free_port(), Directory::new());
         let mut command = Command::new(binary);
@@ -77,12 +92,17 @@ impl Valkey {
             assert!(process.ended().is_none(), "{} ended:\n{}", binary.display(), process.output());
             answers(port).then_some(())
         });
-        Self { port, _process: process, _directory: directory }
+        Self { port, _process: process, directory }
     }
 
     /// A new connection.
     pub(crate) fn client(&self) -> Client {
         Client::connect(self.port)
+    }
+
+    /// Its working directory, with its files and its log.
+    pub(crate) fn directory(&self) -> &Directory {
+        &self.directory
     }
 }
 
