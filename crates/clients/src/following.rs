@@ -336,7 +336,13 @@ impl<P: Platform> Service<P> {
     /// Receives the file, and runs its commands.
     async fn copy(&self, link: &mut Link<P>, loader: &mut Loader<P>, source: &Source) -> Result<(), Broken> {
         let transfer = link.transfer().await?;
-        let options = ReaderOptions { now_ms: self.clock.wall_ms(), replaces: true, is_log: false, keeps_due: true };
+        let options = ReaderOptions {
+            now_ms: self.clock.wall_ms(),
+            replaces: true,
+            is_log: false,
+            keeps_due: true,
+            skips_unsupported: false,
+        };
         let (mut reader, mut batch, mut report) = (Reader::new(options), Batch::default(), Report::default());
         let total = if let Transfer::Length(bytes) = transfer { Some(bytes) } else { None };
         let mut pushed = 0;

@@ -19,6 +19,8 @@ pub struct DataFiles {
     pub log: String,
     /// `aof-load-truncated`: whether that may end within a command.
     pub log_may_be_cut_off: bool,
+    /// `import-skip-unsupported`: whether keys that Cairn cannot load are left out.
+    pub skips_unsupported: bool,
 }
 
 pub(super) const SAVE: Param = Param::new(
@@ -86,6 +88,15 @@ pub(super) const CUT_OFF: Param = flag(
     |s, v| s.files.log_may_be_cut_off = v,
     "yes",
     "Whether the first start loads an append-only file that ends within a command, without that command.",
+);
+
+pub(super) const SKIP_UNSUPPORTED: Param = flag(
+    "import-skip-unsupported",
+    |s| s.files.skips_unsupported,
+    |s, v| s.files.skips_unsupported = v,
+    "no",
+    "Whether loading leaves out keys of an unsupported type or with a damaged value, and lists them in the log. If not, \
+     such a key stops the load.",
 );
 
 const fn flag(

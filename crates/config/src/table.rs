@@ -632,6 +632,7 @@ pub const PARAMS: &[Param] = &[
     dumps::LOG_DIRECTORY,
     dumps::LOG,
     dumps::CUT_OFF,
+    dumps::SKIP_UNSUPPORTED,
     feed::BACKLOG_SIZE,
     feed::BACKLOG_TTL,
     feed::PING_PERIOD,

@@ -40,7 +40,7 @@ pub use manifest::Manifest;
 pub use places::{Found, Names, find, of_path};
 pub use reader::{Reader, ReaderOptions, Wants};
 pub use replay::Replay;
-pub use report::Report;
+pub use report::{Report, SkippedKey};
 /// A reply of a server.
 pub use resp::Value;
 pub use send::{Progress, Target, send};

@@ -5,7 +5,7 @@ use rdb::{FileItem, FileKey, FileReader};
 use crate::batch::Batch;
 use crate::key::push_key;
 use crate::log::LogCommands;
-use crate::report::Report;
+use crate::report::{Report, SkippedKey};
 
 /// How a file is read.
 #[derive(Clone, Copy, Debug)]
@@ -18,6 +18,8 @@ pub struct ReaderOptions {
     pub is_log: bool,
     /// Whether keys that have expired by now are kept, because later commands may change them.
     pub keeps_due: bool,
+    /// Whether keys that Cairn cannot load are left out and listed in the report. If not, the first one is an error.
+    pub skips_unsupported: bool,
 }
 
 /// What a reader needs next.
@@ -152,8 +154,16 @@ impl Reader {
                     report.libraries += 1;
                     batch.push(0, offset, [&b"FUNCTION"[..], b"LOAD", b"REPLACE", code]);
                 }
-                Some(FileItem::ModuleKey { module, .. }) => {
-                    *report.module_keys.entry(module.to_owned()).or_default() += 1;
+                Some(FileItem::ModuleKey { database, key, module }) => {
+                    let key = SkippedKey::new(
+                        database_of(database, offset)?,
+                        key,
+                        format!("it has the module type {module}"),
+                    );
+                    if !self.options.skips_unsupported {
+                        return Err((offset, key.refusal()));
+                    }
+                    report.skip(key);
                 }
                 Some(FileItem::ModuleData(module)) => *report.module_data.entry(module.to_owned()).or_default() += 1,
                 Some(FileItem::Empty) => report.empty += 1,
@@ -181,13 +191,7 @@ fn push(
     leaves_out: &mut bool,
     report: &mut Report,
 ) -> Result<(), (u64, String)> {
-    let Some(database) = u8::try_from(key.database).ok().filter(|at| usize::from(*at) < keyspace::DATABASE_COUNT)
-    else {
-        let (database, last) = (key.database, keyspace::DATABASE_COUNT - 1);
-        let why =
-            format!("keys of database {database}, but there are only 0 to {last}: move them to another one first");
-        return Err((key.offset, why));
-    };
+    let database = database_of(key.database, key.offset)?;
     if key.value.part.is_first() {
         *leaves_out = !options.keeps_due && key.deadline_ms.is_some_and(|deadline_ms| deadline_ms <= options.now_ms);
         if *leaves_out {
@@ -200,6 +204,13 @@ fn push(
         return Ok(());
     }
     push_key(batch, database, key, options.replaces).map_err(|error| (key.offset, error.to_string()))
+}
+
+fn database_of(database: u64, offset: u64) -> Result<u8, (u64, String)> {
+    u8::try_from(database).ok().filter(|at| usize::from(*at) < keyspace::DATABASE_COUNT).ok_or_else(|| {
+        let last = keyspace::DATABASE_COUNT - 1;
+        (offset, format!("keys of database {database}, but there are only 0 to {last}: move them to another one first"))
+    })
 }
 
 #[cfg(test)]

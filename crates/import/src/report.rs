@@ -1,7 +1,44 @@
 //! What was found in the files, for the operator.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
+
+/// How many skipped keys a report names.
+const LISTED_MAX: usize = 1000;
+/// How many bytes of a key's name a message shows.
+const NAME_BYTES_MAX: usize = 200;
+/// The end of every refusal.
+pub(crate) const WAY_OUT: &str = "To load the rest without it, use --skip-unsupported (cairn-admin import) or the \
+                                  directive import-skip-unsupported yes";
+
+/// A key that Cairn cannot load.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SkippedKey {
+    /// Its database.
+    pub database: u8,
+    /// Its name: escaped, and shortened if it is long.
+    pub name: String,
+    /// Why Cairn cannot load it.
+    pub reason: String,
+}
+
+impl SkippedKey {
+    pub(crate) fn new(database: u8, name: &[u8], reason: String) -> Self {
+        let dots = if name.len() > NAME_BYTES_MAX { "..." } else { "" };
+        Self { database, name: format!("{}{dots}", name[..name.len().min(NAME_BYTES_MAX)].escape_ascii()), reason }
+    }
+
+    /// The error for a file that has this key.
+    pub(crate) fn refusal(&self) -> String {
+        format!("cannot load {self}. {WAY_OUT}")
+    }
+}
+
+impl fmt::Display for SkippedKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "key \"{}\" in database {}: {}", self.name, self.database, self.reason)
+    }
+}
 
 /// Counts of what was read, and of what was left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,8 +49,10 @@ pub struct Report {
     pub expired: u64,
     /// Collections without elements.
     pub empty: u64,
-    /// Keys of modules, by the module's type.
-    pub module_keys: BTreeMap<String, u64>,
+    /// Keys that were left out because Cairn cannot load them, by database. `keys` does not count them.
+    pub skipped: BTreeMap<u8, u64>,
+    /// The first of those keys.
+    pub skipped_keys: Vec<SkippedKey>,
     /// Data of modules that belongs to no key.
     pub module_data: BTreeMap<String, u64>,
     /// Commands that this server does not know, by name.
@@ -32,7 +71,15 @@ impl Report {
         self.keys.values().sum()
     }
 
-    /// What was left out, and why; one line for each reason.
+    /// Counts a key that was left out, and lists it if the list has space.
+    pub(crate) fn skip(&mut self, key: SkippedKey) {
+        *self.skipped.entry(key.database).or_default() += 1;
+        if self.skipped_keys.len() < LISTED_MAX {
+            self.skipped_keys.push(key);
+        }
+    }
+
+    /// What was left out, and why: one line for each skipped key, and one for each other reason.
     pub fn left_out(&self) -> Vec<String> {
         let mut lines = Vec::new();
         if self.expired > 0 {
@@ -41,8 +88,10 @@ impl Report {
         if self.empty > 0 {
             lines.push(format!("{} keys had no elements", self.empty));
         }
-        for (module, count) in &self.module_keys {
-            lines.push(format!("{count} keys of the module type {module}: there are no modules"));
+        lines.extend(self.skipped_keys.iter().map(SkippedKey::to_string));
+        let unlisted = self.skipped.values().sum::<u64>().saturating_sub(self.skipped_keys.len() as u64);
+        if unlisted > 0 {
+            lines.push(format!("{unlisted} more keys that Cairn cannot load"));
         }
         for module in self.module_data.keys() {
             lines.push(format!("data of the module type {module} that belongs to no key: there are no modules"));

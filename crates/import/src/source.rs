@@ -27,6 +27,8 @@ pub struct SourceOptions {
     pub replaces: bool,
     /// Whether the last file of a log may end within a command or a transaction: `aof-load-truncated`.
     pub may_be_cut_off: bool,
+    /// Whether keys that Cairn cannot load are left out and listed in the report. If not, the first one is an error.
+    pub skips_unsupported: bool,
 }
 
 /// See the module.
@@ -90,8 +92,14 @@ impl Source {
         let Some(open) = &mut self.open else {
             let Some(path) = self.files.pop_front() else { return Ok(false) };
             let file = File::open(&path).map_err(|error| ImportError::of_io(&path, &error))?;
-            let SourceOptions { now_ms, replaces, .. } = self.options;
-            let reader = Reader::new(ReaderOptions { now_ms, replaces, is_log: self.is_log, keeps_due: self.is_log });
+            let SourceOptions { now_ms, replaces, skips_unsupported, .. } = self.options;
+            let reader = Reader::new(ReaderOptions {
+                now_ms,
+                replaces,
+                is_log: self.is_log,
+                keeps_due: self.is_log,
+                skips_unsupported,
+            });
             self.last.clone_from(&path);
             self.open = Some(Open { path, file, reader, block: vec![0; BLOCK_BYTES] });
             return Ok(true);

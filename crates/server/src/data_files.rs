@@ -90,8 +90,8 @@ fn names(settings: &Settings) -> Names {
 }
 
 fn options(settings: &Settings) -> SourceOptions {
-    let may_be_cut_off = settings.files.log_may_be_cut_off;
-    SourceOptions { now_ms: SystemClock.wall_ms(), replaces: true, may_be_cut_off }
+    let (may_be_cut_off, skips_unsupported) = (settings.files.log_may_be_cut_off, settings.files.skips_unsupported);
+    SourceOptions { now_ms: SystemClock.wall_ms(), replaces: true, may_be_cut_off, skips_unsupported }
 }
 
 /// Removes what an interrupted start has loaded of files that are not there any more.

@@ -22,7 +22,7 @@ const SAY_EVERY_NS: u64 = 2_000_000_000;
 /// Does what the command line asks for. Returns what to print.
 pub(crate) fn import(import: Import) -> anyhow::Result<String> {
     let Import { from, to, replaces, follows, settings } = import;
-    let may_be_cut_off = settings.files.log_may_be_cut_off;
+    let (may_be_cut_off, skips_unsupported) = (settings.files.log_may_be_cut_off, settings.files.skips_unsupported);
     let (user, password) = login(&settings);
     let connector = Connector::start(settings, None)?;
     let connect = |address: &str| connector.connect(address);
@@ -40,7 +40,7 @@ pub(crate) fn import(import: Import) -> anyhow::Result<String> {
         }
     };
     let found = import::of_path(&file)?;
-    let options = SourceOptions { now_ms: SystemClock.wall_ms(), replaces, may_be_cut_off };
+    let options = SourceOptions { now_ms: SystemClock.wall_ms(), replaces, may_be_cut_off, skips_unsupported };
     let mut said_ns = SystemClock.monotonic_ns();
     let mut say = |progress| {
         let now_ns = SystemClock.monotonic_ns();

@@ -74,8 +74,13 @@ impl Copier<'_> {
         report: &mut Report,
         progress: &mut dyn FnMut(CopyProgress),
     ) -> Result<(), String> {
-        let options =
-            ReaderOptions { now_ms: (self.now_ms)(), replaces: self.replaces, is_log: false, keeps_due: false };
+        let options = ReaderOptions {
+            now_ms: (self.now_ms)(),
+            replaces: self.replaces,
+            is_log: false,
+            keeps_due: false,
+            skips_unsupported: false,
+        };
         stream.read_copy(options, report, |batch| {
             self.sender.send(batch)?;
             let mut sent = Changed::default();

@@ -71,7 +71,13 @@ fn elements(value: &Value) -> Vec<String> {
 fn values_in_parts_become_whole_again() {
     let keyspace = filled();
     let (file, now_ms) = (file_of(&keyspace), 1000);
-    let mut reader = Reader::new(ReaderOptions { now_ms, replaces: true, is_log: false, keeps_due: false });
+    let mut reader = Reader::new(ReaderOptions {
+        now_ms,
+        replaces: true,
+        is_log: false,
+        keeps_due: false,
+        skips_unsupported: false,
+    });
     let (mut replay, mut batch, mut report) = (Replay::default(), Batch::default(), Report::default());
     let (mut chunks, mut commands, mut largest) = (file.chunks(1 << 20), 0, 0);
     loop {

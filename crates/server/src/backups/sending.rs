@@ -121,7 +121,12 @@ fn send(backup: &Backup, to_ms: Option<u64>, target: &Target<'_>, scratch: &Path
     let scratch = Scratch(scratch.join(format!("cairn-restore-{:x}", SystemRandom.next_u64())));
     files::write(backup, to_ms, &scratch.0)?;
     for number in 0..backup.manifest.shards.len() {
-        let options = SourceOptions { now_ms: SystemClock.wall_ms(), replaces: false, may_be_cut_off: false };
+        let options = SourceOptions {
+            now_ms: SystemClock.wall_ms(),
+            replaces: false,
+            may_be_cut_off: false,
+            skips_unsupported: false,
+        };
         let found = import::of_path(&scratch.0.join(files::name(number)))?;
         import::send(&found, target, options, &mut |_| ()).map_err(|why| anyhow!(why))?;
     }
