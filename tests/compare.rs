@@ -10,9 +10,14 @@
 //! `CAIRN_TEST_FAMILIES=lists,keys` limits the run to some families, `CAIRN_TEST_THRESHOLDS=least` runs both servers
 //! without small encodings.
 
+mod contents;
 mod families;
 mod feed;
 mod generator;
+mod loading;
+mod redis8;
+mod redis8_files;
+mod referees;
 mod replicas;
 mod rules;
 mod words;

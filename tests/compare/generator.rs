@@ -91,6 +91,11 @@ impl Generator {
         let families = FAMILIES.iter().filter(is_wanted);
         let templates: Vec<_> = families.flat_map(|family| family.templates).copied().collect();
         assert!(!templates.is_empty(), "no such family: {wanted:?}");
+        Self::of_templates(dice, templates)
+    }
+
+    /// Generates commands from these templates only.
+    pub(crate) fn of_templates(dice: Dice, templates: Vec<&'static str>) -> Self {
         Self { dice, templates, pending: Vec::new(), in_transaction: 0 }
     }
 
@@ -220,6 +225,8 @@ impl Generator {
             words[0].to_ascii_uppercase().starts_with(b"B") && !words[0].to_ascii_uppercase().starts_with(b"BIT");
         let waits_ms = words.iter().any(|word| word.eq_ignore_ascii_case(b"BLOCK"));
         match stray.as_slice() {
+            // AGGREGATE COUNT is valid in Cairn and Redis 8.8, but not in Valkey. `redis8` compares it.
+            b"COUNT" if words.iter().any(|word| word == b"AGGREGATE") => return b"AVG".to_vec(),
             b"0" | b"1" | b"1.5" if waits => return b"0.003".to_vec(),
             b"0" if waits_ms => return b"3".to_vec(),
             _ => (),

@@ -509,7 +509,7 @@ impl<P: Platform> Connection<P> {
         let shard = Arc::clone(&self.session.replica().shard);
         let format = self.session.scripts_format();
         let allowed = async {
-            while !shard.formats.allows(format) {
+            while !shard.formats.is_negotiated() || !shard.formats.allows(format) {
                 tokio::time::sleep(SCRIPT_LOOK_EVERY).await;
             }
         };

@@ -603,6 +603,9 @@ impl<P: Platform> Session<P> {
     }
 
     fn write(&self, spec: &'static Spec, arguments: Arguments<'_>, exchange: &mut Exchange) -> Next {
+        if self.awaits_formats() && commands::depends_on_semantics(arguments.raw()) {
+            return if exchange.must_wait() { Next::Replies } else { Next::Formats };
+        }
         let mut log_form = Vec::new();
         if spec.flags.contains(Flags::OF_SESSION) && !self.is_hosted() {
             self.fieldsets.put_log_form(arguments, &mut log_form);

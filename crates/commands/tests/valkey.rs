@@ -22,7 +22,17 @@ use resp::{ArgumentRanges, Protocol, Reply, Value, parse_reply, parse_stored, wr
 const COLUMNS: [&str; 9] = ["arity", "flags", "keys", "categories", "tips", "specs", "since", "group", "arguments"];
 
 /// Row, column, and why ours differs.
-const DEVIATIONS: &[(&str, &str, &str)] = &[];
+const DEVIATIONS: &[(&str, &str, &str)] = &[
+    ("BITOP", "arguments", "Redis 8.2 has more operations."),
+    ("SET", "arguments", "Redis 8.4 has more conditions."),
+    ("XADD", "arguments", "Redis 8.2 and 8.6 have more options."),
+    ("XREADGROUP", "arguments", "Redis 8.4 has CLAIM."),
+    ("XTRIM", "arguments", "Redis 8.2 has more options."),
+    ("ZINTER", "arguments", "Redis 8.8 has AGGREGATE COUNT."),
+    ("ZINTERSTORE", "arguments", "Redis 8.8 has AGGREGATE COUNT."),
+    ("ZUNION", "arguments", "Redis 8.8 has AGGREGATE COUNT."),
+    ("ZUNIONSTORE", "arguments", "Redis 8.8 has AGGREGATE COUNT."),
+];
 
 /// Rows that Valkey does not have, by the beginning of their names, and why we have them.
 const OURS: &[(&str, &str)] = &[
@@ -33,6 +43,7 @@ const OURS: &[(&str, &str)] = &[
     ("XIDMPRECORD", "From Redis 8.6."),
     ("XNACK", "From Redis 8.8."),
     ("DELEX", "From Redis 8.4."),
+    ("TRIMSLOTS", "From Redis 8.4."),
     ("DIGEST", "From Redis 8.4."),
     ("INCREX", "From Redis 8.8."),
     ("HIMPORT", "From Redis 8.10."),

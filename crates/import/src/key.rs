@@ -6,6 +6,9 @@ use rdb::{Error, FileKey};
 use crate::batch::Batch;
 
 /// Appends the commands that create a key, or add a further part of its value. `replaces`: whether the key may exist.
+///
+/// # Errors
+/// If the value is damaged. Then nothing was appended.
 pub(crate) fn push_key(batch: &mut Batch, database: u8, key: &FileKey<'_>, replaces: bool) -> Result<(), Error> {
     let (name, offset, part) = (key.key, key.offset, key.value.part);
     let has_marks = key.idle_seconds.is_some() || key.frequency.is_some();
@@ -22,9 +25,16 @@ pub(crate) fn push_key(batch: &mut Batch, database: u8, key: &FileKey<'_>, repla
         batch.push(database, offset, words);
         return Ok(());
     }
+    // RESTORE would find damage too, but only after other keys were sent, and without the name of the key.
+    let value = key.value.to_value(&Settings::new([0; 2]), 0)?;
     if part.is_first() {
         let mut payload = Vec::new();
-        key.value.write_payload(&mut payload);
+        match &value {
+            Some(Value::Collection(Collection::Stream(stream))) => {
+                key.value.write_stream_payload(stream.entry_count(), &mut payload);
+            }
+            _ => key.value.write_payload(&mut payload),
+        }
         // The parts of a value must not expire before the last one has come.
         let deadline =
             key.deadline_ms.filter(|_| part.is_last()).map_or(0, |deadline_ms| deadline_ms.max(1)).to_string();
@@ -41,7 +51,7 @@ pub(crate) fn push_key(batch: &mut Batch, database: u8, key: &FileKey<'_>, repla
         batch.push(database, offset, words);
         return Ok(());
     }
-    if let Some(Value::Collection(more)) = key.value.to_value(&Settings::new([0; 2]), 0)? {
+    if let Some(Value::Collection(more)) = value {
         push_more(batch, (database, offset), name, &more);
     }
     if part.is_last()

@@ -5,6 +5,7 @@
 //! source      reads them one after the other                                       log        commands of an append-only file
 //! reader      the bytes of one file, as commands                                   key        a key of an RDB file, as commands
 //! absolute    commands with a time to live, as of now                              replay     a log, as the keys that it leaves behind
+//! normal      forms that only the logs of Redis 8 have                             unsupported   what a log has and Cairn lacks
 //! send        sends commands to a running server or cluster                        link       a connection to one server
 //! copy        copies the keys of a running server or cluster                       changes    which of them change
 //! ```
@@ -23,12 +24,14 @@ mod key;
 mod link;
 mod log;
 mod manifest;
+mod normal;
 mod places;
 mod reader;
 mod replay;
 mod report;
 mod send;
 mod source;
+mod unsupported;
 
 pub use absolute::absolute;
 pub use batch::{Batch, Command};

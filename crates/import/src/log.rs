@@ -5,11 +5,13 @@
 //! MULTI command ... EXEC         runs as a whole, or not at all if the file ends within it
 //! ```
 
-use resp::{Arguments, Decoded, Limits, RequestDecoder};
+use resp::{ArgumentRanges, Arguments, Decoded, Limits, RequestDecoder};
 
 use crate::absolute::absolute;
 use crate::batch::Batch;
+use crate::normal::normal;
 use crate::report::Report;
+use crate::unsupported::{Logged, Unsupported};
 
 /// Reads the commands of one file, or of a replication stream.
 #[derive(Default)]
@@ -17,6 +19,8 @@ pub struct LogCommands {
     decoder: RequestDecoder,
     database: u8,
     transaction: Option<Transaction>,
+    /// Only for a file. The reader of a replication stream looks at [`Report::unknown`] itself.
+    unsupported: Option<Unsupported>,
 }
 
 /// A transaction that is being read.
@@ -27,7 +31,7 @@ struct Transaction {
 }
 
 /// Commands of logs and replication streams that change no data.
-const WITHOUT_DATA: [&[u8]; 5] = [b"ping", b"replconf", b"publish", b"spublish", b"script"];
+const WITHOUT_DATA: [&[u8]; 6] = [b"cluster", b"ping", b"replconf", b"publish", b"spublish", b"script"];
 
 /// What is wrong with the bytes, and how far into them.
 pub type Damage = (usize, String);
@@ -39,6 +43,11 @@ impl LogCommands {
     /// Begins in this database.
     pub fn new(database: u8) -> Self {
         Self { database, ..Self::default() }
+    }
+
+    /// Begins an append-only file.
+    pub(crate) fn of_file(unsupported: Unsupported) -> Self {
+        Self { unsupported: Some(unsupported), ..Self::default() }
     }
 
     /// Takes the complete commands at the beginning of these bytes, until the batch has a certain length. Returns how many
@@ -123,11 +132,18 @@ impl LogCommands {
         if WITHOUT_DATA.iter().any(|about| name.eq_ignore_ascii_case(about)) {
             return Ok(());
         }
-        if commands::resolve(arguments).is_err() {
-            *report.unknown.entry(String::from_utf8_lossy(name).to_ascii_uppercase()).or_default() += 1;
+        let (normal, mut ranges) = (normal(arguments), ArgumentRanges::default());
+        let arguments =
+            normal.as_ref().map_or(arguments, |raw| resp::parse_stored(raw, &mut ranges).expect("just written"));
+        let batch = self.transaction.as_mut().map_or(batch, |transaction| &mut transaction.commands);
+        let mut logged = Logged { arguments, database: self.database, offset, batch, report };
+        let Ok(spec) = commands::resolve(arguments) else {
+            *logged.report.unknown.entry(String::from_utf8_lossy(name).to_ascii_uppercase()).or_default() += 1;
+            return self.unsupported.map_or(Ok(()), |unsupported| unsupported.unknown(&mut logged));
+        };
+        if !self.unsupported.map_or(Ok(true), |unsupported| unsupported.admits(spec, &mut logged))? {
             return Ok(());
         }
-        let batch = self.transaction.as_mut().map_or(batch, |transaction| &mut transaction.commands);
         match absolute(arguments, now_ms) {
             Some(words) => batch.push(self.database, offset, words),
             None => batch.push_raw(self.database, offset, arguments.raw()),
@@ -173,7 +189,7 @@ mod tests {
             at += commands.take(&bytes[at..end], at as u64, &mut batch, usize::MAX, 1000, &mut report)?;
         }
         let shown = batch.iter().map(|command| {
-            let mut ranges = resp::ArgumentRanges::default();
+            let mut ranges = ArgumentRanges::default();
             let words: Vec<_> =
                 resp::parse_stored(command.raw, &mut ranges).unwrap().iter().map(String::from_utf8_lossy).collect();
             format!("{} {}", command.database, words.join(" "))

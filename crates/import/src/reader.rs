@@ -5,7 +5,8 @@ use rdb::{FileItem, FileKey, FileReader};
 use crate::batch::Batch;
 use crate::key::push_key;
 use crate::log::LogCommands;
-use crate::report::{Report, SkippedKey};
+use crate::report::{Report, SkippedKey, WAY_OUT, uncount};
+use crate::unsupported::Unsupported;
 
 /// How a file is read.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +23,26 @@ pub struct ReaderOptions {
     pub skips_unsupported: bool,
 }
 
+impl ReaderOptions {
+    /// Whether a key with this expiry is left out.
+    fn drops(self, deadline_ms: Option<u64>) -> bool {
+        !self.keeps_due && deadline_ms.is_some_and(|deadline_ms| deadline_ms <= self.now_ms)
+    }
+
+    /// Refuses a key of an RDB file, or reports it as skipped.
+    fn skip(self, (database, name): (u8, &[u8]), reason: String, report: &mut Report) -> Result<(), String> {
+        let key = SkippedKey::new(database, name, reason);
+        if !self.skips_unsupported {
+            return Err(key.refusal());
+        }
+        if self.is_log {
+            report.absent.insert((database, name.to_vec()));
+        }
+        report.skip(key);
+        Ok(())
+    }
+}
+
 /// What a reader needs next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wants {
@@ -33,7 +54,7 @@ pub enum Wants {
     Nothing,
 }
 
-/// See the module.
+/// Turns the bytes of one file into commands.
 pub struct Reader {
     options: ReaderOptions,
     stage: Stage,
@@ -51,13 +72,18 @@ enum Stage {
     Ended(Vec<u8>),
 }
 
-#[derive(Default)]
 struct Log {
     /// What no complete command was found in yet.
     bytes: Vec<u8>,
     /// Where they stand in the file.
     offset: u64,
     commands: LogCommands,
+}
+
+impl Log {
+    fn new(bytes: Vec<u8>, offset: u64, options: ReaderOptions) -> Self {
+        Self { bytes, offset, commands: LogCommands::of_file(Unsupported { skips: options.skips_unsupported }) }
+    }
 }
 
 impl Reader {
@@ -113,7 +139,7 @@ impl Reader {
                         }
                         self.stage = Stage::Dump(reader);
                     }
-                    _ => self.stage = Stage::Log(Log { bytes: std::mem::take(first), ..Log::default() }),
+                    _ => self.stage = Stage::Log(Log::new(std::mem::take(first), 0, self.options)),
                 },
                 Stage::Dump(_) => {
                     if let Some(wants) = self.read_dump(batch, bytes_max, report)? {
@@ -154,16 +180,16 @@ impl Reader {
                     report.libraries += 1;
                     batch.push(0, offset, [&b"FUNCTION"[..], b"LOAD", b"REPLACE", code]);
                 }
-                Some(FileItem::ModuleKey { database, key, module }) => {
-                    let key = SkippedKey::new(
-                        database_of(database, offset)?,
-                        key,
-                        format!("it has the module type {module}"),
-                    );
-                    if !self.options.skips_unsupported {
-                        return Err((offset, key.refusal()));
-                    }
-                    report.skip(key);
+                Some(FileItem::Unsupported { deadline_ms, .. }) if self.options.drops(deadline_ms) => {
+                    report.expired += 1
+                }
+                Some(FileItem::Unsupported { database, key, reason, .. }) => {
+                    let key = (database_of(database, offset)?, key);
+                    self.options.skip(key, reason.to_owned(), report).map_err(|why| (offset, why))?;
+                }
+                Some(FileItem::ModuleData(module)) if !self.options.skips_unsupported => {
+                    let what = format!("data of the module type {module} that belongs to no key, such as an index");
+                    return Err((offset, format!("cannot load {what}. {WAY_OUT}")));
                 }
                 Some(FileItem::ModuleData(module)) => *report.module_data.entry(module.to_owned()).or_default() += 1,
                 Some(FileItem::Empty) => report.empty += 1,
@@ -172,7 +198,7 @@ impl Reader {
                     self.stage = match self.options.is_log {
                         true => {
                             let (bytes, offset) = (reader.behind().to_vec(), reader.offset());
-                            Stage::Log(Log { bytes, offset, ..Log::default() })
+                            Stage::Log(Log::new(bytes, offset, self.options))
                         }
                         false => Stage::Ended(reader.behind().to_vec()),
                     };
@@ -193,7 +219,7 @@ fn push(
 ) -> Result<(), (u64, String)> {
     let database = database_of(key.database, key.offset)?;
     if key.value.part.is_first() {
-        *leaves_out = !options.keeps_due && key.deadline_ms.is_some_and(|deadline_ms| deadline_ms <= options.now_ms);
+        *leaves_out = options.drops(key.deadline_ms);
         if *leaves_out {
             report.expired += 1;
         } else {
@@ -203,7 +229,14 @@ fn push(
     if *leaves_out {
         return Ok(());
     }
-    push_key(batch, database, key, options.replaces).map_err(|error| (key.offset, error.to_string()))
+    let Err(damage) = push_key(batch, database, key, options.replaces) else { return Ok(()) };
+    options.skip((database, key.key), damage.to_string(), report).map_err(|why| (key.offset, why))?;
+    uncount(&mut report.keys, database);
+    *leaves_out = true;
+    if !key.value.part.is_first() {
+        batch.push(database, key.offset, [b"DEL", key.key]);
+    }
+    Ok(())
 }
 
 fn database_of(database: u64, offset: u64) -> Result<u8, (u64, String)> {
@@ -215,3 +248,5 @@ fn database_of(database: u64, offset: u64) -> Result<u8, (u64, String)> {
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod unsupported_tests;

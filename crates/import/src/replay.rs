@@ -8,7 +8,7 @@ use resp::{ArgumentRanges, Arguments, Protocol, Reply};
 
 use crate::batch::{Batch, Command};
 
-/// See the module.
+/// A keyspace in this process that runs the commands of a log.
 pub struct Replay {
     keyspace: Keyspace,
     /// The code of each library of functions, by name.
@@ -39,7 +39,8 @@ impl Replay {
                 shown(arguments)
             ));
         }
-        let context = Context::of_read(usize::from(command.database), 0, now_ms, command.offset);
+        let mut context = Context::of_read(usize::from(command.database), 0, now_ms, command.offset);
+        context.is_replayed = true;
         let mut reply = Reply::new(Protocol::Resp2);
         commands::run_write(spec, &mut self.keyspace, arguments, &context, &mut reply);
         drop(self.keyspace.take_effects());

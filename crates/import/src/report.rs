@@ -1,6 +1,6 @@
 //! What was found in the files, for the operator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
 /// How many skipped keys a report names.
@@ -53,7 +53,9 @@ pub struct Report {
     pub skipped: BTreeMap<u8, u64>,
     /// The first of those keys.
     pub skipped_keys: Vec<SkippedKey>,
-    /// Data of modules that belongs to no key.
+    /// For a log: all skipped keys that still exist at the source, with their databases.
+    pub(crate) absent: BTreeSet<(u8, Vec<u8>)>,
+    /// Data of modules that belongs to no key and was left out.
     pub module_data: BTreeMap<String, u64>,
     /// Commands that this server does not know, by name.
     pub unknown: BTreeMap<String, u64>,
@@ -77,6 +79,14 @@ impl Report {
         if self.skipped_keys.len() < LISTED_MAX {
             self.skipped_keys.push(key);
         }
+    }
+
+    /// Takes [`Self::skip`] back, because a log has deleted the key. Returns the reason if the key was listed.
+    pub(crate) fn unskip(&mut self, database: u8, name: &[u8]) -> Option<String> {
+        uncount(&mut self.skipped, database);
+        let name = SkippedKey::new(database, name, String::new()).name;
+        let at = self.skipped_keys.iter().position(|key| key.database == database && key.name == name)?;
+        Some(self.skipped_keys.remove(at).reason)
     }
 
     /// What was left out, and why: one line for each skipped key, and one for each other reason.
@@ -111,5 +121,12 @@ impl Report {
             write!(text, "{comma}{count} in database {database}").expect("writing to a string does not fail");
         }
         if text.is_empty() { "none".to_owned() } else { text }
+    }
+}
+
+/// Takes one from the count of a database. A database without keys has no count.
+pub(crate) fn uncount(counts: &mut BTreeMap<u8, u64>, database: u8) {
+    if let Some(count) = counts.remove(&database).filter(|count| *count > 1) {
+        counts.insert(database, count - 1);
     }
 }

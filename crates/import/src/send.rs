@@ -126,7 +126,7 @@ fn run(batch: &mut Batch, replay: Option<&mut Replay>, source: &mut Source, now_
 fn push_frozen(batch: &mut Batch, key: &FrozenKey<'_>, replaces: bool) {
     let database = u8::try_from(key.database).expect("there are sixteen databases");
     let deadline = key.deadline_ms.unwrap_or(0).to_string();
-    let payload = rdb::dump(&key.to_value());
+    let payload = rdb::dump_with_producers(&key.to_value(), 0);
     let mut words: Vec<&[u8]> = vec![b"RESTORE", key.key, deadline.as_bytes(), &payload, b"ABSTTL"];
     if replaces {
         words.push(b"REPLACE");

@@ -31,7 +31,7 @@ pub struct SourceOptions {
     pub skips_unsupported: bool,
 }
 
-/// See the module.
+/// Turns the files of one dump or append-only file into commands.
 pub struct Source {
     options: SourceOptions,
     is_log: bool,

@@ -7,6 +7,16 @@ use slot::Slot;
 /// The number of databases of a keyspace (`SELECT 0` to `SELECT 15`).
 pub const DATABASE_COUNT: usize = 16;
 
+/// The version of the commands' behaviour. The format of an entry decides it, so an entry has the same result on every
+/// release that can read it. `commands::semantics` lists the differences.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Semantics {
+    /// For entries of formats 1 to 3.
+    V1,
+    /// For entries of format 4, and for reads outside of entries.
+    V2,
+}
+
 /// The database, the time and the seed of one command.
 ///
 /// A write runs at apply with the values of its entry: [`Context::of_entry`]. A read on the leader runs between
@@ -42,6 +52,11 @@ pub struct Context {
     pub no_touch: bool,
     /// CLUSTERSCAN: the last slot of those in a row that this shard serves. `None`: not known.
     pub last_slot: Option<Slot>,
+    /// The version of the command's behaviour.
+    pub semantics: Semantics,
+    /// The command comes from the append-only file or the replication stream of another server, where it has succeeded.
+    /// It may have a form that clients cannot use. Never set with [`Semantics::V1`].
+    pub is_replayed: bool,
 }
 
 impl Context {
@@ -71,6 +86,8 @@ impl Context {
             marked,
             no_touch: false,
             last_slot: None,
+            semantics: Semantics::V2,
+            is_replayed: false,
         }
     }
 
@@ -104,7 +121,14 @@ impl Context {
     /// The same environment for another database.
     pub fn in_database(&self, database: usize) -> Self {
         let (no_touch, notes_missed) = (self.no_touch, self.notes_missed.clone());
-        Self { no_touch, notes_missed, ..Self::of_read(database, self.now_ms, self.wall_ms, self.seed) }
+        let (semantics, is_replayed) = (self.semantics, self.is_replayed);
+        Self {
+            no_touch,
+            notes_missed,
+            semantics,
+            is_replayed,
+            ..Self::of_read(database, self.now_ms, self.wall_ms, self.seed)
+        }
     }
 
     /// Whether a key with this deadline has expired. Sets `met_deadline` if it has expired only by the wall clock.

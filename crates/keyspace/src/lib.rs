@@ -101,7 +101,7 @@ pub use access::Accesses;
 pub use big_string::BigString;
 pub use bits::{BitField, BitOperation, Overflow, combine_bits};
 pub use collection::{Collection, CollectionValue, KeptBeside, Value, ValueType};
-pub use context::{Context, DATABASE_COUNT};
+pub use context::{Context, DATABASE_COUNT, Semantics};
 pub use database::Database;
 pub use deletions::{Deleted, Deletions};
 pub use digest::Digest;

@@ -10,6 +10,7 @@
 //!            252 | ms i64,  253 | s i32           deadline of the next key, little-endian
 //!            248 | idle s,  249 | count u8        last access of the next key
 //!            247 | id | pieces | 0                data of a module that belongs to no key
+//!            243 | count | class, 4 bytes | pieces | 0 ...    data that modules attach to the next key; Redis 8.6
 //!            type | key | value
 //! ```
 //!
@@ -22,6 +23,7 @@ mod value;
 mod writer;
 
 pub use reader::{FileError, FileItem, FileKey, FileReader};
+pub use skip::unsupported_type;
 pub use value::{FileValue, Part};
 pub use writer::{FileContents, FileOptions, FileWriter};
 
@@ -42,7 +44,7 @@ const MODULE_DATA: u8 = 247;
 const LIBRARY_BEFORE_7: u8 = 246;
 const LIBRARY: u8 = 245;
 const SLOT_SIZES: u8 = 244;
-/// Redis: further data of a key. Valkey: a slot that was moving to the writer.
+/// Redis: data that modules attach to a key. Valkey: a slot that was moving to the writer.
 const NEWER: u8 = 243;
 
 /// Values of modules, in a form that can only be read by the module.

@@ -41,7 +41,11 @@ mod zipmap;
 pub use error::Error;
 pub use file::{
     FileContents, FileError, FileItem, FileKey, FileOptions, FileReader, FileValue, FileWriter, Part, is_file,
+    unsupported_type,
 };
 pub use load::loaded;
-pub use payload::{PayloadError, dump, dump_libraries, dumped_bytes, restore, restore_libraries};
+pub use payload::{
+    PayloadError, dump, dump_libraries, dump_with_producers, dumped_bytes, is_redis_8_stream, restore,
+    restore_libraries, with_checksum,
+};
 pub use snapshot::{FIRST_FORMAT, FORMAT, Restored, SnapshotReader, SnapshotWriter};

@@ -20,7 +20,7 @@ use crate::value_type::{
     HASH, HASH_EXPIRING, HASH_EXPIRING_FROM, HASH_PACKED, HASH_PACKED_EXPIRING, HASH_PACKED_EXPIRING_CANDIDATE,
     HASH_ZIPLIST, HASH_ZIPMAP, LIST, LIST_PIECES, LIST_ZIPLIST, LIST_ZIPLISTS, PIECE_PACKED, PIECE_PLAIN, SET,
     SET_INTEGERS, SET_PACKED, SORTED_SET, SORTED_SET_OLD, SORTED_SET_PACKED, SORTED_SET_ZIPLIST, STREAM, STREAM_5,
-    STREAM_7, STRING,
+    STREAM_7, STREAM_8_6, STREAM_8_8, STRING,
 };
 use crate::write::{Room, write_value};
 use crate::{integers, ziplist, zipmap};
@@ -38,6 +38,8 @@ pub(crate) struct Source<'a> {
     pub(crate) now_ms: u64,
     /// Whether Valkey wrote the value and not Redis: two types have the same number there.
     pub(crate) is_valkey: bool,
+    /// Whether a stream may have a wrong stored length. Redis 7.0 and Valkey load files with such streams.
+    pub(crate) is_of_file: bool,
 }
 
 /// The value of a key after loading it from a file: in the encoding that the settings require.
@@ -50,7 +52,7 @@ pub fn loaded(key: &FrozenKey<'_>, settings: &Settings) -> Value {
     let (bytes_max, string) = (usize::MAX, write_string as WriteString);
     write_value(key, 0, &mut Room { out: &mut bytes, bytes_max, string, field_deadlines: true });
     // Expired fields are hidden, but stay in the value.
-    let source = Source { settings, now_ms: 0, is_valkey: true };
+    let source = Source { settings, now_ms: 0, is_valkey: true, is_of_file: false };
     let value = Input::whole(&bytes, |input| load_value(input, &source));
     value.ok().flatten().expect("what is written of a value that is there is read as one")
 }
@@ -77,8 +79,9 @@ pub(crate) fn load_value(input: &mut Input<'_>, source: &Source<'_>) -> Read<Opt
                 _ => load_packed_hash(&pairs(&listpack_elements(&bytes)?)?, bytes.len(), settings),
             }
         }
-        STREAM_5 | STREAM_7 | STREAM => {
+        STREAM_5 | STREAM_7 | STREAM | STREAM_8_6 | STREAM_8_8 => {
             let mut stream = StreamReader::new(value_type, input)?;
+            stream.checks_length = !source.is_of_file;
             while !stream.read(input)? {}
             Ok(Value::of(stream.finish()))
         }

@@ -15,10 +15,14 @@ use crate::error::Error;
 use crate::input::{Input, Stop, bad};
 use crate::load::{Source, load_value};
 use crate::save::save_value;
+use crate::stream::redis8;
 use crate::string::{read_string, write_compressed, write_string};
+use crate::value_type::{STREAM_8_6, STREAM_8_8};
 
 /// The version of RDB that is written: that of Redis 7.0.
 const VERSION: u16 = 10;
+/// The version of Redis 8.8.
+pub(crate) const VERSION_8_8: u16 = 14;
 /// The newest version of Redis's RDB that is read. Older versions are not distinguished: a value of an unknown type is
 /// rejected.
 pub(crate) const REDIS_VERSION_MAX: u16 = 15;
@@ -46,6 +50,28 @@ pub fn dump(value: &Value) -> Vec<u8> {
     save_value(&mut out, value, write_compressed);
     let is_expiring = matches!(value, Value::Collection(Collection::Hash(hash)) if hash.expiring_count() > 0);
     finished(out, if is_expiring { VALKEY_VERSION } else { VERSION })
+}
+
+/// Like [`dump`], but a stream keeps its IDMP limits and the idempotent ids that have not expired by `now_ms`. Only Redis
+/// 8.8 and Cairn read the payload of a stream that has any.
+pub fn dump_with_producers(value: &Value, now_ms: u64) -> Vec<u8> {
+    let Value::Collection(Collection::Stream(stream)) = value else { return dump(value) };
+    let Some(producers) = redis8::producers_in_use(stream, now_ms) else { return dump(value) };
+    let mut out = Vec::new();
+    redis8::save(&mut out, stream, producers, now_ms, write_compressed);
+    finished(out, VERSION_8_8)
+}
+
+/// Whether a payload begins as a stream of Redis 8.6 or later.
+pub fn is_redis_8_stream(payload: &[u8]) -> bool {
+    matches!(payload.first(), Some(&(STREAM_8_6 | STREAM_8_8)))
+}
+
+/// The payload with its checksum, if it has zeros in place of one. Redis 8.4 and later log such payloads for the keys of
+/// a slot migration.
+pub fn with_checksum(payload: &[u8]) -> Option<Vec<u8>> {
+    let covered = payload.strip_suffix(&[0; CHECKSUM_BYTES])?;
+    Some([covered, &CHECKSUM.checksum(covered).to_le_bytes()].concat())
 }
 
 /// Appends the footer.
@@ -89,7 +115,7 @@ pub fn dumped_bytes(value: &Value) -> usize {
 /// If the bytes are not a value. The memory needed is limited by their length.
 pub fn restore(payload: &[u8], settings: &Settings, now_ms: u64) -> Result<Option<Value>, PayloadError> {
     let (value, version) = opened(payload)?;
-    let source = Source { settings, now_ms, is_valkey: version == VALKEY_VERSION };
+    let source = Source { settings, now_ms, is_valkey: version == VALKEY_VERSION, is_of_file: false };
     Input::whole(value, |input| load_value(input, &source)).map_err(|stop| match stop {
         Stop::Bad(error) => PayloadError::Value(error),
         Stop::Short => unreachable!("what is short is damaged"),

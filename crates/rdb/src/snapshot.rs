@@ -7,7 +7,7 @@
 //! owner:      a string with data of the keyspace's owner, which this crate does not interpret. A newer format says that it
 //!             has parts which the owners of older formats do not know
 //! deletion:   revision | 0 | database u8 | slot | hash u64      or      revision | 1 | database u8
-//! key:        1 | database u8, in format 5 with 16 added for an arriving key | flags u8 | revision | deadline ms, if flagged | name | type and value as in RDB
+//! key:        1 | database u8, from format 5 on with 16 added for an arriving key | flags u8 | revision | deadline ms, if flagged | name | type and value as in RDB
 //! flags:      1 has a deadline   2 counts as raw   4 is packed   8 is of integers
 //! end:        0 | keys | digest u64 of all bytes before it
 //! ```
@@ -26,7 +26,7 @@ pub use reader::{Restored, SnapshotReader};
 pub use writer::SnapshotWriter;
 
 /// The newest format that can be read.
-pub const FORMAT: u32 = 5;
+pub const FORMAT: u32 = 6;
 /// The first format. They differ in what the owner's part may contain, and whether there may be arriving keys, so the owner
 /// chooses.
 pub const FIRST_FORMAT: u32 = 3;

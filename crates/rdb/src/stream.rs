@@ -19,8 +19,10 @@
 //! group:     ... | pending ... | count | released id, 16 bytes ... | count | consumer ...
 //! ```
 //!
-//! For other servers, released entries belong to a consumer with an empty name, and the data about producers is left
-//! out.
+//! In the format of Redis 7.0, released entries belong to a consumer with an empty name, and the data about producers
+//! is left out. The formats of Redis 8.6 and 8.8 have a place for them (`stream/redis8.rs`).
+
+pub(crate) mod redis8;
 
 use std::collections::BTreeMap;
 
@@ -31,7 +33,7 @@ use keyspace::{
 use crate::input::{Input, Read, bad};
 use crate::number::{read_length, write_length};
 use crate::string::{WriteString, read_string, write_string};
-use crate::value_type::{STREAM, STREAM_5, STREAM_7, STREAM_WHOLE};
+use crate::value_type::{STREAM, STREAM_5, STREAM_7, STREAM_8_6, STREAM_8_8, STREAM_WHOLE};
 
 /// The name of the consumer to which released entries belong.
 const NOBODY: &[u8] = b"";
@@ -152,6 +154,7 @@ pub(crate) fn save(out: &mut Vec<u8>, stream: &StreamValue, string: WriteString)
 enum Form {
     Snapshot,
     Redis7,
+    Redis8,
 }
 
 fn write_behind_chunks(out: &mut Vec<u8>, piece: &Piece<'_>, form: Form) {
@@ -190,7 +193,7 @@ fn write_behind_chunks(out: &mut Vec<u8>, piece: &Piece<'_>, form: Form) {
         Piece::Consumer(name, consumer) => {
             write_string(out, name);
             out.extend_from_slice(&consumer.seen_ms.to_le_bytes());
-            if form == Form::Snapshot {
+            if form != Form::Redis7 {
                 out.extend_from_slice(&consumer.active_ms.to_le_bytes());
             }
             write_length(out, consumer.pending_count() as u64);
@@ -223,6 +226,8 @@ pub(crate) struct StreamReader {
     stream: StreamValue,
     next: Next,
     groups_left: u64,
+    /// Whether a stored length that is not the number of entries is an error.
+    pub(crate) checks_length: bool,
 }
 
 /// The next part.
@@ -240,6 +245,10 @@ enum Next {
     Consumer(Box<Group>, u64),
     /// The consumer's name (`None` for released entries), how many ids it still gets, and how many consumers follow.
     Owned(Box<Group>, Option<Vec<u8>>, u64, u64),
+    /// Redis 8.8: all released ids of the group, behind its consumers.
+    AllReleased(Box<Group>),
+    /// Redis 8.6: all data about producers, behind the groups.
+    AllProducers,
     Nothing,
 }
 
@@ -280,7 +289,7 @@ impl StreamReader {
             0 => Next::Counters,
             count => Next::Chunks(count),
         };
-        Ok(Self { value_type, stream: StreamValue::default(), next, groups_left: 0 })
+        Ok(Self { value_type, stream: StreamValue::default(), next, groups_left: 0, checks_length: true })
     }
 
     /// Reads the next part. Returns whether it was the last one. If bytes are missing, nothing changes.
@@ -342,12 +351,25 @@ impl StreamReader {
                     self.advance()?;
                 }
             }
+            Next::AllReleased(_) | Next::AllProducers => self.read_redis_8_part(input)?,
             Next::Nothing => {}
         }
         if let (Next::Group, 0) = (&self.next, self.groups_left) {
-            self.next = Next::Nothing;
+            self.next =
+                if matches!(self.value_type, STREAM_8_6 | STREAM_8_8) { Next::AllProducers } else { Next::Nothing };
         }
         Ok(matches!(self.next, Next::Nothing))
+    }
+
+    /// Reads a part that only Redis 8 writes. Such a stream is never in a snapshot, so all of its bytes are there.
+    fn read_redis_8_part(&mut self, input: &mut Input<'_>) -> Read<()> {
+        let Next::AllReleased(mut group) = std::mem::replace(&mut self.next, Next::Nothing) else {
+            return redis8::read_producers(&mut self.stream, input);
+        };
+        for _ in 0..read_length(input)? {
+            group.release(StreamId::from_bytes(input.array()?))?;
+        }
+        self.end_group(*group)
     }
 
     /// Reads how many released ids or consumers a group has.
@@ -390,9 +412,18 @@ impl StreamReader {
         let Next::Consumer(group, _) = std::mem::replace(&mut self.next, Next::Group) else {
             unreachable!("it was just matched")
         };
+        if self.value_type == STREAM_8_8 {
+            self.next = Next::AllReleased(group);
+            return Ok(());
+        }
+        self.end_group(*group)
+    }
+
+    fn end_group(&mut self, group: Group) -> Read<()> {
         if !group.unowned.is_empty() {
             return bad("a group with what is pending and nobody's");
         }
+        self.next = Next::Group;
         self.stream.add_group(&group.name, group.group);
         Ok(())
     }
@@ -400,7 +431,7 @@ impl StreamReader {
     fn read_counters(&mut self, input: &mut Input<'_>) -> Read<()> {
         let length = read_length(input)?;
         let last_id = read_id(input)?;
-        let (mut max_deleted_id, mut entries_added) = (StreamId::MIN, length);
+        let (mut max_deleted_id, mut entries_added) = (StreamId::MIN, self.stream.entry_count() as u64);
         if self.value_type != STREAM_5 {
             // The first id is computed from the stream entries.
             read_id(input)?;
@@ -408,7 +439,7 @@ impl StreamReader {
         }
         let is_whole = self.value_type == STREAM_WHOLE;
         let groups_left = if is_whole { 0 } else { read_length(input)? };
-        if length != self.stream.entry_count() as u64 {
+        if self.checks_length && length != self.stream.entry_count() as u64 {
             return bad("a stream has not the length that it says");
         }
         if self.stream.last().is_some_and(|last| last.id > last_id) {
@@ -454,7 +485,7 @@ impl StreamReader {
     fn read_consumer(&mut self, input: &mut Input<'_>) -> Read<()> {
         let name = read_string(input)?.into_owned();
         let seen_ms = i64::from_le_bytes(input.array()?);
-        let has_activity = matches!(self.value_type, STREAM | STREAM_WHOLE);
+        let has_activity = matches!(self.value_type, STREAM | STREAM_8_6 | STREAM_8_8 | STREAM_WHOLE);
         let active_ms = if has_activity { i64::from_le_bytes(input.array()?) } else { seen_ms };
         let owned = read_length(input)?;
         let Next::Consumer(mut group, left) = std::mem::replace(&mut self.next, Next::Nothing) else {

@@ -48,6 +48,12 @@ pub(crate) const STREAM_5: u8 = 15;
 pub(crate) const STREAM_7: u8 = 19;
 /// A stream, as Redis 7.2 writes it.
 pub(crate) const STREAM: u8 = 21;
+/// A stream, as Redis 8.6 writes it: with the idempotent ids of its producers.
+pub(crate) const STREAM_8_6: u8 = 26;
+/// A stream, as Redis 8.8 writes it: also with the entries that XNACK has released.
+pub(crate) const STREAM_8_8: u8 = 27;
+/// An array of Redis 8.8. Cairn has no such type.
+pub(crate) const ARRAY: u8 = 28;
 
 /// A stream with all of its data. Only in snapshots, because no other server knows this number.
 pub(crate) const STREAM_WHOLE: u8 = 200;

@@ -25,7 +25,7 @@ use slot::Slot;
 use crate::blocked::BlockedId;
 use crate::entry::{
     self, CommandHead, EntryKind, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, Item, MOVES_FORMAT, SCRIPTS_FORMAT,
-    Shortage, USERS_FORMAT,
+    SEMANTICS_FORMAT, Shortage, USERS_FORMAT,
 };
 use crate::fence::{self, FencedSlots};
 use crate::import::Import;
@@ -64,6 +64,8 @@ pub struct Staged {
     has_scripts: bool,
     /// Whether there are users or their rules, which need a newer one still.
     has_users: bool,
+    /// Whether the result of any command may depend on the semantics.
+    wants_v2: bool,
     /// CLIENT NO-TOUCH: the commands do not count as accesses of their keys on this node.
     pub no_touch: bool,
     /// The client tracks the keys that the commands read.
@@ -114,12 +116,13 @@ impl Staged {
     /// the script must not add data.
     pub fn write_script(&mut self, database: u8, raw: &[u8], by_hash: bool, has_rules: bool, shortage: Shortage) {
         self.write_with(CommandHead { database, by_hash, has_rules, shortage }, raw);
-        self.has_scripts = true;
+        (self.has_scripts, self.wants_v2) = (true, true);
         self.has_users |= has_rules;
     }
 
     fn write_with(&mut self, head: CommandHead, raw: &[u8]) {
         entry::put_command(self.items(), head, raw);
+        self.wants_v2 |= commands::depends_on_semantics(raw);
         self.item_count += 1;
         self.ops.push(Op::Item);
     }
@@ -148,13 +151,14 @@ impl Staged {
     /// Stages the next command of a transaction.
     pub fn transaction_command(&mut self, database: u8, raw: &[u8]) {
         entry::put_transaction_command(&mut self.items, CommandHead::of(database), raw);
+        self.wants_v2 |= commands::depends_on_semantics(raw);
     }
 
     /// Stages the next command of a transaction, which runs a script or is about scripts.
     pub fn transaction_script(&mut self, database: u8, raw: &[u8], has_rules: bool, shortage: Shortage) {
         let head = CommandHead { database, by_hash: false, has_rules, shortage };
         entry::put_transaction_command(&mut self.items, head, raw);
-        self.has_scripts = true;
+        (self.has_scripts, self.wants_v2) = (true, true);
         self.has_users |= has_rules;
     }
 
@@ -218,7 +222,7 @@ impl Staged {
         self.ops.clear();
         self.item_count = 0;
         (self.kind, self.is_tracked) = (EntryKind::Commands, false);
-        (self.has_scripts, self.has_users) = (false, false);
+        (self.has_scripts, self.has_users, self.wants_v2) = (false, false, false);
         // One huge command must not keep its buffer for the life of the connection.
         self.items.shrink_to(BATCH_BYTES_MAX);
         self.reads.shrink_to(BATCH_BYTES_MAX);
@@ -319,6 +323,9 @@ pub(crate) struct Batch {
     kind: EntryKind,
     has_scripts: bool,
     has_users: bool,
+    wants_v2: bool,
+    /// Whether the group may write [`SEMANTICS_FORMAT`], once the batch is sealed.
+    pub(crate) allows_v2: bool,
     /// How many databases its scripts may use, once it is sealed.
     pub(crate) databases: u8,
     pub(crate) runs: Vec<Run>,
@@ -462,6 +469,7 @@ impl Batch {
         }
         self.has_scripts |= staged.has_scripts;
         self.has_users |= staged.has_users;
+        self.wants_v2 |= staged.wants_v2;
         let base = offset(self.reads.len());
         self.reads.extend_from_slice(&staged.reads);
         self.ops.extend(staged.ops.iter().map(|op| match *op {
@@ -494,6 +502,8 @@ impl Batch {
     /// The oldest format of entries that has everything in this batch.
     pub(crate) const fn format(&self) -> u8 {
         match self.kind {
+            EntryKind::Import | EntryKind::Moves if self.allows_v2 => SEMANTICS_FORMAT,
+            EntryKind::Commands if self.wants_v2 && self.allows_v2 => SEMANTICS_FORMAT,
             EntryKind::Import => IMPORT_FORMAT,
             EntryKind::Moves => MOVES_FORMAT,
             EntryKind::Feed => FEED_FORMAT,

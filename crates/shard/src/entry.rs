@@ -31,13 +31,16 @@
 //! feed (kind 20): one RESP array (feed.rs)
 //! ```
 //!
+//! Version 4 has the layout of version 3, and selects other semantics for some commands (`commands/semantics.rs`). The leader
+//! uses it for entries with such commands, scripts, imported data or migrated keys, if all members of the group read it.
+//!
 //! Deletions of keys that the leader evicts are an entry of their own. It has the seed [`EVICTION_SEED`], because a deletion
 //! needs none, and its items are transactions: the key, with its revision as the precondition, and DEL. So version 0.1.0
 //! reads them, too.
 //!
 //! A replica that cannot read an entry stops ([`EntryError`]); it never guesses.
 
-use keyspace::{DATABASE_COUNT, WatchMark};
+use keyspace::{DATABASE_COUNT, Semantics, WatchMark};
 use resp::{ArgumentRanges, Arguments};
 
 use crate::refusals::{MISCONF, OOM};
@@ -48,7 +51,7 @@ pub(crate) const HEADER_BYTES: usize = 32;
 /// The first entry format, which Cairn 0.1.0 reads.
 pub const FIRST_ENTRY_FORMAT: u8 = 1;
 /// The newest entry format that this version reads.
-pub const NEWEST_ENTRY_FORMAT: u8 = 3;
+pub const NEWEST_ENTRY_FORMAT: u8 = 4;
 /// The first entry format with commands that run scripts.
 pub const SCRIPTS_FORMAT: u8 = 2;
 /// The first entry format with data that is imported.
@@ -59,6 +62,8 @@ pub const MOVES_FORMAT: u8 = 3;
 pub const FEED_FORMAT: u8 = 3;
 /// The first entry format with users, and with scripts of restricted users.
 pub const USERS_FORMAT: u8 = 3;
+/// The first entry format whose commands run with [`Semantics::V2`].
+pub const SEMANTICS_FORMAT: u8 = 4;
 
 /// The number of databases of a keyspace.
 pub(crate) const ALL_DATABASES: u8 = DATABASE_COUNT as u8;
@@ -175,6 +180,11 @@ pub(crate) struct Header {
 }
 
 impl Header {
+    /// The semantics of the entry's commands.
+    pub(crate) const fn semantics(&self) -> Semantics {
+        if self.version >= SEMANTICS_FORMAT { Semantics::V2 } else { Semantics::V1 }
+    }
+
     /// Whether the entry has the deletions of keys that the leader evicts.
     pub(crate) fn is_eviction(&self) -> bool {
         self.kind == EntryKind::Commands && self.seed == EVICTION_SEED

@@ -58,7 +58,7 @@ pub use contact::is_in_touch;
 pub use data::Data;
 pub use entry::{
     FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, MOVES_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, SCRIPTS_FORMAT,
-    Shortage, USERS_FORMAT, entry_time_ms,
+    SEMANTICS_FORMAT, Shortage, USERS_FORMAT, entry_time_ms,
 };
 pub use feed::Feed;
 pub use fence::{Fence, FencedSlots};

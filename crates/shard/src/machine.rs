@@ -220,6 +220,7 @@ impl<C: Clock> Apply<C> {
                     import: import.as_ref(),
                     feed: feed.as_ref(),
                     moves: &moves,
+                    entry_format: self.shard.formats.written(),
                 };
                 let begun = self.encoder.begin(keyspace, &rest, saving).await;
                 let _ = done.send(begun);
@@ -251,6 +252,7 @@ impl<C: Clock> Apply<C> {
             (!state.moves.is_new(), MOVES_FORMAT),
             (state.import.is_some() || state.feed.is_some(), IMPORT_FORMAT),
             (self.settings.users.version > 0 || !state.scripts.callers.is_empty(), USERS_FORMAT),
+            (true, state.entry_format),
         ] {
             if has_any {
                 self.shard.formats.note(format).expect("what was read can be read");

@@ -9,6 +9,7 @@
 //! section:       from format 5 on, which is written once there are any: tag u8 | length u32 | content, by ascending tags
 //!                1 users: version u64 | payload             2 the rules of users who run scripts: a table of scripts
 //!                3 moves (snapshot/moves.rs)                4 the RESP array of an import (import.rs)
+//!                10 from format 6 on: the newest entry format that the group has written, u8, if that is 4 or more
 //!                20 the RESP array of the change feed (feed.rs)
 //! ```
 //!
@@ -30,6 +31,7 @@ use resp::ArgumentRanges;
 use slot::{Slot, SlotRange, SlotSet};
 use tokio::sync::mpsc;
 
+use crate::entry::{FIRST_ENTRY_FORMAT, NEWEST_ENTRY_FORMAT, SEMANTICS_FORMAT};
 use crate::feed::Feed;
 use crate::fence::{Fence, FencedSlots};
 use crate::import::Import;
@@ -40,15 +42,18 @@ use crate::state::{LastAccepted, ShardState};
 use crate::users::SharedUsers;
 
 /// The newest format of snapshots that this version reads.
-pub const NEWEST_SNAPSHOT_FORMAT: u8 = 5;
+pub const NEWEST_SNAPSHOT_FORMAT: u8 = 6;
 const _: () = assert!(NEWEST_SNAPSHOT_FORMAT as u32 == rdb::FORMAT);
 
 /// The format that has scripts and no sections.
 const WITH_SCRIPTS: u32 = 4;
+/// The format that has sections, but not that with the entry format.
+const WITH_SECTIONS: u32 = 5;
 const USERS: u8 = 1;
 const CALLERS: u8 = 2;
 const MOVES: u8 = 3;
 const IMPORT: u8 = 4;
+const ENTRY_FORMAT: u8 = 10;
 const FEED: u8 = 20;
 
 /// The bytes of a chunk. Encoding one takes a few ms.
@@ -81,7 +86,8 @@ impl Encoder {
     pub(crate) async fn begin(&self, keyspace: keyspace::Frozen, rest: &OwnerPart<'_>, saving: Arc<()>) -> FrozenState {
         let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD_MAX);
         let format = match (rest.sections().is_empty(), rest.scripts.is_new()) {
-            (false, _) => rdb::FORMAT,
+            _ if rest.entry_format >= SEMANTICS_FORMAT => rdb::FORMAT,
+            (false, _) => WITH_SECTIONS,
             (true, false) => WITH_SCRIPTS,
             (true, true) => rdb::FIRST_FORMAT,
         };
@@ -136,6 +142,8 @@ pub(crate) struct OwnerPart<'a> {
     pub(crate) import: Option<&'a Import>,
     pub(crate) feed: Option<&'a Feed>,
     pub(crate) moves: &'a Moves,
+    /// The newest entry format that the group has written. A restart must not take the group back to older semantics.
+    pub(crate) entry_format: u8,
 }
 
 impl OwnerPart<'_> {
@@ -172,6 +180,9 @@ impl OwnerPart<'_> {
             let mut words = Vec::new();
             resp::write_command(&mut words, import.to_words());
             sections.push((IMPORT, words));
+        }
+        if self.entry_format >= SEMANTICS_FORMAT {
+            sections.push((ENTRY_FORMAT, vec![self.entry_format]));
         }
         if let Some(feed) = self.feed {
             let mut words = Vec::new();
@@ -230,8 +241,8 @@ fn decode_owner(rest: &mut &[u8], keyspace: Keyspace) -> Option<ShardState> {
     let fence = decode_fence(rest)?;
     let scripts = if rest.is_empty() { Scripts::default() } else { Scripts::decode(rest)? };
     let last_accepted = LastAccepted { term, sequence };
-    let (moves, import, feed) = (Moves::default(), None, None);
-    let mut state = ShardState { keyspace, fence, scripts, moves, import, feed, settings, last_accepted };
+    let (moves, import, feed, entry_format) = (Moves::default(), None, None, FIRST_ENTRY_FORMAT);
+    let mut state = ShardState { keyspace, fence, scripts, moves, import, feed, settings, last_accepted, entry_format };
     while !rest.is_empty() {
         decode_section(rest, &mut state)?;
     }
@@ -255,6 +266,10 @@ fn decode_section(rest: &mut &[u8], state: &mut ShardState) -> Option<()> {
             let mut ranges = ArgumentRanges::default();
             state.import = Some(Import::parse(resp::parse_stored(content, &mut ranges).ok()?)?);
         }
+        ENTRY_FORMAT => match content {
+            [format @ SEMANTICS_FORMAT..=NEWEST_ENTRY_FORMAT] => state.entry_format = *format,
+            _ => return None,
+        },
         FEED => {
             let mut ranges = ArgumentRanges::default();
             state.feed = Some(Feed::parse(resp::parse_stored(content, &mut ranges).ok()?)?);

@@ -40,4 +40,6 @@ pub(crate) struct ShardState {
     pub(crate) feed: Option<Feed>,
     pub(crate) settings: ShardSettings,
     pub(crate) last_accepted: LastAccepted,
+    /// An entry format that the group has written.
+    pub(crate) entry_format: u8,
 }

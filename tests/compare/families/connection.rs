@@ -72,6 +72,7 @@ pub(crate) const FAMILY: Family = Family {
         ("CLUSTER|DRAIN", "an operator's; in `cluster::drained`"),
         ("CLUSTER|MIGRATION", "Redis 8.4"),
         ("CLUSTER|OPERATIONS", "an operator's; in `cluster::drained`"),
+        ("TRIMSLOTS", "Redis 8.4; in `redis8_files`"),
         ("HOTKEYS", "Redis 8.6; in `redis_rs`"),
         ("SHARDCOPY", "what a backup asks for; in `backup`"),
         ("ADMIN", "the admin API; in `admin`"),

@@ -61,6 +61,8 @@ pub(crate) const FAMILY: Family = Family {
                     .to_vec(),
                 _ => format!("{}-{}", 40 + dice.below(14), dice.below(9)).into_bytes(),
             },
+            // Often an entry that exists, in a stream that is filled with `40-*`.
+            "early-id" => format!("40-{}", dice.below(12)).into_bytes(),
             "bound-id" => match dice.below(10) {
                 0..3 => b"-".to_vec(),
                 3..6 => b"+".to_vec(),

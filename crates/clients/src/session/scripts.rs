@@ -221,8 +221,9 @@ impl<P: Platform> Session<P> {
     }
 
     /// Whether the shard has not found out yet that all its members can read entries with scripts.
-    fn awaits_formats(&self) -> bool {
-        let is_open = self.replica.shard.formats.allows(self.scripts_format());
+    pub(super) fn awaits_formats(&self) -> bool {
+        let formats = &self.replica.shard.formats;
+        let is_open = formats.is_negotiated() && formats.allows(self.scripts_format());
         !is_open && !self.has_awaited_formats && self.replica.leads() && !self.node.config.current().hold_formats
     }
 

@@ -335,6 +335,9 @@ impl<P: Platform> Session<P> {
             exchange.reply.null_array();
             return Next::Command;
         }
+        if self.awaits_formats() && transaction.any(|queued| commands::depends_on_semantics(transaction.raw(queued))) {
+            return Next::Formats;
+        }
         let writes = transaction.writes();
         if let Some(why) = self.replica.shard.refusal().filter(|_| writes) {
             if self.may_reroute() && transaction.slot.is_some() {

@@ -27,6 +27,8 @@ pub enum KeyError {
     SlotTwice,
     /// CLUSTERSCAN with a SLOT that is no slot.
     NoSlot,
+    /// TRIMSLOTS from a client.
+    OnlyReplayed,
     /// SORT by a text that is not a number.
     WeightNotFloat,
     /// OBJECT FREQ, without an LFU policy.
@@ -51,6 +53,7 @@ impl fmt::Display for KeyError {
             Self::CursorOfAnotherSlot => "ERR Cursor slot mismatch with SLOT argument",
             Self::SlotTwice => "ERR SLOT option can only be specified once",
             Self::NoSlot => "ERR Invalid or out of range slot",
+            Self::OnlyReplayed => "ERR TRIMSLOTS is accepted only from the replication stream or the append-only file of Redis",
             Self::WeightNotFloat => "ERR One or more scores can't be converted into double",
             Self::NoLfuPolicy => {
                 "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching \

@@ -2,9 +2,10 @@
 
 use keyspace::{Context, DATABASE_COUNT, Keyspace};
 use resp::Reply;
+use slot::{Slot, SlotRange, SlotSet};
 
 use crate::args::Args;
-use crate::error::{CommandError, CommandResult};
+use crate::error::{CommandError, CommandResult, KeyError};
 use crate::spec::{Arity::*, Flags, Keys, Spec};
 
 #[rustfmt::skip]
@@ -13,6 +14,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::write("FLUSHDB",  AtLeast(1), Keys::None, flushdb,  "Removes all keys of the selected database.").flags(Flags::DANGEROUS).flags(Flags::KEYSPACE).tips(&["request_policy:all_shards", "response_policy:all_succeeded"]),
     Spec::write("FLUSHALL", AtLeast(1), Keys::None, flushall, "Removes all keys of all databases.").flags(Flags::DANGEROUS).flags(Flags::KEYSPACE).tips(&["request_policy:all_shards", "response_policy:all_succeeded"]),
     Spec::write("SWAPDB",   Exactly(3), Keys::None, swapdb,   "Exchanges the keys of two databases.").fast().flags(Flags::DANGEROUS).flags(Flags::KEYSPACE),
+    Spec::write("TRIMSLOTS", AtLeast(5), Keys::None, trimslots, "Removes the keys of slots that a followed Redis server has migrated away.").flags(Flags::DANGEROUS).flags(Flags::KEYSPACE).flags(Flags::NOSCRIPT),
 ];
 
 fn dbsize(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
@@ -59,4 +61,34 @@ fn swapdb(keyspace: &mut Keyspace, args: &mut Args<'_>, _: &Context, reply: &mut
     keyspace.swap(left, right);
     reply.ok();
     Ok(())
+}
+
+/// Redis 8.4 and later log this command at the end of a slot migration.
+fn trimslots(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
+    if !context.is_replayed {
+        return Err(KeyError::OnlyReplayed.into());
+    }
+    if !args.keyword("RANGES") {
+        return Err(CommandError::Syntax);
+    }
+    let mut slots = SlotSet::new();
+    for _ in 0..args.unsigned()? {
+        let (first, last) = (take_slot(args)?, take_slot(args)?);
+        slots.insert_range(SlotRange::new(first, last).ok_or(KeyError::NoSlot)?);
+    }
+    args.end()?;
+    for slot in keyspace.occupied_of(&slots).iter() {
+        for context in (0..DATABASE_COUNT).map(|database| context.in_database(database)) {
+            let keys: Vec<Vec<u8>> = keyspace.slot_keys(&context, slot).map(<[u8]>::to_vec).collect();
+            for key in keys {
+                keyspace.delete(&context, &key);
+            }
+        }
+    }
+    reply.ok();
+    Ok(())
+}
+
+fn take_slot(args: &mut Args<'_>) -> Result<Slot, CommandError> {
+    Ok(u16::try_from(args.integer()?).ok().and_then(Slot::new).ok_or(KeyError::NoSlot)?)
 }

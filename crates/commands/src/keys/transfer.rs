@@ -1,6 +1,6 @@
 //! DUMP and RESTORE: values that move between servers.
 
-use keyspace::{Context, EventClass, Keyspace};
+use keyspace::{Context, EventClass, Keyspace, Semantics};
 use rdb::PayloadError;
 use resp::Reply;
 
@@ -11,7 +11,8 @@ pub(super) fn dump(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, 
     let key = args.bytes()?;
     args.end()?;
     match keyspace.value(context, key) {
-        Some((value, _)) => reply.bulk(rdb::dump(&value)),
+        Some((value, _)) if context.semantics == Semantics::V1 => reply.bulk(rdb::dump(&value)),
+        Some((value, _)) => reply.bulk(rdb::dump_with_producers(&value, context.wall_ms)),
         None => reply.null(),
     }
     Ok(())
@@ -65,6 +66,9 @@ pub(super) fn restore(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
         PayloadError::Footer => KeyError::PayloadFooter,
         PayloadError::Value(_) => KeyError::PayloadValue,
     })?;
+    if context.semantics == Semantics::V1 && rdb::is_redis_8_stream(payload) {
+        return Err(KeyError::PayloadValue.into());
+    }
     let base_ms = if options.is_absolute { 0 } else { context.now_ms };
     // A deadline too far in the future to be represented counts as passed, as in Redis.
     let deadline_ms =

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use keyspace::{Context, DataError, Keyspace, Member, SetValue, SortedSetValue, ValueType};
+use keyspace::{Context, DataError, Keyspace, Member, Semantics, SetValue, SortedSetValue, ValueType};
 use resp::Reply;
 
 use super::write_members;
@@ -25,13 +25,20 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum, with 1 in place of every score.
+    Count,
 }
 
 impl Aggregate {
+    /// What a source with this weight contributes for a member with this score.
+    fn weigh(self, weight: f64, score: f64) -> f64 {
+        if matches!(self, Self::Count) { weight } else { weight * score }
+    }
+
     // redis: t_zset.c zunionInterAggregate. The sum of opposite infinities is zero.
     fn apply(self, left: f64, right: f64) -> f64 {
         match self {
-            Self::Sum => zero_if_nan(left + right),
+            Self::Sum | Self::Count => zero_if_nan(left + right),
             Self::Min => {
                 if right < left {
                     right
@@ -77,6 +84,7 @@ impl Options {
         key_count: usize,
         operation: Operation,
         purpose: Purpose,
+        semantics: Semantics,
     ) -> Result<Self, CommandError> {
         let weighs = operation != Operation::Difference && purpose != Purpose::Count;
         let weights = vec![1.0; key_count];
@@ -91,6 +99,7 @@ impl Options {
                     () if args.keyword("SUM") => Aggregate::Sum,
                     () if args.keyword("MIN") => Aggregate::Min,
                     () if args.keyword("MAX") => Aggregate::Max,
+                    () if semantics == Semantics::V2 && args.keyword("COUNT") => Aggregate::Count,
                     () => return Err(CommandError::Syntax),
                 };
             } else if purpose == Purpose::Reply && args.keyword("WITHSCORES") {
@@ -180,7 +189,7 @@ impl<'a> Query<'a> {
         }
         let keys: Vec<_> = (0..count).map(|_| args.bytes()).collect::<Result<_, _>>()?;
         // redis: t_zset.c zunionInterDiffGenericCommand reports a wrong type before a wrong option.
-        let options = Options::parse(args, count, operation, purpose);
+        let options = Options::parse(args, count, operation, purpose, context.semantics);
         let sources = keys.iter().map(|key| Source::read(keyspace, context, key)).collect::<Result<Vec<_>, _>>()?;
         let options = options?;
         let mut sources: Vec<_> = sources.into_iter().zip(options.weights.iter().copied()).collect();
@@ -197,7 +206,7 @@ impl<'a> Query<'a> {
             Operation::Union => {
                 for &(source, weight) in &self.sources {
                     for (member, score) in source.iter() {
-                        let score = zero_if_nan(weight * score);
+                        let score = zero_if_nan(self.options.aggregate.weigh(weight, score));
                         let put = scores.entry(member.to_vec());
                         put.and_modify(|sum| *sum = self.options.aggregate.apply(*sum, score)).or_insert(score);
                     }
@@ -220,9 +229,10 @@ impl<'a> Query<'a> {
     fn common(&self) -> impl Iterator<Item = (Member<'a>, f64)> {
         let (smallest, others) = self.sources.split_first().expect("there is at least one key");
         smallest.0.iter().filter_map(|(member, score)| {
-            let first = zero_if_nan(smallest.1 * score);
+            let aggregate = self.options.aggregate;
+            let first = zero_if_nan(aggregate.weigh(smallest.1, score));
             let sum = others.iter().try_fold(first, |sum, &(other, weight)| {
-                Some(self.options.aggregate.apply(sum, weight * other.score(&member)?))
+                Some(aggregate.apply(sum, aggregate.weigh(weight, other.score(&member)?)))
             })?;
             Some((member, sum))
         })

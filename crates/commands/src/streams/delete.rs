@@ -1,6 +1,6 @@
 //! XDEL, XDELEX, XACKDEL: deleting stream entries.
 
-use keyspace::{Context, Edit, Keyspace, References, StreamId, StreamValue};
+use keyspace::{Context, Edit, Keyspace, References, Semantics, StreamId, StreamValue};
 use resp::Reply;
 
 use super::id::{take_id, take_ids};
@@ -59,8 +59,16 @@ fn take_options(args: &mut Args<'_>) -> Result<(References, Vec<StreamId>), Comm
 }
 
 /// Deletes a stream entry unless a group needs it; returns the reply for it.
-fn delete_or_keep(stream: &mut Edit<'_, StreamValue>, id: StreamId, references: References) -> i64 {
-    let is_there = stream.contains(id);
+fn delete_or_keep(
+    stream: &mut Edit<'_, StreamValue>,
+    id: StreamId,
+    references: References,
+    semantics: Semantics,
+) -> i64 {
+    let is_needed = |stream: &StreamValue| match semantics {
+        Semantics::V1 => stream.contains(id) && (stream.group_count() == 0 || stream.is_referenced(id)),
+        Semantics::V2 => stream.is_referenced(id),
+    };
     match references {
         References::Keep => {}
         References::Remove => {
@@ -68,10 +76,7 @@ fn delete_or_keep(stream: &mut Edit<'_, StreamValue>, id: StreamId, references: 
                 stream.dereference(id);
             }
         }
-        // In a stream without groups no entry was acknowledged.
-        References::Acknowledged if is_there && (stream.group_count() == 0 || stream.is_referenced(id)) => {
-            return REFERENCED;
-        }
+        References::Acknowledged if is_needed(stream) => return REFERENCED,
         References::Acknowledged => {}
     }
     if delete(stream, id) { DELETED } else { ABSENT }
@@ -83,7 +88,9 @@ pub(super) fn xdelex(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, r
     let mut stream = k.edit::<StreamValue>(context, key)?;
     reply.array(ids.len());
     for id in ids {
-        reply.integer(stream.as_mut().map_or(ABSENT, |stream| delete_or_keep(stream, id, references)));
+        reply.integer(
+            stream.as_mut().map_or(ABSENT, |stream| delete_or_keep(stream, id, references, context.semantics)),
+        );
     }
     Ok(())
 }
@@ -99,10 +106,13 @@ pub(super) fn xackdel(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
             let is_pending = stream.group(name).is_some_and(|group| group.pending(id).is_some());
             if is_pending {
                 stream.change_group(name, |group| group.acknowledge(id));
+            } else if context.semantics == Semantics::V2 {
+                return ABSENT;
             }
-            match delete_or_keep(stream, id, references) {
-                // An entry that this group was not given must not be deleted by it.
+            match delete_or_keep(stream, id, references, context.semantics) {
                 _ if !is_pending => ABSENT,
+                // The entry was deleted before, and now it is acknowledged, too.
+                ABSENT if context.semantics == Semantics::V2 => DELETED,
                 became => became,
             }
         }));

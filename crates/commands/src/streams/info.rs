@@ -1,6 +1,8 @@
 //! XINFO: describes a stream, its groups and their consumers.
 
-use keyspace::{Context, Keyspace, Producers, StreamConsumer, StreamGroup, StreamId, StreamValue};
+use std::collections::BTreeSet;
+
+use keyspace::{Context, Keyspace, Producers, Semantics, StreamConsumer, StreamGroup, StreamId, StreamValue};
 use resp::Reply;
 
 use super::id::write_id;
@@ -112,7 +114,7 @@ pub(super) fn stream(k: &Keyspace, args: &mut Args<'_>, context: &Context, reply
     write_named_id(reply, "max-deleted-entry-id", stream.max_deleted_id());
     write_pair(reply, "entries-added", stream.entries_added().cast_signed());
     write_named_id(reply, "recorded-first-entry-id", stream.first_id());
-    producers.into_iter().for_each(|producers| write_producers(reply, producers));
+    producers.into_iter().for_each(|producers| write_producers(reply, producers, context));
     let Some(count) = full else {
         write_count(reply, "groups", stream.group_count());
         let mut entry = |name, entry| {
@@ -137,12 +139,14 @@ pub(super) fn stream(k: &Keyspace, args: &mut Args<'_>, context: &Context, reply
 }
 
 /// Written only if producers use ids of their own: otherwise the reply is the one that clients of older servers know.
-fn write_producers(reply: &mut Reply, producers: &Producers) {
+fn write_producers(reply: &mut Reply, producers: &Producers, context: &Context) {
     let (limits, (added, duplicates)) = (producers.limits(), producers.counts());
     write_pair(reply, "idmp-duration", limits.duration_s.cast_signed());
     write_count(reply, "idmp-maxsize", limits.records_max);
-    write_count(reply, "pids-tracked", producers.producer_count());
-    write_count(reply, "iids-tracked", producers.record_count());
+    // No record has expired at time 0.
+    let live = || producers.live_records(if context.semantics == Semantics::V1 { 0 } else { context.wall_ms });
+    write_count(reply, "pids-tracked", live().map(|record| &record.producer).collect::<BTreeSet<_>>().len());
+    write_count(reply, "iids-tracked", live().count());
     write_pair(reply, "iids-added", added.cast_signed());
     write_pair(reply, "iids-duplicates", duplicates.cast_signed());
 }

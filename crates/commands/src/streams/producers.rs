@@ -1,19 +1,15 @@
-//! XCFGSET, XIDMPRECORD, and XADD's options for producers with ids of their own. They follow Redis's documentation of
-//! versions 8.6 and 8.8.
+//! XCFGSET, XIDMPRECORD, and XADD's options for producers with ids of their own, as in Redis 8.8.
 
-use keyspace::{Context, IdempotentId, Keyspace, ProducerLimits, StreamValue};
+use keyspace::{Context, Edit, IdempotentId, Keyspace, ProducerLimits, Semantics, StreamId, StreamValue};
 use resp::Reply;
 
 use super::id::take_id;
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult, StreamError};
 
-const DURATION_MOST_S: u64 = 86_400;
-const RECORDS_MOST: u64 = 10_000;
-
 /// The producer of a stream entry, and its own id for it.
 pub(super) struct Producer<'a> {
-    pub(super) name: &'a [u8],
+    name: &'a [u8],
     /// `None`: the id is computed from the content.
     given: Option<&'a [u8]>,
 }
@@ -31,8 +27,43 @@ impl<'a> Producer<'a> {
         Ok(None)
     }
 
-    pub(super) fn id<'p>(&self, pairs: impl Iterator<Item = (&'p [u8], &'p [u8])>) -> IdempotentId {
-        self.given.map_or_else(|| IdempotentId::of_content(pairs), IdempotentId::given)
+    /// The producer's id for a stream entry with these fields and values.
+    pub(super) fn identify<'p>(
+        &self,
+        pairs: impl Iterator<Item = (&'p [u8], &'p [u8])> + Clone,
+        semantics: Semantics,
+    ) -> Idempotent<'a> {
+        let (id, v1_id) = match (self.given, semantics) {
+            (Some(given), _) => (IdempotentId::given(given), None),
+            (None, Semantics::V1) => (IdempotentId::of_content_v1(pairs), None),
+            (None, Semantics::V2) => {
+                (IdempotentId::of_content(pairs.clone()), Some(IdempotentId::of_content_v1(pairs)))
+            }
+        };
+        Idempotent { producer: self.name, id, v1_id }
+    }
+}
+
+/// A producer and its id for one stream entry.
+pub(super) struct Idempotent<'a> {
+    producer: &'a [u8],
+    id: IdempotentId,
+    /// The id under which the first attempt is recorded if it came before an upgrade.
+    v1_id: Option<IdempotentId>,
+}
+
+impl Idempotent<'_> {
+    /// The stream entry that was added under this id, unless its record has expired.
+    pub(super) fn find(&self, stream: &StreamValue, context: &Context) -> Option<StreamId> {
+        let find = |id| stream.producers()?.find(self.producer, id, context.now_ms);
+        find(&self.id).or_else(|| find(self.v1_id.as_ref()?))
+    }
+
+    /// Records the stream entry under this id.
+    pub(super) fn record(&self, stream: &mut Edit<'_, StreamValue>, entry: StreamId, context: &Context) {
+        // A replayed command has no time of its own, but the id of its entry has one.
+        let added_ms = if context.is_replayed { entry.ms.min(context.wall_ms) } else { context.now_ms };
+        stream.change_producers(|producers| producers.add(self.producer, &self.id, entry, added_ms));
     }
 }
 
@@ -50,9 +81,9 @@ pub(super) fn xcfgset(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
     while !args.is_empty() {
         let has_more = args.remaining() > 1;
         if has_more && args.keyword("IDMP-DURATION") {
-            duration_s = Some(take_limit(args, "IDMP-DURATION", DURATION_MOST_S, "seconds")?);
+            duration_s = Some(take_limit(args, "IDMP-DURATION", ProducerLimits::DURATION_MAX_S, "seconds")?);
         } else if has_more && args.keyword("IDMP-MAXSIZE") {
-            records_max = Some(take_limit(args, "IDMP-MAXSIZE", RECORDS_MOST, "entries")?);
+            records_max = Some(take_limit(args, "IDMP-MAXSIZE", ProducerLimits::RECORDS_MAX, "entries")?);
         } else {
             return Err(CommandError::Syntax);
         }
@@ -85,14 +116,15 @@ pub(super) fn xidmprecord(
     let entry = take_id(args)?;
     args.end()?;
     let mut stream = k.edit::<StreamValue>(context, key)?.ok_or(CommandError::NoSuchKey)?;
-    if !stream.contains(entry) {
+    // A rewritten append-only file also has the records of deleted entries.
+    if !stream.contains(entry) && !context.is_replayed {
         return Err(StreamError::RecordOfNothing.into());
     }
-    let id = IdempotentId::given(id);
-    match stream.producers().and_then(|producers| producers.find(name, &id, context.now_ms)) {
-        Some(known) if known != entry => return Err(StreamError::RecordedOtherwise.into()),
-        Some(_) => {}
-        None => stream.change_producers(|producers| producers.add(name, &id, entry, context.now_ms)),
+    let idempotent = Idempotent { producer: name, id: IdempotentId::given(id), v1_id: None };
+    match idempotent.find(&stream, context) {
+        Some(known) if known == entry => {}
+        Some(_) if !context.is_replayed => return Err(StreamError::RecordedOtherwise.into()),
+        _ => idempotent.record(&mut stream, entry, context),
     }
     reply.ok();
     Ok(())

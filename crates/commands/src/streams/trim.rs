@@ -1,6 +1,8 @@
 //! XADD and XTRIM: adding stream entries, and removing old ones.
 
-use keyspace::{Context, Edit, Keyspace, Producers, References, Settings, StreamId, StreamValue, Trim, TrimTo};
+use keyspace::{
+    Context, Edit, Keyspace, Producers, References, Semantics, Settings, StreamId, StreamValue, Trim, TrimTo,
+};
 use resp::Reply;
 
 use super::id::{NewId, parse_id, parse_new_id, write_id};
@@ -68,7 +70,7 @@ impl Options {
     }
 
     /// The trim that all options together describe.
-    fn finish(&self, is_xadd: bool, settings: &Settings) -> Result<Option<Trim>, CommandError> {
+    fn finish(&self, is_xadd: bool, settings: &Settings, semantics: Semantics) -> Result<Option<Trim>, CommandError> {
         let Some((to, is_approximate)) = self.trim else {
             return match self.limit {
                 Some(1..) => Err(StreamError::LimitOfNothing.into()),
@@ -84,6 +86,8 @@ impl Options {
             None if settings.stream_chunk_entries_max == 0 => COUNT_DEFAULT,
             None => settings.stream_chunk_entries_max.saturating_mul(CHUNKS_DEFAULT).min(COUNT_MOST),
         };
+        // Redis has to look at each entry for DELREF and ACKED, so there `~` only brings the limit.
+        let is_approximate = is_approximate && (self.references == References::Keep || semantics == Semantics::V1);
         Ok(Some(Trim { to, is_approximate, count_max, references: self.references }))
     }
 }
@@ -109,10 +113,11 @@ pub(super) fn xadd(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, rep
             id = Some(parse_new_id(args.bytes()?)?);
         }
     }
-    if producer.is_some() && id.is_some_and(|id| id != NewId::Auto) {
+    // Redis logs the command with the id that it has generated.
+    if producer.is_some() && !context.is_replayed && id.is_some_and(|id| id != NewId::Auto) {
         return Err(StreamError::IdOfProducer.into());
     }
-    let trim = options.finish(true, &settings)?;
+    let trim = options.finish(true, &settings, context.semantics)?;
     let Some(id) = id.filter(|_| args.remaining() >= 2 && args.remaining().is_multiple_of(2)) else {
         return Err(CommandError::WrongArity("xadd".to_owned()));
     };
@@ -126,10 +131,10 @@ pub(super) fn xadd(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, rep
         return Ok(());
     }
     let mut stream = k.edit_or_new::<StreamValue>(context, key)?;
-    let idempotent = producer.map(|producer| (producer.name, producer.id(pairs.clone())));
-    if let Some((name, id)) = &idempotent
-        && let Some(known) = stream.producers().and_then(|producers| producers.find(name, id, context.now_ms))
-    {
+    let idempotent = producer.map(|producer| producer.identify(pairs.clone(), context.semantics));
+    let known = idempotent.as_ref().and_then(|idempotent| idempotent.find(&stream, context));
+    // A logged id that differs shows that the source had forgotten the known one.
+    if let Some(known) = known.filter(|known| id == NewId::Auto || id == NewId::Exactly(*known)) {
         stream.change_producers(Producers::count_duplicate);
         write_id(reply, known);
         return Ok(());
@@ -139,8 +144,8 @@ pub(super) fn xadd(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, rep
         return Err(StreamError::EntryTooBig.into());
     }
     stream.append(id, pairs, &settings);
-    if let Some((name, idempotent_id)) = &idempotent {
-        stream.change_producers(|producers| producers.add(name, idempotent_id, id, context.now_ms));
+    if let Some(idempotent) = &idempotent {
+        idempotent.record(&mut stream, id, context);
     }
     let removed = trim.map_or(0, |trim| run_trim(&mut stream, &trim));
     stream.report(if removed > 0 { &["xadd", "xtrim"] } else { &["xadd"] });
@@ -182,7 +187,7 @@ pub(super) fn xtrim(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, re
             return Err(CommandError::Syntax);
         }
     }
-    let trim = options.finish(false, k.settings())?.ok_or(StreamError::NoTrim)?;
+    let trim = options.finish(false, k.settings(), context.semantics)?.ok_or(StreamError::NoTrim)?;
     let mut stream = k.edit::<StreamValue>(context, key)?;
     let removed = stream.as_mut().map_or(0, |stream| run_trim(stream, &trim));
     if let Some(stream) = &mut stream

@@ -9,7 +9,7 @@
 //! Each producer has at most this many records as the limits say, and none is kept longer than the duration. A producer
 //! without records is forgotten.
 
-use twox_hash::XxHash3_64;
+use twox_hash::{XxHash3_64, XxHash3_128};
 
 use super::group::StreamName;
 use super::id::StreamId;
@@ -18,9 +18,9 @@ use crate::ordered::OrderedMap;
 
 /// How many due records one call removes at most. It adds one, so the due ones become fewer with each call.
 const FORGOTTEN_MAX: usize = 16;
-/// The seeds of the two halves of an id that is computed from a content.
+/// The seeds of the two halves of [`IdempotentId::of_content_v1`].
 const CONTENT_SEEDS: [u64; 2] = [0, 0x9e37_79b9_7f4a_7c15];
-/// The first byte of an idempotent id: whether the producer gave it, or it was computed from the content.
+/// The first byte of a stored idempotent id: [`IdempotentId::of_content_v1`] has computed it, or not.
 const GIVEN: u8 = 0;
 const OF_CONTENT: u8 = 1;
 
@@ -43,6 +43,13 @@ pub struct ProducerLimits {
     pub duration_s: u64,
     /// Records of each producer: 1 to 10,000.
     pub records_max: usize,
+}
+
+impl ProducerLimits {
+    /// The greatest `duration_s`.
+    pub const DURATION_MAX_S: u64 = 86_400;
+    /// The greatest `records_max`.
+    pub const RECORDS_MAX: u64 = 10_000;
 }
 
 impl Default for ProducerLimits {
@@ -70,6 +77,13 @@ pub struct ProducerRecord {
     pub added_ms: u64,
 }
 
+impl ProducerRecord {
+    /// The idempotent id as Redis stores it.
+    pub fn plain_id(&self) -> &[u8] {
+        self.idempotent_id.get(1..).unwrap_or_default()
+    }
+}
+
 /// The id by which an entry is recognized that a producer sends again.
 pub struct IdempotentId(Vec<u8>);
 
@@ -79,8 +93,24 @@ impl IdempotentId {
         Self([&[GIVEN], id].concat())
     }
 
-    /// An id computed from fields and values, whatever their order.
+    /// The id that Redis computes for IDMPAUTO from fields and values, whatever their order. Files and payloads of Redis
+    /// contain it, so a retry is recognized after a migration only if the bytes are the same.
     pub fn of_content<'a>(pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Self {
+        let (mut sums, mut xors) = ([0_u64; 2], [0_u64; 2]);
+        for (field, value) in pairs {
+            let hash =
+                XxHash3_128::oneshot(&[field, &(field.len() as u64).to_le_bytes(), value].concat()).to_le_bytes();
+            for (at, half) in hash.as_chunks().0.iter().map(|half| u64::from_le_bytes(*half)).enumerate() {
+                sums[at] = sums[at].wrapping_add(half);
+                xors[at] ^= half;
+            }
+        }
+        let halves = [sums[0] ^ xors[1].rotate_left(1), sums[1] ^ xors[0].rotate_left(1)];
+        Self::given(halves.map(u64::to_le_bytes).as_flattened())
+    }
+
+    /// The id for IDMPAUTO under [`crate::Semantics::V1`].
+    pub fn of_content_v1<'a>(pairs: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> Self {
         let mut sums = [0_u64; 2];
         for (field, value) in pairs {
             let pair = [&(field.len() as u64).to_le_bytes(), field, value].concat();
@@ -139,6 +169,11 @@ impl Producers {
         self.records.len()
     }
 
+    /// The records that have not expired, the oldest first.
+    pub fn live_records(&self, now_ms: u64) -> impl Iterator<Item = &ProducerRecord> {
+        self.records_at(0).filter(move |record| !self.is_due(record, now_ms))
+    }
+
     /// The records from a place on, the oldest first.
     pub fn records_at(&self, place: usize) -> impl Iterator<Item = &ProducerRecord> + Clone {
         self.records.range(place.min(self.records.len())..self.records.len()).map(|(_, record)| record)
@@ -156,7 +191,7 @@ impl Producers {
         self.duplicates = self.duplicates.saturating_add(1);
     }
 
-    /// Remembers what a producer has added at `now_ms`, and counts it.
+    /// Remembers what a producer has added at `now_ms`, and counts it. Removes some records that have expired by then.
     pub fn add(&mut self, producer: &[u8], id: &IdempotentId, entry: StreamId, now_ms: u64) {
         for _ in 0..FORGOTTEN_MAX {
             match self.records.first() {
@@ -166,6 +201,11 @@ impl Producers {
         }
         self.added = self.added.saturating_add(1);
         self.restore(producer, &id.0, entry, now_ms);
+    }
+
+    /// Adds a record of Redis, which stores no time: the record expires by the time in the entry's id.
+    pub fn load(&mut self, producer: &[u8], plain_id: &[u8], entry: StreamId) {
+        self.restore(producer, &IdempotentId::given(plain_id).0, entry, entry.ms);
     }
 
     /// Adds a record from [`Self::records_at`], behind those that are there.

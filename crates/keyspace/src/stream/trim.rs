@@ -32,7 +32,7 @@ pub struct Trim {
     pub to: TrimTo,
     /// Whether only whole chunks are removed.
     pub is_approximate: bool,
-    /// At most this many stream entries are removed; 0: any number. Only together with `is_approximate`.
+    /// At most this many stream entries are removed; 0: any number. Trimming ends before a chunk that exceeds it.
     pub count_max: usize,
     /// What happens to the references of the groups.
     pub references: References,
@@ -124,7 +124,7 @@ impl StreamValue {
             let (next, planned) = (chunks.peek().map(|(next, _)| **next), plan.entries.len());
             let goes_whole = self.takes_chunk(trim, planned, (*first, next), link);
             let is_over = trim.count_max > 0 && planned + link.live > trim.count_max;
-            if trim.is_approximate && (!goes_whole || is_over) {
+            if is_over || trim.is_approximate && !goes_whole {
                 break;
             }
             for lying in link.chunk.entries(*first).filter(|lying| !lying.is_deleted) {

@@ -5,7 +5,9 @@ use std::ops::Range;
 
 use crc::{Digest, Table};
 
-use super::skip::{Form, form_of, skip_element, skip_module, skip_whole};
+use super::skip::{
+    Form, HAS_METADATA, form_of, skip_element, skip_metadata, skip_module_data, skip_unsupported, skip_whole,
+};
 use super::value::{FileValue, Part};
 use super::{
     ABOUT, DATABASE, DEADLINE_MS, DEADLINE_S, END, FREQUENCY, IDLE, LIBRARY, LIBRARY_BEFORE_7, MAGIC_BYTES,
@@ -25,6 +27,10 @@ const PART_BYTES: usize = 4 << 20;
 const CHECKSUM_FROM: u16 = 5;
 /// The longest packed collection without elements.
 const EMPTY_BYTES_MAX: usize = 11;
+/// How many bytes of a key's name an error shows.
+const NAME_BYTES_MAX: usize = 200;
+/// No type of values has this number or a greater one, so no key follows it.
+const OPCODE_MIN: u8 = 128;
 
 /// Why a file cannot be read, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,16 +57,18 @@ pub enum FileItem<'a> {
     Library(&'a [u8]),
     /// A key, or a further part of its value.
     Key(FileKey<'a>),
-    /// A value of this module. Only the module can read it.
-    ModuleKey {
+    /// A key that Cairn cannot represent.
+    Unsupported {
         /// The key's database.
         database: u64,
         /// Its name.
         key: &'a [u8],
-        /// The name of the module's type.
-        module: &'a str,
+        /// When it expires, in ms since 1970.
+        deadline_ms: Option<u64>,
+        /// Why, with the name of its type.
+        reason: &'a str,
     },
-    /// Data of this module that belongs to no key.
+    /// Data of this module type that belongs to no key. Data that consists of zeros is not returned.
     ModuleData(&'a str),
     /// A collection without elements, which servers leave out, too.
     Empty,
@@ -86,7 +94,7 @@ pub struct FileKey<'a> {
     pub offset: u64,
 }
 
-/// See the module.
+/// Reads an RDB file whose bytes arrive in chunks.
 pub struct FileReader {
     /// Bytes that were given. Those before `at` were read.
     bytes: Vec<u8>,
@@ -111,7 +119,10 @@ struct Progress {
     key: Key,
     /// Texts of the item that was read last.
     texts: [Vec<u8>; 2],
-    module: String,
+    /// The name of the module type, or why the key is not supported.
+    label: String,
+    /// The value of `key` is being read.
+    is_within_key: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -126,6 +137,7 @@ struct Attributes {
     deadline_ms: Option<u64>,
     idle_seconds: Option<u64>,
     frequency: Option<u8>,
+    has_metadata: bool,
 }
 
 /// The key that was read last.
@@ -146,7 +158,7 @@ enum Found {
     About,
     Library,
     Value { bytes: Range<usize>, elements: Option<u64>, part: Part },
-    ModuleKey,
+    Unsupported,
     ModuleData,
     Empty,
     End,
@@ -241,7 +253,15 @@ impl FileReader {
     }
 
     fn error(&self, why: &str) -> FileError {
-        FileError { offset: self.offset(), why: why.to_owned() }
+        let Progress { key, database, is_within_key, .. } = &self.progress;
+        let why = match is_within_key {
+            true => {
+                let name = key.name[..key.name.len().min(NAME_BYTES_MAX)].escape_ascii();
+                format!("key \"{name}\" in database {database}, of RDB type {}: {why}", key.value_type)
+            }
+            false => why.to_owned(),
+        };
+        FileError { offset: self.offset(), why }
     }
 
     fn digest_up_to(&mut self, end: usize) {
@@ -272,14 +292,17 @@ impl FileReader {
             Found::Nothing => unreachable!("it is not returned"),
             Found::About => FileItem::About(&progress.texts[0], &progress.texts[1]),
             Found::Library => FileItem::Library(&progress.texts[0]),
-            Found::ModuleKey => {
-                FileItem::ModuleKey { database: progress.database, key: &progress.key.name, module: &progress.module }
-            }
-            Found::ModuleData => FileItem::ModuleData(&progress.module),
+            Found::Unsupported => FileItem::Unsupported {
+                database: progress.database,
+                key: &progress.key.name,
+                deadline_ms: progress.key.attributes.deadline_ms,
+                reason: &progress.label,
+            },
+            Found::ModuleData => FileItem::ModuleData(&progress.label),
             Found::Empty => FileItem::Empty,
             Found::End => FileItem::End,
             Found::Value { bytes, elements, part } => {
-                let Attributes { deadline_ms, idle_seconds, frequency } = progress.key.attributes;
+                let Attributes { deadline_ms, idle_seconds, frequency, .. } = progress.key.attributes;
                 FileItem::Key(FileKey {
                     database: progress.database,
                     key: &progress.key.name,
@@ -339,28 +362,36 @@ impl Progress {
             }
             LIBRARY_BEFORE_7 => return bad("a library of functions of a release candidate of Redis 7.0"),
             MODULE_DATA => {
-                self.module = skip_module(input)?;
-                return Ok(Found::ModuleData);
+                let (name, has_content) = skip_module_data(input)?;
+                self.label = name;
+                return Ok(if has_content { Found::ModuleData } else { Found::Nothing });
             }
             NEWER if version.is_valkey => {
                 return bad(
                     "a slot was moving to the server that wrote the file: finish or cancel that, and save again",
                 );
             }
+            NEWER => {
+                skip_metadata(input)?;
+                self.next.has_metadata = true;
+            }
+            OPCODE_MIN.. => return bad("an unknown opcode: a newer server wrote it, or the file is damaged"),
             value_type => return self.begin_value(value_type, version, input),
         }
         Ok(Found::Nothing)
     }
 
     fn begin_value(&mut self, value_type: u8, version: Version, input: &mut Input<'_>) -> Read<Found> {
+        // BEFORE the value is read, so that an error names the key.
+        (self.key.name, self.key.value_type) = (read_string(input)?.into_owned(), value_type);
+        self.is_within_key = true;
         let form = form_of(value_type)?;
-        let name = read_string(input)?.into_owned();
         let start = input.taken();
         let (mut head, mut left) = (Vec::new(), 0);
         let found = match form {
-            Form::Module => {
-                self.module = skip_module(input)?;
-                Found::ModuleKey
+            Form::Unsupported => {
+                self.label = skip_unsupported(value_type, input)?;
+                Found::Unsupported
             }
             Form::Whole => {
                 skip_whole(value_type, input)?;
@@ -384,13 +415,22 @@ impl Progress {
                 }
             }
         };
-        self.key = Key { name, attributes: std::mem::take(&mut self.next), value_type, head, left };
+        (self.key.attributes, self.key.head, self.key.left) = (std::mem::take(&mut self.next), head, left);
+        self.is_within_key = left > 0;
+        if self.key.attributes.has_metadata && matches!(found, Found::Value { .. }) {
+            HAS_METADATA.clone_into(&mut self.label);
+            return Ok(Found::Unsupported);
+        }
         Ok(found)
     }
 
     fn more_elements(&mut self, version: Version, input: &mut Input<'_>) -> Read<Found> {
         let read = skip_elements(self.key.value_type, version, self.key.left, input)?;
         self.key.left -= read;
+        self.is_within_key = self.key.left > 0;
+        if self.key.attributes.has_metadata {
+            return Ok(Found::Nothing);
+        }
         let part = if self.key.left == 0 { Part::Last } else { Part::Next };
         Ok(Found::Value { bytes: 0..input.taken(), elements: Some(read), part })
     }

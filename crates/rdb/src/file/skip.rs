@@ -1,14 +1,20 @@
 //! Finds the end of a value without reading it.
 
-use super::{MODULE, MODULE_OLD};
+use super::{MODULE, MODULE_OLD, NEWER};
 use crate::input::{Input, Read, bad};
 use crate::number::read_length;
 use crate::string::skip_string;
 use crate::value_type::{
-    HASH, HASH_EXPIRING, HASH_EXPIRING_FROM, HASH_PACKED, HASH_PACKED_EXPIRING, HASH_PACKED_EXPIRING_CANDIDATE,
+    ARRAY, HASH, HASH_EXPIRING, HASH_EXPIRING_FROM, HASH_PACKED, HASH_PACKED_EXPIRING, HASH_PACKED_EXPIRING_CANDIDATE,
     HASH_ZIPLIST, HASH_ZIPMAP, LIST, LIST_PIECES, LIST_ZIPLIST, LIST_ZIPLISTS, SET, SET_INTEGERS, SET_PACKED,
-    SORTED_SET, SORTED_SET_OLD, SORTED_SET_PACKED, SORTED_SET_ZIPLIST, STREAM, STREAM_5, STREAM_7, STRING,
+    SORTED_SET, SORTED_SET_OLD, SORTED_SET_PACKED, SORTED_SET_ZIPLIST, STREAM, STREAM_5, STREAM_7, STREAM_8_6,
+    STREAM_8_8, STRING,
 };
+
+/// Why Cairn cannot load a key with data of a module beside its value.
+pub(super) const HAS_METADATA: &str = "a module has attached metadata to it, which is not supported";
+/// The length of a stream entry's id.
+const ID_BYTES: usize = 16;
 
 /// How the value of a type is built.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,8 +23,8 @@ pub(super) enum Form {
     Elements { head_bytes: usize },
     /// Something that can only be read as a whole.
     Whole,
-    /// A value of a module.
-    Module,
+    /// A value of a type that Cairn does not have.
+    Unsupported,
 }
 
 /// The form of a value of this type.
@@ -41,8 +47,10 @@ pub(super) fn form_of(value_type: u8) -> Read<Form> {
         | HASH_PACKED_EXPIRING
         | STREAM_5
         | STREAM_7
-        | STREAM => Form::Whole,
-        MODULE => Form::Module,
+        | STREAM
+        | STREAM_8_6
+        | STREAM_8_8 => Form::Whole,
+        MODULE | ARRAY => Form::Unsupported,
         MODULE_OLD => return bad("a value of a module from before Redis 4, which only the module can read"),
         _ => return bad("a value of an unknown type: a newer server wrote it"),
     })
@@ -91,7 +99,7 @@ pub(super) fn skip_whole(value_type: u8, input: &mut Input<'_>) -> Read<()> {
             input.bytes(8)?;
             skip_string(input)
         }
-        STREAM_5 | STREAM_7 | STREAM => skip_stream(value_type, input),
+        STREAM_5 | STREAM_7 | STREAM | STREAM_8_6 | STREAM_8_8 => skip_stream(value_type, input),
         _ => skip_string(input),
     }
 }
@@ -100,13 +108,17 @@ fn skip_lengths(count: usize, input: &mut Input<'_>) -> Read<()> {
     (0..count).try_for_each(|_| read_length(input).map(drop))
 }
 
-fn skip_stream(value_type: u8, input: &mut Input<'_>) -> Read<()> {
-    /// An entry's id.
-    const ID_BYTES: usize = 16;
+/// Skips the chunks of a stream, which its stored length follows.
+pub(super) fn skip_chunks(input: &mut Input<'_>) -> Read<()> {
     for _ in 0..read_length(input)? {
         skip_string(input)?;
         skip_string(input)?;
     }
+    Ok(())
+}
+
+fn skip_stream(value_type: u8, input: &mut Input<'_>) -> Read<()> {
+    skip_chunks(input)?;
     // The number of entries and the last id; since Redis 7 also two more ids and a count.
     skip_lengths(if value_type == STREAM_5 { 3 } else { 8 }, input)?;
     for _ in 0..read_length(input)? {
@@ -118,27 +130,104 @@ fn skip_stream(value_type: u8, input: &mut Input<'_>) -> Read<()> {
         }
         for _ in 0..read_length(input)? {
             skip_string(input)?;
-            input.bytes(if value_type == STREAM { 16 } else { 8 })?;
-            let owned = usize::try_from(read_length(input)?).unwrap_or(usize::MAX);
-            input.bytes(owned.saturating_mul(ID_BYTES))?;
+            input.bytes(if value_type >= STREAM { 16 } else { 8 })?;
+            skip_ids(input)?;
+        }
+        if value_type == STREAM_8_8 {
+            skip_ids(input)?;
+        }
+    }
+    if value_type >= STREAM_8_6 { skip_producers(input) } else { Ok(()) }
+}
+
+fn skip_ids(input: &mut Input<'_>) -> Read<()> {
+    let count = usize::try_from(read_length(input)?).unwrap_or(usize::MAX);
+    input.bytes(count.saturating_mul(ID_BYTES)).map(drop)
+}
+
+fn skip_producers(input: &mut Input<'_>) -> Read<()> {
+    skip_lengths(2, input)?;
+    for _ in 0..read_length(input)? {
+        skip_string(input)?;
+        for _ in 0..read_length(input)? {
+            skip_string(input)?;
+            skip_lengths(2, input)?;
+        }
+    }
+    skip_lengths(2, input)
+}
+
+/// Why Cairn cannot load the value of a payload, if its type is the reason.
+pub fn unsupported_type(payload: &[u8]) -> Option<String> {
+    let mut input = Input::new(payload);
+    match input.byte().ok()? {
+        NEWER => Some(HAS_METADATA.to_owned()),
+        value_type @ (MODULE | ARRAY) => skip_unsupported(value_type, &mut input).ok(),
+        value_type => form_of(value_type).is_err().then(|| format!("its RDB type {value_type} is unknown")),
+    }
+}
+
+/// Skips a value with the form [`Form::Unsupported`], and returns why Cairn cannot load it.
+pub(super) fn skip_unsupported(value_type: u8, input: &mut Input<'_>) -> Read<String> {
+    if value_type == ARRAY {
+        skip_array(input)?;
+        return Ok("its type array is not supported".to_owned());
+    }
+    let name = module_name(read_length(input)?);
+    skip_pieces(input)?;
+    Ok(format!("its module type {name} is not supported"))
+}
+
+/// `count | 0, or 1 and the index for ARINSERT | index, tag, value ...`
+fn skip_array(input: &mut Input<'_>) -> Read<()> {
+    let count = read_length(input)?;
+    if read_length(input)? != 0 {
+        read_length(input)?;
+    }
+    for _ in 0..count {
+        read_length(input)?;
+        match read_length(input)? {
+            // A long and a short string.
+            0 | 3 => skip_string(input)?,
+            // An integer and a double.
+            1 | 2 => drop(input.bytes(8)?),
+            _ => return bad("an element of an array of an unknown form"),
         }
     }
     Ok(())
 }
 
-/// Skips the data of a module, and returns the module's name.
-pub(super) fn skip_module(input: &mut Input<'_>) -> Read<String> {
+/// Skips the data that modules attach to a key.
+pub(super) fn skip_metadata(input: &mut Input<'_>) -> Read<()> {
+    for _ in 0..read_length(input)? {
+        input.bytes(4)?;
+        skip_pieces(input)?;
+    }
+    Ok(())
+}
+
+/// Skips data of a module that belongs to no key. Returns the name of the module's type, and whether the data has more
+/// than zeros. A module without indexes or scripts writes only their count.
+pub(super) fn skip_module_data(input: &mut Input<'_>) -> Read<(String, bool)> {
     let name = module_name(read_length(input)?);
+    // An unsigned integer that says whether the data stands before or behind the keys.
+    skip_lengths(2, input)?;
+    Ok((name, skip_pieces(input)?))
+}
+
+/// Skips the pieces that a module has written. Returns whether any is more than the integer 0.
+fn skip_pieces(input: &mut Input<'_>) -> Read<bool> {
+    let mut has_content = false;
     loop {
-        match read_length(input)? {
-            0 => return Ok(name),
+        has_content |= match read_length(input)? {
+            0 => return Ok(has_content),
             // Signed and unsigned integers.
-            1 | 2 => drop(read_length(input)?),
-            3 => drop(input.bytes(4)?),
-            4 => drop(input.bytes(8)?),
-            5 => skip_string(input)?,
+            1 | 2 => read_length(input)? != 0,
+            3 => input.bytes(4).map(|_| true)?,
+            4 => input.bytes(8).map(|_| true)?,
+            5 => skip_string(input).map(|()| true)?,
             _ => return bad("data of a module of an unknown form"),
-        }
+        };
     }
 }
 

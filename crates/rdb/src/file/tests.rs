@@ -39,7 +39,7 @@ fn read(file: &[u8], chunk_bytes: usize) -> Result<Contents, FileError> {
             }
             Some(FileItem::About(name, said)) => contents.others.push(format!("{} {}", text(name), text(said))),
             Some(FileItem::Library(code)) => contents.others.push(text(code)),
-            Some(FileItem::ModuleKey { key, module, .. }) => contents.others.push(format!("{module} {}", text(key))),
+            Some(FileItem::Unsupported { key, reason, .. }) => contents.others.push(format!("{}: {reason}", text(key))),
             Some(FileItem::ModuleData(module)) => contents.others.push(module.to_owned()),
             Some(FileItem::Empty) => contents.others.push("empty".to_owned()),
             None => match chunks.next() {
@@ -191,7 +191,7 @@ fn what_belongs_to_modules_is_named() {
     let found = read(&file, 1).unwrap();
     assert_eq!(found.keys.len(), 1);
     let [data, key, empty] = &found.others[..] else { panic!("{found:?}") };
-    assert_eq!((format!("{data} k"), &**empty), (key.clone(), "empty"));
+    assert_eq!((format!("k: its module type {data} is not supported"), &**empty), (key.clone(), "empty"));
 }
 
 #[test]

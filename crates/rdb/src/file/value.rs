@@ -4,13 +4,14 @@ use std::borrow::Cow;
 
 use keyspace::{Settings, Value};
 
+use super::skip::skip_chunks;
 use crate::error::Error;
 use crate::input::{Input, Stop};
 use crate::load::{Source, load_value};
-use crate::number::write_length;
-use crate::payload::{self, VALKEY_VERSION};
+use crate::number::{read_length, write_length};
+use crate::payload::{self, VALKEY_VERSION, VERSION_8_8};
 use crate::string::read_string;
-use crate::value_type::{SET_PACKED, STRING};
+use crate::value_type::{SET_PACKED, STREAM_8_6, STREAM_8_8, STRING};
 
 /// Which part of its key's value a [`FileValue`] is. A big collection comes in parts, so that no reader has to hold all
 /// of it.
@@ -63,6 +64,22 @@ impl<'a> FileValue<'a> {
         payload::finish(out, start, self.version());
     }
 
+    /// Appends the payload of a stream with this number of entries in place of its stored length, which may be wrong.
+    ///
+    /// # Panics
+    ///
+    /// If the value is no stream.
+    pub fn write_stream_payload(&self, entry_count: usize, out: &mut Vec<u8>) {
+        let (start, mut input) = (out.len(), Input::new(self.bytes));
+        skip_chunks(&mut input).expect("the reader has skipped these bytes");
+        out.push(self.value_type);
+        out.extend_from_slice(input.behind());
+        read_length(&mut input).expect("the reader has skipped these bytes");
+        write_length(out, entry_count as u64);
+        out.extend_from_slice(&self.bytes[input.taken()..]);
+        payload::finish(out, start, self.version());
+    }
+
     /// How many bytes the value has in the file.
     pub fn len(&self) -> usize {
         self.bytes.len()
@@ -82,7 +99,7 @@ impl<'a> FileValue<'a> {
     pub fn to_value(&self, settings: &Settings, now_ms: u64) -> Result<Option<Value>, Error> {
         let mut bytes = Vec::with_capacity(self.bytes.len() + 32);
         self.write(&mut bytes);
-        let source = Source { settings, now_ms, is_valkey: self.is_valkey };
+        let source = Source { settings, now_ms, is_valkey: self.is_valkey, is_of_file: true };
         Input::whole(&bytes, |input| load_value(input, &source)).map_err(|stop| match stop {
             Stop::Bad(error) => error,
             Stop::Short => unreachable!("what is short is damaged"),
@@ -101,6 +118,8 @@ impl<'a> FileValue<'a> {
     /// The oldest version of RDB that has this type.
     fn version(&self) -> u16 {
         match self.value_type {
+            STREAM_8_6 => 13,
+            STREAM_8_8 => VERSION_8_8,
             _ if self.is_valkey && self.value_type > SET_PACKED + 1 => VALKEY_VERSION,
             0..SET_PACKED => 10,
             SET_PACKED..22 => 11,

@@ -1,5 +1,6 @@
 //! Applies the steps of moves: see [`crate::moves`].
 
+use keyspace::Semantics;
 use raft::Clock;
 use resp::Arguments;
 
@@ -19,7 +20,7 @@ pub(super) fn step<C: Clock>(turn: &mut Turn<'_, C>, reader: &mut Reader<'_>, he
         b"CLOSE" => close(&mut turn.data, words)?,
         b"IMPORT" => {
             let head = ImportHead::parse(words).ok_or(UNKNOWN)?;
-            import(turn, reader, &head, header.items.saturating_sub(1))?;
+            import(turn, reader, &head, header)?;
         }
         _ => return Err(UNKNOWN),
     }
@@ -91,16 +92,16 @@ fn close(data: &mut Data, words: Arguments<'_>) -> Applied {
     Ok(())
 }
 
-fn import<C: Clock>(turn: &mut Turn<'_, C>, reader: &mut Reader<'_>, head: &ImportHead, keys: u32) -> Applied {
+fn import<C: Clock>(turn: &mut Turn<'_, C>, reader: &mut Reader<'_>, head: &ImportHead, header: Header) -> Applied {
     let version = turn.data.fence.version().unwrap_or(u64::MAX);
     let taken = turn.data.moves.take_chunk(head, version);
     turn.data.keyspace.begin_command();
     if taken == Some(true) {
         turn.data.keyspace.drop_arriving(&head.slots);
     }
-    for _ in 0..keys {
+    for _ in 1..header.items {
         let words = reader.array()?;
-        if taken.is_some() && put(&mut turn.data, words).is_none() {
+        if taken.is_some() && put(&mut turn.data, words, header.semantics()).is_none() {
             let arriving = turn.data.moves.arriving.get_mut(&head.number).expect("the chunk was taken");
             arriving.is_broken = true;
         }
@@ -115,7 +116,7 @@ fn import<C: Clock>(turn: &mut Turn<'_, C>, reader: &mut Reader<'_>, head: &Impo
 }
 
 /// Puts a key as it arrives. `None` if it cannot be read.
-fn put(data: &mut Data, words: Arguments<'_>) -> Option<()> {
+fn put(data: &mut Data, words: Arguments<'_>, semantics: Semantics) -> Option<()> {
     let number = |place| std::str::from_utf8(words.get(place)?).ok()?.parse::<u64>().ok();
     let database = usize::try_from(number(0)?).ok().filter(|database| *database < keyspace::DATABASE_COUNT)?;
     let key = words.get(1)?;
@@ -124,6 +125,9 @@ fn put(data: &mut Data, words: Arguments<'_>) -> Option<()> {
         return Some(());
     };
     let deadline_ms = if words.get(2)?.is_empty() { None } else { Some(number(2)?) };
+    if semantics == Semantics::V1 && rdb::is_redis_8_stream(payload) {
+        return None;
+    }
     let settings = *data.keyspace.settings();
     match rdb::restore(payload, &settings, data.keyspace.clock_ms()).ok()? {
         Some(value) => data.keyspace.put_arriving(database, key, value, deadline_ms),

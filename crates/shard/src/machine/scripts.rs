@@ -199,7 +199,7 @@ impl<C: Clock> Applying<'_, '_, C> {
         self.calls += 1;
         let seed = self.context.seed ^ self.calls.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut context = Context::of_entry(usize::from(self.rules.database), self.context.now_ms, seed);
-        context.no_touch = self.context.no_touch;
+        (context.no_touch, context.semantics) = (self.context.no_touch, self.context.semantics);
         self.turn.count(spec, command, &context, reply, |turn, reply| {
             turn.run_write(spec, command, &context, reply);
         });

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use commands::{Handler, NOT_SERVED, Spec};
-use keyspace::{Context, Keyspace};
+use keyspace::{Context, Keyspace, Semantics};
 use parking_lot::RwLockWriteGuard;
 use raft::Clock;
 use resp::{Arguments, Reply};
@@ -178,6 +178,9 @@ impl EntryPosition {
         // Every command of an entry needs a seed of its own. The generator mixes it well.
         let seed = self.header.seed ^ self.number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let now_ms = if self.is_import { 0 } else { keyspace.clock_ms() };
-        Context::of_read(usize::from(database), now_ms, keyspace.clock_ms(), seed)
+        let mut context = Context::of_read(usize::from(database), now_ms, keyspace.clock_ms(), seed);
+        context.semantics = self.header.semantics();
+        context.is_replayed = self.is_import && context.semantics == Semantics::V2;
+        context
     }
 }

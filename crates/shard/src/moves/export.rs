@@ -93,7 +93,8 @@ fn parts_of(state: &Frozen, slots: &SlotSet) -> Vec<(usize, usize)> {
 
 fn put_key(chunk: &mut Chunk, key: &FrozenKey<'_>) {
     let deadline = key.deadline_ms.map(|at_ms| at_ms.to_string()).unwrap_or_default();
-    let payload = rdb::dump(&key.to_value());
+    // The target decides by its own clock which idempotent ids have expired.
+    let payload = rdb::dump_with_producers(&key.to_value(), 0);
     let database = key.database.to_string();
     let words = [database.as_bytes(), key.key, deadline.as_bytes(), &payload[..]];
     resp::write_command(&mut chunk.bytes, words);

@@ -3,21 +3,27 @@
 //! An entry has the oldest format that can express it. So a group whose members all read a newer format still writes the
 //! first one until something needs the newer one, and until then an operator can go back to the earlier release.
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 use crate::entry::{EntryError, FIRST_ENTRY_FORMAT, NEWEST_ENTRY_FORMAT};
 
-/// See the module.
+/// The entry formats of one shard replica.
 pub struct EntryFormats {
     read: AtomicU8,
     allowed: AtomicU8,
     written: AtomicU8,
+    is_negotiated: AtomicBool,
 }
 
 impl Default for EntryFormats {
     fn default() -> Self {
         let first = || AtomicU8::new(FIRST_ENTRY_FORMAT);
-        Self { read: AtomicU8::new(NEWEST_ENTRY_FORMAT), allowed: first(), written: first() }
+        Self {
+            read: AtomicU8::new(NEWEST_ENTRY_FORMAT),
+            allowed: first(),
+            written: first(),
+            is_negotiated: AtomicBool::new(false),
+        }
     }
 }
 
@@ -32,7 +38,18 @@ impl EntryFormats {
     pub fn allow(&self, version: u8) -> u8 {
         let written = self.written.load(Ordering::Relaxed);
         self.allowed.store(version.max(written), Ordering::Relaxed);
+        self.is_negotiated.store(true, Ordering::Release);
         written
+    }
+
+    /// Whether [`Self::allow`] was called since the start. Until then, only what the group has written is allowed.
+    pub fn is_negotiated(&self) -> bool {
+        self.is_negotiated.load(Ordering::Acquire)
+    }
+
+    /// The newest format that the group has written.
+    pub(crate) fn written(&self) -> u8 {
+        self.written.load(Ordering::Relaxed)
     }
 
     /// Whether the group may write this format.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{BatchOwner, Shard, Standing, Ticket};
-use crate::entry::EVICTION_SEED;
+use crate::entry::{EVICTION_SEED, SEMANTICS_FORMAT};
 
 /// A sealed batch, ready to be proposed.
 pub(crate) struct Sealed {
@@ -62,6 +62,7 @@ impl Shard {
         }
         open.last_now_ms = open.last_now_ms.max(context.wall_ms);
         batch.databases = self.open_databases.load(Ordering::Relaxed);
+        batch.allows_v2 = self.formats.allows(SEMANTICS_FORMAT);
         let seed = if batch.evicts() { EVICTION_SEED } else { context.seed };
         let payload = batch.seal(open.last_now_ms, seed, open.next_sequence);
         if batch.first_sealed_ns == 0 {

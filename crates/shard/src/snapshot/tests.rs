@@ -323,3 +323,47 @@ fn a_frozen_state_is_one_that_is_saved() {
     };
     run(test, work);
 }
+
+/// An entry of this format with these commands.
+fn entry_of(version: u8, sequence: u64, lines: &[&str]) -> Vec<CommittedEntry<crate::shard::BatchOwner>> {
+    let mut bytes = Vec::new();
+    entry::begin(&mut bytes);
+    for line in lines {
+        entry::put_command(&mut bytes, entry::CommandHead::of(0), &raw(&line.split(' ').collect::<Vec<_>>()));
+    }
+    let (kind, items, databases) =
+        (EntryKind::Commands, u32::try_from(lines.len()).expect("few"), entry::ALL_DATABASES);
+    entry::seal(&mut bytes, Header { version, kind, now_ms: 1000, seed: 1, sequence, items, databases });
+    vec![CommittedEntry { id: LogId { term: 1, index: sequence + 1 }, payload: Some(bytes.into()), owner: None }]
+}
+
+#[test]
+fn the_format_of_an_entry_decides_its_semantics_and_survives_a_snapshot() {
+    let lines = [
+        "ZADD z 5 a",
+        "ZUNIONSTORE counted 1 z AGGREGATE COUNT",
+        "EVAL redis.call('ZUNIONSTORE','scripted',1,'z','AGGREGATE','COUNT') 0",
+        "XADD unread 1-1 a 1",
+        "XGROUP CREATE unread g 0",
+        "XACKDEL unread g IDS 1 1-1",
+        "XADD alone 1-1 a 1",
+        "XDELEX alone ACKED IDS 1 1-1",
+    ];
+    for (version, is_stored, lengths, snapshot_format) in [(3, false, [0, 1], WITH_SCRIPTS), (4, true, [1, 0], 6)] {
+        let ((mut first, shard, first_work), (mut second, restored, second_work)) = (machine(), machine());
+        let test = async {
+            first.apply(entry_of(version, 0, &lines)).await;
+            let chunks = snapshot_of(&mut first).await;
+            assert_eq!(chunks[0][8..12], snapshot_format.to_le_bytes());
+            second.install(LogId { term: 1, index: 1 }, Chunks(chunks.into())).await.expect("just written");
+            assert_eq!(restored.formats.allows(SEMANTICS_FORMAT), is_stored);
+            let (data, context) = (shard.data.read(), keyspace::Context::of_entry(0, 1000, 0));
+            assert_eq!([&b"counted"[..], b"scripted"].map(|key| data.exists(&context, key)), [is_stored; 2]);
+            let length = |key| data.read::<keyspace::StreamValue>(&context, key).unwrap().unwrap().entry_count();
+            assert_eq!([&b"unread"[..], b"alone"].map(length), lengths);
+        };
+        run(test, async {
+            tokio::join!(first_work, second_work);
+        });
+    }
+}

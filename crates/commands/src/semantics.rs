@@ -1,0 +1,67 @@
+//! Which commands behave differently under [`keyspace::Semantics::V1`] and `V2`.
+//!
+//! An entry must have the same result on every release that reads its format. So a command changes its behaviour only
+//! under a new version of the semantics, which only entries of a new format select.
+//!
+//! ```text
+//!                                    V1                                       V2, as in Redis 8.8
+//! AGGREGATE COUNT                    a syntax error                           adds up the weights
+//! RESTORE of RDB types 26 and 27     an error                                 creates the stream
+//! DUMP of a stream                   leaves out the producers                 keeps them
+//! XACKDEL of an entry not pending    deletes it                               does nothing
+//! XACKDEL of a deleted entry         replies -1                               replies 1
+//! ACKED of XDELEX, without groups    keeps the entry                          deletes it
+//! ACKED of XDELEX, an absent entry   replies -1                               replies 2 if a group needs its id
+//! `~` with DELREF or ACKED           removes whole chunks                     removes single entries
+//! IDMPAUTO                           Cairn's own hash                         the hash of Redis
+//! XINFO STREAM                       counts expired idempotent ids            does not count them
+//! forms that only logs have          errors                                   see `Context::is_replayed`
+//! ```
+
+use resp::{ArgumentRanges, Arguments};
+
+/// Whether a call depends on the semantics, by its arguments.
+type Test = fn(Arguments<'_>) -> bool;
+
+const DIFFERENT: [(&str, Test); 14] = [
+    ("XADD", has_stream_option),
+    ("XTRIM", has_stream_option),
+    ("XDELEX", has_stream_option),
+    ("XACKDEL", |_| true),
+    ("XINFO", |_| true),
+    ("XIDMPRECORD", |_| true),
+    ("TRIMSLOTS", |_| true),
+    ("DUMP", |_| true),
+    ("RESTORE", has_redis_8_stream),
+    ("RESTORE-ASKING", has_redis_8_stream),
+    ("ZUNION", has_count),
+    ("ZINTER", has_count),
+    ("ZUNIONSTORE", has_count),
+    ("ZINTERSTORE", has_count),
+];
+
+/// Whether the result of a command, given as its RESP array, may depend on the semantics. It says nothing about scripts.
+pub fn depends_on_semantics(raw: &[u8]) -> bool {
+    // This runs for every write, so it finds the name without parsing the array.
+    let name = raw.split(|byte| *byte == b'\n').nth(2).and_then(|line| line.strip_suffix(b"\r")).unwrap_or_default();
+    let Some((_, test)) = DIFFERENT.iter().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes())) else {
+        return false;
+    };
+    resp::parse_stored(raw, &mut ArgumentRanges::default()).is_ok_and(test)
+}
+
+fn has_any(arguments: Arguments<'_>, words: &[&str]) -> bool {
+    arguments.iter().skip(2).any(|given| words.iter().any(|word| given.eq_ignore_ascii_case(word.as_bytes())))
+}
+
+fn has_stream_option(arguments: Arguments<'_>) -> bool {
+    has_any(arguments, &["IDMP", "IDMPAUTO", "DELREF", "ACKED"])
+}
+
+fn has_count(arguments: Arguments<'_>) -> bool {
+    has_any(arguments, &["COUNT"])
+}
+
+fn has_redis_8_stream(arguments: Arguments<'_>) -> bool {
+    arguments.get(3).is_some_and(rdb::is_redis_8_stream)
+}
