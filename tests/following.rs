@@ -12,11 +12,11 @@ use crate::harness::trio::Trio;
 use crate::harness::{Client, Directory, TIMEOUT, Value, wait_for, wire};
 use crate::tls::Authority;
 
-const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
+pub(crate) const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
 /// A source that begins its copy at once.
-const SOURCE: [&str; 4] = ["--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0"];
+pub(crate) const SOURCE: [&str; 4] = ["--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0"];
 
-fn fill(client: &mut Client, lines: &[&str]) {
+pub(crate) fn fill(client: &mut Client, lines: &[&str]) {
     for line in lines {
         let reply = client.run(line);
         assert!(!reply.is_error(""), "{line}: {reply:?}");
@@ -37,7 +37,8 @@ pub(crate) fn contents(client: &mut Client) -> Vec<String> {
     found
 }
 
-fn await_equal(here: &mut Client, there: &mut Client) {
+/// Waits until the replica `here` has its link, and the same data as `there`.
+pub(crate) fn await_equal(here: &mut Client, there: &mut Client) {
     wait_for("the same data", || {
         let is_up = info(here, "master_link_status") == "up";
         (is_up && contents(here) == contents(there)).then_some(())
@@ -89,6 +90,11 @@ fn follows(source: &Valkey, further: &[&str]) {
 #[test]
 fn a_redis_server_is_followed() {
     follows(&Valkey::start_redis(&SOURCE), &["SELECT 0"]);
+}
+
+#[test]
+fn a_redis_8_server_is_followed() {
+    follows(&Valkey::start_redis_8(&SOURCE), &["SELECT 0"]);
 }
 
 #[test]

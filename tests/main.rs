@@ -33,6 +33,7 @@ mod following;
 mod frameworks;
 mod full_disk;
 mod golden;
+mod halting;
 mod limits;
 mod memory;
 mod messages;

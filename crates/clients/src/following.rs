@@ -9,37 +9,37 @@
 //! The place is state of the shard, so after a broken link, a restart or a new leader exactly what is missing is asked for. The source is
 //! told only what is in the log. Clients cannot write here, and keys expire when the source says so.
 //!
-//! One thread does this as long as there is a source. `source_link.rs` has the connection.
+//! A command that cannot be applied, or a copy that cannot be loaded, **halts** replication: the node closes the link,
+//! acknowledges nothing more and refuses the hand-over. `REPLICAOF host port` begins again with a full copy, and
+//! `REPLICAOF NO ONE` keeps the data as it is.
+//!
+//! One thread does this as long as there is a source. `source_link.rs` has the connection, and `source_sync.rs` what comes on it.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use config::{Member, param};
-use import::{Batch, LogCommands, Reader, ReaderOptions, Report, Wants};
+use config::Member;
 use parking_lot::Mutex;
 use platform::Platform;
 use platform::tasks::Starter;
 use raft::Clock;
 use resp::ErrorLine;
-use shard::{DEMOTED, Import, ImportStopped, NOREPLICAS, Stage};
+use shard::{Import, NOREPLICAS, Stage};
 use tokio::sync::watch;
 
 use crate::loader::Loader;
 use crate::service::Service;
-use crate::source_link::{Answer, Link, Login, SILENT, SILENT_MAX, Transfer};
+use crate::source_sync::Broken;
 
 /// The prefix of an import's source if that is a server. Imports of files have a path instead.
-const SCHEME: &str = "redis://";
-/// How many bytes of commands become one entry.
-const ENTRY_BYTES: usize = 2 << 20;
+pub(crate) const SCHEME: &str = "redis://";
 /// How often the end of an import is proposed.
 const TRIES_MAX: usize = 5;
-/// How long to wait before connecting again.
+/// How long to wait before connecting again. The pause doubles with each full copy that breaks, because each costs the source a
+/// fork.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How often the source is told how far this shard is. Servers send nothing after the file before they were told.
-const ACKNOWLEDGE_EVERY: Duration = Duration::from_secs(1);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// How often a node looks whether it has become the leader of a shard that follows a source, or has ceased to be.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -58,6 +58,8 @@ pub(crate) struct Following {
 pub(crate) struct Source {
     pub(crate) address: Member,
     progress: Mutex<Progress>,
+    /// Why replication has halted; `None` if it has not.
+    halt: Mutex<Option<String>>,
     /// Set when it is not to be followed any more.
     is_over: watch::Sender<bool>,
     /// Dropped by the thread when it has ended.
@@ -75,6 +77,8 @@ pub(crate) struct Progress {
     pub(crate) changed_ms: u64,
     /// How far the shard is in the stream.
     pub(crate) offset: u64,
+    /// How many full copies have begun since the last complete one.
+    pub(crate) copies_begun: u32,
 }
 
 impl Source {
@@ -82,7 +86,7 @@ impl Source {
         *self.progress.lock()
     }
 
-    fn note(&self, change: impl FnOnce(&mut Progress)) {
+    pub(crate) fn note(&self, change: impl FnOnce(&mut Progress)) {
         change(&mut self.progress.lock());
     }
 }
@@ -98,32 +102,6 @@ impl Following {
     }
 }
 
-/// Why following the source has stopped.
-enum Broken {
-    /// The link has failed, or its data was bad. The node connects again.
-    Link(String),
-    /// The source must not be followed any more.
-    Over,
-}
-
-impl Broken {
-    fn link(why: impl std::fmt::Display) -> Self {
-        Self::Link(why.to_string())
-    }
-}
-
-impl From<io::Error> for Broken {
-    fn from(why: io::Error) -> Self {
-        Self::link(why)
-    }
-}
-
-impl From<ImportStopped> for Broken {
-    fn from(why: ImportStopped) -> Self {
-        Self::link(why)
-    }
-}
-
 /// The source of an import, if that is a server.
 pub(crate) fn address_of(import: &Import) -> Option<Member> {
     let (host, port) = import.source.strip_prefix(SCHEME)?.rsplit_once(':')?;
@@ -131,11 +109,31 @@ pub(crate) fn address_of(import: &Import) -> Option<Member> {
 }
 
 impl<P: Platform> Service<P> {
-    /// Follows another server from now on. Returns false if it is followed already.
+    /// REPLICAOF: follows another server from now on. Returns false if it is followed already. After a halt it asks for a
+    /// full copy.
     ///
     /// # Errors
-    /// If no thread can be started.
-    pub(crate) async fn follow(self: &Arc<Self>, address: Member) -> Result<bool, ErrorLine> {
+    /// If the log does not take that now, or no thread can be started.
+    pub(crate) async fn replicate(self: &Arc<Self>, address: Member) -> Result<bool, ErrorLine> {
+        if self.halt_reason().is_some() {
+            let begun = Loader::begin_beside(Arc::clone(&self.membership), format!("{SCHEME}{address}")).await;
+            begun.map_err(ErrorLine::err)?;
+            self.stop_following().await;
+        }
+        self.follow(address).await
+    }
+
+    /// Why replication from the source has halted; `None` if it has not. Every node of the shard knows a halt of the stream.
+    pub(crate) fn halt_reason(&self) -> Option<String> {
+        let own = self.following.source().and_then(|source| source.halt.lock().clone());
+        own.or_else(|| match &self.membership.home().shard.glance()?.import.as_ref()?.stage {
+            Stage::Halted { reason, .. } => Some(reason.clone()),
+            _ => None,
+        })
+    }
+
+    /// Follows another server from now on. Returns false if it is followed already.
+    async fn follow(self: &Arc<Self>, address: Member) -> Result<bool, ErrorLine> {
         if self.following.source().is_some_and(|source| source.address == address) {
             return Ok(false);
         }
@@ -148,7 +146,7 @@ impl<P: Platform> Service<P> {
         }
         let (is_over, has_ended) = (watch::Sender::new(false), watch::Sender::new(false));
         let progress = Mutex::new(Progress { changed_ms: self.clock.wall_ms(), ..Progress::default() });
-        let source = Arc::new(Source { address, progress, is_over, has_ended });
+        let source = Arc::new(Source { address, progress, halt: Mutex::default(), is_over, has_ended });
         *self.following.source.lock() = Some(Arc::clone(&source));
         // BEFORE the reply: what a client writes from now on would be replaced.
         self.membership.home().shard.follow_source(true);
@@ -202,6 +200,10 @@ impl<P: Platform> Service<P> {
     /// The reply if this is not the source.
     pub(crate) async fn take_over(&self, id: &str) -> Result<(), ErrorLine> {
         let source = self.following.source().ok_or("ERR PSYNC FAILOVER can't be sent to a master.")?;
+        if let Some(reason) = self.halt_reason() {
+            tracing::error!("the hand-over is refused, because replication has halted: {reason}");
+            return Err(ErrorLine::err(format!("PSYNC FAILOVER is refused, because replication has halted: {reason}")));
+        }
         if self.place_in(&source.address).is_none_or(|(known, ..)| known != id) {
             return Err("ERR PSYNC FAILOVER replid must match my replid.".into());
         }
@@ -266,63 +268,28 @@ impl<P: Platform> Service<P> {
             });
             match outcome {
                 Ok(()) | Err(Broken::Over) => return,
+                Err(Broken::Halted(reason)) => {
+                    tracing::error!(
+                        "replication from {address} has halted, and nothing more is acknowledged: {reason}. Remove the \
+                         cause there, then send REPLICAOF {} {} for a new full copy",
+                        address.host,
+                        address.port
+                    );
+                    *source.halt.lock() = Some(shard::one_line(&reason));
+                    return;
+                }
                 Err(Broken::Link(why)) => tracing::warn!("the link to {address} is broken, and is tried again: {why}"),
             }
             tokio::select! {
                 biased;
                 _ = is_over.wait_for(|is_over| *is_over) => return,
-                () = tokio::time::sleep(RETRY_AFTER) => (),
+                () = tokio::time::sleep(pause_after(source.progress().copies_begun)) => (),
             }
         }
-    }
-
-    /// Follows until something breaks.
-    async fn follow_once(self: &Arc<Self>, source: &Source) -> Result<(), Broken> {
-        let (settings, address) = (self.config.current(), source.address.to_string());
-        let login = Login {
-            user: param("masteruser").map(|row| row.text(&settings)).unwrap_or_default(),
-            password: settings.masterauth.clone(),
-        };
-        let mut link = Link::<P>::open(address.clone(), &login).await?;
-        // A server with peers does not join the shard of another Cairn server. It reads that server's change feed.
-        let is_alone = !self.membership.is_peered() && !settings.has_peers();
-        if is_alone && let Some(invitation) = link.invitation().await? {
-            tracing::info!("{address} is a server of Cairn: this one gives up its data, and joins its shard");
-            self.join_shard(invitation).await.map_err(Broken::link)?;
-            return Err(Broken::Over);
-        }
-        link.introduce(settings.client_port()).await?;
-        let known = self.place_in(&source.address);
-        let (mut loader, mut offset, database, id) = match link.synchronize(known.as_ref()).await? {
-            Answer::Full { id, offset } => {
-                tracing::info!("a full copy of {address} begins");
-                let shard = &self.membership.home().shard;
-                shard.unblock_all(DEMOTED);
-                let mut loader =
-                    Loader::begin_beside(Arc::clone(&self.membership), format!("{SCHEME}{address}")).await?;
-                self.copy(&mut link, &mut loader, source).await?;
-                loader.follow(&id, offset, 0).await?;
-                loader.applied().await?;
-                tracing::info!("the full copy of {address} is complete");
-                (loader, offset, 0, id)
-            }
-            Answer::Rest { id } => {
-                let (old_id, offset, database) =
-                    known.ok_or_else(|| Broken::link("it sends what was not asked for"))?;
-                let loader = Loader::resume(Arc::clone(&self.membership)).ok_or(Broken::Over)?;
-                // An entry of the broken link may have been applied since the source was asked.
-                if self.place_in(&source.address) != Some((old_id.clone(), offset, database)) {
-                    return Err(Broken::link("the shard is further than it was"));
-                }
-                (loader, offset, database, id.unwrap_or(old_id))
-            }
-        };
-        source.note(|progress| (progress.is_up, progress.copying, progress.offset) = (true, None, offset));
-        self.stream(&mut link, &mut loader, source, &id, (&mut offset, database)).await
     }
 
     /// How far the shard is in the stream of this server: the stream's name, the offset and the database.
-    fn place_in(&self, address: &Member) -> Option<(String, u64, u8)> {
+    pub(crate) fn place_in(&self, address: &Member) -> Option<(String, u64, u8)> {
         let import = self.membership.home().shard.data.read().import.clone()?;
         let is_same = address_of(&import).is_some_and(|source| source == *address);
         match import.stage {
@@ -333,122 +300,15 @@ impl<P: Platform> Service<P> {
         }
     }
 
-    /// Receives the file, and runs its commands.
-    async fn copy(&self, link: &mut Link<P>, loader: &mut Loader<P>, source: &Source) -> Result<(), Broken> {
-        let transfer = link.transfer().await?;
-        let options = ReaderOptions {
-            now_ms: self.clock.wall_ms(),
-            replaces: true,
-            is_log: false,
-            keeps_due: true,
-            skips_unsupported: false,
-        };
-        let (mut reader, mut batch, mut report) = (Reader::new(options), Batch::default(), Report::default());
-        let total = if let Transfer::Length(bytes) = transfer { Some(bytes) } else { None };
-        let mut pushed = 0;
-        loop {
-            let wants = reader.read(&mut batch, ENTRY_BYTES, &mut report);
-            let wants = wants
-                .map_err(|(offset, why)| Broken::Link(format!("its data cannot be read, at byte {offset}: {why}")))?;
-            if wants != Wants::Bytes && !batch.is_empty() {
-                run(loader, &batch)?;
-                loader.send().await?;
-                batch.clear();
-                link.keep_alive().await?;
-            }
-            match wants {
-                Wants::Nothing => break,
-                Wants::Room => continue,
-                Wants::Bytes => (),
-            }
-            if total == Some(pushed) {
-                reader.close();
-                continue;
-            }
-            let bytes = link.take(total.map(|total| total - pushed)).await?;
-            pushed += bytes.len() as u64;
-            reader.push(&bytes);
-            source.note(|progress| {
-                (progress.copying, progress.changed_ms) = (Some((total, pushed)), self.clock.wall_ms());
-            });
-        }
-        report.left_out().iter().for_each(|line| tracing::warn!("not copied: {line}"));
-        link.end_transfer(&transfer, reader.behind()).await?;
-        Ok(())
-    }
-
-    /// Runs what the source does, as long as the link lasts.
-    async fn stream(
-        &self,
-        link: &mut Link<P>,
-        loader: &mut Loader<P>,
-        source: &Source,
-        id: &str,
-        (offset, database): (&mut u64, u8),
-    ) -> Result<(), Broken> {
-        let (mut commands, mut batch, mut report) = (LogCommands::new(database), Batch::default(), Report::default());
-        let mut unread = Vec::new();
-        link.acknowledge(*offset).await?;
-        let mut heard_ns = self.clock.monotonic_ns();
-        loop {
-            match tokio::time::timeout(ACKNOWLEDGE_EVERY, link.take(None)).await {
-                Ok(bytes) => unread.extend_from_slice(&bytes?),
-                Err(_) if self.clock.monotonic_ns().saturating_sub(heard_ns) > SILENT_MAX.as_nanos() as u64 => {
-                    return Err(Broken::link(SILENT));
-                }
-                Err(_) => {
-                    loader.applied().await.or_else(go_on_after_error)?;
-                    link.acknowledge(*offset).await?;
-                    continue;
-                }
-            }
-            let now_ms = self.clock.wall_ms();
-            loop {
-                let taken = commands.take(&unread, *offset, &mut batch, ENTRY_BYTES, now_ms, &mut report);
-                let taken = taken.map_err(|(at, why)| {
-                    Broken::Link(format!("its stream cannot be read, at {}: {why}", *offset + at as u64))
-                })?;
-                unread.drain(..taken);
-                *offset += taken as u64;
-                if batch.is_empty() {
-                    break;
-                }
-                run(loader, &batch)?;
-                batch.clear();
-                let (place, database) = commands.place(*offset);
-                loader.follow(id, place, database).await.or_else(go_on_after_error)?;
-            }
-            if let Some((name, _)) = report.unknown.pop_first() {
-                tracing::error!("the data differs from the source's: this server does not know {name}");
-            }
-            loader.applied().await.or_else(go_on_after_error)?;
-            source.note(|progress| (progress.offset, progress.changed_ms) = (*offset, now_ms));
-            link.acknowledge(*offset).await?;
-            heard_ns = self.clock.monotonic_ns();
-        }
-    }
-
     /// Whether the node follows another server.
     pub(crate) fn follows(&self) -> bool {
         self.following.source().is_some() || self.logged_source().is_some()
     }
 }
 
-fn run<P: Platform>(loader: &mut Loader<P>, batch: &Batch) -> Result<(), Broken> {
-    batch.iter().try_for_each(|command| loader.run(command.database, command.raw, command.offset)).map_err(Broken::link)
-}
-
-/// A command that fails here has succeeded at the source. As Redis does, a replica goes on, and says so.
-fn go_on_after_error(why: ImportStopped) -> Result<(), ImportStopped> {
-    match why {
-        ImportStopped::Refused(offset, why) => {
-            tracing::error!(
-                "the data differs from the source's: a command at {offset} of its stream has failed: {why}"
-            );
-            Ok(())
-        }
-        why => Err(why),
-    }
+/// The pause before the next attempt, after this many full copies that broke.
+fn pause_after(broken_copies: u32) -> Duration {
+    RETRY_AFTER.saturating_mul(2_u32.saturating_pow(broken_copies.saturating_sub(1))).min(RETRY_AFTER_MAX)
 }
 
 fn shown_place(import: &Import) -> String {
@@ -456,6 +316,20 @@ fn shown_place(import: &Import) -> String {
         Stage::Following { replication_id, offset, .. } => {
             format!("the data is that of the source up to {replication_id}:{offset}")
         }
+        Stage::Halted { offset, reason } => {
+            format!("the data LACKS writes of the source behind offset {offset}, where replication halted: {reason}")
+        }
         _ => "the data is as it was before, because the copy was not complete".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn broken_copies_are_repeated_less_and_less_often() {
+        let seconds = [0, 1, 2, 3, 6, 7, u32::MAX].map(|count| pause_after(count).as_secs());
+        assert_eq!(seconds, [1, 1, 2, 4, 32, 60, 60]);
     }
 }

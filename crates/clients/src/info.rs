@@ -394,6 +394,9 @@ fn replication<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     if let Some(moment) = &*node.following.left_at.lock() {
         lines.add("cairn_master_data_until", moment);
     }
+    let halt = node.halt_reason();
+    lines.add("cairn_replication_halted", u8::from(halt.is_some()));
+    lines.add("cairn_replication_error", halt.unwrap_or_default());
     let backlog = home.shard.backlog.state();
     lines.add("repl_backlog_active", u8::from(backlog.id.is_some()));
     lines.add("repl_backlog_size", backlog.kept_bytes);

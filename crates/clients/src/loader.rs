@@ -14,6 +14,9 @@ pub struct Loader<P: Platform> {
     importer: Importer<P::Clock>,
     functions: Functions,
     are_functions_changed: bool,
+    /// The commands come from a replication stream. Functions are stored before the offset is, so after a broken link the
+    /// source may repeat commands about them.
+    may_repeat: bool,
 }
 
 impl<P: Platform> Loader<P> {
@@ -37,7 +40,13 @@ impl<P: Platform> Loader<P> {
         membership.agree_on_formats(&home).await;
         let (clock, id) = (membership.clock().clone(), membership.random().next_u64());
         let importer = Importer::begin(home, clock, id, source, stage).await?;
-        Ok(Self { membership, importer, functions: Functions::default(), are_functions_changed: false })
+        Ok(Self {
+            membership,
+            importer,
+            functions: Functions::default(),
+            are_functions_changed: false,
+            may_repeat: false,
+        })
     }
 
     /// Goes on with the import that the shard has, if there is one.
@@ -45,7 +54,7 @@ impl<P: Platform> Loader<P> {
         let home = membership.home();
         let functions = home.shard.data.read().scripts.functions.clone();
         let importer = Importer::resume(home, membership.clock().clone(), membership.random().next_u64())?;
-        Some(Self { membership, importer, functions, are_functions_changed: false })
+        Some(Self { membership, importer, functions, are_functions_changed: false, may_repeat: true })
     }
 
     /// Adds a command. `place`: a number by which the caller identifies the command.
@@ -53,7 +62,7 @@ impl<P: Platform> Loader<P> {
     /// # Errors
     /// If it is about functions and fails.
     pub fn run(&mut self, database: u8, raw: &[u8], place: u64) -> Result<(), ErrorLine> {
-        match change_libraries(&self.functions.libraries, raw) {
+        match change_libraries(&self.functions.libraries, raw, self.may_repeat) {
             Some(libraries) => {
                 self.functions = self.functions.changed(libraries?);
                 self.are_functions_changed = true;
@@ -84,6 +93,15 @@ impl<P: Platform> Loader<P> {
     ) -> Result<(), ImportStopped> {
         self.send_functions().await?;
         self.importer.go_on(Stage::Following { replication_id: replication_id.to_owned(), offset, database }).await
+    }
+
+    /// Stores that the stream cannot be applied behind this offset, and waits until that is applied.
+    ///
+    /// # Errors
+    /// As [`Self::send`].
+    pub(crate) async fn halt(mut self, offset: u64, reason: &str) -> Result<(), ImportStopped> {
+        self.importer.go_on(Stage::halted(offset, reason)).await?;
+        self.importer.applied().await
     }
 
     /// Waits until everything that was sent has run.
@@ -119,7 +137,8 @@ impl<P: Platform> Loader<P> {
 }
 
 /// The libraries after a FUNCTION command, which is given as an RESP array. `None`: it is another command.
-fn change_libraries(libraries: &Libraries, raw: &[u8]) -> Option<Result<Libraries, ErrorLine>> {
+/// `may_repeat`: the libraries may have the command's effect already.
+fn change_libraries(libraries: &Libraries, raw: &[u8], may_repeat: bool) -> Option<Result<Libraries, ErrorLine>> {
     const NAME: &[u8] = b"$8\r\nFUNCTION\r\n";
     let name_at = raw.iter().position(|byte| *byte == b'\n')? + 1;
     if !raw.get(name_at..name_at + NAME.len())?.eq_ignore_ascii_case(NAME) {
@@ -131,13 +150,16 @@ fn change_libraries(libraries: &Libraries, raw: &[u8]) -> Option<Result<Librarie
     let says = |place, option: &str| word(place).eq_ignore_ascii_case(option.as_bytes());
     Some(match word(1).to_ascii_uppercase().as_slice() {
         b"LOAD" => shard::load_library(word(arguments.len() - 1))
-            .and_then(|library| libraries.with(library, arguments.len() > 3 && says(2, "replace"))),
-        b"DELETE" => libraries.without(&String::from_utf8_lossy(word(2))),
+            .and_then(|library| libraries.with(library, may_repeat || arguments.len() > 3 && says(2, "replace"))),
+        b"DELETE" => match libraries.without(&String::from_utf8_lossy(word(2))) {
+            Err(_) if may_repeat => Ok(libraries.clone()),
+            outcome => outcome,
+        },
         b"FLUSH" => Ok(Libraries::default()),
         b"RESTORE" => {
             let policy = match () {
                 () if says(3, "flush") => RestorePolicy::Flush,
-                () if says(3, "replace") => RestorePolicy::Replace,
+                () if may_repeat || says(3, "replace") => RestorePolicy::Replace,
                 () => RestorePolicy::Append,
             };
             shard::restore_libraries(word(2)).and_then(|restored| libraries.restored(restored, policy))
@@ -163,11 +185,14 @@ mod tests {
         ] {
             let mut raw = Vec::new();
             resp::write_command(&mut raw, words);
-            libraries = change_libraries(&libraries, &raw).expect("it is about functions").expect("it is right");
-            assert_eq!(libraries.iter().len(), count, "{words:?}");
+            for is_repeated in [false, true] {
+                let changed = change_libraries(&libraries, &raw, is_repeated).expect("it is about functions");
+                libraries = changed.expect("it is right");
+                assert_eq!(libraries.iter().len(), count, "{words:?}");
+            }
         }
         let mut raw = Vec::new();
         resp::write_command(&mut raw, ["SET", "FUNCTION", "1"]);
-        assert!(change_libraries(&libraries, &raw).is_none());
+        assert!(change_libraries(&libraries, &raw, false).is_none());
     }
 }

@@ -14,6 +14,8 @@ use crate::service::Service;
 pub(crate) struct Replication {
     offset: u64,
     role: Role,
+    /// Replication from another server has halted. Priority 0 keeps a Sentinel from promoting this server.
+    is_halted: bool,
 }
 
 enum Role {
@@ -56,17 +58,20 @@ impl Replication {
         Self {
             offset: node.membership.home().status().applied.map_or(0, |id| id.index),
             role: Role::Master(Vec::new(), Vec::new()),
+            is_halted: false,
         }
     }
 
     /// The roles as they are now.
     pub(crate) fn of<P: Platform>(node: &Service<P>) -> Self {
         let (home, status) = (node.membership.home(), node.membership.home().status());
+        let is_halted = node.halt_reason().is_some();
         if let Some(source) = node.following.source() {
             let progress = source.progress();
             let silent_seconds = Some(node.clock.wall_ms().saturating_sub(progress.changed_ms) / 1000);
             let (master, is_up, copying) = (Some(source.address.to_string()), progress.is_up, progress.copying);
-            return Self { offset: progress.offset, role: Role::Slave { master, is_up, silent_seconds, copying } };
+            let role = Role::Slave { master, is_up: is_up && !is_halted, silent_seconds, copying };
+            return Self { offset: progress.offset, role, is_halted };
         }
         let role = if is_master(node) {
             let replica = |(member, silent_seconds): (Member, u64)| Replica {
@@ -82,7 +87,7 @@ impl Replication {
             let is_up = master.is_some() && home.is_in_touch();
             Role::Slave { master, is_up, silent_seconds: home.silent_seconds(), copying: None }
         };
-        Self { offset: status.applied.map_or(0, |id| id.index), role }
+        Self { offset: status.applied.map_or(0, |id| id.index), role, is_halted }
     }
 
     /// Writes the reply to ROLE.
@@ -136,12 +141,12 @@ impl Replication {
                 let silent = silent_seconds.map_or(-1, |seconds| i64::try_from(seconds).unwrap_or(i64::MAX));
                 let (state, last_io) = if *is_up { ("up", silent) } else { ("down", -1) };
                 let down = if *is_up { String::new() } else { format!("master_link_down_since_seconds:{silent}\r\n") };
-                let offset = self.offset;
+                let (offset, priority) = (self.offset, if self.is_halted { 0 } else { 100 });
                 let (is_copying, copied) = (u8::from(copying.is_some()), copying.map(copied).unwrap_or_default());
                 format!(
                     "role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{state}\r\n\
                      master_last_io_seconds_ago:{last_io}\r\nmaster_sync_in_progress:{is_copying}\r\n{copied}{down}slave_read_repl_offset:{offset}\r\n\
-                     slave_repl_offset:{offset}\r\nslave_priority:100\r\nslave_read_only:1\r\nconnected_slaves:0\r\n"
+                     slave_repl_offset:{offset}\r\nslave_priority:{priority}\r\nslave_read_only:1\r\nconnected_slaves:0\r\n"
                 )
             }
         }

@@ -167,6 +167,9 @@ impl Reader {
                 }
                 Some(FileItem::ModuleData(module)) => *report.module_data.entry(module.to_owned()).or_default() += 1,
                 Some(FileItem::Empty) => report.empty += 1,
+                Some(FileItem::About(b"repl-stream-db", text)) => {
+                    report.stream_database = keyspace::parse_integer(text);
+                }
                 Some(FileItem::About(..)) => (),
                 Some(FileItem::End) => {
                     self.stage = match self.options.is_log {

@@ -61,6 +61,8 @@ pub struct Report {
     pub libraries: u64,
     /// Commands of append-only files.
     pub commands: u64,
+    /// The database in which the replication stream behind an RDB file begins, if the file says so.
+    pub stream_database: Option<i64>,
     /// What the end of a log lacked.
     pub cut_off: Option<String>,
 }

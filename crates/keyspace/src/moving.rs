@@ -48,6 +48,11 @@ impl Keyspace {
         self.arriving.iter().flatten().map(|database| database.key_count()).sum()
     }
 
+    /// How many keys are arriving in a database.
+    pub fn arriving_count_in(&self, database: usize) -> usize {
+        self.arriving.get(database).and_then(Option::as_ref).map_or(0, |database| database.key_count())
+    }
+
     /// Shows the arriving keys of these slots: from now on they are keys like any other.
     pub fn show_arriving(&mut self, slots: &SlotSet) {
         let hash_key = self.settings().hash_key;

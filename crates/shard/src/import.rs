@@ -7,9 +7,14 @@
 //! stage:            "copying"                               what was there is gone, and not everything has come: nobody is served
 //!                   "arriving"                              a copy is coming, which nobody sees: clients read what was there
 //!                   "following" | replication id | offset | database      the source's own stream, up to this place
+//!                   "following" | "halted: " reason | offset | 0          a command behind this place could not be applied
 //!                   "ended"                                 the shard is its own master again
 //! ```
 //! A copy that was arriving replaces the data with "following", and is dropped with "ended".
+//!
+//! Apply halts the import on every replica when a command of the stream fails, so a restart or a failover cannot forget the
+//! failure. A halted import has the words of one that follows. A node that does not know the stage reads a replication id that
+//! no source has: it asks for a full copy, and refuses the hand-over.
 //!
 //! Number 0 begins an import. Another entry has an effect only if its number follows that of the last
 //! one, whose id it names: so whoever proposes them may do so again if it does not know what has become of one. Whoever goes
@@ -19,7 +24,12 @@
 
 use resp::Arguments;
 
-/// See the module.
+/// Stands in front of the reason, in the place of the replication id.
+const HALTED: &str = "halted: ";
+/// The most characters of the reason for a halt.
+const REASON_CHARS_MAX: usize = 600;
+
+/// The state of an import, which is part of the shard's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Import {
     /// A random number that identifies the importer which proposes the entries.
@@ -50,8 +60,35 @@ pub enum Stage {
         /// The database that the next command of the stream is for.
         database: u8,
     },
+    /// A command of the stream could not be applied. The data differs from the source's until a full copy replaces it.
+    Halted {
+        /// Up to where the stream was applied without a failure.
+        offset: u64,
+        /// One line for the operator.
+        reason: String,
+    },
     /// It is over.
     Ended,
+}
+
+impl Stage {
+    /// The stage after a failure. The reason becomes one line of bounded length.
+    pub fn halted(offset: u64, reason: &str) -> Self {
+        Self::Halted { offset, reason: one_line(reason) }
+    }
+
+    /// Up to where the source's stream was applied without a failure; `None` without a stream.
+    pub fn offset(&self) -> Option<u64> {
+        match self {
+            Self::Following { offset, .. } | Self::Halted { offset, .. } => Some(*offset),
+            Self::Copying | Self::Arriving | Self::Ended => None,
+        }
+    }
+}
+
+/// The reason for a halt as INFO can show it: without control characters, and of bounded length.
+pub fn one_line(reason: &str) -> String {
+    reason.chars().map(|letter| if letter.is_control() { ' ' } else { letter }).take(REASON_CHARS_MAX).collect()
 }
 
 impl Import {
@@ -68,6 +105,9 @@ impl Import {
                     database.to_string(),
                 ]);
             }
+            Stage::Halted { offset, reason } => {
+                words.extend(["following".to_owned(), format!("{HALTED}{reason}"), offset.to_string(), "0".to_owned()]);
+            }
             Stage::Arriving => words.push("arriving".to_owned()),
             Stage::Ended => words.push("ended".to_owned()),
         }
@@ -80,6 +120,9 @@ impl Import {
         let [id, after, number, source, ref stage @ ..] = words[..] else { return None };
         let stage = match *stage {
             ["copying"] => Stage::Copying,
+            ["following", id, offset, _] if let Some(reason) = id.strip_prefix(HALTED) => {
+                Stage::Halted { offset: offset.parse().ok()?, reason: reason.to_owned() }
+            }
             ["following", replication_id, offset, database] => Stage::Following {
                 replication_id: replication_id.to_owned(),
                 offset: offset.parse().ok()?,
@@ -119,12 +162,19 @@ mod tests {
     fn words_read_as_written() {
         let replication_id = "0123456789012345678901234567890123456789".to_owned();
         let following = Stage::Following { replication_id, offset: u64::MAX, database: 15 };
-        for stage in [Stage::Copying, Stage::Arriving, following, Stage::Ended] {
+        for stage in [Stage::Copying, Stage::Arriving, following, Stage::halted(9, "ERR no"), Stage::Ended] {
             let import = Import { id: 7, after: 6, number: 3, source: "a file".to_owned(), stage };
             let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
             resp::write_command(&mut raw, import.to_words());
             assert_eq!(Import::parse(resp::parse_stored(&raw, &mut ranges).unwrap()), Some(import));
         }
+    }
+
+    #[test]
+    fn a_halt_has_the_words_that_earlier_releases_read() {
+        let stage = Stage::halted(9, "ERR two\r\nlines");
+        let import = Import { id: 7, after: 6, number: 3, source: "redis://a:1".to_owned(), stage };
+        assert_eq!(import.to_words()[4..], ["following", "halted: ERR two  lines", "9", "0"]);
     }
 
     #[test]

@@ -85,7 +85,6 @@ impl<C: Clock> Importer<C> {
         if !replica.shard.formats.allows(IMPORT_FORMAT) {
             return Err(ImportStopped::Formats);
         }
-        replica.shard.imported.failures.lock().clear();
         let last = Import { id, after: id, number: 0, source, stage };
         let mut importer = Self { replica, clock, last, proposed: None, commands: Vec::new(), places: Vec::new() };
         importer.propose();
@@ -114,14 +113,12 @@ impl<C: Clock> Importer<C> {
     /// Waits until the entry before is applied, and proposes the next one, which ends at this stage.
     ///
     /// # Errors
-    /// If the entry before was not applied. Also if one of its commands has failed; the next one is proposed nevertheless.
+    /// If the entry before was not applied, or one of its commands has failed. Then nothing is proposed.
     pub async fn go_on(&mut self, stage: Stage) -> Result<(), ImportStopped> {
-        let before = self.applied().await;
-        if matches!(before, Ok(()) | Err(ImportStopped::Refused(..))) {
-            (self.last.number, self.last.stage) = (self.last.number + 1, stage);
-            self.propose();
-        }
-        before
+        self.applied().await?;
+        (self.last.number, self.last.stage) = (self.last.number + 1, stage);
+        self.propose();
+        Ok(())
     }
 
     /// Replaces the shard's libraries of functions by these, which get their version.
@@ -182,13 +179,11 @@ impl<C: Clock> Importer<C> {
             tries += 1;
         }
         self.last.after = self.last.id;
-        match self.replica.shard.imported.failures.lock().drain(..).next() {
-            Some((place, why)) => {
-                let place = usize::try_from(place).ok().and_then(|place| proposed.places.get(place));
-                Err(ImportStopped::Refused(place.copied().unwrap_or_default(), why))
-            }
-            None => Ok(()),
-        }
+        let entry = (self.last.id, self.last.number);
+        let Some(failure) = self.replica.shard.imported.failure.lock().take_if(|failure| failure.entry == entry) else {
+            return Ok(());
+        };
+        Err(ImportStopped::Refused(proposed.places[failure.place as usize], failure.error))
     }
 }
 

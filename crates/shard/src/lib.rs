@@ -64,7 +64,7 @@ pub use feed::Feed;
 pub use fence::{Fence, FencedSlots};
 pub use held::HeldSlots;
 pub use holder::Holder;
-pub use import::{Import, Stage};
+pub use import::{Import, Stage, one_line};
 pub use importer::{ImportStopped, Importer};
 pub use inbox::{Delivery, Inbox, Route};
 pub use machine::{BlockingRead, FeedCopy, Machine, OnSettings};

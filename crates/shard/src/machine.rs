@@ -357,7 +357,7 @@ impl<C: Clock> Apply<C> {
                 let result = if is_news { Ok(()) } else { Err(USERS_CHANGED) };
                 batch.iter().for_each(|batch| acknowledge(batch, &mut self.deliveries, result));
             }),
-            (EntryKind::Import, own) => import::import(turn, &mut reader, &mut position, own.is_some()),
+            (EntryKind::Import, _) => import::import(turn, &mut reader, &mut position),
             (EntryKind::Commands, own) if header.is_eviction() => {
                 eviction::evict(turn, &mut reader, &mut position, own.is_some())
             }

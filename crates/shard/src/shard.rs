@@ -72,6 +72,7 @@ pub use blocked::UnblockOutcome;
 pub use disk_space::Expected;
 pub use fault_timer::STALLED_AFTER_NS;
 pub use formats::EntryFormats;
+pub(crate) use importing::Failure;
 pub use importing::Imported;
 pub use memory_limit::Reserved;
 pub use moves::{Closing, KeysImport};

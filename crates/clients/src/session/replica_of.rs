@@ -50,7 +50,7 @@ impl<P: Platform> Session<P> {
             Some(_) if !may_leave && self.has_others() => {
                 Err("ERR A shard of several servers follows another server only by REPLICAOF outside of MULTI".into())
             }
-            Some(source) => self.node.follow(source).await,
+            Some(source) => self.node.replicate(source).await,
             None => self.become_master(may_leave).await.map(|()| true),
         };
         match done {

@@ -10,34 +10,42 @@ use super::items::run_item;
 use super::{Applied, EntryPosition, Turn};
 use crate::entry::{EntryError, Item, Reader};
 use crate::import::{Import, Stage};
+use crate::shard::Failure;
 
-/// Runs the commands of the entry, if it is the next one of its import. The leader notes the first one that fails.
+/// Runs the commands of the entry, if it is the next one of its import. A failed command of a stream halts the import.
 pub(super) fn import<C: Clock>(
     turn: &mut Turn<'_, C>,
     reader: &mut Reader<'_>,
     position: &mut EntryPosition,
-    is_own: bool,
 ) -> Applied {
-    let next =
+    let mut next =
         Import::parse(reader.array()?).ok_or(EntryError::Malformed("an import that this version does not know"))?;
     if !next.follows(turn.data.import.as_ref()) {
         return Ok(());
     }
     begin_stage(turn, &next);
     let run = if next.stage == Stage::Arriving { run_unseen } else { run_item };
-    // BEFORE its commands run: they ignore deadlines.
-    turn.data.import = Some(next);
     position.is_import = true;
-    let mut reply = Reply::new(Protocol::Resp2);
+    let (mut reply, mut failure) = (Reply::new(Protocol::Resp2), None);
+    // The commands behind a failed one run, too: entries of earlier releases must replay to the same data.
     for place in 0..position.header.items {
         run(turn, reader, position, &mut reply)?;
-        if is_own && reply.as_bytes().first() == Some(&b'-') {
-            let why = String::from_utf8_lossy(&reply.as_bytes()[1..]).trim_end().to_owned();
-            turn.shard.imported.failures.lock().push((place, why));
+        if let (None, Some(error)) = (&failure, reply.as_bytes().strip_prefix(b"-")) {
+            let error = String::from_utf8_lossy(error).trim_end().to_owned();
+            failure = Some(Failure { entry: (next.id, next.number), place, error });
         }
         reply.clear();
     }
-    turn.data.import = turn.data.import.take().filter(|import| import.stage != Stage::Ended);
+    if let Some(failure) = failure {
+        if let Stage::Following { .. } = next.stage {
+            let before = turn.data.import.as_ref().and_then(|import| import.stage.offset());
+            next.stage =
+                Stage::halted(before.unwrap_or(0), &format!("a command of its stream has failed: {}", failure.error));
+        }
+        *turn.shard.imported.failure.lock() = Some(failure);
+    }
+    // AFTER the commands: readers get the lock between them, and the importer takes this state for the entry's outcome.
+    turn.data.import = Some(next).filter(|import| import.stage != Stage::Ended);
     Ok(())
 }
 
@@ -91,3 +99,6 @@ fn empty<C: Clock>(turn: &mut Turn<'_, C>) {
     });
     turn.handle_effects();
 }
+
+#[cfg(test)]
+mod tests;

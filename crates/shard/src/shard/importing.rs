@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use super::Shard;
 use crate::batch::Batch;
 
-/// See the module.
+/// The state of an import that is read without the lock of the data.
 #[derive(Default)]
 pub struct Imported {
     /// Only a part of the data has come, so nobody may be served.
@@ -16,8 +16,17 @@ pub struct Imported {
     pub(crate) is_importing: AtomicBool,
     /// The node wants the data to follow another server.
     has_source: AtomicBool,
-    /// Commands of the last entry that have failed: the place in it, and the error.
-    pub(crate) failures: Mutex<Vec<(u32, String)>>,
+    /// The first failed command of the last entry that had one.
+    pub(crate) failure: Mutex<Option<Failure>>,
+}
+
+/// A command of an import that has failed.
+pub(crate) struct Failure {
+    /// The id of the import, and the number of the entry.
+    pub(crate) entry: (u64, u64),
+    /// The position of the command in the entry.
+    pub(crate) place: u32,
+    pub(crate) error: String,
 }
 
 impl Shard {

@@ -1,0 +1,294 @@
+//! One connection to a followed server: the handshake, the full copy and the stream.
+//!
+//! The source is acknowledged only offsets up to which every command was applied without an error. Whatever cannot be applied
+//! ends the connection with [`Broken::Halted`].
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::param;
+use import::{Batch, LogCommands, Reader, ReaderOptions, Report, Wants};
+use keyspace::DATABASE_COUNT;
+use platform::Platform;
+use raft::Clock;
+use resp::ArgumentRanges;
+use shard::{DEMOTED, ImportStopped, Stage};
+
+use crate::following::{SCHEME, Source, address_of};
+use crate::loader::Loader;
+use crate::service::Service;
+use crate::source_link::{Answer, Link, Login, SILENT, SILENT_MAX, Transfer};
+
+/// How many bytes of commands become one entry.
+const ENTRY_BYTES: usize = 2 << 20;
+/// How often the source is told how far this shard is. Servers send nothing after the file before they were told.
+const ACKNOWLEDGE_EVERY: Duration = Duration::from_secs(1);
+/// How many bytes of a command's name and key a message shows.
+const SHOWN_BYTES_MAX: usize = 100;
+
+/// Why a connection to the source has ended.
+pub(crate) enum Broken {
+    /// The link has failed. The node connects again.
+    Link(String),
+    /// The source has sent something that cannot be applied. The node waits for the operator.
+    Halted(String),
+    /// The source must not be followed any more.
+    Over,
+}
+
+impl Broken {
+    fn link(why: impl std::fmt::Display) -> Self {
+        Self::Link(why.to_string())
+    }
+
+    fn of_copy(offset: u64, why: impl std::fmt::Display) -> Self {
+        Self::Halted(format!("its full copy cannot be loaded, at byte {offset}: {why}"))
+    }
+}
+
+impl From<io::Error> for Broken {
+    fn from(why: io::Error) -> Self {
+        Self::link(why)
+    }
+}
+
+impl From<ImportStopped> for Broken {
+    fn from(why: ImportStopped) -> Self {
+        match why {
+            // `apply_batch` handles the failed commands of the stream.
+            ImportStopped::Refused(offset, why) => Self::of_copy(offset, why),
+            ImportStopped::NotLeading | ImportStopped::Formats => Self::link(why),
+        }
+    }
+}
+
+impl<P: Platform> Service<P> {
+    /// Follows until something breaks.
+    pub(crate) async fn follow_once(self: &Arc<Self>, source: &Source) -> Result<(), Broken> {
+        let import = self.membership.home().shard.data.read().import.clone();
+        let import = import.filter(|import| address_of(import).as_ref() == Some(&source.address));
+        if let Some(Stage::Halted { offset, reason }) = import.map(|import| import.stage) {
+            source.note(|progress| progress.offset = offset);
+            return Err(Broken::Halted(reason));
+        }
+        let mut link = self.connect_to(source).await?;
+        let known = self.place_in(&source.address);
+        let (place, new_id) = match link.synchronize(known.as_ref()).await? {
+            Answer::Full { id, offset } => {
+                let database = self.full_sync(&mut link, source, &id, offset).await?;
+                ((id, offset, database), None)
+            }
+            Answer::Rest { id } => (known.ok_or_else(|| Broken::link("it sends what was not asked for"))?, id),
+        };
+        let mut loader = Loader::resume(Arc::clone(&self.membership)).ok_or(Broken::Over)?;
+        // An entry of the broken link may have been applied since the source was asked.
+        if self.place_in(&source.address).as_ref() != Some(&place) {
+            return Err(Broken::link("the shard is further than it was"));
+        }
+        let (mut id, offset, database) = place;
+        if let Some(new_id) = new_id.filter(|new_id| *new_id != id) {
+            // The source names this id when it hands over.
+            id = new_id;
+            loader.follow(&id, offset, database).await?;
+            loader.applied().await?;
+        }
+        source.note(|progress| (progress.is_up, progress.copying, progress.offset) = (true, None, offset));
+        let ended = self.stream(&mut link, loader, source, &id, (offset, database)).await;
+        if let Err(Broken::Halted(reason)) = &ended {
+            drop(link);
+            // If this is not stored, either apply has stored the halt, or the next link meets the same command again.
+            let loader = Loader::resume(Arc::clone(&self.membership)).ok_or(Broken::Over)?;
+            loader.halt(source.progress().offset, reason).await?;
+        }
+        ended
+    }
+
+    /// Connects, logs in and introduces this server as a replica.
+    async fn connect_to(&self, source: &Source) -> Result<Link<P>, Broken> {
+        let (settings, address) = (self.config.current(), source.address.to_string());
+        let user = param("masteruser").expect("it is a directive").text(&settings);
+        let mut link = Link::<P>::open(address.clone(), &Login { user, password: settings.masterauth.clone() }).await?;
+        // A server with peers does not join the shard of another Cairn server. It reads that server's change feed.
+        let is_alone = !self.membership.is_peered() && !settings.has_peers();
+        if is_alone && let Some(invitation) = link.invitation().await? {
+            tracing::info!("{address} is a server of Cairn: this one gives up its data, and joins its shard");
+            self.join_shard(invitation).await.map_err(Broken::link)?;
+            return Err(Broken::Over);
+        }
+        link.introduce(settings.client_port()).await?;
+        Ok(link)
+    }
+
+    /// Replaces the data with a full copy, if that is complete. Returns the database in which the stream begins.
+    async fn full_sync(&self, link: &mut Link<P>, source: &Source, id: &str, offset: u64) -> Result<u8, Broken> {
+        let address = &source.address;
+        tracing::info!("a full copy of {address} begins");
+        source.note(|progress| progress.copies_begun = progress.copies_begun.saturating_add(1));
+        self.membership.home().shard.unblock_all(DEMOTED);
+        let begin = || Loader::begin_beside(Arc::clone(&self.membership), format!("{SCHEME}{address}"));
+        let mut loader = begin().await?;
+        let checked = self.copy(link, &mut loader, source).await.and_then(|report| self.check_copy(&report));
+        if let Err(Broken::Halted(_)) = checked {
+            // A new beginning frees the keys that have arrived.
+            begin().await?;
+        }
+        let (database, keys) = checked?;
+        loader.follow(id, offset, database).await?;
+        loader.applied().await?;
+        source.note(|progress| progress.copies_begun = 0);
+        tracing::info!("the full copy of {address} is complete, with as many keys as its file: {keys}");
+        Ok(database)
+    }
+
+    /// Receives the file, and runs its commands on keys that nobody sees yet.
+    async fn copy(&self, link: &mut Link<P>, loader: &mut Loader<P>, source: &Source) -> Result<Report, Broken> {
+        let transfer = link.transfer().await?;
+        let options = ReaderOptions {
+            now_ms: self.clock.wall_ms(),
+            replaces: true,
+            is_log: false,
+            keeps_due: true,
+            skips_unsupported: self.config.current().files.skips_unsupported,
+        };
+        let (mut reader, mut batch, mut report) = (Reader::new(options), Batch::default(), Report::default());
+        let total = if let Transfer::Length(bytes) = transfer { Some(bytes) } else { None };
+        let mut pushed = 0;
+        loop {
+            let wants = reader.read(&mut batch, ENTRY_BYTES, &mut report);
+            let wants = wants.map_err(|(offset, why)| Broken::of_copy(offset, why))?;
+            if wants != Wants::Bytes && !batch.is_empty() {
+                add_batch(loader, &batch)?;
+                loader.send().await?;
+                batch.clear();
+                link.keep_alive().await?;
+            }
+            match wants {
+                Wants::Nothing => break,
+                Wants::Room => continue,
+                Wants::Bytes => (),
+            }
+            if total == Some(pushed) {
+                reader.close();
+                continue;
+            }
+            let bytes = link.take(total.map(|total| total - pushed)).await?;
+            pushed += bytes.len() as u64;
+            reader.push(&bytes);
+            source.note(|progress| {
+                (progress.copying, progress.changed_ms) = (Some((total, pushed)), self.clock.wall_ms());
+            });
+        }
+        let end = pushed - reader.behind().len() as u64;
+        if let Some(total) = total.filter(|total| *total != end) {
+            return Err(Broken::of_copy(end, format!("the file ends here, but {total} bytes were announced")));
+        }
+        link.end_transfer(&transfer, reader.behind()).await?;
+        loader.applied().await?;
+        report.left_out().iter().for_each(|line| tracing::warn!("not copied: {line}"));
+        Ok(report)
+    }
+
+    /// Compares the keys that have arrived with those of the file. Returns the first database of the stream, and the counts
+    /// for the log.
+    fn check_copy(&self, report: &Report) -> Result<(u8, String), Broken> {
+        let home = self.membership.home();
+        let data = home.shard.data.read();
+        let counts = (0..=u8::MAX).take(DATABASE_COUNT).map(|at| (at, data.arriving_count_in(at.into()) as u64));
+        let (loaded, expected) = (Report::show_keys(counts), Report::show_keys(report.keys.clone()));
+        if loaded != expected {
+            return Err(Broken::Halted(format!("the keys of its full copy are {expected}, but {loaded} were loaded")));
+        }
+        // A source that is a replica itself passes on a stream without a first SELECT. A master may name a database that
+        // does not exist here, and select another one at once.
+        Ok((u8::try_from(report.stream_database.unwrap_or(0).max(0)).unwrap_or(u8::MAX), loaded))
+    }
+
+    /// Applies the source's stream from this offset and database on, as long as the link lasts.
+    async fn stream(
+        &self,
+        link: &mut Link<P>,
+        mut loader: Loader<P>,
+        source: &Source,
+        id: &str,
+        (mut offset, database): (u64, u8),
+    ) -> Result<(), Broken> {
+        let (mut commands, mut batch, mut report) = (LogCommands::new(database), Batch::default(), Report::default());
+        let (mut unread, mut heard_ns) = (Vec::new(), self.clock.monotonic_ns());
+        loop {
+            link.acknowledge(source.progress().offset).await?;
+            match tokio::time::timeout(ACKNOWLEDGE_EVERY, link.take(None)).await {
+                Ok(bytes) => unread.extend_from_slice(&bytes?),
+                Err(_) if self.clock.monotonic_ns().saturating_sub(heard_ns) > SILENT_MAX.as_nanos() as u64 => {
+                    return Err(Broken::link(SILENT));
+                }
+                Err(_) => continue,
+            }
+            let now_ms = self.clock.wall_ms();
+            loop {
+                let taken = commands.take(&unread, offset, &mut batch, ENTRY_BYTES, now_ms, &mut report);
+                let taken = taken.map_err(|(at, why)| {
+                    Broken::Halted(format!("its stream cannot be read at offset {}: {why}", offset + at as u64))
+                })?;
+                if let Some((name, _)) = report.unknown.first_key_value() {
+                    let name = shown(name.as_bytes());
+                    return Err(Broken::Halted(format!("its stream has {name}, which this server does not know")));
+                }
+                unread.drain(..taken);
+                offset += taken as u64;
+                // An open transaction is not applied yet, so the place is in front of it.
+                let place = commands.place(offset);
+                let is_drained = batch.is_empty();
+                if !is_drained {
+                    apply_batch(&mut loader, &batch, id, place).await?;
+                    batch.clear();
+                }
+                source.note(|progress| (progress.offset, progress.changed_ms) = (place.0, now_ms));
+                if is_drained {
+                    break;
+                }
+            }
+            heard_ns = self.clock.monotonic_ns();
+        }
+    }
+}
+
+fn add_batch<P: Platform>(loader: &mut Loader<P>, batch: &Batch) -> Result<(), ImportStopped> {
+    batch.iter().try_for_each(|command| {
+        if usize::from(command.database) >= DATABASE_COUNT {
+            let why = format!("there is no database {} here", command.database);
+            return Err(ImportStopped::Refused(command.offset, why));
+        }
+        let added = loader.run(command.database, command.raw, command.offset);
+        added.map_err(|why| ImportStopped::Refused(command.offset, why.to_string()))
+    })
+}
+
+/// Applies commands of the stream as one entry, which ends at this offset and database.
+async fn apply_batch<P: Platform>(
+    loader: &mut Loader<P>,
+    batch: &Batch,
+    id: &str,
+    (offset, database): (u64, u8),
+) -> Result<(), Broken> {
+    let applied = async {
+        add_batch(loader, batch)?;
+        loader.follow(id, offset, database).await?;
+        loader.applied().await
+    };
+    applied.await.map_err(|why| match why {
+        ImportStopped::Refused(at, error) => {
+            let failed = batch.iter().find(|command| command.offset == at).expect("the batch has the command");
+            let mut ranges = ArgumentRanges::default();
+            let words = resp::parse_stored(failed.raw, &mut ranges).expect("a batch has whole commands");
+            let command = words.iter().take(2).map(shown).collect::<Vec<_>>().join(" ");
+            Broken::Halted(format!("{command} at offset {at} of its stream has failed: {error}"))
+        }
+        why => why.into(),
+    })
+}
+
+/// A word of a command, for a message.
+fn shown(word: &[u8]) -> String {
+    word[..word.len().min(SHOWN_BYTES_MAX)].escape_ascii().to_string()
+}
