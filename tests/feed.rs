@@ -65,6 +65,11 @@ fn a_redis_server_is_a_replica() {
 }
 
 #[test]
+fn a_redis_8_server_is_a_replica() {
+    leads(&Valkey::start_redis_8(&DEBUG));
+}
+
+#[test]
 fn a_valkey_server_is_a_replica() {
     leads(&Valkey::start(&DEBUG));
 }

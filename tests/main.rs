@@ -27,6 +27,7 @@ mod deploy;
 mod durability;
 mod eviction;
 mod feed;
+mod field_ttls;
 mod fieldsets;
 mod files;
 mod following;

@@ -2,7 +2,6 @@
 
 use std::io;
 
-use keyspace::{Keyspace, Settings};
 use platform::Platform;
 use rdb::{FileContents, FileOptions, FileWriter};
 use tokio::sync::{mpsc, oneshot};
@@ -20,11 +19,6 @@ pub(crate) struct FullCopy {
     pub(crate) length: oneshot::Receiver<u64>,
     /// The file, piece by piece.
     pub(crate) chunks: mpsc::Receiver<Vec<u8>>,
-}
-
-/// A file without keys, and with these libraries of functions.
-pub(crate) fn without_keys(libraries: &[u8]) -> FileContents {
-    FileContents::of(&Keyspace::new(Settings::new([0; 2])), libraries)
 }
 
 impl<P: Platform> Service<P> {

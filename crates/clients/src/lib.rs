@@ -36,6 +36,7 @@ mod copies;
 mod eviction;
 mod facts;
 mod failover;
+mod field_ttls;
 mod following;
 mod full_copy;
 mod guesses;

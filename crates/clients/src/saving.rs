@@ -23,6 +23,7 @@ use rdb::{FileContents, FileOptions, FileWriter};
 use shard::Replica;
 use tokio::sync::{Notify, oneshot};
 
+use crate::field_ttls;
 use crate::service::Service;
 
 /// The bytes that are encoded at once.
@@ -161,9 +162,12 @@ impl<P: Platform> Service<P> {
         let options = FileOptions {
             compresses: settings.files.is_compressed,
             has_checksum: settings.files.has_checksum,
-            field_deadlines: true,
+            field_ttls: field_ttls::of_files(&settings),
             about: self.about_file(),
         };
+        if contents.has_field_ttls() {
+            field_ttls::log_limits(&settings.files.dump, options.field_ttls);
+        }
         let (create, name, clock) = (Arc::clone(&self.saving.create), settings.files.dump.clone(), self.clock.clone());
         let free_bytes_min = replica.shard.next_snapshots_bytes();
         let (done, written) = oneshot::channel();

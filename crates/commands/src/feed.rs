@@ -32,6 +32,8 @@ pub struct Told {
     selected: Option<usize>,
     /// What is told at the moment.
     groups: Vec<Group>,
+    /// The latest expiry time that the complete commands give a hash field.
+    field_expiry_ms: Option<u64>,
 }
 
 /// Commands that are told as one transaction.
@@ -42,6 +44,8 @@ struct Group {
     databases: (usize, usize),
     /// It has one command that Redis 6.2 does not know. In a transaction that would stop all others.
     is_alone: bool,
+    /// The expiry time that this command gives hash fields.
+    field_expiry_ms: Option<u64>,
 }
 
 /// A position to which [`Told::roll_back`] returns.
@@ -77,17 +81,23 @@ impl Told {
         write_command(self.begin(database), words);
     }
 
-    /// Adds a command that Redis 6.2 does not know.
-    fn push_newer(&mut self, database: usize, words: Vec<&[u8]>) {
+    /// Adds a command that sets or removes the TTL of hash fields. Redis 6.2 does not know it.
+    fn push_field_ttl(&mut self, database: usize, words: Vec<&[u8]>, field_expiry_ms: Option<u64>) {
         let mut bytes = Vec::new();
         write_command(&mut bytes, words);
-        self.groups.push(Group { bytes, count: 1, databases: (database, database), is_alone: true });
+        self.groups.push(Group { bytes, count: 1, databases: (database, database), is_alone: true, field_expiry_ms });
     }
 
     /// Returns where to write a command for this database.
     fn begin(&mut self, database: usize) -> &mut Vec<u8> {
         if self.groups.last().is_none_or(|group| group.is_alone) {
-            self.groups.push(Group { bytes: Vec::new(), count: 0, databases: (database, database), is_alone: false });
+            self.groups.push(Group {
+                bytes: Vec::new(),
+                count: 0,
+                databases: (database, database),
+                is_alone: false,
+                field_expiry_ms: None,
+            });
         }
         let group = self.groups.last_mut().expect("there is one now");
         if group.databases.1 != database {
@@ -115,7 +125,8 @@ impl Told {
 
     /// Ends what belongs together: readers see all of it, or nothing.
     pub fn end(&mut self) {
-        for Group { bytes, count, databases, .. } in self.groups.drain(..) {
+        for Group { bytes, count, databases, field_expiry_ms, .. } in self.groups.drain(..) {
+            self.field_expiry_ms = self.field_expiry_ms.max(field_expiry_ms);
             if self.selected != Some(databases.0) {
                 write_command(&mut self.stream, ["SELECT", &databases.0.to_string()]);
             }
@@ -163,6 +174,11 @@ impl Told {
     /// Takes what is complete.
     pub fn take(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.stream)
+    }
+
+    /// The latest expiry time that commands have given a hash field since the last call. Not every reader can store one.
+    pub fn take_field_expiry_ms(&mut self) -> Option<u64> {
+        self.field_expiry_ms.take()
     }
 
     /// Tells what a command has changed.

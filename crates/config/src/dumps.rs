@@ -13,6 +13,8 @@ pub struct DataFiles {
     pub is_compressed: bool,
     /// `rdbchecksum`: whether it ends with a checksum.
     pub has_checksum: bool,
+    /// `rdb-hash-ttl-format`: whether TTLs of hash fields are written for Redis, and not for Valkey.
+    pub has_redis_field_ttls: bool,
     /// `appenddirname`: the directory of the append-only file, since Redis 7.
     pub log_directory: String,
     /// `appendfilename`: the append-only file, and how the names in that directory begin.
@@ -66,6 +68,18 @@ pub(super) const CHECKSUM: Param = flag(
     "Whether that file ends with a checksum.",
 )
 .fixed();
+
+pub(super) const FIELD_TTLS: Param = Param::new(
+    "rdb-hash-ttl-format",
+    Home::Node,
+    ParamKind::Choice {
+        words: &["valkey", "redis"],
+        get: |s| s.files.has_redis_field_ttls.into(),
+        set: |s, v| s.files.has_redis_field_ttls = v == 1,
+    },
+    "valkey",
+    "Who can load that file, and the one of redis-cli --rdb, if a hash field has a TTL: Valkey from 9 on, or Redis from 7.4 on.",
+);
 
 pub(super) const LOG_DIRECTORY: Param = text(
     "appenddirname",

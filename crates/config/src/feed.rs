@@ -14,7 +14,41 @@ pub struct FeedSettings {
     pub ping_seconds: u64,
     /// `repl-timeout`: after how many silent seconds a reader is given up.
     pub timeout_seconds: u64,
+    /// `repl-hash-ttl-format`.
+    pub field_ttls: ReplicaFieldTtls,
 }
+
+/// What a replica gets of the TTLs of hash fields if its handshake does not show that it supports them. In the order of the
+/// directive's words.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ReplicaFieldTtls {
+    /// It is refused or disconnected as soon as there is one.
+    #[default]
+    Refuse,
+    /// It gets them as Redis 7.4 does.
+    Redis,
+    /// It gets them as Valkey 9 does.
+    Valkey,
+    /// It gets the fields without their TTLs, and an HDEL when they expire.
+    Drop,
+}
+
+impl ReplicaFieldTtls {
+    const ALL: [Self; 4] = [Self::Refuse, Self::Redis, Self::Valkey, Self::Drop];
+}
+
+pub(super) const FIELD_TTLS: Param = Param::new(
+    "repl-hash-ttl-format",
+    Home::Node,
+    ParamKind::Choice {
+        words: &["refuse", "redis", "valkey", "drop"],
+        get: |s| s.feed.field_ttls as usize,
+        set: |s, v| s.feed.field_ttls = ReplicaFieldTtls::ALL[v],
+    },
+    "refuse",
+    "How TTLs of hash fields reach a replica that is not known to be Redis 8 or Valkey 9: refuse disconnects it, redis and valkey \
+     name the format that it reads, and with drop it loses the TTLs.",
+);
 
 pub(super) const BACKLOG_SIZE: Param = Param::new(
     "repl-backlog-size",

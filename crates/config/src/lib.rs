@@ -65,6 +65,7 @@ pub use allowed::Allowed;
 pub use audit::{Audit, AuditRules};
 pub use backups::{BackupCall, BackupTask, RestoreAs};
 pub use dumps::DataFiles;
+pub use feed::ReplicaFieldTtls;
 pub use files::{Disk, Files};
 pub use import::{Import, ImportFrom};
 pub use listeners::Listener;

@@ -629,6 +629,7 @@ pub const PARAMS: &[Param] = &[
     dumps::DUMP,
     dumps::COMPRESSION,
     dumps::CHECKSUM,
+    dumps::FIELD_TTLS,
     dumps::LOG_DIRECTORY,
     dumps::LOG,
     dumps::CUT_OFF,
@@ -637,6 +638,7 @@ pub const PARAMS: &[Param] = &[
     feed::BACKLOG_TTL,
     feed::PING_PERIOD,
     feed::TIMEOUT,
+    feed::FIELD_TTLS,
     // The shard's data.
     Param::new(
         "maxmemory",

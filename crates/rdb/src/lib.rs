@@ -45,3 +45,4 @@ pub use file::{
 pub use load::loaded;
 pub use payload::{PayloadError, dump, dump_libraries, dumped_bytes, restore, restore_libraries};
 pub use snapshot::{FIRST_FORMAT, FORMAT, Restored, SnapshotReader, SnapshotWriter};
+pub use write::FieldTtls;

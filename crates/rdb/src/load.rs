@@ -48,7 +48,7 @@ pub fn loaded(key: &FrozenKey<'_>, settings: &Settings) -> Value {
     }
     let mut bytes = Vec::new();
     let (bytes_max, string) = (usize::MAX, write_string as WriteString);
-    write_value(key, 0, &mut Room { out: &mut bytes, bytes_max, string, field_deadlines: true });
+    write_value(key, 0, &mut Room { out: &mut bytes, bytes_max, string, field_ttls: crate::FieldTtls::Valkey });
     // Expired fields are hidden, but stay in the value.
     let source = Source { settings, now_ms: 0, is_valkey: true };
     let value = Input::whole(&bytes, |input| load_value(input, &source));

@@ -1,15 +1,15 @@
 //! Writes a value to a snapshot. A long value can be interrupted and continued in the next chunk.
 
 use keyspace::{
-    BigString, Collection, FrozenKey, HashValue, ListValue, SetEncoding, SetValue, SortedSetValue, StreamValue,
-    StringRef, format_double, parse_integer,
+    BigString, Collection, CollectionValue as _, FrozenKey, HashValue, ListValue, SetEncoding, SetValue,
+    SortedSetValue, StreamValue, StringRef, format_double, parse_integer,
 };
 
 use crate::number::write_length;
 use crate::string::{WriteString, write_string};
 use crate::value_type::{
-    HASH, HASH_EXPIRING, HASH_PACKED, LIST_PIECES, NO_DEADLINE, PIECE_PACKED, PIECE_PLAIN, SET, SET_INTEGERS,
-    SET_PACKED, SORTED_SET, SORTED_SET_PACKED, STREAM_WHOLE, STRING,
+    HASH, HASH_EXPIRING, HASH_EXPIRING_FROM, HASH_PACKED, LIST_PIECES, NO_DEADLINE, PIECE_PACKED, PIECE_PLAIN, SET,
+    SET_INTEGERS, SET_PACKED, SORTED_SET, SORTED_SET_PACKED, STREAM_WHOLE, STRING,
 };
 use crate::{integers, listpack, stream};
 
@@ -18,6 +18,17 @@ use crate::{integers, listpack, stream};
 const LISTPACK_BYTES_MAX: usize = 1 << 20;
 /// An element of a list with at least this many bytes becomes a piece of its own.
 pub(crate) const PLAIN_ELEMENT_BYTES_MIN: usize = 8 << 10;
+
+/// How the TTLs of hash fields are written. Redis and Valkey have different types for them, and neither loads the other's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FieldTtls {
+    /// As Valkey 9 and later do.
+    Valkey,
+    /// As Redis 7.4 and later do.
+    Redis,
+    /// Not at all: every server loads the hash, and its fields never expire there.
+    Dropped,
+}
 
 /// What a snapshot stores about a value beside RDB's bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -56,8 +67,7 @@ pub(crate) struct Room<'a> {
     pub(crate) bytes_max: usize,
     /// Writes the strings that are compressed where that is wanted.
     pub(crate) string: WriteString,
-    /// Whether it says when fields of hashes expire. Redis 7.0 cannot read that.
-    pub(crate) field_deadlines: bool,
+    pub(crate) field_ttls: FieldTtls,
 }
 
 impl Room<'_> {
@@ -185,13 +195,27 @@ fn write_hash(hash: &HashValue, from: usize, room: &mut Room<'_>) -> Option<usiz
         room.whole(HASH_PACKED, &bytes);
         return None;
     }
-    let has_deadlines = hash.expiring_count() > 0 && room.field_deadlines;
-    room.head(from, if has_deadlines { HASH_EXPIRING } else { HASH }, hash.len());
+    let first_ms = hash.next_deadline_ms();
+    let ttls = if first_ms.is_some() { room.field_ttls } else { FieldTtls::Dropped };
+    let first_ms = first_ms.unwrap_or(0);
+    match ttls {
+        FieldTtls::Valkey => room.head(from, HASH_EXPIRING, hash.len()),
+        FieldTtls::Dropped => room.head(from, HASH, hash.len()),
+        FieldTtls::Redis if from == 0 => {
+            room.out.push(HASH_EXPIRING_FROM);
+            write_deadline(room.out, Some(first_ms));
+            write_length(room.out, hash.len() as u64);
+        }
+        FieldTtls::Redis => (),
+    }
     let string = room.string;
     let write = |out: &mut Vec<u8>, found: keyspace::Timed<'_>| {
+        if ttls == FieldTtls::Redis {
+            write_length(out, found.deadline_ms.map_or(0, |deadline_ms| deadline_ms - first_ms + 1));
+        }
         string(out, found.field);
         string(out, found.value);
-        if has_deadlines {
+        if ttls == FieldTtls::Valkey {
             write_deadline(out, found.deadline_ms);
         }
     };

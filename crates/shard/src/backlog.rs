@@ -6,13 +6,15 @@
 //!                    ^ reader                 ^ reader
 //! ```
 //! `repl-backlog-size` is kept in any case, and more if a reader still needs it. A reader that is behind by more than its
-//! limit is cut: it never holds up apply, and never holds more memory than that.
+//! limit is cut: it never holds up apply, and never holds more memory than that. A reader is also cut before it gets the TTL
+//! of a hash field that it cannot store, because stock replicas skip a failed command and acknowledge it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use rdb::FieldTtls;
 use tokio::sync::Notify;
 
 use crate::feed::Feed;
@@ -23,8 +25,10 @@ const CHUNK_BYTES: usize = 64 << 10;
 const KEPT_BYTES: u64 = 10 << 20;
 /// How long to wait for the effect of an entry for the feed.
 const PROPOSE_AGAIN_NS: u64 = 1_000_000_000;
+/// Redis refuses a later expiry time for a hash field.
+const REDIS_FIELD_EXPIRY_MS_MAX: u64 = (1 << 46) - 1;
 
-/// See the module.
+/// The end of the change feed, and the positions of its readers.
 pub struct Backlog {
     kept: Mutex<Kept>,
     /// Notified whenever something was appended, or the feed has ended.
@@ -41,6 +45,9 @@ struct Kept {
     /// The log index up to which the stream tells what has happened.
     index: u64,
     kept_bytes: u64,
+    /// The offset behind the last TTL of a hash field, and behind the last one that Redis refuses; 0 without any.
+    field_ttl_end: u64,
+    far_field_ttl_end: u64,
     readers: Vec<ReaderPosition>,
     /// The number of the next reader.
     next: u64,
@@ -76,6 +83,8 @@ pub enum Cut {
     TooSlow,
     /// The feed has ended.
     Ended,
+    /// It would have to store the TTL of a hash field, and cannot.
+    FieldTtl,
 }
 
 /// What INFO says of a backlog.
@@ -94,7 +103,17 @@ pub struct BacklogState {
 impl Default for Backlog {
     fn default() -> Self {
         let (chunks, readers) = (VecDeque::new(), Vec::new());
-        let kept = Kept { id: None, chunks, end: 0, index: 0, kept_bytes: KEPT_BYTES, readers, next: 0 };
+        let kept = Kept {
+            id: None,
+            chunks,
+            end: 0,
+            index: 0,
+            kept_bytes: KEPT_BYTES,
+            field_ttl_end: 0,
+            far_field_ttl_end: 0,
+            readers,
+            next: 0,
+        };
         Self { kept: Mutex::new(kept), advanced: Notify::new(), proposed_ns: AtomicU64::new(0) }
     }
 }
@@ -122,6 +141,15 @@ impl Kept {
         }
     }
 
+    /// The offset from which on a reader can store all TTLs of hash fields. `None`: it stores none.
+    fn readable_from(&self, ttls: Option<FieldTtls>) -> u64 {
+        match ttls {
+            None => self.field_ttl_end,
+            Some(FieldTtls::Redis) => self.far_field_ttl_end,
+            Some(FieldTtls::Valkey | FieldTtls::Dropped) => 0,
+        }
+    }
+
     fn join(&mut self, offset: u64) -> u64 {
         self.next += 1;
         self.readers.push(ReaderPosition { number: self.next, offset, behind_max: 0, cut: None });
@@ -136,6 +164,7 @@ impl Backlog {
         kept.id = feed.map(|feed| feed.id.clone());
         kept.end = feed.map_or(0, |feed| feed.offset);
         kept.chunks.clear();
+        (kept.field_ttl_end, kept.far_field_ttl_end) = (0, 0);
         for reader in &mut kept.readers {
             reader.cut.get_or_insert(Cut::Ended);
         }
@@ -143,8 +172,9 @@ impl Backlog {
         self.advanced.notify_waiters();
     }
 
-    /// Appends what entries have changed, the last of which has this index.
-    pub(crate) fn append(&self, bytes: Vec<u8>, index: u64) {
+    /// Appends what entries have changed, the last of which has this index. `field_expiry_ms`: the latest expiry time that
+    /// they give a hash field.
+    pub(crate) fn append(&self, bytes: Vec<u8>, index: u64, field_expiry_ms: Option<u64>) {
         let mut kept = self.kept.lock();
         let (start, length) = (kept.end, bytes.len());
         match kept.chunks.back_mut().filter(|last| last.bytes.len() + length <= CHUNK_BYTES) {
@@ -156,6 +186,12 @@ impl Backlog {
         }
         kept.end += length as u64;
         kept.index = index;
+        if let Some(expiry_ms) = field_expiry_ms {
+            kept.field_ttl_end = kept.end;
+            if expiry_ms > REDIS_FIELD_EXPIRY_MS_MAX {
+                kept.far_field_ttl_end = kept.end;
+            }
+        }
         kept.trim();
         drop(kept);
         self.advanced.notify_waiters();
@@ -203,10 +239,12 @@ impl FeedReader {
         Self { backlog: Arc::clone(backlog), number: kept.join(end) }
     }
 
-    /// Goes on behind this offset of the feed with this id. `None`: there is no such feed, or not so much of it.
-    pub fn resume(backlog: &Arc<Backlog>, id: &str, offset: u64) -> Option<Self> {
+    /// Goes on behind this offset of the feed with this id. `None`: there is no such feed, or not so much of it, or the rest
+    /// has a TTL of a hash field that a reader with these `ttls` cannot store.
+    pub fn resume(backlog: &Arc<Backlog>, id: &str, offset: u64, ttls: Option<FieldTtls>) -> Option<Self> {
         let mut kept = backlog.kept.lock();
-        let is_there = kept.id.as_deref() == Some(id) && (kept.start()..=kept.end).contains(&offset);
+        let is_there =
+            kept.id.as_deref() == Some(id) && (kept.start().max(kept.readable_from(ttls))..=kept.end).contains(&offset);
         is_there.then(|| Self { backlog: Arc::clone(backlog), number: kept.join(offset) })
     }
 
@@ -218,13 +256,18 @@ impl FeedReader {
         });
     }
 
-    /// Appends the next bytes of the stream to `out`: at most one chunk.
+    /// Appends the next bytes of the stream to `out`: at most one chunk. `ttls`: how the reader stores TTLs of hash fields;
+    /// `None` if it must not get any.
     ///
     /// # Errors
     /// If it is cut.
-    pub fn read(&self, out: &mut Vec<u8>) -> Result<(), Cut> {
+    pub fn read(&self, out: &mut Vec<u8>, ttls: Option<FieldTtls>) -> Result<(), Cut> {
         let kept = &mut *self.backlog.kept.lock();
+        let readable_from = kept.readable_from(ttls);
         let place = kept.readers.iter_mut().find(|place| place.number == self.number).ok_or(Cut::Ended)?;
+        if place.offset < readable_from {
+            place.cut.get_or_insert(Cut::FieldTtl);
+        }
         if let Some(why) = place.cut {
             return Err(why);
         }
@@ -268,7 +311,7 @@ mod tests {
     fn all(reader: &FeedReader) -> Result<Vec<u8>, Cut> {
         let mut out = Vec::new();
         while reader.behind()? > 0 {
-            reader.read(&mut out)?;
+            reader.read(&mut out, None)?;
         }
         Ok(out)
     }
@@ -277,29 +320,42 @@ mod tests {
     fn readers_go_on_where_they_were_as_long_as_it_is_kept() {
         let backlog = backlog();
         backlog.keep(1000);
-        let first = FeedReader::resume(&backlog, "id", 100).unwrap();
+        let first = FeedReader::resume(&backlog, "id", 100, None).unwrap();
         for number in 0..20_u8 {
-            backlog.append(vec![number; 60_000], number.into());
+            backlog.append(vec![number; 60_000], number.into(), None);
         }
         let mut expected: Vec<u8> = (0..20).flat_map(|number| vec![number; 60_000]).collect();
         // The first one has held everything.
         assert_eq!(backlog.state().start, 100);
-        assert!(FeedReader::resume(&backlog, "id", 60_100).is_some());
+        assert!(FeedReader::resume(&backlog, "id", 60_100, None).is_some());
         assert!(all(&first) == Ok(expected.clone()));
-        backlog.append(b"more".to_vec(), 20);
+        backlog.append(b"more".to_vec(), 20, None);
         assert_eq!(backlog.state().start, 100 + 19 * 60_000);
         assert!(
-            FeedReader::resume(&backlog, "id", 60_100).is_none()
-                && FeedReader::resume(&backlog, "other", 100).is_none()
+            FeedReader::resume(&backlog, "id", 60_100, None).is_none()
+                && FeedReader::resume(&backlog, "other", 100, None).is_none()
         );
         let end = backlog.state().end;
-        assert!(FeedReader::resume(&backlog, "id", end + 1).is_none());
-        let late = FeedReader::resume(&backlog, "id", end - 1000).unwrap();
+        assert!(FeedReader::resume(&backlog, "id", end + 1, None).is_none());
+        let late = FeedReader::resume(&backlog, "id", end - 1000, None).unwrap();
         expected.extend(b"more");
         assert!(all(&late).unwrap() == expected[expected.len() - 1000..]);
         assert_eq!((backlog.index_at(end), backlog.index_at(end - 1)), (20, 0));
         backlog.restart(None);
         assert_eq!(all(&first), Err(Cut::Ended));
+    }
+
+    #[test]
+    fn no_reader_gets_a_field_ttl_that_it_cannot_store() {
+        let (backlog, kinds) = (backlog(), [None, Some(FieldTtls::Redis), Some(FieldTtls::Valkey)]);
+        let far = Some(REDIS_FIELD_EXPIRY_MS_MAX + 1);
+        for (expiry_ms, served) in [(None, [true; 3]), (Some(5), [false, true, true]), (far, [false, false, true])] {
+            let (start, readers) = (backlog.state().end, kinds.map(|ttls| (FeedReader::at_end(&backlog), ttls)));
+            backlog.append(b"change".to_vec(), 1, expiry_ms);
+            assert_eq!(readers.map(|(reader, ttls)| reader.read(&mut Vec::new(), ttls).is_ok()), served);
+            assert_eq!(kinds.map(|ttls| FeedReader::resume(&backlog, "id", start, ttls).is_some()), served);
+            assert!(FeedReader::resume(&backlog, "id", backlog.state().end, None).is_some());
+        }
     }
 
     #[test]
@@ -309,7 +365,7 @@ mod tests {
         let slow = FeedReader::at_end(&backlog);
         slow.limit(100_000);
         for number in 0..20 {
-            backlog.append(vec![0; 10_000], number);
+            backlog.append(vec![0; 10_000], number, None);
         }
         assert_eq!((all(&slow), slow.behind()), (Err(Cut::TooSlow), Err(Cut::TooSlow)));
         assert!(backlog.state().start > 100);

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use platform::Threads;
 use platform::tasks::Crews;
 use raft::{Clock, CommittedEntry, LogId, Machine as _, SnapshotReader};
-use rdb::{FileContents, FileOptions, FileWriter};
+use rdb::{FieldTtls, FileContents, FileOptions, FileWriter};
 use slot::SlotSet;
 
 use crate::fence::Fence;
@@ -136,7 +136,7 @@ impl Replay {
             let data = self.replica.shard.data.read();
             FileContents::of(&data.keyspace, &data.scripts.functions.payload)
         };
-        let options = FileOptions { compresses: true, has_checksum: true, field_deadlines: true, about };
+        let options = FileOptions { compresses: true, has_checksum: true, field_ttls: FieldTtls::Valkey, about };
         let mut writer = FileWriter::new(contents, &options);
         while let Some(chunk) = writer.next_chunk(CHUNK_BYTES) {
             file.write_all(&chunk)?;

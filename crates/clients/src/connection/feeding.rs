@@ -17,14 +17,15 @@ use std::time::Duration;
 use platform::tasks;
 use platform::{Platform, Random};
 use raft::Clock;
-use rdb::{FileContents, FileOptions};
+use rdb::{FieldTtls, FileContents, FileOptions};
 use shard::{Cut, FeedCopy, FeedReader, Replica};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::Connection;
 use super::transfer::{Stream, Transferred};
-use crate::full_copy::{FullCopy, without_keys};
+use crate::field_ttls;
+use crate::full_copy::FullCopy;
 use crate::readers::Reader;
 use crate::replication::split_address;
 use crate::session::{FeedCall, Next, Wanted, acknowledged};
@@ -42,6 +43,8 @@ enum End {
     Refused(String),
     /// The connection has to close.
     Closed(String),
+    /// The connection has to close, because the reader would miss data. The operator has to act.
+    Incomplete(&'static str),
 }
 
 impl From<std::io::Error> for End {
@@ -53,6 +56,7 @@ impl From<std::io::Error> for End {
 impl From<Cut> for End {
     fn from(cut: Cut) -> Self {
         Self::Closed(match cut {
+            Cut::FieldTtl => return Self::Incomplete(field_ttls::UNSUPPORTED),
             Cut::TooSlow => "it is too slow: see client-output-buffer-limit replica and repl-backlog-size".to_owned(),
             Cut::Ended => "the feed has ended: the shard's data or slots have changed as a whole".to_owned(),
         })
@@ -64,7 +68,9 @@ struct Reading {
     replica: Arc<Replica>,
     feed: FeedReader,
     reader: Arc<Reader>,
-    /// It says how much it has, so its silence means something.
+    /// How it stores TTLs of hash fields; `None` if it must not get any.
+    field_ttls: Option<FieldTtls>,
+    /// It sends REPLCONF ACK, so `repl-timeout` applies to it.
     acknowledges: bool,
     heard: Instant,
     looked: Instant,
@@ -111,6 +117,11 @@ impl<P: Platform> Connection<P> {
                 self.outgoing.clear();
                 false
             }
+            Err(End::Incomplete(why)) => {
+                tracing::warn!("a replica is disconnected: {why}: {line}");
+                self.outgoing.clear();
+                false
+            }
             Ok(()) => false,
         }
     }
@@ -145,7 +156,8 @@ impl<P: Platform> Connection<P> {
         let host = if call.announced.host.is_empty() { host.to_owned() } else { call.announced.host.clone() };
         let port = if call.announced.port.is_empty() { "0".to_owned() } else { call.announced.port.clone() };
         let shown = node.readers.add((host, port), &replica.shard.backlog, node.clock.wall_ms());
-        let begin = self.begin_reading(call, &replica, stream).await?;
+        let field_ttls = call.announced.field_ttls(&self.settings);
+        let begin = self.begin_reading(call, field_ttls, &replica, stream).await?;
         let (feed, copy) = match begin {
             Begin::Rest(feed) => (feed, None),
             Begin::Copy(copy, permit) => {
@@ -155,7 +167,8 @@ impl<P: Platform> Connection<P> {
         };
         let now = Instant::now();
         let (reader, acknowledges) = (Arc::clone(&shown.reader), call.has.is_some());
-        let mut reading = Reading { replica, feed, reader, acknowledges, heard: now, looked: now, over_since: None };
+        let mut reading =
+            Reading { replica, feed, reader, field_ttls, acknowledges, heard: now, looked: now, over_since: None };
         reading.feed.limit(self.settings.client_output_buffer_limit.replica.hard_bytes);
         match copy {
             None => {
@@ -191,6 +204,7 @@ impl<P: Platform> Connection<P> {
     async fn begin_reading(
         &mut self,
         call: &FeedCall,
+        field_ttls: Option<FieldTtls>,
         replica: &Arc<Replica>,
         stream: &mut Stream<P>,
     ) -> Result<Begin, End> {
@@ -200,7 +214,7 @@ impl<P: Platform> Connection<P> {
             && node.membership.trusts_feed(replica)
         {
             loop {
-                if let Some(feed) = FeedReader::resume(&replica.shard.backlog, id, offset) {
+                if let Some(feed) = FeedReader::resume(&replica.shard.backlog, id, offset, field_ttls) {
                     return Ok(Begin::Rest(feed));
                 }
                 let state = replica.shard.backlog.state();
@@ -219,6 +233,9 @@ impl<P: Platform> Connection<P> {
             if node.membership.trusts_feed(replica)
                 && let Some(copy) = self.meanwhile(replica.machine.copy_for_reader(), stream).await?
             {
+                if field_ttls.is_none() && copy.contents[0].has_field_ttls() {
+                    return Err(End::Refused(field_ttls::UNSUPPORTED.to_owned()));
+                }
                 return Ok(Begin::Copy(Box::new(copy), permit));
             }
             let asked = self.meanwhile(node.membership.keep_feed(replica), stream).await?;
@@ -250,13 +267,16 @@ impl<P: Platform> Connection<P> {
         let contents = match call.announced.wants {
             None => contents,
             Some(wanted) => {
-                let functions = match (wanted, node.membership.home().shard.glance()) {
-                    (Wanted::Functions, Some(data)) => data.scripts.functions.payload.clone(),
-                    _ => Default::default(),
-                };
-                [without_keys(&functions), without_keys(&functions)]
+                let has_functions = wanted == Wanted::Functions;
+                contents.map(|all| all.without_keys(has_functions))
             }
         };
+        let format = reading.as_ref().map_or_else(|| call.announced.field_ttls(&self.settings), |to| to.field_ttls);
+        // `begin_reading` has refused a reader without a format if there are any TTLs to drop.
+        let field_ttls = format.unwrap_or(FieldTtls::Dropped);
+        if contents[0].has_field_ttls() && (reading.is_none() || field_ttls == FieldTtls::Dropped) {
+            field_ttls::log_limits(&format!("the copy for {}", self.session.client().address), field_ttls);
+        }
         let mut about = node.about_file();
         if let Some((id, offset)) = place {
             about.extend([("repl-stream-db", "0".to_owned()), ("repl-id", id), ("repl-offset", offset.to_string())]);
@@ -264,7 +284,7 @@ impl<P: Platform> Connection<P> {
         let options = FileOptions {
             compresses: self.settings.files.is_compressed,
             has_checksum: self.settings.files.has_checksum,
-            field_deadlines: call.announced.wants_only_file || call.announced.is_valkey_9,
+            field_ttls,
             about,
         };
         let is_endless = call.announced.takes_endless_files;
@@ -312,7 +332,7 @@ impl<P: Platform> Connection<P> {
             advanced.as_mut().enable();
             if self.outgoing.is_empty() {
                 let mut bytes = Vec::new();
-                reading.feed.read(&mut bytes)?;
+                reading.feed.read(&mut bytes, reading.field_ttls)?;
                 if !bytes.is_empty() {
                     self.outgoing.add(bytes, 0);
                 }

@@ -1,10 +1,13 @@
 //! SYNC, PSYNC and REPLCONF: how replicas of Redis and Valkey, and programs that read as such, ask for the change feed.
 
 use commands::FeedCommand;
+use config::Settings;
 use platform::Platform;
+use rdb::FieldTtls;
 use resp::{Arguments, ErrorLine, Reply};
 
 use super::{Deferred, Next, Session};
+use crate::field_ttls;
 
 /// What a client has said by REPLCONF.
 #[derive(Clone, Debug, Default)]
@@ -16,8 +19,8 @@ pub(crate) struct Announced {
     pub(crate) takes_endless_files: bool,
     /// It takes a new id with +CONTINUE.
     pub(crate) takes_new_ids: bool,
-    /// It knows the formats of Valkey 9.
-    pub(crate) is_valkey_9: bool,
+    /// The format of the TTLs of hash fields that it is known to read.
+    field_ttls: Option<FieldTtls>,
     /// It wants the file alone.
     pub(crate) wants_only_file: bool,
     /// What it wants of the data, if that is not all.
@@ -90,6 +93,17 @@ pub(crate) fn acknowledged(arguments: Arguments<'_>) -> Option<u64> {
 }
 
 impl Announced {
+    /// The format in which the client gets TTLs of hash fields. `None`: it must not get any.
+    pub(crate) fn field_ttls(&self, settings: &Settings) -> Option<FieldTtls> {
+        match self.field_ttls {
+            Some(known) => Some(known),
+            None if self.wants_only_file => Some(field_ttls::of_files(settings)),
+            // It keeps no data: `redis-cli --replica` prints the commands.
+            None if self.wants.is_some() => Some(FieldTtls::Valkey),
+            None => field_ttls::of_unknown_replicas(settings),
+        }
+    }
+
     /// Reads the pairs of a REPLCONF.
     fn take(&mut self, arguments: Arguments<'_>) -> Result<(), ErrorLine> {
         if arguments.len().is_multiple_of(2) {
@@ -107,11 +121,15 @@ impl Announced {
                 "capa" => match &*value.to_ascii_lowercase() {
                     "eof" => self.takes_endless_files = true,
                     "psync2" => self.takes_new_ids = true,
+                    // Only Redis 8 and later have this.
+                    "rdb-channel-repl" => self.field_ttls = self.field_ttls.or(Some(FieldTtls::Redis)),
                     _ => (),
                 },
                 "version" => {
                     let major = value.split('.').next().and_then(|major| major.parse::<u32>().ok());
-                    self.is_valkey_9 = major.is_some_and(|major| major >= 9);
+                    if major.is_some_and(|major| major >= 9) {
+                        self.field_ttls = Some(FieldTtls::Valkey);
+                    }
                 }
                 "rdb-only" => self.wants_only_file = value != "0",
                 "rdb-filter-only" => {
@@ -156,7 +174,11 @@ mod tests {
         ]);
         let stock = stock.unwrap();
         assert_eq!((stock.host.as_str(), stock.port.as_str()), ("host", "7001"));
-        assert!(stock.takes_endless_files && stock.takes_new_ids && stock.is_valkey_9 && !stock.wants_only_file);
+        assert!(stock.takes_endless_files && stock.takes_new_ids && !stock.wants_only_file);
+        let format = |line| told(&[line]).unwrap().field_ttls(&Settings::defaults());
+        assert_eq!(stock.field_ttls, Some(FieldTtls::Valkey));
+        assert_eq!(format("REPLCONF capa eof capa rdb-channel-repl"), Some(FieldTtls::Redis));
+        assert_eq!((format("REPLCONF capa eof"), format("REPLCONF version 8.1.0")), (None, None));
         let tool = told(&["REPLCONF rdb-only 1", "REPLCONF rdb-filter-only "]).unwrap();
         assert!(tool.wants_only_file && tool.wants == Some(Wanted::Nothing) && !tool.takes_endless_files);
         for (line, why) in [

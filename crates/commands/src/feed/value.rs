@@ -124,7 +124,7 @@ impl Told {
         self.tell_field_deadlines(context.database, key, left);
     }
 
-    /// Tells when fields expire. Servers before Redis 7.4 do not know these commands; they get an HDEL when it is time.
+    /// Tells when fields expire. Servers before Redis 7.4 and Valkey 9 do not know these commands.
     fn tell_field_deadlines(&mut self, database: usize, key: &[u8], mut fields: Vec<Timed<'_>>) {
         fields.sort_by_key(|found| found.deadline_ms);
         for alike in fields.chunk_by(|one, other| one.deadline_ms == other.deadline_ms) {
@@ -135,7 +135,7 @@ impl Told {
             };
             words.extend([b"FIELDS", count.as_bytes()]);
             words.extend(alike.iter().map(|found| found.field));
-            self.push_newer(database, words);
+            self.push_field_ttl(database, words, alike[0].deadline_ms);
         }
     }
 }

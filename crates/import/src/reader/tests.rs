@@ -38,7 +38,8 @@ fn filled() -> Keyspace {
 }
 
 fn file_of(keyspace: &Keyspace) -> Vec<u8> {
-    let options = FileOptions { compresses: false, has_checksum: true, field_deadlines: true, about: Vec::new() };
+    let options =
+        FileOptions { compresses: false, has_checksum: true, field_ttls: rdb::FieldTtls::Valkey, about: Vec::new() };
     let mut writer = FileWriter::new(FileContents::of(keyspace, b""), &options);
     std::iter::from_fn(|| writer.next_chunk(1 << 20)).flatten().collect()
 }

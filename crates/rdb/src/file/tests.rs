@@ -64,7 +64,7 @@ fn written(keyspace: &Keyspace, options: &FileOptions, chunk_bytes: usize) -> Ve
 
 fn options(compresses: bool) -> FileOptions {
     let about = vec![("redis-ver", "7.0.0".to_owned())];
-    FileOptions { compresses, has_checksum: true, field_deadlines: true, about }
+    FileOptions { compresses, has_checksum: true, field_ttls: crate::FieldTtls::Valkey, about }
 }
 
 /// Keys of all kinds, some of them big.

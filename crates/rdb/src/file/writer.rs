@@ -1,19 +1,20 @@
 //! Writes a keyspace as a file that other servers load.
 //!
 //! The file has the version and the types of Redis 7.0, which Valkey reads, too. Only a hash whose fields expire cannot be
-//! written so: a keyspace with one becomes a file of Valkey 9.
+//! written so: a keyspace with one becomes a file of Valkey 9 or of Redis 7.4, as [`FieldTtls`] says.
 
 use crc::{Digest, Table};
-use keyspace::{Collection, DATABASE_COUNT, Frozen, FrozenKey, Keyspace, SetEncoding};
+use keyspace::{Collection, DATABASE_COUNT, Frozen, FrozenKey, Keyspace, SetEncoding, Settings};
 
 use super::{ABOUT, DATABASE, DEADLINE_MS, END, LIBRARY, SIZES};
 use crate::number::write_length;
 use crate::payload::{CHECKSUM, restore_libraries};
 use crate::save::save_value;
 use crate::string::{WriteString, write_compressed, write_string};
-use crate::write::{Room, write_value};
+use crate::write::{FieldTtls, Room, write_value};
 
 const FOR_REDIS_7: &[u8; 9] = b"REDIS0010";
+const FOR_REDIS_7_4: &[u8; 9] = b"REDIS0012";
 const FOR_VALKEY_9: &[u8; 9] = b"VALKEY080";
 
 /// A value that takes more memory is written piece by piece.
@@ -36,8 +37,8 @@ pub struct FileOptions {
     pub compresses: bool,
     /// `rdbchecksum`.
     pub has_checksum: bool,
-    /// Whether it may say when fields of hashes expire. If there are any, only Valkey 9 reads it.
-    pub field_deadlines: bool,
+    /// How the TTLs of hash fields are written, if there are any.
+    pub field_ttls: FieldTtls,
     /// What the file says about its writer: names and texts.
     pub about: Vec<(&'static str, String)>,
 }
@@ -46,7 +47,7 @@ pub struct FileOptions {
 pub struct FileWriter {
     contents: FileContents,
     string: WriteString,
-    field_deadlines: bool,
+    field_ttls: FieldTtls,
     digest: Option<Digest<'static, u64, Table<16>>>,
     next: Resume,
     /// The database of the last key.
@@ -74,9 +75,23 @@ impl FileContents {
             frozen: keyspace.freeze(),
             sizes: std::array::from_fn(size),
             has_field_deadlines: (0..DATABASE_COUNT).any(|database| keyspace.expiring_hash_count(database) > 0),
-            // Without any there is no payload.
-            libraries: restore_libraries(libraries).unwrap_or_default(),
+            libraries: match libraries {
+                [] => Vec::new(),
+                payload => restore_libraries(payload).expect("the shard has loaded its functions from this payload"),
+            },
         }
+    }
+
+    /// The same without keys, and with or without the functions.
+    #[must_use]
+    pub fn without_keys(self, has_functions: bool) -> Self {
+        let libraries = if has_functions { self.libraries } else { Vec::new() };
+        Self { libraries, ..Self::of(&Keyspace::new(Settings::new([0; 2])), &[]) }
+    }
+
+    /// Whether any field of a hash has a TTL.
+    pub fn has_field_ttls(&self) -> bool {
+        self.has_field_deadlines
     }
 
     /// The revision of the keyspace.
@@ -88,8 +103,12 @@ impl FileContents {
 impl FileWriter {
     /// Begins a file.
     pub fn new(contents: FileContents, options: &FileOptions) -> Self {
-        let mut out =
-            if contents.has_field_deadlines && options.field_deadlines { FOR_VALKEY_9 } else { FOR_REDIS_7 }.to_vec();
+        let field_ttls = if contents.has_field_deadlines { options.field_ttls } else { FieldTtls::Dropped };
+        let mut out = match field_ttls {
+            FieldTtls::Valkey => FOR_VALKEY_9.to_vec(),
+            FieldTtls::Redis => FOR_REDIS_7_4.to_vec(),
+            FieldTtls::Dropped => FOR_REDIS_7.to_vec(),
+        };
         for (name, text) in &options.about {
             out.push(ABOUT);
             write_string(&mut out, name.as_bytes());
@@ -102,8 +121,7 @@ impl FileWriter {
         }
         let digest = options.has_checksum.then(|| CHECKSUM.digest());
         let (next, database, key_count, is_ended) = (Resume::default(), None, 0, false);
-        let field_deadlines = options.field_deadlines;
-        Self { contents, string, field_deadlines, digest, next, database, out, key_count, is_ended }
+        Self { contents, string, field_ttls, digest, next, database, out, key_count, is_ended }
     }
 
     /// The next chunk, of about `bytes_max` bytes; `None` at the end.
@@ -147,8 +165,8 @@ impl FileWriter {
                         }
                         self.key_count += 1;
                     }
-                    let (string, field_deadlines) = (self.string, self.field_deadlines);
-                    let mut room = Room { out: &mut *out, bytes_max, string, field_deadlines };
+                    let (string, field_ttls) = (self.string, self.field_ttls);
+                    let mut room = Room { out: &mut *out, bytes_max, string, field_ttls };
                     match write_key(&mut room, &key, self.next.element) {
                         Some(element) => {
                             self.next.element = element;
@@ -183,7 +201,7 @@ fn write_key(room: &mut Room<'_>, key: &FrozenKey<'_>, from: usize) -> Option<us
     }
     // The type comes before the key, and the rest of the value behind it.
     let type_at = room.out.len();
-    if !is_big(key) && (room.field_deadlines || !has_field_deadlines(key)) {
+    if !is_big(key) && (room.field_ttls == FieldTtls::Valkey || !has_field_deadlines(key)) {
         save_value(room.out, &key.to_value(), string);
         insert_name(room.out, type_at, key.key, string);
         return None;

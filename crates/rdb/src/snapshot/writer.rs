@@ -62,7 +62,8 @@ impl SnapshotWriter {
 
     /// Writes keys until the output has this length or no keys are left.
     fn fill(&mut self, bytes_max: usize) {
-        let mut room = Room { out: &mut self.out, bytes_max, string: write_string, field_deadlines: true };
+        let mut room =
+            Room { out: &mut self.out, bytes_max, string: write_string, field_ttls: crate::FieldTtls::Valkey };
         while self.next.span < self.frozen.span_count() {
             let part_count = self.frozen.part_count(self.next.span);
             while self.next.part < part_count {

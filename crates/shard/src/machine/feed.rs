@@ -111,10 +111,10 @@ impl<C: Clock> Turn<'_, C> {
 
     /// Called at the end of the turn: readers get what entries up to this index have changed.
     pub(super) fn finish_feed(&mut self, index: u64) {
-        let bytes = self.telling.told.take();
+        let (bytes, field_expiry_ms) = (self.telling.told.take(), self.telling.told.take_field_expiry_ms());
         if let Some(feed) = self.data.feed.as_mut().filter(|_| !bytes.is_empty()) {
             feed.offset += bytes.len() as u64;
-            self.shard.backlog.append(bytes, index);
+            self.shard.backlog.append(bytes, index, field_expiry_ms);
         }
     }
 }
