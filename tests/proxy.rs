@@ -1,16 +1,18 @@
 //! Clients that know nothing of clusters, on `proxy-port`: redis-py, random commands beside a real valkey-server, and
 //! writers that notice neither a moved slot nor a killed leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::harness::nodes::{FREE_PORT, Nodes};
+use crate::harness::nodes::{FREE_PORT, Nodes, address};
+use crate::harness::server::{CAIRN, info};
 use crate::harness::tools::{Valkey, run_python};
-use crate::harness::{Client, Dice, Value, wait_for, wire};
+use crate::harness::{Client, Dice, Directory, Server, Value, wait_for, wire};
 
 fn cluster() -> Nodes {
-    Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}")])
+    Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}"), "enable-debug-command yes"])
 }
 
 #[test]
@@ -20,7 +22,55 @@ fn a_plain_client_uses_a_cluster_as_one_server() {
         run_python("plain.py", nodes.proxy_port(at), &[protocol]);
     }
     replies_are_those_of_a_single_server(&nodes);
+    copies_are_whole_or_refused(&nodes);
     nothing_is_lost_while_the_cluster_changes(nodes);
+}
+
+fn copies_are_whole_or_refused(nodes: &Nodes) {
+    let (port, mut normal) = (nodes.proxy_port(0), nodes.client(0));
+    let mut client = Client::connect(port);
+    assert_eq!([info(&mut client, "cairn_proxy"), info(&mut normal, "cairn_proxy")], ["1", "0"]);
+    assert_eq!(info(&mut client, "cairn_client_port"), nodes.list[0].port.to_string());
+    for line in ["SYNC", "PSYNC ? -1", "SAVE", "BGSAVE", "DEBUG DIGEST"] {
+        let refusal = client.run(line);
+        assert!(refusal.is_error("ERR ") && refusal.text().contains("only one shard"), "{line}: {refusal:?}");
+    }
+    // These keys are on three shards.
+    assert_eq!(client.run("MSET {a}1 x {b}1 y {c}1 z"), Value::ok());
+    let keys = ["{a}1", "{b}1", "{c}1"];
+    let digests = keys.map(|key| nodes.client(nodes.master_of(0, key)).run(&format!("DEBUG DIGEST-VALUE {key}")));
+    let digests: Vec<Value> = digests.iter().flat_map(Value::elements).collect();
+    assert_eq!(client.run(&format!("DEBUG DIGEST-VALUE {}", keys.join(" "))).elements(), digests);
+    assert!(keys.iter().all(|key| client.run(&format!("DEBUG OBJECT {key}")).text().starts_with("Value at")));
+    let listed = client.run("SHARDCOPY LIST");
+    assert_eq!((listed.elements().len(), &listed), (3 + 3, &normal.run("SHARDCOPY LIST")));
+
+    let (directory, restored) = (Directory::new(), Server::start(&[]));
+    for (task, option, port) in [("--backup", "--from", port), ("--restore", "--into", restored.port)] {
+        let done = Command::new(CAIRN).arg(task).arg(directory.path()).args([option, &address(port)]).output();
+        let done = done.expect("it starts");
+        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    }
+    let names = |client: &mut Client| client.run("KEYS *").elements().iter().map(Value::text).collect::<BTreeSet<_>>();
+    assert_eq!(names(&mut restored.client()), names(&mut client));
+}
+
+#[test]
+fn the_only_shard_feeds_a_replica_until_there_is_another() {
+    let nodes = Nodes::launch_with(2, &[&format!("proxy-port {FREE_PORT}")]);
+    assert_eq!(nodes.client(0).run("CLUSTER ADDSLOTSRANGE 0 16000"), Value::ok());
+    assert_eq!(nodes.client(1).run(&format!("CLUSTER MEET 127.0.0.1 {}", nodes.list[0].port)), Value::ok());
+    wait_for("a cluster", || (nodes.known(1).len() == 2 && nodes.known(0).len() == 2).then_some(()));
+    // The node without slots does not have the data.
+    assert!(Client::connect(nodes.proxy_port(1)).run("SYNC").is_error("ERR SYNC and PSYNC on proxy-port"));
+    let replica = Valkey::start(&["--replicaof", "127.0.0.1", &nodes.proxy_port(0).to_string()]);
+    let mut there = replica.client();
+    wait_for("a link", || (info(&mut there, "master_link_status") == "up").then_some(()));
+    assert_eq!(nodes.client(1).run("CLUSTER ADDSLOTSRANGE 16001 16383"), Value::ok());
+    wait_for("a refusal in the replica's log", || {
+        std::fs::read_to_string(replica.directory().join("log")).ok().filter(|log| log.contains("only one shard"))
+    });
+    assert_eq!(info(&mut there, "master_link_status"), "down");
 }
 
 /// Commands with keys in many slots; every one has one reply that is right.

@@ -438,6 +438,9 @@ impl<P: Platform> Connection<P> {
             return Ok(());
         }
         reading.looked = Instant::now();
+        if self.session.is_proxy_of_other_shards() {
+            return Err(End::Incomplete("it reads on proxy-port, and the cluster has other shards now"));
+        }
         self.refresh_limits();
         let limit = self.settings.client_output_buffer_limit.replica;
         reading.feed.limit(limit.hard_bytes);

@@ -108,6 +108,10 @@ impl<P: Platform> Session<P> {
     /// INFO. A hosted connection is asked only about the keys of its shard.
     pub(super) fn info(&self, arguments: Arguments<'_>, reply: &mut Reply) {
         let only = self.is_hosted().then(|| Arc::clone(&self.replica));
+        if only.as_ref().is_some_and(|replica| replica.shard.glance().is_none()) {
+            // The proxy would add up the counts of the other shards, and show them as those of all.
+            return reply.error(super::BUSY);
+        }
         let asker = Asker { transport: self.client.transport, is_plain: self.is_plain(), only };
         crate::info::info(&self.node, asker, arguments, reply);
     }

@@ -22,7 +22,8 @@ mod relay;
 use std::sync::Arc;
 
 use commands::{
-    CROSS_SLOT, Flags, Handler, NodeCommand, PubSubCommand, ScriptCommand, SessionCommand, Spec, Subscribed,
+    CROSS_SLOT, FeedCommand, Flags, Handler, NodeCommand, PubSubCommand, ScriptCommand, SessionCommand, Spec,
+    Subscribed,
 };
 use faces::DOWN;
 use platform::{Platform, Random};
@@ -44,6 +45,12 @@ pub(crate) use relay::{Relay, Relayed};
 const NO_TRACKING: &str =
     "ERR CLIENT TRACKING is not available on proxy-port: use a client that knows clusters, on the normal port";
 const NO_MIGRATE: &str = "ERR MIGRATE is not available on proxy-port: use the normal port";
+const NO_SYNC: &str = "ERR SYNC and PSYNC on proxy-port would copy only one shard of the cluster: copy all shards with \
+    cairn-admin backup or cairn-admin import, or replicate one node of each shard on its normal port";
+const NO_SAVE: &str = "ERR SAVE and BGSAVE on proxy-port would save only one shard of the cluster: use cairn-admin backup, \
+    or send the command to one node of each shard on its normal port";
+const NO_DIGEST: &str =
+    "ERR DEBUG DIGEST on proxy-port would cover only one shard of the cluster: ask each master on its normal port";
 const NOT_HEARD: &str =
     "ERR this node has no replica of the channel's shard: use SUBSCRIBE and PUBLISH, which reach all nodes";
 const ALL_KEYS_IN_TRANSACTION: &str =
@@ -62,6 +69,17 @@ impl<P: Platform> Session<P> {
     /// Whether the client is a plain one: it is not told that there is a cluster.
     pub(crate) fn is_plain(&self) -> bool {
         self.links.is_some()
+    }
+
+    /// Whether the client uses `proxy-port`, and the cluster has data outside of this node's own shard. Then what this node
+    /// copies by itself is not everything that the client sees.
+    pub(crate) fn is_proxy_of_other_shards(&self) -> bool {
+        let membership = &self.node.membership;
+        let Some(cluster) = membership.cluster().filter(|_| self.is_plain()) else { return false };
+        let own = membership.home().group().map(|group| ShardId(group.id().0));
+        cluster
+            .topology()
+            .is_none_or(|topology| topology.shards().iter().any(|(id, shard)| !shard.is_vacant() && Some(*id) != own))
     }
 
     /// Routes a command of a plain client. `None`: it runs here.
@@ -106,6 +124,15 @@ impl<P: Platform> Session<P> {
         match spec.handler {
             Handler::Session(SessionCommand::ClientTracking) if is_on(arguments.get(2)) => Some(NO_TRACKING),
             Handler::Node(NodeCommand::Migrate) => Some(NO_MIGRATE),
+            Handler::Node(NodeCommand::Feed(FeedCommand::Sync | FeedCommand::PSync)) => {
+                self.is_proxy_of_other_shards().then_some(NO_SYNC)
+            }
+            Handler::Node(NodeCommand::Save | NodeCommand::BackgroundSave) => {
+                self.is_proxy_of_other_shards().then_some(NO_SAVE)
+            }
+            Handler::Read(_) if spec.name == "DEBUG|DIGEST" => {
+                self.signs().view().is_none_or(|view| plan::shards(view).len() > 1).then_some(NO_DIGEST)
+            }
             Handler::Session(SessionCommand::PubSub(PubSubCommand::Subscribe(Subscribed::ShardedChannel))) => {
                 let is_heard = |channel| self.signs().shows(Slot::of_key(channel));
                 (!arguments.iter().skip(1).all(is_heard)).then_some(NOT_HEARD)

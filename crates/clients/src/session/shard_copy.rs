@@ -50,10 +50,7 @@ impl<P: Platform> Session<P> {
     pub(super) async fn copy_shard(&mut self, command: ShardCopyCommand, words: &[Vec<u8>], reply: &mut Reply) {
         let mark = reply.mark();
         let done = match command {
-            ShardCopyCommand::List => {
-                self.list_shards(reply);
-                Ok(())
-            }
+            ShardCopyCommand::List => self.list_shards(reply),
             ShardCopyCommand::Snapshot => self.open_snapshot(words, reply).await,
             ShardCopyCommand::Chunk => self.next_chunk(reply).await,
             ShardCopyCommand::Log => self.copy_log(words, reply).await,
@@ -65,8 +62,8 @@ impl<P: Platform> Session<P> {
         }
     }
 
-    fn list_shards(&self, reply: &mut Reply) {
-        let shards = self.copied_shards();
+    fn list_shards(&self, reply: &mut Reply) -> Result<(), ErrorLine> {
+        let shards = self.copied_shards().ok_or("LOADING this node does not know the shards yet")?;
         reply.array(3 + shards.len());
         reply.bulk(env!("CARGO_PKG_VERSION"));
         reply.bulk(if self.node.membership.cluster().is_some() { "cluster" } else { "server" });
@@ -77,23 +74,26 @@ impl<P: Platform> Session<P> {
             reply.bulk(slots);
             addresses.iter().for_each(|address| reply.bulk(address));
         }
+        Ok(())
     }
 
-    /// For each shard its id, its slots, and where clients reach the nodes that have it.
-    fn copied_shards(&self) -> Vec<(u128, String, Vec<String>)> {
+    /// For each shard its id, its slots, and where clients reach the nodes that have it: on their normal ports, also for a
+    /// client of `proxy-port`.
+    fn copied_shards(&self) -> Option<Vec<(u128, String, Vec<String>)>> {
         let membership = &self.node.membership;
         let Some(cluster) = membership.cluster() else {
             let home = membership.home();
-            let Some(group) = home.group() else { return Vec::new() };
+            let group = home.group()?;
             let voters = home.status().voters;
             let addresses = voters.values().map(|voter| membership.client_address(voter)).collect();
-            return vec![(group.id().0, shown(&SlotSet::all()), addresses)];
+            return Some(vec![(group.id().0, shown(&SlotSet::all()), addresses)]);
         };
-        let Some(topology) = cluster.topology() else { return Vec::new() };
+        let topology = cluster.topology()?;
         let address = |node: topology::NodeId| {
             let endpoint = &topology.node(node)?.endpoint;
-            let port =
-                if matches!(self.client.transport, faces::Transport::Tls) { endpoint.tls_port } else { endpoint.port };
+            // `proxy-port` may have a transport that no normal port has.
+            let is_tls = matches!(self.client.transport, faces::Transport::Tls) && endpoint.tls_port != 0;
+            let port = if is_tls || endpoint.port == 0 { endpoint.tls_port } else { endpoint.port };
             Some(format!("{}:{port}", endpoint.ip))
         };
         let with_data = topology.shards().iter().filter(|(_, shard)| !shard.is_vacant());
@@ -101,7 +101,7 @@ impl<P: Platform> Session<P> {
             let addresses = shard.replicas.iter().filter_map(|replica| address(replica.node)).collect();
             (id.0, shown(&shard.slots), addresses)
         });
-        copied.collect()
+        Some(copied.collect())
     }
 
     async fn open_snapshot(&mut self, words: &[Vec<u8>], reply: &mut Reply) -> Result<(), ErrorLine> {

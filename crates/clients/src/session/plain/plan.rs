@@ -65,7 +65,13 @@ pub(super) fn shards(view: &View) -> Vec<ShardId> {
 /// # Errors
 /// If its keys are on several shards, and it cannot be split.
 pub(super) fn plan(spec: &Spec, arguments: Arguments<'_>, view: &View) -> Result<Plan, &'static str> {
-    let keys = spec.keys(arguments).into_iter().flatten();
+    // The command table has no keys for DEBUG.
+    let inspected = match spec.name {
+        "DEBUG|DIGEST-VALUE" => 2..arguments.len(),
+        "DEBUG|OBJECT" => 2..3,
+        _ => 0..0,
+    };
+    let keys = spec.keys(arguments).into_iter().flatten().chain(inspected);
     let slots: Vec<(usize, Slot)> =
         keys.filter_map(|place| Some((place, Slot::of_key(arguments.get(place)?)))).collect();
     let Some(&(_, first)) = slots.first() else { return Ok(without_keys(spec, arguments, view)) };
@@ -83,22 +89,23 @@ pub(super) fn plan(spec: &Spec, arguments: Arguments<'_>, view: &View) -> Result
 fn split(spec: &Spec, arguments: Arguments<'_>, slots: &[(usize, Slot)]) -> Option<Plan> {
     let (step, mut merge) = match spec.name {
         "DEL" | "UNLINK" | "EXISTS" | "TOUCH" => (1, Merge::Sum),
-        "MGET" => (1, Merge::Places(Vec::new())),
+        "MGET" | "DEBUG|DIGEST-VALUE" => (1, Merge::Places(Vec::new())),
         // A value without a key is an error of its own.
         "MSET" if !arguments.len().is_multiple_of(2) => (2, Merge::Last),
         _ => return None,
     };
+    let (first_key, _) = *slots.first()?;
     let mut by_slot: BTreeMap<Slot, Vec<usize>> = BTreeMap::new();
     slots.iter().for_each(|(place, slot)| by_slot.entry(*slot).or_default().push(*place));
     let mut parts = Vec::with_capacity(by_slot.len());
     for (slot, places) in by_slot {
         let mut raw = Vec::new();
         let words = places.iter().flat_map(|place| arguments.between(*place..place + step));
-        let words: Vec<&[u8]> = std::iter::once(arguments.name()).chain(words).collect();
+        let words: Vec<&[u8]> = arguments.between(0..first_key).chain(words).collect();
         resp::write_command(&mut raw, words);
         parts.push(Part { raw, to: To::Slot(slot), replies: 1 });
         if let Merge::Places(all) = &mut merge {
-            all.push(places.iter().map(|place| place - 1).collect());
+            all.push(places.iter().map(|place| place - first_key).collect());
         }
     }
     Some(Plan { parts, merge })
