@@ -4,6 +4,7 @@ pub(crate) mod load;
 pub(crate) mod namespace;
 pub(crate) mod nodes;
 pub(crate) mod room;
+pub(crate) mod s3;
 pub(crate) mod server;
 pub(crate) mod tools;
 pub(crate) mod trio;

@@ -56,6 +56,7 @@ mod sentinel;
 mod shard;
 mod standalone;
 mod stats;
+mod store;
 mod strace;
 mod tls;
 mod users;

@@ -14,7 +14,7 @@
 //! writer    writes a backup                          verify    reads all of one
 //! shelf     the backups of a directory               keep      which of them are old
 //! moment    points in time, as people write them     error     what can be wrong
-//! store     copies in S3
+//! store     copies in S3                             objects   the calls to S3
 //! ```
 //! This crate knows files, but neither servers nor what snapshots and entries contain.
 
@@ -23,6 +23,7 @@ mod keep;
 mod log;
 mod manifest;
 mod moment;
+mod objects;
 mod shelf;
 mod store;
 mod verify;

@@ -5,32 +5,31 @@
 //!                                 <shard>/log/00000000000000000000   a file is a folder of pieces, named by their offsets
 //! ```
 //! Objects cannot grow, so what a file has gained becomes a new piece.
+//!
+//! The prefix is used as it is written. Release 773ccbd percent-encoded characters such as `~`, `%` and umlauts twice, so
+//! backups are also looked for under that spelling.
 
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use futures_util::{StreamExt as _, TryStreamExt as _};
-use object_store::aws::AmazonS3Builder;
-use object_store::local::LocalFileSystem;
 use object_store::path::Path as Key;
-use object_store::{ObjectStore, ObjectStoreExt as _};
-use tokio::runtime::Runtime;
 
+use crate::objects::Objects;
 use crate::shelf::{MANIFEST, begun_of};
 use crate::{Backup, Error, FileSum, Keep, Manifest, Shelf};
 
 /// The longest piece.
 const PIECE_BYTES: u64 = 16 << 20;
 
-/// See the module.
+/// A place for copies of backups: a prefix in a bucket, or a directory.
 pub struct Store {
-    url: String,
-    objects: Box<dyn ObjectStore>,
+    objects: Objects,
     prefix: Key,
-    runtime: Runtime,
+    /// The prefix encoded twice, if that differs.
+    encoded_prefix: Option<Key>,
     /// How many bytes of each file the store has.
     sent_bytes: BTreeMap<Key, u64>,
 }
@@ -39,39 +38,22 @@ impl Store {
     /// Opens `s3://bucket/prefix`, with the `AWS_*` variables of the environment, or `file:///directory`.
     ///
     /// # Errors
-    /// If it is no such address, or the variables are wrong.
+    /// If it is no such address, the variables are wrong, or the machine has no CA certificates.
     pub fn open(url: &str) -> Result<Self, Error> {
-        let (objects, prefix): (Box<dyn ObjectStore>, _) = match url.split_once("://") {
+        let wrong = |why: &str| Error::Missing(format!("'{url}' is no store: {why}"));
+        let (objects, written) = match url.split_once("://") {
             Some(("s3", rest)) => {
                 let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-                (Box::new(AmazonS3Builder::from_env().with_bucket_name(bucket).build().map_err(failed(url))?), prefix)
+                (Objects::of_bucket(url, bucket)?, prefix)
             }
-            Some(("file", path)) => (
-                Box::new(LocalFileSystem::new_with_prefix(path).map_err(failed(url))?.with_automatic_cleanup(true)),
-                "",
-            ),
-            _ => {
-                return Err(Error::Missing(format!(
-                    "'{url}' is no store: write s3://BUCKET/PREFIX or file:///DIRECTORY"
-                )));
-            }
+            Some(("file", path)) => (Objects::of_directory(url, Path::new(path))?, ""),
+            _ => return Err(wrong("write s3://BUCKET/PREFIX or file:///DIRECTORY")),
         };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(Error::io(Path::new(url)))?;
-        Ok(Self { url: url.to_owned(), objects, prefix: prefix.into(), runtime, sent_bytes: BTreeMap::new() })
-    }
-
-    fn wait<T>(&self, work: impl Future<Output = object_store::Result<T>>) -> Result<T, Error> {
-        self.runtime.block_on(work).map_err(failed(&self.url))
-    }
-
-    /// Where the store has this file of the backup in a folder.
-    fn key(&self, folder: &Path, file: &str) -> Key {
-        format!("{}/{}/{file}", self.prefix, folder.file_name().unwrap_or_default().display()).into()
-    }
-
-    fn piece(&self, folder: &Path, file: &FileSum, offset: u64) -> Key {
-        self.key(folder, &format!("{}/{offset:020}", file.path))
+        let parts: Vec<&str> = written.split('/').filter(|part| !part.is_empty()).collect();
+        let prefix =
+            Key::parse(parts.join("/")).map_err(|_| wrong("its prefix has '.', '..' or a control character"))?;
+        let encoded_prefix = Some(Key::from(Key::from(written).as_ref())).filter(|encoded| *encoded != prefix);
+        Ok(Self { objects, prefix, encoded_prefix, sent_bytes: BTreeMap::new() })
     }
 
     /// Sends what the store lacks of the backup in a folder. After an error it can be called again.
@@ -80,50 +62,79 @@ impl Store {
     /// If a file cannot be read, or the store does not take it.
     pub fn upload(&mut self, folder: &Path, manifest: &Manifest) -> Result<(), Error> {
         for sum in &manifest.files {
-            let (path, key) = (folder.join(&sum.path), self.key(folder, &sum.path));
+            let (path, key) = (folder.join(&sum.path), key(&self.prefix, folder, &sum.path));
             let file = File::open(&path).map_err(Error::io(&path))?;
             let mut offset = self.sent_bytes.get(&key).copied().unwrap_or(0);
+            if offset > sum.length_bytes {
+                return Err(Error::damaged(&path, format!("it is shorter than the {offset} bytes that the store has")));
+            }
             while offset < sum.length_bytes {
                 let length = PIECE_BYTES.min(sum.length_bytes - offset);
                 let mut bytes = vec![0; usize::try_from(length).expect("a piece is small")];
                 file.read_exact_at(&mut bytes, offset).map_err(Error::io(&path))?;
-                self.wait(self.objects.put(&self.piece(folder, sum, offset), bytes.into()))?;
+                self.objects.put(&piece(&self.prefix, folder, sum, offset), bytes)?;
                 offset += length;
                 self.sent_bytes.insert(key.clone(), offset);
             }
         }
-        self.wait(self.objects.put(&self.key(folder, MANIFEST), manifest.encode().into())).map(drop)
+        self.objects.put(&key(&self.prefix, folder, MANIFEST), manifest.encode().into())
     }
 
-    /// The backups of the store, with the folders that they would have in this directory.
+    /// The backups of the store, with the folders that they would have in this directory. Manifests that cannot be decoded are
+    /// in [`Shelf::damaged`].
     ///
     /// # Errors
-    /// If the store does not answer.
+    /// If the store does not answer, or refuses a request.
     pub fn shelf(&self, directory: &Path) -> Result<Shelf, Error> {
         let mut shelf = Shelf::default();
-        let folders = self.wait(self.objects.list_with_delimiter(Some(&self.prefix)))?.common_prefixes;
-        for name in folders.iter().filter_map(Key::filename) {
-            let Some(begun_ms) = begun_of(name) else { continue };
-            let path = directory.join(name);
-            match self.get(&self.key(&path, MANIFEST))? {
-                None => shelf.unfinished.push((path, begun_ms)),
-                Some(bytes) => match Manifest::decode(&path.join(MANIFEST), &String::from_utf8_lossy(&bytes)) {
-                    Ok(manifest) => shelf.backups.push(Backup { path, manifest }),
-                    Err(why) => shelf.damaged.push(why),
-                },
-            }
+        for (prefix, name) in self.folders()? {
+            self.add_to(&mut shelf, prefix, directory, &name)?;
         }
         shelf.backups.sort_by_key(|backup| backup.manifest.begun_ms);
         Ok(shelf)
     }
 
-    fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, Error> {
-        self.wait(async {
-            match self.objects.get(key).await {
-                Err(object_store::Error::NotFound { .. }) => Ok(None),
-                found => Ok(Some(found?.bytes().await?.into())),
-            }
-        })
+    /// The names of the folders of the store, each with the spelling of the prefix that it is under.
+    fn folders(&self) -> Result<Vec<(&Key, String)>, Error> {
+        let mut folders: Vec<_> =
+            self.objects.folders(&self.prefix)?.into_iter().map(|name| (&self.prefix, name)).collect();
+        let Some(encoded) = &self.encoded_prefix else { return Ok(folders) };
+        match self.objects.folders(encoded) {
+            Ok(names) => folders.extend(names.into_iter().map(|name| (encoded, name))),
+            // The login may have rights for its prefix alone. The result is still never "no backup".
+            Err(Error::Io { source, .. })
+                if source.kind() == io::ErrorKind::PermissionDenied && !folders.is_empty() => {}
+            Err(why) => return Err(why),
+        }
+        // A backup that was copied to the plain spelling counts once, and as that copy: the sort is stable.
+        folders.sort_by(|one, other| one.1.cmp(&other.1));
+        folders.dedup_by(|later, first| later.1 == first.1);
+        Ok(folders)
+    }
+
+    fn add_to(&self, shelf: &mut Shelf, prefix: &Key, directory: &Path, name: &str) -> Result<(), Error> {
+        let Some(begun_ms) = begun_of(name) else { return Ok(()) };
+        let path = directory.join(name);
+        let key = key(prefix, &path, MANIFEST);
+        let Some(bytes) = self.objects.get(&key)? else {
+            shelf.unfinished.push((path, begun_ms));
+            return Ok(());
+        };
+        let shown = PathBuf::from(format!("{key} in the store"));
+        let text = String::from_utf8(bytes).map_err(|_| Error::damaged(&shown, "it is not text"));
+        match text.and_then(|text| Manifest::decode(&shown, &text)) {
+            Ok(manifest) => shelf.backups.push(Backup { path, manifest }),
+            Err(why) => shelf.damaged.push(why),
+        }
+        Ok(())
+    }
+
+    /// The spelling of the prefix that the backup in this folder is under.
+    fn prefix_of(&self, folder: &Path) -> Result<&Key, Error> {
+        let Some(encoded) = &self.encoded_prefix else { return Ok(&self.prefix) };
+        let name = folder.file_name().unwrap_or_default();
+        let is_plain = self.objects.folders(&self.prefix)?.iter().any(|found| name == found.as_str());
+        Ok(if is_plain { &self.prefix } else { encoded })
     }
 
     /// Writes the folder of a backup of [`Self::shelf`].
@@ -132,12 +143,13 @@ impl Store {
     /// If a backup is in that folder already, or a piece is missing.
     pub fn download(&self, backup: &Backup) -> Result<(), Error> {
         let manifest = backup.path.join(MANIFEST);
-        if manifest.exists() {
+        if manifest.try_exists().map_err(Error::io(&manifest))? {
             let folder = backup.path.display();
             return Err(Error::Missing(format!(
                 "{folder} is there already: use it without --store, or name another directory"
             )));
         }
+        let prefix = self.prefix_of(&backup.path)?;
         for sum in &backup.manifest.files {
             if Path::new(&sum.path).components().any(|part| !matches!(part, std::path::Component::Normal(_))) {
                 return Err(Error::damaged(
@@ -148,39 +160,50 @@ impl Store {
             let (path, mut offset) = (backup.path.join(&sum.path), 0);
             let file = create(&path).map_err(Error::io(&path))?;
             while offset < sum.length_bytes {
-                let piece = self.get(&self.piece(&backup.path, sum, offset))?.filter(|piece| !piece.is_empty());
+                let piece =
+                    self.objects.get(&piece(prefix, &backup.path, sum, offset))?.filter(|piece| !piece.is_empty());
                 let piece =
                     piece.ok_or_else(|| Error::damaged(&path, format!("the store lacks it from byte {offset} on")))?;
                 file.write_all_at(&piece, offset).map_err(Error::io(&path))?;
                 offset += piece.len() as u64;
             }
+            file.sync_all().map_err(Error::io(&path))?;
         }
-        create(&manifest)
-            .and_then(|file| file.write_all_at(backup.manifest.encode().as_bytes(), 0))
-            .map_err(Error::io(&manifest))
+        // AFTER the files are synced: the manifest makes the folder count as a backup.
+        let file = create(&manifest).map_err(Error::io(&manifest))?;
+        let written = file.write_all_at(backup.manifest.encode().as_bytes(), 0);
+        written.and_then(|()| file.sync_all()).map_err(Error::io(&manifest))
     }
 
     /// Removes the backups that are not kept.
     ///
     /// # Errors
-    /// If the store does not do that.
+    /// If the store does not do that. Also, after the others were removed, if a manifest cannot be read: that backup stays.
     pub fn keep(&self, keep: &Keep, now_ms: u64) -> Result<(), Error> {
         let shelf = self.shelf(Path::new(""))?;
         let (old, abandoned) = keep.surplus(&shelf, now_ms);
-        // BEFORE their files, so that none of them counts with a part missing.
-        old.iter().try_for_each(|backup| self.wait(self.objects.delete(&self.key(&backup.path, MANIFEST))))?;
-        for folder in old.iter().map(|backup| &*backup.path).chain(abandoned) {
-            self.wait(async {
-                let keys = self.objects.list(Some(&self.key(folder, ""))).map_ok(|object| object.location);
-                self.objects.delete_stream(keys.boxed()).try_for_each(async |_| Ok(())).await
-            })?;
+        for backup in old {
+            let prefix = self.prefix_of(&backup.path)?;
+            // BEFORE its files, so that it never counts with a part missing.
+            self.objects.remove(&key(prefix, &backup.path, MANIFEST))?;
+            self.objects.remove_all(&key(prefix, &backup.path, ""))?;
         }
-        Ok(())
+        for folder in abandoned {
+            self.objects.remove_all(&key(self.prefix_of(folder)?, folder, ""))?;
+        }
+        shelf.damaged.into_iter().next().map_or(Ok(()), Err)
     }
 }
 
-fn failed(url: &str) -> impl FnOnce(object_store::Error) -> Error {
-    move |error| Error::Io { path: url.into(), source: io::Error::other(error) }
+/// Where the store has this file of the backup in a folder.
+fn key(prefix: &Key, folder: &Path, file: &str) -> Key {
+    let (mut key, name) = (prefix.clone(), folder.file_name().unwrap_or_default().to_string_lossy());
+    key.extend(std::iter::once(&*name).chain(file.split('/')));
+    key
+}
+
+fn piece(prefix: &Key, folder: &Path, file: &FileSum, offset: u64) -> Key {
+    key(prefix, folder, &format!("{}/{offset:020}", file.path))
 }
 
 /// Creates a file that only its owner can read.

@@ -1,0 +1,160 @@
+//! Blocking calls to an object store: S3, or a directory.
+//!
+//! Every call ends within a bounded time. A write to a directory is synced before it returns. Only "there is no such object"
+//! is ever taken for absence; every other failure is an error.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path as Key;
+use object_store::{ClientConfigKey, ObjectStore, ObjectStoreExt as _, RetryConfig};
+use tokio::runtime::Runtime;
+
+use crate::Error;
+
+/// A failed request to S3 is not repeated after this time. A single request has 30 s, or what `AWS_TIMEOUT` says.
+const RETRY_WITHIN: Duration = Duration::from_secs(45);
+/// How long a call to a directory may take. It may be on a network file system whose server is gone.
+const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How many objects one call lists or removes.
+const REMOVED_MAX: usize = 1000;
+/// A part of the error with which the TLS library reports an empty trust store.
+const NO_CERTIFICATES: &str = "No CA certificates";
+
+/// A connection to a store.
+pub(crate) struct Objects {
+    url: String,
+    store: Box<dyn ObjectStore>,
+    /// The store's directory, if it is not S3.
+    directory: Option<PathBuf>,
+    /// `None` only while this is dropped.
+    runtime: Option<Runtime>,
+}
+
+impl Objects {
+    /// Opens a bucket with the `AWS_*` variables of the environment. `url` names it in errors.
+    pub(crate) fn of_bucket(url: &str, bucket: &str) -> Result<Self, Error> {
+        let retry = RetryConfig { retry_timeout: RETRY_WITHIN, ..RetryConfig::default() };
+        let builder = AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retry);
+        Self::new(url, Box::new(build(url, builder)?), None)
+    }
+
+    /// Opens a directory, which must exist.
+    pub(crate) fn of_directory(url: &str, directory: &Path) -> Result<Self, Error> {
+        let store = LocalFileSystem::new_with_prefix(directory).map_err(|error| failed(url, &error))?;
+        Self::new(url, Box::new(store.with_automatic_cleanup(true).with_fsync(true)), Some(directory.to_owned()))
+    }
+
+    fn new(url: &str, store: Box<dyn ObjectStore>, directory: Option<PathBuf>) -> Result<Self, Error> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        Ok(Self { url: url.to_owned(), store, directory, runtime: Some(runtime.map_err(Error::io(Path::new(url)))?) })
+    }
+
+    /// Writes an object as a whole.
+    pub(crate) fn put(&self, key: &Key, bytes: Vec<u8>) -> Result<(), Error> {
+        self.wait(self.store.put(key, bytes.into())).map(drop)
+    }
+
+    /// Reads an object; `None` if the store says that there is none.
+    pub(crate) fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, Error> {
+        self.wait(async {
+            match self.store.get(key).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(None),
+                found => Ok(Some(found?.bytes().await?.into())),
+            }
+        })
+    }
+
+    /// The names of the folders directly below a prefix.
+    pub(crate) fn folders(&self, prefix: &Key) -> Result<Vec<String>, Error> {
+        let folders = self.wait(self.store.list_with_delimiter(Some(prefix)))?.common_prefixes;
+        if let Some(directory) = self.directory.as_ref().filter(|_| folders.is_empty()) {
+            // The library lists nothing for a directory that is gone, or that may not be entered.
+            directory.join(".").metadata().map_err(Error::io(directory))?;
+        }
+        Ok(folders.iter().filter_map(Key::filename).map(str::to_owned).collect())
+    }
+
+    /// Removes an object.
+    pub(crate) fn remove(&self, key: &Key) -> Result<(), Error> {
+        self.wait(self.store.delete(key))
+    }
+
+    /// Removes all objects below a prefix.
+    pub(crate) fn remove_all(&self, prefix: &Key) -> Result<(), Error> {
+        let mut listed =
+            self.wait(async { Ok(self.store.list(Some(prefix)).map_ok(|object| object.location).fuse()) })?;
+        loop {
+            let keys: Vec<Key> = self.wait(listed.by_ref().take(REMOVED_MAX).try_collect())?;
+            if keys.is_empty() {
+                return Ok(());
+            }
+            let keys = futures_util::stream::iter(keys).map(Ok).boxed();
+            self.wait(async { self.store.delete_stream(keys).try_for_each(async |_| Ok(())).await })?;
+        }
+    }
+
+    fn wait<T>(&self, work: impl Future<Output = object_store::Result<T>>) -> Result<T, Error> {
+        let outcome = self.runtime.as_ref().expect("it is there until the drop").block_on(async {
+            match self.directory {
+                Some(_) => tokio::time::timeout(DIRECTORY_TIMEOUT, work).await,
+                // The client of S3 has its own timeouts.
+                None => Ok(work.await),
+            }
+        });
+        let silent = |_| {
+            let why = format!("the file system did not answer within {} s", DIRECTORY_TIMEOUT.as_secs());
+            Error::Io { path: self.url.clone().into(), source: io::Error::new(io::ErrorKind::TimedOut, why) }
+        };
+        outcome.map_err(silent)?.map_err(|error| failed(&self.url, &error))
+    }
+}
+
+impl Drop for Objects {
+    fn drop(&mut self) {
+        // A plain drop would wait for a call that hangs in the file system.
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// Builds the client of S3. An endpoint without TLS needs no CA certificates.
+fn build(url: &str, builder: AmazonS3Builder) -> Result<AmazonS3, Error> {
+    let endpoint = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint];
+    let endpoint = endpoint.iter().find_map(|key| builder.get_config_value(key));
+    match builder.clone().build() {
+        Err(error) if with_causes(&error).contains(NO_CERTIFICATES) => {
+            if !endpoint.is_some_and(|endpoint| endpoint.starts_with("http://")) {
+                let why = "no CA certificate was found to check the store's certificate: install the package \
+                           ca-certificates, or name a PEM file in SSL_CERT_FILE";
+                return Err(Error::Io { path: url.into(), source: io::Error::other(why) });
+            }
+            builder.with_config(AmazonS3ConfigKey::Client(ClientConfigKey::NoSystemCertificates), "true").build()
+        }
+        built => built,
+    }
+    .map_err(|error| failed(url, &error))
+}
+
+fn failed(url: &str, error: &object_store::Error) -> Error {
+    let text = with_causes(error);
+    // The library has no variant for a listing that is denied.
+    let kind = if text.contains("403 Forbidden") { io::ErrorKind::PermissionDenied } else { io::ErrorKind::Other };
+    Error::Io { path: url.into(), source: io::Error::new(kind, text) }
+}
+
+/// The text of an error, and those of its causes that it does not repeat. Only the last one says what has happened.
+fn with_causes(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    for cause in std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string) {
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text
+}
