@@ -7,7 +7,9 @@ RUN cargo build --locked --release && strip target/release/cairn-server target/r
 
 # `cargo xtask image` builds only what follows, with a program and a base that are there already.
 FROM debian:bookworm-slim
-RUN command -v redis-cli > /dev/null || { apt-get update && apt-get install -y --no-install-recommends redis-tools && rm -rf /var/lib/apt/lists/*; }
+# Backups to s3:// need the CA certificates.
+RUN { command -v redis-cli > /dev/null && test -s /etc/ssl/certs/ca-certificates.crt; } \
+    || { apt-get update && apt-get install -y --no-install-recommends redis-tools ca-certificates && rm -rf /var/lib/apt/lists/*; }
 RUN useradd --system --user-group --uid 1001 --no-create-home cairn && install -d -o cairn -g cairn /data /secret
 COPY deploy/entrypoint.sh deploy/image.conf /usr/local/lib/cairn/
 COPY --from=build /cairn/target/release/cairn-server /cairn/target/release/cairn-admin /usr/local/bin/

@@ -14,6 +14,9 @@ stop() {
     wait $!
 }
 
+# Backups to s3:// need them.
+dpkg-deb --field "$1" Depends | grep ca-certificates
+
 dpkg -i "$1"
 start
 [ "$(redis-cli set kept yes)" = OK ]

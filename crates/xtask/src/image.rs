@@ -16,6 +16,8 @@ use crate::tree::Tree;
 
 const BASE: &str = "cairn-base";
 const IMAGE: &str = "cairn";
+/// Without this file, every backup to `s3://` fails.
+const CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
 const DOCKERFILE: &str = "deploy/Dockerfile";
 /// What the last stage of the Dockerfile takes from a registry or an earlier stage, each with its replacement.
 const REPLACED: [(&str, &str); 2] = [
@@ -31,7 +33,7 @@ const REPLACED: [(&str, &str); 2] = [
 const MAKE_BASE: &str = "\
 mount --make-rprivate /
 mount -t tmpfs -o mode=755 tmpfs \"$0\"
-debootstrap --variant=minbase --include=redis-tools bookworm \"$0\"
+debootstrap --variant=minbase --include=redis-tools,ca-certificates bookworm \"$0\"
 cd \"$0\"
 rm -rf var/cache/apt/* var/lib/apt/lists/* usr/share/doc/* usr/share/man/* usr/share/locale/*
 tar --exclude=./dev -c . | docker import - \"$1\"";
@@ -51,7 +53,7 @@ pub(crate) fn image(tree: &Tree, words: &[&str]) -> Outcome {
         None => release_build(tree)?,
     };
     eprintln!("== the program is {}", program.display());
-    if output_of(Command::new("docker").args(["image", "inspect", BASE])).is_none() {
+    if !has_base() {
         make_base(tree)?;
     }
     let context = tree.target().join("image");
@@ -66,6 +68,12 @@ pub(crate) fn image(tree: &Tree, words: &[&str]) -> Outcome {
     let text = fs::read_to_string(tree.root().join(DOCKERFILE)).map_err(failed)?;
     fs::write(context.join("Dockerfile"), last_stage(&text)?).map_err(failed)?;
     expect_success(Command::new("docker").args(["build", "--quiet", "--tag", IMAGE]).arg(&context))
+}
+
+/// Whether the base image exists, and has the CA certificates.
+fn has_base() -> bool {
+    let check = ["run", "--rm", "--pull", "never", "--network", "none", BASE, "test", "-s", CERTIFICATES];
+    output_of(Command::new("docker").args(check)).is_some()
 }
 
 /// The program that was built last, optimised or not.
@@ -110,5 +118,6 @@ mod tests {
         let stage = last_stage(&text).expect("it has the lines that are replaced");
         assert!(stage.starts_with("FROM cairn-base\n"), "{stage}");
         assert!(!stage.contains("--from="), "{stage}");
+        assert!(stage.contains(CERTIFICATES) && MAKE_BASE.contains("ca-certificates"), "{stage}");
     }
 }
