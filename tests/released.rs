@@ -1,6 +1,8 @@
 //! Today's server opens the data of earlier releases completely, and still offers everything that they offered: see
 //! `tests/released`.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -9,10 +11,13 @@ use crate::harness::namespace::Namespace;
 use crate::harness::server::{CAIRN, Process};
 use crate::harness::tools::python_script;
 
-/// The commits of the releases.
-const RELEASES: [&str; 1] = ["5789144"];
 const STANDALONE: u16 = 24_400;
 const CLUSTER: std::ops::RangeInclusive<u16> = 24_300..=24_305;
+/// The ports of the servers that get the two backups, and of the metrics.
+const RESTORED: [u16; 2] = [24_401, 24_402];
+const HTTP: &str = "24500";
+/// The releases that had `cairn-admin`, its API, metrics and backups.
+const WITH_TOOLS: [&str; 1] = ["773ccbd"];
 
 fn folder(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(release)
@@ -26,27 +31,105 @@ fn start(namespace: &Namespace, directory: &Directory, port: u16, arguments: &[&
     Process::start(namespace.call(&command), &directory.join(&format!("{port}.log")))
 }
 
+/// Runs a program to its end, which must be a success. Returns its output.
+fn succeed(command: &mut Command) -> String {
+    let output = command.output().expect("a program that starts");
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success(), "{command:?}: {said}");
+    said
+}
+
+fn opens_whole(release: &str) {
+    // The data contains the ports of the nodes, which may be taken on this machine.
+    let namespace = Namespace::with_network("ip link set lo up");
+    let directory = Directory::new();
+    succeed(Command::new("tar").arg("xJf").arg(folder(release).join("data.tar.xz")).arg("-C").arg(directory.path()));
+    let python = |script: &str, words: &[&str], ports: &[u16]| {
+        let mut call = python_script(script);
+        call.arg(folder(release)).args(words).args(ports.iter().map(ToString::to_string));
+        succeed(&mut namespace.call(&call));
+    };
+    let _standalone = start(&namespace, &directory, STANDALONE, &["--http-port", HTTP]);
+    python("released.py", &[], &[STANDALONE]);
+    let cluster: Vec<u16> = CLUSTER.collect();
+    let _nodes: Vec<Process> =
+        cluster.iter().map(|&port| start(&namespace, &directory, port, &["--cluster-enabled", "yes"])).collect();
+    python("released.py", &[], &cluster);
+    if !WITH_TOOLS.contains(&release) {
+        return;
+    }
+    python("released_state.py", &["metrics", HTTP], &[]);
+    python("released_state.py", &["state"], &[&[STANDALONE], &cluster[..]].concat());
+    for (kind, port) in ["standalone", "cluster"].into_iter().zip(RESTORED) {
+        let backup = directory.join(&format!("backup-{kind}"));
+        succeed(Command::new(CAIRN).arg("--verify").arg(&backup));
+        succeed(Command::new(CAIRN).arg("--restore").arg(&backup).arg("--dir").arg(directory.join(&port.to_string())));
+        let _restored = start(&namespace, &directory, port, &[]);
+        python("released_state.py", &["restored", &format!("{kind}.digest")], &[port]);
+    }
+}
+
 #[test]
-fn data_of_earlier_releases_opens_whole() {
-    for release in RELEASES {
-        // The data contains the ports of the nodes, which may be taken on this machine.
-        let namespace = Namespace::with_network("ip link set lo up");
-        let directory = Directory::new();
-        let mut unpack = Command::new("tar");
-        unpack.arg("xJf").arg(folder(release).join("data.tar.xz")).arg("-C").arg(directory.path());
-        assert!(unpack.status().expect("tar").success(), "tar and xz unpack the data of {release}");
-        let compare = |ports: &[u16]| {
-            let mut call = python_script("released.py");
-            call.arg(folder(release)).args(ports.iter().map(ToString::to_string));
-            let output = namespace.call(&call).output().expect("a Python that starts");
-            let said = [output.stdout, output.stderr].concat();
-            assert!(output.status.success(), "{release}: {}", String::from_utf8_lossy(&said));
-        };
-        let _standalone = start(&namespace, &directory, STANDALONE, &[]);
-        compare(&[STANDALONE]);
-        let cluster: Vec<u16> = CLUSTER.collect();
-        let _nodes: Vec<Process> =
-            cluster.iter().map(|&port| start(&namespace, &directory, port, &["--cluster-enabled", "yes"])).collect();
-        compare(&cluster);
+fn data_of_5789144_opens_whole() {
+    opens_whole("5789144");
+}
+
+#[test]
+fn data_and_backups_of_773ccbd_open_whole() {
+    opens_whole("773ccbd");
+}
+
+fn list(release: &str, name: &str) -> String {
+    fs::read_to_string(folder(release).join(name)).expect("the release has this list")
+}
+
+/// The long options that a help text names.
+fn flags(help: &str) -> BTreeSet<&str> {
+    let words = help.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-');
+    words.filter(|word| word.len() > 2 && word.starts_with("--")).collect()
+}
+
+#[test]
+fn released_flags_are_still_offered() {
+    for release in WITH_TOOLS {
+        let (released, help) = (list(release, "help.txt"), succeed(Command::new(CAIRN).arg("--help")));
+        let mut gone: Vec<String> = flags(&released).difference(&flags(&help)).map(ToString::to_string).collect();
+        let mut helps = BTreeMap::new();
+        for line in list(release, "admin-flags.txt").lines() {
+            let (command, flag) = line.split_once(' ').expect("a command and a flag");
+            let ask = || succeed(Command::new(env!("CARGO_BIN_EXE_cairn-admin")).args([command, "--help"]));
+            if !flags(helps.entry(command.to_owned()).or_insert_with(ask)).contains(flag) {
+                gone.push(format!("cairn-admin {line}"));
+            }
+        }
+        assert!(gone.is_empty(), "gone since {release}: {gone:?}");
+    }
+}
+
+/// The calls, fields and values of a proto file, each behind the blocks that it stands in.
+fn declarations(proto: &str) -> BTreeSet<String> {
+    let code: String =
+        proto.lines().map(|line| line.split("//").next().unwrap_or_default()).collect::<Vec<_>>().join(" ");
+    let (mut found, mut blocks) = (BTreeSet::new(), Vec::new());
+    for piece in code.split_inclusive(['{', '}', ';']) {
+        let text = piece.split_whitespace().collect::<Vec<_>>().join(" ");
+        found.insert(format!("{} {text}", blocks.join(" ")));
+        if text.ends_with('{') {
+            blocks.push(text);
+        } else if text.ends_with('}') {
+            blocks.pop();
+        }
+    }
+    found
+}
+
+#[test]
+fn the_admin_api_only_grows() {
+    let today = declarations(include_str!("../proto/admin.proto"));
+    for release in WITH_TOOLS {
+        let released = declarations(&list(release, "admin.proto"));
+        assert!(released.contains("message Cluster { string mode = 1;"), "{released:?}");
+        let gone: Vec<&String> = released.difference(&today).collect();
+        assert!(gone.is_empty(), "gone or changed since {release}: {gone:?}");
     }
 }
