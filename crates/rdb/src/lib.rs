@@ -49,3 +49,4 @@ pub use payload::{
     restore_libraries, with_checksum,
 };
 pub use snapshot::{FIRST_FORMAT, FORMAT, Restored, SnapshotReader, SnapshotWriter};
+pub use write::FieldTtls;
