@@ -110,6 +110,18 @@ fn a_type_that_cairn_lacks_is_refused_by_key_or_listed() {
     }
 }
 
+#[test]
+fn an_approximate_trim_with_a_limit_is_loaded() {
+    for start in [Valkey::start_redis_8, Valkey::start, Valkey::start_redis] {
+        let source = start(&[&DEBUG[..], &LOGGING, &["--stream-node-max-entries", "2"]].concat());
+        let mut there = source.client();
+        fill(&mut there, &["XADD s * a 1"; 9]);
+        fill(&mut there, &["XADD s MAXLEN ~ 1 LIMIT 2 * a 1", "XTRIM s MAXLEN ~ 1 LIMIT 2"]);
+        assert_eq!(there.run("XLEN s"), Value::Integer(6));
+        assert_equal(&mut there, &mut load(&source.directory().join("appendonlydir"), &[]).client());
+    }
+}
+
 /// Redis 8.4 and later log these forms on the two sides of a slot migration.
 #[test]
 fn the_log_of_a_slot_migration_is_loaded() {

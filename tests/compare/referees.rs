@@ -30,7 +30,7 @@ fn random_commands_flow_from_redis_8() {
 
 #[test]
 fn random_commands_flow_from_valkey() {
-    flow(Valkey::start, templates(), COMMANDS);
+    flow(Valkey::start, valkey_templates(), COMMANDS);
 }
 
 #[test]
@@ -42,12 +42,17 @@ fn random_commands_flow_from_redis_7() {
 #[ignore = "takes minutes"]
 fn many_random_commands_flow_from_each_referee() {
     flow(Valkey::start_redis_8, redis_8_templates(), 30 * COMMANDS);
-    flow(Valkey::start, templates(), 30 * COMMANDS);
+    flow(Valkey::start, valkey_templates(), 30 * COMMANDS);
     flow(Valkey::start_redis, templates(), 30 * COMMANDS);
 }
 
 fn templates() -> Vec<&'static str> {
     FAMILIES.iter().flat_map(|family| family.templates).copied().collect()
+}
+
+/// Valkey logs HSETEX with a repeated EX in a form that its own replicas refuse. Cairn halts there.
+fn valkey_templates() -> Vec<&'static str> {
+    templates().into_iter().filter(|template| !template.starts_with("HSETEX <h> {")).collect()
 }
 
 /// Redis 8.8 lowers an ENTRIESREAD that exceeds the entries added, and logs the given number. Cairn keeps it, as Valkey does.
@@ -89,8 +94,8 @@ fn run(source: &Valkey, generator: &mut Generator) -> Vec<String> {
     let mut commands: Vec<Command> = Vec::new();
     while commands.len() < PIPELINE || !generator.is_between() {
         let command = generator.command();
-        // Redis 7.0 rounds the shortest timeouts to 0, which waits for ever. In a transaction nothing blocks.
-        if ["BL", "BR", "BZ"].iter().any(|prefix| command.name().starts_with(prefix)) {
+        // Redis 7.0 waits for ever with the shortest and the longest timeouts. In a transaction nothing blocks.
+        if ["BL", "BR", "BZ", "XREAD"].iter().any(|prefix| command.name().starts_with(prefix)) {
             commands.extend([Command::of("MULTI"), command, Command::of("EXEC")]);
         } else {
             commands.push(command);
@@ -102,8 +107,13 @@ fn run(source: &Valkey, generator: &mut Generator) -> Vec<String> {
         .send(&commands.iter().flat_map(|command| wire::encode(&command.words())).collect::<Vec<_>>())
         .expect("it reads");
     // The replies cannot be counted: Redis 8.8 replies twice to some wrong calls of SET.
-    while client.reply().expect("the referee answers") != Value::bulk(END) {}
-    commands.iter().map(ToString::to_string).collect()
+    let lines: Vec<String> = commands.iter().map(ToString::to_string).collect();
+    for at in 0.. {
+        if client.reply().unwrap_or_else(|error| panic!("{:?}: {error}", lines.get(at))) == Value::bulk(END) {
+            break;
+        }
+    }
+    lines
 }
 
 /// Waits until the replicas have applied everything that the source has done.
@@ -112,6 +122,8 @@ fn await_replicas(source: &mut Client, replicas: &mut [Client]) {
     let end = offset(source, "master_repl_offset");
     for replica in replicas {
         wait_for("a replica that has caught up", || {
+            let said = replica.run("INFO replication").text();
+            assert!(!said.contains("has failed"), "{said}");
             (info(replica, "master_link_status") == "up" && offset(replica, "slave_repl_offset") >= end).then_some(())
         });
     }

@@ -6,7 +6,9 @@ use keyspace::DATABASE_COUNT;
 use membership::Membership;
 use platform::{Platform, Random};
 use resp::{ArgumentRanges, ErrorLine};
-use shard::{Functions, Holder as _, ImportStopped, Importer, Libraries, RestorePolicy, Stage};
+use shard::{Functions, Holder as _, ImportStopped, Importer, Libraries, RestorePolicy, SEMANTICS_FORMAT, Stage};
+
+const OLD_SEMANTICS: &str = "ERR XDELEX, XACKDEL and XIDMPRECORD of Redis 8 need a newer version on some node of the shard, or hold-formats is set";
 
 /// Runs the commands that create the data. Nobody sees it before [`Self::finish`] or [`Self::follow`].
 pub struct Loader<P: Platform> {
@@ -60,12 +62,17 @@ impl<P: Platform> Loader<P> {
     /// Adds a command. `place`: a number by which the caller identifies the command.
     ///
     /// # Errors
-    /// If it is about functions and fails.
+    /// If it is about functions and fails, or if it would have another result here than at the source.
     pub fn run(&mut self, database: u8, raw: &[u8], place: u64) -> Result<(), ErrorLine> {
         match change_libraries(&self.functions.libraries, raw, self.may_repeat) {
             Some(libraries) => {
                 self.functions = self.functions.changed(libraries?);
                 self.are_functions_changed = true;
+            }
+            None if commands::replays_wrongly_with_v1(raw)
+                && !self.membership.home().shard.formats.allows(SEMANTICS_FORMAT) =>
+            {
+                return Err(OLD_SEMANTICS.into());
             }
             None => self.importer.push(database, raw, place),
         }

@@ -110,7 +110,7 @@ pub use pubsub::{PubSubCommand, Subscribed};
 pub use run::{run_read, run_write};
 pub use scripting::{ScriptCall, ScriptCommand, ScriptName, ScriptRun, script_hash};
 pub use secrets::{REDACTED, secrets};
-pub use semantics::depends_on_semantics;
+pub use semantics::{depends_on_semantics, replays_wrongly_with_v1};
 pub use server::{FeedCommand, NodeCommand};
 pub use session::SessionCommand;
 pub use shard_copy::ShardCopyCommand;

@@ -42,12 +42,22 @@ const DIFFERENT: [(&str, Test); 14] = [
 
 /// Whether the result of a command, given as its RESP array, may depend on the semantics. It says nothing about scripts.
 pub fn depends_on_semantics(raw: &[u8]) -> bool {
-    // This runs for every write, so it finds the name without parsing the array.
-    let name = raw.split(|byte| *byte == b'\n').nth(2).and_then(|line| line.strip_suffix(b"\r")).unwrap_or_default();
+    let name = name_of(raw);
     let Some((_, test)) = DIFFERENT.iter().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes())) else {
         return false;
     };
     resp::parse_stored(raw, &mut ArgumentRanges::default()).is_ok_and(test)
+}
+
+/// Whether a command from the log of Redis 8 may succeed under V1 with another result than it had there.
+pub fn replays_wrongly_with_v1(raw: &[u8]) -> bool {
+    let name = name_of(raw);
+    ["XDELEX", "XACKDEL", "XIDMPRECORD"].iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
+}
+
+/// The name in a command's RESP array. This runs for every write, so it does not parse the array.
+fn name_of(raw: &[u8]) -> &[u8] {
+    raw.split(|byte| *byte == b'\n').nth(2).and_then(|line| line.strip_suffix(b"\r")).unwrap_or_default()
 }
 
 fn has_any(arguments: Arguments<'_>, words: &[&str]) -> bool {

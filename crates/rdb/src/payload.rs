@@ -14,8 +14,7 @@ use keyspace::{Collection, Settings, Value};
 use crate::error::Error;
 use crate::input::{Input, Stop, bad};
 use crate::load::{Source, load_value};
-use crate::save::save_value;
-use crate::stream::redis8;
+use crate::save::{save_value, save_with_producers};
 use crate::string::{read_string, write_compressed, write_string};
 use crate::value_type::{STREAM_8_6, STREAM_8_8};
 
@@ -55,11 +54,13 @@ pub fn dump(value: &Value) -> Vec<u8> {
 /// Like [`dump`], but a stream keeps its IDMP limits and the idempotent ids that have not expired by `now_ms`. Only Redis
 /// 8.8 and Cairn read the payload of a stream that has any.
 pub fn dump_with_producers(value: &Value, now_ms: u64) -> Vec<u8> {
-    let Value::Collection(Collection::Stream(stream)) = value else { return dump(value) };
-    let Some(producers) = redis8::producers_in_use(stream, now_ms) else { return dump(value) };
+    if !matches!(value, Value::Collection(Collection::Stream(_))) {
+        return dump(value);
+    }
     let mut out = Vec::new();
-    redis8::save(&mut out, stream, producers, now_ms, write_compressed);
-    finished(out, VERSION_8_8)
+    save_with_producers(&mut out, value, now_ms, write_compressed);
+    let version = if is_redis_8_stream(&out) { VERSION_8_8 } else { VERSION };
+    finished(out, version)
 }
 
 /// Whether a payload begins as a stream of Redis 8.6 or later.

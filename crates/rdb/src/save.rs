@@ -4,6 +4,7 @@
 use keyspace::{Collection, HashValue, ListValue, SetEncoding, SetValue, SortedSetValue, StringRef, Value};
 
 use crate::number::write_length;
+use crate::stream::redis8;
 use crate::string::WriteString;
 use crate::value_type::{
     HASH, HASH_EXPIRING, HASH_PACKED, LIST_PIECES, PIECE_PACKED, PIECE_PLAIN, SET, SET_INTEGERS, SORTED_SET,
@@ -22,6 +23,16 @@ pub(crate) fn save_value(out: &mut Vec<u8>, value: &Value, string: WriteString) 
         Value::Collection(Collection::Stream(stream)) => crate::stream::save(out, stream, string),
         Value::Collection(Collection::Hash(hash)) => save_hash(out, hash, string),
     }
+}
+
+/// Like [`save_value`], but a stream with producers that are in use at `now_ms` gets the format of Redis 8.8.
+pub(crate) fn save_with_producers(out: &mut Vec<u8>, value: &Value, now_ms: u64, string: WriteString) {
+    if let Value::Collection(Collection::Stream(stream)) = value
+        && let Some(producers) = redis8::producers_in_use(stream, now_ms)
+    {
+        return redis8::save(out, stream, producers, now_ms, string);
+    }
+    save_value(out, value, string);
 }
 
 /// A hash with expiring fields is written in the format of Valkey, because Redis 7.0 has none.

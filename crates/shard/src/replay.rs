@@ -137,7 +137,7 @@ impl Replay {
             FileContents::of(&data.keyspace, &data.scripts.functions.payload)
         };
         let options = FileOptions { compresses: true, has_checksum: true, field_ttls: FieldTtls::Valkey, about };
-        let mut writer = FileWriter::new(contents, &options);
+        let mut writer = FileWriter::new(contents, &options).keeping_producers();
         while let Some(chunk) = writer.next_chunk(CHUNK_BYTES) {
             file.write_all(&chunk)?;
         }

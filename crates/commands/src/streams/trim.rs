@@ -70,7 +70,7 @@ impl Options {
     }
 
     /// The trim that all options together describe.
-    fn finish(&self, is_xadd: bool, settings: &Settings, semantics: Semantics) -> Result<Option<Trim>, CommandError> {
+    fn finish(&self, is_xadd: bool, settings: &Settings, context: &Context) -> Result<Option<Trim>, CommandError> {
         let Some((to, is_approximate)) = self.trim else {
             return match self.limit {
                 Some(1..) => Err(StreamError::LimitOfNothing.into()),
@@ -80,6 +80,8 @@ impl Options {
             };
         };
         let count_max = match self.limit {
+            // A server logs `~` as `=` with the threshold that it has reached, and leaves LIMIT in the command.
+            Some(_) if !is_approximate && context.is_replayed => 0,
             Some(_) if !is_approximate => return Err(StreamError::LimitOfExact.into()),
             Some(limit) => usize::try_from(limit).unwrap_or(usize::MAX),
             None if !is_approximate => 0,
@@ -87,7 +89,8 @@ impl Options {
             None => settings.stream_chunk_entries_max.saturating_mul(CHUNKS_DEFAULT).min(COUNT_MOST),
         };
         // Redis has to look at each entry for DELREF and ACKED, so there `~` only brings the limit.
-        let is_approximate = is_approximate && (self.references == References::Keep || semantics == Semantics::V1);
+        let is_approximate =
+            is_approximate && (self.references == References::Keep || context.semantics == Semantics::V1);
         Ok(Some(Trim { to, is_approximate, count_max, references: self.references }))
     }
 }
@@ -117,7 +120,7 @@ pub(super) fn xadd(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, rep
     if producer.is_some() && !context.is_replayed && id.is_some_and(|id| id != NewId::Auto) {
         return Err(StreamError::IdOfProducer.into());
     }
-    let trim = options.finish(true, &settings, context.semantics)?;
+    let trim = options.finish(true, &settings, context)?;
     let Some(id) = id.filter(|_| args.remaining() >= 2 && args.remaining().is_multiple_of(2)) else {
         return Err(CommandError::WrongArity("xadd".to_owned()));
     };
@@ -187,7 +190,7 @@ pub(super) fn xtrim(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, re
             return Err(CommandError::Syntax);
         }
     }
-    let trim = options.finish(false, k.settings(), context.semantics)?.ok_or(StreamError::NoTrim)?;
+    let trim = options.finish(false, k.settings(), context)?.ok_or(StreamError::NoTrim)?;
     let mut stream = k.edit::<StreamValue>(context, key)?;
     let removed = stream.as_mut().map_or(0, |stream| run_trim(stream, &trim));
     if let Some(stream) = &mut stream

@@ -240,3 +240,20 @@ fn the_first_bytes_tell_what_a_file_is() {
         assert_eq!(is_file(first), is, "{first:?}");
     }
 }
+
+#[test]
+fn producers_of_a_stream_are_written_on_request() {
+    let (mut keyspace, mut stream) = (Keyspace::new(settings()), keyspace::StreamValue::default());
+    stream.change_producers(|producers| producers.load(b"anna", b"one", keyspace::StreamId::new(5, 0)));
+    keyspace.begin_command();
+    keyspace.put_anew(&Context::of_entry(0, 1, 2), b"s", keyspace::Value::of(stream), None);
+    let writer = || FileWriter::new(FileContents::of(&keyspace, b""), &options(true));
+    for (mut writer, records) in [(writer(), None), (writer().keeping_producers(), Some(1))] {
+        let file: Vec<u8> = std::iter::from_fn(|| writer.next_chunk(1000)).flatten().collect();
+        let value = crate::restore(&read(&file, 1).unwrap().keys[0].3, &settings(), 0).unwrap();
+        let Some(keyspace::Value::Collection(keyspace::Collection::Stream(stream))) = value else {
+            panic!("no stream")
+        };
+        assert_eq!(stream.producers().map(keyspace::Producers::record_count), records);
+    }
+}

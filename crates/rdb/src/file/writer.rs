@@ -9,7 +9,7 @@ use keyspace::{Collection, DATABASE_COUNT, Frozen, FrozenKey, Keyspace, SetEncod
 use super::{ABOUT, DATABASE, DEADLINE_MS, END, LIBRARY, SIZES};
 use crate::number::write_length;
 use crate::payload::{CHECKSUM, restore_libraries};
-use crate::save::save_value;
+use crate::save::{save_value, save_with_producers};
 use crate::string::{WriteString, write_compressed, write_string};
 use crate::write::{FieldTtls, Room, write_value};
 
@@ -48,6 +48,7 @@ pub struct FileWriter {
     contents: FileContents,
     string: WriteString,
     field_ttls: FieldTtls,
+    keeps_producers: bool,
     digest: Option<Digest<'static, u64, Table<16>>>,
     next: Resume,
     /// The database of the last key.
@@ -121,7 +122,13 @@ impl FileWriter {
         }
         let digest = options.has_checksum.then(|| CHECKSUM.digest());
         let (next, database, key_count, is_ended) = (Resume::default(), None, 0, false);
-        Self { contents, string, field_ttls, digest, next, database, out, key_count, is_ended }
+        Self { contents, string, field_ttls, keeps_producers: false, digest, next, database, out, key_count, is_ended }
+    }
+
+    /// Also writes the IDMP limits and idempotent ids of streams. Redis before 8.8 and Valkey refuse a file that has any.
+    #[must_use]
+    pub fn keeping_producers(self) -> Self {
+        Self { keeps_producers: true, ..self }
     }
 
     /// The next chunk, of about `bytes_max` bytes; `None` at the end.
@@ -167,7 +174,7 @@ impl FileWriter {
                     }
                     let (string, field_ttls) = (self.string, self.field_ttls);
                     let mut room = Room { out: &mut *out, bytes_max, string, field_ttls };
-                    match write_key(&mut room, &key, self.next.element) {
+                    match write_key(&mut room, &key, self.next.element, self.keeps_producers) {
                         Some(element) => {
                             self.next.element = element;
                             return;
@@ -191,7 +198,7 @@ fn write_database(out: &mut Vec<u8>, database: usize, (keys, expiring): (usize, 
 }
 
 /// Writes a key from this element of its value on. Returns the element to continue with, or `None` at the end.
-fn write_key(room: &mut Room<'_>, key: &FrozenKey<'_>, from: usize) -> Option<usize> {
+fn write_key(room: &mut Room<'_>, key: &FrozenKey<'_>, from: usize, keeps_producers: bool) -> Option<usize> {
     let string = room.string;
     if from == 0
         && let Some(deadline_ms) = key.deadline_ms
@@ -202,7 +209,11 @@ fn write_key(room: &mut Room<'_>, key: &FrozenKey<'_>, from: usize) -> Option<us
     // The type comes before the key, and the rest of the value behind it.
     let type_at = room.out.len();
     if !is_big(key) && (room.field_ttls == FieldTtls::Valkey || !has_field_deadlines(key)) {
-        save_value(room.out, &key.to_value(), string);
+        if keeps_producers {
+            save_with_producers(room.out, &key.to_value(), 0, string);
+        } else {
+            save_value(room.out, &key.to_value(), string);
+        }
         insert_name(room.out, type_at, key.key, string);
         return None;
     }
