@@ -5,14 +5,17 @@
 //!                  ├─> show       tables, or JSON
 //!                  ├─> progress   follows operations to their end
 //!                  ├─> upgrade    restarts one node after the other
-//!                  └─> local      has cairn-server read or write files on this machine
+//!                  └─> local      runs a job (jobs.rs) on this machine, which shows its progress with `meter`
 //! ```
 
 mod arguments;
 mod connection;
+mod jobs;
 mod local;
+mod meter;
 mod progress;
 mod show;
+mod tls_files;
 mod upgrade;
 
 use std::error::Error as _;
@@ -30,6 +33,12 @@ use tonic::{Code, Status};
 
 use arguments::{Arguments, Change, Look, Options, Task};
 use connection::Client;
+pub use jobs::{
+    Access, BackupArguments, ExistingKeys, ImportArguments, Job, JobContext, RecoverArguments, RestoreArguments,
+    VerifyArguments,
+};
+pub use meter::Meter;
+pub use tls_files::TlsFiles;
 
 /// The exit codes beside 0, and clap's 2. The help lists them.
 const FAILED: u8 = 1;
@@ -40,16 +49,29 @@ const OUTAGE: u8 = 6;
 
 type Done<T = ()> = Result<T, Status>;
 
+/// Runs a job on this machine. Returns the lines of its result, or why it has failed.
+pub type RunJob = fn(Job, JobContext) -> Result<Vec<String>, String>;
+
 /// Does what the command line asks for.
-pub fn run() -> ExitCode {
-    let arguments = Arguments::parse();
+pub fn run(run_job: RunJob) -> ExitCode {
+    let arguments = Arguments::try_parse().unwrap_or_else(|error| exit_without_passwords(&error));
     if let Some(flag) = arguments.idle_flag() {
         Arguments::command().error(ErrorKind::ArgumentConflict, format!("{flag} has no effect on this command")).exit();
     }
     let Arguments { options, task } = arguments;
     let is_json = options.json;
+    let job = Job::of(&task);
+    let names_no_port = job.is_some();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let done = runtime.map_err(Status::from).and_then(|runtime| runtime.block_on(Box::pin(perform(options, task))));
+    let done = runtime.map_err(Status::from).and_then(|runtime| {
+        let mut operator =
+            runtime.block_on(async { connection::client(&options) }).map(|client| Operator { client, options })?;
+        let Some(job) = job else { return runtime.block_on(Box::pin(operator.perform(task))) };
+        let context = runtime.block_on(operator.context(&job))?;
+        // Outside of the runtime: a job blocks, and has runtimes of its own.
+        operator.report(run_job(job, context).map_err(Status::aborted)?);
+        Ok(0)
+    });
     ExitCode::from(done.unwrap_or_else(|why| {
         if is_json {
             say(&serde_json::json!({ "error": why.message() }).to_string());
@@ -57,6 +79,9 @@ pub fn run() -> ExitCode {
         let hint = match why.code() {
             Code::Unauthenticated => "\nLog in with --user and CAIRNADMIN_PASSWORD.",
             // It comes from the connection, not from a node.
+            _ if why.source().is_some() && names_no_port => {
+                "\nName a client port with --from or --into, or an admin-port with --host."
+            }
             _ if why.source().is_some() => {
                 "\n--host must name an admin-port. With tls-admin it needs --cacert, and perhaps --cert."
             }
@@ -72,20 +97,19 @@ pub fn run() -> ExitCode {
     }))
 }
 
-async fn perform(options: Options, task: Task) -> Done<u8> {
-    let mut operator = Operator { client: connection::client(&options)?, options };
-    match task {
-        Task::Look(look) => return operator.look(look).await,
-        Task::Change(change) => operator.change(change).await?,
-        Task::Completions { shell } => {
-            let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Arguments::command(), "cairn-admin", &mut script);
-            say(&String::from_utf8_lossy(&script));
-        }
-        Task::Man { directory: Some(directory) } => clap_mangen::generate_to(Arguments::command(), directory)?,
-        Task::Man { directory: None } => clap_mangen::Man::new(Arguments::command()).render(&mut io::stdout())?,
+/// Prints clap's help or error, and exits. An error repeats the wrong argument, which may be a URL with a password.
+fn exit_without_passwords(error: &clap::Error) -> ! {
+    if !error.use_stderr() {
+        error.exit();
     }
-    Ok(0)
+    let mut text = error.render().to_string();
+    for argument in std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()) {
+        if let Some((login, _)) = argument.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@')) {
+            text = text.replace(&format!("{login}@"), "");
+        }
+    }
+    let _ = write!(io::stderr(), "{text}");
+    std::process::exit(error.exit_code())
 }
 
 /// Prints lines. The reader may have closed the pipe (`| head`).
@@ -99,6 +123,22 @@ struct Operator {
 }
 
 impl Operator {
+    /// Returns the exit code.
+    async fn perform(&mut self, task: Task) -> Done<u8> {
+        match task {
+            Task::Look(look) => return self.look(look).await,
+            Task::Change(change) => self.change(change).await?,
+            Task::Completions { shell } => {
+                let mut script = Vec::new();
+                clap_complete::generate(shell, &mut Arguments::command(), "cairn-admin", &mut script);
+                say(&String::from_utf8_lossy(&script));
+            }
+            Task::Man { directory: Some(directory) } => clap_mangen::generate_to(Arguments::command(), directory)?,
+            Task::Man { directory: None } => clap_mangen::Man::new(Arguments::command()).render(&mut io::stdout())?,
+        }
+        Ok(0)
+    }
+
     async fn cluster(&mut self) -> Done<Cluster> {
         Ok(self.client.status(Empty {}).await?.into_inner())
     }
@@ -169,7 +209,7 @@ impl Operator {
             Change::Remove { node } => client.remove(about(node)).await,
             Change::Replace { node, by } => client.replace(ReplaceRequest { dry_run, node, by }).await,
             Change::Failover { node } => client.failover(about(node)).await,
-            Change::Recover { node } => client.recover(about(node.unwrap_or_default())).await,
+            Change::Recover(recover) => client.recover(about(recover.node.unwrap_or_default())).await,
             Change::Move { slots, to } => client.move_slots(MoveSlotsRequest { dry_run, slots, to }).await,
             Change::Rebalance => client.rebalance(ClusterRequest { dry_run }).await,
             Change::Cancel { operation } => client.cancel(CancelRequest { dry_run, operation }).await,
@@ -177,26 +217,19 @@ impl Operator {
             Change::DeleteUser { name } => client.delete_user(UserRequest { dry_run, name, rules: Vec::new() }).await,
             Change::Set { name, value, save } => client.set(SetRequest { dry_run, name, value, save }).await,
             Change::Upgrade(upgrade) => return self.upgrade(&upgrade).await,
-            Change::Backup { directory: None, further } if further.is_empty() => {
+            Change::Backup(BackupArguments { directory: None, further, .. }) if further.is_empty() => {
                 client.backup(ClusterRequest { dry_run }).await
             }
-            Change::Backup { directory: None, .. } => {
-                return Err(Status::invalid_argument("Flags for cairn-server need a directory"));
+            Change::Import(mut import) if import.runs_on_node() => {
+                client
+                    .import(ImportRequest {
+                        dry_run,
+                        source: import.sources.remove(0),
+                        replace: import.existing.replace,
+                    })
+                    .await
             }
-            Change::Backup { directory: Some(directory), further } => {
-                return self.run_here(&["--backup", &directory, "--from"], &further).await;
-            }
-            Change::Restore { directory, further } => {
-                return self.run_here(&["--restore", &directory, "--into"], &further).await;
-            }
-            Change::Import { source, replace, further } if source.starts_with("redis://") && further.is_empty() => {
-                client.import(ImportRequest { dry_run, source, replace }).await
-            }
-            Change::Import { source, replace, further } => {
-                return self
-                    .run_here(&["--import", &source, "--replace", if replace { "yes" } else { "no" }, "--to"], &further)
-                    .await;
-            }
+            other => return self.run_server(other).await,
         };
         self.finish(outcome?.into_inner()).await
     }

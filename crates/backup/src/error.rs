@@ -33,6 +33,14 @@ pub enum Error {
 }
 
 impl Error {
+    /// The file that the error is about.
+    pub(crate) fn path(&self) -> Option<&Path> {
+        match self {
+            Self::Io { path, .. } | Self::Damaged { path, .. } | Self::Newer { path, .. } => Some(path),
+            Self::Missing(_) => None,
+        }
+    }
+
     pub(crate) fn io(path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io { path: path.to_path_buf(), source }
     }
@@ -48,7 +56,7 @@ impl fmt::Display for Error {
             Self::Io { path, source } => write!(f, "{}: {source}", path.display()),
             Self::Damaged { path, why } => write!(f, "{} is damaged: {why}", path.display()),
             Self::Newer { path, found } => {
-                write!(f, "{} has format {found}: use a newer version of cairn-server", path.display())
+                write!(f, "{} has format {found}: use a newer version of Cairn", path.display())
             }
             Self::Missing(what) => f.write_str(what),
         }

@@ -6,6 +6,7 @@
 //!   users-<ms>.acl                  the users since this moment
 //!   <shard>/snapshot                the state of the shard at one entry of its log
 //!   <shard>/log                     the entries after that                            log.rs
+//!   <shard>/keys                    how many keys the server counted; optional        counts.rs
 //! ```
 //! A backup counts once its manifest is there. The files only grow after that, and the manifest says up to where they count:
 //! so a backup that follows the log is complete at every moment, whatever stops.
@@ -15,25 +16,30 @@
 //! shelf     the backups of a directory               keep      which of them are old
 //! moment    points in time, as people write them     error     what can be wrong
 //! store     copies in S3                             objects   the calls to S3
+//! selection which copy of each shard is restored
 //! ```
 //! This crate knows files, but neither servers nor what snapshots and entries contain.
 
+mod counts;
 mod error;
 mod keep;
 mod log;
 mod manifest;
 mod moment;
 mod objects;
+mod selection;
 mod shelf;
 mod store;
 mod verify;
 mod writer;
 
+pub use counts::KeyCounts;
 pub use error::Error;
 pub use keep::Keep;
 pub use log::{LogReader, Record};
 pub use manifest::{FileSum, Manifest, ShardCopy, SnapshotPlace};
 pub use moment::{parse_moment, show_moment};
+pub use selection::{Selected, Selection};
 pub use shelf::{Backup, Shelf, users_file};
 pub use store::Store;
 pub use verify::verify;

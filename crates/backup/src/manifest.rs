@@ -15,6 +15,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use sha2::{Digest as _, Sha256};
+use slot::SlotSet;
 
 use crate::{Error, parse_moment, show_moment};
 
@@ -44,7 +45,7 @@ pub struct Manifest {
 pub struct ShardCopy {
     /// Its id, which is also the name of its folder.
     pub id: String,
-    /// Its slots when the backup was begun, for people.
+    /// Its slots when the manifest was written, as `0-99,200` or `all`. Its log says which it had at each moment.
     pub slots: String,
     /// The key of its hash tables.
     pub hash_key: [u64; 2],
@@ -78,6 +79,15 @@ pub struct FileSum {
 }
 
 impl ShardCopy {
+    /// The slots that the manifest names.
+    pub fn slot_set(&self) -> SlotSet {
+        match self.slots.as_str() {
+            "all" => SlotSet::all(),
+            // The only other word is "none".
+            ranges => ranges.replace(',', " ").parse().unwrap_or_default(),
+        }
+    }
+
     /// The index of the first entry in the log.
     pub fn first(&self) -> u64 {
         self.snapshot.map_or(0, |snapshot| snapshot.index + 1)

@@ -14,9 +14,21 @@ pub fn show_moment(ms: u64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", rest % 1000)
 }
 
-/// Reads a moment: a date, `T` or a space, and a time with or without fractions of a second. A `Z` at the end may be left
-/// out. `None` if it is anything else.
+/// Reads a moment: a date, `T` or a space, and a time with or without fractions of a second. It is in UTC, with or without a
+/// `Z` at the end, unless it ends with an offset such as `+02:00`. `None` if it is anything else.
 pub fn parse_moment(text: &str) -> Option<u64> {
+    if let Some((local, offset)) = text.len().checked_sub("+02:00".len()).and_then(|at| text.split_at_checked(at))
+        && let Some(size) = offset
+            .strip_prefix(['+', '-'])
+            .filter(|_| local.contains(':') && local.ends_with(|last: char| last.is_ascii_digit()))
+    {
+        let (local_ms, offset_ms) = (parse_utc(local)?, parse_utc(&format!("1970-01-01T{size}:00"))?);
+        return if offset.starts_with('+') { local_ms.checked_sub(offset_ms) } else { Some(local_ms + offset_ms) };
+    }
+    parse_utc(text)
+}
+
+fn parse_utc(text: &str) -> Option<u64> {
     let text = text.strip_suffix(['Z', 'z']).unwrap_or(text);
     let (date, time) = text.split_once(['T', 't', ' '])?;
     let [year, month, day] = numbers(date, '-')?;
@@ -86,7 +98,13 @@ mod tests {
     #[test]
     fn people_write_them_in_several_ways() {
         let expected = parse_moment("2026-12-19T10:00:00Z").unwrap();
-        for text in ["2026-12-19 10:00:00", "2026-12-19T10:00:00.0z", "2026-12-19t10:00:00"] {
+        for text in [
+            "2026-12-19 10:00:00",
+            "2026-12-19T10:00:00.0z",
+            "2026-12-19t10:00:00",
+            "2026-12-19T12:30:00+02:30",
+            "2026-12-19T05:00:00-05:00",
+        ] {
             assert_eq!(parse_moment(text), Some(expected), "{text}");
         }
         for text in ["", "2026-12-19", "2026-02-30T10:00:00Z", "2026-13-01T10:00:00Z", "2026-12-19T24:00:00Z", "now"] {

@@ -19,7 +19,7 @@ pub struct Backup {
     pub manifest: Manifest,
 }
 
-/// See the module.
+/// The backups that a directory or a store has.
 #[derive(Debug, Default)]
 pub struct Shelf {
     /// The complete backups, the oldest first.
@@ -68,6 +68,13 @@ impl Shelf {
         Ok(shelf)
     }
 
+    /// Adds the backups of another directory.
+    pub fn extend(&mut self, other: Self) {
+        self.backups.extend(other.backups);
+        self.unfinished.extend(other.unfinished);
+        self.damaged.extend(other.damaged);
+    }
+
     fn add(&mut self, path: PathBuf, begun_ms: u64) {
         let file = path.join(MANIFEST);
         match fs::read_to_string(&file) {
@@ -83,7 +90,7 @@ impl Shelf {
     /// The backup from which a moment can be restored with the least work; for `None`, the one that reaches furthest.
     ///
     /// # Errors
-    /// If there is none. The text says which moments can be restored.
+    /// If there is none; the text says which moments can be restored. For `None` also if a later backup cannot be read.
     pub fn choose(&self, to_ms: Option<u64>) -> Result<&Backup, Error> {
         let has = |backup: &&Backup| {
             to_ms.is_none_or(|ms| (backup.manifest.earliest_ms()..=backup.manifest.reaches_ms).contains(&ms))
@@ -93,7 +100,18 @@ impl Shelf {
             Some(_) => suitable.max_by_key(|backup| backup.manifest.earliest_ms()),
             None => suitable.max_by_key(|backup| backup.manifest.reaches_ms),
         };
-        found.ok_or_else(|| Error::Missing(self.describe(to_ms)))
+        let found = found.ok_or_else(|| Error::Missing(self.describe(to_ms)))?;
+        let is_later = |why: &&Error| {
+            let folder = why.path().and_then(|manifest| manifest.parent()?.file_name()?.to_str());
+            folder.and_then(begun_of).is_none_or(|begun_ms| begun_ms > found.manifest.begun_ms)
+        };
+        match self.damaged.iter().find(is_later).filter(|_| to_ms.is_none()) {
+            None => Ok(found),
+            Some(why) => Err(Error::Missing(format!(
+                "the newest backup cannot be used: {why}. To restore the one before it, add --at {}",
+                show_moment(found.manifest.reaches_ms)
+            ))),
+        }
     }
 
     fn describe(&self, to_ms: Option<u64>) -> String {

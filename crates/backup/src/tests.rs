@@ -60,7 +60,7 @@ fn what_was_saved_is_read_and_an_unfinished_backup_never_counts() {
     let shelf = Shelf::open(&directory.0).unwrap();
     assert_eq!((shelf.backups.len(), shelf.unfinished.len(), shelf.damaged.len()), (1, 1, 0));
     let backup = shelf.choose(None).unwrap();
-    verify(backup).unwrap();
+    verify(backup, &mut drop).unwrap();
     let mut log = backup.log(&backup.manifest.shards[0]).unwrap();
     let read: Vec<Record> = std::iter::from_fn(|| log.read().unwrap()).collect();
     assert_eq!(read, [record(1), record(2), record(3)]);
@@ -97,7 +97,7 @@ fn every_damaged_file_is_named() {
             fs::remove_file(&path).unwrap();
             damage.iter().for_each(|damage| fs::write(&path, damage).unwrap());
             let shelf = Shelf::open(&directory.0).unwrap();
-            let why = verify(shelf.choose(None).unwrap()).unwrap_err().to_string();
+            let why = verify(shelf.choose(None).unwrap(), &mut drop).unwrap_err().to_string();
             assert!(why.contains(&path.display().to_string()) && why.contains(word), "{why}");
             fs::write(&path, &bytes).unwrap();
         }
@@ -123,7 +123,7 @@ fn a_store_has_backups_as_they_grow_and_drops_old_ones() {
     let ([newest], []) = (&shelf.backups[..], &shelf.unfinished[..]) else { panic!("{shelf:?}") };
     assert_eq!(newest.manifest.begun_ms, 2000);
     store.download(newest).unwrap();
-    verify(newest).unwrap();
+    verify(newest, &mut drop).unwrap();
     assert!(store.download(newest).unwrap_err().to_string().contains("is there already"));
 
     newest.remove().unwrap();

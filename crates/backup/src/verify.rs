@@ -11,16 +11,22 @@ use crate::{Backup, Error, ShardCopy};
 
 const BLOCK_BYTES: usize = 1 << 20;
 
-/// Reads every file of a backup up to where it counts.
+/// Reads every file of a backup up to where it counts. `progress` gets the number of bytes that were read.
 ///
 /// # Errors
 /// The first file that is damaged or missing.
-pub fn verify(backup: &Backup) -> Result<(), Error> {
-    backup.manifest.files.iter().try_for_each(|file| check_file(&backup.path.join(&file.path), file))?;
+pub fn verify(backup: &Backup, progress: &mut dyn FnMut(u64)) -> Result<(), Error> {
+    let mut read_bytes = 0;
+    for file in &backup.manifest.files {
+        check_file(&backup.path.join(&file.path), file, &mut |count| {
+            read_bytes += count;
+            progress(read_bytes);
+        })?;
+    }
     backup.manifest.shards.iter().try_for_each(|shard| check_shard(backup, shard))
 }
 
-fn check_file(path: &Path, sum: &FileSum) -> Result<(), Error> {
+fn check_file(path: &Path, sum: &FileSum, on_read: &mut dyn FnMut(u64)) -> Result<(), Error> {
     let mut file = File::open(path).map_err(Error::io(path))?;
     let (mut left, mut digest, mut block) = (sum.length_bytes, Sha256::new(), vec![0; BLOCK_BYTES]);
     while left > 0 {
@@ -31,6 +37,7 @@ fn check_file(path: &Path, sum: &FileSum) -> Result<(), Error> {
         }
         digest.update(&block[..count]);
         left -= count as u64;
+        on_read(count as u64);
     }
     if hex(&digest.finalize()) == sum.sha256 {
         Ok(())

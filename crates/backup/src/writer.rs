@@ -50,6 +50,7 @@ impl Writer {
         fs::create_dir_all(directory).map_err(Error::io(directory))?;
         let folder = directory.join(folder_name(begun_ms));
         DirBuilder::new().mode(0o700).create(&folder).map_err(Error::io(&folder))?;
+        sync_folder(directory)?;
         Ok(Self { folder, files: BTreeMap::new(), scratch: Vec::new() })
     }
 
@@ -76,6 +77,7 @@ impl Writer {
         DirBuilder::new().mode(0o700).recursive(true).create(folder).map_err(Error::io(folder))?;
         let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path);
         let file = file.map_err(Error::io(&path))?;
+        sync_folder(folder)?;
         let growing = Growing { path, file, length_bytes: 0, digest: Sha256::new(), unsynced_bytes: 0 };
         self.files.insert(name.to_owned(), growing);
         Ok(())
@@ -125,6 +127,10 @@ impl Writer {
         file.write_all(manifest.encode().as_bytes()).and_then(|()| file.sync_all()).map_err(Error::io(&unfinished))?;
         fs::rename(&unfinished, &path).map_err(Error::io(&path))?;
         // So that the new name survives a power cut.
-        File::open(&self.folder).and_then(|folder| folder.sync_all()).map_err(Error::io(&self.folder))
+        sync_folder(&self.folder)
     }
+}
+
+fn sync_folder(folder: &Path) -> Result<(), Error> {
+    File::open(folder).and_then(|folder| folder.sync_all()).map_err(Error::io(folder))
 }

@@ -55,7 +55,7 @@ const OURS: &[(&str, &str)] = &[
     ("LMOVEM", "From Redis 8.10."),
     ("SDIFFCARD", "From Redis 8.10."),
     ("SUNIONCARD", "From Redis 8.10."),
-    ("SHARDCOPY", "What `cairn-server --backup` asks for."),
+    ("SHARDCOPY", "What `cairn-admin backup` asks for."),
     ("ADMIN", "The calls of the admin API."),
     ("SHARDJOIN", "What REPLICAOF asks another server of Cairn."),
 ];

@@ -157,14 +157,14 @@ fn restore_as(files: Option<PathBuf>, into: Option<String>, shard: Option<String
         (None, Some(address), None) if is_address(&address) => Ok(RestoreAs::Running(address)),
         (None, Some(_), None) => Err("--into takes a host and a port, as 127.0.0.1:6379"),
         (None, None, Some(shard)) => {
-            share(&shard).map(RestoreAs::Master).ok_or("--shard takes 2/3 for the second of three")
+            slots_of_share(&shard).map(RestoreAs::Master).ok_or("--shard takes 2/3 for the second of three")
         }
         _ => Err("only one of --files, --into and --shard can be given"),
     }
 }
 
 /// The slots of `2/3`: the second of three equal shares.
-fn share(text: &str) -> Option<RangeInclusive<u16>> {
+pub fn slots_of_share(text: &str) -> Option<RangeInclusive<u16>> {
     const SLOT_COUNT: u32 = 16_384;
     let (number, count) = text.split_once('/')?;
     let count = count.parse::<u32>().ok().filter(|count| *count <= SLOT_COUNT)?;

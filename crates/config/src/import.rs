@@ -5,6 +5,7 @@
 //! ```
 
 use std::ffi::OsStr;
+use std::fmt;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 
@@ -18,31 +19,77 @@ pub enum ImportFrom {
     /// The path of a file, or of a directory with an append-only file.
     File(PathBuf),
     /// A running server, or any node of a running cluster.
-    Server {
-        /// Its address: `host:port`.
-        address: String,
-        /// The name to log in with; empty for the default user.
-        user: String,
-        /// The password; empty for none.
-        password: Vec<u8>,
-    },
+    Server(ServerUrl),
+}
+
+/// A running server, as a URL names it.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct ServerUrl {
+    /// Its address: `host:port`.
+    pub address: String,
+    /// The name to log in with; empty for the default user.
+    pub user: String,
+    /// The password; empty for none.
+    pub password: Vec<u8>,
+    /// Whether the scheme is `rediss`.
+    pub uses_tls: bool,
 }
 
 impl ImportFrom {
-    /// Reads `redis://[[user]:password@]host[:port]`, or the path of a file. `None`: the address is wrong.
-    pub fn parse(word: &[u8]) -> Option<Self> {
-        let Some(rest) = word.strip_prefix(b"redis://") else {
-            return Some(Self::File(PathBuf::from(OsStr::from_bytes(word))));
+    /// Reads a URL, or the path of a file.
+    ///
+    /// # Errors
+    /// As [`ServerUrl::parse`].
+    pub fn parse(word: &[u8]) -> Result<Self, &'static str> {
+        let text = String::from_utf8_lossy(word);
+        // Also a mistyped URL: an error about a missing file would show its password.
+        match text.contains("://") || text.contains(":/") && text.contains('@') {
+            true => ServerUrl::parse(&text).map(Self::Server),
+            false => Ok(Self::File(PathBuf::from(OsStr::from_bytes(word)))),
+        }
+    }
+}
+
+impl ServerUrl {
+    /// Reads `redis://[[user]:password@]host[:port]`, the same with `rediss`, or `host:port`.
+    ///
+    /// # Errors
+    /// What is wrong. The text never repeats the URL, which may have a password.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        const FORM: &str = "a server is written as HOST:PORT, redis://USER:PASSWORD@HOST:PORT, or rediss://... for TLS";
+        let (uses_tls, rest) = match text.split_once("://") {
+            Some(("redis" | "valkey", rest)) => (false, rest),
+            Some(("rediss" | "valkeys", rest)) => (true, rest),
+            None if !text.contains('@') => (false, text),
+            _ => return Err(FORM),
         };
-        let rest = std::str::from_utf8(rest).ok()?.trim_end_matches('/');
         let (login, host) = rest.rsplit_once('@').unwrap_or(("", rest));
         let (user, password) = login.split_once(':').unwrap_or(("", login));
+        let (host, path) = host.split_once('/').unwrap_or((host, ""));
+        if !path.is_empty() {
+            return Err("all databases are copied: leave out what follows the port in the URL");
+        }
         let has_port = host.rsplit_once(':').is_some_and(|(_, port)| !port.contains(']'));
         let address = if has_port { host.to_owned() } else { format!("{host}:6379") };
-        let (name, port) = address.rsplit_once(':')?;
-        let is_address = !name.is_empty() && !name.contains('/') && port.parse::<u16>().is_ok();
-        let user = String::from_utf8(decoded(user)?).ok()?;
-        is_address.then_some(Self::Server { address, user, password: decoded(password)? })
+        if address.rsplit_once(':').is_none_or(|(name, port)| name.is_empty() || port.parse::<u16>().is_err()) {
+            return Err(FORM);
+        }
+        let login = decoded(user).and_then(|user| String::from_utf8(user).ok()).zip(decoded(password));
+        let (user, password) = login.ok_or("in a URL, % begins two hex digits: write %25 for a % in a password")?;
+        Ok(Self { address, user, password, uses_tls })
+    }
+}
+
+/// The URL without its login.
+impl fmt::Display for ServerUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "redis{}://{}", if self.uses_tls { "s" } else { "" }, self.address)
+    }
+}
+
+impl fmt::Debug for ServerUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 
@@ -89,8 +136,7 @@ pub(super) fn load(
     let Some((file, mut rest)) = args.split_first().filter(|(file, _)| !file.starts_with(b"--")) else {
         return Err(wrong("the file is missing"));
     };
-    let from = ImportFrom::parse(file)
-        .ok_or_else(|| wrong("a running server is written as redis://USER:PASSWORD@HOST:PORT"))?;
+    let from = ImportFrom::parse(file).map_err(wrong)?;
     let (mut to, mut replaces, mut follows, mut others) = (None, false, false, Vec::new());
     while let Some((flag, behind)) = rest.split_first() {
         rest = behind;
@@ -147,11 +193,11 @@ mod tests {
     #[test]
     fn a_running_server_is_named_by_a_url() {
         let parsed = |url: &str| match ImportFrom::parse(url.as_bytes()) {
-            Some(ImportFrom::Server { address, user, password }) => {
+            Ok(ImportFrom::Server(ServerUrl { address, user, password, .. })) => {
                 Some((address, user, String::from_utf8(password).unwrap()))
             }
-            Some(ImportFrom::File(path)) => panic!("{}", path.display()),
-            None => None,
+            Ok(ImportFrom::File(path)) => panic!("{}", path.display()),
+            Err(_) => None,
         };
         for (url, address, user, password) in [
             ("redis://there", "there:6379", "", ""),
@@ -163,9 +209,17 @@ mod tests {
         ] {
             assert_eq!(parsed(url), Some((address.into(), user.into(), password.into())), "{url}");
         }
-        for wrong in ["redis://", "redis://there:port", "redis://there/3", "redis://a:%4@there"] {
+        for wrong in [
+            "redis://",
+            "redis://there:port",
+            "redis://there/3",
+            "redis://a:%4@there",
+            "redis:/a:b@there",
+            "http://there",
+        ] {
             assert_eq!(parsed(wrong), None, "{wrong}");
         }
-        assert!(matches!(ImportFrom::parse(b"dump.rdb"), Some(ImportFrom::File(_))));
+        assert!(matches!(ImportFrom::parse(b"dump.rdb"), Ok(ImportFrom::File(_))));
+        assert_eq!(ServerUrl::parse("rediss://me:secret@there").unwrap().to_string(), "rediss://there:6379");
     }
 }

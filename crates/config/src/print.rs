@@ -23,11 +23,8 @@ pub fn help() -> String {
          \x20      cairn-server -v | --version\n\
          \x20      cairn-server -h | --help\n\n\
          FILE is a configuration file as of Redis, - reads one from standard input; flags override both.\n\
-         With --import it is an RDB file, an append-only file or an appendonlydir: its keys are sent to a running server, or to the\n\
-         masters of the cluster that it belongs to. --replace yes replaces keys that are there; --masteruser, --masterauth and the\n\
-         directives of TLS say how to reach it.\n\
-         --backup copies a running server or cluster, and --restore makes the data directory 'dir' of the copy. --recover lets the node of\n\
-         'dir' go on alone when most voters are lost. The pages docs/backup.md and docs/disasters.md explain them.\n\
+         --import, --backup, --verify, --restore and --recover are earlier forms of the commands of cairn-admin with these names,\n\
+         which have more options. With them, --masteruser, --masterauth and the directives of TLS say how to reach a server.\n\
          A file may also have the lines 'include FILE', where FILE may be a pattern as dir/*.conf, and 'rename-command\n\
          COMMAND NAME', after which clients call COMMAND by NAME alone, or not at all if NAME is \"\".\n\n\
          Examples:\n\

@@ -6,8 +6,8 @@ const REASONS: &[(&str, &str)] = &[
     ("loadmodule", "there are no modules: leave the line out"),
     ("loadmodule-ex", "there are no modules: leave the line out"),
     ("sentinel", "this server is no Sentinel: start it with --sentinel, or leave the line out"),
-    ("backupdirname", "cairn-server --backup takes backups: leave the line out"),
-    ("backup-sealed-ttl", "cairn-server --backup takes backups: leave the line out"),
+    ("backupdirname", "cairn-admin backup takes backups: leave the line out"),
+    ("backup-sealed-ttl", "cairn-admin backup takes backups: leave the line out"),
     ("preload-file", "files are not loaded at start: leave the line out"),
 ];
 

@@ -1,5 +1,7 @@
 //! Commands that were read together.
 
+use resp::{ArgumentRanges, Arguments};
+
 /// Commands as RESP arrays, one after the other, each with its database and its place in the file.
 #[derive(Default)]
 pub struct Batch {
@@ -22,6 +24,14 @@ pub struct Command<'a> {
     pub offset: u64,
     /// Its RESP array.
     pub raw: &'a [u8],
+}
+
+impl Command<'_> {
+    /// Calls `read` with the command's arguments.
+    pub(crate) fn with_arguments<T>(&self, read: impl FnOnce(Arguments<'_>) -> T) -> T {
+        let mut ranges = ArgumentRanges::default();
+        read(resp::parse_stored(self.raw, &mut ranges).expect("a batch holds whole commands"))
+    }
 }
 
 impl Batch {

@@ -6,21 +6,33 @@
 //! reader      the bytes of one file, as commands                                   key        a key of an RDB file, as commands
 //! absolute    commands with a time to live, as of now                              replay     a log, as the keys that it leaves behind
 //! normal      forms that only the logs of Redis 8 have                             unsupported   what a log has and Cairn lacks
-//! send        sends commands to a running server or cluster                        link       a connection to one server
-//! copy        copies the keys of a running server or cluster                       changes    which of them change
+//!
+//! send        copies files into a running server or cluster                        contents   the keys of those files, pass by pass
+//! copy        copies a running server or cluster                                   changes    which of its keys change
+//! target      routes commands to the masters of the target                         writer     writes keys there, and counts them
+//! layout      which master owns which slot                                         link       a connection to one server
+//! definitions functions, scripts and users                                         summary    how the target compares with the source
 //! ```
 //!
 //! Who runs the commands decides what they mean: a server that loads its own files runs them through its shard's log, and
-//! sees no deadline as passed until all of them have run ([`Source`] says why); `--import` sends them to another server.
+//! sees no deadline as passed until all of them have run ([`Source`] says why); [`send`] sends them to another server.
+//!
+//! [`send`] and [`copy`] check the target before they write, and compare it with the source before they report success.
 //!
 //! Not here: the format of RDB (`rdb`), what commands do (`commands`), and when a server loads files (`server`).
 
 mod absolute;
 mod batch;
 mod changes;
+mod contents;
 mod copy;
+mod definitions;
+mod environment;
 mod error;
+mod info;
 mod key;
+mod key_command;
+mod layout;
 mod link;
 mod log;
 mod manifest;
@@ -32,11 +44,17 @@ mod report;
 mod send;
 mod source;
 mod unsupported;
+mod summary;
+mod target;
+mod writer;
 
 pub use absolute::absolute;
 pub use batch::{Batch, Command};
-pub use copy::{CopyProgress, Origin, Pass, copy};
+pub use copy::{CopyOptions, copy};
+pub use definitions::{Definitions, UserCopy};
+pub use environment::Environment;
 pub use error::ImportError;
+pub use layout::Endpoint;
 pub use link::{Connect, Failure, Link, Stream};
 pub use log::{Damage, LogCommands};
 pub use manifest::Manifest;
@@ -46,5 +64,7 @@ pub use replay::Replay;
 pub use report::{Report, SkippedKey};
 /// A reply of a server.
 pub use resp::Value;
-pub use send::{Progress, Target, send};
+pub use send::{SendOptions, send};
 pub use source::{Source, SourceOptions};
+pub use summary::{Compared, Summary};
+pub use writer::Existing;

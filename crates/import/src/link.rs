@@ -15,7 +15,7 @@ pub trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
 
 /// Connects to a server: `host:port`.
-pub type Connect<'a> = dyn Fn(&str) -> io::Result<Box<dyn Stream>> + 'a;
+pub type Connect = dyn Fn(&str) -> io::Result<Box<dyn Stream>>;
 
 /// The error of a command that had no effect, or why the connection cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,12 +33,14 @@ impl fmt::Display for Failure {
     }
 }
 
-/// See the module.
+/// A blocking connection to one server, with pipelining.
 pub struct Link {
     address: String,
     stream: Box<dyn Stream>,
     out: Vec<u8>,
     input: Vec<u8>,
+    /// How much of `input` was consumed.
+    consumed: usize,
     database: u8,
     /// For each command without a reply, what the caller knows it by. `None`: the link's own.
     waiting: VecDeque<Option<u64>>,
@@ -49,18 +51,25 @@ impl Link {
     ///
     /// # Errors
     /// If the server cannot be reached, or refuses the login.
-    pub fn open(connect: &Connect<'_>, address: &str, user: &str, password: &[u8]) -> Result<Self, Failure> {
+    pub(crate) fn open(connect: &Connect, address: &str, user: &str, password: &[u8]) -> Result<Self, Failure> {
         let lost = |error| Failure::Lost(format!("{address} cannot be reached: {error}"));
         let stream = connect(address).map_err(lost)?;
         let (out, input, waiting) = (Vec::new(), Vec::new(), VecDeque::new());
-        let mut link = Self { address: address.to_owned(), stream, out, input, database: 0, waiting };
+        let mut link = Self { address: address.to_owned(), stream, out, input, consumed: 0, database: 0, waiting };
         if !password.is_empty() {
             let words = [b"AUTH", user.as_bytes(), password];
             let words = if user.is_empty() { &[b"AUTH", password][..] } else { &words[..] };
-            link.call(words).map_err(|why| match why {
-                Failure::Refused(why) => Failure::Refused(format!("{address} does not let us in: {why}")),
-                lost => lost,
-            })?;
+            match link.call(words) {
+                Ok(_) => (),
+                // In the image, the secret of the nodes is also given to a server whose clients need no password.
+                Err(Failure::Refused(why)) if why.contains("without any password configured") => (),
+                Err(Failure::Refused(why)) => {
+                    // The error for an unknown command repeats its arguments, or their beginning.
+                    let why = why.split(", with args").next().unwrap_or_default();
+                    return Err(Failure::Refused(format!("{address} refuses the login: {why}")));
+                }
+                Err(lost) => return Err(lost),
+            }
         }
         Ok(link)
     }
@@ -70,19 +79,45 @@ impl Link {
         &self.address
     }
 
-    /// Sends one command and waits for its reply. Nothing else may be on the way.
+    /// Sends one command and waits for its reply. An error names the server and the command.
     pub(crate) fn ask(&mut self, words: &[&[u8]]) -> Result<Value, String> {
-        self.call(words).map_err(|why| why.to_string())
+        self.call(words).map_err(|why| match why {
+            Failure::Refused(why) => format!("{} refuses {}: {why}", self.address, words[0].escape_ascii()),
+            Failure::Lost(why) => why,
+        })
     }
 
-    /// The same, for those who do different things about an error reply and a lost connection.
+    /// Selects a database, unless it is selected already.
+    pub(crate) fn select(&mut self, database: u8) -> Result<(), String> {
+        if self.database != database {
+            self.ask(&[b"SELECT", database.to_string().as_bytes()])?;
+            self.database = database;
+        }
+        Ok(())
+    }
+
+    /// Sends a command for each key in one pipeline, and returns the replies, error replies included.
+    pub(crate) fn ask_for_each(&mut self, command: &[u8], keys: &[Vec<u8>]) -> Result<Vec<Value>, String> {
+        keys.iter().for_each(|key| resp::write_command(&mut self.out, [command, key]));
+        let replies = self.flush().and_then(|()| keys.iter().map(|_| self.reply()).collect());
+        replies.map_err(|error| self.lost(&error))
+    }
+
+    /// The message for an error of the connection.
+    pub(crate) fn lost(&self, error: &io::Error) -> String {
+        let is_closed = matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::UnexpectedEof);
+        let why = if is_closed { "the server has closed it".to_owned() } else { error.to_string() };
+        format!("the connection to {} is lost: {why}", self.address)
+    }
+
+    /// Sends one command and waits for its reply. No other command may wait for one.
     ///
     /// # Errors
     /// See [`Failure`].
     pub fn call(&mut self, words: &[&[u8]]) -> Result<Value, Failure> {
         resp::write_command(&mut self.out, words);
         let replied = self.flush().and_then(|()| self.reply());
-        match replied.map_err(|error| Failure::Lost(format!("{}: {error}", self.address)))? {
+        match replied.map_err(|error| Failure::Lost(self.lost(&error)))? {
             Value::Error(line) => Err(Failure::Refused(String::from_utf8_lossy(&line).into_owned())),
             value => Ok(value),
         }
@@ -97,7 +132,7 @@ impl Link {
     /// Sends bytes as they are.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> Result<(), String> {
         self.out.extend_from_slice(bytes);
-        self.flush().map_err(|error| format!("{}: {error}", self.address))
+        self.flush().map_err(|error| self.lost(&error))
     }
 
     /// The next line that is not empty.
@@ -115,11 +150,12 @@ impl Link {
 
     /// The next bytes: at least one, and at most so many.
     pub(crate) fn bytes(&mut self, count_max: u64) -> Result<Vec<u8>, String> {
-        if self.input.is_empty() {
-            self.read().map_err(|error| format!("the connection to {} is lost: {error}", self.address))?;
+        if self.consumed == self.input.len() {
+            self.read().map_err(|error| self.lost(&error))?;
         }
-        let count = usize::try_from(count_max).unwrap_or(usize::MAX).min(self.input.len());
-        Ok(self.input.drain(..count).collect())
+        let start = self.consumed;
+        self.consumed += usize::try_from(count_max).unwrap_or(usize::MAX).min(self.input.len() - start);
+        Ok(self.input[start..self.consumed].to_vec())
     }
 
     /// Adds a command to those that are sent next.
@@ -131,12 +167,6 @@ impl Link {
         }
         self.out.extend_from_slice(raw);
         self.waiting.push_back(Some(number));
-    }
-
-    /// Adds a command for the database that is selected.
-    pub(crate) fn push_here(&mut self, raw: &[u8]) {
-        self.out.extend_from_slice(raw);
-        self.waiting.push_back(Some(0));
     }
 
     /// How many bytes wait to be sent.
@@ -154,18 +184,12 @@ impl Link {
     }
 
     /// The next reply, with what the caller knows its command by. `None`: all have come.
-    pub(crate) fn next(&mut self) -> Result<Option<(u64, Value)>, Failure> {
+    pub(crate) fn next(&mut self) -> Result<Option<(u64, Value)>, String> {
         while let Some(waiting) = self.waiting.pop_front() {
-            let reply = self.reply();
-            let lost = |error: io::Error| Failure::Lost(format!("the connection to {} is lost: {error}", self.address));
-            match (waiting, reply.map_err(lost)?) {
+            match (waiting, self.reply().map_err(|error| self.lost(&error))?) {
                 (Some(number), value) => return Ok(Some((number, value))),
                 (None, Value::Error(line)) => {
-                    return Err(Failure::Refused(format!(
-                        "{}: SELECT: {}",
-                        self.address,
-                        String::from_utf8_lossy(&line)
-                    )));
+                    return Err(format!("{} refuses SELECT: {}", self.address, String::from_utf8_lossy(&line)));
                 }
                 (None, _) => (),
             }
@@ -175,19 +199,22 @@ impl Link {
 
     fn reply(&mut self) -> io::Result<Value> {
         loop {
-            match resp::parse_reply(&self.input) {
+            match resp::parse_reply(&self.input[self.consumed..]) {
                 Ok(Some((value, length))) => {
-                    self.input.drain(..length);
+                    self.consumed += length;
                     return Ok(value);
                 }
                 Ok(None) => (),
-                Err(_) => return Err(io::Error::other("it replies something that is not RESP: is it a server?")),
+                Err(_) => {
+                    return Err(io::Error::other("its reply is not RESP: is it another service, or does it need TLS?"));
+                }
             }
             self.read()?;
         }
     }
 
     fn read(&mut self) -> io::Result<()> {
+        self.input.drain(..std::mem::take(&mut self.consumed));
         let mut block = [0; READ_BYTES];
         let count = self.stream.read(&mut block)?;
         self.input.extend_from_slice(&block[..count]);

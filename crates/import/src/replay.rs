@@ -85,7 +85,7 @@ impl Replay {
 }
 
 /// The name of a library, which its first line has: `#!lua name=NAME`.
-fn name_of(code: &[u8]) -> &[u8] {
+pub(crate) fn name_of(code: &[u8]) -> &[u8] {
     let first = code.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let mut words = first.split(u8::is_ascii_whitespace);
     words

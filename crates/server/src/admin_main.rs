@@ -1,5 +1,5 @@
 //! The program `cairn-admin`. It is in this package so that `cargo install` brings it with the server.
 
 fn main() -> std::process::ExitCode {
-    admin::cli::run()
+    admin::cli::run(server::run_job)
 }

@@ -1,103 +1,59 @@
-//! `--backup`, `--verify`, `--restore` and `--recover`: programs beside the server, for disasters and before them.
+//! The jobs `backup`, `verify`, `restore` and `recover`: for disasters, and before them.
 //!
 //! ```text
-//! --backup    source     asks the leader of each shard      taking      writes what it says, and follows the log
-//! --restore   restoring  a data directory                   files       files of Redis, for `--import` into a cluster
-//!             sending    the same for other shards, or into a running server
-//! --recover   recovering makes a node the only voter        rescuing    writes what a node has as a backup
+//! backup      source     asks the leader of each shard        copying     writes what it says
+//!             taking     the job, and `--follow`              uploading   the store, and `--keep`
+//! verify      verifying
+//! restore     restoring  chooses and checks the backup        rebuilding  runs each shard's log, and writes an RDB file
+//!             filling    a data directory with other shards   staging     a directory that is whole or refused
+//! recover     recovering makes a node the only voter          rescuing    writes what a node has as a backup
 //! founding    the data directory of a node that stands alone
 //! ```
-//! The crate `backup` has the format on disk, and `--verify`.
+//! The crate `backup` has the format on disk.
 
-mod files;
+mod copying;
+mod filling;
 mod founding;
+mod rebuilding;
 mod recovering;
 mod rescuing;
 mod restoring;
-mod sending;
 mod source;
+mod staging;
 mod taking;
+mod uploading;
+mod verifying;
 
-use std::io::{self, Write as _};
-use std::path::Path;
+use anyhow::Context as _;
+use backup::Store;
+use slot::{SLOT_COUNT, SlotSet};
+use tokio::runtime::Runtime;
 
-use anyhow::{Context as _, bail};
-use backup::{Keep, Shelf, Store, show_moment, verify};
-use node::config::{BackupCall, BackupTask};
+pub(crate) use recovering::{go_on_alone, recover};
+pub(crate) use restoring::{Destination, restore};
+pub(crate) use staging::refuse_unfinished_restore;
+pub(crate) use taking::take;
+pub(crate) use verifying::verify;
 
-use crate::platform::StoreOptions;
-pub(crate) use recovering::go_on_alone;
-
-/// How much a process that takes a backup adds to its nice value; see nice(2).
-const NICENESS: i32 = 10;
-
-/// Does what the command line asks for. Returns what to print.
-pub(crate) fn run(call: BackupCall, store_options: StoreOptions) -> anyhow::Result<String> {
-    let BackupCall { task, store, settings } = call;
+fn open_store(url: Option<&str>) -> anyhow::Result<Option<Store>> {
     crate::tls::set_default_ciphers();
-    let store = store.as_deref().map(Store::open).transpose()?;
-    match task {
-        BackupTask::Take { directory, from, follows, keep } => {
-            let parse = |text: &String| Keep::parse(text).context("--keep takes numbers with h, d, w or m, as 7d,8w");
-            let keep = keep.as_ref().map(parse).transpose()?;
-            // The server may run on the same machine, and its clients come first. If that is refused, the backup works all the same.
-            let _lowered = rustix::process::nice(NICENESS);
-            taking::take(&directory, &from, follows, keep.as_ref(), store, settings)
-        }
-        BackupTask::Verify(directory) => verify_all(&directory, store.as_ref()),
-        BackupTask::Restore { directory, to, result } => {
-            restoring::restore(&directory, store.as_ref(), to.as_deref(), result, &settings, store_options)
-        }
-        BackupTask::Recover { is_confirmed, into } => {
-            recovering::recover(is_confirmed, into.as_deref(), &settings, store_options)
-        }
+    Ok(url.map(Store::open).transpose()?)
+}
+
+/// A runtime for the parts of a job that await the store of a node.
+fn runtime() -> anyhow::Result<Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting a runtime")
+}
+
+/// Says which slots a copy has.
+fn show_coverage(missing: &SlotSet) -> String {
+    match missing.len() {
+        0 => format!("slots: all {SLOT_COUNT}"),
+        count => format!("slots: {} of {SLOT_COUNT}, MISSING {missing}", usize::from(SLOT_COUNT) - count),
     }
 }
 
-/// The backups of the store, if there is one; otherwise those of the directory.
-fn shelf_of(directory: &Path, store: Option<&Store>) -> Result<Shelf, backup::Error> {
-    store.map_or_else(|| Shelf::open(directory), |store| store.shelf(directory))
-}
-
-/// Reads all of every backup. Those of a store are in the directory meanwhile, one at a time.
-fn verify_all(directory: &Path, store: Option<&Store>) -> anyhow::Result<String> {
-    let shelf = shelf_of(directory, store)?;
-    let mut text = String::new();
-    let mut damage: Vec<String> = shelf.damaged.iter().map(ToString::to_string).collect();
-    for backup in &shelf.backups {
-        let (from_ms, to_ms) = (backup.manifest.earliest_ms(), backup.manifest.reaches_ms);
-        let verified = match store {
-            Some(store) => store.download(backup).and_then(|()| {
-                let verified = verify(backup);
-                backup.remove().and(verified)
-            }),
-            None => verify(backup),
-        };
-        match verified {
-            Ok(()) => {
-                let range = format!("{} to {}", show_moment(from_ms), show_moment(to_ms));
-                text.push_str(&format!("{}: whole, {range}\n", backup.path.display()));
-            }
-            Err(why) => damage.push(why.to_string()),
-        }
-    }
-    for (path, _) in &shelf.unfinished {
-        text.push_str(&format!("{}: not finished, does not count\n", path.display()));
-    }
-    if !damage.is_empty() {
-        tell(text.trim_end());
-        bail!(damage.join("\n"));
-    }
-    if shelf.backups.is_empty() {
-        // Says what there is instead.
-        shelf.choose(None)?;
-    }
-    Ok(text)
-}
-
-/// Tells the operator something while the work goes on. Nobody may be listening.
-fn tell(text: &str) {
-    if !text.is_empty() {
-        let _ = writeln!(io::stderr(), "{text}");
-    }
+/// The beginning of a shard's id, as operators see it.
+fn short_id(id: &str) -> &str {
+    id.get(..8).unwrap_or(id)
 }

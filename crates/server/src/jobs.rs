@@ -8,8 +8,9 @@ use std::process::{Child, Command, Stdio};
 use node::config::{Config, Settings, param, params};
 use node::{Job, JobOrder, Node, Programs};
 
+use crate::anew;
 use crate::platform::Production;
-use crate::{anew, connector, importing};
+use crate::tools::{self, SOURCE_PASSWORD, SOURCE_USER};
 
 /// How much of a job's output is kept.
 const SAID_BYTES_MAX: usize = 4096;
@@ -28,7 +29,7 @@ impl Installed {
                 command.env(format!("CAIRN_{}", name.to_ascii_uppercase().replace('-', "_")), OsStr::from_bytes(value));
             }
         };
-        let (user, password) = connector::login(settings);
+        let (user, password) = tools::login(settings);
         if !user.is_empty() || self.1.needs_login() {
             let required =
                 param("requirepass").map(|row| row.value(settings)).filter(|word| user.is_empty() && !word.is_empty());
@@ -72,10 +73,12 @@ impl Programs for Installed {
                     command.args(["--store", &settings.backup_store]);
                 }
             }
-            JobOrder::Import { address, login: (user, password), replaces } => {
-                command.args(["--import", &format!("redis://{address}"), "--to", &server]);
+            JobOrder::Import { source, replaces } => {
+                command.args(["--import", &source.to_string(), "--to", &server]);
                 command.args(["--replace", if *replaces { "yes" } else { "no" }]);
-                command.env(importing::SOURCE_USER, user).env(importing::SOURCE_PASSWORD, OsStr::from_bytes(password));
+                command
+                    .args(["--import-skip-unsupported", if settings.files.skips_unsupported { "yes" } else { "no" }]);
+                command.env(SOURCE_USER, &source.user).env(SOURCE_PASSWORD, OsStr::from_bytes(&source.password));
             }
         }
         let (output, writer) = io::pipe()?;

@@ -3,7 +3,7 @@
 //! This crate has only what a process needs and the simulator does not have: real clocks and sockets, limits of the
 //! system, and a clean shutdown. `commands` has the commands, `node` the node.
 //!
-//! It is a library with one function, so that its tests can be built without building the server twice.
+//! It is a library, so that its tests can be built without building the server twice, and `cairn-admin` can run its jobs.
 
 mod acceptor;
 mod alone;
@@ -11,10 +11,8 @@ mod anew;
 mod audit;
 mod backups;
 mod clock;
-mod connector;
 mod data_files;
 mod files;
-mod importing;
 mod jobs;
 mod limits;
 mod listen;
@@ -30,7 +28,9 @@ mod stream;
 mod supervisor;
 mod telemetry;
 mod tls;
+mod tools;
 mod unix_socket;
+mod variables;
 mod voter;
 mod voters;
 mod wrong_clock;
@@ -42,6 +42,7 @@ use std::process::ExitCode;
 use node::config::{self, Disk, Invocation};
 
 pub use platform::StoreOptions;
+pub use tools::run_job;
 
 /// Does what the command line asks for, and returns when that is done; a server returns when it was stopped.
 /// `store_options` gives the options for opening a data directory.
@@ -55,14 +56,16 @@ pub fn run(store_options: StoreOptions) -> ExitCode {
     if is_sentinel && !args.iter().any(says_what_to_do) {
         args.push(b"--sentinel".to_vec());
     }
-    let variables: Vec<(String, Vec<u8>)> =
-        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_vec()))).collect();
+    let variables = match variables::read() {
+        Ok(variables) => variables,
+        Err(error) => return end(Err(error)),
+    };
     match config::load_with(&args, &variables, &Disk) {
         Ok(Invocation::Version) => say(&version()),
         Ok(Invocation::Help) => say(&config::help()),
         Ok(Invocation::Sample) => say(&config::sample()),
-        Ok(Invocation::Import(wanted)) => tell(importing::import(*wanted)),
-        Ok(Invocation::Backups(call)) => tell(backups::run(*call, store_options)),
+        Ok(Invocation::Import(wanted)) => tell(tools::run_import_flags(*wanted)),
+        Ok(Invocation::Backups(call)) => tell(tools::run_backup_flags(*call)),
         Ok(Invocation::Sentinel(call)) => end(sentinel_process::run(*call)),
         Ok(Invocation::Vote(call)) => end(voter::run(*call, store_options)),
         Ok(Invocation::Run(mut loaded)) => {
@@ -74,9 +77,9 @@ pub fn run(store_options: StoreOptions) -> ExitCode {
     }
 }
 
-fn tell(done: anyhow::Result<String>) -> ExitCode {
+fn tell(done: anyhow::Result<Vec<String>>) -> ExitCode {
     match done {
-        Ok(text) => say(&text),
+        Ok(lines) => say(&(lines.join("\n") + "\n")),
         Err(error) => fail(&format!("cairn-server: {error:#}")),
     }
 }

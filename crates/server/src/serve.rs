@@ -79,6 +79,7 @@ fn run(
         let (unix, _unix_file) = unix_socket::open(&settings)?.unzip();
         let _pid_file = files::PidFile::write(&settings.pidfile);
         say_hello(&settings, &clients, notes);
+        crate::backups::refuse_unfinished_restore(&settings.dir)?;
         let opened = platform::open(&settings.dir, store_options)?;
         let left_at = alone::at_start(&settings, &opened).await?;
         let (node, store) = platform::start(config, own_member, None, opened, &tls, audit.trail())?;

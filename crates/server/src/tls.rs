@@ -124,6 +124,11 @@ impl Tls {
         self.shared.material.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// How this node connects to other servers; `None` without a certificate or without authorities.
+    pub(crate) fn outgoing(&self) -> Option<Arc<rustls::ClientConfig>> {
+        self.material()?.outgoing.clone()
+    }
+
     fn install(&self, material: Option<Arc<Material>>) {
         *self.shared.material.write().unwrap_or_else(PoisonError::into_inner) = material;
     }

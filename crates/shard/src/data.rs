@@ -1,5 +1,7 @@
 //! The data of a shard, with everything that the same lock protects.
 
+use std::collections::BTreeMap;
+
 use std::ops::{Deref, DerefMut};
 
 use keyspace::{Context, DATABASE_COUNT, Keyspace};
@@ -46,6 +48,12 @@ impl Data {
     /// Whether an import has brought only a part of the data.
     pub fn is_incomplete(&self) -> bool {
         self.import.as_ref().is_some_and(Import::is_copying)
+    }
+
+    /// How many keys each database has that has any, including keys that have expired and are not removed yet.
+    pub fn key_counts(&self) -> BTreeMap<u8, u64> {
+        let counts = (0..).zip((0..DATABASE_COUNT).map(|database| self.keyspace.key_count(database) as u64));
+        counts.filter(|(_, count)| *count > 0).collect()
     }
 
     /// How many keys these slots have, in all databases.

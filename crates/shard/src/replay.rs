@@ -9,15 +9,18 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use platform::Threads;
 use platform::tasks::Crews;
 use raft::{Clock, CommittedEntry, LogId, Machine as _, SnapshotReader};
 use rdb::{FieldTtls, FileContents, FileOptions, FileWriter};
 use slot::SlotSet;
 
+use crate::data::Data;
 use crate::fence::Fence;
 use crate::inbox::Inbox;
 use crate::replica::Replica;
+use crate::settings::ShardSettings;
 
 /// The bytes that are encoded at once.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -50,9 +53,11 @@ impl Owned {
     }
 }
 
-/// See the module.
+/// A replica without a group, which runs the entries that it is given.
 pub struct Replay {
     replica: Replica,
+    /// The users in the shard's log.
+    users: Arc<Mutex<Bytes>>,
 }
 
 impl Replay {
@@ -69,9 +74,12 @@ impl Replay {
     ) -> io::Result<Self> {
         let (crews, inboxes) = (Crews::start(threads)?, Arc::new([Inbox::default()]));
         let fence = if in_cluster { Fence::closed() } else { Fence::All };
-        let replica = Replica::new(fence, inboxes, clock, Box::new(|_| ()), Arc::default(), &crews)?;
+        let users = Arc::new(Mutex::new(Bytes::new()));
+        let newest = Arc::clone(&users);
+        let on_settings = Box::new(move |settings: &ShardSettings| *newest.lock() = settings.users.payload.clone());
+        let replica = Replica::new(fence, inboxes, clock, on_settings, Arc::default(), &crews)?;
         replica.begin(hash_key);
-        Ok(Self { replica })
+        Ok(Self { replica, users })
     }
 
     /// Takes over the state of a snapshot.
@@ -98,6 +106,16 @@ impl Replay {
             return Ok(());
         }
         Err(io::Error::new(io::ErrorKind::InvalidData, format!("the entries up to {last} could not be run")))
+    }
+
+    /// Calls `read` with the state of the shard.
+    pub fn with_data<T>(&self, read: impl FnOnce(&Data) -> T) -> T {
+        read(&self.replica.shard.data.read())
+    }
+
+    /// The users that ACL SETUSER has made on a server without a cluster, in their stored form; empty if there are none.
+    pub fn users(&self) -> Bytes {
+        self.users.lock().clone()
     }
 
     /// The slots of the shard.

@@ -5,6 +5,9 @@ use std::path::PathBuf;
 use api::KeysRequest;
 use clap::{Args, Parser, Subcommand};
 
+use super::TlsFiles;
+use super::jobs::{self, BackupArguments, ImportArguments, RecoverArguments, RestoreArguments, VerifyArguments};
+
 const AFTER_HELP: &str = "\
 A NODE is its address for clients, its name, or the first 8 digits of its id.
 
@@ -26,11 +29,11 @@ impl Arguments {
     pub(super) fn idle_flag(&self) -> Option<&'static str> {
         use Change::{Backup, Drain, Import, Move, Rebalance, Recover, Remove, Replace};
         let change = if let Task::Change(change) = &self.task { Some(change) } else { None };
-        let takes_risks = matches!(change, Some(Drain { .. } | Remove { .. } | Recover { .. }));
+        let takes_risks = matches!(change, Some(Drain { .. } | Remove { .. } | Recover(_)));
         let is_operation = match change {
             Some(Drain { .. } | Remove { .. } | Replace { .. } | Move { .. } | Rebalance) => true,
-            Some(Backup { directory, .. }) => directory.is_none(),
-            Some(Import { source, further, .. }) => source.starts_with("redis://") && further.is_empty(),
+            Some(Backup(backup)) => backup.directory.is_none(),
+            Some(Import(import)) => import.runs_on_node(),
             _ => false,
         };
         let idle =
@@ -46,7 +49,7 @@ pub(super) struct Options {
     #[arg(long, short = 'H', global = true, env = "CAIRNADMIN_HOST", value_name = "HOST:PORT")]
     #[arg(default_value = "127.0.0.1:7379", value_delimiter = ',')]
     pub(super) host: Vec<String>,
-    /// Log in as this user
+    /// Log in at Cairn as this user
     #[arg(long, global = true, env = "CAIRNADMIN_USER")]
     pub(super) user: Option<String>,
     /// The user's password. Prefer the variable: others can see arguments
@@ -73,6 +76,12 @@ pub(super) struct Options {
     /// Return once an operation has begun
     #[arg(long, global = true)]
     pub(super) no_wait: bool,
+}
+
+impl Options {
+    pub(super) fn tls_files(&self) -> TlsFiles {
+        TlsFiles { cacert: self.cacert.clone(), cert: self.cert.clone(), key: self.key.clone() }
+    }
 }
 
 #[derive(Subcommand)]
@@ -153,34 +162,21 @@ pub(super) enum Change {
     Rebalance,
     /// End an operation. What it has done stays
     Cancel { operation: String },
-    /// Write a backup
-    Backup {
-        /// On this machine. Without one, the node writes to its backup-dir
-        directory: Option<String>,
-        /// Flags for `cairn-server --backup`
-        #[arg(last = true)]
-        further: Vec<String>,
-    },
-    /// Send the keys of a backup on this machine to the cluster
-    Restore {
-        directory: String,
-        /// Flags for `cairn-server --restore`, such as --to MOMENT
-        #[arg(last = true)]
-        further: Vec<String>,
-    },
-    /// Copy the keys of a running Redis, or of its files on this machine
-    Import {
-        /// `redis://USER:PASSWORD@HOST:PORT`, or a path
-        source: String,
-        /// Replace keys that are there already
-        #[arg(long)]
-        replace: bool,
-        /// Flags for `cairn-server --import`, which then runs on this machine
-        #[arg(last = true)]
-        further: Vec<String>,
-    },
-    /// Go on with one server after the majority is lost for good
-    Recover { node: Option<String> },
+    /// Write a backup of a running server or cluster
+    #[command(after_help = jobs::BACKUP_EXAMPLES)]
+    Backup(BackupArguments),
+    /// Read all of every backup, and say which moments, slots and keys each has
+    #[command(after_help = jobs::VERIFY_EXAMPLES)]
+    Verify(VerifyArguments),
+    /// Bring a backup into a running server or cluster, a new data directory, or RDB files
+    #[command(after_help = jobs::RESTORE_EXAMPLES)]
+    Restore(RestoreArguments),
+    /// Copy a running Redis, Valkey or Cairn, or its files, into a running server or cluster
+    #[command(after_help = jobs::IMPORT_EXAMPLES)]
+    Import(ImportArguments),
+    /// Go on with what is left after the majority is lost for good
+    #[command(after_help = jobs::RECOVER_EXAMPLES)]
+    Recover(RecoverArguments),
     /// Restart node after node into the installed version
     Upgrade(Upgrade),
     /// Create or change a user on all nodes

@@ -1,17 +1,13 @@
 //! The connection to a node. After it breaks, the next call connects to the first node that answers.
 
-use std::fmt::Display;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -32,7 +28,7 @@ pub(super) type Client = AdminClient<InterceptedService<Channel, Login>>;
 
 /// A client, which connects at its first call.
 pub(super) fn client(options: &Options) -> Done<Client> {
-    let tls = options.cacert.as_ref().map(|authorities| tls(authorities, options)).transpose()?;
+    let tls = options.cacert.is_some().then(|| tls(options)).transpose()?;
     let endpoint = Endpoint::from_static("http://cairn").http2_keep_alive_interval(TIMEOUT).keep_alive_timeout(TIMEOUT);
     let channel = endpoint.connect_with_connector_lazy(Dialer { hosts: options.host.clone(), tls });
     let header = (options.user.is_some() || options.password.is_some()).then(|| {
@@ -42,35 +38,10 @@ pub(super) fn client(options: &Options) -> Done<Client> {
     Ok(AdminClient::with_interceptor(channel, Login(header)))
 }
 
-#[allow(deprecated, reason = "ring, as in the server: it builds with a C compiler alone")]
-fn tls(authorities: &Path, options: &Options) -> Done<TlsConnector> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(read::<CertificateDer<'_>>(authorities, "certificate")?);
-    let builder = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
-    let builder = builder.with_safe_default_protocol_versions().expect("ring has them").with_root_certificates(roots);
-    let mut config = match &options.cert {
-        None => builder.with_no_client_auth(),
-        Some(file) => {
-            let key =
-                read::<PrivateKeyDer<'_>>(options.key.as_ref().unwrap_or(file), "private key without a password")?
-                    .remove(0);
-            builder.with_client_auth_cert(read(file, "certificate")?, key).map_err(|why| unusable(file, why))?
-        }
-    };
+fn tls(options: &Options) -> Done<TlsConnector> {
+    let mut config = options.tls_files().client_config().map_err(|why| Status::invalid_argument(why.to_string()))?;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config).into())
-}
-
-/// All objects of one kind in a PEM file: at least one.
-fn read<T: PemObject>(file: &Path, kind: &str) -> Done<Vec<T>> {
-    let bytes = std::fs::read(file).map_err(|why| unusable(file, why))?;
-    let text = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&bytes);
-    let found: Vec<T> = T::pem_slice_iter(text).collect::<Result<_, _>>().map_err(|why| unusable(file, why))?;
-    if found.is_empty() { Err(unusable(file, format!("it has no {kind} in PEM format"))) } else { Ok(found) }
-}
-
-fn unusable(file: &Path, why: impl Display) -> Status {
-    Status::invalid_argument(format!("{}: {why}", file.display()))
 }
 
 /// The header `authorization` of each call.

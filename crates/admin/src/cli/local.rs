@@ -1,24 +1,97 @@
-//! Work with files on the operator's machine. `cairn-server` does it, as a client of the cluster.
+//! Runs a job on the operator's machine: finds the node that it talks to, and prints its result.
 
 use std::io;
 use std::process::Command;
 
-use api::Outcome;
+use api::{Outcome, SettingsRequest};
 use tonic::Status;
 
+use super::arguments::{Change, Task};
+use super::connection::split;
+use super::jobs::{Access, Job, JobContext};
 use super::{Done, Operator};
 
+impl Job {
+    /// The job of a command line; `None` if a node or `cairn-server` does the work.
+    pub(super) fn of(task: &Task) -> Option<Self> {
+        let Task::Change(change) = task else { return None };
+        match change {
+            Change::Backup(backup) if backup.directory.is_some() && backup.further.is_empty() => {
+                Some(Self::Backup(backup.clone()))
+            }
+            Change::Verify(verify) => Some(Self::Verify(verify.clone())),
+            Change::Restore(restore) if restore.further.is_empty() => Some(Self::Restore(restore.clone())),
+            Change::Import(import) if import.further.is_empty() && !import.runs_on_node() => {
+                Some(Self::Import(import.clone()))
+            }
+            Change::Recover(recover) if recover.dir.is_some() || recover.config.is_some() => {
+                Some(Self::Recover(recover.clone()))
+            }
+            _ => None,
+        }
+    }
+}
+
 impl Operator {
-    /// Runs `cairn-server` with these flags, then the address of a master, then the further ones.
-    pub(super) async fn run_here(&mut self, flags: &[&str], further: &[String]) -> Done {
-        let cluster = self.cluster().await?;
-        let master = cluster.shards.iter().map(|shard| &shard.leader).find(|leader| !leader.is_empty());
-        let master =
-            master.ok_or_else(|| Status::failed_precondition("No shard has a leader: see `cairn-admin status`"))?;
+    /// What the options say about a job. Asks `--host` for a client port if the job needs one and names none.
+    pub(super) async fn context(&mut self, job: &Job) -> Done<JobContext> {
+        let named = match job {
+            Job::Backup(backup) => Some(&backup.from),
+            Job::Restore(restore) if restore.is_into_running() => Some(&restore.into),
+            Job::Import(import) => Some(&import.into),
+            Job::Restore(_) | Job::Verify(_) | Job::Recover(_) => None,
+        };
+        let url = match named {
+            Some(Some(url)) => Some(url.clone()),
+            Some(None) => Some(self.master_url().await?),
+            None => None,
+        };
+        let options = &self.options;
+        let access = |url| Access {
+            url,
+            user: options.user.clone(),
+            password: options.password.clone(),
+            tls: options.tls_files(),
+        };
+        Ok(JobContext { cairn: url.map(access), is_dry_run: options.dry_run, is_forced: options.force })
+    }
+
+    /// The client address of a master.
+    async fn master(&mut self) -> Done<String> {
+        let leaders = self.cluster().await?.shards.into_iter().map(|shard| shard.leader);
+        let master = leaders.into_iter().find(|leader| !leader.is_empty());
+        master.ok_or_else(|| Status::failed_precondition("No shard has a leader: see `cairn-admin status`"))
+    }
+
+    /// The URL of a master: that of its `tls-port` if it has one and the operator uses TLS.
+    async fn master_url(&mut self) -> Done<String> {
+        let master = self.master().await?;
+        if self.options.cacert.is_some() {
+            let settings =
+                self.client.settings(SettingsRequest { pattern: "tls-port".to_owned() }).await?.into_inner().settings;
+            let own = settings.iter().find(|setting| setting.nodes.is_empty() || setting.nodes.contains(&master));
+            if let Some(port) = own.map(|setting| &setting.value).filter(|port| *port != "0") {
+                return Ok(format!("rediss://{}{port}", &master[..master.len() - split(&master).1.len()]));
+            }
+        }
+        Ok(format!("redis://{master}"))
+    }
+
+    /// Prints what a job has done.
+    pub(super) fn report(&self, steps: Vec<String>) {
+        steps.iter().for_each(|step| self.tell(step));
+        self.conclude(&Outcome { steps, operations: Vec::new() });
+    }
+
+    /// For flags behind `--`: runs `cairn-server` with them, and with the address of a master.
+    pub(super) async fn run_server(&mut self, change: Change) -> Done {
+        let (flags, further) = server_flags(&change)
+            .ok_or_else(|| Status::invalid_argument("Flags behind -- need one directory or source"))?;
+        let master = self.master().await?;
         // Without the login that a URL may have.
         let shown: Vec<&str> = flags
             .iter()
-            .map(|flag| flag.strip_prefix("redis://").and_then(|url| url.rsplit('@').next()).unwrap_or(flag))
+            .map(|flag| if flag.contains(":/") { flag.rsplit('@').next().unwrap_or(flag) } else { flag })
             .collect();
         let step = format!("run cairn-server {} {master}", shown.join(" "));
         self.announce(&step);
@@ -38,5 +111,22 @@ impl Operator {
         }
         self.conclude(&Outcome { steps: vec![step], operations: Vec::new() });
         Ok(())
+    }
+}
+
+/// The flags of `cairn-server` that come before the address of a master, and those that come after it.
+fn server_flags(change: &Change) -> Option<(Vec<&str>, &[String])> {
+    match change {
+        Change::Backup(backup) => {
+            Some((vec!["--backup", backup.directory.as_ref()?.to_str()?, "--from"], &backup.further))
+        }
+        Change::Restore(restore) if restore.directories.len() == 1 => {
+            Some((vec!["--restore", restore.directories[0].to_str()?, "--into"], &restore.further))
+        }
+        Change::Import(import) if import.sources.len() == 1 => {
+            let replace = if import.existing.replace { "yes" } else { "no" };
+            Some((vec!["--import", &import.sources[0], "--replace", replace, "--to"], &import.further))
+        }
+        _ => None,
     }
 }

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::io;
 
 use api::ImportRequest;
-use config::{ImportFrom, Settings};
+use config::{ImportFrom, ServerUrl, Settings};
 use platform::Platform;
 use raft::Clock;
 use resp::ErrorLine;
@@ -45,10 +45,8 @@ pub enum JobOrder {
     Backup,
     /// Copy the keys of another server.
     Import {
-        /// Its `host:port`.
-        address: String,
-        /// The name and the password to log in with.
-        login: (String, Vec<u8>),
+        /// The server, and the login for it.
+        source: ServerUrl,
         /// Whether keys that are here are replaced.
         replaces: bool,
     },
@@ -62,9 +60,8 @@ impl JobOrder {
                 Err("ERR This node has no backup-dir: set that, or name a directory on your machine".into())
             }
             None => Ok(Self::Backup),
-            Some((Some(ImportFrom::Server { address, user, password }), replaces)) => {
-                Ok(Self::Import { address, login: (user, password), replaces })
-            }
+            Some((Ok(ImportFrom::Server(source)), replaces)) => Ok(Self::Import { source, replaces }),
+            Some((Err(why), _)) => Err(ErrorLine::err(why)),
             Some(_) => Err("ERR The source is written as redis://USER:PASSWORD@HOST:PORT".into()),
         }
     }

@@ -73,8 +73,8 @@ pub(crate) async fn recover<P: Platform>(node: &Service<P>, request: NodeRequest
     let lost =
         cluster.shards.iter().find(is_lost).ok_or("ERR Every shard has a majority: there is nothing to recover")?;
     if cluster.mode == "cluster" {
-        return Err("ERR A cluster is recovered into a new one. Stop a node that is left, run `cairn-server --recover --into rescued --dir DIR` \
-                    there, and then `cairn-admin restore rescued` with the new cluster. The page on disasters has each step".into());
+        return Err("ERR A cluster is recovered into a new one. Stop the nodes that are left, run `cairn-admin recover --dir DIR --output rescued` \
+                    on each, and then `cairn-admin restore rescued` with the new cluster. The page on disasters has each step".into());
     }
     let left = lost.replicas.iter().filter(|replica| answers(&replica.node) && !replica.is_hidden);
     let best = left.max_by_key(|replica| replica.applied_index).ok_or("ERR No server answers")?;
@@ -98,7 +98,7 @@ pub(crate) async fn job<P: Platform>(node: &Service<P>, import: Option<ImportReq
     let (settings, cluster) = (node.config.current(), picture(node).await?);
     let mut outcome = step(match JobOrder::of(import.as_ref(), &settings)? {
         JobOrder::Backup => format!("write a backup to {} on {}", settings.backup_dir, cluster.answered_by),
-        JobOrder::Import { address, .. } => format!("copy the keys of {address}, until nothing changes there"),
+        JobOrder::Import { source, .. } => format!("copy the keys of {}, until nothing changes there", source.address),
     });
     if !dry_run {
         let own = cluster.node(&node.membership.id().to_string()).map_err(ErrorLine::err)?;

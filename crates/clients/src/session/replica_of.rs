@@ -88,8 +88,7 @@ impl<P: Platform> Session<P> {
         }
         if !may_leave || !membership.is_peered() || self.replica.status().applied.is_none() {
             return Err(
-                "ERR The shard has no majority. If its other servers are lost for good, use cairn-server --recover"
-                    .into(),
+                "ERR The shard has no majority. If its other servers are lost for good, use cairn-admin recover".into(),
             );
         }
         self.node.ask_to_start_anew(Restart::Alone);

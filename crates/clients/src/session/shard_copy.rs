@@ -1,4 +1,4 @@
-//! SHARDCOPY: a client copies whole shards out of the node, as `cairn-server --backup` does.
+//! SHARDCOPY: a client copies whole shards out of the node, as `cairn-admin backup` does.
 //!
 //! ```text
 //! LIST                 version | "cluster" or "server" | users, as an aclfile | shard ...
@@ -7,10 +7,13 @@
 //! CHUNK                bytes, or null at the end                        of the snapshot that this client has opened
 //! LOG shard index      end | covered ms | term, time ms, payload ...    from this index on; `end` is the next one to ask for,
 //!                                                                       if the reply has everything before it
+//! COUNT shard          index | database, keys ...                       counted at this entry, or at a later one
+//! SCRIPTS              script ...                                       those that SCRIPT LOAD has loaded
 //! ```
 //! Only the leader of a shard answers: so what was acknowledged before the moment `covered` is there before `end`. The client
 //! asks for each piece when it has stored the last one, so a slow client makes nothing gather here.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use commands::ShardCopyCommand;
@@ -54,6 +57,11 @@ impl<P: Platform> Session<P> {
             ShardCopyCommand::Snapshot => self.open_snapshot(words, reply).await,
             ShardCopyCommand::Chunk => self.next_chunk(reply).await,
             ShardCopyCommand::Log => self.copy_log(words, reply).await,
+            ShardCopyCommand::Count => self.count_keys(words, reply),
+            ShardCopyCommand::Scripts => {
+                self.list_scripts(reply);
+                Ok(())
+            }
             ShardCopyCommand::Help => unreachable!("it is answered at once"),
         };
         if let Err(why) = done {
@@ -89,8 +97,11 @@ impl<P: Platform> Session<P> {
             return Some(vec![(group.id().0, shown(&SlotSet::all()), addresses)]);
         };
         let topology = cluster.topology()?;
+        // A client of a listener is told the addresses of that listener.
+        let signs = self.node.signpost.signs_for(&self.client);
         let address = |node: topology::NodeId| {
-            let endpoint = &topology.node(node)?.endpoint;
+            let shown = signs.face.as_ref().and_then(|face| face.view().node(node)).map(|shown| &shown.endpoint);
+            let endpoint = shown.or_else(|| Some(&topology.node(node)?.endpoint))?;
             // `proxy-port` may have a transport that no normal port has.
             let is_tls = matches!(self.client.transport, faces::Transport::Tls) && endpoint.tls_port != 0;
             let port = if is_tls || endpoint.port == 0 { endpoint.tls_port } else { endpoint.port };
@@ -175,6 +186,26 @@ impl<P: Platform> Session<P> {
             reply.bulk(entry.bytes);
         }
         Ok(())
+    }
+
+    fn count_keys(&self, words: &[Vec<u8>], reply: &mut Reply) -> Result<(), ErrorLine> {
+        let replica = self.led_replica(&words[0])?;
+        // BEFORE the keys are counted: apply publishes an index after it has unlocked the data.
+        let index = replica.shard.applied_index();
+        let counts = replica.shard.data.read().key_counts();
+        reply.array(1 + 2 * counts.len());
+        let pairs = counts.into_iter().flat_map(|(database, count)| [u64::from(database), count]);
+        [index].into_iter().chain(pairs).for_each(|number| reply.integer(i64::try_from(number).unwrap_or(i64::MAX)));
+        Ok(())
+    }
+
+    fn list_scripts(&self, reply: &mut Reply) {
+        let mut scripts = BTreeSet::new();
+        for replica in self.node.membership.replicas() {
+            scripts.extend(replica.shard.data.read().scripts.table.loaded().cloned());
+        }
+        reply.array(scripts.len());
+        scripts.into_iter().for_each(|body| reply.bulk(body));
     }
 
     /// This node's replica of the shard with this id, if it leads.

@@ -1,139 +1,102 @@
-//! A copy from servers that allow PSYNC: their files first, then again and again the keys that their streams name.
+//! A copy from masters that allow PSYNC: their RDB files first, then again and again the keys that their streams name.
 
-use std::time::Duration;
-
-use super::{BATCH_BYTES, Copied, Copier, CopyProgress, Origin, Pass, VALUES_AT_ONCE};
-use crate::batch::Batch;
+use super::keys::{Depth, KeyCopier};
+use super::origin::Origin;
 use crate::changes::{Changed, Changes};
+use crate::info::Info;
 use crate::link::Link;
 use crate::reader::ReaderOptions;
 use crate::report::Report;
+use crate::writer::Existing;
 
-/// The pause after a round without changes.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// After so many such rounds in a row, nobody seems to write any more.
-const QUIET_ROUNDS: u32 = 20;
+/// The replication streams of all masters, in the order of the source's layout.
+pub(super) struct Streams(Vec<Changes>);
 
-impl Copier<'_> {
-    /// Copies until the source is quiet. Returns false if its streams cannot be read: then passes have to do the rest.
-    pub(super) fn stream(
-        &mut self,
-        origin: &Origin<'_>,
-        links: &mut [Link],
-        report: &mut Report,
-        progress: &mut dyn FnMut(CopyProgress),
-    ) -> Result<bool, String> {
-        let mut streams: Vec<Changes> = Vec::new();
-        for link in links.iter_mut() {
-            match offset_of(link).and_then(|_| Changes::open(origin.open(link.address())?)) {
-                Ok(mut stream) => {
-                    self.full_copy(&mut stream, &mut streams, report, progress)?;
-                    streams.push(stream);
-                }
-                Err(why) => {
-                    progress(CopyProgress::NoStream(why));
-                    return Ok(false);
-                }
-            }
+impl Streams {
+    /// Copies the RDB file of each master. `None` if a master refuses: then passes have to do the rest.
+    pub(super) fn start(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>) -> Result<Option<Self>, String> {
+        let mut streams = Self(Vec::new());
+        for master in 0..origin.masters.len() {
+            let opened = offset_of(&mut origin.masters[master]).and_then(|_| Changes::open(reconnect(origin, master)?));
+            let mut stream = match opened {
+                Ok(stream) => stream,
+                Err(why) => return Ok(fall_back(keys, &why)),
+            };
+            let options = ReaderOptions {
+                now_ms: keys.environment.now_ms(),
+                replaces: keys.writer.existing == Existing::Replace,
+                is_log: false,
+                keeps_due: false,
+                skips_unsupported: keys.skips_unsupported,
+            };
+            let mut report: Report = std::mem::take(&mut keys.files);
+            stream.read_copy(options, &mut report, |batch| {
+                streams.keep_alive();
+                keys.send_commands(batch)
+            })?;
+            keys.files = report;
+            streams.0.push(stream);
         }
-        self.replaces = true;
-        progress(CopyProgress::Following);
-        let mut quiet = 0;
-        while quiet < QUIET_ROUNDS || origin.follows {
-            let (mut is_quiet, mut needs_pass) = (true, false);
-            for (link, stream) in links.iter_mut().zip(&mut streams) {
-                let changed = match read(origin, link, stream, (self.now_ms)()) {
-                    Ok(changed) => changed,
-                    Err(why) => {
-                        progress(CopyProgress::NoStream(why));
-                        return Ok(false);
-                    }
-                };
-                is_quiet &= changed == Changed::default();
-                needs_pass |= changed.everything;
-                self.copy_changed(link, changed)?;
-            }
-            if needs_pass {
-                self.pass_over(links, progress)?;
-            }
-            quiet = if is_quiet { quiet.saturating_add(1) } else { 0 };
-            if quiet == QUIET_ROUNDS {
-                progress(CopyProgress::Level);
-            }
-            if is_quiet {
-                (origin.pause)(LOOK_EVERY);
-            }
-        }
-        Ok(true)
+        Ok(Some(streams))
     }
 
-    fn full_copy(
-        &mut self,
-        stream: &mut Changes,
-        others: &mut [Changes],
-        report: &mut Report,
-        progress: &mut dyn FnMut(CopyProgress),
-    ) -> Result<(), String> {
-        let options = ReaderOptions {
-            now_ms: (self.now_ms)(),
-            replaces: self.replaces,
-            is_log: false,
-            keeps_due: false,
-            skips_unsupported: false,
-        };
-        stream.read_copy(options, report, |batch| {
-            self.sender.send(batch)?;
-            let mut sent = Changed::default();
-            sent.note(batch);
-            let unknown = Copied { checksum: None, deadline_ms: None, pass: 0 };
-            self.copied.extend(sent.keys.into_iter().map(|name| (name, unknown)));
-            // A link that has broken is resumed when its stream is read.
-            others.iter_mut().for_each(|other| drop(other.keep_alive()));
-            let keys = self.copied.len() as u64;
-            progress(CopyProgress::Pass(Pass { number: 1, keys, changed: keys, is_over: false }));
-            Ok(())
-        })
+    /// Keeps the masters from closing their streams. A stream that has broken is resumed when it is read.
+    pub(super) fn keep_alive(&mut self) {
+        self.0.iter_mut().for_each(|stream| drop(stream.keep_alive()));
     }
 
-    fn copy_changed(&mut self, link: &mut Link, changed: Changed) -> Result<(), String> {
-        if changed.functions {
-            self.functions(link)?;
-        }
-        let (names, mut batch) = (Vec::from_iter(changed.keys), Batch::default());
-        for of_database in names.chunk_by(|one, other| one.0 == other.0) {
-            let database = of_database[0].0;
-            link.ask(&[b"SELECT", database.to_string().as_bytes()])?;
-            for names in of_database.chunks(VALUES_AT_ONCE) {
-                let keys: Vec<_> = names.iter().map(|(_, key)| key.clone()).collect();
-                self.keys(link, database, &keys, &mut batch)?;
-                if batch.bytes() >= BATCH_BYTES {
-                    self.sender.send(&batch)?;
-                    batch.clear();
-                }
+    /// Copies the keys that have changed. Returns whether nothing has happened but expiry; `None` if a stream is lost.
+    pub(super) fn copy_changes(
+        &mut self,
+        origin: &mut Origin<'_>,
+        keys: &mut KeyCopier<'_>,
+    ) -> Result<Option<bool>, String> {
+        let (changed_before, mut is_quiet, mut needs_pass) = (keys.changed, true, false);
+        for master in 0..self.0.len() {
+            let changed = match self.read(origin, master, keys.environment.now_ms()) {
+                Ok(changed) => changed,
+                Err(why) => return Ok(fall_back(keys, &why)),
+            };
+            needs_pass |= changed.everything;
+            let names = Vec::from_iter(changed.keys);
+            for names in names.chunk_by(|one, other| one.0 == other.0) {
+                let of_database: Vec<Vec<u8>> = names.iter().map(|(_, key)| key.clone()).collect();
+                keys.copy(origin, master, names[0].0, &of_database)?;
             }
+            // A write that changes nothing shows a writer, too.
+            is_quiet &= !changed.functions && !names.iter().any(|name| keys.copied.contains_key(name));
         }
-        self.sender.send(&batch)
+        if needs_pass {
+            keys.pass(origin, Depth::Values, &mut || self.keep_alive())?;
+        }
+        Ok(Some(is_quiet && !needs_pass && keys.changed == changed_before))
+    }
+
+    /// What has changed at a master since the last call.
+    fn read(&mut self, origin: &mut Origin<'_>, master: usize, now_ms: u64) -> Result<Changed, String> {
+        let (stream, end, mut changed) =
+            (&mut self.0[master], offset_of(&mut origin.masters[master])?, Changed::default());
+        if stream.read_until(end, now_ms, &mut changed).is_err() {
+            stream.resume(reconnect(origin, master)?)?;
+            stream.read_until(end, now_ms, &mut changed)?;
+        }
+        Ok(changed)
     }
 }
 
-/// What has changed at a server since the last call.
-fn read(origin: &Origin<'_>, link: &mut Link, stream: &mut Changes, now_ms: u64) -> Result<Changed, String> {
-    let (end, mut changed) = (offset_of(link)?, Changed::default());
-    if stream.read_until(end, now_ms, &mut changed).is_err() {
-        stream.resume(origin.open(link.address())?)?;
-        stream.read_until(end, now_ms, &mut changed)?;
-    }
-    Ok(changed)
+/// Tells the operator why there are no streams.
+fn fall_back<T>(keys: &KeyCopier<'_>, why: &str) -> Option<T> {
+    keys.environment.tell(&format!("{}. The keys are read with SCAN and DUMP", why.trim_end_matches('.')));
+    None
+}
+
+fn reconnect(origin: &Origin<'_>, master: usize) -> Result<Link, String> {
+    origin.endpoint.open(&origin.layout.masters[master]).map_err(|why| why.to_string())
 }
 
 /// How long the stream of a server is.
 fn offset_of(link: &mut Link) -> Result<u64, String> {
-    let info = link.ask(&[b"INFO", b"replication"])?;
-    let offset = info_field(&info, "cairn_feed_offset").or_else(|| info_field(&info, "master_repl_offset"));
+    let info = Info::ask(link, "replication")?;
+    let offset = info.number("cairn_feed_offset").or_else(|| info.number("master_repl_offset"));
     offset.ok_or_else(|| format!("{} does not say how long its stream is", link.address()))
-}
-
-fn info_field(info: &resp::Value, name: &str) -> Option<u64> {
-    let text = std::str::from_utf8(info.as_bytes()?).ok()?;
-    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.parse().ok())
 }

@@ -1,4 +1,4 @@
-//! `--recover`: makes a node the only voter of its shard, because the others are lost for good.
+//! `recover`: makes a node the only voter of its shard, because the others are lost for good.
 //!
 //! Its data becomes that of a new group. So if one of the lost nodes comes back after all, it cannot change what this one has;
 //! it would serve its own old data, and has to be emptied.
@@ -11,58 +11,78 @@ use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
 use backup::show_moment;
+use import::Environment as _;
 use node::config::Settings;
 use node::{HeldReplica, HeldReplicas};
 use raft::{GroupId, LogChange, LogId, LogStore as _, StoredMembers};
 use storage::{Opened, Store};
 
 use super::founding::{Founding, own_member};
-use super::{rescuing, tell};
-use crate::platform::{self, StoreOptions};
+use super::staging::Owner;
+use super::{refuse_unfinished_restore, rescuing, runtime};
+use crate::platform;
+use crate::tools::Terminal;
 
 /// The bytes of the log that are read at once.
 pub(super) const READ_BYTES: usize = 1 << 20;
 /// So many entries at the end are searched for the newest time. Raft's own have none.
 const SEARCHED: u64 = 1000;
 
-/// See the module.
-pub(super) fn recover(
-    is_confirmed: bool,
-    into: Option<&Path>,
+/// Recovers the stopped node with these settings; with `output`, writes its shards there as a backup. Returns the lines of
+/// the result.
+pub(crate) fn recover(
     settings: &Settings,
-    store_options: StoreOptions,
-) -> anyhow::Result<String> {
+    output: Option<&Path>,
+    is_confirmed: bool,
+    terminal: &Terminal,
+) -> anyhow::Result<Vec<String>> {
     let dir = crate::files::absolute(&settings.dir)?;
     if !Path::new(&dir).join("node").is_file() {
         bail!("{dir} has no data of a node: name its data directory with --dir, or its configuration file");
     }
-    let opened = platform::open(&dir, store_options)?;
-    let Opened { identity, store, .. } = &opened;
-    let held = HeldReplicas::of_record(&identity.record()).map_err(|why| anyhow!("{dir}: {why}"))?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting a runtime")?;
-    if let Some(into) = into {
-        return runtime.block_on(rescuing::rescue(store, &held, into));
+    refuse_unfinished_restore(&dir)?;
+    let opened = platform::open(&dir, storage::Options::new)?;
+    let held = HeldReplicas::of_record(&opened.identity.record()).map_err(|why| anyhow!("{dir}: {why}"))?;
+    let recovered = match output {
+        Some(output) => runtime()?.block_on(rescuing::rescue(&opened.store, &held, output, terminal)),
+        None => make_only_voter(settings, &opened, &held, is_confirmed, terminal).with_context(|| dir.clone()),
+    };
+    opened.store.close();
+    // Opening the directory may have created files.
+    if let Some(owner) = Owner::of(Path::new(&dir), None) {
+        owner.take(&Path::new(&dir).canonicalize()?).with_context(|| format!("giving {dir} back to its owner"))?;
     }
+    recovered
+}
+
+fn make_only_voter(
+    settings: &Settings,
+    opened: &Opened,
+    held: &HeldReplicas,
+    is_confirmed: bool,
+    terminal: &Terminal,
+) -> anyhow::Result<Vec<String>> {
+    let (store, runtime) = (&opened.store, runtime()?);
     if held.cluster.is_some() {
         bail!(
-            "{dir} belongs to a node of a cluster: --recover --into DIR writes what it has as a backup, for a new cluster"
+            "it belongs to a node of a cluster: cairn-admin recover --output DIR, or cairn-server --recover --into DIR, writes its shards as a backup for a new cluster"
         );
     }
-    let [replica] = held.shards[..] else { bail!("{dir} has no shard yet: there is nothing to recover") };
+    let [replica] = held.shards[..] else { bail!("it has no shard yet: there is nothing to recover") };
     let members = runtime.block_on(StoredMembers::read(store, replica.group))?;
     let is_own = |id| id == replica.replica;
     let lost: Vec<String> =
         members.voters().filter(|voter| !is_own(voter.replica)).map(|voter| voter.client_address.clone()).collect();
     if lost.is_empty() {
-        bail!("{dir} is the data of the only voter of its shard: start the server, there is nothing to recover");
+        bail!("it is the data of the only voter of its shard: start the server, there is nothing to recover");
     }
     let log = store.load(replica.group)?;
     let last = log.last.context("this replica has no data: recover another one")?;
     let time_ms = runtime.block_on(newest_time(store, replica.group, last))?;
     let until = time_ms.map_or_else(|| "an unknown time".to_owned(), show_moment);
-    tell(&format!(
+    terminal.tell(&format!(
         "This copy of the shard ends at index {} of its log, term {}, written at {until}.\n\
-         Writes that were answered after that may be MISSING. If another voter has survived, run this there without --yes,\n\
+         Writes that were acknowledged after that may be MISSING. If another voter has survived, do a dry run there,\n\
          too: the one with the higher term, or with the same term and the higher index, has more.\n\
          From now on this node decides alone. These voters are given up: {}.\n\
          NEVER start them again with the data that they have: empty their data directories first.",
@@ -70,17 +90,19 @@ pub(super) fn recover(
         last.term,
         lost.join(" ")
     ));
+    if terminal.is_dry_run {
+        return Ok(vec![format!("this node can go on alone: term {}, index {}, up to {until}", last.term, last.index)]);
+    }
     if !is_confirmed {
-        tell("Type yes to go on:");
+        terminal.tell("Type yes to go on:");
         let mut answer = String::new();
         io::stdin().lock().read_line(&mut answer).context("reading the confirmation")?;
-        if answer.trim() != "yes" {
+        if answer.trim() != "yes" || terminal.is_interrupted() {
             bail!("nothing was changed");
         }
     }
-    runtime.block_on(go_on_alone(settings, &opened))?;
-    store.close();
-    Ok(format!("{dir}: this node is the only voter now, with everything up to {until}. Start it as before\n"))
+    runtime.block_on(go_on_alone(settings, opened))?;
+    Ok(vec![format!("this node is the only voter now, with everything up to {until}. Start it as before")])
 }
 
 /// Makes the data of a node without a cluster that of a new group, whose only voter it is. Returns the time of the last write.

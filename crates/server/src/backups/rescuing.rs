@@ -1,63 +1,92 @@
-//! `--recover --into DIR`: writes what a stopped node has as a backup. This is the way on for a cluster that has lost its
-//! majority: `--restore --files` turns it into files for a new one. The data directory stays as it is.
+//! `recover --output DIR`: writes the shards of a stopped node as a backup. This is the way on for a cluster that has lost
+//! its majority: a restore puts the backups of all survivors together. The data of the node stays as it is.
 
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
-use backup::{Manifest, Record, ShardCopy, SnapshotPlace, Writer, show_moment, users_file};
+use backup::{Backup, Manifest, Record, Selection, ShardCopy, Shelf, SnapshotPlace, Writer, show_moment, users_file};
 use node::config::Users;
 use node::{HeldReplica, HeldReplicas, StoredCluster};
-use raft::{Clock as _, LogStore as _, SnapshotReader as _, StoredEntry};
+use raft::{Clock as _, LogId, LogStore as _, SnapshotReader as _, StoredEntry};
 use storage::Store;
 
 use super::recovering::{READ_BYTES, newest_time};
+use super::{short_id, show_coverage};
 use crate::clock::SystemClock;
+use crate::tools::Terminal;
 
-/// See the module.
-pub(super) async fn rescue(store: &Store, held: &HeldReplicas, into: &Path) -> anyhow::Result<String> {
-    let now_ms = SystemClock.wall_ms();
-    let mut writer = Writer::begin(into, now_ms)?;
-    let server = env!("CARGO_PKG_VERSION").to_owned();
-    let mut manifest = Manifest { server, begun_ms: now_ms, is_cluster: held.cluster.is_some(), ..Manifest::default() };
+/// Writes the backup. Returns the lines of the result.
+pub(super) async fn rescue(
+    store: &Store,
+    held: &HeldReplicas,
+    output: &Path,
+    terminal: &Terminal,
+) -> anyhow::Result<Vec<String>> {
     let cluster = match held.cluster {
         Some(group) => Some(StoredCluster::read(store, group).await.context("the cluster's metadata cannot be read")?),
         None => None,
     };
+    let users = cluster
+        .as_ref()
+        .map(|cluster| Users::stored(&cluster.users))
+        .transpose()
+        .context("the users cannot be read")?;
+    let mut shards = Vec::new();
     for replica in &held.shards {
         let slots = cluster.as_ref().map_or_else(|| Some("all".to_owned()), |cluster| cluster.slots_of(replica.group));
-        // Without slots there is nothing in it that counts.
-        let Some(slots) = slots.filter(|slots| !slots.is_empty()) else { continue };
-        if let Some((copy, time_ms)) = copy(store, replica, slots, &mut writer).await? {
-            manifest.reaches_ms = manifest.reaches_ms.max(time_ms);
-            manifest.shards.push(copy);
-        }
+        // Also a shard without slots: its log may be ahead of the metadata on this node.
+        shards.extend(store.load(replica.group)?.last.map(|last| (replica, slots.unwrap_or_default(), last)));
     }
-    if manifest.shards.is_empty() {
+    if shards.is_empty() {
         bail!("this node has no data of any shard");
     }
-    let users = cluster.map(|cluster| Users::stored(&cluster.users)).transpose();
-    if let Some(users) = users.ok().flatten().filter(|users| users.defined().next().is_some()) {
+    let line = |(replica, slots, last): &(&HeldReplica, String, LogId)| {
+        let (id, slots) = (replica.group.to_string(), if slots.is_empty() { "none" } else { slots });
+        format!("shard {}: slots {slots}, log up to index {} of term {}", short_id(&id), last.index, last.term)
+    };
+    let mut lines: Vec<String> = shards.iter().map(line).collect();
+    if terminal.is_dry_run {
+        return Ok(lines);
+    }
+    let now_ms = SystemClock.wall_ms();
+    let mut writer = Writer::begin(output, now_ms)?;
+    let server = env!("CARGO_PKG_VERSION").to_owned();
+    let mut manifest = Manifest { server, begun_ms: now_ms, is_cluster: held.cluster.is_some(), ..Manifest::default() };
+    for (done, (replica, slots, last)) in shards.into_iter().enumerate() {
+        terminal.step("copying shards", done as u64, lines.len() as u64)?;
+        let copy = copy(store, replica, slots, last, &mut writer).await?;
+        manifest.reaches_ms = manifest.reaches_ms.max(copy.since_ms);
+        manifest.shards.push(copy);
+    }
+    if let Some(users) = users.filter(|users| users.defined().next().is_some()) {
         let name = users_file(now_ms);
         writer.create(&name)?;
         writer.append(&name, &users.file())?;
     }
     writer.save(&mut manifest)?;
-    let mut text =
-        format!("{}: what this node has, up to {}\n", writer.folder().display(), show_moment(manifest.reaches_ms));
-    for shard in &manifest.shards {
-        text.push_str(&format!("shard {}: slots {}, up to index {}\n", shard.id, shard.slots, shard.next - 1));
-    }
-    Ok(text)
+    let (written, all) = (Backup { path: writer.folder().to_owned(), manifest }, Shelf::open(output)?);
+    let coverage = show_coverage(&Selection::of(&written).missing_slots());
+    lines.push(format!(
+        "{}: what this node has, up to {}; {coverage}",
+        written.path.display(),
+        show_moment(written.manifest.reaches_ms)
+    ));
+    lines.push(format!(
+        "all backups in {} together: {}",
+        output.display(),
+        show_coverage(&Selection::merged(&all)?.missing_slots())
+    ));
+    Ok(lines)
 }
 
-/// Copies a shard with its whole log. Returns the time of its last entry, too; `None` if it has no data.
+/// Copies a shard with its whole log, which ends with `last`.
 async fn copy(
     store: &Store,
     replica: &HeldReplica,
     slots: String,
+    last: LogId,
     writer: &mut Writer,
-) -> anyhow::Result<Option<(ShardCopy, u64)>> {
-    let Some(last) = store.load(replica.group)?.last else { return Ok(None) };
+) -> anyhow::Result<ShardCopy> {
     // A snapshot alone does not say when it was made, so only the newest state can be restored.
     let time_ms = newest_time(store, replica.group, last).await?.unwrap_or_else(|| SystemClock.wall_ms());
     let (id, hash_key) = (replica.group.to_string(), replica.hash_key);
@@ -81,7 +110,7 @@ async fn copy(
         copy.next += entries.len() as u64;
         writer.append_records(&name, &entries.iter().map(record).collect::<Vec<_>>())?;
     }
-    Ok(Some((copy, time_ms)))
+    Ok(copy)
 }
 
 fn record(entry: &StoredEntry) -> Record {

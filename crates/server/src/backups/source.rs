@@ -3,18 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
-use import::{Failure, Link};
-use node::config::Settings;
+use anyhow::anyhow;
+use backup::KeyCounts;
+use import::{Endpoint, Environment as _, Failure, Link};
 use raft::Clock as _;
 
+use super::short_id;
 use crate::clock::SystemClock;
-use crate::connector::{Connector, login};
+use crate::tools::Terminal;
 
-/// How long a server may take to answer before another one is asked.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// How long a shard may be without a leader.
-const LEADER_WITHIN_NS: u64 = 60_000_000_000;
+/// After this time without a leader, the operator is told what the backup waits for.
+const TELL_AFTER_NS: u64 = 2_000_000_000;
 /// The pause before all nodes are asked again.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 /// The beginnings of errors after which another node, or the same one a little later, may answer.
@@ -22,13 +21,12 @@ const ELSEWHERE: [&str; 4] = ["NOTLEADING ", "LOADING ", "MASTERDOWN ", "CLUSTER
 /// The beginning of the error for entries that are not in the log any more.
 const GAP: &str = "LOGGAP ";
 
-/// See the module.
-pub(super) struct Source {
-    connector: Connector,
-    /// The address on the command line.
-    first: String,
-    user: String,
-    password: Vec<u8>,
+/// The connections to the nodes that are copied.
+pub(super) struct Source<'a> {
+    endpoint: Endpoint,
+    /// How long a shard may be without a leader that answers.
+    timeout_seconds: u32,
+    pub(super) terminal: &'a Terminal,
     links: BTreeMap<String, Link>,
     /// Where each shard was led last.
     leaders: BTreeMap<String, String>,
@@ -73,38 +71,66 @@ pub(super) struct Piece {
 /// Why a shard cannot be copied on from where it is.
 #[derive(Debug)]
 pub(super) enum Stopped {
-    /// The log does not go back that far any more: begin again with a newer snapshot.
-    Gap(String),
-    /// Nobody leads it, or the connection is lost.
+    /// The log does not go back that far any more, or the cluster has other shards: begin again.
+    Outdated(String),
+    /// A connection is lost: ask again.
     Lost(String),
+    /// No leader has answered within the timeout.
+    NoLeader(String),
     /// It makes no sense to go on.
     Failed(anyhow::Error),
 }
 
-impl Source {
-    pub(super) fn new(first: &str, settings: Settings) -> anyhow::Result<Self> {
-        let (user, password) = login(&settings);
-        let connector = Connector::start(settings, Some(ANSWER_WITHIN))?;
-        let (links, leaders) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Self { connector, first: first.to_owned(), user, password, links, leaders })
+impl Stopped {
+    pub(super) fn into_error(self) -> anyhow::Error {
+        match self {
+            Self::Outdated(why) | Self::Lost(why) | Self::NoLeader(why) => anyhow!(why),
+            Self::Failed(error) => error,
+        }
+    }
+}
+
+impl<'a> Source<'a> {
+    pub(super) fn new(endpoint: Endpoint, timeout_seconds: u32, terminal: &'a Terminal) -> Self {
+        Self { endpoint, timeout_seconds, terminal, links: BTreeMap::new(), leaders: BTreeMap::new() }
     }
 
-    /// Waits for this time.
-    pub(super) fn pause(&self, time: Duration) {
-        self.connector.pause(time);
-    }
-
-    /// Asks the first node for the shards; if it does not answer, those that are known to lead some.
-    pub(super) fn list(&mut self) -> anyhow::Result<Listed> {
+    /// Asks for the shards: the nodes that are known to lead some, and then the first node.
+    pub(super) fn list(&mut self) -> Result<Listed, Stopped> {
         let known: Vec<String> = self.leaders.values().cloned().collect();
-        let mut why = None;
-        for address in std::iter::once(self.first.clone()).chain(known) {
+        let mut lost = String::new();
+        for address in known.into_iter().chain([self.endpoint.address.clone()]) {
             match self.call(&address, &[b"SHARDCOPY", b"LIST"]) {
-                Ok(listed) => return read_listed(&listed).with_context(|| format!("{address} lists no shards")),
-                Err(failure) => why = why.or(Some(failure)),
+                Ok(listed) => return read_listed(&listed).ok_or_else(|| strange(&address)),
+                Err(Failure::Refused(why)) if why.contains("unknown command") => {
+                    return Err(Stopped::Failed(anyhow!("{address} is no Cairn server of this version: {why}")));
+                }
+                Err(Failure::Refused(why)) if !is_transient(&why) => {
+                    return Err(Stopped::Failed(anyhow!("{address}: {why}")));
+                }
+                Err(failure) => lost = failure.to_string(),
             }
         }
-        Err(anyhow!("{}", why.expect("one was asked")))
+        Err(Stopped::Lost(lost))
+    }
+
+    /// Has the leader of a shard count its keys. `None` if its version cannot, or the user may not ask.
+    pub(super) fn count(&mut self, shard: &Shard) -> Result<Option<KeyCounts>, Stopped> {
+        let (at, value) = match self.ask_leader(shard, &[b"SHARDCOPY", b"COUNT", shard.id.as_bytes()]) {
+            Err(Stopped::Failed(why)) if !self.terminal.is_interrupted() => {
+                self.terminal.tell(&format!("the keys of shard {} are not counted: {why}", short_id(&shard.id)));
+                return Ok(None);
+            }
+            answered => answered?,
+        };
+        let counts = value.as_array().and_then(|items| {
+            let numbers: Vec<u64> =
+                items.iter().map(|item| u64::try_from(item.as_integer()?).ok()).collect::<Option<_>>()?;
+            let (after, pairs) = numbers.split_first()?;
+            let keys = pairs.chunks(2).map(|pair| Some((u8::try_from(pair[0]).ok()?, *pair.get(1)?)));
+            Some(KeyCounts { after: *after, keys: keys.collect::<Option<_>>()? })
+        });
+        counts.map(Some).ok_or_else(|| strange(&at))
     }
 
     /// Has the leader of a shard open its newest snapshot.
@@ -125,6 +151,7 @@ impl Source {
         let value = self.call(&snapshot.at, &[b"SHARDCOPY", b"CHUNK"]).map_err(|failure| match failure {
             // The connection that had it open is gone, or the node does not lead any more.
             Failure::Lost(why) => Stopped::Lost(why),
+            Failure::Refused(why) if is_transient(&why) => Stopped::Lost(why),
             Failure::Refused(why) => Stopped::Failed(anyhow!("{}: {why}", snapshot.at)),
         })?;
         Ok(value.as_bytes().map(<[u8]>::to_vec))
@@ -150,36 +177,51 @@ impl Source {
 
     /// Asks the nodes of a shard until its leader answers. Returns its address, too.
     fn ask_leader(&mut self, shard: &Shard, words: &[&[u8]]) -> Result<(String, import::Value), Stopped> {
-        let until_ns = SystemClock.monotonic_ns() + LEADER_WITHIN_NS;
+        let (begun_ns, mut has_told) = (SystemClock.monotonic_ns(), false);
+        let mut reasons = BTreeMap::new();
         loop {
-            let known = self.leaders.get(&shard.id).cloned();
             // The addresses that nodes know of each other may lead nowhere from here.
-            let mut asked: Vec<String> = known.into_iter().chain([self.first.clone()]).collect();
-            asked.extend(shard.addresses.iter().cloned());
-            let mut why = String::new();
+            let mut asked: Vec<String> = self.leaders.get(&shard.id).cloned().into_iter().collect();
+            for address in std::iter::once(&self.endpoint.address).chain(&shard.addresses) {
+                asked.extend((!asked.contains(address)).then(|| address.clone()));
+            }
             for address in asked {
-                match self.call(&address, words) {
+                let reason = match self.call(&address, words) {
                     Ok(value) => {
                         self.leaders.insert(shard.id.clone(), address.clone());
                         return Ok((address, value));
                     }
-                    Err(Failure::Refused(error)) if error.starts_with(GAP) => return Err(Stopped::Gap(error)),
-                    Err(Failure::Refused(error)) if ELSEWHERE.iter().any(|word| error.starts_with(word)) => why = error,
+                    Err(Failure::Refused(error)) if error.starts_with(GAP) => return Err(Stopped::Outdated(error)),
+                    Err(Failure::Refused(error)) if is_transient(&error) => format!("{address}: {error}"),
                     Err(Failure::Refused(error)) => return Err(Stopped::Failed(anyhow!("{address}: {error}"))),
-                    Err(Failure::Lost(error)) => why = error,
+                    Err(Failure::Lost(error)) => error,
+                };
+                reasons.insert(address, reason);
+                if !has_told && SystemClock.monotonic_ns() - begun_ns >= TELL_AFTER_NS {
+                    has_told = true;
+                    self.terminal.tell(&format!(
+                        "waiting up to {} s for the leader of {}",
+                        self.timeout_seconds,
+                        show(shard, &reasons)
+                    ));
                 }
             }
-            if SystemClock.monotonic_ns() >= until_ns {
-                return Err(Stopped::Lost(format!("nobody leads shard {}: {why}", shard.id)));
+            self.leaders.remove(&shard.id);
+            self.terminal.check_interrupt().map_err(|why| Stopped::Failed(anyhow!(why)))?;
+            if SystemClock.monotonic_ns() - begun_ns >= u64::from(self.timeout_seconds) * 1_000_000_000 {
+                return Err(Stopped::NoLeader(format!(
+                    "no leader answers for {}. Either the shard has no majority (see cairn-admin status), or this machine cannot \
+                     reach the addresses that the nodes announce: then name the port of a listener, or run the backup beside a node",
+                    show(shard, &reasons)
+                )));
             }
-            self.pause(ASK_EVERY);
+            self.terminal.pause(ASK_EVERY);
         }
     }
 
     fn call(&mut self, address: &str, words: &[&[u8]]) -> Result<import::Value, Failure> {
         if !self.links.contains_key(address) {
-            let connect = |address: &str| self.connector.connect(address);
-            let link = Link::open(&connect, address, &self.user, &self.password)?;
+            let link = self.endpoint.open(address)?;
             self.links.insert(address.to_owned(), link);
         }
         let called = self.links.get_mut(address).expect("just opened").call(words);
@@ -188,6 +230,16 @@ impl Source {
         }
         called
     }
+}
+
+fn is_transient(error: &str) -> bool {
+    ELSEWHERE.iter().any(|code| error.starts_with(code))
+}
+
+/// A shard, and what each of its nodes has answered.
+fn show(shard: &Shard, reasons: &BTreeMap<String, String>) -> String {
+    let reasons: Vec<&str> = reasons.values().map(String::as_str).collect();
+    format!("shard {} with the slots {} ({})", short_id(&shard.id), shard.slots, reasons.join("; "))
 }
 
 fn strange(address: &str) -> Stopped {

@@ -114,6 +114,11 @@ impl ScriptTable {
         }
     }
 
+    /// The scripts that SCRIPT LOAD has loaded.
+    pub fn loaded(&self) -> impl Iterator<Item = &Bytes> {
+        self.known.values().filter(|known| known.state == Kept::Loaded).map(|known| &known.body)
+    }
+
     /// How many scripts are known, and their bytes.
     pub fn totals(&self) -> (usize, usize) {
         let shown = self.known.values().filter(|known| known.state != Kept::Hidden);

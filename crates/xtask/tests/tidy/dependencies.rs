@@ -63,14 +63,14 @@ const ROWS: &[Row] = &[
     Row { name: "acl", uses: &["commands", "keyspace", "resp"], tests_use: &[], libraries: &["sha2"], pure: true },
     Row {
         name: "import",
-        uses: &["commands", "keyspace", "rdb", "resp", "slot"],
+        uses: &["acl", "commands", "keyspace", "rdb", "resp", "slot"],
         tests_use: &[],
         libraries: &[],
         pure: false,
     },
     Row {
         name: "backup",
-        uses: &[],
+        uses: &["slot"],
         tests_use: &[],
         libraries: &["sha2", "object_store", "reqwest", "futures-util", "tokio"],
         pure: false,
@@ -156,6 +156,7 @@ const ROWS: &[Row] = &[
             "clap_complete",
             "clap_mangen",
             "indicatif",
+            "rustls-native-certs",
             "rustls",
             "tokio-rustls",
             "tokio",
@@ -209,7 +210,7 @@ const ROWS: &[Row] = &[
     },
     Row {
         name: "cairn",
-        uses: &["admin", "import", "faces", "sentinel", "backup", "node", "raft", "rpc", "storage"],
+        uses: &["admin", "import", "faces", "sentinel", "backup", "node", "raft", "rpc", "slot", "storage"],
         tests_use: &["resp", "commands"],
         libraries: &[
             "tracing-subscriber",

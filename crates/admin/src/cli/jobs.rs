@@ -1,0 +1,257 @@
+//! The commands that copy data: their arguments, and what the program that runs them is given. The comments on the
+//! arguments are the help and the manual page.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::TlsFiles;
+
+pub(super) const BACKUP_EXAMPLES: &str = "\
+Examples:
+  cairn-admin backup /mnt/backups --from 127.0.0.1:6379
+  cairn-admin backup /mnt/backups --from rediss://db.example:6380 --cacert ca.pem --user backup --follow --keep 7d,8w
+  cairn-admin backup /mnt/backups --from 127.0.0.1:6379 --store s3://bucket/cairn
+  cairn-admin backup                 the node of --host writes to its own backup-dir";
+
+pub(super) const VERIFY_EXAMPLES: &str = "\
+Examples:
+  cairn-admin verify /mnt/backups
+  cairn-admin verify /mnt/backups --replay
+  cairn-admin verify --store s3://bucket/cairn";
+
+pub(super) const RESTORE_EXAMPLES: &str = "\
+Examples:
+  cairn-admin restore /mnt/backups --into 127.0.0.1:7000
+  cairn-admin restore /mnt/backups --into 127.0.0.1:7000 --at 2026-12-19T10:00:00Z --keep-existing --dry-run
+  cairn-admin restore /mnt/backups --config /etc/cairn/cairn.conf
+  cairn-admin restore /mnt/backups --dir data --shard 2/3
+  cairn-admin restore --store s3://bucket/cairn --dir /data";
+
+pub(super) const IMPORT_EXAMPLES: &str = "\
+Examples:
+  cairn-admin import dump.rdb --into 127.0.0.1:7000
+  cairn-admin import redis://old.example:6379 --into 127.0.0.1:7000 --follow
+  cairn-admin import rediss://copier@old.example:6380 --source-cacert old-ca.pem --into 127.0.0.1:7000
+  cairn-admin import redis://old.example:6379        the node of --host copies, and goes on without you";
+
+pub(super) const RECOVER_EXAMPLES: &str = "\
+Examples:
+  cairn-admin recover --force                                   a running server goes on alone
+  cairn-admin recover --config /etc/cairn/cairn.conf            the same for a stopped one
+  cairn-admin recover --dir /var/lib/cairn --output rescued     a stopped node's shards become a backup";
+
+/// A command that runs on the operator's machine.
+pub enum Job {
+    /// `backup DIR`
+    Backup(BackupArguments),
+    /// `verify`
+    Verify(VerifyArguments),
+    /// `restore`
+    Restore(RestoreArguments),
+    /// `import`
+    Import(ImportArguments),
+    /// `recover` for a stopped node
+    Recover(RecoverArguments),
+}
+
+/// What the options of all commands say about a job.
+pub struct JobContext {
+    /// The running Cairn that the job reads or writes, if it needs one.
+    pub cairn: Option<Access>,
+    /// `--dry-run`
+    pub is_dry_run: bool,
+    /// `--force`
+    pub is_forced: bool,
+}
+
+/// How to reach a running server or cluster.
+#[derive(Clone)]
+pub struct Access {
+    /// `HOST:PORT`, or a URL. Without a scheme, a file of authorities turns TLS on.
+    pub url: String,
+    /// The name to log in with, if the URL has none.
+    pub user: Option<String>,
+    /// The password, if the URL has none.
+    pub password: Option<String>,
+    /// The files for TLS.
+    pub tls: TlsFiles,
+}
+
+/// The arguments of `backup`.
+#[derive(Args, Clone, Default)]
+pub struct BackupArguments {
+    /// Where the backups are, on this machine. Without one, the node of --host writes to its backup-dir
+    pub directory: Option<PathBuf>,
+    /// The client port of any node: HOST:PORT, redis://... or rediss://... Without it, --host is asked for one
+    #[arg(long, value_name = "URL", requires = "directory")]
+    pub from: Option<String>,
+    /// Go on copying the log until Ctrl-C, so that any moment can be restored
+    #[arg(long, requires = "directory")]
+    pub follow: bool,
+    /// Remove old backups: 7d,8w keeps all of 7 days, and one a week for 8 weeks
+    #[arg(long, value_name = "AGES", requires = "directory")]
+    pub keep: Option<String>,
+    /// Also send the backup to s3://BUCKET/PREFIX or file:///DIRECTORY
+    #[arg(long, value_name = "URL", requires = "directory")]
+    pub store: Option<String>,
+    /// How long a shard may be without a leader that answers (default: 30)
+    #[arg(long, value_name = "SECONDS", requires = "directory")]
+    pub timeout: Option<u32>,
+    /// Flags for `cairn-server --backup`
+    #[arg(last = true, hide = true, conflicts_with_all = ["from", "follow", "keep", "store", "timeout"])]
+    pub further: Vec<String>,
+}
+
+/// The arguments of `verify`.
+#[derive(Args, Clone, Default)]
+pub struct VerifyArguments {
+    /// Where the backups are, or the folder of one. With --store: where to put each while it is read
+    #[arg(required_unless_present = "store")]
+    pub directory: Option<PathBuf>,
+    /// Read the backups of s3://BUCKET/PREFIX or file:///DIRECTORY
+    #[arg(long, value_name = "URL")]
+    pub store: Option<String>,
+    /// Also rebuild each shard in memory, and compare its keys with the count of the server
+    #[arg(long)]
+    pub replay: bool,
+}
+
+/// The arguments of `restore`.
+#[derive(Args, Clone, Default)]
+pub struct RestoreArguments {
+    /// Where the backups are, or the folder of one. Of several, each shard comes from its best copy
+    #[arg(required_unless_present = "store", value_name = "DIRECTORY")]
+    pub directories: Vec<PathBuf>,
+    /// Fetch the backup from s3://BUCKET/PREFIX or file:///DIRECTORY. With a DIRECTORY, it stays there
+    #[arg(long, value_name = "URL")]
+    pub store: Option<String>,
+    /// The state at this moment, as 2026-12-19T10:00:00Z. Without it, the newest
+    #[arg(long, value_name = "MOMENT")]
+    pub at: Option<String>,
+    /// Write to the running server or cluster with this client port. Without a destination, --host is asked for one
+    #[arg(long, value_name = "URL", conflicts_with_all = ["dir", "config", "files"])]
+    pub into: Option<String>,
+    /// Write this data directory, which must be empty or new
+    #[arg(long, value_name = "DIR")]
+    pub dir: Option<PathBuf>,
+    /// Write the data directory of the node with this configuration file
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// Write the data directory for one master of a new cluster: 2/3 is the second of three
+    #[arg(long, value_name = "N/COUNT")]
+    pub shard: Option<String>,
+    /// Write an RDB file for each shard into this directory
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["dir", "config", "shard"])]
+    pub files: Option<PathBuf>,
+    #[command(flatten)]
+    #[allow(missing_docs, reason = "clap would show it as the help of the command")]
+    pub existing: ExistingKeys,
+    /// Leave the users of the running target as they are
+    #[arg(long, conflicts_with_all = ["dir", "config", "files"])]
+    pub skip_users: bool,
+    /// Restore although slots or keys are missing, and list what is
+    #[arg(long)]
+    pub allow_partial: bool,
+    /// Flags for `cairn-server --restore`
+    #[arg(last = true, hide = true)]
+    #[arg(conflicts_with_all = ["store", "at", "into", "dir", "config", "shard", "files", "replace", "keep_existing", "skip_users", "allow_partial"])]
+    pub further: Vec<String>,
+}
+
+impl RestoreArguments {
+    /// Whether the destination is a running server or cluster.
+    pub fn is_into_running(&self) -> bool {
+        self.dir.is_none() && self.config.is_none() && self.files.is_none()
+    }
+}
+
+/// What happens to keys that the running target has already. Without a flag, the command is refused.
+#[derive(Args, Clone, Copy, Default)]
+pub struct ExistingKeys {
+    /// Replace keys that the target has already
+    #[arg(long)]
+    pub replace: bool,
+    /// Leave keys that the target has already as they are, and add the others
+    #[arg(long, conflicts_with = "replace")]
+    pub keep_existing: bool,
+}
+
+/// The arguments of `import`.
+#[derive(Args, Clone, Default)]
+pub struct ImportArguments {
+    /// redis://USER:PASSWORD@HOST:PORT or rediss://... of any node; or RDB files, an append-only file or an appendonlydir
+    #[arg(required = true, value_name = "SOURCE")]
+    pub sources: Vec<String>,
+    /// Write to the running server or cluster with this client port. Without it, --host is asked for one
+    #[arg(long, value_name = "URL")]
+    pub into: Option<String>,
+    #[command(flatten)]
+    #[allow(missing_docs, reason = "clap would show it as the help of the command")]
+    pub existing: ExistingKeys,
+    /// Go on copying changes until Ctrl-C, also while the source is idle
+    #[arg(long)]
+    pub follow: bool,
+    /// Leave out keys that Cairn cannot load, and list them
+    #[arg(long)]
+    pub skip_unsupported: bool,
+    /// Leave the users of the running target as they are
+    #[arg(long)]
+    pub skip_users: bool,
+    /// Log in at the source as this user
+    #[arg(long, env = "CAIRNADMIN_SOURCE_USER", value_name = "USER")]
+    pub source_user: Option<String>,
+    /// The password for the source. Prefer the variable: others can see arguments
+    #[arg(long, env = "CAIRNADMIN_SOURCE_PASSWORD", hide_env_values = true, value_name = "PASSWORD")]
+    pub source_password: Option<String>,
+    /// For a rediss:// source, trust the authorities in this file in place of those of this machine
+    #[arg(long, value_name = "FILE")]
+    pub source_cacert: Option<PathBuf>,
+    /// Show this certificate to the source
+    #[arg(long, value_name = "FILE")]
+    pub source_cert: Option<PathBuf>,
+    /// Its private key, if that is in another file
+    #[arg(long, value_name = "FILE", requires = "source_cert")]
+    pub source_key: Option<PathBuf>,
+    /// Flags for `cairn-server --import`
+    #[arg(last = true, hide = true, conflicts_with_all = ["into", "keep_existing", "follow", "skip_unsupported", "skip_users"])]
+    pub further: Vec<String>,
+}
+
+impl ImportArguments {
+    /// Whether the node of `--host` copies: the source is one `redis://` URL, and the admin API can say all the rest.
+    pub(super) fn runs_on_node(&self) -> bool {
+        let has_flag = self.existing.keep_existing || self.follow || self.skip_unsupported || self.skip_users;
+        let has_login = self.source_user.is_some() || self.source_password.is_some();
+        let has_tls = self.source_cacert.is_some() || self.source_cert.is_some();
+        let is_plain_url = matches!(&self.sources[..], [url] if url.starts_with("redis://"));
+        is_plain_url && self.into.is_none() && self.further.is_empty() && !(has_flag || has_login || has_tls)
+    }
+
+    /// How to reach a running source.
+    pub fn source_access(&self, url: &str) -> Access {
+        let tls = TlsFiles {
+            cacert: self.source_cacert.clone(),
+            cert: self.source_cert.clone(),
+            key: self.source_key.clone(),
+        };
+        Access { url: url.to_owned(), user: self.source_user.clone(), password: self.source_password.clone(), tls }
+    }
+}
+
+/// The arguments of `recover`.
+#[derive(Args, Clone, Default)]
+pub struct RecoverArguments {
+    /// The running server that goes on. Without one, that with the longest log
+    #[arg(conflicts_with_all = ["dir", "config"])]
+    pub node: Option<String>,
+    /// The data directory of a stopped node on this machine
+    #[arg(long, value_name = "DIR", group = "stopped")]
+    pub dir: Option<PathBuf>,
+    /// The configuration file of a stopped node on this machine
+    #[arg(long, value_name = "FILE", group = "stopped")]
+    pub config: Option<PathBuf>,
+    /// Leave the stopped node as it is, and write its shards as a backup into this directory
+    #[arg(long, value_name = "DIR", requires = "stopped")]
+    pub output: Option<PathBuf>,
+}

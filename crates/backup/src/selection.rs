@@ -1,0 +1,100 @@
+//! Which copy of each shard a restore takes.
+//!
+//! A backup of a running cluster has all shards, and is taken alone. After a disaster, each surviving node gives a backup of
+//! the shards that it had. So the newest state is put together:
+//!
+//! ```text
+//! begin with    the backup that reaches furthest
+//! add           shards of other backups, the newest first, for as long as slots are missing
+//! take          of each shard the copy whose log Raft would prefer: the highest last term, then the highest index
+//! ```
+
+use slot::SlotSet;
+
+use crate::{Backup, Error, ShardCopy, Shelf};
+
+/// A shard, and the backup that it is taken from.
+#[derive(Clone, Copy, Debug)]
+pub struct Selected<'a> {
+    /// The backup.
+    pub backup: &'a Backup,
+    /// The shard in its manifest.
+    pub shard: &'a ShardCopy,
+}
+
+/// The shards to restore.
+#[derive(Clone, Debug)]
+pub struct Selection<'a> {
+    /// The backup that reaches furthest. The users come from it.
+    pub newest: &'a Backup,
+    /// The shards.
+    pub shards: Vec<Selected<'a>>,
+}
+
+impl<'a> Selection<'a> {
+    /// All shards of one backup.
+    pub fn of(backup: &'a Backup) -> Self {
+        Self { newest: backup, shards: shards_of(backup).collect() }
+    }
+
+    /// The newest state that these backups have together.
+    ///
+    /// # Errors
+    /// If there is no backup, or the log of a copy that may be the best cannot be read.
+    pub fn merged(shelf: &'a Shelf) -> Result<Self, Error> {
+        let mut selection = Self::of(shelf.choose(None)?);
+        let mut others: Vec<&Backup> = shelf.backups.iter().collect();
+        others.retain(|other| other.manifest.is_cluster == selection.newest.manifest.is_cluster);
+        others.sort_by_key(|other| std::cmp::Reverse(other.manifest.reaches_ms));
+        for other in others.into_iter().flat_map(shards_of) {
+            match selection.shards.iter().position(|taken| taken.shard.id == other.shard.id) {
+                Some(at) if other.is_ahead_of(&selection.shards[at])? => selection.shards[at] = other,
+                None if other.shard.slot_set().overlaps(&selection.missing_slots()) => selection.shards.push(other),
+                _ => (),
+            }
+        }
+        Ok(selection)
+    }
+
+    /// The slots that none of the shards has, according to the manifests.
+    pub fn missing_slots(&self) -> SlotSet {
+        let mut missing = SlotSet::all();
+        self.shards.iter().for_each(|taken| missing.subtract(&taken.shard.slot_set()));
+        missing
+    }
+
+    /// The backups from which something is taken.
+    pub fn backups(&self) -> Vec<&'a Backup> {
+        let mut backups: Vec<&Backup> = self.shards.iter().map(|taken| taken.backup).chain([self.newest]).collect();
+        backups.sort_by_key(|backup| &backup.path);
+        backups.dedup_by_key(|backup| &backup.path);
+        backups
+    }
+}
+
+impl Selected<'_> {
+    fn is_ahead_of(&self, other: &Self) -> Result<bool, Error> {
+        // Only the log of a stopped node can end with entries that were never committed. Its backup began after its last entry.
+        let is_rescued = |copy: &Self| copy.backup.manifest.begun_ms > copy.backup.manifest.reaches_ms;
+        if self.backup.path == other.backup.path || self.shard.next <= other.shard.first() {
+            return Ok(false);
+        }
+        if !is_rescued(self) && !is_rescued(other) {
+            return Ok(self.shard.next > other.shard.next);
+        }
+        Ok((self.last_term()?, self.shard.next) > (other.last_term()?, other.shard.next))
+    }
+
+    fn last_term(&self) -> Result<u64, Error> {
+        let (mut log, mut term) =
+            (self.backup.log(self.shard)?, self.shard.snapshot.map_or(0, |snapshot| snapshot.term));
+        while let Some(record) = log.read()? {
+            term = record.term;
+        }
+        Ok(term)
+    }
+}
+
+fn shards_of(backup: &Backup) -> impl Iterator<Item = Selected<'_>> {
+    backup.manifest.shards.iter().map(move |shard| Selected { backup, shard })
+}

@@ -1,0 +1,236 @@
+//! The keys of files, as commands that can be read several times.
+//!
+//! ```text
+//! an RDB file    is read from disk in each pass
+//! a log          runs once in this process (replay.rs); each pass goes over the keys that it leaves behind
+//! ```
+//! A large value comes in several commands. The target gets them under a staging key, which the last command renames. So an
+//! import that breaks never leaves a part of a value under its real name.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use keyspace::Frozen;
+use slot::Slot;
+
+use crate::batch::Batch;
+use crate::definitions::Definitions;
+use crate::environment::Environment;
+use crate::key_command::{Effect, KeyName, effect};
+use crate::places::Found;
+use crate::replay::Replay;
+use crate::report::Report;
+use crate::source::{Source, SourceOptions};
+
+/// How many bytes of commands a pass handles at once.
+const BATCH_BYTES: usize = 1 << 20;
+/// What stands between the hash tag of a staging key and the real name.
+const STAGED: &[u8] = b"}cairn-import:";
+
+/// Files that were read to their end, and found whole.
+pub(crate) struct Contents<'a> {
+    parts: Vec<Part<'a>>,
+    options: SourceOptions,
+    /// The keys of other slots are left out.
+    slots: RangeInclusive<u16>,
+    environment: &'a dyn Environment,
+    /// How many keys each database has.
+    pub(crate) counts: BTreeMap<u8, u64>,
+    /// The keys whose values come in several commands.
+    large: BTreeSet<KeyName>,
+    /// What all files held, in all slots.
+    pub(crate) report: Report,
+}
+
+enum Part<'a> {
+    Dump(&'a Found),
+    Replayed(Frozen),
+}
+
+impl<'a> Contents<'a> {
+    /// Reads the files, and adds their functions and scripts to `definitions`.
+    pub(crate) fn read(
+        files: &'a [Found],
+        options: SourceOptions,
+        slots: RangeInclusive<u16>,
+        definitions: &mut Definitions,
+        environment: &'a dyn Environment,
+    ) -> Result<Self, String> {
+        let (counts, large, report) = Default::default();
+        let mut contents = Self { parts: Vec::new(), options, slots, environment, counts, large, report };
+        for found in files {
+            let mut source = Source::new(found, options);
+            source.report = std::mem::take(&mut contents.report);
+            let (mut batch, mut replay, mut is_more) = (Batch::default(), found.is_log.then(Replay::default), true);
+            while is_more {
+                is_more = source.read(&mut batch, BATCH_BYTES).map_err(|error| error.to_string())?;
+                match &mut replay {
+                    Some(replay) => batch.iter().try_for_each(|command| {
+                        let run = replay.run(command, options.now_ms);
+                        run.map_err(|why| format!("{}, at byte {}: {why}", source.file().display(), command.offset))
+                    })?,
+                    None => contents.take_stock(&batch, definitions)?,
+                }
+                batch.clear();
+                environment.advance(
+                    &format!("reading {}", found.name.display()),
+                    source.read_bytes(),
+                    source.total_bytes(),
+                )?;
+            }
+            contents.report = std::mem::take(&mut source.report);
+            let part = replay.map_or(Ok(Part::Dump(found)), |replay| contents.finish_log(replay, definitions))?;
+            contents.parts.push(part);
+        }
+        Ok(contents)
+    }
+
+    fn take_stock(&mut self, batch: &Batch, definitions: &mut Definitions) -> Result<(), String> {
+        batch.iter().try_for_each(|command| {
+            command.with_arguments(|arguments| {
+                match effect(arguments) {
+                    Effect::Creates(key) if self.is_wanted(key) => {
+                        *self.counts.entry(command.database).or_default() += 1
+                    }
+                    Effect::Creates(_) => (),
+                    Effect::Extends(key) => drop(self.large.insert((command.database, key.to_vec()))),
+                    Effect::Library(code) => definitions.add_library(code)?,
+                    Effect::Script(body) => definitions.add_script(body),
+                }
+                Ok(())
+            })
+        })
+    }
+
+    fn finish_log(&mut self, replay: Replay, definitions: &mut Definitions) -> Result<Part<'a>, String> {
+        let (frozen, functions) = replay.finish();
+        self.take_stock(&functions, definitions)?;
+        for key in frozen.keys() {
+            if key.deadline_ms.is_some_and(|expiry_ms| expiry_ms <= self.options.now_ms) {
+                self.report.expired += 1;
+            } else if self.is_wanted(key.key) {
+                *self.counts.entry(database_number(key.database)).or_default() += 1;
+            }
+        }
+        Ok(Part::Replayed(frozen))
+    }
+
+    fn is_wanted(&self, key: &[u8]) -> bool {
+        self.slots.contains(&Slot::of_key(key).number())
+    }
+
+    /// Passes the commands that create the keys to `take`, batch by batch, and shows the progress of this stage.
+    pub(crate) fn pass(&self, stage: &str, take: &mut dyn FnMut(&Batch) -> Result<(), String>) -> Result<(), String> {
+        let (mut done, total) = (0, self.counts.values().sum());
+        let mut filter = |batch: &mut Batch| {
+            let mut wanted = Batch::default();
+            for command in batch.iter() {
+                command.with_arguments(|arguments| match effect(arguments) {
+                    effect @ (Effect::Creates(key) | Effect::Extends(key)) if self.is_wanted(key) => {
+                        done += u64::from(matches!(effect, Effect::Creates(_)));
+                        wanted.push_raw(command.database, command.offset, command.raw);
+                    }
+                    _ => (),
+                });
+            }
+            batch.clear();
+            take(&wanted).and_then(|()| self.environment.advance(stage, done, total))
+        };
+        for part in &self.parts {
+            let mut batch = Batch::default();
+            match part {
+                Part::Dump(found) => {
+                    let mut source = Source::new(found, self.options);
+                    while source.read(&mut batch, BATCH_BYTES).map_err(|error| error.to_string())? {
+                        filter(&mut batch)?;
+                    }
+                }
+                Part::Replayed(frozen) => {
+                    for key in frozen.keys().filter(|key| key.deadline_ms.is_none_or(|ms| ms > self.options.now_ms)) {
+                        let payload = rdb::dump(&key.to_value());
+                        let name = (database_number(key.database), key.key);
+                        push_restore(&mut batch, name, key.deadline_ms, &payload, self.options.replaces);
+                        if batch.bytes() >= BATCH_BYTES {
+                            filter(&mut batch)?;
+                        }
+                    }
+                }
+            }
+            filter(&mut batch)?;
+        }
+        if done == total {
+            Ok(())
+        } else {
+            Err(format!("the files have changed: they had {total} keys, and have {done} now"))
+        }
+    }
+
+    /// As [`Self::pass`], with large values under their staging keys.
+    pub(crate) fn pass_staged(
+        &self,
+        stage: &str,
+        take: &mut dyn FnMut(&Batch) -> Result<(), String>,
+    ) -> Result<(), String> {
+        if self.large.is_empty() {
+            return self.pass(stage, take);
+        }
+        let (mut open, mut staged) = (None::<KeyName>, Batch::default());
+        self.pass(stage, &mut |batch| {
+            for command in batch.iter() {
+                command.with_arguments(|arguments| {
+                    let mut words: Vec<&[u8]> = arguments.iter().collect();
+                    if let Effect::Creates(key) = effect(arguments) {
+                        self.publish(open.take(), &mut staged);
+                        open = self.large.get(&(command.database, key.to_vec())).cloned();
+                        // An earlier import may have left the staging key.
+                        words.extend(
+                            (open.is_some() && !self.options.replaces && words[0] == b"RESTORE")
+                                .then_some(&b"REPLACE"[..]),
+                        );
+                    }
+                    let staging_key = open.as_ref().map(|(_, key)| staging_key(key));
+                    words[1] = staging_key.as_deref().unwrap_or(words[1]);
+                    staged.push(command.database, command.offset, words);
+                });
+            }
+            take(&std::mem::take(&mut staged))
+        })?;
+        self.publish(open, &mut staged);
+        take(&staged)
+    }
+
+    /// Appends the commands that give a staged value its real name.
+    fn publish(&self, name: Option<KeyName>, batch: &mut Batch) {
+        let Some((database, key)) = name else { return };
+        let staged = staging_key(&key);
+        batch.push(database, 0, [if self.options.replaces { &b"RENAME"[..] } else { b"RENAMENX" }, &staged, &key]);
+        batch.push(database, 0, [b"DEL", &staged[..]]);
+    }
+}
+
+/// Appends the command that creates a key from a payload of DUMP.
+pub(crate) fn push_restore(
+    batch: &mut Batch,
+    (database, key): (u8, &[u8]),
+    expiry_ms: Option<u64>,
+    payload: &[u8],
+    replaces: bool,
+) {
+    let expiry = expiry_ms.map_or(0, |ms| ms.max(1)).to_string();
+    let words: [&[u8]; 6] = [b"RESTORE", key, expiry.as_bytes(), payload, b"ABSTTL", b"REPLACE"];
+    batch.push(database, 0, &words[..if replaces { 6 } else { 5 }]);
+}
+
+/// A key in the same slot as this one.
+fn staging_key(key: &[u8]) -> Vec<u8> {
+    [b"{", Slot::of_key(key).tag().as_bytes(), STAGED, key].concat()
+}
+
+/// Whether this is a staging key.
+pub(crate) fn is_staged(key: &[u8]) -> bool {
+    key.starts_with(b"{") && key.iter().position(|byte| *byte == b'}').is_some_and(|end| key[end..].starts_with(STAGED))
+}
+
+fn database_number(database: usize) -> u8 {
+    u8::try_from(database).expect("there are sixteen databases")
+}

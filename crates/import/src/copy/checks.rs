@@ -1,0 +1,130 @@
+//! The checks before and after the copy of a running source. Neither changes the target.
+
+use std::collections::BTreeMap;
+
+use slot::Slot;
+
+use super::keys::KeyCopier;
+use super::origin::Origin;
+use crate::key_command::{KeyName, may_have_expired, show_key};
+use crate::send::lacks;
+use crate::summary::Compared;
+use crate::writer::{Conflicts, Existing};
+
+/// The replies to TYPE for the keys that Cairn can hold, and for a key that is gone.
+const TYPES: [&str; 7] = ["string", "list", "set", "zset", "hash", "stream", "none"];
+/// How many keys the target is asked for at once.
+const KEYS_AT_ONCE: usize = 10_000;
+
+/// The counts of each database.
+pub(super) type Counts = BTreeMap<u8, Compared>;
+
+/// How the target compares with the source.
+pub(super) enum Comparison {
+    /// The target has every key of the source.
+    Equal(Counts),
+    /// A program has written to the source meanwhile.
+    SourceChanged,
+    /// The source counts more keys than it has listed, as this text says. A write may explain that.
+    Miscounted(String),
+}
+
+/// Refuses the copy if it cannot succeed. Returns the counts before the copy.
+pub(super) fn survey(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dry_run: bool) -> Result<Counts, String> {
+    let target = &mut keys.writer.target;
+    if let Some(shared) = origin.layout.masters.iter().find(|master| target.layout.masters.contains(master)) {
+        return Err(format!("{shared} is both the source and the target"));
+    }
+    target.check_writable(Slot::FIRST)?;
+    let mut counts = Counts::new();
+    for (database, size) in origin.sizes()? {
+        counts.insert(
+            database,
+            Compared { source: size.keys, target: target.key_count(database)?, ..Compared::default() },
+        );
+    }
+    keys.total = counts.values().map(|compared| compared.source).sum();
+    let refuses = keys.writer.existing == Existing::Refuse;
+    let finds_conflicts = (refuses || is_dry_run) && counts.values().any(|compared| compared.target > 0);
+    let (mut conflicts, mut seen) = (Conflicts::default(), 0);
+    origin.scan(&mut |origin, master, database, page| {
+        let mut names = Vec::new();
+        // If the source refuses TYPE, an unsupported key is found when it is copied.
+        for (key, type_name) in page.iter().zip(origin.types(master, database, page)?) {
+            match type_name.filter(|name| !TYPES.contains(&name.as_str())) {
+                Some(name) => keys.skip((database, key.clone()), format!("Cairn does not have its type, {name}"))?,
+                None => names.push((database, key.clone())),
+            }
+        }
+        if finds_conflicts {
+            conflicts.find(&mut keys.writer.target, &names)?;
+        }
+        seen += page.len() as u64;
+        keys.advance("checking the source and the target", seen)
+    })?;
+    if refuses {
+        conflicts.refuse(&keys.writer.target.endpoint.address, "--replace replaces such keys")?;
+    }
+    for (database, compared) in &mut counts {
+        compared.existing = conflicts.counts.get(database).copied().unwrap_or(0);
+        compared.source = compared.source.saturating_sub(skipped_in(keys, *database));
+    }
+    Ok(counts)
+}
+
+/// Checks that the target has every key that was copied, and that the source counts no others. Calls `tick` often.
+pub(super) fn compare(
+    origin: &mut Origin<'_>,
+    keys: &mut KeyCopier<'_>,
+    tick: &mut dyn FnMut(),
+) -> Result<Comparison, String> {
+    origin.check_whole()?;
+    let (mut counts, mut missing, mut first) = (Counts::new(), 0, None);
+    let names: Vec<&KeyName> = keys.copied.keys().collect();
+    for (number, names) in names.chunks(KEYS_AT_ONCE).enumerate() {
+        for (&name, exists) in names.iter().zip(keys.writer.target.has_keys(names.iter().copied())?) {
+            let compared = counts.entry(name.0).or_default();
+            compared.source += 1;
+            if exists {
+                continue;
+            }
+            let now_ms = keys.environment.now_ms();
+            if may_have_expired(keys.copied[name].expiry_ms, None, now_ms) || has_expired(origin, name, now_ms)? {
+                compared.expired += 1;
+            } else {
+                missing += 1;
+                first.get_or_insert_with(|| show_key(name.0, &name.1));
+            }
+        }
+        tick();
+        keys.advance("comparing with the target", (number * KEYS_AT_ONCE + names.len()) as u64)?;
+    }
+    if let Some(example) = first {
+        return Err(lacks(&keys.writer.target, missing, &example));
+    }
+    for (database, compared) in &mut counts {
+        compared.target = keys.writer.target.key_count(*database)?;
+    }
+    for (database, size) in origin.sizes()? {
+        let listed = counts.get(&database).map_or(0, |compared| compared.source) + skipped_in(keys, database);
+        // SCAN leaves out the keys that have expired; INFO counts them until they are removed.
+        if listed + size.volatile < size.keys {
+            let (address, counted) = (&origin.endpoint.address, size.keys);
+            return Ok(Comparison::Miscounted(format!(
+                "{address} counts {counted} keys in database {database}, but shows only {listed} to this user"
+            )));
+        }
+    }
+    Ok(Comparison::Equal(counts))
+}
+
+/// Whether a key is gone from the source, or is about to expire there.
+fn has_expired(origin: &mut Origin<'_>, (database, key): &KeyName, now_ms: u64) -> Result<bool, String> {
+    let master = origin.layout.owner(Slot::of_key(key));
+    let dumped = origin.dump(master, *database, std::slice::from_ref(key), now_ms)?.remove(0);
+    Ok(dumped.is_none_or(|dumped| may_have_expired(dumped.expiry_ms, Some(&dumped.payload), now_ms)))
+}
+
+fn skipped_in(keys: &KeyCopier<'_>, database: u8) -> u64 {
+    keys.skipped.keys().filter(|name| name.0 == database).count() as u64
+}

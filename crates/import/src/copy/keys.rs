@@ -1,0 +1,235 @@
+//! Copies keys of a running source one by one, and remembers what the target has of each.
+
+use std::collections::BTreeMap;
+
+use keyspace::Settings;
+use rdb::PayloadError;
+
+use super::origin::{Dumped, Origin};
+use crate::batch::Batch;
+use crate::contents::push_restore;
+use crate::environment::Environment;
+use crate::key_command::{CLOCK_SKEW_MS, Effect, KeyName, effect, expiry_ms};
+use crate::report::{Report, SkippedKey};
+use crate::writer::{Existing, Writer};
+
+/// So many bytes of values are collected before they are sent.
+const BATCH_BYTES: usize = 1 << 20;
+/// How many values are asked for at a time. Each may be long.
+const VALUES_AT_ONCE: usize = 32;
+/// Two readings of one expiry by PTTL differ by less.
+const PTTL_ERROR_MS: u64 = 1000;
+
+/// What a pass compares.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Depth {
+    /// Which keys exist.
+    Names,
+    /// Also their values and expiries.
+    Values,
+}
+
+/// What the target has of a key.
+#[derive(Clone, Copy)]
+pub(super) struct Copied {
+    /// The checksum of the payload; `None` if the key came in an RDB file.
+    checksum: Option<u64>,
+    pub(super) expiry_ms: Option<u64>,
+    /// The pass that saw it last.
+    pass: u64,
+}
+
+/// Writes keys of the source to the target.
+pub(super) struct KeyCopier<'a> {
+    pub(super) writer: Writer<'a>,
+    pub(super) copied: BTreeMap<KeyName, Copied>,
+    /// The keys that Cairn cannot load: why, and the pass that saw each last.
+    pub(super) skipped: BTreeMap<KeyName, (String, u64)>,
+    /// What the RDB files of the source held.
+    pub(super) files: Report,
+    pub(super) skips_unsupported: bool,
+    /// How many keys the source had at the beginning, for the progress bar.
+    pub(super) total: u64,
+    /// Whether Ctrl-C ends the copy at once.
+    pub(super) ends_at_interrupt: bool,
+    pub(super) environment: &'a dyn Environment,
+    pass: u64,
+    /// How many keys were sent or deleted, without those that expired.
+    pub(super) changed: u64,
+}
+
+impl<'a> KeyCopier<'a> {
+    pub(super) fn new(writer: Writer<'a>, skips_unsupported: bool, environment: &'a dyn Environment) -> Self {
+        let (copied, skipped, files) = Default::default();
+        Self {
+            writer,
+            copied,
+            skipped,
+            files,
+            skips_unsupported,
+            total: 0,
+            ends_at_interrupt: true,
+            environment,
+            pass: 0,
+            changed: 0,
+        }
+    }
+
+    pub(super) fn advance(&self, stage: &str, done: u64) -> Result<(), String> {
+        self.environment.progress(stage, done, self.total.max(done));
+        self.check_interrupt()
+    }
+
+    pub(super) fn check_interrupt(&self) -> Result<(), String> {
+        if self.ends_at_interrupt { self.environment.check_interrupt() } else { Ok(()) }
+    }
+
+    /// Sends the keys among these commands of an RDB file.
+    pub(super) fn send_commands(&mut self, batch: &Batch) -> Result<(), String> {
+        let mut keyed = Batch::default();
+        for command in batch.iter() {
+            command.with_arguments(|arguments| {
+                let (Effect::Creates(key) | Effect::Extends(key)) = effect(arguments) else { return };
+                let copied = Copied { checksum: None, expiry_ms: expiry_ms(arguments), pass: self.pass };
+                self.copied.insert((command.database, key.to_vec()), copied);
+                keyed.push_raw(command.database, command.offset, command.raw);
+            });
+        }
+        self.writer.write(&keyed)?;
+        self.advance("copying keys", self.copied.len() as u64)
+    }
+
+    /// Goes over all keys of the source, and makes the target equal. Returns how many keys differed. Calls `tick` often.
+    pub(super) fn pass(
+        &mut self,
+        origin: &mut Origin<'_>,
+        depth: Depth,
+        tick: &mut dyn FnMut(),
+    ) -> Result<u64, String> {
+        self.pass += 1;
+        let (changed_before, mut seen) = (self.changed, 0);
+        let stage = if self.copied.is_empty() { "copying keys" } else { "comparing with the source" };
+        origin.scan(&mut |origin, master, database, keys| {
+            let mut unknown = keys.to_vec();
+            unknown.retain(|key| depth == Depth::Values || !self.mark_seen(&(database, key.clone())));
+            self.copy(origin, master, database, &unknown)?;
+            seen += keys.len() as u64;
+            tick();
+            self.advance(stage, seen)
+        })?;
+        let pass = self.pass;
+        self.skipped.retain(|_, (_, seen_in)| *seen_in == pass);
+        let gone: Vec<KeyName> =
+            self.copied.iter().filter(|(_, copied)| copied.pass < pass).map(|(name, _)| name.clone()).collect();
+        let mut batch = Batch::default();
+        gone.iter().for_each(|name| self.delete(name, &mut batch));
+        self.writer.write(&batch)?;
+        Ok(self.changed - changed_before)
+    }
+
+    /// Returns whether the key was copied before.
+    fn mark_seen(&mut self, name: &KeyName) -> bool {
+        self.copied.get_mut(name).map(|copied| copied.pass = self.pass).is_some()
+    }
+
+    /// Reads these keys from the source, and sends those that differ from what the target has.
+    pub(super) fn copy(
+        &mut self,
+        origin: &mut Origin<'_>,
+        master: usize,
+        database: u8,
+        keys: &[Vec<u8>],
+    ) -> Result<(), String> {
+        let mut batch = Batch::default();
+        for keys in keys.chunks(VALUES_AT_ONCE) {
+            for (key, dumped) in keys.iter().zip(origin.dump(master, database, keys, self.environment.now_ms())?) {
+                let name = (database, key.clone());
+                self.skipped.remove(&name);
+                let Some(dumped) = dumped else {
+                    self.delete(&name, &mut batch);
+                    continue;
+                };
+                if self.is_current(&name, &dumped, origin.has_exact_expiry) {
+                    self.mark_seen(&name);
+                } else if let Err(why) = rdb::restore(&dumped.payload, &Settings::new([0; 2]), 0) {
+                    let type_name = origin.types(master, database, std::slice::from_ref(key))?.remove(0);
+                    self.delete(&name, &mut batch);
+                    let why = match why {
+                        PayloadError::Footer => "its format is too new".to_owned(),
+                        PayloadError::Value(why) => why.to_string(),
+                    };
+                    self.skip(
+                        name,
+                        format!(
+                            "its value of type {} cannot be read: {why}",
+                            type_name.as_deref().unwrap_or("unknown")
+                        ),
+                    )?;
+                } else {
+                    self.send(name, &dumped, &mut batch);
+                }
+            }
+            if batch.bytes() >= BATCH_BYTES {
+                self.writer.write(&std::mem::take(&mut batch))?;
+            }
+        }
+        self.writer.write(&batch)
+    }
+
+    fn is_current(&self, name: &KeyName, dumped: &Dumped, has_exact_expiry: bool) -> bool {
+        self.copied.get(name).is_some_and(|copied| {
+            let has_same_expiry = match (copied.expiry_ms, dumped.expiry_ms) {
+                (Some(one), Some(other)) if !has_exact_expiry => one.abs_diff(other) < PTTL_ERROR_MS,
+                (one, other) => one == other,
+            };
+            has_same_expiry && copied.checksum == Some(checksum(&dumped.payload))
+        })
+    }
+
+    fn send(&mut self, name: KeyName, Dumped { payload, expiry_ms }: &Dumped, batch: &mut Batch) {
+        let replaces = self.writer.existing == Existing::Replace || self.copied.contains_key(&name);
+        push_restore(batch, (name.0, &name.1), *expiry_ms, payload, replaces);
+        self.copied.insert(name, Copied { checksum: Some(checksum(payload)), expiry_ms: *expiry_ms, pass: self.pass });
+        self.changed += 1;
+    }
+
+    /// Deletes a key from the target, if this copy has written it.
+    fn delete(&mut self, name: &KeyName, batch: &mut Batch) {
+        let Some(copied) = self.copied.remove(name) else { return };
+        let has_expired = copied.expiry_ms.is_some_and(|ms| ms <= self.environment.now_ms() + CLOCK_SKEW_MS);
+        self.changed += u64::from(!has_expired);
+        batch.push(name.0, 0, [b"DEL", &name.1[..]]);
+    }
+
+    /// Leaves out a key that Cairn cannot load, or fails.
+    pub(super) fn skip(&mut self, name: KeyName, reason: String) -> Result<(), String> {
+        if !self.skips_unsupported {
+            return Err(SkippedKey::new(name.0, &name.1, reason).refusal());
+        }
+        self.skipped.insert(name, (reason, self.pass));
+        Ok(())
+    }
+
+    /// What is left out now.
+    pub(super) fn report(&self) -> Report {
+        let mut report = Report { module_data: self.files.module_data.clone(), ..Report::default() };
+        for ((database, key), (reason, _)) in &self.skipped {
+            report.skip(SkippedKey::new(*database, key, reason.clone()));
+        }
+        report
+    }
+
+    /// The error of the copy, with what it has changed and how to go on.
+    pub(super) fn failure(&mut self, why: &str) -> String {
+        // The writer counts a key each time it changes.
+        for (database, written) in &mut self.writer.written {
+            *written = (self.copied.keys().filter(|name| name.0 == *database).count() as u64).min(*written);
+        }
+        self.writer.failure(why)
+    }
+}
+
+/// The checksum at the end of a payload.
+fn checksum(payload: &[u8]) -> u64 {
+    payload.last_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
+}

@@ -1,0 +1,166 @@
+//! The running server or cluster that is copied. Every error reply is an error of the copy, never an empty answer.
+
+use std::collections::BTreeMap;
+
+use resp::Value;
+
+use crate::info::{DatabaseSize, Info};
+use crate::key_command::show_key;
+use crate::layout::{Endpoint, Layout};
+use crate::link::Link;
+
+/// How many keys a step of SCAN looks at.
+const SCAN_COUNT: &[u8] = b"500";
+
+/// The connections to the masters of the source.
+pub(super) struct Origin<'a> {
+    pub(super) endpoint: &'a Endpoint,
+    pub(super) layout: Layout,
+    /// In the order of the layout.
+    pub(super) masters: Vec<Link>,
+    /// Whether the source runs PEXPIRETIME, which came with Redis 7. PTTL tells an expiry only roughly.
+    pub(super) has_exact_expiry: bool,
+}
+
+/// The value of a key.
+pub(super) struct Dumped {
+    /// The reply to DUMP.
+    pub(super) payload: Vec<u8>,
+    /// In ms since 1970.
+    pub(super) expiry_ms: Option<u64>,
+}
+
+/// Gets the keys of one step of SCAN: the source, the index of the master, the database, the keys.
+pub(super) type OnPage<'a, 'o> = dyn FnMut(&mut Origin<'o>, usize, u8, &[Vec<u8>]) -> Result<(), String> + 'a;
+
+impl<'o> Origin<'o> {
+    /// Connects to the server, or to all masters of its cluster.
+    pub(super) fn open(endpoint: &'o Endpoint) -> Result<Self, String> {
+        let open = |address: &String| endpoint.open(address).map_err(|why| why.to_string());
+        let layout = endpoint.layout()?;
+        let masters = layout.masters.iter().map(open).collect::<Result<_, _>>()?;
+        let mut origin = Self { endpoint, layout, masters, has_exact_expiry: true };
+        origin.check_whole()?;
+        Ok(origin)
+    }
+
+    /// Fails unless the masters that are connected have all data: after a failover, or during a resharding, they do not.
+    pub(super) fn check_whole(&mut self) -> Result<(), String> {
+        let seed = &self.endpoint.address;
+        if self.endpoint.layout()? != self.layout {
+            return Err(format!("the cluster of {seed} has had a failover or a resharding during the copy"));
+        }
+        for link in &mut self.masters {
+            let (info, address) = (Info::ask(link, "default")?, link.address().to_owned());
+            if info.field("master_link_status") == Some("down") {
+                return Err(format!(
+                    "{address} is a replica without a link to its master, so its data may be old: name the master"
+                ));
+            }
+            if info.field("loading") == Some("1") {
+                return Err(format!("{address} is still loading its data"));
+            }
+            if !self.layout.is_cluster {
+                continue;
+            }
+            let nodes = link.ask(&[b"CLUSTER", b"NODES"])?;
+            let nodes = String::from_utf8_lossy(nodes.as_bytes().unwrap_or_default());
+            if let Some(open) = nodes.split_whitespace().find(|word| word.contains("->-") || word.contains("-<-")) {
+                return Err(format!(
+                    "{address} is migrating a slot, {open}: let the resharding end, or run redis-cli --cluster fix"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// The sizes of the databases, of all masters together.
+    pub(super) fn sizes(&mut self) -> Result<BTreeMap<u8, DatabaseSize>, String> {
+        let mut sizes: BTreeMap<u8, DatabaseSize> = BTreeMap::new();
+        for link in &mut self.masters {
+            for (database, size) in Info::ask(link, "keyspace")?.databases()? {
+                let sum = sizes.entry(database).or_default();
+                (sum.keys, sum.volatile) = (sum.keys + size.keys, sum.volatile + size.volatile);
+            }
+        }
+        Ok(sizes)
+    }
+
+    /// Goes over the names of all keys. A key may come twice.
+    pub(super) fn scan(&mut self, on_page: &mut OnPage<'_, 'o>) -> Result<(), String> {
+        for master in 0..self.masters.len() {
+            // Database 0 in any case: a proxy may count only the keys of its own node.
+            let listed = Info::ask(&mut self.masters[master], "keyspace")?.databases()?;
+            for database in [0].into_iter().chain(listed.into_keys().filter(|database| *database > 0)) {
+                let mut cursor = b"0".to_vec();
+                loop {
+                    let link = &mut self.masters[master];
+                    link.select(database)?;
+                    let page = page_of(&link.ask(&[b"SCAN", &cursor, b"COUNT", SCAN_COUNT])?);
+                    let (next, keys) =
+                        page.ok_or_else(|| format!("{}: the reply to SCAN cannot be read", link.address()))?;
+                    on_page(self, master, database, &keys)?;
+                    if next == b"0" {
+                        break;
+                    }
+                    cursor = next;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The values of these keys; `None` for a key that is gone.
+    pub(super) fn dump(
+        &mut self,
+        master: usize,
+        database: u8,
+        keys: &[Vec<u8>],
+        now_ms: u64,
+    ) -> Result<Vec<Option<Dumped>>, String> {
+        let link = &mut self.masters[master];
+        link.select(database)?;
+        let mut expiries = Vec::new();
+        if self.has_exact_expiry {
+            expiries = link.ask_for_each(b"PEXPIRETIME", keys)?;
+            self.has_exact_expiry = expiries.iter().all(|reply| reply.as_integer().is_some());
+        }
+        if !self.has_exact_expiry {
+            expiries = link.ask_for_each(b"PTTL", keys)?;
+        }
+        // AFTER the expiries: a key that gets another value in between is found as changed later.
+        let values = link.ask_for_each(b"DUMP", keys)?;
+        let since_ms = if self.has_exact_expiry { 0 } else { now_ms };
+        let dumped = |(key, replies): (&Vec<u8>, (Value, Value))| match replies {
+            (Value::Integer(ms), Value::Bulk(payload)) => {
+                Ok(Some(Dumped { payload, expiry_ms: u64::try_from(ms).ok().map(|ms| since_ms + ms) }))
+            }
+            (Value::Integer(_), Value::Null) => Ok(None),
+            (Value::Integer(_), refusal) | (refusal, _) => {
+                let why = String::from_utf8_lossy(refusal.as_bytes().unwrap_or_default());
+                Err(format!("{} does not give the key {}: {why}", link.address(), show_key(database, key)))
+            }
+        };
+        keys.iter().zip(expiries.into_iter().zip(values)).map(dumped).collect()
+    }
+
+    /// The types of these keys; `None` where the source does not tell.
+    pub(super) fn types(
+        &mut self,
+        master: usize,
+        database: u8,
+        keys: &[Vec<u8>],
+    ) -> Result<Vec<Option<String>>, String> {
+        let link = &mut self.masters[master];
+        link.select(database)?;
+        let name = |reply| if let Value::Simple(name) = reply { Some(name.escape_ascii().to_string()) } else { None };
+        Ok(link.ask_for_each(b"TYPE", keys)?.into_iter().map(name).collect())
+    }
+}
+
+/// The cursor and the keys of a reply to SCAN.
+fn page_of(page: &Value) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
+    let [cursor, keys] = page.as_array()? else { return None };
+    let keys = keys.as_array()?.iter().map(|key| Some(key.as_bytes()?.to_vec())).collect::<Option<_>>()?;
+    Some((cursor.as_bytes()?.to_vec(), keys))
+}

@@ -1,0 +1,60 @@
+//! What the commands of a batch mean for their keys. `key.rs` writes these commands:
+//!
+//! ```text
+//! SET key value [NX] [PXAT ms]       RESTORE key ms payload ABSTTL ...       create a key
+//! RPUSH, SADD, ZADD, HSET, HPEXPIREAT, PEXPIREAT key ...                     add a further part of a large value
+//! FUNCTION LOAD REPLACE code         SCRIPT LOAD code                        have no key
+//! ```
+
+use keyspace::Settings;
+use resp::Arguments;
+
+/// The database and the name of a key.
+pub(crate) type KeyName = (u8, Vec<u8>);
+
+/// The clocks of two machines may differ by this much: a key that expires so soon may be gone on one of them.
+pub(crate) const CLOCK_SKEW_MS: u64 = 2000;
+
+/// What a command does.
+pub(crate) enum Effect<'a> {
+    /// It creates this key.
+    Creates(&'a [u8]),
+    /// It adds to the value of this key.
+    Extends(&'a [u8]),
+    /// It loads this library of functions.
+    Library(&'a [u8]),
+    /// It loads this script.
+    Script(&'a [u8]),
+}
+
+pub(crate) fn effect(arguments: Arguments<'_>) -> Effect<'_> {
+    let word = |place| arguments.get(place).unwrap_or_default();
+    match arguments.name() {
+        b"SET" | b"RESTORE" => Effect::Creates(word(1)),
+        b"FUNCTION" => Effect::Library(word(arguments.len() - 1)),
+        b"SCRIPT" => Effect::Script(word(2)),
+        _ => Effect::Extends(word(1)),
+    }
+}
+
+/// The expiry that a command gives its key, in ms since 1970.
+pub(crate) fn expiry_ms(arguments: Arguments<'_>) -> Option<u64> {
+    let place = match arguments.name() {
+        b"RESTORE" | b"PEXPIREAT" => 2,
+        b"SET" if arguments.len() > 4 => arguments.len() - 1,
+        _ => return None,
+    };
+    u64::try_from(keyspace::parse_integer(arguments.get(place)?)?).ok().filter(|ms| *ms > 0)
+}
+
+/// Whether a key may have expired by now: by its own TTL, or as a hash whose fields have all expired.
+pub(crate) fn may_have_expired(expiry_ms: Option<u64>, payload: Option<&[u8]>, now_ms: u64) -> bool {
+    let soon_ms = now_ms + CLOCK_SKEW_MS;
+    expiry_ms.is_some_and(|expiry_ms| expiry_ms <= soon_ms)
+        || payload.is_some_and(|payload| matches!(rdb::restore(payload, &Settings::new([0; 2]), soon_ms), Ok(None)))
+}
+
+/// A key for a message: quoted, escaped, and shortened if it is long.
+pub(crate) fn show_key(database: u8, key: &[u8]) -> String {
+    format!("\"{}\" in database {database}", crate::SkippedKey::new(database, key, String::new()).name)
+}

@@ -1,0 +1,231 @@
+//! The server or cluster that a copy writes to. Pipelines each command to the master of its key, and follows redirections.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use resp::Value;
+use slot::Slot;
+
+use crate::batch::{Batch, Command};
+use crate::environment::Environment;
+use crate::key_command::KeyName;
+use crate::layout::{Endpoint, Layout, node_address};
+use crate::link::{Failure, Link};
+
+/// How many bytes are sent to a master before its replies are read. The replies fit into the buffers of a connection.
+const PIPELINE_BYTES: usize = 128 << 10;
+/// How often a command is repeated that was redirected, or refused for the moment.
+const TRIES_MAX: usize = 100;
+/// The pause before a command is repeated on the same master.
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// The codes of errors which say that a command has not run, and may run a moment later.
+const TRANSIENT: [&str; 4] = ["TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN"];
+
+/// Gets the final reply to a command. An error ends the batch.
+pub(crate) type OnReply<'a> = dyn FnMut(&Command<'_>, Value) -> Result<(), String> + 'a;
+
+/// The connections to the masters of the target.
+pub(crate) struct Target<'a> {
+    pub(crate) endpoint: &'a Endpoint,
+    environment: &'a dyn Environment,
+    pub(crate) layout: Layout,
+    /// By the index of the master.
+    links: BTreeMap<usize, Link>,
+}
+
+impl<'a> Target<'a> {
+    /// Finds the masters. With `is_single` everything goes to the endpoint's own address.
+    pub(crate) fn open(
+        endpoint: &'a Endpoint,
+        is_single: bool,
+        environment: &'a dyn Environment,
+    ) -> Result<Self, String> {
+        let layout = match is_single {
+            true => Layout::single(&endpoint.address),
+            false => endpoint.layout()?,
+        };
+        Ok(Self { endpoint, environment, layout, links: BTreeMap::new() })
+    }
+
+    fn link(&mut self, master: usize) -> Result<&mut Link, String> {
+        if !self.links.contains_key(&master) {
+            let link = self.endpoint.open(&self.layout.masters[master]).map_err(|why| why.to_string())?;
+            self.links.insert(master, link);
+        }
+        Ok(self.links.get_mut(&master).expect("just opened"))
+    }
+
+    /// The connection to one of the masters.
+    pub(crate) fn any_link(&mut self) -> Result<&mut Link, String> {
+        self.link(self.layout.owner(Slot::FIRST))
+    }
+
+    /// Fails unless each master takes writes. `slots_from`: the first slot that the copy writes to. Changes nothing.
+    pub(crate) fn check_writable(&mut self, slots_from: Slot) -> Result<(), String> {
+        let mut probes = Batch::default();
+        for (_, slot) in self.layout.owning() {
+            // No such key exists, so XX writes nothing.
+            probes.push(0, 0, ["SET", &format!("{{{}}}cairn-import-probe", slot.max(slots_from).tag()), "", "XX"]);
+        }
+        let address = self.endpoint.address.clone();
+        self.run(&probes, &mut |_, reply| match reply.as_error().map(String::from_utf8_lossy) {
+            // The user may have rights to the copied keys only.
+            Some(why) if why.starts_with("NOPERM") && why.contains("key") => Ok(()),
+            Some(why) => Err(format!("{address} takes no writes: {why}")),
+            None => Ok(()),
+        })
+    }
+
+    /// How many keys a database has on all masters together. Fails if the target lacks the database.
+    pub(crate) fn key_count(&mut self, database: u8) -> Result<u64, String> {
+        let mut count = 0;
+        for (master, _) in self.layout.owning() {
+            let link = self.link(master)?;
+            link.select(database).map_err(|why| {
+                format!(
+                    "the source has keys in database {database}, but {why}. A cluster needs cluster-databases {}",
+                    database + 1
+                )
+            })?;
+            let size = link.ask(&[b"DBSIZE"])?.as_integer().and_then(|size| u64::try_from(size).ok());
+            count += size.ok_or_else(|| format!("{}: the reply to DBSIZE is no number", link.address()))?;
+        }
+        Ok(count)
+    }
+
+    /// For each of these keys, whether the target has it.
+    pub(crate) fn has_keys<'k>(&mut self, keys: impl Iterator<Item = &'k KeyName>) -> Result<Vec<bool>, String> {
+        let (mut batch, mut found) = (Batch::default(), Vec::new());
+        for (database, key) in keys {
+            batch.push(*database, found.len() as u64, [b"EXISTS", &key[..]]);
+            found.push(false);
+        }
+        let address = self.endpoint.address.clone();
+        self.run(&batch, &mut |command, reply| {
+            let why = || {
+                format!("{address} refuses EXISTS: {}", String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()))
+            };
+            found[index(command.offset)] = reply.as_integer().ok_or_else(why)? > 0;
+            Ok(())
+        })?;
+        Ok(found)
+    }
+
+    /// Runs a command without a key on each master, one after the other.
+    pub(crate) fn run_everywhere(&mut self, words: &[&[u8]]) -> Result<(), Failure> {
+        let mut batch = Batch::default();
+        batch.push(0, 0, words);
+        let command = batch.iter().next().expect("just pushed");
+        for (master, _) in self.layout.owning() {
+            let reply = self.run_alone(master, &command, false).and_then(|reply| self.retry(master, &command, reply));
+            if let Value::Error(line) = reply.map_err(Failure::Lost)? {
+                return Err(Failure::Refused(String::from_utf8_lossy(&line).into_owned()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs commands whose first argument is a key. `on_reply` sees every reply that arrives, also after an error.
+    pub(crate) fn run(&mut self, batch: &Batch, on_reply: &mut OnReply<'_>) -> Result<(), String> {
+        let commands: Vec<Command<'_>> = batch.iter().collect();
+        let mut before = Ordering::Any;
+        for (at, command) in commands.iter().enumerate() {
+            let (slot, ordering) = command.with_arguments(|arguments| {
+                (Slot::of_key(arguments.get(1).unwrap_or_default()), Ordering::of(arguments.name()))
+            });
+            // A command that is repeated runs later than those behind it.
+            if ordering == Ordering::Strict || ordering != before {
+                self.drain(&commands, on_reply)?;
+            }
+            before = ordering;
+            let link = self.link(self.layout.owner(slot))?;
+            link.push(command.database, at as u64, command.raw);
+            if link.waiting_bytes() >= PIPELINE_BYTES {
+                self.drain(&commands, on_reply)?;
+            }
+        }
+        self.drain(&commands, on_reply)
+    }
+
+    /// Sends what waits for each master, reads all replies, and repeats what has to be repeated. Returns the first error.
+    fn drain(&mut self, commands: &[Command<'_>], on_reply: &mut OnReply<'_>) -> Result<(), String> {
+        let (mut outcome, mut replies) = (Ok(()), Vec::new());
+        // To all masters first, so that they work at the same time.
+        let sent: Vec<_> =
+            self.links.values_mut().map(|link| link.flush().map_err(|error| link.lost(&error))).collect();
+        for ((master, link), sent) in self.links.iter_mut().zip(sent) {
+            let read = sent.and_then(|()| {
+                while let Some((at, reply)) = link.next()? {
+                    replies.push((*master, &commands[index(at)], reply));
+                }
+                Ok(())
+            });
+            outcome = outcome.and(read);
+        }
+        for (master, command, reply) in replies {
+            let reply = if outcome.is_ok() { self.retry(master, command, reply) } else { Ok(reply) };
+            let handled = reply.and_then(|reply| on_reply(command, reply));
+            outcome = outcome.and(handled);
+        }
+        outcome
+    }
+
+    /// Repeats a command for as long as its reply asks for that. Returns the last reply.
+    fn retry(&mut self, mut master: usize, command: &Command<'_>, mut reply: Value) -> Result<Value, String> {
+        for _ in 0..TRIES_MAX {
+            let Some(error) = reply.as_error().map(String::from_utf8_lossy) else { break };
+            let mut asks = false;
+            match error.split(' ').collect::<Vec<_>>()[..] {
+                [code @ ("MOVED" | "ASK"), slot, to] => {
+                    let (Ok(slot), Some((host, port))) = (slot.parse(), to.rsplit_once(':')) else { break };
+                    master = self.layout.add(&node_address(host, port, &self.endpoint.address));
+                    asks = code == "ASK";
+                    if let Some(slot) = Slot::new(slot).filter(|_| !asks) {
+                        self.layout.assign(slot, master);
+                    }
+                }
+                [code, ..] if TRANSIENT.contains(&code) => self.environment.pause(RETRY_AFTER),
+                _ => break,
+            }
+            reply = self.run_alone(master, command, asks)?;
+        }
+        Ok(reply)
+    }
+
+    fn run_alone(&mut self, master: usize, command: &Command<'_>, asks: bool) -> Result<Value, String> {
+        let link = self.link(master)?;
+        // BEFORE ASKING, which applies to the next command only.
+        link.select(command.database)?;
+        if asks {
+            link.ask(&[b"ASKING"])?;
+        }
+        link.push(command.database, 0, command.raw);
+        link.flush().map_err(|error| link.lost(&error))?;
+        Ok(link.next()?.expect("a command waits for its reply").1)
+    }
+}
+
+/// Whether a command may change places with its neighbours in a batch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Ordering {
+    /// It is the only command for its key.
+    Any,
+    /// It sets the TTL of a hash field, and commutes with others that do.
+    FieldExpiry,
+    /// It builds on the command before it.
+    Strict,
+}
+
+impl Ordering {
+    fn of(name: &[u8]) -> Self {
+        match name {
+            b"SET" | b"RESTORE" | b"DEL" | b"EXISTS" => Self::Any,
+            b"HPEXPIREAT" => Self::FieldExpiry,
+            _ => Self::Strict,
+        }
+    }
+}
+
+fn index(number: u64) -> usize {
+    usize::try_from(number).expect("it was an index")
+}

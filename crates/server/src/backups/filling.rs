@@ -1,0 +1,86 @@
+//! Fills a new data directory by way of a server that runs for this alone. So the new shards need not be the old ones.
+
+use std::net::TcpListener;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use import::{Endpoint, Environment as _};
+use node::Random as _;
+use node::config::PEER_PORT_OFFSET;
+
+use crate::platform::SystemRandom;
+use crate::tools::{Terminal, local_endpoint};
+
+/// How often a server that starts is asked whether it is ready, and how many times.
+const ASK_EVERY: Duration = Duration::from_millis(50);
+const ASKS_MAX: u32 = 1200;
+
+/// A server that ends with this. All that it has acknowledged is on disk.
+pub(super) struct TemporaryServer {
+    process: Child,
+    pub(super) endpoint: Endpoint,
+}
+
+impl TemporaryServer {
+    /// Starts a server on a new data directory; with `slots`, the master of a new cluster that has them.
+    pub(super) fn start(dir: &Path, slots: Option<&RangeInclusive<u16>>, terminal: &Terminal) -> anyhow::Result<Self> {
+        let (port, password) = (free_port()?, format!("{:x}{:x}", SystemRandom.next_u64(), SystemRandom.next_u64()));
+        let program = server_program()?;
+        let mut command = Command::new(&program);
+        command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--loglevel", "warning", "--dir"]).arg(dir);
+        if slots.is_some() {
+            command.args([
+                "--cluster-enabled",
+                "yes",
+                "--cluster-require-full-coverage",
+                "no",
+                "--cluster-databases",
+                "16",
+            ]);
+        }
+        command
+            .env_clear()
+            .env("CAIRN_REQUIREPASS", &password)
+            .env("CAIRN_MASTERAUTH", &password)
+            .stdout(Stdio::null());
+        let process = command.spawn().with_context(|| format!("starting {}", program.display()))?;
+        let mut server = Self { process, endpoint: local_endpoint(port, &password) };
+        let first = slots.map_or_else(
+            || "DBSIZE".to_owned(),
+            |slots| format!("CLUSTER ADDSLOTSRANGE {} {}", slots.start(), slots.end()),
+        );
+        let (words, mut asks): (Vec<&[u8]>, _) = (first.split(' ').map(str::as_bytes).collect(), 0);
+        while let Err(why) = server.endpoint.open(&server.endpoint.address).and_then(|mut link| link.call(&words)) {
+            asks += 1;
+            if asks > ASKS_MAX || server.process.try_wait()?.is_some() {
+                bail!("no server starts in {}: {why}", dir.display());
+            }
+            terminal.pause(ASK_EVERY);
+        }
+        Ok(server)
+    }
+}
+
+impl Drop for TemporaryServer {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        let _ = self.process.kill().and_then(|()| self.process.wait());
+    }
+}
+
+/// This program, or the server beside `cairn-admin`.
+fn server_program() -> anyhow::Result<PathBuf> {
+    let own = std::env::current_exe()?;
+    Ok(if own.ends_with("cairn-admin") { own.with_file_name("cairn-server") } else { own })
+}
+
+fn free_port() -> anyhow::Result<u16> {
+    let is_free = |port: &u16| {
+        [*port, port + PEER_PORT_OFFSET].iter().all(|&port| TcpListener::bind(("127.0.0.1", port)).is_ok())
+    };
+    let drawn = (0..100).filter_map(|_| u16::try_from(10_000 + SystemRandom.next_u64() % 10_000).ok());
+    drawn.into_iter().find(is_free).context("no port is free")
+}

@@ -1,0 +1,55 @@
+//! What happens to a backup once it counts: it goes to the store, and older ones are removed.
+//!
+//! An error of the store ends nothing. The backup waits in the directory, and is sent with the next attempt.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use backup::{Backup, Keep, Manifest, Shelf, Store};
+
+/// The store and the retention of one `backup` job.
+pub(super) struct Retention<'a> {
+    directory: &'a Path,
+    store: Option<Store>,
+    keep: Option<Keep>,
+    /// The backups that the store lacks a part of, by their folders.
+    pending: BTreeMap<PathBuf, Manifest>,
+    /// Whether the store has got a new backup since old ones were removed there.
+    prunes_store: bool,
+}
+
+impl<'a> Retention<'a> {
+    pub(super) fn new(directory: &'a Path, store: Option<Store>, keep: Option<Keep>) -> Self {
+        Self { directory, store, keep, pending: BTreeMap::new(), prunes_store: false }
+    }
+
+    /// Fails if the store cannot be read.
+    pub(super) fn check(&self) -> Result<(), backup::Error> {
+        self.store.iter().try_for_each(|store| store.shelf(self.directory).map(drop))
+    }
+
+    /// Removes old backups from the directory, and notes that the store is to do the same. Call it for each new backup.
+    pub(super) fn prune(&mut self, now_ms: u64) -> Result<(), backup::Error> {
+        let Some(keep) = &self.keep else { return Ok(()) };
+        self.prunes_store = true;
+        keep.apply(&Shelf::open(self.directory)?, now_ms)?;
+        self.pending.retain(|folder, _| folder.exists());
+        Ok(())
+    }
+
+    /// Sends what the store lacks of this backup, as its manifest on disk describes it, and of earlier ones.
+    pub(super) fn upload(&mut self, saved: &Backup, now_ms: u64) -> Result<(), backup::Error> {
+        let Some(store) = &mut self.store else { return Ok(()) };
+        self.pending.insert(saved.path.clone(), saved.manifest.clone());
+        // The newest first: it matters most, and an older one that cannot be read must not hold it up.
+        while let Some(newest) = self.pending.last_entry() {
+            store.upload(newest.key(), newest.get())?;
+            newest.remove();
+        }
+        if let Some(keep) = self.keep.as_ref().filter(|_| self.prunes_store) {
+            store.keep(keep, now_ms)?;
+            self.prunes_store = false;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,165 @@
+//! Blocking connections to other servers, with or without TLS. Each wait has a timeout.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::cli::{Access, TlsFiles};
+use anyhow::{Context as _, bail};
+use import::{Endpoint, Stream};
+use node::config::{Config, ServerUrl, Settings, param};
+use rustls::pki_types::ServerName;
+use rustls::{CertificateError, ClientConfig, ClientConnection, StreamOwned};
+
+use crate::tls::Tls;
+
+/// How long a node may be silent before a backup asks another one.
+pub(super) const BACKUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a server may be silent before a copy gives up. A large value may keep it busy for many seconds.
+pub(super) const COPY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a server may take to accept a connection, and for each step of the TLS handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The name and the password with which the directives say to log in.
+pub(crate) fn login(settings: &Settings) -> (String, Vec<u8>) {
+    (param("masteruser").map(|row| row.text(settings)).unwrap_or_default(), settings.masterauth.clone())
+}
+
+/// The server that the flags of `cairn-admin` name.
+pub(super) fn endpoint(access: &Access, timeout: Duration) -> anyhow::Result<Endpoint> {
+    let mut url = ServerUrl::parse(&access.url).map_err(anyhow::Error::msg)?;
+    url.uses_tls |= !access.url.contains("://") && access.tls.cacert.is_some();
+    if url.user.is_empty() {
+        url.user = access.user.clone().unwrap_or_default();
+    }
+    if url.password.is_empty() {
+        url.password = access.password.clone().unwrap_or_default().into_bytes();
+    }
+    if url.password.is_empty() && !url.user.is_empty() {
+        bail!("the user {} has no password for {url}", url.user);
+    }
+    let tls = url.uses_tls.then(|| access.tls.client_config()).transpose()?;
+    Ok(open(url, tls.map(Arc::new), timeout))
+}
+
+/// A server that the flags of `cairn-server` name. The directives say whether `redis://` has TLS, as between nodes.
+pub(super) fn endpoint_by_directives(
+    url: ServerUrl,
+    settings: &Settings,
+    timeout: Duration,
+) -> anyhow::Result<Endpoint> {
+    let tls = if url.uses_tls {
+        let file = |path: &String| (!path.is_empty()).then(|| path.into());
+        let (cacert, cert, key) =
+            (file(&settings.tls.ca_cert_file), file(&settings.tls.cert_file), file(&settings.tls.key_file));
+        Some(Arc::new(TlsFiles { cacert, cert, key }.client_config()?))
+    } else if settings.encrypts_outgoing() {
+        let outgoing = Tls::start(&Config::new(settings.clone(), None, false))?.outgoing();
+        Some(outgoing.context("TLS needs tls-ca-cert-file or tls-ca-cert-dir")?)
+    } else {
+        None
+    };
+    Ok(open(url, tls, timeout))
+}
+
+/// A server on this machine with this password, without TLS.
+pub(crate) fn local_endpoint(port: u16, password: &str) -> Endpoint {
+    let url = ServerUrl { address: format!("127.0.0.1:{port}"), password: password.into(), ..ServerUrl::default() };
+    open(url, None, COPY_TIMEOUT)
+}
+
+fn open(
+    ServerUrl { address, user, password, .. }: ServerUrl,
+    tls: Option<Arc<ClientConfig>>,
+    timeout: Duration,
+) -> Endpoint {
+    let seed = address.clone();
+    let connect = move |address: &str| -> io::Result<Box<dyn Stream>> {
+        let Some(tls) = &tls else { return Ok(Box::new(Socket::connect(address)?.with_timeout(timeout)?)) };
+        // Nodes of a cluster name each other by IP address, and often share a certificate for the name in the URL.
+        let (connection, socket) = match handshake(tls, address, address) {
+            Err(error) if is_wrong_name(&error) && address != seed => handshake(tls, address, &seed),
+            shaken => shaken,
+        }?;
+        Ok(Box::new(StreamOwned::new(connection, socket.with_timeout(timeout)?)))
+    };
+    Endpoint { address, user, password, connect: Box::new(connect) }
+}
+
+/// Connects to `address`, whose certificate must be valid for the host of `name`.
+fn handshake(tls: &Arc<ClientConfig>, address: &str, name: &str) -> io::Result<(ClientConnection, Socket)> {
+    let host = name.rsplit_once(':').map_or(name, |(host, _)| host).trim_matches(['[', ']']);
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    let mut connection = ClientConnection::new(Arc::clone(tls), name).map_err(io::Error::other)?;
+    let mut socket = Socket::connect(address)?.with_timeout(CONNECT_TIMEOUT)?;
+    while connection.is_handshaking() {
+        connection.complete_io(&mut socket).map_err(|error| match error.kind() {
+            ErrorKind::InvalidData => error,
+            kind => io::Error::new(kind, format!("no TLS handshake ({error}): does this port have TLS?")),
+        })?;
+    }
+    Ok((connection, socket))
+}
+
+fn is_wrong_name(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    let Some(rustls::Error::InvalidCertificate(why)) = cause else { return false };
+    matches!(why, CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. })
+}
+
+/// A TCP connection whose timeout is an error that says so.
+struct Socket {
+    stream: TcpStream,
+    timeout: Duration,
+}
+
+impl Socket {
+    fn connect(address: &str) -> io::Result<Self> {
+        let mut connected = Err(io::Error::other("its name has no address"));
+        for address in address.to_socket_addrs()? {
+            connected = connected.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT));
+        }
+        let stream = connected?;
+        stream.set_nodelay(true)?;
+        Ok(Self { stream, timeout: CONNECT_TIMEOUT })
+    }
+
+    fn with_timeout(self, timeout: Duration) -> io::Result<Self> {
+        self.stream.set_read_timeout(Some(timeout))?;
+        self.stream.set_write_timeout(Some(timeout))?;
+        Ok(Self { timeout, ..self })
+    }
+
+    /// Repeats a call that a signal has interrupted: the job looks for Ctrl-C between its commands.
+    fn call(&mut self, mut call: impl FnMut(&mut TcpStream) -> io::Result<usize>) -> io::Result<usize> {
+        loop {
+            match call(&mut self.stream) {
+                Err(error) if error.kind() == ErrorKind::Interrupted => (),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                    return Err(io::Error::new(
+                        ErrorKind::TimedOut,
+                        format!("no answer within {} s", self.timeout.as_secs()),
+                    ));
+                }
+                done => return done,
+            }
+        }
+    }
+}
+
+impl Read for Socket {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.call(|stream| stream.read(buffer))
+    }
+}
+
+impl Write for Socket {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.call(|stream| stream.write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

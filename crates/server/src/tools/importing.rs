@@ -1,0 +1,89 @@
+//! `import`: copies files, or a running server or cluster, into a running server or cluster.
+
+use admin::cli::{ExistingKeys, ImportArguments};
+use anyhow::{anyhow, bail};
+use import::{CopyOptions, Definitions, Endpoint, Existing, Found, SendOptions, UserCopy};
+use node::config::ImportFrom;
+
+use super::{Terminal, connector};
+
+/// What is imported.
+pub(super) enum Source {
+    /// Files. A log among them may end within a command if `may_be_cut_off`.
+    Files {
+        files: Vec<Found>,
+        may_be_cut_off: bool,
+    },
+    Server(Endpoint),
+}
+
+impl Source {
+    /// The source that the arguments of `cairn-admin import` name.
+    pub(super) fn of(arguments: &ImportArguments) -> anyhow::Result<Self> {
+        let mut files = Vec::new();
+        for word in &arguments.sources {
+            match ImportFrom::parse(word.as_bytes()).map_err(anyhow::Error::msg)? {
+                ImportFrom::File(path) => files.push(import::of_path(&path)?),
+                ImportFrom::Server(_) if arguments.sources.len() > 1 => {
+                    bail!("name one node of the source: the other masters of its cluster are found through it");
+                }
+                ImportFrom::Server(url)
+                    if !url.uses_tls && (arguments.source_cacert.is_some() || arguments.source_cert.is_some()) =>
+                {
+                    bail!("{url} has no TLS: write rediss:// to use --source-cacert or --source-cert");
+                }
+                ImportFrom::Server(_) => {
+                    return connector::endpoint(&arguments.source_access(word), connector::COPY_TIMEOUT)
+                        .map(Self::Server);
+                }
+            }
+        }
+        Ok(Self::Files { files, may_be_cut_off: true })
+    }
+}
+
+/// What the flags say about keys that the target has.
+pub(crate) fn existing(flags: ExistingKeys) -> Existing {
+    match (flags.replace, flags.keep_existing) {
+        (true, _) => Existing::Replace,
+        (_, true) => Existing::Keep,
+        _ => Existing::Refuse,
+    }
+}
+
+/// Runs the import. The last line of the result has all that matters: it is the note of an operation.
+pub(super) fn import(
+    arguments: &ImportArguments,
+    source: Source,
+    target: &Endpoint,
+    users: UserCopy,
+    terminal: &Terminal,
+) -> anyhow::Result<Vec<String>> {
+    let ImportArguments { follow: follows, skip_unsupported: skips_unsupported, .. } = *arguments;
+    let (existing, is_dry_run) = (existing(arguments.existing), terminal.is_dry_run);
+    let (name, copied) = match source {
+        Source::Files { .. } if follows => bail!("--follow needs a running server, not a file"),
+        Source::Files { files, may_be_cut_off } => {
+            let options = SendOptions { existing, slots: None, may_be_cut_off, skips_unsupported, is_dry_run };
+            let names: Vec<String> = files.iter().map(|found| found.name.display().to_string()).collect();
+            (names.join(", "), import::send(&files, Definitions::default(), target, &options, terminal))
+        }
+        Source::Server(_) if existing == Existing::Keep => {
+            bail!("--keep-existing needs files: the keys of a running source change")
+        }
+        Source::Server(source) => {
+            let options =
+                CopyOptions { replaces: existing == Existing::Replace, follows, skips_unsupported, users, is_dry_run };
+            (source.address.clone(), import::copy(&source, target, options, terminal))
+        }
+    };
+    let summary = copied.map_err(|why| anyhow!(why))?;
+    let verb = if is_dry_run { "can be" } else { "was" };
+    let mut last = format!("{name} {verb} copied to {}: keys: {}", target.address, summary.show_keys());
+    match &summary.not_copied()[..] {
+        [] => (),
+        [only] => last += &format!("; not copied: {only}"),
+        [first, more @ ..] => last += &format!("; {} things not copied, such as {first}", more.len() + 1),
+    }
+    Ok(summary.lines().into_iter().chain([last]).collect())
+}

@@ -1,0 +1,78 @@
+//! The operator of a job: sees its progress, and may press Ctrl-C.
+//!
+//! The first Ctrl-C asks the job to end, so that it can clean up and say what it has written. The second ends the process.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use admin::cli::Meter;
+use anyhow::Context as _;
+use import::Environment;
+use raft::Clock as _;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::clock::SystemClock;
+
+/// The exit code of a process that SIGINT has ended.
+const INTERRUPTED: i32 = 130;
+
+/// What a job shows to its operator, and hears from them.
+pub(crate) struct Terminal {
+    meter: Meter,
+    is_interrupted: Arc<AtomicBool>,
+    /// Whether the job may only check, and say what it would do.
+    pub(crate) is_dry_run: bool,
+}
+
+impl Terminal {
+    /// Begins to watch for Ctrl-C.
+    #[expect(clippy::disallowed_methods, reason = "the job blocks its own thread; this one ends with the process")]
+    pub(crate) fn start(is_dry_run: bool) -> anyhow::Result<Self> {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting a runtime")?;
+        let mut presses = runtime.block_on(async { signal(SignalKind::interrupt()) }).context("watching for Ctrl-C")?;
+        let is_interrupted = Arc::new(AtomicBool::new(false));
+        let noted = Arc::clone(&is_interrupted);
+        let watch = move || {
+            runtime.block_on(presses.recv());
+            noted.store(true, Ordering::Relaxed);
+            runtime.block_on(presses.recv());
+            std::process::exit(INTERRUPTED);
+        };
+        std::thread::Builder::new().name("signals".to_owned()).spawn(watch).context("watching for Ctrl-C")?;
+        Ok(Self { meter: Meter::new(monotonic_ms()), is_interrupted, is_dry_run })
+    }
+
+    /// Shows progress. Fails if the operator has pressed Ctrl-C.
+    pub(crate) fn step(&self, stage: &str, done: u64, total: u64) -> anyhow::Result<()> {
+        self.advance(stage, done, total).map_err(anyhow::Error::msg)
+    }
+}
+
+impl Environment for Terminal {
+    fn now_ms(&self) -> u64 {
+        SystemClock.wall_ms()
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "a job does one thing at a time, and serves nobody")]
+    fn pause(&self, time: Duration) {
+        std::thread::sleep(time);
+    }
+
+    fn progress(&self, stage: &str, done: u64, total: u64) {
+        self.meter.show(stage, done, total, monotonic_ms());
+    }
+
+    fn tell(&self, line: &str) {
+        self.meter.tell(line);
+    }
+
+    fn is_interrupted(&self) -> bool {
+        self.is_interrupted.load(Ordering::Relaxed)
+    }
+}
+
+fn monotonic_ms() -> u64 {
+    SystemClock.monotonic_ns() / 1_000_000
+}

@@ -1,0 +1,29 @@
+//! The environment variables of this process, for the directives that they stand for.
+
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::Path;
+
+use anyhow::Context as _;
+
+/// Names a file with the value of `masterauth`. The entrypoint of the image creates that file.
+const SECRET_FILE: &str = "CAIRN_MASTERAUTH_FILE";
+
+/// The names and values of all variables. [`SECRET_FILE`] is replaced by what it stands for.
+pub(crate) fn read() -> anyhow::Result<Vec<(String, Vec<u8>)>> {
+    let mut variables = Vec::new();
+    for (name, value) in std::env::vars_os() {
+        match name.into_string() {
+            Ok(name) if name == SECRET_FILE && value.is_empty() => (),
+            Ok(name) if name == SECRET_FILE => {
+                let secret =
+                    std::fs::read(&value).with_context(|| format!("{name}: {}", Path::new(&value).display()))?;
+                // First, so that CAIRN_MASTERAUTH replaces it.
+                variables.insert(0, ("CAIRN_MASTERAUTH".to_owned(), secret.trim_ascii_end().to_vec()));
+            }
+            Ok(name) => variables.push((name, value.into_vec())),
+            // It is none of ours.
+            Err(_) => (),
+        }
+    }
+    Ok(variables)
+}
