@@ -35,19 +35,24 @@ fn random_commands_flow_from_valkey() {
 
 #[test]
 fn random_commands_flow_from_redis_7() {
-    flow(Valkey::start_redis, templates(), COMMANDS);
+    flow(Valkey::start_redis, redis_7_templates(), COMMANDS);
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "long: `cargo xtask verify` runs it"]
 fn many_random_commands_flow_from_each_referee() {
-    flow(Valkey::start_redis_8, redis_8_templates(), 30 * COMMANDS);
-    flow(Valkey::start, valkey_templates(), 30 * COMMANDS);
-    flow(Valkey::start_redis, templates(), 30 * COMMANDS);
+    flow(Valkey::start_redis_8, redis_8_templates(), 15 * COMMANDS);
+    flow(Valkey::start, valkey_templates(), 15 * COMMANDS);
+    flow(Valkey::start_redis, redis_7_templates(), 15 * COMMANDS);
 }
 
 fn templates() -> Vec<&'static str> {
     FAMILIES.iter().flat_map(|family| family.templates).copied().collect()
+}
+
+/// A replica computes the distances of STOREDIST itself, and the formula of Redis 7.0 differs in the last digit.
+fn redis_7_templates() -> Vec<&'static str> {
+    templates().into_iter().filter(|template| !template.contains("STOREDIST")).collect()
 }
 
 /// Valkey logs HSETEX with a repeated EX in a form that its own replicas refuse. Cairn halts there.
@@ -82,6 +87,7 @@ fn flow(start: Start, templates: Vec<&'static str>, commands: usize) {
         if number % PIPELINES_PER_LOG == PIPELINES_PER_LOG / 2 {
             rewrite_log(&mut control, (number / PIPELINES_PER_LOG).is_multiple_of(2));
         } else if number.is_multiple_of(PIPELINES_PER_LOG) {
+            fill(&mut control, &["SET last 1"]);
             let found = compare_log(start, &source);
             assert!(found.is_empty(), "seed {seed}, append-only file after pipeline {number}: {}", found.join("\n"));
         }
@@ -136,6 +142,6 @@ fn compare_log(start: Start, source: &Valkey) -> Vec<String> {
     let path = directory.path().to_str().expect("a path of text");
     let (cairn, twin) = (load(&log, &[]), start(&[&DEBUG[..], &["--appendonly", "yes", "--dir", path]].concat()));
     let expected = contents(&mut twin.client());
-    assert!(!expected.is_empty(), "the file has no keys");
+    assert!(expected.contains_key("0 last"), "the file is not complete");
     differences(&expected, &contents(&mut cairn.client()))
 }

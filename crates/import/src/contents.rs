@@ -147,7 +147,7 @@ impl<'a> Contents<'a> {
                 }
                 Part::Replayed(frozen) => {
                     for key in frozen.keys().filter(|key| key.deadline_ms.is_none_or(|ms| ms > self.options.now_ms)) {
-                        let payload = rdb::dump(&key.to_value());
+                        let payload = rdb::dump_with_producers(&key.to_value(), 0);
                         let name = (database_number(key.database), key.key);
                         push_restore(&mut batch, name, key.deadline_ms, &payload, self.options.replaces);
                         if batch.bytes() >= BATCH_BYTES {

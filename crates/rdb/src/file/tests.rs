@@ -205,7 +205,9 @@ fn damage_is_found_and_has_a_place() {
     let file = written(&keyspace, &options(true), 1000);
     for end in 0..file.len() {
         let why = read(&file[..end], 7).unwrap_err();
-        assert!(why.offset <= end as u64 && why.why == "the file ends too early", "{why}");
+        let (key, what) = why.why.rsplit_once(": ").unwrap_or(("", &why.why));
+        assert!(why.offset <= end as u64 && what == "the file ends too early", "{why}");
+        assert!(key.is_empty() || key.starts_with("key \"k\\x0"), "{why}");
     }
     for at in 0..file.len() {
         for bit in 0..8 {

@@ -120,14 +120,14 @@ fn put(data: &mut Data, words: Arguments<'_>, semantics: Semantics) -> Option<()
     let number = |place| std::str::from_utf8(words.get(place)?).ok()?.parse::<u64>().ok();
     let database = usize::try_from(number(0)?).ok().filter(|database| *database < keyspace::DATABASE_COUNT)?;
     let key = words.get(1)?;
+    if semantics == Semantics::V1 && words.get(3).is_some_and(rdb::is_redis_8_stream) {
+        return None;
+    }
     let Some(payload) = words.get(3) else {
         data.keyspace.remove_arriving(database, key);
         return Some(());
     };
     let deadline_ms = if words.get(2)?.is_empty() { None } else { Some(number(2)?) };
-    if semantics == Semantics::V1 && rdb::is_redis_8_stream(payload) {
-        return None;
-    }
     let settings = *data.keyspace.settings();
     match rdb::restore(payload, &settings, data.keyspace.clock_ms()).ok()? {
         Some(value) => data.keyspace.put_arriving(database, key, value, deadline_ms),
