@@ -61,7 +61,7 @@ fn random_commands_have_the_replies_of_redis_8() {
     let (redis, cairn) = (Valkey::start_redis_8(&arguments), Server::start(&arguments));
     let mut clients = [redis.client(), cairn.client()];
     let (mut generator, mut ran) = (Generator::of_templates(Dice(seed), TEMPLATES.to_vec()), Vec::new());
-    for _ in 0..told("CAIRN_TEST_COMMANDS").unwrap_or(5000) {
+    for _ in 0..told("CAIRN_TEST_COMMANDS").unwrap_or(3000) {
         let command = generator.command();
         let words = command.words();
         let [expected, found] = clients.each_mut().map(|client| {

@@ -122,6 +122,15 @@ fn an_approximate_trim_with_a_limit_is_loaded() {
     }
 }
 
+#[test]
+fn a_sort_that_only_redis_7_accepts_is_loaded() {
+    let source = Valkey::start_redis(&[&DEBUG[..], &LOGGING].concat());
+    let mut there = source.client();
+    assert_eq!(there.call(&[b"RPUSH", b"list", b" 2", b"1", b"", b"-1"]), Value::Integer(4));
+    fill(&mut there, &["SORT list STORE sorted"]);
+    assert_equal(&mut there, &mut load(&source.directory().join("appendonlydir"), &[]).client());
+}
+
 /// Redis 8.4 and later log these forms on the two sides of a slot migration.
 #[test]
 fn the_log_of_a_slot_migration_is_loaded() {

@@ -13,7 +13,7 @@ use crate::harness::tools::Valkey;
 use crate::harness::{Client, Dice, Directory, Server, Value, wait_for, wire};
 
 /// The replicas are compared after this many commands.
-const PIPELINE: usize = 250;
+const PIPELINE: usize = 150;
 /// The append-only file is loaded after this many pipelines, and rewritten half-way.
 const PIPELINES_PER_LOG: usize = 4;
 /// The number of commands of a short run: one file with each kind of base.
@@ -35,24 +35,22 @@ fn random_commands_flow_from_valkey() {
 
 #[test]
 fn random_commands_flow_from_redis_7() {
-    flow(Valkey::start_redis, redis_7_templates(), COMMANDS);
+    flow(Valkey::start_redis, templates(), COMMANDS);
 }
 
 #[test]
 #[ignore = "long: `cargo xtask verify` runs it"]
 fn many_random_commands_flow_from_each_referee() {
-    flow(Valkey::start_redis_8, redis_8_templates(), 15 * COMMANDS);
-    flow(Valkey::start, valkey_templates(), 15 * COMMANDS);
-    flow(Valkey::start_redis, redis_7_templates(), 15 * COMMANDS);
+    flow(Valkey::start_redis_8, redis_8_templates(), 25 * COMMANDS);
+    flow(Valkey::start, valkey_templates(), 25 * COMMANDS);
+    flow(Valkey::start_redis, templates(), 25 * COMMANDS);
 }
 
+/// A replica computes the distances of STOREDIST itself, and their last digits depend on its math library.
 fn templates() -> Vec<&'static str> {
-    FAMILIES.iter().flat_map(|family| family.templates).copied().collect()
-}
-
-/// A replica computes the distances of STOREDIST itself, and the formula of Redis 7.0 differs in the last digit.
-fn redis_7_templates() -> Vec<&'static str> {
-    templates().into_iter().filter(|template| !template.contains("STOREDIST")).collect()
+    let all = FAMILIES.iter().flat_map(|family| family.templates).copied();
+    let stores = ["GEOSEARCHSTORE <y> <g> FROMLONLAT <lon> <lat> BYBOX <size> <size> <unit>"];
+    all.filter(|template| !template.contains("STOREDIST")).chain(stores).collect()
 }
 
 /// Valkey logs HSETEX with a repeated EX in a form that its own replicas refuse. Cairn halts there.

@@ -185,7 +185,7 @@ fn sorted<'a>(
             None => Some(element.clone()),
         };
         let is_text = options.is_alphabetic || is_forced;
-        weighed.push((if is_text { Weight::Text(weight) } else { Weight::number(weight)? }, element));
+        weighed.push((if is_text { Weight::Text(weight) } else { Weight::number(weight, context)? }, element));
     }
     weighed.sort_by(|left, right| {
         let order = left.0.compare(&right.0).then_with(|| left.1.cmp(&right.1));
@@ -204,8 +204,13 @@ enum Weight<'a> {
 
 impl Weight<'_> {
     /// A missing value counts as 0. The text of a number ends at the first zero byte, as in C.
-    fn number(text: Option<Text<'_>>) -> Result<Self, CommandError> {
-        let of_text = |text: Text<'_>| parse_double(text.split(|&byte| byte == 0).next().unwrap_or_default());
+    fn number(text: Option<Text<'_>>, context: &Context) -> Result<Self, CommandError> {
+        let of_text = |text: Text<'_>| match text.split(|&byte| byte == 0).next().unwrap_or_default() {
+            // Redis 7.0 accepts an empty text and blanks in front, and logs the command as it is.
+            [] if context.is_replayed => Some(0.0),
+            text if context.is_replayed => parse_double(text.trim_ascii_start()),
+            text => parse_double(text),
+        };
         let number = text.map_or(Some(0.0), of_text);
         Ok(Self::Number(number.ok_or(KeyError::WeightNotFloat)?))
     }

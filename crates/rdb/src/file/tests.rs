@@ -224,7 +224,11 @@ fn damage_is_found_and_has_a_place() {
     assert!(refused(b"REDIS0099").contains("a newer Redis wrote it") && refused(b"VALKEY082").contains("newer Valkey"));
     assert_eq!(
         refused(b"REDIS0011\xfe\x00\xc8\x01a"),
-        "at byte 11: a value of an unknown type: a newer server wrote it"
+        "at byte 11: an unknown opcode: a newer server wrote it, or the file is damaged"
+    );
+    assert_eq!(
+        refused(b"REDIS0011\xfe\x00\x64\x01a"),
+        "at byte 11: key \"a\" in database 0, of RDB type 100: a value of an unknown type: a newer server wrote it"
     );
 }
 
@@ -248,14 +252,12 @@ fn producers_of_a_stream_are_written_on_request() {
     let (mut keyspace, mut stream) = (Keyspace::new(settings()), keyspace::StreamValue::default());
     stream.change_producers(|producers| producers.load(b"anna", b"one", keyspace::StreamId::new(5, 0)));
     keyspace.begin_command();
-    keyspace.put_anew(&Context::of_entry(0, 1, 2), b"s", keyspace::Value::of(stream), None);
+    keyspace.put_anew(&Context::of_entry(0, 1, 2), b"s", Value::of(stream), None);
     let writer = || FileWriter::new(FileContents::of(&keyspace, b""), &options(true));
     for (mut writer, records) in [(writer(), None), (writer().keeping_producers(), Some(1))] {
         let file: Vec<u8> = std::iter::from_fn(|| writer.next_chunk(1000)).flatten().collect();
         let value = crate::restore(&read(&file, 1).unwrap().keys[0].3, &settings(), 0).unwrap();
-        let Some(keyspace::Value::Collection(keyspace::Collection::Stream(stream))) = value else {
-            panic!("no stream")
-        };
+        let Some(Value::Collection(keyspace::Collection::Stream(stream))) = value else { panic!("no stream") };
         assert_eq!(stream.producers().map(keyspace::Producers::record_count), records);
     }
 }
