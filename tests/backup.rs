@@ -1,4 +1,4 @@
-//! `--backup`, `--verify`, `--restore` and `--recover`. Each step of docs/disasters.md runs here.
+//! The flags `--backup`, `--verify`, `--restore` and `--recover` of `cairn-server`. `recipes.rs` has those of `cairn-admin`.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -45,7 +45,7 @@ fn now_ms() -> u128 {
 }
 
 /// A moment between everything before this call and everything after it, as `--to` takes it.
-fn moment() -> String {
+pub(crate) fn moment() -> String {
     let begun_ms = now_ms();
     let middle_ms = wait_for("the next moment", || Some(now_ms()).filter(|now_ms| *now_ms > begun_ms + 2)) - 1;
     let seconds = (middle_ms / 1000).to_string();

@@ -1,6 +1,7 @@
 //! What all modules need: servers, clients on bare sockets, other projects' tools, and waiting with a timeout.
 
 pub(crate) mod load;
+pub(crate) mod manual;
 pub(crate) mod namespace;
 pub(crate) mod nodes;
 pub(crate) mod room;

@@ -131,3 +131,34 @@ fn a_store_has_backups_as_they_grow_and_drops_old_ones() {
     assert!(store.download(newest).unwrap_err().to_string().contains("lacks it from byte 3"));
     assert!(Shelf::open(&elsewhere.0).unwrap().backups.is_empty(), "half of it does not count");
 }
+
+/// Writes the backup of a stopped node. Each shard has an id, slots, and the terms of its entries.
+fn rescue(directory: &Path, begun_ms: u64, shards: &[(&str, &str, &[u64])]) {
+    let mut writer = Writer::begin(directory, begun_ms).unwrap();
+    let mut manifest =
+        Manifest { server: "0".into(), begun_ms, reaches_ms: begun_ms - 500, is_cluster: true, ..Manifest::default() };
+    for (id, slots, terms) in shards {
+        let records: Vec<Record> = terms.iter().map(|&term| Record { term, ..Record::default() }).collect();
+        writer.create(&format!("{id}/log")).unwrap();
+        writer.append_records(&format!("{id}/log"), &records).unwrap();
+        let (id, slots) = ((*id).to_owned(), (*slots).to_owned());
+        manifest.shards.push(ShardCopy { id, slots, next: terms.len() as u64, ..ShardCopy::default() });
+    }
+    writer.save(&mut manifest).unwrap();
+}
+
+#[test]
+fn each_shard_comes_from_the_copy_that_raft_would_prefer() {
+    let directory = Directory::new();
+    // The shard "dd" was dissolved long ago.
+    rescue(&directory.0, 1000, &[("dd", "0-99", &[1])]);
+    rescue(&directory.0, 2000, &[("aa", "0-99", &[1, 2]), ("bb", "100-199", &[1, 1, 1]), ("cc", "200-9999", &[1])]);
+    rescue(&directory.0, 3000, &[("aa", "0-99", &[1, 1, 1]), ("bb", "100-199", &[1, 1])]);
+    rescue(&directory.0, 4000, &[("cc", "200-9999", &[1, 1]), ("aa", "0-99", &[1])]);
+    let shelf = Shelf::open(&directory.0).unwrap();
+    let selection = Selection::merged(&shelf).unwrap();
+    let taken: Vec<_> =
+        selection.shards.iter().map(|taken| (&*taken.shard.id, taken.backup.manifest.begun_ms)).collect();
+    assert_eq!(taken, [("cc", 4000), ("aa", 2000), ("bb", 2000)]);
+    assert_eq!(selection.missing_slots().to_string(), "10000-16383");
+}

@@ -19,7 +19,7 @@ use crate::environment::Environment;
 use crate::key_command::{Effect, KeyName, effect};
 use crate::places::Found;
 use crate::replay::Replay;
-use crate::report::Report;
+use crate::report::{Report, uncount};
 use crate::source::{Source, SourceOptions};
 
 /// How many bytes of commands a pass handles at once.
@@ -38,6 +38,8 @@ pub(crate) struct Contents<'a> {
     pub(crate) counts: BTreeMap<u8, u64>,
     /// The keys whose values come in several commands.
     large: BTreeSet<KeyName>,
+    /// The keys that are skipped because a later part of their value is damaged.
+    dropped: BTreeSet<KeyName>,
     /// What all files held, in all slots.
     pub(crate) report: Report,
 }
@@ -56,8 +58,8 @@ impl<'a> Contents<'a> {
         definitions: &mut Definitions,
         environment: &'a dyn Environment,
     ) -> Result<Self, String> {
-        let (counts, large, report) = Default::default();
-        let mut contents = Self { parts: Vec::new(), options, slots, environment, counts, large, report };
+        let (counts, large, dropped, report) = Default::default();
+        let mut contents = Self { parts: Vec::new(), options, slots, environment, counts, large, dropped, report };
         for found in files {
             let mut source = Source::new(found, options);
             source.report = std::mem::take(&mut contents.report);
@@ -94,6 +96,12 @@ impl<'a> Contents<'a> {
                     }
                     Effect::Creates(_) => (),
                     Effect::Extends(key) => drop(self.large.insert((command.database, key.to_vec()))),
+                    Effect::Drops(key) => {
+                        self.dropped.insert((command.database, key.to_vec()));
+                        if self.is_wanted(key) {
+                            uncount(&mut self.counts, command.database);
+                        }
+                    }
                     Effect::Library(code) => definitions.add_library(code)?,
                     Effect::Script(body) => definitions.add_script(body),
                 }
@@ -119,6 +127,10 @@ impl<'a> Contents<'a> {
         self.slots.contains(&Slot::of_key(key).number())
     }
 
+    fn is_dropped(&self, database: u8, key: &[u8]) -> bool {
+        !self.dropped.is_empty() && self.dropped.contains(&(database, key.to_vec()))
+    }
+
     /// Passes the commands that create the keys to `take`, batch by batch, and shows the progress of this stage.
     pub(crate) fn pass(&self, stage: &str, take: &mut dyn FnMut(&Batch) -> Result<(), String>) -> Result<(), String> {
         let (mut done, total) = (0, self.counts.values().sum());
@@ -126,7 +138,9 @@ impl<'a> Contents<'a> {
             let mut wanted = Batch::default();
             for command in batch.iter() {
                 command.with_arguments(|arguments| match effect(arguments) {
-                    effect @ (Effect::Creates(key) | Effect::Extends(key)) if self.is_wanted(key) => {
+                    effect @ (Effect::Creates(key) | Effect::Extends(key))
+                        if self.is_wanted(key) && !self.is_dropped(command.database, key) =>
+                    {
                         done += u64::from(matches!(effect, Effect::Creates(_)));
                         wanted.push_raw(command.database, command.offset, command.raw);
                     }
@@ -147,7 +161,7 @@ impl<'a> Contents<'a> {
                 }
                 Part::Replayed(frozen) => {
                     for key in frozen.keys().filter(|key| key.deadline_ms.is_none_or(|ms| ms > self.options.now_ms)) {
-                        let payload = rdb::dump(&key.to_value());
+                        let payload = rdb::dump_with_producers(&key.to_value(), 0);
                         let name = (database_number(key.database), key.key);
                         push_restore(&mut batch, name, key.deadline_ms, &payload, self.options.replaces);
                         if batch.bytes() >= BATCH_BYTES {

@@ -3,6 +3,7 @@
 //! ```text
 //! SET key value [NX] [PXAT ms]       RESTORE key ms payload ABSTTL ...       create a key
 //! RPUSH, SADD, ZADD, HSET, HPEXPIREAT, PEXPIREAT key ...                     add a further part of a large value
+//! DEL key                                                                    a further part is damaged, and the key is skipped
 //! FUNCTION LOAD REPLACE code         SCRIPT LOAD code                        have no key
 //! ```
 
@@ -21,6 +22,8 @@ pub(crate) enum Effect<'a> {
     Creates(&'a [u8]),
     /// It adds to the value of this key.
     Extends(&'a [u8]),
+    /// It takes back the parts of this key that came before.
+    Drops(&'a [u8]),
     /// It loads this library of functions.
     Library(&'a [u8]),
     /// It loads this script.
@@ -31,6 +34,7 @@ pub(crate) fn effect(arguments: Arguments<'_>) -> Effect<'_> {
     let word = |place| arguments.get(place).unwrap_or_default();
     match arguments.name() {
         b"SET" | b"RESTORE" => Effect::Creates(word(1)),
+        b"DEL" => Effect::Drops(word(1)),
         b"FUNCTION" => Effect::Library(word(arguments.len() - 1)),
         b"SCRIPT" => Effect::Script(word(2)),
         _ => Effect::Extends(word(1)),

@@ -43,9 +43,9 @@ mod replay;
 mod report;
 mod send;
 mod source;
-mod unsupported;
 mod summary;
 mod target;
+mod unsupported;
 mod writer;
 
 pub use absolute::absolute;

@@ -89,9 +89,14 @@ impl<'a> KeyCopier<'a> {
         let mut keyed = Batch::default();
         for command in batch.iter() {
             command.with_arguments(|arguments| {
-                let (Effect::Creates(key) | Effect::Extends(key)) = effect(arguments) else { return };
-                let copied = Copied { checksum: None, expiry_ms: expiry_ms(arguments), pass: self.pass };
-                self.copied.insert((command.database, key.to_vec()), copied);
+                match effect(arguments) {
+                    Effect::Creates(key) | Effect::Extends(key) => {
+                        let copied = Copied { checksum: None, expiry_ms: expiry_ms(arguments), pass: self.pass };
+                        self.copied.insert((command.database, key.to_vec()), copied);
+                    }
+                    Effect::Drops(key) => drop(self.copied.remove(&(command.database, key.to_vec()))),
+                    Effect::Library(_) | Effect::Script(_) => return,
+                }
                 keyed.push_raw(command.database, command.offset, command.raw);
             });
         }
