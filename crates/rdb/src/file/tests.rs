@@ -205,7 +205,9 @@ fn damage_is_found_and_has_a_place() {
     let file = written(&keyspace, &options(true), 1000);
     for end in 0..file.len() {
         let why = read(&file[..end], 7).unwrap_err();
-        assert!(why.offset <= end as u64 && why.why == "the file ends too early", "{why}");
+        let (key, what) = why.why.rsplit_once(": ").unwrap_or(("", &why.why));
+        assert!(why.offset <= end as u64 && what == "the file ends too early", "{why}");
+        assert!(key.is_empty() || key.starts_with("key \"k\\x0"), "{why}");
     }
     for at in 0..file.len() {
         for bit in 0..8 {
@@ -238,5 +240,22 @@ fn the_first_bytes_tell_what_a_file_is() {
         (b"VALUE", Some(false)),
     ] {
         assert_eq!(is_file(first), is, "{first:?}");
+    }
+}
+
+#[test]
+fn producers_of_a_stream_are_written_on_request() {
+    let (mut keyspace, mut stream) = (Keyspace::new(settings()), keyspace::StreamValue::default());
+    stream.change_producers(|producers| producers.load(b"anna", b"one", keyspace::StreamId::new(5, 0)));
+    keyspace.begin_command();
+    keyspace.put_anew(&Context::of_entry(0, 1, 2), b"s", keyspace::Value::of(stream), None);
+    let writer = || FileWriter::new(FileContents::of(&keyspace, b""), &options(true));
+    for (mut writer, records) in [(writer(), None), (writer().keeping_producers(), Some(1))] {
+        let file: Vec<u8> = std::iter::from_fn(|| writer.next_chunk(1000)).flatten().collect();
+        let value = crate::restore(&read(&file, 1).unwrap().keys[0].3, &settings(), 0).unwrap();
+        let Some(keyspace::Value::Collection(keyspace::Collection::Stream(stream))) = value else {
+            panic!("no stream")
+        };
+        assert_eq!(stream.producers().map(keyspace::Producers::record_count), records);
     }
 }
