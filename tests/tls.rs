@@ -14,12 +14,17 @@ use crate::harness::tools::{redis_cli, run_python};
 use crate::harness::{Client, Directory, Server, Value, wait_for};
 
 /// A certificate authority, and what it has signed. openssl makes the files.
-pub(crate) struct Authority(Directory);
+pub(crate) struct Authority(Directory, &'static str);
 
 impl Authority {
     /// With certificates for the names `server` and `client`.
     pub(crate) fn new() -> Self {
-        let authority = Self(Directory::new());
+        Self::for_hosts("IP:127.0.0.1,DNS:localhost")
+    }
+
+    /// The same with certificates that are valid for these hosts only.
+    pub(crate) fn for_hosts(hosts: &'static str) -> Self {
+        let authority = Self(Directory::new(), hosts);
         let own =
             ["-x509", "-days", "30", "-out", &authority.path("ca.crt"), "-addext", "keyUsage=critical,keyCertSign"];
         authority.request("ca", &own);
@@ -48,7 +53,7 @@ impl Authority {
         let certificate = format!("{file}.crt.new");
         let signed =
             ["-x509", "-CA", "ca.crt", "-CAkey", "ca.key", "-days", "10", "-addext", "basicConstraints=CA:FALSE"];
-        let named = ["-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost", "-out", &certificate];
+        let named = ["-addext", &format!("subjectAltName={}", self.1), "-out", &certificate];
         self.request(name, &[&signed[..], &named, options].concat());
         // BEFORE the certificate, so that a server never finds a new one with an old key for long.
         if file != name {

@@ -119,7 +119,7 @@ fn a_type_that_cairn_lacks_refuses_the_import_or_is_listed() {
 fn a_refused_restore_changes_nothing_and_a_large_value_arrives_whole() {
     let (tool, server) = (Tool::new(), Server::start(&DEBUG));
     let mut client = server.client();
-    fill(&mut client, &["DEBUG POPULATE 300"]);
+    fill(&mut client, &[&(0..300).fold("MSET".to_owned(), |line, number| format!("{line} key:{number} {number}"))]);
     // More than one part of a file holds, also compressed.
     let mut dice = crate::harness::Dice(1);
     for _ in 0..6 {
@@ -320,10 +320,10 @@ fn following_outlasts_a_store_that_fails_and_a_gap_in_a_log() {
 
 #[test]
 fn each_side_has_its_own_login_and_tls_and_no_password_is_printed() {
-    let (tool, [theirs, ours]) = (Tool::new(), [(); 2].map(|()| Authority::new()));
+    let (tool, [theirs, ours]) = (Tool::new(), [(); 2].map(|()| Authority::for_hosts("DNS:localhost")));
     let [source, target] = [(&theirs, "their-secret"), (&ours, "our-secret")].map(|(authority, password)| {
-        let server = authority.server_with(&["--bind", "127.0.0.1", "127.0.0.2"]);
-        let port = server.client().run("CONFIG GET tls-port").elements()[1].text();
+        let port = free_port().to_string();
+        let server = authority.server_with(&["--tls-port", &port]);
         fill(
             &mut server.client(),
             &[&format!("SET {} 1", &password[..3]), &format!("CONFIG SET requirepass {password}")],
@@ -337,7 +337,7 @@ fn each_side_has_its_own_login_and_tls_and_no_password_is_printed() {
     let into = format!("--into rediss://localhost:{} --password our-secret {}", target.1, files("", &ours));
     let import = |url: &str, authority| format!("import {url}:{} {} {into}", source.1, files("source-", authority));
     let said = [
-        tool.fails(&import("rediss://:their-secret@127.0.0.2", &theirs), &["not valid for name"]),
+        tool.fails(&import("rediss://:their-secret@127.0.0.1", &theirs), &["not valid for name"]),
         tool.fails(&import("rediss://:their-secret@localhost", &ours), &["invalid peer certificate"]),
         tool.fails(&import("rediss://:wrong-secret@localhost", &theirs), &["WRONGPASS"]),
         tool.fails(&import("redis://:their-secret@localhost", &theirs), &["write rediss://"]),

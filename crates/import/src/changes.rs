@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use resp::ArgumentRanges;
 
 use crate::batch::Batch;
-use crate::link::Link;
+use crate::link::{Failure, Link};
 use crate::log::LogCommands;
 use crate::reader::{Reader, ReaderOptions, Wants};
 use crate::report::Report;
@@ -64,6 +64,7 @@ pub(crate) struct Changes {
 impl Changes {
     /// Asks for a full copy. Fails with the reply of a server that refuses.
     pub(crate) fn open(mut link: Link) -> Result<Self, String> {
+        introduce(&mut link)?;
         link.tell(&[b"PSYNC", b"?", b"-1"])?;
         let line = link.line()?;
         let place = line.strip_prefix("+FULLRESYNC ").and_then(|rest| rest.split_once(' '));
@@ -87,7 +88,12 @@ impl Changes {
         loop {
             let wants = reader.read(&mut batch, BATCH_BYTES, report);
             match wants.map_err(|(offset, why)| format!("the data of {address}, at byte {offset}: {why}"))? {
-                Wants::Nothing => return take(&batch),
+                Wants::Nothing => {
+                    // The stream of a replica goes on in the database that its master has selected.
+                    let database = report.stream_database.take().and_then(|database| u8::try_from(database).ok());
+                    self.commands = LogCommands::new(database.unwrap_or(0));
+                    return take(&batch);
+                }
                 Wants::Room => {
                     take(&batch)?;
                     batch.clear();
@@ -105,6 +111,7 @@ impl Changes {
     /// Goes on over another connection. Fails if the server no longer has what is missing.
     pub(crate) fn resume(&mut self, mut link: Link) -> Result<(), String> {
         let next = self.offset + self.unread.len() as u64 + 1;
+        introduce(&mut link)?;
         link.tell(&[b"PSYNC", self.id.as_bytes(), next.to_string().as_bytes()])?;
         if !link.line()?.starts_with("+CONTINUE") {
             return Err(format!("{} no longer has the changes that were missed", link.address()));
@@ -136,6 +143,14 @@ impl Changes {
             batch.clear();
         }
         Ok(())
+    }
+}
+
+/// Says that this reader knows the TTLs of hash fields. Valkey and Cairn ask for that; Redis refuses the option, and sends them.
+fn introduce(link: &mut Link) -> Result<(), String> {
+    match link.call(&[b"REPLCONF", b"version", b"9.1.0"]) {
+        Ok(_) | Err(Failure::Refused(_)) => Ok(()),
+        Err(Failure::Lost(why)) => Err(why),
     }
 }
 

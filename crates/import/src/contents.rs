@@ -84,6 +84,7 @@ impl<'a> Contents<'a> {
             let part = replay.map_or(Ok(Part::Dump(found)), |replay| contents.finish_log(replay, definitions))?;
             contents.parts.push(part);
         }
+        contents.report.scripts.iter().for_each(|body| definitions.add_script(body));
         Ok(contents)
     }
 
@@ -103,7 +104,6 @@ impl<'a> Contents<'a> {
                         }
                     }
                     Effect::Library(code) => definitions.add_library(code)?,
-                    Effect::Script(body) => definitions.add_script(body),
                 }
                 Ok(())
             })

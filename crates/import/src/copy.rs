@@ -20,7 +20,7 @@ use crate::environment::Environment;
 use crate::layout::Endpoint;
 use crate::summary::Summary;
 use crate::target::Target;
-use crate::writer::{Existing, Writer};
+use crate::writer::{Existing, Writer, unchanged};
 use checks::{Comparison, Counts};
 use keys::{Depth, KeyCopier};
 use origin::Origin;
@@ -34,6 +34,8 @@ const QUIET_ROUNDS: u32 = 20;
 const PASS_EVERY: Duration = Duration::from_secs(5);
 /// How often an idle source may count other keys than it lists. One such comparison may have overlapped with a write.
 const MISMATCHES_MAX: u32 = 3;
+/// How many rounds after Ctrl-C may still find changes: one for the last writes, and one for those that overlapped with it.
+const LATE_ROUNDS_MAX: u32 = 2;
 
 /// How a running server is copied.
 #[derive(Clone, Copy, Debug)]
@@ -60,9 +62,9 @@ pub fn copy(
     options: CopyOptions,
     environment: &dyn Environment,
 ) -> Result<Summary, String> {
-    let origin = Origin::open(source)?;
+    let origin = Origin::open(source).map_err(|why| unchanged(&why))?;
     let existing = if options.replaces { Existing::Replace } else { Existing::Refuse };
-    let writer = Writer::new(Target::open(target, false, environment)?, existing);
+    let writer = Writer::new(Target::open(target, false, environment).map_err(|why| unchanged(&why))?, existing);
     let keys = KeyCopier::new(writer, options.skips_unsupported, environment);
     let mut copy = LiveCopy { origin, keys, streams: None, definitions: Definitions::default(), options, environment };
     copy.run().map_err(|why| copy.keys.failure(&why))
@@ -102,38 +104,34 @@ impl LiveCopy<'_> {
 
     /// Copies changes until the source is idle and the target has all of its keys.
     fn follow(&mut self) -> Result<Counts, String> {
-        let (mut quiet_rounds, mut mismatches) = (0_u32, 0);
+        let (mut quiet_rounds, mut mismatches, mut late_rounds) = (0_u32, 0, 0);
         loop {
             let is_stopped = self.options.follows && self.environment.is_interrupted();
-            let is_quiet = self.round()?;
-            // From now on Ctrl-C asks for the last comparison.
-            self.keys.ends_at_interrupt = !self.options.follows;
-            (quiet_rounds, mismatches) = if is_quiet { (quiet_rounds.saturating_add(1), mismatches) } else { (0, 0) };
-            let (rounds_needed, pause) =
+            if !self.round()? {
+                (quiet_rounds, mismatches, late_rounds) = (0, 0, late_rounds + u32::from(is_stopped));
+                if late_rounds > LATE_ROUNDS_MAX {
+                    return Err(format!("Ctrl-C came while programs still write to {}", self.origin.endpoint.address));
+                }
+                continue;
+            }
+            quiet_rounds = quiet_rounds.saturating_add(1);
+            let (idle_after, pause) =
                 if self.streams.is_some() { (QUIET_ROUNDS, READ_STREAMS_EVERY) } else { (1, PASS_EVERY) };
-            if is_quiet && (is_stopped || quiet_rounds >= rounds_needed && !self.options.follows) {
+            if quiet_rounds >= idle_after && (is_stopped || !self.options.follows) {
                 match self.compare()? {
                     Comparison::Equal(counts) => return Ok(counts),
                     Comparison::Miscounted(why) if mismatches == MISMATCHES_MAX => return Err(why),
-                    Comparison::Miscounted(_) => {
-                        mismatches += 1;
-                        continue;
-                    }
-                    Comparison::SourceChanged => quiet_rounds = 0,
+                    Comparison::Miscounted(_) => mismatches += 1,
+                    Comparison::SourceChanged => (quiet_rounds, late_rounds) = (0, late_rounds + u32::from(is_stopped)),
                 }
+                continue;
             }
-            if is_stopped {
-                return Err(format!("Ctrl-C came while programs still write to {}", self.origin.endpoint.address));
-            }
-            if quiet_rounds == rounds_needed {
+            if quiet_rounds == idle_after {
                 let definitions = self.read_definitions()?;
                 self.write_code(definitions)?;
-                self.environment
-                    .tell("nothing changes, and everything is copied. Stop the writers, then press Ctrl-C to finish");
+                self.tell_to_stop("nothing changes, and everything is copied");
             }
-            if quiet_rounds > 0 {
-                self.environment.pause(pause);
-            }
+            self.environment.pause(pause);
         }
     }
 
@@ -174,7 +172,8 @@ impl LiveCopy<'_> {
     }
 
     fn read_definitions(&mut self) -> Result<Definitions, String> {
-        let mut definitions = Definitions::read(&mut self.origin.masters, self.options.users)?;
+        let mut definitions =
+            Definitions::read(&mut self.origin.masters, &self.keys.files.scripts, self.options.users)?;
         definitions.plan_users(&mut self.keys.writer.target, false, self.options.users)?;
         Ok(definitions)
     }
@@ -185,8 +184,13 @@ impl LiveCopy<'_> {
         self.definitions.write_code(&mut self.keys.writer.target, &earlier, true)
     }
 
-    fn tell_to_stop(&self, state: &str) {
-        self.environment.tell(&format!("{state}: stop the programs that write to {}", self.origin.endpoint.address));
+    /// Tells the operator that the target has had all keys once.
+    fn tell_to_stop(&mut self, state: &str) {
+        // From now on Ctrl-C asks for the last changes and the comparison.
+        self.keys.ends_at_interrupt = !self.options.follows;
+        let then = if self.options.follows { ", then press Ctrl-C to finish" } else { "" };
+        self.environment
+            .tell(&format!("{state}: stop the programs that write to {}{then}", self.origin.endpoint.address));
     }
 
     fn summary(&self, databases: Counts) -> Summary {

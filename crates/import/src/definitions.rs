@@ -94,18 +94,27 @@ impl Definitions {
         !self.libraries.is_empty() || !self.scripts.is_empty()
     }
 
-    /// Reads those of all masters of a running source. Each master of Redis has its own.
-    pub(crate) fn read(masters: &mut [Link], users: UserCopy) -> Result<Self, String> {
+    /// Reads those of all masters of a running source. Each master of Redis has its own. `known_scripts` are those
+    /// of its RDB files.
+    pub(crate) fn read(masters: &mut [Link], known_scripts: &[Vec<u8>], users: UserCopy) -> Result<Self, String> {
         let (mut all, mut unread_scripts) = (Self::default(), 0);
+        all.scripts.extend(known_scripts.iter().cloned());
         for link in masters.iter_mut() {
             let info = Info::ask(link, "default")?;
             if !info.is_before(7) && info.number("number_of_libraries") != Some(0) {
                 all.read_libraries(link)?;
             }
             let cached = info.number("number_of_cached_scripts").unwrap_or(0);
-            if cached > 0 && !(info.field("cairn_version").is_some() && all.read_scripts(link)?) {
+            if cached > known_scripts.len() as u64
+                && !(info.field("cairn_version").is_some() && all.read_scripts(link)?)
+            {
                 unread_scripts = unread_scripts.max(cached);
             }
+        }
+        // Only a source with the search module knows this command.
+        if let Some(Ok(Value::Array(indexes))) = masters.first_mut().map(|link| link.call(&[b"FT._LIST"])) {
+            let names = indexes.iter().filter_map(Value::as_bytes);
+            all.left_out.extend(names.map(|name| format!("the search index {}: Cairn has none", name.escape_ascii())));
         }
         if unread_scripts > 0 {
             all.left_out.push(format!(

@@ -4,7 +4,7 @@
 //! SET key value [NX] [PXAT ms]       RESTORE key ms payload ABSTTL ...       create a key
 //! RPUSH, SADD, ZADD, HSET, HPEXPIREAT, PEXPIREAT key ...                     add a further part of a large value
 //! DEL key                                                                    a further part is damaged, and the key is skipped
-//! FUNCTION LOAD REPLACE code         SCRIPT LOAD code                        have no key
+//! FUNCTION LOAD REPLACE code                                                 has no key
 //! ```
 
 use keyspace::Settings;
@@ -26,8 +26,6 @@ pub(crate) enum Effect<'a> {
     Drops(&'a [u8]),
     /// It loads this library of functions.
     Library(&'a [u8]),
-    /// It loads this script.
-    Script(&'a [u8]),
 }
 
 pub(crate) fn effect(arguments: Arguments<'_>) -> Effect<'_> {
@@ -36,7 +34,6 @@ pub(crate) fn effect(arguments: Arguments<'_>) -> Effect<'_> {
         b"SET" | b"RESTORE" => Effect::Creates(word(1)),
         b"DEL" => Effect::Drops(word(1)),
         b"FUNCTION" => Effect::Library(word(arguments.len() - 1)),
-        b"SCRIPT" => Effect::Script(word(2)),
         _ => Effect::Extends(word(1)),
     }
 }

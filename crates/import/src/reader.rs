@@ -196,6 +196,7 @@ impl Reader {
                 Some(FileItem::About(b"repl-stream-db", text)) => {
                     report.stream_database = keyspace::parse_integer(text);
                 }
+                Some(FileItem::About(b"lua", body)) => report.scripts.push(body.to_vec()),
                 Some(FileItem::About(..)) => (),
                 Some(FileItem::End) => {
                     self.stage = match self.options.is_log {

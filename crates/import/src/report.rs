@@ -61,6 +61,8 @@ pub struct Report {
     pub unknown: BTreeMap<String, u64>,
     /// Libraries of functions in RDB files.
     pub libraries: u64,
+    /// The scripts in RDB files. Redis writes them up to version 6.2.
+    pub scripts: Vec<Vec<u8>>,
     /// Commands of append-only files.
     pub commands: u64,
     /// The database in which the replication stream behind an RDB file begins, if the file says so.

@@ -22,7 +22,7 @@ use crate::places::Found;
 use crate::source::SourceOptions;
 use crate::summary::{Compared, Summary};
 use crate::target::Target;
-use crate::writer::{Conflicts, Existing, Writer};
+use crate::writer::{Conflicts, Existing, Writer, unchanged};
 
 /// How files are copied.
 #[derive(Clone, Debug)]
@@ -55,9 +55,13 @@ pub fn send(
     let slots = options.slots.clone().unwrap_or(0..=SLOT_COUNT - 1);
     let first_slot = Slot::new(*slots.start()).expect("a range of slots");
     let reading = SourceOptions { now_ms, replaces, may_be_cut_off, skips_unsupported };
-    let contents = Contents::read(files, reading, slots, &mut definitions, environment)?;
+    let contents =
+        Contents::read(files, reading, slots, &mut definitions, environment).map_err(|why| unchanged(&why))?;
     // AFTER the files were read: a server may close a connection that is idle for so long.
-    let mut writer = Writer::new(Target::open(endpoint, options.slots.is_some(), environment)?, existing);
+    let mut writer = Writer::new(
+        Target::open(endpoint, options.slots.is_some(), environment).map_err(|why| unchanged(&why))?,
+        existing,
+    );
     let sent =
         check(&contents, &mut definitions, &mut writer, first_slot, options.is_dry_run).and_then(|mut databases| {
             if !options.is_dry_run {

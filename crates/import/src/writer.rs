@@ -78,14 +78,19 @@ impl<'a> Writer<'a> {
 
     /// The error of a copy, with what it has changed and how to go on.
     pub(crate) fn failure(&self, why: &str) -> String {
-        let why = why.trim_end_matches('.');
         if !self.has_begun {
-            return format!("{why}. Nothing was changed");
+            return unchanged(why);
         }
+        let why = why.trim_end_matches('.');
         let again = if self.existing == Existing::Refuse { " with --replace" } else { "" };
         let keys = Report::show_keys(self.written.clone());
         format!("the copy is INCOMPLETE: {why}. Keys written so far: {keys}. Run the command again{again}")
     }
+}
+
+/// The error of a copy that has written nothing.
+pub(crate) fn unchanged(why: &str) -> String {
+    format!("{}. Nothing was changed", why.trim_end_matches('.'))
 }
 
 /// The keys of the source that the target has already.

@@ -145,16 +145,23 @@ impl Replay {
         drop(data.keyspace.take_effects());
     }
 
-    /// Writes the data as a file of Redis, with the functions. Returns how many keys it has.
+    /// Writes the data as a file of Redis, with the functions. Returns how many keys it has. `is_for_redis`: whether
+    /// the TTLs of hash fields have the format of Redis in place of that of Valkey.
     ///
     /// # Errors
     /// If it cannot be written.
-    pub fn write(&self, file: &mut dyn Write, about: Vec<(&'static str, String)>) -> io::Result<u64> {
+    pub fn write(
+        &self,
+        file: &mut dyn Write,
+        is_for_redis: bool,
+        about: Vec<(&'static str, String)>,
+    ) -> io::Result<u64> {
         let contents = {
             let data = self.replica.shard.data.read();
             FileContents::of(&data.keyspace, &data.scripts.functions.payload)
         };
-        let options = FileOptions { compresses: true, has_checksum: true, field_ttls: FieldTtls::Valkey, about };
+        let field_ttls = if is_for_redis { FieldTtls::Redis } else { FieldTtls::Valkey };
+        let options = FileOptions { compresses: true, has_checksum: true, field_ttls, about };
         let mut writer = FileWriter::new(contents, &options).keeping_producers();
         while let Some(chunk) = writer.next_chunk(CHUNK_BYTES) {
             file.write_all(&chunk)?;

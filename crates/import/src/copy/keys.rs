@@ -95,7 +95,7 @@ impl<'a> KeyCopier<'a> {
                         self.copied.insert((command.database, key.to_vec()), copied);
                     }
                     Effect::Drops(key) => drop(self.copied.remove(&(command.database, key.to_vec()))),
-                    Effect::Library(_) | Effect::Script(_) => return,
+                    Effect::Library(_) => return,
                 }
                 keyed.push_raw(command.database, command.offset, command.raw);
             });

@@ -33,6 +33,8 @@ pub(super) struct Rebuild<'a> {
     pub(super) to_ms: Option<u64>,
     /// Where the RDB files go; `None`: none are written.
     pub(super) folder: Option<&'a Path>,
+    /// Whether those files have the TTLs of hash fields in the format of Redis.
+    pub(super) is_for_redis: bool,
     /// Whether other key counts than the server's are reported in place of refused.
     pub(super) allows_partial: bool,
     pub(super) terminal: &'a Terminal,
@@ -142,7 +144,7 @@ impl Rebuild<'_> {
         all.stored_users = replay.users();
         let file = self
             .folder
-            .map(|folder| write_file(&replay, &folder.join(format!("shard-{}.rdb", number + 1))))
+            .map(|folder| write_file(&replay, self.is_for_redis, &folder.join(format!("shard-{}.rdb", number + 1))))
             .transpose()?;
         let slots = slots.unwrap_or(&owned.open);
         let origin = format!("{name}: {} slots, last write {}{comparison}", slots.len(), show_moment(clock_ms));
@@ -194,12 +196,12 @@ impl Rebuild<'_> {
 }
 
 /// Writes the data as an RDB file that only its owner can read. Returns the path, and how many keys the file has.
-fn write_file(replay: &Replay, path: &Path) -> anyhow::Result<(PathBuf, u64)> {
+fn write_file(replay: &Replay, is_for_redis: bool, path: &Path) -> anyhow::Result<(PathBuf, u64)> {
     let write = || {
         fs::create_dir_all(path.parent().expect("it lies in a folder"))?;
         let mut file =
             BufWriter::new(OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?);
-        let keys = replay.write(&mut file, vec![("redis-ver", env!("CARGO_PKG_VERSION").to_owned())])?;
+        let keys = replay.write(&mut file, is_for_redis, vec![("redis-ver", env!("CARGO_PKG_VERSION").to_owned())])?;
         file.into_inner()?.sync_all()?;
         io::Result::Ok((path.to_owned(), keys))
     };

@@ -145,8 +145,15 @@ impl Restore<'_> {
 
     fn rebuild(&self, folder: Option<&Path>) -> anyhow::Result<Rebuilt> {
         let Self { selection, to_ms, terminal, .. } = *self;
-        let rebuilt =
-            Rebuild { selection, to_ms, folder, allows_partial: self.arguments.allow_partial, terminal }.run()?;
+        let rebuilt = Rebuild {
+            selection,
+            to_ms,
+            folder,
+            is_for_redis: self.arguments.hash_ttl_format.as_deref() == Some("redis"),
+            allows_partial: self.arguments.allow_partial,
+            terminal,
+        }
+        .run()?;
         self.refuse_missing(&rebuilt.missing)?;
         Ok(rebuilt)
     }

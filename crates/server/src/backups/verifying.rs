@@ -57,8 +57,15 @@ fn check(backup: &Backup, replays: bool, terminal: &Terminal) -> anyhow::Result<
     read_all(backup, terminal)?;
     let (selection, manifest) = (Selection::of(backup), &backup.manifest);
     let (missing, keys) = if replays {
-        let rebuilt =
-            Rebuild { selection: &selection, to_ms: None, folder: None, allows_partial: false, terminal }.run()?;
+        let rebuilt = Rebuild {
+            selection: &selection,
+            to_ms: None,
+            folder: None,
+            is_for_redis: false,
+            allows_partial: false,
+            terminal,
+        }
+        .run()?;
         (rebuilt.missing.clone(), format!("; keys after a replay: {}", Report::show_keys(rebuilt.key_counts())))
     } else {
         (selection.missing_slots(), counted_keys(backup)?.map_or_else(String::new, |keys| format!("; keys: {keys}")))
