@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::contents::plain;
-use super::generator::Generator;
+use super::generator::{Command, Generator};
 use super::loading::fill;
-use super::told;
+use super::{run_all, told};
 use crate::harness::tools::Valkey;
-use crate::harness::{Client, Dice, Server, Value, wait_for};
+use crate::harness::{Dice, Server, Value, wait_for};
+
+/// How many commands are sent before their replies are read.
+const PIPELINE: u64 = 50;
 
 /// Commands whose replies do not depend on a clock.
 const TEMPLATES: &[&str] = &[
@@ -60,18 +63,32 @@ fn random_commands_have_the_replies_of_redis_8() {
     let arguments = ["--stream-node-max-entries", "3", "--appendfsync", "no"];
     let (redis, cairn) = (Valkey::start_redis_8(&arguments), Server::start(&arguments));
     let mut clients = [redis.client(), cairn.client()];
-    let (mut generator, mut ran) = (Generator::of_templates(Dice(seed), TEMPLATES.to_vec()), Vec::new());
-    for _ in 0..told("CAIRN_TEST_COMMANDS").unwrap_or(3000) {
-        let command = generator.command();
-        let words = command.words();
-        let [expected, found] = clients.each_mut().map(|client| {
-            let reply = without_wording(client.call(&words));
-            let state = (words[0][0] == b'X' && generator.is_between()).then(|| stream_state(client, words[1]));
-            (plain(&reply), state)
-        });
-        ran.push(command.to_string());
-        assert_eq!(found, expected, "seed {seed}, after\n  {}", ran[ran.len().saturating_sub(40)..].join("\n  "));
+    let mut generator = Generator::of_templates(Dice(seed), TEMPLATES.to_vec());
+    for _ in 0..told("CAIRN_TEST_COMMANDS").unwrap_or(5000).div_ceil(PIPELINE) {
+        let commands: Vec<Command> = (0..PIPELINE).flat_map(|_| with_inspection(&mut generator)).collect();
+        let [expected, found] = clients.each_mut().map(|client| run_all(client, &commands));
+        for (at, replies) in expected.into_iter().zip(found).enumerate() {
+            let [expected, found] = <[Value; 2]>::from(replies).map(|reply| plain(&without_wording(reply)));
+            let ran = || commands[..=at].iter().map(ToString::to_string).collect::<Vec<_>>().join("\n  ");
+            assert_eq!(found, expected, "seed {seed}, after\n  {}", ran());
+        }
     }
+}
+
+/// The next command. If it is about a stream, commands follow that show the stream's state without any times.
+fn with_inspection(generator: &mut Generator) -> Vec<Command> {
+    let command = generator.command();
+    let key =
+        command.words().get(1).map(|key| key.escape_ascii().to_string()).filter(|_| command.name().starts_with('X'));
+    let questions = key.into_iter().flat_map(|key| {
+        [
+            format!("XRANGE {key} - +"),
+            format!("XINFO STREAM {key}"),
+            format!("XPENDING {key} group"),
+            format!("XPENDING {key} other"),
+        ]
+    });
+    std::iter::once(command).chain(questions.map(|line| Command::of(&line))).collect()
 }
 
 /// Makes all errors equal. Cairn has its own words for those of these commands, and checks the options before the type.
@@ -81,16 +98,6 @@ fn without_wording(reply: Value) -> Value {
         Value::Array(elements) => Value::Array(elements.into_iter().map(without_wording).collect()),
         other => other,
     }
-}
-
-fn stream_state(client: &mut Client, key: &[u8]) -> [String; 4] {
-    let questions: [&[&[u8]]; 4] = [
-        &[b"XRANGE", key, b"-", b"+"],
-        &[b"XINFO", b"STREAM", key],
-        &[b"XPENDING", key, b"group"],
-        &[b"XPENDING", key, b"other"],
-    ];
-    questions.map(|words| plain(&client.call(words)))
 }
 
 #[test]

@@ -46,11 +46,18 @@ fn many_random_commands_flow_from_each_referee() {
     flow(Valkey::start_redis, templates(), 25 * COMMANDS);
 }
 
-/// A replica computes the distances of STOREDIST itself, and their last digits depend on its math library.
+/// Two forms are left out, because a replica computes their result itself and may get another one: the last digits of
+/// STOREDIST depend on its math library, and what a negative offset of LIMIT selects depends on the server and the encoding.
 fn templates() -> Vec<&'static str> {
+    let differs = |template: &str| {
+        template.contains("STOREDIST") || template.starts_with("ZRANGESTORE") && template.contains("<offset>")
+    };
+    let in_their_place = [
+        "GEOSEARCHSTORE <y> <g> FROMLONLAT <lon> <lat> BYBOX <size> <size> <unit>",
+        "= ZRANGESTORE <z> <z> <bound> <bound> BYSCORE [ REV ] [ LIMIT ( 0 | 2 ) <count> ]",
+    ];
     let all = FAMILIES.iter().flat_map(|family| family.templates).copied();
-    let stores = ["GEOSEARCHSTORE <y> <g> FROMLONLAT <lon> <lat> BYBOX <size> <size> <unit>"];
-    all.filter(|template| !template.contains("STOREDIST")).chain(stores).collect()
+    all.filter(|template| !differs(template)).chain(in_their_place).collect()
 }
 
 /// Valkey logs HSETEX with a repeated EX in a form that its own replicas refuse. Cairn halts there.
