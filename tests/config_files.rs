@@ -211,7 +211,7 @@ fn a_node_of_a_cluster_says_how_a_file_of_redis_gets_in() {
     fs::write(directory.join("data/dump.rdb"), "REDIS0011").expect("the test's directory is writable");
     let mut server = start_in(directory, "cluster-enabled yes");
     wait_for_word(&mut server, "data/dump.rdb was NOT loaded, because this node does not stand alone");
-    wait_for_word(&mut server, "cairn-server --import ");
+    wait_for_word(&mut server, "cairn-admin import ");
 }
 
 #[test]

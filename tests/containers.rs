@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::harness::room::Room;
 use crate::harness::server::CAIRN;
 use crate::harness::tools::{python, python_script};
-use crate::harness::wait_within;
+use crate::harness::{Directory, wait_within};
 
 const CLUSTER: &str = "deploy/docker-compose.yml";
 /// Where clients on this machine find the nodes of [`CLUSTER`].
@@ -192,6 +192,13 @@ fn a_cluster_in_containers_keeps_what_it_acknowledged() {
     await_whole();
     outside.finish();
     inside.finish();
+    // A backup works from this machine, and from within a container.
+    let directory = Directory::new();
+    let mut backup = Command::new(env!("CARGO_BIN_EXE_cairn-admin"));
+    let from_outside =
+        run(backup.arg("backup").arg(directory.path()).args(["--from", &format!("127.0.0.1:{}", PORTS[0])]));
+    let from_inside = docker(&["exec", &cluster.container("node-0"), "cairn-admin", "backup", "/data/backups"]);
+    assert!([from_outside, from_inside].iter().all(|said| said.contains("3 shards") && said.contains("slots: all")));
 }
 
 /// The last line of what a container says that cannot run.

@@ -29,8 +29,6 @@ fn a_plain_client_uses_a_cluster_as_one_server() {
 fn copies_are_whole_or_refused(nodes: &Nodes) {
     let (port, mut normal) = (nodes.proxy_port(0), nodes.client(0));
     let mut client = Client::connect(port);
-    assert_eq!([info(&mut client, "cairn_proxy"), info(&mut normal, "cairn_proxy")], ["1", "0"]);
-    assert_eq!(info(&mut client, "cairn_client_port"), nodes.list[0].port.to_string());
     for line in ["SYNC", "PSYNC ? -1", "SAVE", "BGSAVE", "DEBUG DIGEST"] {
         let refusal = client.run(line);
         assert!(refusal.is_error("ERR ") && refusal.text().contains("only one shard"), "{line}: {refusal:?}");

@@ -109,22 +109,11 @@ fn server<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     lines.add("process_id", std::process::id());
     lines.add("run_id", &node.run_id);
     lines.add("tcp_port", node.config.current().client_port());
-    // Everything else on `proxy-port` looks like a single server. Tools that copy shards need to know better.
-    lines.add("cairn_proxy", u8::from(lines.1.is_plain));
-    lines.add("cairn_client_port", normal_port(&node.config.current(), lines.1.transport));
     lines.add("server_time_usec", now_ms * 1000);
     lines.add("uptime_in_seconds", uptime_seconds);
     lines.add("uptime_in_days", uptime_seconds / 86_400);
     lines.add("availability_zone", &node.config.current().availability_zone);
     lines.add("cairn_host", &node.config.current().cairn_host);
-}
-
-/// The port for clients that know clusters. It has the transport of the asking client if the node has such a port.
-fn normal_port(settings: &config::Settings, transport: Transport) -> u16 {
-    match transport {
-        Transport::Tls if settings.tls_port != 0 => settings.tls_port,
-        _ => settings.client_port(),
-    }
 }
 
 fn clients<P: Platform>(node: &Service<P>, lines: &mut Lines) {

@@ -38,7 +38,7 @@ pub(crate) async fn load(node: &Node<Production>, settings: &Settings, names_log
             let name = found.name.display();
             tracing::warn!(
                 "{name} was NOT loaded, because this node does not stand alone: to load it, send it to the running nodes with \
-                 cairn-server --import {name} --to HOST:PORT"
+                 cairn-admin import {name} --into HOST:PORT"
             );
         }
         node.let_clients_in(0, 0);

@@ -65,7 +65,7 @@ fn make_only_voter(
     let (store, runtime) = (&opened.store, runtime()?);
     if held.cluster.is_some() {
         bail!(
-            "it belongs to a node of a cluster: cairn-admin recover --output DIR, or cairn-server --recover --into DIR, writes its shards as a backup for a new cluster"
+            "it belongs to a node of a cluster: cairn-admin recover --output DIR (--into DIR for cairn-server) writes its shards as a backup, for a new cluster"
         );
     }
     let [replica] = held.shards[..] else { bail!("it has no shard yet: there is nothing to recover") };
