@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use acl::{PubSubDefault, Users};
 use resp::Value;
 
-use crate::info::Info;
+use crate::info::InfoFields;
 use crate::link::{Failure, Link};
 use crate::replay::name_of;
 use crate::target::Target;
@@ -100,7 +100,7 @@ impl Definitions {
         let (mut all, mut unread_scripts) = (Self::default(), 0);
         all.scripts.extend(known_scripts.iter().cloned());
         for link in masters.iter_mut() {
-            let info = Info::ask(link, "default")?;
+            let info = InfoFields::ask(link, "default")?;
             if !info.is_before(7) && info.number("number_of_libraries") != Some(0) {
                 all.read_libraries(link)?;
             }
@@ -149,7 +149,7 @@ impl Definitions {
     }
 
     fn read_users(&mut self, link: &mut Link) -> Result<(), String> {
-        if Info::ask(link, "server")?.is_before(6) {
+        if InfoFields::ask(link, "server")?.is_before(6) {
             return Ok(());
         }
         for (name, rules) in list_users(link)? {

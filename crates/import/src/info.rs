@@ -7,7 +7,7 @@ use keyspace::DATABASE_COUNT;
 use crate::link::Link;
 
 /// The fields of INFO, and the server that sent them.
-pub(crate) struct Info {
+pub(crate) struct InfoFields {
     address: String,
     text: String,
 }
@@ -21,7 +21,7 @@ pub(crate) struct DatabaseSize {
     pub(crate) volatile: u64,
 }
 
-impl Info {
+impl InfoFields {
     /// Asks a server for a section. `default` has all that a copy reads.
     pub(crate) fn ask(link: &mut Link, section: &str) -> Result<Self, String> {
         let (reply, address) = (link.ask(&[b"INFO", section.as_bytes()])?, link.address().to_owned());
@@ -69,8 +69,8 @@ impl Info {
 mod tests {
     use super::*;
 
-    fn info(text: &str) -> Info {
-        Info { address: "there:1".into(), text: text.replace('\n', "\r\n") }
+    fn info(text: &str) -> InfoFields {
+        InfoFields { address: "there:1".into(), text: text.replace('\n', "\r\n") }
     }
 
     #[test]

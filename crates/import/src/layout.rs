@@ -3,7 +3,7 @@
 use resp::Value;
 use slot::{SLOT_COUNT, Slot, SlotSet};
 
-use crate::info::Info;
+use crate::info::InfoFields;
 use crate::link::{Connect, Failure, Link};
 
 /// A running server or cluster, and the login for it.
@@ -71,7 +71,7 @@ impl Layout {
             Err(Failure::Refused(why)) => why,
         };
         let unknown = format!("{address} refuses CLUSTER SLOTS, which names the masters of a cluster: {why}");
-        match Info::ask(link, "default").map_err(|also| format!("{unknown}; {also}"))? {
+        match InfoFields::ask(link, "default").map_err(|also| format!("{unknown}; {also}"))? {
             info if info.field("cluster_enabled").map_or_else(|| info.is_before(3), |is| is == "0") => {
                 Ok(Self::single(&address))
             }

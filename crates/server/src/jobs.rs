@@ -8,9 +8,9 @@ use std::process::{Child, Command, Stdio};
 use node::config::{Config, Settings, param, params};
 use node::{Job, JobOrder, Node, Programs};
 
-use crate::anew;
 use crate::platform::Production;
-use crate::tools::{self, SOURCE_PASSWORD, SOURCE_USER};
+use crate::tools::{SOURCE_PASSWORD, SOURCE_USER};
+use crate::{anew, connector};
 
 /// How much of a job's output is kept.
 const SAID_BYTES_MAX: usize = 4096;
@@ -29,7 +29,7 @@ impl Installed {
                 command.env(format!("CAIRN_{}", name.to_ascii_uppercase().replace('-', "_")), OsStr::from_bytes(value));
             }
         };
-        let (user, password) = tools::login(settings);
+        let (user, password) = connector::login(settings);
         if !user.is_empty() || self.1.needs_login() {
             let required =
                 param("requirepass").map(|row| row.value(settings)).filter(|word| user.is_empty() && !word.is_empty());

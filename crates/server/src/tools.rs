@@ -1,18 +1,15 @@
 //! The jobs that copy data, and the two command lines that ask for them.
 //!
 //! ```text
-//! cairn-admin backup ...     run_job ──────┐      ┌─> importing.rs     files or a running server, into a running Cairn
+//! cairn-admin backup ...     run_job ──────┐      ┌─> importing.rs  files or a running server, into a running Cairn
 //!                                          ├──────┤
-//! cairn-server --backup ...  flags.rs ─────┘      └─> ../backups.rs    backup, verify, restore, recover
+//! cairn-server --backup ...  flags.rs ─────┘      └─> backups.rs    backup, verify, restore, recover
 //!
-//! connector    connections to other servers         terminal    progress, and Ctrl-C
+//! connector.rs   connections to other servers         terminal.rs   progress, and Ctrl-C
 //! ```
 //! A job returns the lines of its result. It succeeds only if its copy is complete.
 
-mod connector;
 mod flags;
-mod importing;
-mod terminal;
 
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
@@ -23,10 +20,9 @@ use import::UserCopy;
 use node::config::{self, Disk, Invocation, Settings};
 
 use crate::backups::{self, Destination};
-pub(crate) use connector::{local_endpoint, login};
+use crate::terminal::Terminal;
+use crate::{connector, importing};
 pub(crate) use flags::{SOURCE_PASSWORD, SOURCE_USER, run_backup_flags, run_import_flags};
-pub(crate) use importing::existing;
-pub(crate) use terminal::Terminal;
 
 /// Runs a job of `cairn-admin`. Returns the lines of its result.
 ///

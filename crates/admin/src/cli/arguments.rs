@@ -170,10 +170,10 @@ pub(super) enum Change {
     Verify(VerifyArguments),
     /// Bring a backup into a running server or cluster, a new data directory, or RDB files
     #[command(after_help = jobs::RESTORE_EXAMPLES)]
-    Restore(RestoreArguments),
+    Restore(Box<RestoreArguments>),
     /// Copy a running Redis, Valkey or Cairn, or its files, into a running server or cluster
     #[command(after_help = jobs::IMPORT_EXAMPLES)]
-    Import(ImportArguments),
+    Import(Box<ImportArguments>),
     /// Go on with what is left after the majority is lost for good
     #[command(after_help = jobs::RECOVER_EXAMPLES)]
     Recover(RecoverArguments),

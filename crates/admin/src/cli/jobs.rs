@@ -48,9 +48,9 @@ pub enum Job {
     /// `verify`
     Verify(VerifyArguments),
     /// `restore`
-    Restore(RestoreArguments),
+    Restore(Box<RestoreArguments>),
     /// `import`
-    Import(ImportArguments),
+    Import(Box<ImportArguments>),
     /// `recover` for a stopped node
     Recover(RecoverArguments),
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use resp::Value;
 
-use crate::info::{DatabaseSize, Info};
+use crate::info::{DatabaseSize, InfoFields};
 use crate::key_command::show_key;
 use crate::layout::{Endpoint, Layout};
 use crate::link::Link;
@@ -51,7 +51,7 @@ impl<'o> Origin<'o> {
             return Err(format!("the cluster of {seed} has had a failover or a resharding during the copy"));
         }
         for link in &mut self.masters {
-            let (info, address) = (Info::ask(link, "default")?, link.address().to_owned());
+            let (info, address) = (InfoFields::ask(link, "default")?, link.address().to_owned());
             if info.field("master_link_status") == Some("down") {
                 return Err(format!(
                     "{address} is a replica without a link to its master, so its data may be old: name the master"
@@ -78,7 +78,7 @@ impl<'o> Origin<'o> {
     pub(super) fn sizes(&mut self) -> Result<BTreeMap<u8, DatabaseSize>, String> {
         let mut sizes: BTreeMap<u8, DatabaseSize> = BTreeMap::new();
         for link in &mut self.masters {
-            for (database, size) in Info::ask(link, "keyspace")?.databases()? {
+            for (database, size) in InfoFields::ask(link, "keyspace")?.databases()? {
                 let sum = sizes.entry(database).or_default();
                 (sum.keys, sum.volatile) = (sum.keys + size.keys, sum.volatile + size.volatile);
             }
@@ -90,7 +90,7 @@ impl<'o> Origin<'o> {
     pub(super) fn scan(&mut self, on_page: &mut OnPage<'_, 'o>) -> Result<(), String> {
         for master in 0..self.masters.len() {
             // Database 0 in any case: a proxy may count only the keys of its own node.
-            let listed = Info::ask(&mut self.masters[master], "keyspace")?.databases()?;
+            let listed = InfoFields::ask(&mut self.masters[master], "keyspace")?.databases()?;
             for database in [0].into_iter().chain(listed.into_keys().filter(|database| *database > 0)) {
                 let mut cursor = b"0".to_vec();
                 loop {

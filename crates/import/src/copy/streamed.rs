@@ -3,7 +3,7 @@
 use super::keys::{Depth, KeyCopier};
 use super::origin::Origin;
 use crate::changes::{Changed, Changes};
-use crate::info::Info;
+use crate::info::InfoFields;
 use crate::link::Link;
 use crate::reader::ReaderOptions;
 use crate::report::Report;
@@ -96,7 +96,7 @@ fn reconnect(origin: &Origin<'_>, master: usize) -> Result<Link, String> {
 
 /// How long the stream of a server is.
 fn offset_of(link: &mut Link) -> Result<u64, String> {
-    let info = Info::ask(link, "replication")?;
+    let info = InfoFields::ask(link, "replication")?;
     let offset = info.number("cairn_feed_offset").or_else(|| info.number("master_repl_offset"));
     offset.ok_or_else(|| format!("{} does not say how long its stream is", link.address()))
 }

@@ -11,8 +11,9 @@ use import::{Endpoint, Environment as _};
 use node::Random as _;
 use node::config::PEER_PORT_OFFSET;
 
+use crate::connector::local_endpoint;
 use crate::platform::SystemRandom;
-use crate::tools::{Terminal, local_endpoint};
+use crate::terminal::Terminal;
 
 /// How often a server that starts is asked whether it is ready, and how many times.
 const ASK_EVERY: Duration = Duration::from_millis(50);

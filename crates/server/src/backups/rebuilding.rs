@@ -20,7 +20,7 @@ use slot::SlotSet;
 
 use super::{runtime, short_id, show_coverage};
 use crate::clock::SystemClock;
-use crate::tools::Terminal;
+use crate::terminal::Terminal;
 
 /// The bytes of entries that are run at once, and of a snapshot that are read at once.
 const BATCH_BYTES: usize = 1 << 20;

@@ -21,7 +21,7 @@ use super::founding::{Founding, own_member};
 use super::staging::Owner;
 use super::{refuse_unfinished_restore, rescuing, runtime};
 use crate::platform;
-use crate::tools::Terminal;
+use crate::terminal::Terminal;
 
 /// The bytes of the log that are read at once.
 pub(super) const READ_BYTES: usize = 1 << 20;

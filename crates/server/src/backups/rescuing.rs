@@ -13,7 +13,7 @@ use storage::Store;
 use super::recovering::{READ_BYTES, newest_time};
 use super::{short_id, show_coverage};
 use crate::clock::SystemClock;
-use crate::tools::Terminal;
+use crate::terminal::Terminal;
 
 /// Writes the backup. Returns the lines of the result.
 pub(super) async fn rescue(

@@ -25,8 +25,9 @@ use super::rebuilding::{Entries, Rebuild, Rebuilt, snapshot_of};
 use super::staging::{Scratch, Staging};
 use super::verifying::read_all;
 use super::{open_store, runtime};
+use crate::importing::existing;
 use crate::platform;
-use crate::tools::{Terminal, existing};
+use crate::terminal::Terminal;
 
 /// What a backup becomes.
 pub(crate) enum Destination {

@@ -10,7 +10,7 @@ use raft::Clock as _;
 
 use super::short_id;
 use crate::clock::SystemClock;
-use crate::tools::Terminal;
+use crate::terminal::Terminal;
 
 /// After this time without a leader, the operator is told what the backup waits for.
 const TELL_AFTER_NS: u64 = 2_000_000_000;

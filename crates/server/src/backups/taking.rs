@@ -17,7 +17,7 @@ use super::copying::Running;
 use super::source::{Source, Stopped};
 use super::uploading::Retention;
 use super::{open_store, short_id};
-use crate::tools::Terminal;
+use crate::terminal::Terminal;
 
 /// How much a process that takes a backup adds to its nice value; see nice(2).
 const NICENESS: i32 = 10;

@@ -10,7 +10,7 @@ use import::{Environment as _, Report};
 use super::rebuilding::Rebuild;
 use super::staging::Scratch;
 use super::{open_store, show_coverage};
-use crate::tools::Terminal;
+use crate::terminal::Terminal;
 
 /// Returns a line for each backup. Fails if one is damaged, or if there is none.
 pub(crate) fn verify(arguments: &VerifyArguments, terminal: &Terminal) -> anyhow::Result<Vec<String>> {

@@ -10,9 +10,10 @@ use anyhow::anyhow;
 use import::{Endpoint, UserCopy};
 use node::config::{BackupCall, BackupTask, Import, ImportFrom, RestoreAs, ServerUrl, Settings};
 
-use super::connector::{BACKUP_TIMEOUT, COPY_TIMEOUT, endpoint_by_directives, login};
-use super::{Terminal, importing};
 use crate::backups::{self, Destination};
+use crate::connector::{BACKUP_TIMEOUT, COPY_TIMEOUT, endpoint_by_directives, login};
+use crate::importing;
+use crate::terminal::Terminal;
 
 /// The variable with the user for a source whose URL has no password.
 pub(crate) const SOURCE_USER: &str = "IMPORT_USER";

@@ -5,10 +5,11 @@ use anyhow::{anyhow, bail};
 use import::{CopyOptions, Definitions, Endpoint, Existing, Found, SendOptions, UserCopy};
 use node::config::ImportFrom;
 
-use super::{Terminal, connector};
+use crate::connector;
+use crate::terminal::Terminal;
 
 /// What is imported.
-pub(super) enum Source {
+pub(crate) enum Source {
     /// Files. A log among them may end within a command if `may_be_cut_off`.
     Files {
         files: Vec<Found>,
@@ -19,7 +20,7 @@ pub(super) enum Source {
 
 impl Source {
     /// The source that the arguments of `cairn-admin import` name.
-    pub(super) fn of(arguments: &ImportArguments) -> anyhow::Result<Self> {
+    pub(crate) fn of(arguments: &ImportArguments) -> anyhow::Result<Self> {
         let mut files = Vec::new();
         for word in &arguments.sources {
             match ImportFrom::parse(word.as_bytes()).map_err(anyhow::Error::msg)? {
@@ -52,7 +53,7 @@ pub(crate) fn existing(flags: ExistingKeys) -> Existing {
 }
 
 /// Runs the import. The last line of the result has all that matters: it is the note of an operation.
-pub(super) fn import(
+pub(crate) fn import(
     arguments: &ImportArguments,
     source: Source,
     target: &Endpoint,

@@ -15,9 +15,9 @@ use rustls::{CertificateError, ClientConfig, ClientConnection, StreamOwned};
 use crate::tls::Tls;
 
 /// How long a node may be silent before a backup asks another one.
-pub(super) const BACKUP_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const BACKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a server may be silent before a copy gives up. A large value may keep it busy for many seconds.
-pub(super) const COPY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a server may take to accept a connection, and for each step of the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -27,7 +27,7 @@ pub(crate) fn login(settings: &Settings) -> (String, Vec<u8>) {
 }
 
 /// The server that the flags of `cairn-admin` name.
-pub(super) fn endpoint(access: &Access, timeout: Duration) -> anyhow::Result<Endpoint> {
+pub(crate) fn endpoint(access: &Access, timeout: Duration) -> anyhow::Result<Endpoint> {
     let mut url = ServerUrl::parse(&access.url).map_err(anyhow::Error::msg)?;
     url.uses_tls |= !access.url.contains("://") && access.tls.cacert.is_some();
     if url.user.is_empty() {
@@ -44,7 +44,7 @@ pub(super) fn endpoint(access: &Access, timeout: Duration) -> anyhow::Result<End
 }
 
 /// A server that the flags of `cairn-server` name. The directives say whether `redis://` has TLS, as between nodes.
-pub(super) fn endpoint_by_directives(
+pub(crate) fn endpoint_by_directives(
     url: ServerUrl,
     settings: &Settings,
     timeout: Duration,
