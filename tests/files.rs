@@ -323,11 +323,7 @@ fn files_are_sent_to_running_servers() {
         assert!(sent.status.success() && told(&sent).contains("1 in database 3"), "{}", told(&sent));
         assert_eq!(contents(&mut client), before);
         let again = import(file, server.port, &["--masterauth", "secret"]);
-        assert!(
-            !again.status.success() && told(&again).contains("--replace yes replaces such keys"),
-            "{}",
-            told(&again)
-        );
+        assert!(!again.status.success() && told(&again).contains("--replace replaces such keys"), "{}", told(&again));
         assert!(import(file, server.port, &["--replace", "yes", "--masterauth", "secret"]).status.success());
         assert_eq!(client.run("FLUSHALL"), Value::ok());
     }

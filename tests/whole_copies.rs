@@ -83,7 +83,7 @@ fn a_missing_right_refuses_the_import_by_name() {
     }
     for rules in ["~* -dump", "~* -pttl -pexpiretime", "~b"] {
         allow(rules);
-        tool.fails(&import, &["does not give the key \"a\" in database 0"]);
+        tool.fails(&format!("{import} --dry-run"), &["does not give the key \"a\" in database 0"]);
     }
     assert!(keys(target.port).is_empty());
     allow("~* -cluster -acl -type");
@@ -113,6 +113,55 @@ fn a_type_that_cairn_lacks_refuses_the_import_or_is_listed() {
         &["2 keys in the source, 2 of them", "not copied: key \"seats\""],
     );
     assert_eq!(target.client().run("HPEXPIRETIME h FIELDS 1 f"), source.client().run("HPEXPIRETIME h FIELDS 1 f"));
+}
+
+#[test]
+fn keys_that_only_the_target_has_are_reported_or_deleted() {
+    let (tool, source, target) = (Tool::new(), Valkey::start_redis_8(&SOURCE), Server::start(&DEBUG));
+    fill(&mut target.client(), &["SET deleted 1", "SELECT 3", "SET deleted 1"]);
+    // Fields expire all the time, which is no sign of a program that writes.
+    let mut there = source.client();
+    (1..300).for_each(|number| fill(&mut there, &[&format!("HSETEX h PX {} FIELDS 1 {number} v", number * 200)]));
+    fill(&mut there, &["HSET h lasting v"]);
+    let import = format!("import redis://{}/0 --into {}", address(source.port), address(target.port));
+    tool.does(&import, &["WARNING: the target has 2 keys that the source lacks"]);
+    assert!(there.run("HLEN h") > Value::Integer(1), "the import has waited for the last field");
+    fill(&mut there, &["DEL h", "SET a 1"]);
+    assert!(!tool.does(&format!("{import} --mirror"), &[]).contains("WARNING"));
+    assert_eq!(keys(target.port), keys(source.port));
+}
+
+#[test]
+fn files_that_do_not_fit_together_or_lack_a_part_are_noticed() {
+    let (tool, source, target) = (Tool::new(), Valkey::start(&SOURCE), Server::start(&[]));
+    let mut there = source.client();
+    fill(&mut there, &["DEBUG POPULATE 1000"]);
+    for key in there
+        .run("KEYS *")
+        .elements()
+        .iter()
+        .map(Value::text)
+        .filter(|key| slot::Slot::of_key(key.as_bytes()).number() > 10_000)
+    {
+        fill(&mut there, &[&format!("DEL {key}")]);
+    }
+    fill(&mut there, &["SAVE"]);
+    let dump = fs::read(source.directory().join("dump.rdb")).expect("it was saved");
+    let files = [
+        ("a.rdb", dump.clone()),
+        ("b.rdb", dump.clone()),
+        ("joined.rdb", dump.repeat(2)),
+        ("cut.aof", b"*3\r\n$3\r\nSET\r\n$1".to_vec()),
+    ];
+    files.iter().for_each(|(name, bytes)| fs::write(tool.0.join(name), bytes).expect("it is writable"));
+    let import = |names: &str| format!("import {names} --into {}", address(target.port));
+    tool.fails(&import("a.rdb b.rdb --replace"), &["two of the files have the key"]);
+    tool.fails(&import("joined.rdb"), &["more data follows"]);
+    tool.fails(&import("cut.aof"), &["--allow-partial"]);
+    assert!(!tool.fails(&import("me:word@127.0.0.1:1"), &["redis://"]).contains("word"));
+    assert_eq!(size(&target), Value::Integer(0));
+    tool.does(&import("cut.aof --allow-partial"), &["not copied: cut.aof ends within a command"]);
+    tool.does(&import("a.rdb"), &["WARNING: no key is in the slots", "-16383: if the files come from a cluster"]);
 }
 
 #[test]
@@ -225,6 +274,10 @@ fn a_cluster_is_copied_whole_through_any_port_and_missing_slots_are_named() {
     );
     assert_eq!(keys(target.port), expected);
 
+    tool.fails(
+        &format!("import redis://{} --into {} --replace", address(cluster.list[1].port), address(proxy)),
+        &["both the source and the target"],
+    );
     cluster.list[2].kill();
     let backup = format!("backup backups --from {} --timeout 3", address(cluster.list[0].port));
     tool.fails(

@@ -60,7 +60,7 @@ pub fn run(run_job: RunJob) -> ExitCode {
     }
     let Arguments { options, task } = arguments;
     let is_json = options.json;
-    let job = Job::of(&task);
+    let job = Job::of(&task, options.dry_run);
     let names_no_port = job.is_some();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let done = runtime.map_err(Status::from).and_then(|runtime| {

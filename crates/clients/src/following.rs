@@ -79,6 +79,8 @@ pub(crate) struct Progress {
     pub(crate) offset: u64,
     /// How many full copies have begun since the last complete one.
     pub(crate) copies_begun: u32,
+    /// The major version of the source, if it has told.
+    pub(crate) major_version: Option<u32>,
 }
 
 impl Source {
@@ -206,6 +208,12 @@ impl<P: Platform> Service<P> {
         }
         if self.place_in(&source.address).is_none_or(|(known, ..)| known != id) {
             return Err("ERR PSYNC FAILOVER replid must match my replid.".into());
+        }
+        // The source asks for a copy next. If it does not get one, it stays a master beside this one.
+        if source.progress().major_version.is_some_and(|major| major < 7) {
+            let why = "Redis before 7.0 cannot load the files of Cairn, and would lose its data: use REPLICAOF NO ONE";
+            tracing::error!("the hand-over is refused: {why}");
+            return Err(ErrorLine::err(format!("PSYNC FAILOVER is refused: {why}")));
         }
         self.be_master().await
     }

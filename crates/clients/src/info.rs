@@ -108,6 +108,11 @@ fn server<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     lines.add("arch_bits", usize::BITS);
     lines.add("process_id", std::process::id());
     lines.add("run_id", &node.run_id);
+    // The same on all nodes that share their data: of a cluster, or of a replicated server.
+    let meta = node.membership.cluster().and_then(|cluster| cluster.meta()).map(|meta| meta.id());
+    if let Some(id) = meta.or_else(|| node.membership.home().group().map(|group| group.id())) {
+        lines.add("cairn_cluster_id", id);
+    }
     lines.add("tcp_port", node.config.current().client_port());
     lines.add("server_time_usec", now_ms * 1000);
     lines.add("uptime_in_seconds", uptime_seconds);

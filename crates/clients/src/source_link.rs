@@ -13,6 +13,8 @@ pub(crate) const SILENT: &str = "it was silent for 60 s";
 const BLOCK_BYTES: usize = 256 << 10;
 /// The longest line of a reply.
 const LINE_BYTES_MAX: usize = 64 << 10;
+/// The most values in a reply to HELLO, which lists the modules of a server.
+const HELLO_ITEMS_MAX: usize = 10_000;
 /// The mark behind a file whose length is not known before.
 const MARK_BYTES: usize = 40;
 
@@ -58,6 +60,26 @@ impl<P: Platform> Link<P> {
             refuse_error(link.ask(words).await?)?;
         }
         Ok(link)
+    }
+
+    /// The major version of the source. `None` if it does not know HELLO, which needs no rights and came with Redis 6.
+    pub(crate) async fn major_version(&mut self) -> io::Result<Option<u32>> {
+        let (mut line, mut left) = (self.ask(&[b"HELLO", b"2"]).await?, 0_usize);
+        let (mut major, mut is_version) = (None, false);
+        for _ in 0..HELLO_ITEMS_MAX {
+            match line.split_at_checked(1) {
+                Some(("*", count)) => left = left.saturating_add(count.parse().unwrap_or(0)),
+                Some(("$", length)) if length.parse::<usize>().is_ok_and(|length| length > 0) => {
+                    let text = self.line().await?;
+                    major = major.or_else(|| text.split('.').next().filter(|_| is_version)?.parse().ok());
+                    is_version = text == "version";
+                }
+                _ => (),
+            }
+            let Some(rest) = left.checked_sub(1) else { return Ok(major) };
+            (line, left) = (self.line().await?, rest);
+        }
+        Err(io::Error::other("its reply to HELLO has no end"))
     }
 
     /// Says that this server is a replica, with this port for clients.

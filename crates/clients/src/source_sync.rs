@@ -116,6 +116,8 @@ impl<P: Platform> Service<P> {
             self.join_shard(invitation).await.map_err(Broken::link)?;
             return Err(Broken::Over);
         }
+        let major_version = link.major_version().await?;
+        source.note(|progress| progress.major_version = major_version);
         link.introduce(settings.client_port()).await?;
         Ok(link)
     }

@@ -66,7 +66,7 @@ impl ServerUrl {
         let (login, host) = rest.rsplit_once('@').unwrap_or(("", rest));
         let (user, password) = login.split_once(':').unwrap_or(("", login));
         let (host, path) = host.split_once('/').unwrap_or((host, ""));
-        if !path.is_empty() {
+        if !matches!(path, "" | "0") {
             return Err("all databases are copied: leave out what follows the port in the URL");
         }
         let has_port = host.rsplit_once(':').is_some_and(|(_, port)| !port.contains(']'));
@@ -144,6 +144,10 @@ pub(super) fn load(
             (b"--to", Some(address)) => to = Some(String::from_utf8_lossy(address).into_owned()),
             (b"--replace", Some(word)) if word.eq_ignore_ascii_case(b"yes") => replaces = true,
             (b"--replace", Some(word)) if word.eq_ignore_ascii_case(b"no") => replaces = false,
+            (b"--replace", next) if next.is_none_or(|word| word.starts_with(b"--")) => {
+                replaces = true;
+                continue;
+            }
             (b"--to" | b"--replace", _) => return Err(wrong("a value is missing or wrong")),
             (b"--follow", _) if matches!(from, ImportFrom::File(_)) => {
                 return Err(wrong("--follow needs a running server, not a file"));

@@ -16,12 +16,16 @@ use crate::report::Report;
 /// So many bytes of commands are handled at once.
 const BATCH_BYTES: usize = 1 << 20;
 
+const DELETIONS: [&[u8]; 3] = [b"DEL", b"UNLINK", b"HDEL"];
+
 /// What has to be copied again.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Changed {
     /// Keys, with their databases.
     pub(crate) keys: BTreeSet<(u8, Vec<u8>)>,
     pub(crate) functions: bool,
+    /// A command other than a deletion has come. Expiry and eviction come as deletions, so only this shows a program that writes.
+    pub(crate) has_writes: bool,
     /// Any key may have changed.
     pub(crate) everything: bool,
 }
@@ -32,6 +36,7 @@ impl Changed {
         let mut ranges = ArgumentRanges::default();
         for command in batch.iter() {
             let arguments = resp::parse_stored(command.raw, &mut ranges).expect("it was written by a batch");
+            self.has_writes |= !DELETIONS.iter().any(|name| arguments.name().eq_ignore_ascii_case(name));
             if arguments.name().eq_ignore_ascii_case(b"function") {
                 self.functions = true;
                 continue;
@@ -171,7 +176,8 @@ mod tests {
         assert_eq!(changed("MSET a 1 b 2").keys, [key(1, "a"), key(1, "b")].into());
         assert_eq!(changed("MOVE a 3").keys, [key(1, "a"), key(3, "a")].into());
         assert!(changed("SORT a STORE b").keys.contains(&key(1, "b")));
-        assert_eq!(changed("FUNCTION FLUSH"), Changed { functions: true, ..Changed::default() });
+        assert_eq!(changed("FUNCTION FLUSH"), Changed { functions: true, has_writes: true, ..Changed::default() });
+        assert!(changed("HSET h f 1").has_writes && !changed("HDEL h f").has_writes);
         for line in ["FLUSHALL", "SWAPDB 0 1", "EVAL x 1 a"] {
             assert!(changed(line).everything, "{line}");
         }

@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use keyspace::Frozen;
-use slot::Slot;
+use slot::{SLOT_COUNT, Slot, SlotSet};
 
 use crate::batch::Batch;
 use crate::definitions::Definitions;
 use crate::environment::Environment;
-use crate::key_command::{Effect, KeyName, effect};
+use crate::key_command::{Effect, KeyName, created, effect, show_key};
 use crate::places::Found;
 use crate::replay::Replay;
 use crate::report::{Report, uncount};
@@ -24,6 +24,8 @@ use crate::source::{Source, SourceOptions};
 
 /// How many bytes of commands a pass handles at once.
 const BATCH_BYTES: usize = 1 << 20;
+/// A range of slots without keys is suspect if more than this many of its slots should have some. Chance: about 1 in 10^10.
+const USED_SLOTS_EXPECTED: usize = 32;
 /// What stands between the hash tag of a staging key and the real name.
 const STAGED: &[u8] = b"}cairn-import:";
 
@@ -36,6 +38,8 @@ pub(crate) struct Contents<'a> {
     environment: &'a dyn Environment,
     /// How many keys each database has.
     pub(crate) counts: BTreeMap<u8, u64>,
+    /// The slots in which each file has keys.
+    used_slots: Vec<SlotSet>,
     /// The keys whose values come in several commands.
     large: BTreeSet<KeyName>,
     /// The keys that are skipped because a later part of their value is damaged.
@@ -59,8 +63,19 @@ impl<'a> Contents<'a> {
         environment: &'a dyn Environment,
     ) -> Result<Self, String> {
         let (counts, large, dropped, report) = Default::default();
-        let mut contents = Self { parts: Vec::new(), options, slots, environment, counts, large, dropped, report };
+        let mut contents = Self {
+            parts: Vec::new(),
+            used_slots: Vec::new(),
+            options,
+            slots,
+            environment,
+            counts,
+            large,
+            dropped,
+            report,
+        };
         for found in files {
+            contents.used_slots.push(SlotSet::new());
             let mut source = Source::new(found, options);
             source.report = std::mem::take(&mut contents.report);
             let (mut batch, mut replay, mut is_more) = (Batch::default(), found.is_log.then(Replay::default), true);
@@ -85,6 +100,7 @@ impl<'a> Contents<'a> {
             contents.parts.push(part);
         }
         contents.report.scripts.iter().for_each(|body| definitions.add_script(body));
+        contents.refuse_duplicates()?;
         Ok(contents)
     }
 
@@ -92,10 +108,7 @@ impl<'a> Contents<'a> {
         batch.iter().try_for_each(|command| {
             command.with_arguments(|arguments| {
                 match effect(arguments) {
-                    Effect::Creates(key) if self.is_wanted(key) => {
-                        *self.counts.entry(command.database).or_default() += 1
-                    }
-                    Effect::Creates(_) => (),
+                    Effect::Creates(key) => self.count(command.database, key),
                     Effect::Extends(key) => drop(self.large.insert((command.database, key.to_vec()))),
                     Effect::Drops(key) => {
                         self.dropped.insert((command.database, key.to_vec()));
@@ -116,11 +129,51 @@ impl<'a> Contents<'a> {
         for key in frozen.keys() {
             if key.deadline_ms.is_some_and(|expiry_ms| expiry_ms <= self.options.now_ms) {
                 self.report.expired += 1;
-            } else if self.is_wanted(key.key) {
-                *self.counts.entry(database_number(key.database)).or_default() += 1;
+            } else {
+                self.count(database_number(key.database), key.key);
             }
         }
         Ok(Part::Replayed(frozen))
+    }
+
+    fn count(&mut self, database: u8, key: &[u8]) {
+        if self.is_wanted(key) {
+            *self.counts.entry(database).or_default() += 1;
+            self.used_slots.last_mut().expect("a file is being read").insert(Slot::of_key(key));
+        }
+    }
+
+    /// Fails if two files have the same key. Files of the masters of one cluster share no slot, and cost nothing here.
+    fn refuse_duplicates(&self) -> Result<(), String> {
+        let (mut used, mut shared) = (SlotSet::new(), SlotSet::new());
+        for slot in self.used_slots.iter().flat_map(SlotSet::iter) {
+            if !used.insert(slot) {
+                shared.insert(slot);
+            }
+        }
+        if shared.is_empty() {
+            return Ok(());
+        }
+        let mut seen = BTreeSet::new();
+        self.pass("comparing the files", &mut |batch| {
+            let mut names = created(batch).into_iter().filter(|(_, key)| shared.contains(Slot::of_key(key)));
+            names.find_map(|name| seen.replace(name)).map_or(Ok(()), |(database, key)| {
+                Err(format!(
+                    "two of the files have the key {}: import one after the other, with --replace or --keep-existing",
+                    show_key(database, &key)
+                ))
+            })
+        })
+    }
+
+    /// A warning if so many slots in a row have no key that chance does not explain it.
+    pub(crate) fn empty_slots(&self) -> Option<String> {
+        let mut empty = SlotSet::all();
+        self.used_slots.iter().for_each(|used| empty.subtract(used));
+        let (widest, used) = (empty.ranges().max_by_key(|range| range.len())?, usize::from(SLOT_COUNT) - empty.len());
+        (widest.len() * used > USED_SLOTS_EXPECTED * usize::from(SLOT_COUNT)).then(|| {
+            format!("no key is in the slots {widest}: if the files come from a cluster, that of a master is missing")
+        })
     }
 
     fn is_wanted(&self, key: &[u8]) -> bool {

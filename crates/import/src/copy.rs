@@ -32,6 +32,8 @@ const READ_STREAMS_EVERY: Duration = Duration::from_millis(100);
 const QUIET_ROUNDS: u32 = 20;
 /// The pause after a pass without changes, if the copy goes on.
 const PASS_EVERY: Duration = Duration::from_secs(5);
+/// How often the copy checks that the source has had no failover and no resharding.
+const CHECK_SOURCE_EVERY_MS: u64 = 2000;
 /// How often an idle source may count other keys than it lists. One such comparison may have overlapped with a write.
 const MISMATCHES_MAX: u32 = 3;
 /// How many rounds after Ctrl-C may still find changes: one for the last writes, and one for those that overlapped with it.
@@ -42,6 +44,8 @@ const LATE_ROUNDS_MAX: u32 = 2;
 pub struct CopyOptions {
     /// Whether keys that the target has are replaced.
     pub replaces: bool,
+    /// Whether keys that only the target has are deleted.
+    pub deletes_others: bool,
     /// Whether the copy goes on until Ctrl-C, also when nothing changes.
     pub follows: bool,
     /// Whether keys that Cairn cannot load are left out and listed.
@@ -66,7 +70,15 @@ pub fn copy(
     let existing = if options.replaces { Existing::Replace } else { Existing::Refuse };
     let writer = Writer::new(Target::open(target, false, environment).map_err(|why| unchanged(&why))?, existing);
     let keys = KeyCopier::new(writer, options.skips_unsupported, environment);
-    let mut copy = LiveCopy { origin, keys, streams: None, definitions: Definitions::default(), options, environment };
+    let mut copy = LiveCopy {
+        origin,
+        keys,
+        streams: None,
+        checked_ms: 0,
+        definitions: Definitions::default(),
+        options,
+        environment,
+    };
     copy.run().map_err(|why| copy.keys.failure(&why))
 }
 
@@ -78,6 +90,8 @@ struct LiveCopy<'a> {
     streams: Option<Streams>,
     /// The functions and scripts that the target has got, and the users that it will get.
     definitions: Definitions,
+    /// When the masters of the source were checked last.
+    checked_ms: u64,
     options: CopyOptions,
     environment: &'a dyn Environment,
 }
@@ -138,6 +152,10 @@ impl LiveCopy<'_> {
     /// Copies what has changed since the last round. Returns whether nothing has.
     fn round(&mut self) -> Result<bool, String> {
         self.keys.check_interrupt()?;
+        if self.environment.now_ms().abs_diff(self.checked_ms) >= CHECK_SOURCE_EVERY_MS {
+            self.origin.check_whole()?;
+            self.checked_ms = self.environment.now_ms();
+        }
         if let Some(streams) = &mut self.streams {
             match streams.copy_changes(&mut self.origin, &mut self.keys)? {
                 Some(is_quiet) => return Ok(is_quiet),
@@ -161,10 +179,11 @@ impl LiveCopy<'_> {
         {
             return Ok(Comparison::SourceChanged);
         }
-        let streams = &mut self.streams;
-        let comparison = checks::compare(&mut self.origin, &mut self.keys, &mut || {
-            streams.iter_mut().for_each(Streams::keep_alive)
-        })?;
+        let mut keep_alive = || self.streams.iter_mut().for_each(Streams::keep_alive);
+        if self.options.deletes_others {
+            checks::delete_others(&mut self.keys, &mut keep_alive)?;
+        }
+        let comparison = checks::compare(&mut self.origin, &mut self.keys, &mut keep_alive)?;
         if self.streams.is_some() && !self.round()? {
             return Ok(Comparison::SourceChanged);
         }
@@ -201,7 +220,19 @@ impl LiveCopy<'_> {
             report: self.keys.report(),
             left_out: self.definitions.left_out.clone(),
             is_dry_run: self.options.is_dry_run,
+            warnings: surplus(&databases)
+                .filter(|_| !self.options.deletes_others && !self.options.is_dry_run)
+                .into_iter()
+                .collect(),
             databases,
         }
     }
+}
+
+/// A warning if the target has keys that the source lacks. An earlier attempt may have copied them before they were deleted.
+fn surplus(databases: &Counts) -> Option<String> {
+    let others = databases.values().map(|compared| compared.target.saturating_sub(compared.source)).sum::<u64>();
+    (others > 0).then(|| {
+        format!("the target has {others} keys that the source lacks: cairn-admin import --mirror deletes such keys")
+    })
 }

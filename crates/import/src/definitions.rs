@@ -201,7 +201,13 @@ impl Definitions {
                 }
                 let user =
                     Users::default().changed(&name, [&b"reset"[..]].into_iter().chain(words), PubSubDefault::default());
-                let user = user.map_err(|why| format!("Cairn refuses the rules of the user {shown}: {why}"))?;
+                let user = match user.map_err(|why| format!("the user {shown}: Cairn refuses its rules: {why}")) {
+                    Err(why) if users == UserCopy::IfPossible => {
+                        self.left_out.push(why);
+                        continue;
+                    }
+                    user => user?,
+                };
                 let mut normalized = Self::default();
                 normalized.add_users(&Users::new([user]).file())?;
                 match existing.get(&name) {

@@ -29,6 +29,6 @@ pub trait Environment {
     /// # Errors
     /// If the operator has pressed Ctrl-C.
     fn check_interrupt(&self) -> Result<(), String> {
-        if self.is_interrupted() { Err("interrupted by Ctrl-C".to_owned()) } else { Ok(()) }
+        if self.is_interrupted() { Err("interrupted by Ctrl-C or SIGTERM".to_owned()) } else { Ok(()) }
     }
 }

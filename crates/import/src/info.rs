@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use keyspace::DATABASE_COUNT;
+use resp::Value;
 
 use crate::link::Link;
 
@@ -24,9 +25,13 @@ pub(crate) struct DatabaseSize {
 impl InfoFields {
     /// Asks a server for a section. `default` has all that a copy reads.
     pub(crate) fn ask(link: &mut Link, section: &str) -> Result<Self, String> {
-        let (reply, address) = (link.ask(&[b"INFO", section.as_bytes()])?, link.address().to_owned());
+        Self::of(&link.ask(&[b"INFO", section.as_bytes()])?, link.address())
+    }
+
+    /// Reads the reply of the server at this address.
+    pub(crate) fn of(reply: &Value, address: &str) -> Result<Self, String> {
         let text = reply.as_bytes().ok_or_else(|| format!("{address}: the reply to INFO is no text"))?;
-        Ok(Self { text: String::from_utf8_lossy(text).into_owned(), address })
+        Ok(Self { text: String::from_utf8_lossy(text).into_owned(), address: address.to_owned() })
     }
 
     pub(crate) fn field(&self, name: &str) -> Option<&str> {
@@ -47,7 +52,7 @@ impl InfoFields {
     pub(crate) fn databases(&self) -> Result<BTreeMap<u8, DatabaseSize>, String> {
         let address = &self.address;
         if !self.text.lines().any(|line| line.eq_ignore_ascii_case("# keyspace")) {
-            return Err(format!("{address} does not list its databases in INFO: is it a Sentinel, or a proxy?"));
+            return Err(format!("{address} does not list its databases in INFO: it may be a Sentinel, or a proxy"));
         }
         let lines = self.text.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':'));
         let mut databases = BTreeMap::new();

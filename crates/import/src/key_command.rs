@@ -10,6 +10,8 @@
 use keyspace::Settings;
 use resp::Arguments;
 
+use crate::batch::{Batch, Command};
+
 /// The database and the name of a key.
 pub(crate) type KeyName = (u8, Vec<u8>);
 
@@ -36,6 +38,17 @@ pub(crate) fn effect(arguments: Arguments<'_>) -> Effect<'_> {
         b"FUNCTION" => Effect::Library(word(arguments.len() - 1)),
         _ => Effect::Extends(word(1)),
     }
+}
+
+/// The keys that the commands of a batch create.
+pub(crate) fn created(batch: &Batch) -> Vec<KeyName> {
+    let name = |command: Command<'_>| {
+        command.with_arguments(|arguments| match effect(arguments) {
+            Effect::Creates(key) => Some((command.database, key.to_vec())),
+            _ => None,
+        })
+    };
+    batch.iter().filter_map(name).collect()
 }
 
 /// The expiry that a command gives its key, in ms since 1970.

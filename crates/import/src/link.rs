@@ -42,6 +42,8 @@ pub struct Link {
     /// How much of `input` was consumed.
     consumed: usize,
     database: u8,
+    /// Why the connection has failed. A late reply would be taken for that of the next command, so it is never used again.
+    failure: Option<(io::ErrorKind, String)>,
     /// For each command without a reply, what the caller knows it by. `None`: the link's own.
     waiting: VecDeque<Option<u64>>,
 }
@@ -55,7 +57,8 @@ impl Link {
         let lost = |error| Failure::Lost(format!("{address} cannot be reached: {error}"));
         let stream = connect(address).map_err(lost)?;
         let (out, input, waiting) = (Vec::new(), Vec::new(), VecDeque::new());
-        let mut link = Self { address: address.to_owned(), stream, out, input, consumed: 0, database: 0, waiting };
+        let mut link =
+            Self { address: address.to_owned(), stream, out, input, consumed: 0, database: 0, failure: None, waiting };
         if !password.is_empty() {
             let words = [b"AUTH", user.as_bytes(), password];
             let words = if user.is_empty() { &[b"AUTH", password][..] } else { &words[..] };
@@ -176,8 +179,7 @@ impl Link {
 
     /// Sends what was added.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
-        self.stream.write_all(&self.out)?;
-        self.stream.flush()?;
+        self.transfer(|link| link.stream.write_all(&link.out).and_then(|()| link.stream.flush()))?;
         self.out.clear();
         self.out.shrink_to(READ_BYTES);
         Ok(())
@@ -213,10 +215,17 @@ impl Link {
         }
     }
 
+    fn transfer<T>(&mut self, work: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
+        if let Some((kind, why)) = &self.failure {
+            return Err(io::Error::new(*kind, why.clone()));
+        }
+        work(self).inspect_err(|error| self.failure = Some((error.kind(), error.to_string())))
+    }
+
     fn read(&mut self) -> io::Result<()> {
         self.input.drain(..std::mem::take(&mut self.consumed));
         let mut block = [0; READ_BYTES];
-        let count = self.stream.read(&mut block)?;
+        let count = self.transfer(|link| link.stream.read(&mut block))?;
         self.input.extend_from_slice(&block[..count]);
         if count == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
     }

@@ -61,6 +61,12 @@ pub fn of_path(path: &Path) -> Result<Found, ImportError> {
         let why = "there is no file that ends with .manifest: name an RDB file, or the appendonlydir of a server";
         return of_directory(path, "")?.ok_or_else(|| ImportError::of_file(path, why));
     }
+    if !metadata.is_file() {
+        return Err(ImportError::of_file(
+            path,
+            "it is read several times, so it has to be a file, not a pipe or a device",
+        ));
+    }
     if path.extension().is_some_and(|extension| extension == "manifest") {
         return of_manifest(path);
     }
@@ -96,14 +102,21 @@ fn one_file(path: PathBuf) -> Found {
 
 /// The append-only file in a directory. `name`: how its manifest begins; empty for any name.
 fn of_directory(directory: &Path, name: &str) -> Result<Option<Found>, ImportError> {
+    let paths = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    let paths: Vec<PathBuf> = paths.map_err(|error| ImportError::of_io(directory, &error))?;
     if !name.is_empty() {
         let manifest = directory.join(format!("{name}.manifest"));
-        return if manifest.exists() { of_manifest(&manifest).map(Some) } else { Ok(None) };
+        return match (manifest.exists(), paths.is_empty()) {
+            (true, _) => of_manifest(&manifest).map(Some),
+            (false, true) => Ok(None),
+            (false, false) => Err(ImportError::of_file(
+                directory,
+                format!("it has files, but no {name}.manifest: set appendfilename, or move the directory away"),
+            )),
+        };
     }
-    let entries = fs::read_dir(directory).map_err(|error| ImportError::of_io(directory, &error))?;
-    let paths = entries.filter_map(|entry| Some(entry.ok()?.path()));
     let mut manifests: Vec<PathBuf> =
-        paths.filter(|path| path.extension().is_some_and(|extension| extension == "manifest")).collect();
+        paths.into_iter().filter(|path| path.extension().is_some_and(|extension| extension == "manifest")).collect();
     match manifests.len() {
         0 => Ok(None),
         1 => of_manifest(&manifests.remove(0)).map(Some),

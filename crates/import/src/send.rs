@@ -12,11 +12,10 @@ use std::ops::RangeInclusive;
 
 use slot::{SLOT_COUNT, Slot};
 
-use crate::batch::Batch;
 use crate::contents::Contents;
 use crate::definitions::{Definitions, UserCopy};
 use crate::environment::Environment;
-use crate::key_command::{Effect, KeyName, effect, expiry_ms, may_have_expired, show_key};
+use crate::key_command::{Effect, KeyName, created, effect, expiry_ms, may_have_expired, show_key};
 use crate::layout::Endpoint;
 use crate::places::Found;
 use crate::source::SourceOptions;
@@ -35,6 +34,8 @@ pub struct SendOptions {
     pub may_be_cut_off: bool,
     /// Whether keys that Cairn cannot load are left out and listed.
     pub skips_unsupported: bool,
+    /// Whether to warn if the file of a master seems to be missing.
+    pub warns_of_empty_slots: bool,
     /// Whether to stop before the first write.
     pub is_dry_run: bool,
 }
@@ -72,9 +73,12 @@ pub fn send(
             Ok(databases)
         });
     Ok(Summary {
-        databases: sent.map_err(|why| writer.failure(&why))?,
+        databases: sent.map_err(|why| {
+            writer.failure(&why, if existing == Existing::Refuse { "with --replace" } else { "as it is" })
+        })?,
         source_masters: None,
         definitions: definitions.counts(),
+        warnings: contents.empty_slots().filter(|_| options.warns_of_empty_slots).into_iter().collect(),
         report: contents.report,
         left_out: definitions.left_out,
         is_dry_run: options.is_dry_run,
@@ -165,15 +169,4 @@ pub(crate) fn lacks(target: &Target<'_>, count: u64, example: &str) -> String {
         "{} lacks {count} of the keys that were sent, such as {example}: it has evicted them at maxmemory, or a client has deleted them",
         target.endpoint.address
     )
-}
-
-/// The keys that the commands of a batch create.
-fn created(batch: &Batch) -> Vec<KeyName> {
-    let name = |command: crate::Command<'_>| {
-        command.with_arguments(|arguments| match effect(arguments) {
-            Effect::Creates(key) => Some((command.database, key.to_vec())),
-            _ => None,
-        })
-    };
-    batch.iter().filter_map(name).collect()
 }

@@ -52,6 +52,21 @@ struct Open {
     block: Vec<u8>,
 }
 
+impl Open {
+    /// Looks behind the end of an RDB file. Fails if more data follows; returns a line for the report if other bytes do.
+    fn check_end(&mut self) -> Result<Option<String>, ImportError> {
+        let mut behind = self.reader.behind().to_vec();
+        (&self.file).take(16).read_to_end(&mut behind).map_err(|error| ImportError::of_io(&self.path, &error))?;
+        if rdb::is_file(&behind) == Some(true) || behind.starts_with(b"*") {
+            return Err(ImportError::of_file(
+                &self.path,
+                "more data follows the end of the RDB file: were files joined?",
+            ));
+        }
+        Ok((!behind.is_empty()).then(|| format!("the bytes behind the end of {}", self.path.display())))
+    }
+}
+
 impl Source {
     /// Begins to read these files.
     pub fn new(found: &Found, options: SourceOptions) -> Self {
@@ -119,13 +134,16 @@ impl Source {
                 },
             }
         }
+        if !self.is_log {
+            self.report.cut_off = open.check_end()?.or_else(|| self.report.cut_off.take());
+        }
         if let Some(offset) = open.reader.unfinished() {
             if !self.files.is_empty() {
                 return Err(ImportError::at(&open.path, offset, "it ends within a command, and more files follow"));
             }
             let left = open.path.metadata().map_or(0, |metadata| metadata.len()).saturating_sub(offset);
             if !self.options.may_be_cut_off {
-                let why = "it ends within a command: aof-load-truncated yes loads what is before";
+                let why = "it ends within a command: --allow-partial (cairn-admin import) or aof-load-truncated yes loads what is before";
                 return Err(ImportError::at(&open.path, offset, why));
             }
             let path = open.path.display();

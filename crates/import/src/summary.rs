@@ -17,6 +17,8 @@ pub struct Summary {
     pub report: Report,
     /// What else was not copied, and why.
     pub left_out: Vec<String>,
+    /// What the operator should check.
+    pub warnings: Vec<String>,
     /// Whether nothing was written. Then the counts say what a real run would do.
     pub is_dry_run: bool,
 }
@@ -65,6 +67,7 @@ impl Summary {
         let [libraries, scripts, users] = self.definitions;
         lines.push(format!("libraries of functions: {libraries}, scripts: {scripts}, users: {users}"));
         lines.extend(self.not_copied().iter().map(|line| format!("not copied: {line}")));
+        lines.extend(self.warnings.iter().map(|line| format!("WARNING: {line}")));
         lines
     }
 }

@@ -8,12 +8,15 @@ use slot::Slot;
 
 use crate::batch::{Batch, Command};
 use crate::environment::Environment;
-use crate::key_command::KeyName;
+use crate::info::InfoFields;
+use crate::key_command::{KeyName, show_key};
 use crate::layout::{Endpoint, Layout, node_address};
 use crate::link::{Failure, Link};
 
 /// How many bytes are sent to a master before its replies are read. The replies fit into the buffers of a connection.
 const PIPELINE_BYTES: usize = 128 << 10;
+/// The lowest `proto-max-bulk-len`.
+const LONG_BYTES: usize = 1 << 20;
 /// How often a command is repeated that was redirected, or refused for the moment.
 const TRIES_MAX: usize = 100;
 /// The pause before a command is repeated on the same master.
@@ -58,6 +61,16 @@ impl<'a> Target<'a> {
     /// The connection to one of the masters.
     pub(crate) fn any_link(&mut self) -> Result<&mut Link, String> {
         self.link(self.layout.owner(Slot::FIRST))
+    }
+
+    /// The INFO of one master; `None` if the user may not ask. A copy does not depend on it.
+    pub(crate) fn info(&mut self) -> Result<Option<InfoFields>, String> {
+        let link = self.any_link()?;
+        match link.call(&[b"INFO"]) {
+            Ok(reply) => InfoFields::of(&reply, link.address()).map(Some),
+            Err(Failure::Refused(_)) => Ok(None),
+            Err(Failure::Lost(why)) => Err(why),
+        }
     }
 
     /// Fails unless each master takes writes. `slots_from`: the first slot that the copy writes to. Changes nothing.
@@ -160,6 +173,7 @@ impl<'a> Target<'a> {
                 }
                 Ok(())
             });
+            let read = read.map_err(|why| why + &long_value(commands));
             outcome = outcome.and(read);
         }
         for (master, command, reply) in replies {
@@ -224,6 +238,16 @@ impl Ordering {
             _ => Self::Strict,
         }
     }
+}
+
+/// A server closes the connection at a value that is too long for it. Names the value that may be the cause.
+fn long_value(commands: &[Command<'_>]) -> String {
+    let longest =
+        commands.iter().max_by_key(|command| command.raw.len()).filter(|command| command.raw.len() > LONG_BYTES);
+    longest.map_or_else(String::new, |command| {
+        let key = command.with_arguments(|arguments| show_key(command.database, arguments.get(1).unwrap_or_default()));
+        format!(" (the key {key} has {} MB: is that above proto-max-bulk-len?)", command.raw.len().div_ceil(1_000_000))
+    })
 }
 
 fn index(number: u64) -> usize {

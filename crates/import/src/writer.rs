@@ -76,15 +76,14 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// The error of a copy, with what it has changed and how to go on.
-    pub(crate) fn failure(&self, why: &str) -> String {
+    /// The error of a copy, with what it has changed. `again`: how to run it again.
+    pub(crate) fn failure(&self, why: &str, again: &str) -> String {
         if !self.has_begun {
             return unchanged(why);
         }
         let why = why.trim_end_matches('.');
-        let again = if self.existing == Existing::Refuse { " with --replace" } else { "" };
         let keys = Report::show_keys(self.written.clone());
-        format!("the copy is INCOMPLETE: {why}. Keys written so far: {keys}. Run the command again{again}")
+        format!("the copy is INCOMPLETE: {why}. Keys written so far: {keys}. Run the command again {again}")
     }
 }
 

@@ -1,5 +1,7 @@
 //! `import`: copies files, or a running server or cluster, into a running server or cluster.
 
+use std::path::Path;
+
 use admin::cli::{ExistingKeys, ImportArguments};
 use anyhow::{anyhow, bail};
 use import::{CopyOptions, Definitions, Endpoint, Existing, Found, SendOptions, UserCopy};
@@ -24,7 +26,7 @@ impl Source {
         let mut files = Vec::new();
         for word in &arguments.sources {
             match ImportFrom::parse(word.as_bytes()).map_err(anyhow::Error::msg)? {
-                ImportFrom::File(path) => files.push(import::of_path(&path)?),
+                ImportFrom::File(path) => files.push(open_files(&path)?),
                 ImportFrom::Server(_) if arguments.sources.len() > 1 => {
                     bail!("name one node of the source: the other masters of its cluster are found through it");
                 }
@@ -39,8 +41,17 @@ impl Source {
                 }
             }
         }
-        Ok(Self::Files { files, may_be_cut_off: true })
+        Ok(Self::Files { files, may_be_cut_off: arguments.allow_partial })
     }
+}
+
+/// The files that a path stands for.
+pub(crate) fn open_files(path: &Path) -> anyhow::Result<Found> {
+    // An address without its scheme may have a password, which the error must not repeat.
+    if !path.exists() && path.to_string_lossy().contains([':', '@']) {
+        bail!("the source is no file, and no URL: a server is written as redis://USER:PASSWORD@HOST:PORT");
+    }
+    Ok(import::of_path(path)?)
 }
 
 /// What the flags say about keys that the target has.
@@ -60,12 +71,19 @@ pub(crate) fn import(
     users: UserCopy,
     terminal: &Terminal,
 ) -> anyhow::Result<Vec<String>> {
-    let ImportArguments { follow: follows, skip_unsupported: skips_unsupported, .. } = *arguments;
+    let ImportArguments { follow: follows, mirror, skip_unsupported: skips_unsupported, .. } = *arguments;
     let (existing, is_dry_run) = (existing(arguments.existing), terminal.is_dry_run);
     let (name, copied) = match source {
-        Source::Files { .. } if follows => bail!("--follow needs a running server, not a file"),
+        Source::Files { .. } if follows || mirror => bail!("--follow and --mirror need a running server, not a file"),
         Source::Files { files, may_be_cut_off } => {
-            let options = SendOptions { existing, slots: None, may_be_cut_off, skips_unsupported, is_dry_run };
+            let options = SendOptions {
+                existing,
+                slots: None,
+                may_be_cut_off,
+                skips_unsupported,
+                warns_of_empty_slots: true,
+                is_dry_run,
+            };
             let names: Vec<String> = files.iter().map(|found| found.name.display().to_string()).collect();
             (names.join(", "), import::send(&files, Definitions::default(), target, &options, terminal))
         }
@@ -73,18 +91,28 @@ pub(crate) fn import(
             bail!("--keep-existing needs files: the keys of a running source change")
         }
         Source::Server(source) => {
-            let options =
-                CopyOptions { replaces: existing == Existing::Replace, follows, skips_unsupported, users, is_dry_run };
+            let options = CopyOptions {
+                replaces: existing == Existing::Replace || mirror,
+                deletes_others: mirror,
+                follows,
+                skips_unsupported,
+                users,
+                is_dry_run,
+            };
             (source.address.clone(), import::copy(&source, target, options, terminal))
         }
     };
     let summary = copied.map_err(|why| anyhow!(why))?;
     let verb = if is_dry_run { "can be" } else { "was" };
     let mut last = format!("{name} {verb} copied to {}: keys: {}", target.address, summary.show_keys());
+    summary.warnings.iter().for_each(|warning| last += &format!("; WARNING: {warning}"));
     match &summary.not_copied()[..] {
         [] => (),
         [only] => last += &format!("; not copied: {only}"),
-        [first, more @ ..] => last += &format!("; {} things not copied, such as {first}", more.len() + 1),
+        all => {
+            last +=
+                &format!("; {} things are not copied: the lines before list them, or the log of the node", all.len())
+        }
     }
     Ok(summary.lines().into_iter().chain([last]).collect())
 }

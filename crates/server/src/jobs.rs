@@ -13,7 +13,7 @@ use crate::tools::{SOURCE_PASSWORD, SOURCE_USER};
 use crate::{anew, connector};
 
 /// How much of a job's output is kept.
-const SAID_BYTES_MAX: usize = 4096;
+const SAID_BYTES_MAX: usize = 64 << 10;
 
 /// The server program on this machine.
 pub(crate) struct Installed(pub(crate) Config, pub(crate) Node<Production>);
@@ -110,6 +110,10 @@ impl Job for Running {
         let _ = self.output.read_to_end(&mut self.said);
         self.said.drain(..self.said.len().saturating_sub(SAID_BYTES_MAX));
         let said = String::from_utf8_lossy(&self.said);
+        if has_succeeded.is_some() {
+            // The note of the operation has room for the last line only.
+            said.lines().for_each(|line| tracing::info!("a job has ended with: {line}"));
+        }
         (said.lines().last().unwrap_or_default().trim_start_matches("cairn-server: ").to_owned(), has_succeeded)
     }
 }

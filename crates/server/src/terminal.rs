@@ -1,7 +1,8 @@
 //! The operator of a job: sees its progress, and may press Ctrl-C.
 //!
-//! The first Ctrl-C asks the job to end, so that it can clean up and say what it has written. The second ends the process.
+//! The first Ctrl-C or SIGTERM asks the job to end, so that it can clean up and say what it has written. The second ends the process.
 
+use std::io::{self, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -31,14 +32,24 @@ impl Terminal {
     pub(crate) fn start(is_dry_run: bool) -> anyhow::Result<Self> {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting a runtime")?;
-        let mut presses = runtime.block_on(async { signal(SignalKind::interrupt()) }).context("watching for Ctrl-C")?;
+        let listen = |kind| runtime.block_on(async { signal(kind) }).context("watching for Ctrl-C");
+        let (mut interrupts, mut terminations) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
         let is_interrupted = Arc::new(AtomicBool::new(false));
         let noted = Arc::clone(&is_interrupted);
         let watch = move || {
-            runtime.block_on(presses.recv());
-            noted.store(true, Ordering::Relaxed);
-            runtime.block_on(presses.recv());
-            std::process::exit(INTERRUPTED);
+            loop {
+                runtime.block_on(async {
+                    tokio::select! {
+                        _ = interrupts.recv() => (),
+                        _ = terminations.recv() => (),
+                    }
+                });
+                if noted.swap(true, Ordering::Relaxed) {
+                    // Nobody may be listening.
+                    let _ = writeln!(io::stderr(), "ended by a second signal: the work is INCOMPLETE");
+                    std::process::exit(INTERRUPTED);
+                }
+            }
         };
         std::thread::Builder::new().name("signals".to_owned()).spawn(watch).context("watching for Ctrl-C")?;
         Ok(Self { meter: Meter::new(monotonic_ms()), is_interrupted, is_dry_run })

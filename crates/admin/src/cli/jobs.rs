@@ -195,6 +195,12 @@ pub struct ImportArguments {
     /// Go on copying changes until Ctrl-C, also while the source is idle
     #[arg(long)]
     pub follow: bool,
+    /// Make the target equal to a running source: replace its keys, and delete those that the source lacks
+    #[arg(long, conflicts_with = "keep_existing")]
+    pub mirror: bool,
+    /// Import an append-only file that ends within a command, up to there
+    #[arg(long)]
+    pub allow_partial: bool,
     /// Leave out keys that Cairn cannot load, and list them
     #[arg(long)]
     pub skip_unsupported: bool,
@@ -217,14 +223,19 @@ pub struct ImportArguments {
     #[arg(long, value_name = "FILE", requires = "source_cert")]
     pub source_key: Option<PathBuf>,
     /// Flags for `cairn-server --import`
-    #[arg(last = true, hide = true, conflicts_with_all = ["into", "keep_existing", "follow", "skip_unsupported", "skip_users"])]
+    #[arg(last = true, hide = true, conflicts_with_all = ["into", "keep_existing", "mirror", "allow_partial", "follow", "skip_unsupported", "skip_users"])]
     pub further: Vec<String>,
 }
 
 impl ImportArguments {
     /// Whether the node of `--host` copies: the source is one `redis://` URL, and the admin API can say all the rest.
     pub(super) fn runs_on_node(&self) -> bool {
-        let has_flag = self.existing.keep_existing || self.follow || self.skip_unsupported || self.skip_users;
+        let has_flag = self.existing.keep_existing
+            || self.mirror
+            || self.allow_partial
+            || self.follow
+            || self.skip_unsupported
+            || self.skip_users;
         let has_login = self.source_user.is_some() || self.source_password.is_some();
         let has_tls = self.source_cacert.is_some() || self.source_cert.is_some();
         let is_plain_url = matches!(&self.sources[..], [url] if url.starts_with("redis://"));

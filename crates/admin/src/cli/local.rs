@@ -12,8 +12,9 @@ use super::jobs::{Access, Job, JobContext};
 use super::{Done, Operator};
 
 impl Job {
-    /// The job of a command line; `None` if a node or `cairn-server` does the work.
-    pub(super) fn of(task: &Task) -> Option<Self> {
+    /// The job of a command line; `None` if a node or `cairn-server` does the work. The dry run of an import is always
+    /// a job, because a node would check nothing.
+    pub(super) fn of(task: &Task, is_dry_run: bool) -> Option<Self> {
         let Task::Change(change) = task else { return None };
         match change {
             Change::Backup(backup) if backup.directory.is_some() && backup.further.is_empty() => {
@@ -21,7 +22,7 @@ impl Job {
             }
             Change::Verify(verify) => Some(Self::Verify(verify.clone())),
             Change::Restore(restore) if restore.further.is_empty() => Some(Self::Restore(restore.clone())),
-            Change::Import(import) if import.further.is_empty() && !import.runs_on_node() => {
+            Change::Import(import) if import.further.is_empty() && (is_dry_run || !import.runs_on_node()) => {
                 Some(Self::Import(import.clone()))
             }
             Change::Recover(recover) if recover.dir.is_some() || recover.config.is_some() => {

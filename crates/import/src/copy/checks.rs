@@ -1,18 +1,19 @@
-//! The checks before and after the copy of a running source. Neither changes the target.
+//! The checks before and after the copy of a running source.
 
 use std::collections::BTreeMap;
 
 use slot::Slot;
 
-use super::keys::KeyCopier;
+use super::keys::{KeyCopier, lacked_type};
 use super::origin::Origin;
+use crate::batch::Batch;
+use crate::info::InfoFields;
 use crate::key_command::{KeyName, may_have_expired, show_key};
 use crate::send::lacks;
 use crate::summary::Compared;
+use crate::target::Target;
 use crate::writer::{Conflicts, Existing};
 
-/// The replies to TYPE for the keys that Cairn can hold, and for a key that is gone.
-const TYPES: [&str; 7] = ["string", "list", "set", "zset", "hash", "stream", "none"];
 /// How many keys the target is asked for at once.
 const KEYS_AT_ONCE: usize = 10_000;
 
@@ -32,9 +33,7 @@ pub(super) enum Comparison {
 /// Refuses the copy if it cannot succeed. Returns the counts before the copy.
 pub(super) fn survey(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dry_run: bool) -> Result<Counts, String> {
     let target = &mut keys.writer.target;
-    if let Some(shared) = origin.layout.masters.iter().find(|master| target.layout.masters.contains(master)) {
-        return Err(format!("{shared} is both the source and the target"));
-    }
+    refuse_same(origin, target)?;
     target.check_writable(Slot::FIRST)?;
     let mut counts = Counts::new();
     for (database, size) in origin.sizes()? {
@@ -49,10 +48,16 @@ pub(super) fn survey(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dry_r
     let (mut conflicts, mut seen) = (Conflicts::default(), 0);
     origin.scan(&mut |origin, master, database, page| {
         let mut names = Vec::new();
-        // If the source refuses TYPE, an unsupported key is found when it is copied.
-        for (key, type_name) in page.iter().zip(origin.types(master, database, page)?) {
-            match type_name.filter(|name| !TYPES.contains(&name.as_str())) {
-                Some(name) => keys.skip((database, key.clone()), format!("Cairn does not have its type, {name}"))?,
+        let types = origin.types(master, database, page)?;
+        // Fails if the user may not read values. If only TYPE is refused, an unsupported key is found when it is copied.
+        if let Some(at) =
+            types.iter().position(Option::is_none).or_else(|| (seen == 0 && !page.is_empty()).then_some(0))
+        {
+            origin.dump(master, database, &page[at..=at], 0)?;
+        }
+        for (key, type_name) in page.iter().zip(types) {
+            match type_name.as_deref().and_then(lacked_type) {
+                Some(reason) => keys.skip((database, key.clone()), reason)?,
                 None => names.push((database, key.clone())),
             }
         }
@@ -70,6 +75,32 @@ pub(super) fn survey(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dry_r
         compared.source = compared.source.saturating_sub(skipped_in(keys, *database));
     }
     Ok(counts)
+}
+
+/// Fails if the source and the target are the same servers, under whatever addresses. The copy would undo their writes.
+fn refuse_same(origin: &mut Origin<'_>, target: &mut Target<'_>) -> Result<(), String> {
+    let ours = target.info()?;
+    let mut is_same = origin.layout.masters.iter().any(|master| target.layout.masters.contains(master));
+    for link in &mut origin.masters {
+        let theirs = InfoFields::ask(link, "default")?;
+        let agree = |name: &&str| {
+            theirs.field(name).is_some_and(|id| ours.as_ref().and_then(|ours| ours.field(name)) == Some(id))
+        };
+        is_same |= ["run_id", "cairn_cluster_id"].iter().any(agree);
+    }
+    if is_same { Err(format!("{} is both the source and the target", origin.endpoint.address)) } else { Ok(()) }
+}
+
+/// Deletes the keys of the target that the source does not have.
+pub(super) fn delete_others(keys: &mut KeyCopier<'_>, tick: &mut dyn FnMut()) -> Result<(), String> {
+    Origin::open(keys.writer.target.endpoint)?.scan(&mut |_, _, database, page| {
+        let mut batch = Batch::default();
+        for key in page.iter().filter(|key| !keys.copied.contains_key(&(database, (*key).clone()))) {
+            batch.push(database, 0, [b"DEL", &key[..]]);
+        }
+        tick();
+        keys.writer.write(&batch)
+    })
 }
 
 /// Checks that the target has every key that was copied, and that the source counts no others. Calls `tick` often.
@@ -101,6 +132,11 @@ pub(super) fn compare(
     }
     if let Some(example) = first {
         return Err(lacks(&keys.writer.target, missing, &example));
+    }
+    // Also the databases in which only the target has keys.
+    for database in keys.writer.target.info()?.map(|info| info.databases()).transpose()?.unwrap_or_default().into_keys()
+    {
+        counts.entry(database).or_default();
     }
     for (database, compared) in &mut counts {
         compared.target = keys.writer.target.key_count(*database)?;

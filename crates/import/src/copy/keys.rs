@@ -55,7 +55,7 @@ pub(super) struct KeyCopier<'a> {
     pub(super) environment: &'a dyn Environment,
     pass: u64,
     /// How many keys were sent or deleted, without those that expired.
-    pub(super) changed: u64,
+    changed: u64,
 }
 
 impl<'a> KeyCopier<'a> {
@@ -104,7 +104,8 @@ impl<'a> KeyCopier<'a> {
         self.advance("copying keys", self.copied.len() as u64)
     }
 
-    /// Goes over all keys of the source, and makes the target equal. Returns how many keys differed. Calls `tick` often.
+    /// Goes over all keys of the source, and makes the target equal. Returns how many keys differed;
+    /// with [`Depth::Names`], how many were new. Calls `tick` often.
     pub(super) fn pass(
         &mut self,
         origin: &mut Origin<'_>,
@@ -122,14 +123,14 @@ impl<'a> KeyCopier<'a> {
             tick();
             self.advance(stage, seen)
         })?;
-        let pass = self.pass;
+        let (pass, sent) = (self.pass, self.changed - changed_before);
         self.skipped.retain(|_, (_, seen_in)| *seen_in == pass);
         let gone: Vec<KeyName> =
             self.copied.iter().filter(|(_, copied)| copied.pass < pass).map(|(name, _)| name.clone()).collect();
         let mut batch = Batch::default();
         gone.iter().for_each(|name| self.delete(name, &mut batch));
         self.writer.write(&batch)?;
-        Ok(self.changed - changed_before)
+        Ok(if depth == Depth::Names { sent } else { self.changed - changed_before })
     }
 
     /// Returns whether the key was copied before.
@@ -159,17 +160,12 @@ impl<'a> KeyCopier<'a> {
                 } else if let Err(why) = rdb::restore(&dumped.payload, &Settings::new([0; 2]), 0) {
                     let type_name = origin.types(master, database, std::slice::from_ref(key))?.remove(0);
                     self.delete(&name, &mut batch);
-                    let why = match why {
-                        PayloadError::Footer => "its format is too new".to_owned(),
-                        PayloadError::Value(why) => why.to_string(),
+                    let reason = match (type_name.as_deref().and_then(lacked_type), why) {
+                        (Some(reason), _) => reason,
+                        (None, PayloadError::Footer) => "the format of its value is too new".to_owned(),
+                        (None, PayloadError::Value(why)) => format!("its value cannot be read: {why}"),
                     };
-                    self.skip(
-                        name,
-                        format!(
-                            "its value of type {} cannot be read: {why}",
-                            type_name.as_deref().unwrap_or("unknown")
-                        ),
-                    )?;
+                    self.skip(name, reason)?;
                 } else {
                     self.send(name, &dumped, &mut batch);
                 }
@@ -230,8 +226,15 @@ impl<'a> KeyCopier<'a> {
         for (database, written) in &mut self.writer.written {
             *written = (self.copied.keys().filter(|name| name.0 == *database).count() as u64).min(*written);
         }
-        self.writer.failure(why)
+        let again = "with --replace; with --mirror if the target has no keys of its own, so that keys deleted meanwhile go, too";
+        self.writer.failure(why, again)
     }
+}
+
+/// For a reply to TYPE: why Cairn cannot hold such a key, if it cannot.
+pub(super) fn lacked_type(name: &str) -> Option<String> {
+    let is_known = ["string", "list", "set", "zset", "hash", "stream", "none"].contains(&name);
+    (!is_known).then(|| format!("Cairn does not have its type, {name}"))
 }
 
 /// The checksum at the end of a payload.

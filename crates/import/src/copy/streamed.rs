@@ -45,31 +45,30 @@ impl Streams {
         self.0.iter_mut().for_each(|stream| drop(stream.keep_alive()));
     }
 
-    /// Copies the keys that have changed. Returns whether nothing has happened but expiry; `None` if a stream is lost.
+    /// Copies the keys that have changed. Returns whether the streams had only deletions; `None` if a stream is lost.
     pub(super) fn copy_changes(
         &mut self,
         origin: &mut Origin<'_>,
         keys: &mut KeyCopier<'_>,
     ) -> Result<Option<bool>, String> {
-        let (changed_before, mut is_quiet, mut needs_pass) = (keys.changed, true, false);
+        let (mut is_quiet, mut needs_pass) = (true, false);
         for master in 0..self.0.len() {
             let changed = match self.read(origin, master, keys.environment.now_ms()) {
                 Ok(changed) => changed,
                 Err(why) => return Ok(fall_back(keys, &why)),
             };
             needs_pass |= changed.everything;
+            is_quiet &= !changed.has_writes;
             let names = Vec::from_iter(changed.keys);
             for names in names.chunk_by(|one, other| one.0 == other.0) {
                 let of_database: Vec<Vec<u8>> = names.iter().map(|(_, key)| key.clone()).collect();
                 keys.copy(origin, master, names[0].0, &of_database)?;
             }
-            // A write that changes nothing shows a writer, too.
-            is_quiet &= !changed.functions && !names.iter().any(|name| keys.copied.contains_key(name));
         }
         if needs_pass {
             keys.pass(origin, Depth::Values, &mut || self.keep_alive())?;
         }
-        Ok(Some(is_quiet && !needs_pass && keys.changed == changed_before))
+        Ok(Some(is_quiet && !needs_pass))
     }
 
     /// What has changed at a master since the last call.

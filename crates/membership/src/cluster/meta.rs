@@ -95,6 +95,11 @@ impl Meta {
         self.group.get()
     }
 
+    /// The id of the meta group, which is also that of the cluster.
+    pub fn id(&self) -> GroupId {
+        self.identity.group
+    }
+
     /// The state of the group.
     pub fn status(&self) -> Status {
         self.status.borrow().clone()

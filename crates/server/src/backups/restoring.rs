@@ -198,7 +198,14 @@ impl Restore<'_> {
         let written = || rebuilt.shards.iter().filter_map(|shard| shard.file.as_ref());
         let files = written().map(|(path, _)| import::of_path(path)).collect::<Result<Vec<_>, _>>()?;
         let (existing, is_dry_run) = (existing(self.arguments.existing), self.terminal.is_dry_run);
-        let options = SendOptions { existing, slots, may_be_cut_off: false, skips_unsupported: false, is_dry_run };
+        let options = SendOptions {
+            existing,
+            slots,
+            may_be_cut_off: false,
+            skips_unsupported: false,
+            warns_of_empty_slots: false,
+            is_dry_run,
+        };
         let summary =
             import::send(&files, definitions, endpoint, &options, self.terminal).map_err(|why| anyhow!(why))?;
         let (expected, report) = (written().map(|(_, keys)| keys).sum::<u64>(), &summary.report);

@@ -25,7 +25,7 @@ pub(crate) fn run_import_flags(import: Import) -> anyhow::Result<Vec<String>> {
     let Import { from, to, replaces, follows, settings } = import;
     let source = match from {
         ImportFrom::File(path) => importing::Source::Files {
-            files: vec![import::of_path(&path)?],
+            files: vec![importing::open_files(&path)?],
             may_be_cut_off: settings.files.log_may_be_cut_off,
         },
         ImportFrom::Server(mut url) => {
@@ -43,8 +43,7 @@ pub(crate) fn run_import_flags(import: Import) -> anyhow::Result<Vec<String>> {
     };
     let target = cairn(to, &settings, COPY_TIMEOUT)?;
     // These flags cannot skip the users, so a login without the right to read them has to do.
-    let imported = importing::import(&arguments, source, &target, UserCopy::IfPossible, &Terminal::start(false)?);
-    imported.map_err(|why| anyhow!(format!("{why:#}").replace("--replace", "--replace yes")))
+    importing::import(&arguments, source, &target, UserCopy::IfPossible, &Terminal::start(false)?)
 }
 
 /// Runs `--backup`, `--verify`, `--restore` or `--recover`. Returns the lines of the result.
