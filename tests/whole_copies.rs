@@ -202,7 +202,7 @@ fn a_target_without_enough_memory_is_no_success() {
         tool.fails(import, &["INCOMPLETE", "evicted"]);
     }
     fill(&mut target.client(), &["FLUSHALL", "CONFIG SET maxmemory-policy noeviction"]);
-    let said = tool.fails(&file, &["INCOMPLETE", "OOM", "Run the command again with --replace"]);
+    let said = tool.fails(&file, &["INCOMPLETE", "OOM", "run the command again with --replace"]);
     assert!(said.contains(&format!("Keys written so far: {} in database 0", size(&target).text())), "{said}");
     fill(&mut target.client(), &["CONFIG SET maxmemory 0"]);
     tool.does(&format!("{file} --replace"), &["2000 of them in the target"]);
@@ -372,6 +372,47 @@ fn following_outlasts_a_store_that_fails_and_a_gap_in_a_log() {
 }
 
 #[test]
+fn following_does_not_join_two_histories_and_refills_a_store() {
+    let (tool, mut server) = (Tool::new(), Server::start(&DEBUG));
+    let (data, old, store) = (server.directory().join("data"), server.directory().join("old"), tool.0.join("store"));
+    fill(&mut server.client(), &["SET base 1"]);
+    server.kill();
+    assert!(Command::new("cp").arg("-a").args([&data, &old]).status().expect("cp is there").success());
+    server.restart();
+    fill(&mut server.client(), &["SET lost 1"]);
+    fs::create_dir(&store).expect("it is writable");
+    let with_store = |line: &str| format!("{line} --store file://{}", store.display());
+    let mut following = Process::start(
+        tool.command(&with_store(&format!("backup backups --follow --from {}", address(server.port)))),
+        &tool.0.join("log"),
+    );
+    let folders = || fs::read_dir(&store).expect("it is there").map(|entry| entry.expect("a folder").path());
+    let await_manifests = |count| {
+        wait_for("a backup in the store", || {
+            (folders().filter(|folder| folder.join("manifest").exists()).count() == count).then_some(())
+        })
+    };
+    await_manifests(1);
+    following.stop();
+
+    // The disk is rolled back, and the log grows beyond what was copied.
+    server.kill();
+    fs::remove_dir_all(&data).and_then(|()| fs::rename(&old, &data)).expect("it is ours");
+    server.restart();
+    fill(&mut server.client(), &["SET a 1", "SET b 1", "SET c 1", "SET d 1"]);
+    following.signal(Signal::CONT);
+    await_manifests(2);
+    following.stop();
+    folders().for_each(|folder| fs::remove_dir_all(folder).expect("it is ours"));
+    [Signal::CONT, Signal::TERM].into_iter().for_each(|signal| following.signal(signal));
+    assert!(following.end().success(), "{}", following.output());
+    assert!(folders().all(|folder| fs::metadata(folder).expect("it is there").mode() & 0o077 == 0));
+    let target = Server::start(&DEBUG);
+    tool.does(&with_store(&format!("restore --into {}", address(target.port))), &[]);
+    assert_eq!(keys(target.port), keys(server.port));
+}
+
+#[test]
 fn each_side_has_its_own_login_and_tls_and_no_password_is_printed() {
     let (tool, [theirs, ours]) = (Tool::new(), [(); 2].map(|()| Authority::for_hosts("DNS:localhost")));
     let [source, target] = [(&theirs, "their-secret"), (&ours, "our-secret")].map(|(authority, password)| {
@@ -395,6 +436,8 @@ fn each_side_has_its_own_login_and_tls_and_no_password_is_printed() {
         tool.fails(&import("rediss://:wrong-secret@localhost", &theirs), &["WRONGPASS"]),
         tool.fails(&import("redis://:their-secret@localhost", &theirs), &["write rediss://"]),
         tool.fails(&import("rediss:/:their-secret@localhost", &theirs), &["is written as"]),
+        tool.fails("verify --store s3://key:their-secret@bucket", &["takes no login"]),
+        tool.fails("verify rediss://:their-secret@localhost", &["in place of the directory"]),
         tool.fails("status rediss://:their-secret@localhost", &["unexpected argument"]),
         tool.does(
             &import("rediss://:their-secret@localhost", &theirs),

@@ -61,7 +61,7 @@ pub fn run(run_job: RunJob) -> ExitCode {
     let Arguments { options, task } = arguments;
     let is_json = options.json;
     let job = Job::of(&task, options.dry_run);
-    let names_no_port = job.is_some();
+    let (names_no_port, is_recovery) = (job.is_some(), matches!(task, Task::Change(Change::Recover(_))));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let done = runtime.map_err(Status::from).and_then(|runtime| {
         let mut operator =
@@ -85,6 +85,7 @@ pub fn run(run_job: RunJob) -> ExitCode {
             _ if why.source().is_some() => {
                 "\n--host must name an admin-port. With tls-admin it needs --cacert, and perhaps --cert."
             }
+            Code::Unavailable if is_recovery => "\nStop the node, and recover it with --config or --dir.",
             _ => "",
         };
         let _ = writeln!(io::stderr(), "cairn-admin: {}{hint}", why.message());

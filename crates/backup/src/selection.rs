@@ -7,6 +7,7 @@
 //! begin with    the backup that reaches furthest
 //! add           shards of other backups, the newest first, for as long as slots are missing
 //! take          of each shard the copy whose log Raft would prefer: the highest last term, then the highest index
+//! fill          slots that are missing even so with older copies: they have since migrated to a shard of which none is left
 //! ```
 
 use slot::SlotSet;
@@ -46,11 +47,17 @@ impl<'a> Selection<'a> {
         let mut others: Vec<&Backup> = shelf.backups.iter().collect();
         others.retain(|other| other.manifest.is_cluster == selection.newest.manifest.is_cluster);
         others.sort_by_key(|other| std::cmp::Reverse(other.manifest.reaches_ms));
-        for other in others.into_iter().flat_map(shards_of) {
+        let others: Vec<Selected<'_>> = others.into_iter().flat_map(shards_of).collect();
+        for &other in &others {
             match selection.shards.iter().position(|taken| taken.shard.id == other.shard.id) {
                 Some(at) if other.is_ahead_of(&selection.shards[at])? => selection.shards[at] = other,
                 None if other.shard.slot_set().overlaps(&selection.missing_slots()) => selection.shards.push(other),
                 _ => (),
+            }
+        }
+        for other in others {
+            if other.shard.slot_set().overlaps(&selection.missing_slots()) {
+                selection.shards.push(other);
             }
         }
         Ok(selection)
@@ -61,6 +68,22 @@ impl<'a> Selection<'a> {
         let mut missing = SlotSet::all();
         self.shards.iter().for_each(|taken| missing.subtract(&taken.shard.slot_set()));
         missing
+    }
+
+    /// What the operator should know about the backups of a shelf that this does not use.
+    pub fn passed_over(&self, shelf: &Shelf) -> Vec<String> {
+        let mut lines: Vec<String> =
+            shelf.damaged.iter().map(|why| format!("another backup cannot be used: {why}")).collect();
+        let later = shelf.unfinished.iter().filter(|(_, begun_ms)| *begun_ms > self.newest.manifest.begun_ms);
+        lines.extend(later.map(|(path, _)| format!("{} is newer, but was not finished", path.display())));
+        let is_taken = |shard: &ShardCopy| self.shards.iter().any(|taken| taken.shard.id == shard.id);
+        if let Some(other) = shelf.backups.iter().rev().find(|backup| !backup.manifest.shards.iter().any(is_taken)) {
+            lines.push(format!(
+                "{} is of another server or cluster, or from before a restore: name that folder to take it",
+                other.path.display()
+            ));
+        }
+        lines
     }
 
     /// The backups from which something is taken.

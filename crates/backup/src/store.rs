@@ -30,7 +30,7 @@ pub struct Store {
     prefix: Key,
     /// The prefix encoded twice, if that differs.
     encoded_prefix: Option<Key>,
-    /// How many bytes of each file the store has.
+    /// How many bytes of each file the store has. A manifest that was sent has a 0.
     sent_bytes: BTreeMap<Key, u64>,
 }
 
@@ -40,6 +40,11 @@ impl Store {
     /// # Errors
     /// If it is no such address, the variables are wrong, or the machine has no CA certificates.
     pub fn open(url: &str) -> Result<Self, Error> {
+        if !url.starts_with("file:") && url.rsplit_once('@').is_some_and(|(login, _)| login.matches(':').count() > 1) {
+            return Err(Error::Missing(
+                "the URL of a store takes no login: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY".to_owned(),
+            ));
+        }
         let wrong = |why: &str| Error::Missing(format!("'{url}' is no store: {why}"));
         let (objects, written) = match url.split_once("://") {
             Some(("s3", rest)) => {
@@ -61,6 +66,11 @@ impl Store {
     /// # Errors
     /// If a file cannot be read, or the store does not take it.
     pub fn upload(&mut self, folder: &Path, manifest: &Manifest) -> Result<(), Error> {
+        let (manifest_key, folder_key) = (key(&self.prefix, folder, MANIFEST), key(&self.prefix, folder, ""));
+        if self.sent_bytes.contains_key(&manifest_key) && self.objects.get(&manifest_key)?.is_none() {
+            // The store has lost the backup, as a disk that was swapped does.
+            self.sent_bytes.retain(|key, _| !key.prefix_matches(&folder_key));
+        }
         for sum in &manifest.files {
             let (path, key) = (folder.join(&sum.path), key(&self.prefix, folder, &sum.path));
             let file = File::open(&path).map_err(Error::io(&path))?;
@@ -77,7 +87,9 @@ impl Store {
                 self.sent_bytes.insert(key.clone(), offset);
             }
         }
-        self.objects.put(&key(&self.prefix, folder, MANIFEST), manifest.encode().into())
+        self.objects.put(&manifest_key, manifest.encode().into())?;
+        self.sent_bytes.insert(manifest_key, 0);
+        Ok(())
     }
 
     /// The backups of the store, with the folders that they would have in this directory. Manifests that cannot be decoded are

@@ -161,4 +161,11 @@ fn each_shard_comes_from_the_copy_that_raft_would_prefer() {
         selection.shards.iter().map(|taken| (&*taken.shard.id, taken.backup.manifest.begun_ms)).collect();
     assert_eq!(taken, [("cc", 4000), ("aa", 2000), ("bb", 2000)]);
     assert_eq!(selection.missing_slots().to_string(), "10000-16383");
+
+    // "bb" has given slots to a shard of which no copy is left. Its older copy still has them.
+    rescue(&directory.0, 5000, &[("bb", "100-149", &[1, 1, 1, 1])]);
+    let shelf = Shelf::open(&directory.0).unwrap();
+    let selection = Selection::merged(&shelf).unwrap();
+    let copies = selection.shards.iter().filter(|taken| taken.shard.id == "bb");
+    assert_eq!(copies.map(|taken| taken.backup.manifest.begun_ms).collect::<Vec<_>>(), [5000, 3000]);
 }

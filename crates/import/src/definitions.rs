@@ -89,6 +89,12 @@ impl Definitions {
         [self.libraries.len(), self.scripts.len(), self.users.len()]
     }
 
+    /// A warning if the target's clients will need another password.
+    pub(crate) fn default_user_warning(&self) -> Option<String> {
+        let warning = "the user default gets the password and the rules that it had in the backup";
+        self.users.contains_key(DEFAULT_USER).then(|| warning.to_owned())
+    }
+
     /// Whether there are libraries or scripts.
     pub(crate) fn has_code(&self) -> bool {
         !self.libraries.is_empty() || !self.scripts.is_empty()

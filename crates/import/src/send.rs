@@ -78,7 +78,12 @@ pub fn send(
         })?,
         source_masters: None,
         definitions: definitions.counts(),
-        warnings: contents.empty_slots().filter(|_| options.warns_of_empty_slots).into_iter().collect(),
+        warnings: contents
+            .empty_slots()
+            .filter(|_| options.warns_of_empty_slots)
+            .into_iter()
+            .chain(definitions.default_user_warning())
+            .collect(),
         report: contents.report,
         left_out: definitions.left_out,
         is_dry_run: options.is_dry_run,
@@ -93,13 +98,16 @@ fn check(
     first_slot: Slot,
     is_dry_run: bool,
 ) -> Result<BTreeMap<u8, Compared>, String> {
-    target.check_writable(first_slot)?;
+    let has_all_keys = target.check_writable(first_slot)?;
     definitions.plan_users(target, *existing != Existing::Keep, UserCopy::Required)?;
     let mut databases = BTreeMap::new();
     for (&database, &source) in &contents.counts {
         databases.insert(database, Compared { source, target: target.key_count(database)?, ..Compared::default() });
     }
-    if (*existing == Existing::Refuse || is_dry_run) && databases.values().any(|compared| compared.target > 0) {
+    // EXISTS also finds the keys to which the user has no right.
+    if !has_all_keys
+        || (*existing == Existing::Refuse || is_dry_run) && databases.values().any(|compared| compared.target > 0)
+    {
         let mut conflicts = Conflicts::default();
         contents.pass("checking the target", &mut |batch| conflicts.find(target, &created(batch)))?;
         if *existing == Existing::Refuse {

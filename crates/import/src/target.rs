@@ -74,19 +74,28 @@ impl<'a> Target<'a> {
     }
 
     /// Fails unless each master takes writes. `slots_from`: the first slot that the copy writes to. Changes nothing.
-    pub(crate) fn check_writable(&mut self, slots_from: Slot) -> Result<(), String> {
+    /// Returns whether the user may write all keys.
+    pub(crate) fn check_writable(&mut self, slots_from: Slot) -> Result<bool, String> {
         let mut probes = Batch::default();
         for (_, slot) in self.layout.owning() {
             // No such key exists, so XX writes nothing.
             probes.push(0, 0, ["SET", &format!("{{{}}}cairn-import-probe", slot.max(slots_from).tag()), "", "XX"]);
         }
-        let address = self.endpoint.address.clone();
+        let (address, mut has_all_keys) = (self.endpoint.address.clone(), true);
+        let info = self.info()?;
+        let master = info.as_ref().and_then(|info| info.field("master_host").zip(info.field("master_port")));
+        let master =
+            master.filter(|_| !self.layout.is_cluster).map(|(host, port)| format!(" (its master is {host}:{port})"));
         self.run(&probes, &mut |_, reply| match reply.as_error().map(String::from_utf8_lossy) {
             // The user may have rights to the copied keys only.
-            Some(why) if why.starts_with("NOPERM") && why.contains("key") => Ok(()),
-            Some(why) => Err(format!("{address} takes no writes: {why}")),
+            Some(why) if why.starts_with("NOPERM") && why.contains("key") => {
+                has_all_keys = false;
+                Ok(())
+            }
+            Some(why) => Err(format!("{address} takes no writes{}: {why}", master.as_deref().unwrap_or_default())),
             None => Ok(()),
-        })
+        })?;
+        Ok(has_all_keys)
     }
 
     /// How many keys a database has on all masters together. Fails if the target lacks the database.

@@ -83,7 +83,9 @@ impl<'a> Writer<'a> {
         }
         let why = why.trim_end_matches('.');
         let keys = Report::show_keys(self.written.clone());
-        format!("the copy is INCOMPLETE: {why}. Keys written so far: {keys}. Run the command again {again}")
+        format!(
+            "the copy is INCOMPLETE: {why}. Keys written so far: {keys}. Remove the cause, and run the command again {again}"
+        )
     }
 }
 

@@ -24,7 +24,9 @@ mod taking;
 mod uploading;
 mod verifying;
 
-use anyhow::Context as _;
+use std::path::Path;
+
+use anyhow::{Context as _, bail};
 use backup::Store;
 use slot::{SLOT_COUNT, SlotSet};
 use tokio::runtime::Runtime;
@@ -38,6 +40,14 @@ pub(crate) use verifying::verify;
 fn open_store(url: Option<&str>) -> anyhow::Result<Option<Store>> {
     crate::tls::set_default_ciphers();
     Ok(url.map(Store::open).transpose()?)
+}
+
+/// Fails if a URL stands where a directory belongs. The error does not repeat it, because it may have a password.
+fn refuse_url(directory: &Path) -> anyhow::Result<()> {
+    if directory.to_string_lossy().contains("://") {
+        bail!("a URL stands in place of the directory: name a server with --from or --into, and a store with --store");
+    }
+    Ok(())
 }
 
 /// A runtime for the parts of a job that await the store of a node.

@@ -20,6 +20,10 @@ pub(crate) const BACKUP_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a server may take to accept a connection, and for each step of the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A wait is counted in steps of this length.
+const WAIT_STEP: Duration = Duration::from_secs(1);
+/// After this time without an answer, the operator is told.
+const TELL_AFTER: Duration = Duration::from_secs(3);
 
 /// The name and the password with which the directives say to log in.
 pub(crate) fn login(settings: &Settings) -> (String, Vec<u8>) {
@@ -76,13 +80,13 @@ fn open(
 ) -> Endpoint {
     let seed = address.clone();
     let connect = move |address: &str| -> io::Result<Box<dyn Stream>> {
-        let Some(tls) = &tls else { return Ok(Box::new(Socket::connect(address)?.with_timeout(timeout)?)) };
+        let Some(tls) = &tls else { return Ok(Box::new(Socket::connect(address, timeout)?)) };
         // Nodes of a cluster name each other by IP address, and often share a certificate for the name in the URL.
         let (connection, socket) = match handshake(tls, address, address) {
             Err(error) if is_wrong_name(&error) && address != seed => handshake(tls, address, &seed),
             shaken => shaken,
         }?;
-        Ok(Box::new(StreamOwned::new(connection, socket.with_timeout(timeout)?)))
+        Ok(Box::new(StreamOwned::new(connection, Socket { timeout, ..socket })))
     };
     Endpoint { address, user, password, connect: Box::new(connect) }
 }
@@ -92,7 +96,7 @@ fn handshake(tls: &Arc<ClientConfig>, address: &str, name: &str) -> io::Result<(
     let host = name.rsplit_once(':').map_or(name, |(host, _)| host).trim_matches(['[', ']']);
     let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
     let mut connection = ClientConnection::new(Arc::clone(tls), name).map_err(io::Error::other)?;
-    let mut socket = Socket::connect(address)?.with_timeout(CONNECT_TIMEOUT)?;
+    let mut socket = Socket::connect(address, CONNECT_TIMEOUT)?;
     while connection.is_handshaking() {
         connection.complete_io(&mut socket).map_err(|error| match error.kind() {
             ErrorKind::InvalidData => error,
@@ -112,39 +116,38 @@ fn is_wrong_name(error: &io::Error) -> bool {
 struct Socket {
     stream: TcpStream,
     timeout: Duration,
+    address: String,
 }
 
 impl Socket {
-    fn connect(address: &str) -> io::Result<Self> {
+    fn connect(address: &str, timeout: Duration) -> io::Result<Self> {
         let mut connected = Err(io::Error::other("its name has no address"));
         for address in address.to_socket_addrs()? {
             connected = connected.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT));
         }
         let stream = connected?;
         stream.set_nodelay(true)?;
-        Ok(Self { stream, timeout: CONNECT_TIMEOUT })
+        stream.set_read_timeout(Some(WAIT_STEP))?;
+        stream.set_write_timeout(Some(WAIT_STEP))?;
+        Ok(Self { stream, timeout, address: address.to_owned() })
     }
 
-    fn with_timeout(self, timeout: Duration) -> io::Result<Self> {
-        self.stream.set_read_timeout(Some(timeout))?;
-        self.stream.set_write_timeout(Some(timeout))?;
-        Ok(Self { timeout, ..self })
-    }
-
-    /// Repeats a call that a signal has interrupted: the job looks for Ctrl-C between its commands.
+    /// Repeats a call until it has transferred something or the timeout is over. Tells the operator about a long wait.
     fn call(&mut self, mut call: impl FnMut(&mut TcpStream) -> io::Result<usize>) -> io::Result<usize> {
-        loop {
+        let (mut waited, seconds) = (Duration::ZERO, self.timeout.as_secs());
+        while waited < self.timeout {
             match call(&mut self.stream) {
-                Err(error) if error.kind() == ErrorKind::Interrupted => (),
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    return Err(io::Error::new(
-                        ErrorKind::TimedOut,
-                        format!("no answer within {} s", self.timeout.as_secs()),
-                    ));
-                }
+                // The job looks for Ctrl-C between its commands.
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => waited += WAIT_STEP,
                 done => return done,
             }
+            if waited == TELL_AFTER {
+                // Nobody may be listening.
+                let _ = writeln!(io::stderr(), "waiting up to {seconds} s for an answer of {}", self.address);
+            }
         }
+        Err(io::Error::new(ErrorKind::TimedOut, format!("no answer within {seconds} s")))
     }
 }
 

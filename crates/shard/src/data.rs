@@ -50,6 +50,14 @@ impl Data {
         self.import.as_ref().is_some_and(Import::is_copying)
     }
 
+    /// The slots that the shard serves.
+    pub fn open_slots(&self) -> SlotSet {
+        match &self.fence {
+            Fence::All => SlotSet::all(),
+            Fence::Slots(fenced) => fenced.slots.clone(),
+        }
+    }
+
     /// How many keys each database has that has any, including keys that have expired and are not removed yet.
     pub fn key_counts(&self) -> BTreeMap<u8, u64> {
         let counts = (0..).zip((0..DATABASE_COUNT).map(|database| self.keyspace.key_count(database) as u64));

@@ -121,11 +121,7 @@ impl Replay {
     /// The slots of the shard.
     pub fn owned(&self) -> Owned {
         let data = self.replica.shard.data.read();
-        let mut owned = Owned::default();
-        match &data.fence {
-            Fence::All => owned.open = SlotSet::all(),
-            Fence::Slots(fenced) => owned.open = fenced.slots.clone(),
-        }
+        let mut owned = Owned { open: data.open_slots(), ..Owned::default() };
         data.moves.closed.values().for_each(|slots| owned.closed.union_with(slots));
         let whole = data.moves.arriving.values().filter(|arriving| arriving.is_complete && !arriving.is_broken);
         whole.for_each(|arriving| owned.arrived.union_with(&arriving.slots));

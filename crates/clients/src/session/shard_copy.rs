@@ -7,7 +7,7 @@
 //! CHUNK                bytes, or null at the end                        of the snapshot that this client has opened
 //! LOG shard index      end | covered ms | term, time ms, payload ...    from this index on; `end` is the next one to ask for,
 //!                                                                       if the reply has everything before it
-//! COUNT shard          index | database, keys ...                       counted at this entry, or at a later one
+//! COUNT shard          index | open slots | database, keys ...          counted at this entry, or at a later one
 //! SCRIPTS              script ...                                       those that SCRIPT LOAD has loaded
 //! ```
 //! Only the leader of a shard answers: so what was acknowledged before the moment `covered` is there before `end`. The client
@@ -192,10 +192,16 @@ impl<P: Platform> Session<P> {
         let replica = self.led_replica(&words[0])?;
         // BEFORE the keys are counted: apply publishes an index after it has unlocked the data.
         let index = replica.shard.applied_index();
-        let counts = replica.shard.data.read().key_counts();
-        reply.array(1 + 2 * counts.len());
+        let (slots, counts) = {
+            let data = replica.shard.data.read();
+            (data.open_slots().len() as u64, data.key_counts())
+        };
+        reply.array(2 + 2 * counts.len());
         let pairs = counts.into_iter().flat_map(|(database, count)| [u64::from(database), count]);
-        [index].into_iter().chain(pairs).for_each(|number| reply.integer(i64::try_from(number).unwrap_or(i64::MAX)));
+        [index, slots]
+            .into_iter()
+            .chain(pairs)
+            .for_each(|number| reply.integer(i64::try_from(number).unwrap_or(i64::MAX)));
         Ok(())
     }
 

@@ -34,7 +34,7 @@ pub(super) enum Comparison {
 pub(super) fn survey(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dry_run: bool) -> Result<Counts, String> {
     let target = &mut keys.writer.target;
     refuse_same(origin, target)?;
-    target.check_writable(Slot::FIRST)?;
+    let has_all_keys = target.check_writable(Slot::FIRST)?;
     let mut counts = Counts::new();
     for (database, size) in origin.sizes()? {
         counts.insert(
@@ -44,7 +44,9 @@ pub(super) fn survey(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dry_r
     }
     keys.total = counts.values().map(|compared| compared.source).sum();
     let refuses = keys.writer.existing == Existing::Refuse;
-    let finds_conflicts = (refuses || is_dry_run) && counts.values().any(|compared| compared.target > 0);
+    // EXISTS also finds the keys to which the user has no right.
+    let finds_conflicts =
+        !has_all_keys || (refuses || is_dry_run) && counts.values().any(|compared| compared.target > 0);
     let (mut conflicts, mut seen) = (Conflicts::default(), 0);
     origin.scan(&mut |origin, master, database, page| {
         let mut names = Vec::new();

@@ -13,6 +13,7 @@ use anyhow::anyhow;
 use backup::{Backup, KeyCounts, Manifest, Selection, ShardCopy, SnapshotPlace, Writer, show_moment};
 use import::Environment as _;
 use raft::Clock as _;
+use slot::SLOT_COUNT;
 
 use super::source::{Listed, Shard, Source, Stopped};
 use super::verifying::counted_keys;
@@ -27,6 +28,9 @@ const LOG_BYTES: u64 = 1 << 30;
 const CHUNKS_PER_PIECE: u32 = 16;
 /// How often a shard, or the backup, is begun again before the backup is given up.
 const TRIES_MAX: u32 = 5;
+/// How often the keys are counted while slots change hands, and the pause in between.
+const COUNTS_MAX: u32 = 30;
+const COUNT_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// After so many pieces of a log in one round, the other shards have their turn.
 const PIECES_MAX: u32 = 256;
 
@@ -77,19 +81,34 @@ impl Running {
     }
 
     fn copy_all(&mut self, source: &mut Source<'_>) -> Result<(), Stopped> {
-        let shards = self.shards.clone();
-        for shard in &shards {
+        for shard in &self.shards.clone() {
             let copy = self.copy_again(source, shard)?;
             self.manifest.shards.push(copy);
         }
         // BEFORE the rest of the logs, so that those have the entry at which the keys were counted.
-        for shard in &shards {
-            if let Some(counts) = source.count(shard)? {
-                self.write_file(&KeyCounts::file_name(&shard.id), counts.encode().as_bytes())?;
-            }
-        }
+        self.count_keys(source)?;
         self.go_on(source)?;
         self.base_bytes = self.manifest.size_bytes();
+        Ok(())
+    }
+
+    /// Has each shard count its keys. The keys of a slot that is changing hands are in no count, so that is awaited a while.
+    fn count_keys(&mut self, source: &mut Source<'_>) -> Result<(), Stopped> {
+        let owned = usize::from(SLOT_COUNT)
+            - Selection::of(&Backup { manifest: self.manifest.clone(), ..self.saved.clone() }).missing_slots().len();
+        let mut counted = Vec::new();
+        for _ in 0..COUNTS_MAX {
+            let asked: Option<Vec<_>> =
+                self.shards.iter().map(|shard| source.count(shard)).collect::<Result<_, _>>()?;
+            counted = asked.unwrap_or_default();
+            if counted.is_empty() || counted.iter().map(|(_, slots)| slots).sum::<u64>() == owned as u64 {
+                break;
+            }
+            source.terminal.pause(COUNT_AGAIN_AFTER);
+        }
+        for (shard, (counts, _)) in self.shards.clone().iter().zip(counted) {
+            self.write_file(&KeyCounts::file_name(&shard.id), counts.encode().as_bytes())?;
+        }
         Ok(())
     }
 
@@ -228,9 +247,9 @@ impl Running {
         let (count, megabytes) = (manifest.shards.len(), manifest.size_bytes().div_ceil(1_000_000));
         let shards = if count == 1 { "1 shard".to_owned() } else { format!("{count} shards") };
         let coverage = show_coverage(&Selection::of(&self.saved).missing_slots());
-        let keys = counted_keys(&self.saved)?.unwrap_or_else(|| "not counted by this server".to_owned());
+        let keys = counted_keys(&self.saved)?.unwrap_or_else(|| "keys: not counted by this server".to_owned());
         let last = format!(
-            "{}: {shards}, {megabytes} MB, up to {}; {coverage}; keys: {keys}",
+            "{}: {shards}, {megabytes} MB, up to {}; {coverage}; {keys}",
             path.display(),
             show_moment(manifest.reaches_ms)
         );

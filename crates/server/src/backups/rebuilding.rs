@@ -105,8 +105,10 @@ impl Rebuild<'_> {
         let mut newest_first: Vec<usize> = (0..owned.len()).collect();
         newest_first.sort_by_key(|number| std::cmp::Reverse(rebuilt.shards[*number].clock_ms));
         for number in newest_first {
-            let (own, mut others) = (&owned[number], owned.clone());
-            others.remove(number);
+            // Two copies of one shard do not compete: the newer one comes first.
+            let id = |number: usize| &self.selection.shards[number].shard.id;
+            let others = (0..owned.len()).filter(|other| id(*other) != id(number)).map(|other| owned[other].clone());
+            let (own, others): (_, Vec<Owned>) = (&owned[number], others.collect());
             let mut slots = own.beside(&others);
             slots.intersect_with(&rebuilt.missing);
             rebuilt.missing.subtract(&slots);

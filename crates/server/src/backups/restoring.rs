@@ -24,7 +24,7 @@ use super::founding::{Founding, own_member};
 use super::rebuilding::{Entries, Rebuild, Rebuilt, snapshot_of};
 use super::staging::{Scratch, Staging};
 use super::verifying::read_all;
-use super::{open_store, runtime};
+use super::{open_store, refuse_url, runtime};
 use crate::importing::existing;
 use crate::platform;
 use crate::terminal::Terminal;
@@ -48,13 +48,14 @@ pub(crate) fn restore(
     let parse =
         |text| parse_moment(text).with_context(|| format!("'{text}' is no moment: write it as 2026-12-19T10:00:00Z"));
     let to_ms = arguments.at.as_deref().map(parse).transpose()?;
+    arguments.directories.iter().try_for_each(|directory| refuse_url(directory))?;
     let (store, downloads) = (open_store(arguments.store.as_deref())?, Scratch::temporary());
     let shelf = find_backups(&arguments.directories, store.as_ref(), downloads.path())?;
     let selection = match (to_ms, &store) {
         (None, None) => Selection::merged(&shelf)?,
         _ => Selection::of(shelf.choose(to_ms)?),
     };
-    shelf.damaged.iter().for_each(|why| terminal.tell(&format!("another backup cannot be used: {why}")));
+    selection.passed_over(&shelf).iter().for_each(|line| terminal.tell(line));
     let restore = Restore { arguments, selection: &selection, to_ms, terminal };
     if to_ms.is_none() {
         restore.refuse_missing(&selection.missing_slots())?;
@@ -168,6 +169,15 @@ impl Restore<'_> {
         }
     }
 
+    /// A warning if the old server had passwords or users that are not in its log, and so not in a restored directory.
+    fn users_of_configuration(&self, rebuilt: &Rebuilt) -> anyhow::Result<Option<String>> {
+        let Some(file) = self.selection.newest.users(self.to_ms) else { return Ok(None) };
+        let in_log = Users::stored(&rebuilt.stored_users).context("the users in the log cannot be read")?.file();
+        Ok((self.users(rebuilt)? != in_log).then(|| {
+            format!("WARNING: the old server had requirepass or users in its configuration, which this directory lacks: start with that configuration, or see {}", file.display())
+        }))
+    }
+
     fn conclusion(&self, place: &str, rebuilt: &Rebuilt) -> String {
         let verb = if self.terminal.is_dry_run { "can restore" } else { "restored" };
         let part = if rebuilt.missing.is_empty() { "" } else { "A PART of " };
@@ -253,15 +263,11 @@ impl Restore<'_> {
         let mut lines = rebuilt.lines();
         if let Some(shard) = as_it_was {
             self.found(*shard, &staging.result(), settings)?;
-            let in_files = self
-                .selection
-                .newest
-                .users(self.to_ms)
-                .map(|file| format!("; those of configuration files are in {}", file.display()));
             lines.push(format!(
-                "functions, scripts and the users that ACL SETUSER has made are part of it{}",
-                in_files.unwrap_or_default()
+                "functions, {} scripts and the users that ACL SETUSER has made are part of it",
+                rebuilt.scripts.len()
             ));
+            lines.extend(self.users_of_configuration(&rebuilt)?);
         } else {
             let server = TemporaryServer::start(&staging.result(), slots.as_ref(), self.terminal)?;
             lines.extend(
@@ -273,7 +279,8 @@ impl Restore<'_> {
         lines.push(self.conclusion(&dir, &rebuilt));
         let last_database = rebuilt.key_counts().into_keys().max().filter(|database| *database > 0);
         lines.push(match slots {
-            None => "start cairn-server with this dir".to_owned(),
+            None if settings.has_peers() => "start this node, and the others with EMPTY directories: each node that is restored is a master of its own".to_owned(),
+            None => "start cairn-server with this dir, as a server on its own".to_owned(),
             Some(slots) => format!(
                 "it has the slots {}-{}: start cairn-server with this dir and cluster-enabled yes{}, and let the masters meet with CLUSTER MEET",
                 slots.start(),

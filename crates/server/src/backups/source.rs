@@ -20,6 +20,8 @@ const ASK_EVERY: Duration = Duration::from_millis(200);
 const ELSEWHERE: [&str; 4] = ["NOTLEADING ", "LOADING ", "MASTERDOWN ", "CLUSTERDOWN "];
 /// The beginning of the error for entries that are not in the log any more.
 const GAP: &str = "LOGGAP ";
+/// The beginning of the error for a log that ends before what was copied.
+const SHORTER: &str = "ERR the log of this shard ends before";
 
 /// The connections to the nodes that are copied.
 pub(super) struct Source<'a> {
@@ -27,9 +29,25 @@ pub(super) struct Source<'a> {
     /// How long a shard may be without a leader that answers.
     timeout_seconds: u32,
     pub(super) terminal: &'a Terminal,
-    links: BTreeMap<String, Link>,
+    /// The connection to each node, with a number that no other connection has had.
+    links: BTreeMap<String, (Link, u64)>,
+    opened_count: u64,
+    /// What was copied last of each shard.
+    tails: BTreeMap<String, Tail>,
     /// Where each shard was led last.
     leaders: BTreeMap<String, String>,
+}
+
+/// The end of the copy of a shard. A node that was started on an older copy of its directory has other entries at the same
+/// indexes, so each new connection has to show that it has this one.
+#[derive(Clone, Copy)]
+struct Tail {
+    /// The number of the connection that it came by.
+    link: u64,
+    /// Whether the copy begins with a snapshot.
+    has_snapshot: bool,
+    /// The index, term and time of the last entry that has a time.
+    entry: Option<[u64; 3]>,
 }
 
 /// A shard, as the source lists it.
@@ -92,7 +110,15 @@ impl Stopped {
 
 impl<'a> Source<'a> {
     pub(super) fn new(endpoint: Endpoint, timeout_seconds: u32, terminal: &'a Terminal) -> Self {
-        Self { endpoint, timeout_seconds, terminal, links: BTreeMap::new(), leaders: BTreeMap::new() }
+        Self {
+            endpoint,
+            timeout_seconds,
+            terminal,
+            links: BTreeMap::new(),
+            opened_count: 0,
+            tails: BTreeMap::new(),
+            leaders: BTreeMap::new(),
+        }
     }
 
     /// Asks for the shards: the nodes that are known to lead some, and then the first node.
@@ -114,8 +140,8 @@ impl<'a> Source<'a> {
         Err(Stopped::Lost(lost))
     }
 
-    /// Has the leader of a shard count its keys. `None` if its version cannot, or the user may not ask.
-    pub(super) fn count(&mut self, shard: &Shard) -> Result<Option<KeyCounts>, Stopped> {
+    /// Has the leader of a shard count its keys, and the slots that it serves. `None` if its version cannot, or the user may not ask.
+    pub(super) fn count(&mut self, shard: &Shard) -> Result<Option<(KeyCounts, u64)>, Stopped> {
         let (at, value) = match self.ask_leader(shard, &[b"SHARDCOPY", b"COUNT", shard.id.as_bytes()]) {
             Err(Stopped::Failed(why)) if !self.terminal.is_interrupted() => {
                 self.terminal.tell(&format!("the keys of shard {} are not counted: {why}", short_id(&shard.id)));
@@ -126,9 +152,9 @@ impl<'a> Source<'a> {
         let counts = value.as_array().and_then(|items| {
             let numbers: Vec<u64> =
                 items.iter().map(|item| u64::try_from(item.as_integer()?).ok()).collect::<Option<_>>()?;
-            let (after, pairs) = numbers.split_first()?;
+            let [after, slots, pairs @ ..] = &numbers[..] else { return None };
             let keys = pairs.chunks(2).map(|pair| Some((u8::try_from(pair[0]).ok()?, *pair.get(1)?)));
-            Some(KeyCounts { after: *after, keys: keys.collect::<Option<_>>()? })
+            Some((KeyCounts { after: *after, keys: keys.collect::<Option<_>>()? }, *slots))
         });
         counts.map(Some).ok_or_else(|| strange(&at))
     }
@@ -143,6 +169,8 @@ impl<'a> Source<'a> {
             Some(([key(0)?, key(1)?], place))
         });
         let (hash_key, place) = head.ok_or_else(|| strange(&at))?;
+        self.tails
+            .insert(shard.id.clone(), Tail { link: self.links[&at].1, has_snapshot: place.is_some(), entry: None });
         Ok(OpenSnapshot { hash_key, place, at })
     }
 
@@ -157,8 +185,34 @@ impl<'a> Source<'a> {
         Ok(value.as_bytes().map(<[u8]>::to_vec))
     }
 
-    /// Entries of a shard's log, from this index on.
+    /// Entries of a shard's log, from this index on. They continue what was copied since [`Self::open_snapshot`].
     pub(super) fn log(&mut self, shard: &Shard, from: u64) -> Result<Piece, Stopped> {
+        let (link, piece) = self.read_log(shard, from)?;
+        let mut tail = Tail { link, ..self.tails[&shard.id] };
+        if link != self.tails[&shard.id].link {
+            let is_same = match tail.entry {
+                Some([index, term, time_ms]) => {
+                    let (shown_by, shown) = self.read_log(shard, index)?;
+                    shown_by == link
+                        && shown.records.first().is_some_and(|record| [record.term, record.time_ms] == [term, time_ms])
+                }
+                None => !tail.has_snapshot,
+            };
+            if !is_same {
+                return Err(Stopped::Outdated(format!(
+                    "the log of shard {} may not continue what was copied",
+                    short_id(&shard.id)
+                )));
+            }
+        }
+        let timed = (from..).zip(&piece.records).filter(|(_, record)| record.time_ms > 0).last();
+        tail.entry = timed.map(|(index, record)| [index, record.term, record.time_ms]).or(tail.entry);
+        self.tails.insert(shard.id.clone(), tail);
+        Ok(piece)
+    }
+
+    /// Returns the number of the connection, too.
+    fn read_log(&mut self, shard: &Shard, from: u64) -> Result<(u64, Piece), Stopped> {
         let from = from.to_string();
         let (at, value) = self.ask_leader(shard, &[b"SHARDCOPY", b"LOG", shard.id.as_bytes(), from.as_bytes()])?;
         let piece = value.as_array().and_then(|items| {
@@ -172,7 +226,7 @@ impl<'a> Source<'a> {
             let records = entries.chunks(3).map(record).collect::<Option<_>>()?;
             Some(Piece { end: number(&head[0])?, covered_ms: number(&head[1])?, records })
         });
-        piece.ok_or_else(|| strange(&at))
+        Ok((self.links[&at].1, piece.ok_or_else(|| strange(&at))?))
     }
 
     /// Asks the nodes of a shard until its leader answers. Returns its address, too.
@@ -191,7 +245,9 @@ impl<'a> Source<'a> {
                         self.leaders.insert(shard.id.clone(), address.clone());
                         return Ok((address, value));
                     }
-                    Err(Failure::Refused(error)) if error.starts_with(GAP) => return Err(Stopped::Outdated(error)),
+                    Err(Failure::Refused(error)) if error.starts_with(GAP) || error.starts_with(SHORTER) => {
+                        return Err(Stopped::Outdated(error));
+                    }
                     Err(Failure::Refused(error)) if is_transient(&error) => format!("{address}: {error}"),
                     Err(Failure::Refused(error)) => return Err(Stopped::Failed(anyhow!("{address}: {error}"))),
                     Err(Failure::Lost(error)) => error,
@@ -222,9 +278,10 @@ impl<'a> Source<'a> {
     fn call(&mut self, address: &str, words: &[&[u8]]) -> Result<import::Value, Failure> {
         if !self.links.contains_key(address) {
             let link = self.endpoint.open(address)?;
-            self.links.insert(address.to_owned(), link);
+            self.opened_count += 1;
+            self.links.insert(address.to_owned(), (link, self.opened_count));
         }
-        let called = self.links.get_mut(address).expect("just opened").call(words);
+        let called = self.links.get_mut(address).expect("just opened").0.call(words);
         if let Err(Failure::Lost(_)) = &called {
             self.links.remove(address);
         }

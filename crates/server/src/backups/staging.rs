@@ -32,6 +32,12 @@ pub(crate) fn refuse_unfinished_restore(dir: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Fails unless this process can write into a directory, or create it. The path is absolute.
+pub(super) fn check_writable(directory: &Path) -> anyhow::Result<()> {
+    let existing = directory.ancestors().find(|folder| folder.symlink_metadata().is_ok()).unwrap_or(directory);
+    access(existing, Access::WRITE_OK).with_context(|| format!("{} cannot be written", existing.display()))
+}
+
 /// A directory that is being filled. Dropping it before [`Self::finish`] leaves the directory as it was.
 pub(super) struct Staging {
     target: PathBuf,
@@ -43,9 +49,8 @@ impl Staging {
     /// Fails unless the directory can be filled: it is empty or new, and writable. It may hold the backups in `inputs`.
     pub(super) fn check(target: &Path, inputs: &[PathBuf]) -> anyhow::Result<()> {
         let shown = target.display();
-        let existing = target.ancestors().find(|folder| folder.exists()).unwrap_or(target);
-        access(existing, Access::WRITE_OK).with_context(|| format!("{} cannot be written", existing.display()))?;
-        if existing != target {
+        check_writable(target)?;
+        if !target.exists() {
             return Ok(());
         }
         let moved = moved_names(target)?;

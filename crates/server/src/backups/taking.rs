@@ -12,11 +12,13 @@ use admin::cli::BackupArguments;
 use anyhow::{Context as _, bail};
 use backup::{Keep, show_moment};
 use import::{Endpoint, Environment as _};
+use rustix::fs::Mode;
 
 use super::copying::Running;
 use super::source::{Source, Stopped};
+use super::staging::check_writable;
 use super::uploading::Retention;
-use super::{open_store, short_id};
+use super::{open_store, refuse_url, short_id};
 use crate::terminal::Terminal;
 
 /// How much a process that takes a backup adds to its nice value; see nice(2).
@@ -33,11 +35,15 @@ const UPLOAD_EVERY_ROUNDS: u32 = 10;
 /// Takes a backup. With `--follow` it returns only after Ctrl-C, or if going on makes no sense.
 pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Terminal) -> anyhow::Result<Vec<String>> {
     let directory = arguments.directory.as_deref().expect("a backup on this machine has a directory");
+    refuse_url(directory)?;
+    // Also the files of a store on a mounted disk are for their owner alone.
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let parse = |text| Keep::parse(text).context("--keep takes numbers with h, d, w or m, as 7d,8w");
     let keep = arguments.keep.as_deref().map(parse).transpose()?;
     let mut retention = Retention::new(directory, open_store(arguments.store.as_deref())?, keep);
     let mut source = Source::new(from, arguments.timeout.unwrap_or(TIMEOUT_SECONDS), terminal);
     if terminal.is_dry_run {
+        check_writable(&std::path::absolute(directory)?)?;
         retention.check()?;
         return check(&mut source, directory);
     }
@@ -56,6 +62,9 @@ pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Termi
         complaints.note(retention.upload(&running.saved, terminal.now_ms()).map_err(|why| why.to_string()));
         terminal.tell(&format!("{why}: another backup begins"));
         running = begin_again(&mut source, directory, &mut complaints)?;
+    }
+    if arguments.store.is_some() {
+        terminal.tell(&format!("{} is complete: sending it to the store", running.saved.path.display()));
     }
     let uploaded = retention.upload(&running.saved, terminal.now_ms());
     uploaded.with_context(|| {
@@ -102,7 +111,7 @@ fn check(source: &mut Source<'_>, directory: &Path) -> anyhow::Result<Vec<String
     let mut lines = Vec::new();
     for shard in source.list().map_err(Stopped::into_error)?.shards {
         let counts = source.count(&shard).map_err(Stopped::into_error)?;
-        let keys = counts.map_or_else(|| "unknown".to_owned(), |counts| import::Report::show_keys(counts.keys));
+        let keys = counts.map_or_else(|| "unknown".to_owned(), |(counts, _)| import::Report::show_keys(counts.keys));
         lines.push(format!(
             "can copy shard {} to {}: slots {}, keys: {keys}",
             short_id(&shard.id),

@@ -9,13 +9,17 @@ use import::{Environment as _, Report};
 
 use super::rebuilding::Rebuild;
 use super::staging::Scratch;
-use super::{open_store, show_coverage};
+use super::{open_store, refuse_url, show_coverage};
 use crate::terminal::Terminal;
+
+/// A backup that reaches further than this behind its beginning may have other keys than were counted.
+const COUNT_HOLDS_MS: u64 = 10_000;
 
 /// Returns a line for each backup. Fails if one is damaged, or if there is none.
 pub(crate) fn verify(arguments: &VerifyArguments, terminal: &Terminal) -> anyhow::Result<Vec<String>> {
     let (store, scratch) = (open_store(arguments.store.as_deref())?, Scratch::temporary());
     let directory = arguments.directory.as_deref().unwrap_or_else(|| scratch.path());
+    refuse_url(directory)?;
     let shelf = store.as_ref().map_or_else(|| Shelf::open(directory), |store| store.shelf(directory))?;
     let (mut lines, mut damage) = (Vec::new(), shelf.damaged.iter().map(ToString::to_string).collect::<Vec<_>>());
     for backup in &shelf.backups {
@@ -68,19 +72,24 @@ fn check(backup: &Backup, replays: bool, terminal: &Terminal) -> anyhow::Result<
         .run()?;
         (rebuilt.missing.clone(), format!("; keys after a replay: {}", Report::show_keys(rebuilt.key_counts())))
     } else {
-        (selection.missing_slots(), counted_keys(backup)?.map_or_else(String::new, |keys| format!("; keys: {keys}")))
+        (selection.missing_slots(), counted_keys(backup)?.map_or_else(String::new, |keys| format!("; {keys}")))
     };
     let state = if missing.is_empty() { "whole" } else { "undamaged, but PARTIAL" };
     let (from, to) = (show_moment(manifest.earliest_ms()), show_moment(manifest.reaches_ms));
     Ok(format!("{state}, {from} to {to}; {}{keys}", show_coverage(&missing)))
 }
 
-/// The keys that the servers counted when the backup began. `None` unless all have counted.
+/// Says how many keys the servers have counted. `None` unless all have counted.
 pub(super) fn counted_keys(backup: &Backup) -> anyhow::Result<Option<String>> {
     let mut sums: BTreeMap<u8, u64> = BTreeMap::new();
     for shard in &backup.manifest.shards {
         let Some(counts) = KeyCounts::read(backup, shard)? else { return Ok(None) };
         counts.keys.into_iter().for_each(|(database, count)| *sums.entry(database).or_default() += count);
     }
-    Ok(Some(Report::show_keys(sums)))
+    let has_followed = backup.manifest.reaches_ms > backup.manifest.begun_ms + COUNT_HOLDS_MS;
+    Ok(Some(format!(
+        "keys{}: {}",
+        if has_followed { " when its first copy ended" } else { "" },
+        Report::show_keys(sums)
+    )))
 }
