@@ -412,7 +412,7 @@ fn a_redis_8_cluster_is_imported_into_six_nodes_backed_up_destroyed_and_restored
     // Two nodes survive, and have a write that no backup has.
     manual.run((TAKE, 0));
     let own = Client::connect(cairn).run("RANDOMKEY").text();
-    assert!(redis_cli(cairn, &["-c"], &format!("SET {own} newer\nWAIT 2 30000\n")).contains("OK"));
+    assert!(redis_cli(cairn, &["-c"], &format!("SET {own} newer\nWAIT 1 30000\n")).contains("OK"));
     let expected = keys(cairn);
     (0..6).for_each(|at| site.kill(at));
     for survivor in [0, 5] {
