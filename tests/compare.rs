@@ -20,6 +20,7 @@ mod redis8_files;
 mod referees;
 mod replicas;
 mod rules;
+mod stream_state;
 mod words;
 
 use std::collections::BTreeMap;

@@ -46,15 +46,19 @@ fn many_random_commands_flow_from_each_referee() {
     flow(Valkey::start_redis, templates(), 25 * COMMANDS);
 }
 
-/// Two forms are left out, because a replica computes their result itself and may get another one: the last digits of
-/// STOREDIST depend on its math library, and what a negative offset of LIMIT selects depends on the server and the encoding.
+/// Three forms are left out. The last digits of STOREDIST depend on the replica's math library. Cairn halts at a negative
+/// offset of LIMIT and at an ENTRIESREAD above the entries added, because the servers disagree about them (`stream_state`).
 fn templates() -> Vec<&'static str> {
     let differs = |template: &str| {
-        template.contains("STOREDIST") || template.starts_with("ZRANGESTORE") && template.contains("<offset>")
+        template.contains("STOREDIST")
+            || template.contains("ENTRIESREAD")
+            || template.starts_with("ZRANGESTORE") && template.contains("<offset>")
     };
     let in_their_place = [
         "GEOSEARCHSTORE <y> <g> FROMLONLAT <lon> <lat> BYBOX <size> <size> <unit>",
         "= ZRANGESTORE <z> <z> <bound> <bound> BYSCORE [ REV ] [ LIMIT ( 0 | 2 ) <count> ]",
+        "XGROUP CREATE <r> <group> ( $ | <id> ) [ MKSTREAM ] [ ENTRIESREAD ( 0 | -1 ) ]",
+        "XGROUP SETID <r> <group> ( $ | <id> ) [ ENTRIESREAD ( 0 | -1 ) ]",
     ];
     let all = FAMILIES.iter().flat_map(|family| family.templates).copied();
     all.filter(|template| !differs(template)).chain(in_their_place).collect()
@@ -65,11 +69,8 @@ fn valkey_templates() -> Vec<&'static str> {
     templates().into_iter().filter(|template| !template.starts_with("HSETEX <h> {")).collect()
 }
 
-/// Redis 8.8 lowers an ENTRIESREAD that exceeds the entries added, and logs the given number. Cairn keeps it, as Valkey does.
 fn redis_8_templates() -> Vec<&'static str> {
-    let usual = templates().into_iter().filter(|template| !template.contains("ENTRIESREAD"));
-    let groups = ["= XGROUP ( CREATE | SETID ) <r> <group> ( $ | <id> ) [ ENTRIESREAD ( 0 | -1 ) ]"];
-    usual.chain(groups).chain(redis8::all_templates().repeat(2)).collect()
+    [templates(), redis8::all_templates().repeat(2)].concat()
 }
 
 fn flow(start: Start, templates: Vec<&'static str>, commands: usize) {

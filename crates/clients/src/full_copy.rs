@@ -3,10 +3,11 @@
 use std::io;
 
 use platform::Platform;
-use rdb::{FileContents, FileOptions, FileWriter};
+use rdb::{FileContents, FileOptions};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::service::Service;
+use crate::stream_state::StreamTarget;
 
 /// The bytes that are encoded at once.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -30,13 +31,14 @@ impl<P: Platform> Service<P> {
         &self,
         [measured, sent]: [FileContents; 2],
         options: FileOptions,
+        target: StreamTarget,
         wants_length: bool,
     ) -> io::Result<FullCopy> {
         let (found, length) = oneshot::channel();
         let (chunk, chunks) = mpsc::channel(CHUNKS_AHEAD_MAX);
         let work = async move {
             if wants_length {
-                let (mut writer, mut bytes) = (FileWriter::new(measured, &options), 0);
+                let (mut writer, mut bytes) = (target.writer(measured, &options), 0);
                 while let Some(chunk) = writer.next_chunk(CHUNK_BYTES) {
                     bytes += chunk.len() as u64;
                     if found.is_closed() {
@@ -48,7 +50,8 @@ impl<P: Platform> Service<P> {
             } else {
                 drop(measured);
             }
-            let mut writer = FileWriter::new(sent, &options);
+            let mut writer = target.writer(sent, &options);
+            target.report_file(&writer);
             while let Some(bytes) = writer.next_chunk(CHUNK_BYTES) {
                 if chunk.send(bytes).await.is_err() {
                     return;

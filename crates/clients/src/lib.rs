@@ -14,6 +14,7 @@
 //! strangers    connections without a login                 guesses      how long wrong logins wait
 //! following    REPLICAOF towards a server of Redis         source_link  the connection to that server
 //! source_sync  the full copy and the stream of that server  field_ttls   how TTLs of hash fields reach other servers
+//! stream_state who gets the IDMP state of streams
 //! loader       brings data from elsewhere into the shard   saving       SAVE, BGSAVE and the directive `save`
 //! readers      who reads the change feed                   full_copy    the file that such a reader gets first
 //! joining      REPLICAOF towards a server of Cairn         sentinel     what Sentinel clients are told of the masters
@@ -70,6 +71,7 @@ mod signpost;
 mod source_link;
 mod source_sync;
 mod strangers;
+mod stream_state;
 mod tracking;
 
 pub use admin::jobs::{Job, JobOrder, Programs};

@@ -11,7 +11,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use commands::REDIS_VERSION;
@@ -25,6 +25,7 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::field_ttls;
 use crate::service::Service;
+use crate::stream_state::StreamTarget;
 
 /// The bytes that are encoded at once.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -45,6 +46,8 @@ pub(crate) struct Saving {
     state: Arc<Mutex<SaveStatus>>,
     /// Notified when `save` changes.
     pub(crate) points_changed: Notify,
+    /// How many files, full copies and change feeds have lacked state of a stream since the start.
+    pub(crate) stream_state_losses: Arc<AtomicU64>,
 }
 
 /// A file that is being written. Another one can begin when this is dropped.
@@ -79,7 +82,18 @@ impl SaveStatus {
 
 impl Saving {
     pub(crate) fn new(create: Arc<CreateFile>, threads: Starter) -> Self {
-        Self { create, threads, state: Arc::default(), points_changed: Notify::new() }
+        Self {
+            create,
+            threads,
+            state: Arc::default(),
+            points_changed: Notify::new(),
+            stream_state_losses: Arc::default(),
+        }
+    }
+
+    /// A file or a reader that gets streams, with or without the state that only Redis 8.8 stores.
+    pub(crate) fn stream_target(&self, name: String, keeps_state: bool) -> StreamTarget {
+        StreamTarget { name, keeps_state, losses: Arc::clone(&self.stream_state_losses) }
     }
 
     /// What happened so far.
@@ -170,10 +184,12 @@ impl<P: Platform> Service<P> {
         }
         let (create, name, clock) = (Arc::clone(&self.saving.create), settings.files.dump.clone(), self.clock.clone());
         let free_bytes_min = replica.shard.next_snapshots_bytes();
+        let target = self.saving.stream_target(name.clone(), settings.files.has_redis_field_ttls);
         let (done, written) = oneshot::channel();
         let started = self.saving.threads.give(Box::new(move || {
             Box::pin(async move {
-                let writer = FileWriter::new(contents, &options);
+                let writer = target.writer(contents, &options);
+                target.report_file(&writer);
                 let outcome = write(&*create, &name, writer, free_bytes_min, &begun.is_cancelled);
                 begun.end(clock.wall_ms(), outcome.is_ok().then_some(revision));
                 // Whoever waits for it may have gone.

@@ -156,6 +156,8 @@ pub enum CommandError {
     BoundsNotNames,
     /// LIMIT for a range of ranks.
     LimitOfRanks,
+    /// A replayed command has this form, whose result depends on the server that has logged it.
+    DependsOnSource(&'static str),
     /// WITHSCORES for a range of members.
     ScoresOfNames,
     /// A weight is not a number.
@@ -288,6 +290,10 @@ impl fmt::Display for CommandError {
             Self::ScoreNotANumber => f.write_str("ERR resulting score is not a number (NaN)"),
             Self::BoundsNotFloats => f.write_str("ERR min or max is not a float"),
             Self::BoundsNotNames => f.write_str("ERR min or max not valid string range item"),
+            Self::DependsOnSource(form) => write!(
+                f,
+                "ERR the result of {form} differs between versions of Redis and Valkey: take a new copy of the source"
+            ),
             Self::LimitOfRanks => {
                 f.write_str("ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX")
             }

@@ -1,6 +1,6 @@
 //! Tells other servers what a command has changed, for the change feed of a shard.
 //!
-//! Readers of the feed know the commands of Redis 6.2, and never remove anything by themselves. So a command is told as it
+//! Readers of the feed know the commands of Redis 7.0, and never remove anything by themselves. So a command is told as it
 //! is only if its result depends on nothing but the data. Everything else is told as its result:
 //!
 //! ```text
@@ -13,15 +13,18 @@
 //!             SUNIONSTORE d a b    -> DEL d, SADD d ...
 //! ```
 //! The bytes must be the same on all replicas and in all versions that know the format of the feed: a change here that
-//! changes them needs a new format.
+//! changes them needs a new format, or a new version of the [`Semantics`].
 
+mod stream_state;
 mod streams;
 mod value;
 
-use keyspace::{Context, Expired, Keyspace, TouchedKey};
+use keyspace::{Context, Expired, Keyspace, Semantics, TouchedKey};
 use resp::{Arguments, Value, parse_reply, write_command};
 
 use crate::spec::Spec;
+
+pub use stream_state::{StreamState, without_stream_state};
 
 /// Commands for the readers of a feed. What was told since the last [`Told::end`] belongs together.
 #[derive(Default)]
@@ -34,6 +37,8 @@ pub struct Told {
     groups: Vec<Group>,
     /// The latest expiry time that the complete commands give a hash field.
     field_expiry_ms: Option<u64>,
+    /// A stream with state that only Redis 8.8 stores, if the commands have changed any.
+    stream_state: Option<StreamState>,
 }
 
 /// Commands that are told as one transaction.
@@ -42,7 +47,7 @@ struct Group {
     count: usize,
     /// The databases of its first and last command.
     databases: (usize, usize),
-    /// It has one command that Redis 6.2 does not know. In a transaction that would stop all others.
+    /// It has one command that Redis 7.0 does not know. In a transaction that would stop all others.
     is_alone: bool,
     /// The expiry time that this command gives hash fields.
     field_expiry_ms: Option<u64>,
@@ -184,7 +189,7 @@ impl Told {
     /// Tells what a command has changed.
     pub fn tell(&mut self, keyspace: &Keyspace, change: &Change<'_>) {
         let is_error = change.reply.first() == Some(&b'-');
-        let how = if is_error { How::Nothing } else { How::of(change.spec.name) };
+        let how = if is_error { How::Nothing } else { How::of(change.spec.name, change.context.semantics) };
         if !matches!(how, How::Value) {
             self.tell_expired(change.expired);
         }
@@ -366,7 +371,7 @@ enum How {
 }
 
 impl How {
-    fn of(name: &str) -> Self {
+    fn of(name: &str, semantics: Semantics) -> Self {
         match name {
             _ if depends_on_data_alone(name) => Self::AsItIs,
             "FLUSHALL" | "FLUSHDB" | "SWAPDB" => Self::Always,
@@ -381,6 +386,7 @@ impl How {
             "HEXPIRE" | "HEXPIREAT" | "HPEXPIRE" | "HPEXPIREAT" | "HPERSIST" | "HGETEX" | "HGETDEL" => {
                 Self::Fields(Fields::Timed)
             }
+            "XSETID" | "XGROUP|SETID" | "XGROUP|CREATE" if semantics == Semantics::V2 => Self::AsItIs,
             "XSETID" => Self::First(3),
             "XGROUP|SETID" => Self::First(5),
             "XGROUP|CREATE" => Self::Stream(streams::create_group),

@@ -101,7 +101,7 @@ pub use error::{
     BitmapError, CommandError, CommandResult, DebugError, GeoError, HashError, HyperLogLogError, KeyError, StreamError,
     StringError, TimeoutError,
 };
-pub use feed::{Change, Told, ToldMark};
+pub use feed::{Change, StreamState, Told, ToldMark, without_stream_state};
 pub use hashes::{FieldsetCommand, Fieldsets};
 pub use keys::{Migration, swapped_databases, target_database};
 pub use keyspace::Context;

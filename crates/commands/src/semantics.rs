@@ -7,7 +7,7 @@
 //!                                    V1                                       V2, as in Redis 8.8
 //! AGGREGATE COUNT                    a syntax error                           adds up the weights
 //! RESTORE of RDB types 26 and 27     an error                                 creates the stream
-//! DUMP of a stream                   leaves out the producers                 keeps them
+//! DUMP of a stream                   lacks producers and released entries     keeps them
 //! XACKDEL of an entry not pending    deletes it                               does nothing
 //! XACKDEL of a deleted entry         replies -1                               replies 1
 //! ACKED of XDELEX, without groups    keeps the entry                          deletes it
@@ -15,6 +15,8 @@
 //! `~` with DELREF or ACKED           removes whole chunks                     removes single entries
 //! IDMPAUTO                           Cairn's own hash                         the hash of Redis
 //! XINFO STREAM                       counts expired idempotent ids            does not count them
+//! counters of streams, in the feed   left out                                 sent
+//! IDMP state and XNACK, in the feed  left out                                 sent to Redis 8.8
 //! forms that only logs have          errors                                   see `Context::is_replayed`
 //! ```
 
@@ -23,10 +25,17 @@ use resp::{ArgumentRanges, Arguments};
 /// Whether a call depends on the semantics, by its arguments.
 type Test = fn(Arguments<'_>) -> bool;
 
-const DIFFERENT: [(&str, Test); 14] = [
+const DIFFERENT: [(&str, Test); 21] = [
     ("XADD", has_stream_option),
     ("XTRIM", has_stream_option),
-    ("XDELEX", has_stream_option),
+    ("XDELEX", |_| true),
+    ("XCFGSET", |_| true),
+    ("XNACK", |_| true),
+    ("XGROUP", |_| true),
+    ("XSETID", |_| true),
+    ("XREADGROUP", |_| true),
+    ("XCLAIM", |_| true),
+    ("XAUTOCLAIM", |_| true),
     ("XACKDEL", |_| true),
     ("XINFO", |_| true),
     ("XIDMPRECORD", |_| true),
@@ -40,7 +49,8 @@ const DIFFERENT: [(&str, Test); 14] = [
     ("ZINTERSTORE", has_count),
 ];
 
-/// Whether the result of a command, given as its RESP array, may depend on the semantics. It says nothing about scripts.
+/// Whether the result of a command, given as its RESP array, or its form in the change feed may depend on the semantics. It
+/// says nothing about scripts.
 pub fn depends_on_semantics(raw: &[u8]) -> bool {
     let name = name_of(raw);
     let Some((_, test)) = DIFFERENT.iter().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes())) else {

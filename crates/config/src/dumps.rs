@@ -13,7 +13,7 @@ pub struct DataFiles {
     pub is_compressed: bool,
     /// `rdbchecksum`: whether it ends with a checksum.
     pub has_checksum: bool,
-    /// `rdb-hash-ttl-format`: whether TTLs of hash fields are written for Redis, and not for Valkey.
+    /// `rdb-hash-ttl-format`: whether TTLs of hash fields and the state of streams are written for Redis, and not for Valkey.
     pub has_redis_field_ttls: bool,
     /// `appenddirname`: the directory of the append-only file, since Redis 7.
     pub log_directory: String,
@@ -78,7 +78,8 @@ pub(super) const FIELD_TTLS: Param = Param::new(
         set: |s, v| s.files.has_redis_field_ttls = v == 1,
     },
     "valkey",
-    "Who can load that file, and the one of redis-cli --rdb, if a hash field has a TTL: Valkey from 9 on, or Redis from 7.4 on.",
+    "Who can load that file, and the one of redis-cli --rdb, if a hash field has a TTL: Valkey from 9 on, or Redis from 7.4 on. \
+     With redis it also keeps the IDMP state and released entries of streams, and needs Redis 8.8 if there are any.",
 );
 
 pub(super) const LOG_DIRECTORY: Param = text(

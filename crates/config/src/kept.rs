@@ -27,6 +27,7 @@ const NO_MODULES: &str = "has no effect: there are no modules";
 const NO_SESSIONS: &str = "has no effect: clients keep their sessions themselves, encrypted";
 const NO_FORMAT: &str = "has no effect: lines of the log have one form";
 const NO_ENCODING: &str = "has no effect: there is no such encoding";
+const NO_ARRAYS: &str = "has no effect: there are no arrays";
 const NO_WIRE: &str = "has no effect: connections are those of plain TCP";
 const ANNOUNCED: &str =
     "clients are shown what cluster-announce-ip, cluster-announce-port and cluster-announce-hostname say: set those";
@@ -120,6 +121,12 @@ pub(super) const KEPT: &[Param] = &[
     // Encodings of other versions.
     number("list-max-ziplist-entries", 0, i64::MAX, "512", NO_ENCODING).hidden(),
     memory("list-max-ziplist-value", "64", NO_ENCODING).hidden(),
+    number("array-slice-size", 0, INT_MAX, "4096", NO_ARRAYS),
+    number("array-sparse-kmax", 0, INT_MAX, "10", NO_ARRAYS),
+    number("array-sparse-kmin", 0, INT_MAX, "5", NO_ARRAYS),
+    // Streams.
+    only("stream-idmp-duration", "100", "a stream keeps idempotent ids for 100 seconds: change that for each stream with XCFGSET"),
+    only("stream-idmp-maxsize", "100", "a stream keeps 100 idempotent ids of each producer: change that for each stream with XCFGSET"),
     // The process.
     number("hz", 0, INT_MAX, "10", NO_TIMER),
     flag("dynamic-hz", "yes", NO_TIMER),

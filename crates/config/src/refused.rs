@@ -12,7 +12,7 @@ const REASONS: &[(&str, &str)] = &[
 ];
 
 /// How the directives of Redis's own modules begin.
-const OF_MODULES: &[&str] = &["search-", "ts-", "bf-", "cf-", "vset-", "json-", "array-"];
+const OF_MODULES: &[&str] = &["search-", "ts-", "bf-", "cf-", "vset-", "json-"];
 
 /// The error for a line with this name, in lower case.
 pub(super) fn reason(name: &str) -> String {

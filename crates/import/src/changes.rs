@@ -147,11 +147,14 @@ impl Changes {
 }
 
 /// Says that this reader knows the TTLs of hash fields. Valkey and Cairn ask for that; Redis refuses the option, and sends them.
+/// The capability makes Cairn send the IDMP state of streams. Other servers ignore it.
 fn introduce(link: &mut Link) -> Result<(), String> {
-    match link.call(&[b"REPLCONF", b"version", b"9.1.0"]) {
-        Ok(_) | Err(Failure::Refused(_)) => Ok(()),
-        Err(Failure::Lost(why)) => Err(why),
+    for (option, value) in [("version", "9.1.0"), ("capa", "cairn")] {
+        if let Err(Failure::Lost(why)) = link.call(&[b"REPLCONF", option.as_bytes(), value.as_bytes()]) {
+            return Err(why);
+        }
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -172,7 +175,7 @@ mod tests {
         assert_eq!(changed("MOVE a 3").keys, [key(1, "a"), key(3, "a")].into());
         assert!(changed("SORT a STORE b").keys.contains(&key(1, "b")));
         assert_eq!(changed("FUNCTION FLUSH"), Changed { functions: true, ..Changed::default() });
-        for line in ["FLUSHALL", "SWAPDB 0 1", "EVAL x 1 a"] {
+        for line in ["FLUSHALL", "SWAPDB 0 1", "EVAL x 1 a", "TRIMSLOTS RANGES 1 0 100"] {
             assert!(changed(line).everything, "{line}");
         }
     }

@@ -36,6 +36,8 @@ pub struct Context {
     pub met_deadline: Cell<bool>,
     /// Set by a read that would store a result if it ran in an entry.
     pub leaves: Cell<bool>,
+    /// Set by an XADD with an idempotent id: whether the entry was there already.
+    pub met_duplicate: Cell<bool>,
     /// Expired keys that the command found, if nothing else removes them: see [`crate::Keyspace::expires_actively`].
     pub(crate) met_due: RefCell<Vec<Box<[u8]>>>,
     /// How many keys were looked up for reading and found.
@@ -78,6 +80,7 @@ impl Context {
             seed,
             met_deadline,
             leaves,
+            met_duplicate: Cell::new(false),
             met_due,
             hits,
             misses,

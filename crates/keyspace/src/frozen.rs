@@ -14,7 +14,7 @@ use crate::record::Body;
 use crate::settings::Settings;
 use crate::span::Span;
 use crate::strings::StringRef;
-use crate::{Collection, Value};
+use crate::{Collection, StreamValue, Value};
 
 /// The state at the moment when [`Keyspace::freeze`] was called. It shares all data with the keyspace: a later write
 /// copies what it touches, one part of a span at a time.
@@ -100,6 +100,14 @@ impl Frozen {
     pub fn keys(&self) -> impl Iterator<Item = FrozenKey<'_>> {
         let parts = self.spans.iter().flat_map(|held| held.span.parts_from(0).map(|part| (held.database, part)));
         parts.flat_map(|(database, part)| self.keys_of(database, part))
+    }
+
+    /// The first key with a stream that passes `test`. This is much faster than [`Self::keys`].
+    pub fn find_stream(&self, test: impl Fn(&StreamValue) -> bool) -> Option<FrozenKey<'_>> {
+        let passes = |value: &Collection| matches!(value, Collection::Stream(stream) if test(stream));
+        let mut parts = self.spans.iter().flat_map(|held| held.span.parts_from(0).map(|part| (held.database, part)));
+        let (database, part) = parts.find(|(_, part)| part.values().any(passes))?;
+        self.keys_of(database, part).find(|key| key.collection.as_deref().is_some_and(passes))
     }
 
     /// A fingerprint of everything that a snapshot keeps. Replicas that applied the same entries have the same one.

@@ -260,6 +260,11 @@ impl Part {
         self.values[place as usize].as_ref().expect("a body names a place that is taken")
     }
 
+    /// All values that lie beside their records.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &Collection> {
+        self.values.iter().flatten()
+    }
+
     /// Takes a value out for a moment; [`Part::put_back`] follows, before anything else is put.
     pub(crate) fn lift(&mut self, place: u32) -> Collection {
         self.values[place as usize].take().expect("a body names a place that is taken")

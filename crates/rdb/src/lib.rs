@@ -49,4 +49,5 @@ pub use payload::{
     restore_libraries, with_checksum,
 };
 pub use snapshot::{FIRST_FORMAT, FORMAT, Restored, SnapshotReader, SnapshotWriter};
+pub use stream::redis8::needs_redis_8;
 pub use write::FieldTtls;

@@ -51,8 +51,8 @@ pub fn dump(value: &Value) -> Vec<u8> {
     finished(out, if is_expiring { VALKEY_VERSION } else { VERSION })
 }
 
-/// Like [`dump`], but a stream keeps its IDMP limits and the idempotent ids that have not expired by `now_ms`. Only Redis
-/// 8.8 and Cairn read the payload of a stream that has any.
+/// Like [`dump`], but a stream keeps its IDMP limits, its released entries and the idempotent ids that have not expired
+/// by `now_ms`. Only Redis 8.8 and Cairn read the payload of a stream that has any.
 pub fn dump_with_producers(value: &Value, now_ms: u64) -> Vec<u8> {
     if !matches!(value, Value::Collection(Collection::Stream(_))) {
         return dump(value);

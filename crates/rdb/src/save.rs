@@ -25,12 +25,12 @@ pub(crate) fn save_value(out: &mut Vec<u8>, value: &Value, string: WriteString) 
     }
 }
 
-/// Like [`save_value`], but a stream with producers that are in use at `now_ms` gets the format of Redis 8.8.
+/// Like [`save_value`], but a stream gets the format of Redis 8.8 if it needs that at `now_ms`.
 pub(crate) fn save_with_producers(out: &mut Vec<u8>, value: &Value, now_ms: u64, string: WriteString) {
     if let Value::Collection(Collection::Stream(stream)) = value
-        && let Some(producers) = redis8::producers_in_use(stream, now_ms)
+        && redis8::needs_redis_8(stream, now_ms)
     {
-        return redis8::save(out, stream, producers, now_ms, string);
+        return redis8::save(out, stream, now_ms, string);
     }
     save_value(out, value, string);
 }

@@ -10,9 +10,11 @@
 //! of a hash field that it cannot store, because stock replicas skip a failed command and acknowledge it.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use commands::StreamState;
 use parking_lot::Mutex;
 use rdb::FieldTtls;
 use tokio::sync::Notify;
@@ -59,11 +61,34 @@ struct Chunk {
     bytes: Vec<u8>,
     /// The log index up to which it tells what has happened.
     index: u64,
+    /// The ranges of `bytes` that change streams with state that only Redis 8.8 stores, in order.
+    stream_states: Vec<(Range<usize>, StreamState)>,
 }
 
 impl Chunk {
     fn end(&self) -> u64 {
         self.start + self.bytes.len() as u64
+    }
+
+    /// Appends the bytes from this place on to `out`. Returns the key of a stream whose state the reader loses.
+    fn read(&self, from: usize, out: &mut Vec<u8>, keeps_stream_state: bool) -> Option<Box<[u8]>> {
+        let (mut at, mut lost) = (from, None);
+        let first = self.stream_states.partition_point(|(range, _)| range.end <= from);
+        for (range, state) in &self.stream_states[first..] {
+            if !(keeps_stream_state && state.is_in_feed) {
+                lost = Some(&state.key);
+            }
+            if !keeps_stream_state {
+                let start = range.start.max(at);
+                out.extend_from_slice(&self.bytes[at..start]);
+                out.extend_from_slice(
+                    &commands::without_stream_state(&self.bytes[range.clone()])[start - range.start..],
+                );
+                at = range.end;
+            }
+        }
+        out.extend_from_slice(&self.bytes[at..]);
+        lost.cloned()
     }
 }
 
@@ -173,8 +198,14 @@ impl Backlog {
     }
 
     /// Appends what entries have changed, the last of which has this index. `field_expiry_ms`: the latest expiry time that
-    /// they give a hash field.
-    pub(crate) fn append(&self, bytes: Vec<u8>, index: u64, field_expiry_ms: Option<u64>) {
+    /// they give a hash field. `stream_state`: whether they change state of streams that only Redis 8.8 stores.
+    pub(crate) fn append(
+        &self,
+        bytes: Vec<u8>,
+        index: u64,
+        field_expiry_ms: Option<u64>,
+        stream_state: Option<StreamState>,
+    ) {
         let mut kept = self.kept.lock();
         let (start, length) = (kept.end, bytes.len());
         match kept.chunks.back_mut().filter(|last| last.bytes.len() + length <= CHUNK_BYTES) {
@@ -182,7 +213,10 @@ impl Backlog {
                 last.bytes.extend_from_slice(&bytes);
                 last.index = index;
             }
-            None => kept.chunks.push_back(Chunk { start, bytes, index }),
+            None => kept.chunks.push_back(Chunk { start, bytes, index, stream_states: Vec::new() }),
+        }
+        if let (Some(state), Some(last)) = (stream_state, kept.chunks.back_mut()) {
+            last.stream_states.push((last.bytes.len() - length..last.bytes.len(), state));
         }
         kept.end += length as u64;
         kept.index = index;
@@ -257,11 +291,17 @@ impl FeedReader {
     }
 
     /// Appends the next bytes of the stream to `out`: at most one chunk. `ttls`: how the reader stores TTLs of hash fields;
-    /// `None` if it must not get any.
+    /// `None` if it must not get any. `keeps_stream_state`: whether it stores streams as Redis 8.8 does. Returns the key of a
+    /// stream of which the reader loses such state with these bytes.
     ///
     /// # Errors
     /// If it is cut.
-    pub fn read(&self, out: &mut Vec<u8>, ttls: Option<FieldTtls>) -> Result<(), Cut> {
+    pub fn read(
+        &self,
+        out: &mut Vec<u8>,
+        ttls: Option<FieldTtls>,
+        keeps_stream_state: bool,
+    ) -> Result<Option<Box<[u8]>>, Cut> {
         let kept = &mut *self.backlog.kept.lock();
         let readable_from = kept.readable_from(ttls);
         let place = kept.readers.iter_mut().find(|place| place.number == self.number).ok_or(Cut::Ended)?;
@@ -272,12 +312,10 @@ impl FeedReader {
             return Err(why);
         }
         let at = kept.chunks.partition_point(|chunk| chunk.end() <= place.offset);
-        if let Some(chunk) = kept.chunks.get(at) {
-            let from = usize::try_from(place.offset - chunk.start).expect("within a chunk");
-            out.extend_from_slice(&chunk.bytes[from..]);
-            place.offset = chunk.end();
-        }
-        Ok(())
+        let Some(chunk) = kept.chunks.get(at) else { return Ok(None) };
+        let from = usize::try_from(place.offset - chunk.start).expect("within a chunk");
+        place.offset = chunk.end();
+        Ok(chunk.read(from, out, keeps_stream_state))
     }
 
     /// How many bytes it is behind.
@@ -311,7 +349,7 @@ mod tests {
     fn all(reader: &FeedReader) -> Result<Vec<u8>, Cut> {
         let mut out = Vec::new();
         while reader.behind()? > 0 {
-            reader.read(&mut out, None)?;
+            reader.read(&mut out, None, true)?;
         }
         Ok(out)
     }
@@ -322,14 +360,14 @@ mod tests {
         backlog.keep(1000);
         let first = FeedReader::resume(&backlog, "id", 100, None).unwrap();
         for number in 0..20_u8 {
-            backlog.append(vec![number; 60_000], number.into(), None);
+            backlog.append(vec![number; 60_000], number.into(), None, None);
         }
         let mut expected: Vec<u8> = (0..20).flat_map(|number| vec![number; 60_000]).collect();
         // The first one has held everything.
         assert_eq!(backlog.state().start, 100);
         assert!(FeedReader::resume(&backlog, "id", 60_100, None).is_some());
         assert!(all(&first) == Ok(expected.clone()));
-        backlog.append(b"more".to_vec(), 20, None);
+        backlog.append(b"more".to_vec(), 20, None, None);
         assert_eq!(backlog.state().start, 100 + 19 * 60_000);
         assert!(
             FeedReader::resume(&backlog, "id", 60_100, None).is_none()
@@ -351,11 +389,36 @@ mod tests {
         let far = Some(REDIS_FIELD_EXPIRY_MS_MAX + 1);
         for (expiry_ms, served) in [(None, [true; 3]), (Some(5), [false, true, true]), (far, [false, false, true])] {
             let (start, readers) = (backlog.state().end, kinds.map(|ttls| (FeedReader::at_end(&backlog), ttls)));
-            backlog.append(b"change".to_vec(), 1, expiry_ms);
-            assert_eq!(readers.map(|(reader, ttls)| reader.read(&mut Vec::new(), ttls).is_ok()), served);
+            backlog.append(b"change".to_vec(), 1, expiry_ms, None);
+            assert_eq!(readers.map(|(reader, ttls)| reader.read(&mut Vec::new(), ttls, true).is_ok()), served);
             assert_eq!(kinds.map(|ttls| FeedReader::resume(&backlog, "id", start, ttls).is_some()), served);
             assert!(FeedReader::resume(&backlog, "id", backlog.state().end, None).is_some());
         }
+    }
+
+    #[test]
+    fn each_reader_learns_which_stream_state_it_loses() {
+        let (mut record, mut delete) = (Vec::new(), Vec::new());
+        resp::write_command(&mut record, ["XIDMPRECORD", "s", "p", "1", "1-1"]);
+        resp::write_command(&mut delete, ["DEL", "k"]);
+        let state = |is_in_feed| Some(StreamState { key: b"s"[..].into(), is_in_feed });
+        let backlog = backlog();
+        let read = |offset, keeps| {
+            let mut out = Vec::new();
+            let lost = FeedReader::resume(&backlog, "id", offset, None).unwrap().read(&mut out, None, keeps);
+            (out, lost.unwrap().is_some())
+        };
+        for (bytes, state) in [(&delete, None), (&record, state(true)), (&delete, None)] {
+            backlog.append(bytes.clone(), 1, None, state);
+        }
+        let whole = [&delete[..], &record, &delete].concat();
+        let masked = commands::without_stream_state(&whole);
+        for from in 0..whole.len() {
+            assert_eq!(read(100 + from as u64, true), (whole[from..].to_vec(), false));
+            assert_eq!(read(100 + from as u64, false), (masked[from..].to_vec(), from < delete.len() + record.len()));
+        }
+        backlog.append(delete, 2, None, state(false));
+        assert!(read(100, true).1);
     }
 
     #[test]
@@ -365,7 +428,7 @@ mod tests {
         let slow = FeedReader::at_end(&backlog);
         slow.limit(100_000);
         for number in 0..20 {
-            backlog.append(vec![0; 10_000], number, None);
+            backlog.append(vec![0; 10_000], number, None, None);
         }
         assert_eq!((all(&slow), slow.behind()), (Err(Cut::TooSlow), Err(Cut::TooSlow)));
         assert!(backlog.state().start > 100);

@@ -146,7 +146,8 @@ impl Replay {
     }
 
     /// Writes the data as a file of Redis, with the functions. Returns how many keys it has. `is_for_redis`: whether
-    /// the TTLs of hash fields have the format of Redis in place of that of Valkey.
+    /// the TTLs of hash fields have the format of Redis in place of that of Valkey. If a stream has IDMP state or released
+    /// entries, the file is one of Redis 8.8 in either case: nothing is lost.
     ///
     /// # Errors
     /// If it cannot be written.

@@ -29,6 +29,7 @@ use crate::full_copy::FullCopy;
 use crate::readers::Reader;
 use crate::replication::split_address;
 use crate::session::{FeedCall, Next, Wanted, acknowledged};
+use crate::stream_state::StreamTarget;
 
 /// How often to look after a reader, and to send it a sign of life while it waits.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -197,7 +198,14 @@ impl<P: Platform> Connection<P> {
             }
         }
         reading.reader.is_at("online");
-        self.send_changes(&mut reading, stream).await
+        let target = self.stream_target("the change feed", call);
+        self.send_changes(&mut reading, &target, stream).await
+    }
+
+    /// The client as one that gets streams. `what` it gets is for the log.
+    fn stream_target(&self, what: &str, call: &FeedCall) -> StreamTarget {
+        let name = format!("{what} for {}", self.session.client().address);
+        self.io.node.saving.stream_target(name, call.announced.keeps_stream_state(&self.settings))
     }
 
     /// Finds out how the stream begins. Begins the feed if the shard has none.
@@ -288,7 +296,9 @@ impl<P: Platform> Connection<P> {
             about,
         };
         let is_endless = call.announced.takes_endless_files;
-        let copy = node.encode_copy(contents, options, !is_endless).map_err(|why| End::Closed(why.to_string()))?;
+        let target = self.stream_target("the copy", call);
+        let copy =
+            node.encode_copy(contents, options, target, !is_endless).map_err(|why| End::Closed(why.to_string()))?;
         let FullCopy { length, mut chunks } = copy;
         let mark: String = (0..3).map(|_| format!("{:016x}", node.random.next_u64())).collect();
         let mark = &mark[..40];
@@ -324,15 +334,24 @@ impl<P: Platform> Connection<P> {
     }
 
     /// Sends the stream until the connection ends.
-    async fn send_changes(&mut self, reading: &mut Reading, stream: &mut Stream<P>) -> Result<(), End> {
-        let shard = Arc::clone(&reading.replica.shard);
+    async fn send_changes(
+        &mut self,
+        reading: &mut Reading,
+        target: &StreamTarget,
+        stream: &mut Stream<P>,
+    ) -> Result<(), End> {
+        let (shard, mut has_lost) = (Arc::clone(&reading.replica.shard), false);
         loop {
             let advanced = shard.backlog.advanced.notified();
             tokio::pin!(advanced);
             advanced.as_mut().enable();
             if self.outgoing.is_empty() {
                 let mut bytes = Vec::new();
-                reading.feed.read(&mut bytes, reading.field_ttls)?;
+                let lost = reading.feed.read(&mut bytes, reading.field_ttls, target.keeps_state)?;
+                if let Some(key) = lost.filter(|_| !has_lost) {
+                    has_lost = true;
+                    target.report_loss(&key);
+                }
                 if !bytes.is_empty() {
                     self.outgoing.add(bytes, 0);
                 }

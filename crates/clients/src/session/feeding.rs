@@ -21,6 +21,8 @@ pub(crate) struct Announced {
     pub(crate) takes_new_ids: bool,
     /// The format of the TTLs of hash fields that it is known to read.
     field_ttls: Option<FieldTtls>,
+    /// It is known to store streams as Redis 8.8 does, or to refuse them.
+    keeps_stream_state: bool,
     /// It wants the file alone.
     pub(crate) wants_only_file: bool,
     /// What it wants of the data, if that is not all.
@@ -104,6 +106,15 @@ impl Announced {
         }
     }
 
+    /// Whether the client gets the IDMP state and the released entries of streams.
+    pub(crate) fn keeps_stream_state(&self, settings: &Settings) -> bool {
+        match self.wants_only_file {
+            true => self.keeps_stream_state || settings.files.has_redis_field_ttls,
+            // With a filter it keeps no data: `redis-cli --replica` prints the commands.
+            false => self.keeps_stream_state || self.wants.is_some(),
+        }
+    }
+
     /// Reads the pairs of a REPLCONF.
     fn take(&mut self, arguments: Arguments<'_>) -> Result<(), ErrorLine> {
         if arguments.len().is_multiple_of(2) {
@@ -122,7 +133,11 @@ impl Announced {
                     "eof" => self.takes_endless_files = true,
                     "psync2" => self.takes_new_ids = true,
                     // Only Redis 8 and later have this.
-                    "rdb-channel-repl" => self.field_ttls = self.field_ttls.or(Some(FieldTtls::Redis)),
+                    "rdb-channel-repl" => {
+                        self.field_ttls = self.field_ttls.or(Some(FieldTtls::Redis));
+                        self.keeps_stream_state = true;
+                    }
+                    "cairn" => self.keeps_stream_state = true,
                     _ => (),
                 },
                 "version" => {

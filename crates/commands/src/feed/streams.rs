@@ -2,7 +2,7 @@
 //!
 //! Deliveries are told as Redis does: as an XCLAIM that says whose an entry is now, when it was delivered and how often.
 
-use keyspace::{Keyspace, StreamId, StreamValue};
+use keyspace::{Keyspace, Semantics, StreamId, StreamValue};
 use resp::{Arguments, Value};
 
 use super::{Change, Told, quiet};
@@ -16,9 +16,10 @@ fn has(arguments: Arguments<'_>, words: &[&[u8]]) -> bool {
     arguments.iter().any(|found| words.iter().any(|word| found.eq_ignore_ascii_case(word)))
 }
 
-/// `XADD key [NOMKSTREAM] [KEEPREF] [MAXLEN | MINID ...] id field value ...`
+/// `XADD key [NOMKSTREAM] [KEEPREF] [IDMP ... | IDMPAUTO ...] [MAXLEN | MINID ...] id field value ...`
 pub(super) fn add(told: &mut Told, keyspace: &Keyspace, change: &Change<'_>) -> bool {
     let (arguments, mut at, mut is_trimmed) = (change.arguments, 2, false);
+    let (is_v2, mut is_idempotent) = (change.context.semantics == Semantics::V2, false);
     loop {
         if is(arguments, at, b"NOMKSTREAM") || is(arguments, at, b"KEEPREF") {
             at += 1;
@@ -27,6 +28,9 @@ pub(super) fn add(told: &mut Told, keyspace: &Keyspace, change: &Change<'_>) -> 
             at += usize::from(is(arguments, at, b"~") || is(arguments, at, b"="));
             at += if is(arguments, at + 1, b"LIMIT") { 3 } else { 1 };
             is_trimmed = true;
+        } else if is_v2 && (is(arguments, at, b"IDMP") || is(arguments, at, b"IDMPAUTO")) {
+            at += if is(arguments, at, b"IDMP") { 3 } else { 2 };
+            is_idempotent = true;
         } else {
             break;
         }
@@ -35,9 +39,37 @@ pub(super) fn add(told: &mut Told, keyspace: &Keyspace, change: &Change<'_>) -> 
     let Some(Value::Bulk(id)) = change.reply_value().filter(|_| is_id && (arguments.len() - at) % 2 == 1) else {
         return false;
     };
+    if is_idempotent && change.context.met_duplicate.get() {
+        return true;
+    }
     let words = [b"XADD", change.key(), &id].into_iter().chain(arguments.between(at + 1..arguments.len()));
     told.push(change.context.database, words.collect::<Vec<_>>());
+    // BEFORE the trim, because XIDMPRECORD needs the entry.
+    if is_idempotent && !tell_newest_record(told, keyspace, change, &id) {
+        return false;
+    }
     if is_trimmed { trim_to_length(told, keyspace, change) } else { true }
+}
+
+/// Tells the idempotent id that XADD has just recorded for this entry.
+fn tell_newest_record(told: &mut Told, keyspace: &Keyspace, change: &Change<'_>, entry: &[u8]) -> bool {
+    let context = quiet(change.context, change.context.database);
+    let Ok(Some(stream)) = keyspace.read::<StreamValue>(&context, change.key()) else { return false };
+    let newest = stream.producers().and_then(|all| all.records_at(all.record_count().checked_sub(1)?).next());
+    let Some(record) = newest else { return false };
+    let words: [&[u8]; 5] = [b"XIDMPRECORD", change.key(), &record.producer, record.plain_id(), entry];
+    told.push_stream_state(context.database, &words, change.context.semantics);
+    true
+}
+
+/// Tells how far a group has read. The LASTID of an XCLAIM does not change the count of a reader.
+fn tell_position(told: &mut Told, keyspace: &Keyspace, change: &Change<'_>, key: &[u8], group: &[u8]) {
+    let context = quiet(change.context, change.context.database);
+    let Ok(Some(stream)) = keyspace.read::<StreamValue>(&context, key) else { return };
+    let Some(found) = stream.group(group) else { return };
+    let (last, read) = (found.last_id.to_string(), found.entries_read.to_string());
+    let words: [&[u8]; 7] = [b"XGROUP", b"SETID", key, group, last.as_bytes(), b"ENTRIESREAD", read.as_bytes()];
+    told.push(context.database, &words[..if change.context.semantics == Semantics::V1 { 5 } else { 7 }]);
 }
 
 /// Without options that remove references of groups.
@@ -54,7 +86,7 @@ fn trim_to_length(told: &mut Told, keyspace: &Keyspace, change: &Change<'_>) -> 
     true
 }
 
-/// `XGROUP CREATE key group id [MKSTREAM] [ENTRIESREAD count]`
+/// `XGROUP CREATE key group id [MKSTREAM] [ENTRIESREAD count]` under [`Semantics::V1`], which leaves out the count.
 pub(super) fn create_group(told: &mut Told, _: &Keyspace, change: &Change<'_>) -> bool {
     let arguments = change.arguments;
     let makes = arguments.iter().skip(5).find(|word| word.eq_ignore_ascii_case(b"MKSTREAM"));
@@ -88,7 +120,14 @@ pub(super) fn read_group(told: &mut Told, keyspace: &Keyspace, change: &Change<'
         if ids.is_empty() || takes_no_notes {
             told.push(change.context.database, words);
         }
-        if takes_no_notes && let Some(last) = ids.last() {
+        if change.context.semantics == Semantics::V2 {
+            if !takes_no_notes && !tell_pending(told, keyspace, change, key, group, &ids) {
+                return false;
+            }
+            if is_new && !ids.is_empty() {
+                tell_position(told, keyspace, change, key, group);
+            }
+        } else if takes_no_notes && let Some(last) = ids.last() {
             let last = last.to_string();
             let words: [&[u8]; 5] = [b"XGROUP", b"SETID", key, group, last.as_bytes()];
             told.push(change.context.database, words);
@@ -141,14 +180,8 @@ fn tell_claimed(told: &mut Told, keyspace: &Keyspace, change: &Change<'_>, ids: 
     let words: [&[u8]; 5] = [b"XGROUP", b"CREATECONSUMER", change.key(), group, consumer];
     let mark = told.mark();
     told.push(change.context.database, words);
-    if has(change.arguments, &[b"LASTID"])
-        && let Ok(Some(stream)) =
-            keyspace.read::<StreamValue>(&quiet(change.context, change.context.database), change.key())
-        && let Some(found) = stream.group(group)
-    {
-        let last = found.last_id.to_string();
-        let words: [&[u8]; 5] = [b"XGROUP", b"SETID", change.key(), group, last.as_bytes()];
-        told.push(change.context.database, words);
+    if has(change.arguments, &[b"LASTID"]) {
+        tell_position(told, keyspace, change, change.key(), group);
     }
     let is_told = tell_pending(told, keyspace, change, change.key(), group, ids);
     if !is_told {

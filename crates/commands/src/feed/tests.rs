@@ -6,14 +6,20 @@ use super::*;
 const NOW_MS: u64 = 1_700_000_000_000;
 
 /// Runs commands as one entry does, and returns what readers are told about each. A line `+n` lets n ms pass.
-fn told(protocol: Protocol, lines: &[&str]) -> Vec<String> {
+fn told(protocol: Protocol, semantics: Semantics, lines: &[&str]) -> Vec<String> {
     let (mut keyspace, mut told) = (Keyspace::new(Settings::new([7, 11])), Told::default());
     let mut now_ms = NOW_MS;
     keyspace.listen(true);
-    lines.iter().map(|line| tell(&mut keyspace, &mut told, &mut now_ms, protocol, line)).collect()
+    lines.iter().map(|line| tell(&mut keyspace, &mut told, &mut now_ms, (protocol, semantics), line)).collect()
 }
 
-fn tell(keyspace: &mut Keyspace, told: &mut Told, now_ms: &mut u64, protocol: Protocol, line: &str) -> String {
+fn tell(
+    keyspace: &mut Keyspace,
+    told: &mut Told,
+    now_ms: &mut u64,
+    (protocol, semantics): (Protocol, Semantics),
+    line: &str,
+) -> String {
     if let Some(ms) = line.strip_prefix('+') {
         *now_ms += ms.parse::<u64>().unwrap();
         keyspace.remove_due(*now_ms, 100);
@@ -24,7 +30,8 @@ fn tell(keyspace: &mut Keyspace, told: &mut Told, now_ms: &mut u64, protocol: Pr
         write_command(&mut raw, line.split(' ').collect::<Vec<_>>());
         let arguments = parse_stored(&raw, &mut ranges).unwrap();
         let spec = crate::resolve(arguments).unwrap();
-        let (context, mut reply) = (Context::of_entry(0, *now_ms, 1), Reply::new(protocol));
+        let (mut context, mut reply) = (Context::of_entry(0, *now_ms, 1), Reply::new(protocol));
+        context.semantics = semantics;
         crate::run_write(spec, keyspace, arguments, &context, &mut reply);
         let effects = keyspace.take_effects();
         let (touched, expired) = (&effects.touched, &effects.expired);
@@ -49,9 +56,14 @@ fn shown(mut stream: &[u8]) -> String {
 
 /// Each command with what is told about it.
 fn check(cases: &[(&str, &str)]) {
+    check_under(Semantics::V1, cases);
+    check_under(Semantics::V2, cases);
+}
+
+fn check_under(semantics: Semantics, cases: &[(&str, &str)]) {
     for protocol in [Protocol::Resp2, Protocol::Resp3] {
         let lines: Vec<&str> = cases.iter().map(|(line, _)| *line).collect();
-        for ((line, expected), told) in cases.iter().zip(told(protocol, &lines)) {
+        for ((line, expected), told) in cases.iter().zip(told(protocol, semantics, &lines)) {
             assert_eq!(told.strip_prefix("SELECT 0; ").unwrap_or(&told), *expected, "{line}");
         }
     }
@@ -106,7 +118,7 @@ fn what_pops_is_told_with_what_it_has_popped() {
         ("SADD s a", "SADD s a"),
         ("SPOP s", "DEL s"),
     ]);
-    let spop = told(Protocol::Resp3, &["SADD s a b c", "SPOP s 2", "SPOP s"]);
+    let spop = told(Protocol::Resp3, Semantics::V2, &["SADD s a b c", "SPOP s 2", "SPOP s"]);
     assert!(spop[1].starts_with("SREM s ") && spop[1].len() == "SREM s a b".len(), "{spop:?}");
 }
 
@@ -139,26 +151,51 @@ fn fields_are_told_with_their_deadlines() {
 
 #[test]
 fn streams_are_told_with_their_ids_and_deliveries() {
-    check(&[
-        ("XADD s * f v", "XADD s 1700000000000-0 f v"),
-        ("XADD s MAXLEN ~ 1 * f v", "MULTI; XADD s 1700000000000-1 f v; XTRIM s MAXLEN = 2; EXEC"),
-        ("XGROUP CREATE s g 0 ENTRIESREAD 0", "XGROUP CREATE s g 0"),
-        (
-            "XREADGROUP GROUP g c COUNT 1 STREAMS s >",
-            "XCLAIM s g c 0 1700000000000-0 TIME 1700000000000 RETRYCOUNT 1 FORCE JUSTID LASTID 1700000000000-0",
-        ),
-        (
-            "XREADGROUP GROUP g d NOACK STREAMS s >",
-            "MULTI; XGROUP CREATECONSUMER s g d; XGROUP SETID s g 1700000000000-1; EXEC",
-        ),
-        (
-            "XAUTOCLAIM s g d 0 0",
-            "MULTI; XGROUP CREATECONSUMER s g d; \
+    check_under(
+        Semantics::V1,
+        &[
+            ("XADD s * f v", "XADD s 1700000000000-0 f v"),
+            ("XADD s MAXLEN ~ 1 * f v", "MULTI; XADD s 1700000000000-1 f v; XTRIM s MAXLEN = 2; EXEC"),
+            ("XGROUP CREATE s g 0 ENTRIESREAD 0", "XGROUP CREATE s g 0"),
+            (
+                "XREADGROUP GROUP g c COUNT 1 STREAMS s >",
+                "XCLAIM s g c 0 1700000000000-0 TIME 1700000000000 RETRYCOUNT 1 FORCE JUSTID LASTID 1700000000000-0",
+            ),
+            (
+                "XREADGROUP GROUP g d NOACK STREAMS s >",
+                "MULTI; XGROUP CREATECONSUMER s g d; XGROUP SETID s g 1700000000000-1; EXEC",
+            ),
+            (
+                "XAUTOCLAIM s g d 0 0",
+                "MULTI; XGROUP CREATECONSUMER s g d; \
              XCLAIM s g d 0 1700000000000-0 TIME 1700000000000 RETRYCOUNT 2 FORCE JUSTID LASTID 1700000000000-1; EXEC",
-        ),
-        ("XACK s g 1700000000000-0", "XACK s g 1700000000000-0"),
-        ("XTRIM s MAXLEN 0", "XTRIM s MAXLEN = 0"),
-    ]);
+            ),
+            ("XACK s g 1700000000000-0", "XACK s g 1700000000000-0"),
+            ("XTRIM s MAXLEN 0", "XTRIM s MAXLEN = 0"),
+            (
+                "XCLAIM s g d 0 1-1 LASTID 1800000000000-0",
+                "MULTI; XGROUP CREATECONSUMER s g d; XGROUP SETID s g 1800000000000-0; XACK s g 1-1; EXEC",
+            ),
+            ("XGROUP SETID s g 0 ENTRIESREAD 1", "XGROUP SETID s g 0"),
+            ("XSETID s 1800000000000-0 ENTRIESADDED 9", "XSETID s 1800000000000-0"),
+        ],
+    );
+}
+
+#[test]
+fn counters_and_idempotent_ids_are_told_under_the_second_semantics() {
+    check_under(
+        Semantics::V2,
+        &[
+            ("XADD s IDMP p 1 * f v", "XADD s 1700000000000-0 f v; XIDMPRECORD s p 1 1700000000000-0"),
+            ("XADD s IDMP p 1 * f v", ""),
+            ("XGROUP CREATE s g 0 ENTRIESREAD 0", "XGROUP CREATE s g 0 ENTRIESREAD 0"),
+            (
+                "XREADGROUP GROUP g c NOACK STREAMS s >",
+                "MULTI; XGROUP CREATECONSUMER s g c; XGROUP SETID s g 1700000000000-0 ENTRIESREAD 1; EXEC",
+            ),
+        ],
+    );
 }
 
 #[test]

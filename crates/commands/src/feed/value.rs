@@ -25,12 +25,19 @@ impl Told {
             }
             Value::Collection(collection) => collection,
         };
-        if let Collection::Stream(_) = collection {
+        if let Collection::Stream(stream) = &collection {
             // Its groups have no simple commands.
-            let payload = rdb::dump(&Value::Collection(collection));
+            let (has_state, value) = (rdb::needs_redis_8(stream, context.now_ms), Value::Collection(collection));
+            let payload = rdb::dump(&value);
             let deadline = deadline.unwrap_or_else(|| "0".to_owned());
-            let words: [&[u8]; 6] = [b"RESTORE", name, deadline.as_bytes(), &payload, b"REPLACE", b"ABSTTL"];
-            return self.push(database, words);
+            let mut words: [&[u8]; 6] = [b"RESTORE", name, deadline.as_bytes(), &payload, b"REPLACE", b"ABSTTL"];
+            self.push(database, words);
+            if has_state {
+                let payload = rdb::dump_with_producers(&value, context.now_ms);
+                words[3] = &payload;
+                self.push_stream_state(database, &words, context.semantics);
+            }
+            return;
         }
         self.push(database, [b"DEL", name]);
         match &collection {

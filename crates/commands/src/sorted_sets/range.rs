@@ -175,9 +175,19 @@ impl<'a> RangeQuery<'a> {
 
     /// The ranks of the members to return.
     fn ranks(&self, set: &SortedSetValue) -> Range<usize> {
+        self.ranks_as(set, set.is_packed())
+    }
+
+    /// Whether servers disagree about the result. With a negative offset Redis selects nothing, and Valkey selects members
+    /// unless its copy of the set is packed.
+    fn depends_on_server(&self, set: &SortedSetValue) -> bool {
+        self.limit.is_some_and(|(skipped, _)| skipped < 0) && !self.ranks_as(set, false).is_empty()
+    }
+
+    fn ranks_as(&self, set: &SortedSetValue, is_packed: bool) -> Range<usize> {
         let Range { start, end } = self.span.ranks(set, self.is_reversed);
         let Some((skipped, count)) = self.limit else { return start..end };
-        let Some(skipped) = skipped_of(skipped, end - start, set.is_packed()) else { return start..start };
+        let Some(skipped) = skipped_of(skipped, end - start, is_packed) else { return start..start };
         let count = usize::try_from(count).unwrap_or(usize::MAX);
         if self.is_reversed {
             let end = end.saturating_sub(skipped).max(start);
@@ -283,6 +293,9 @@ pub(super) fn zrangestore(
     let (destination, source) = (args.bytes()?, args.bytes()?);
     let query = RangeQuery::parse(args, None, None, true)?;
     let source = context.reading(|| keyspace.read::<SortedSetValue>(context, source))?;
+    if context.is_replayed && source.is_some_and(|set| query.depends_on_server(set)) {
+        return Err(CommandError::DependsOnSource("ZRANGESTORE with a negative offset of LIMIT"));
+    }
     let members = source.into_iter().flat_map(|set| set.range(query.ranks(set)));
     let result = SortedSetValue::collect(members, keyspace.settings());
     reply.count(result.len());

@@ -46,6 +46,23 @@ fn take_options(args: &mut Args<'_>, makes_stream: Option<&mut bool>) -> Result<
     Ok(entries_read)
 }
 
+/// Redis 8.8 lowers such a count and logs the given one. Redis 7.0 and Valkey keep it.
+const READ_ABOVE_ADDED: CommandError = CommandError::DependsOnSource("ENTRIESREAD above the entries added");
+
+fn is_above_added(stream: &StreamValue, entries_read: i64) -> bool {
+    u64::try_from(entries_read).is_ok_and(|read| read > stream.entries_added())
+}
+
+/// Whether a logged SETID can stand for an XREADGROUP. All servers keep the count that reading has led to, even if it is
+/// too high. Some have moved the group's id already, by an XCLAIM for each pending entry.
+fn is_logged_read(stream: &StreamValue, group: &StreamGroup, last_id: StreamId, entries_read: i64) -> bool {
+    if group.entries_read < 0 || entries_read < group.entries_read || last_id < group.last_id {
+        return false;
+    }
+    let passed = stream.range(group.last_id, last_id).filter(|entry| entry.id > group.last_id).count();
+    (entries_read - group.entries_read).cast_unsigned() <= (passed + group.pending_count()) as u64
+}
+
 pub(super) fn create(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let (key, name, id) = (args.bytes()?, args.bytes()?, args.bytes()?);
     let (option_count, mut makes_stream) = (args.remaining(), false);
@@ -57,6 +74,9 @@ pub(super) fn create(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, r
     let last_id = if id == b"$" { stream.last_id() } else { parse_id(id, 0)? };
     if stream.group(name).is_some() {
         return Err(StreamError::GroupExists.into());
+    }
+    if context.is_replayed && is_above_added(&stream, entries_read) {
+        return Err(READ_ABOVE_ADDED);
     }
     stream.add_group(name, StreamGroup::new(last_id, entries_read));
     stream.report(&["xgroup-create"]);
@@ -76,6 +96,12 @@ pub(super) fn set_id(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, r
         return Err(subcommand_syntax("XGROUP", args.subcommand()));
     }
     let last_id: StreamId = if id == b"$" { stream.last_id() } else { parse_bound(id, 0)? };
+    if context.is_replayed
+        && is_above_added(&stream, entries_read)
+        && !stream.group(name).is_some_and(|group| is_logged_read(&stream, group, last_id, entries_read))
+    {
+        return Err(READ_ABOVE_ADDED);
+    }
     stream.change_group(name, |group| (group.last_id, group.entries_read) = (last_id, entries_read));
     stream.report(&["xgroup-setid"]);
     reply.ok();

@@ -137,7 +137,9 @@ pub(super) fn xadd(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, rep
     let idempotent = producer.map(|producer| producer.identify(pairs.clone(), context.semantics));
     let known = idempotent.as_ref().and_then(|idempotent| idempotent.find(&stream, context));
     // A logged id that differs shows that the source had forgotten the known one.
-    if let Some(known) = known.filter(|known| id == NewId::Auto || id == NewId::Exactly(*known)) {
+    let known = known.filter(|known| id == NewId::Auto || id == NewId::Exactly(*known));
+    context.met_duplicate.set(known.is_some());
+    if let Some(known) = known {
         stream.change_producers(Producers::count_duplicate);
         write_id(reply, known);
         return Ok(());

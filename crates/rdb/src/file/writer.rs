@@ -1,7 +1,8 @@
 //! Writes a keyspace as a file that other servers load.
 //!
 //! The file has the version and the types of Redis 7.0, which Valkey reads, too. Only a hash whose fields expire cannot be
-//! written so: a keyspace with one becomes a file of Valkey 9 or of Redis 7.4, as [`FieldTtls`] says.
+//! written so: a keyspace with one becomes a file of Valkey 9 or of Redis 7.4, as [`FieldTtls`] says. The IDMP state
+//! and the released entries of streams need a file of Redis 8.8: see [`FileWriter::keeping_producers`].
 
 use crc::{Digest, Table};
 use keyspace::{Collection, DATABASE_COUNT, Frozen, FrozenKey, Keyspace, SetEncoding, Settings};
@@ -10,11 +11,13 @@ use super::{ABOUT, DATABASE, DEADLINE_MS, END, LIBRARY, SIZES};
 use crate::number::write_length;
 use crate::payload::{CHECKSUM, restore_libraries};
 use crate::save::{save_value, save_with_producers};
+use crate::stream::redis8::needs_redis_8;
 use crate::string::{WriteString, write_compressed, write_string};
 use crate::write::{FieldTtls, Room, write_value};
 
 const FOR_REDIS_7: &[u8; 9] = b"REDIS0010";
 const FOR_REDIS_7_4: &[u8; 9] = b"REDIS0012";
+const FOR_REDIS_8_8: &[u8; 9] = b"REDIS0014";
 const FOR_VALKEY_9: &[u8; 9] = b"VALKEY080";
 
 /// A value that takes more memory is written piece by piece.
@@ -49,6 +52,8 @@ pub struct FileWriter {
     string: WriteString,
     field_ttls: FieldTtls,
     keeps_producers: bool,
+    /// The first key with a stream that needs the format of Redis 8.8.
+    redis_8_stream: Option<Vec<u8>>,
     digest: Option<Digest<'static, u64, Table<16>>>,
     next: Resume,
     /// The database of the last key.
@@ -122,13 +127,41 @@ impl FileWriter {
         }
         let digest = options.has_checksum.then(|| CHECKSUM.digest());
         let (next, database, key_count, is_ended) = (Resume::default(), None, 0, false);
-        Self { contents, string, field_ttls, keeps_producers: false, digest, next, database, out, key_count, is_ended }
+        let frozen = &contents.frozen;
+        let redis_8_stream =
+            frozen.find_stream(|stream| needs_redis_8(stream, frozen.clock_ms)).map(|found| found.key.to_vec());
+        Self {
+            contents,
+            string,
+            field_ttls,
+            keeps_producers: false,
+            redis_8_stream,
+            digest,
+            next,
+            database,
+            out,
+            key_count,
+            is_ended,
+        }
     }
 
-    /// Also writes the IDMP limits and idempotent ids of streams. Redis before 8.8 and Valkey refuse a file that has any.
+    /// Also writes the IDMP limits, idempotent ids and released entries of streams. If there are any, the file becomes one
+    /// of Redis 8.8 in all respects, which older versions and Valkey refuse. Call it before the first chunk.
     #[must_use]
-    pub fn keeping_producers(self) -> Self {
-        Self { keeps_producers: true, ..self }
+    pub fn keeping_producers(mut self) -> Self {
+        if self.redis_8_stream.is_some() {
+            self.keeps_producers = true;
+            self.out[..FOR_REDIS_8_8.len()].copy_from_slice(FOR_REDIS_8_8);
+            if self.field_ttls == FieldTtls::Valkey {
+                self.field_ttls = FieldTtls::Redis;
+            }
+        }
+        self
+    }
+
+    /// The first key with a stream that has state which only [`Self::keeping_producers`] writes.
+    pub fn redis_8_stream(&self) -> Option<&[u8]> {
+        self.redis_8_stream.as_deref()
     }
 
     /// The next chunk, of about `bytes_max` bytes; `None` at the end.
@@ -174,7 +207,8 @@ impl FileWriter {
                     }
                     let (string, field_ttls) = (self.string, self.field_ttls);
                     let mut room = Room { out: &mut *out, bytes_max, string, field_ttls };
-                    match write_key(&mut room, &key, self.next.element, self.keeps_producers) {
+                    let producers_ms = self.keeps_producers.then_some(frozen.clock_ms);
+                    match write_key(&mut room, &key, self.next.element, producers_ms) {
                         Some(element) => {
                             self.next.element = element;
                             return;
@@ -198,7 +232,8 @@ fn write_database(out: &mut Vec<u8>, database: usize, (keys, expiring): (usize, 
 }
 
 /// Writes a key from this element of its value on. Returns the element to continue with, or `None` at the end.
-fn write_key(room: &mut Room<'_>, key: &FrozenKey<'_>, from: usize, keeps_producers: bool) -> Option<usize> {
+/// `producers_ms`: the time by which idempotent ids expire; `None`: streams get the format of Redis 7.0.
+fn write_key(room: &mut Room<'_>, key: &FrozenKey<'_>, from: usize, producers_ms: Option<u64>) -> Option<usize> {
     let string = room.string;
     if from == 0
         && let Some(deadline_ms) = key.deadline_ms
@@ -209,8 +244,8 @@ fn write_key(room: &mut Room<'_>, key: &FrozenKey<'_>, from: usize, keeps_produc
     // The type comes before the key, and the rest of the value behind it.
     let type_at = room.out.len();
     if !is_big(key) && (room.field_ttls == FieldTtls::Valkey || !has_field_deadlines(key)) {
-        if keeps_producers {
-            save_with_producers(room.out, &key.to_value(), 0, string);
+        if let Some(now_ms) = producers_ms {
+            save_with_producers(room.out, &key.to_value(), now_ms, string);
         } else {
             save_value(room.out, &key.to_value(), string);
         }

@@ -17,17 +17,17 @@ use crate::number::{read_length, write_length};
 use crate::string::{WriteString, read_string, write_string};
 use crate::value_type::STREAM_8_8;
 
-/// The producers of a stream, if the format of Redis 7.0 would lose something that changes what XADD does from `now_ms`
-/// on.
-pub(crate) fn producers_in_use(stream: &StreamValue, now_ms: u64) -> Option<&Producers> {
-    let is_in_use = |producers: &&Producers| {
+/// Whether the format of Redis 7.0 would lose something of a stream: IDMP limits of its own, idempotent ids that have not
+/// expired by `now_ms`, or released entries.
+pub fn needs_redis_8(stream: &StreamValue, now_ms: u64) -> bool {
+    let is_in_use = |producers: &Producers| {
         producers.limits() != ProducerLimits::default() || producers.live_records(now_ms).next().is_some()
     };
-    stream.producers().filter(is_in_use)
+    stream.producers().is_some_and(is_in_use) || stream.groups().any(|(_, group)| group.released_count() > 0)
 }
 
 /// Writes a whole stream in the format of Redis 8.8. `string` writes its chunks.
-pub(crate) fn save(out: &mut Vec<u8>, stream: &StreamValue, producers: &Producers, now_ms: u64, string: WriteString) {
+pub(crate) fn save(out: &mut Vec<u8>, stream: &StreamValue, now_ms: u64, string: WriteString) {
     out.push(STREAM_8_8);
     write_length(out, stream.chunk_count() as u64);
     // The end of the open group.
@@ -48,7 +48,8 @@ pub(crate) fn save(out: &mut Vec<u8>, stream: &StreamValue, producers: &Producer
         }
     }
     out.append(&mut released);
-    write_producers(out, producers, now_ms);
+    let unused = Producers::new(ProducerLimits::default());
+    write_producers(out, stream.producers().unwrap_or(&unused), now_ms);
 }
 
 fn write_producers(out: &mut Vec<u8>, producers: &Producers, now_ms: u64) {

@@ -84,6 +84,7 @@ impl Batch {
         for &id in placed {
             let command = blocked.get(id).expect("it was launched under the same lock");
             entry::put_command(&mut self.payload, CommandHead::of(command.database), &command.raw);
+            self.wants_v2 |= commands::depends_on_semantics(&command.raw);
             self.items += 1;
         }
     }
@@ -107,6 +108,7 @@ impl Batch {
                 for &id in ids {
                     let command = blocked.get(id).expect("it was launched under the same lock");
                     entry::put_command(&mut batch.payload, CommandHead::of(command.database), &command.raw);
+                    batch.wants_v2 |= commands::depends_on_semantics(&command.raw);
                     batch.ops.push(Op::Blocked(id));
                     batch.items += 1;
                 }

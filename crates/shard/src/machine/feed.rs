@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use commands::{Change, Spec, Told, ToldMark};
-use keyspace::{Context, Effects, Expired, TouchedKey};
+use keyspace::{Context, Effects, Expired, Semantics, TouchedKey};
 use raft::Clock;
 use rdb::FileContents;
 use resp::{Arguments, Protocol, Reply};
@@ -87,7 +87,9 @@ impl<C: Clock> Turn<'_, C> {
         }
         let Telling { told, touched, expired } = &mut self.telling;
         if !touched.is_empty() {
-            let context = Context::of_entry(0, self.data.clock_ms(), 0);
+            let mut context = Context::of_entry(0, self.data.clock_ms(), 0);
+            // Removed keys are told alike under all semantics. V1 keeps the bytes of older versions in any case.
+            context.semantics = Semantics::V1;
             told.tell_removed(&self.data.keyspace, &context, touched, expired);
         }
         told.end();
@@ -112,9 +114,10 @@ impl<C: Clock> Turn<'_, C> {
     /// Called at the end of the turn: readers get what entries up to this index have changed.
     pub(super) fn finish_feed(&mut self, index: u64) {
         let (bytes, field_expiry_ms) = (self.telling.told.take(), self.telling.told.take_field_expiry_ms());
+        let stream_state = self.telling.told.take_stream_state();
         if let Some(feed) = self.data.feed.as_mut().filter(|_| !bytes.is_empty()) {
             feed.offset += bytes.len() as u64;
-            self.shard.backlog.append(bytes, index, field_expiry_ms);
+            self.shard.backlog.append(bytes, index, field_expiry_ms, stream_state);
         }
     }
 }

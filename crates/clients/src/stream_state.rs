@@ -1,0 +1,66 @@
+//! Reports who gets the state of streams that only Redis 8.8 stores: IDMP limits, idempotent ids and released entries.
+//!
+//! | reader | says | gets |
+//! | --- | --- | --- |
+//! | Redis 8 | `REPLCONF capa rdb-channel-repl` | the state, in a `REDIS0014` file if there is any |
+//! | `cairn-admin import` | `REPLCONF capa cairn` | the same |
+//! | `redis-cli --rdb`, and SAVE | `REPLCONF rdb-only 1` | the same with `rdb-hash-ttl-format redis` |
+//! | any other | | streams of Redis 7.0; the loss is logged and counted |
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use rdb::{FileContents, FileOptions, FileWriter};
+
+/// How many bytes of a key's name the log shows.
+const NAME_BYTES_MAX: usize = 200;
+
+/// Where streams go: a file, or a reader of the change feed.
+#[derive(Clone)]
+pub(crate) struct StreamTarget {
+    /// What the log calls it.
+    pub(crate) name: String,
+    /// Whether it stores the state.
+    pub(crate) keeps_state: bool,
+    /// `cairn_stream_state_losses` of INFO.
+    pub(crate) losses: Arc<AtomicU64>,
+}
+
+impl StreamTarget {
+    /// Begins a file for this target. This looks at all streams, so it must not run on an I/O thread.
+    pub(crate) fn writer(&self, contents: FileContents, options: &FileOptions) -> FileWriter {
+        let writer = FileWriter::new(contents, options);
+        if self.keeps_state { writer.keeping_producers() } else { writer }
+    }
+
+    /// Logs what a file lacks, or who can load it.
+    pub(crate) fn report_file(&self, writer: &FileWriter) {
+        match writer.redis_8_stream() {
+            Some(key) if self.keeps_state => tracing::info!(
+                "{} has the IDMP state or released entries of streams such as {}, so only Cairn and Redis 8.8 or later load it",
+                self.name,
+                shown(key)
+            ),
+            Some(key) => self.report_loss(key),
+            None => (),
+        }
+    }
+
+    /// Logs and counts that the target lacks the state of this stream.
+    pub(crate) fn report_loss(&self, key: &[u8]) {
+        self.losses.fetch_add(1, Ordering::Relaxed);
+        let remedy = match self.keeps_state {
+            true => "upgrade all nodes of the shard, and set hold-formats no",
+            false => "only Redis 8.8 stores them, as a replica or from a file with rdb-hash-ttl-format redis",
+        };
+        tracing::warn!(
+            "{} lacks the IDMP state or released entries of streams such as {}: {remedy}",
+            self.name,
+            shown(key)
+        );
+    }
+}
+
+fn shown(key: &[u8]) -> String {
+    format!("\"{}\"", key[..key.len().min(NAME_BYTES_MAX)].escape_ascii())
+}

@@ -1,0 +1,102 @@
+//! The state of streams that only Redis 8.8 stores: IDMP limits, idempotent ids and released entries.
+//!
+//! ```text
+//! XADD s IDMP p 1 * f v   -> XADD s 17-0 f v                     XIDMPRECORD s p 1 17-0
+//! XNACK, XCFGSET ...      -> RESTORE s (format of Redis 7.0)     RESTORE s (format of Redis 8.8)
+//!                            for every reader                    for Redis 8.8; others get a PING of the same length
+//! ```
+//! So all readers have the same offsets. The second command stands outside of transactions: Redis 8.0 to 8.6 cannot be told
+//! from 8.8, and would discard a whole transaction that has an unknown command.
+
+use keyspace::Semantics;
+use resp::{ArgumentRanges, Arguments, parse_stored, write_command};
+
+use super::{Group, Told};
+
+const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
+
+/// Says that a part of the feed changes a stream which has such state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StreamState {
+    /// The key of one such stream.
+    pub key: Box<[u8]>,
+    /// Whether the feed has the state. Under [`Semantics::V1`] it does not.
+    pub is_in_feed: bool,
+}
+
+impl Told {
+    /// Adds a command with the state of a stream, unless the semantics are too old for that.
+    pub(super) fn push_stream_state(&mut self, database: usize, words: &[&[u8]], semantics: Semantics) {
+        let is_in_feed = semantics == Semantics::V2;
+        if self.stream_state.as_ref().is_none_or(|noted| noted.is_in_feed && !is_in_feed) {
+            self.stream_state = Some(StreamState { key: words[1].into(), is_in_feed });
+        }
+        if is_in_feed {
+            let (mut bytes, databases) = (Vec::new(), (database, database));
+            write_command(&mut bytes, words);
+            self.groups.push(Group { bytes, count: 1, databases, is_alone: true, field_expiry_ms: None });
+        }
+    }
+
+    /// Whether commands since the last call have changed a stream with state that only Redis 8.8 stores.
+    pub fn take_stream_state(&mut self) -> Option<StreamState> {
+        self.stream_state.take()
+    }
+}
+
+/// Whole commands of the feed for a reader that is not Redis 8.8. The result has the same length.
+pub fn without_stream_state(mut commands: &[u8]) -> Vec<u8> {
+    let (mut out, mut ranges) = (Vec::with_capacity(commands.len()), ArgumentRanges::default());
+    while !commands.is_empty() {
+        let command = parse_stored(commands, &mut ranges).expect("the feed consists of whole commands");
+        let length = command.raw().len();
+        if has_stream_state(command) {
+            write_pings(&mut out, length);
+        } else {
+            out.extend_from_slice(command.raw());
+        }
+        commands = &commands[length..];
+    }
+    out
+}
+
+fn has_stream_state(command: Arguments<'_>) -> bool {
+    command.name() == b"XIDMPRECORD"
+        || command.name() == b"RESTORE" && command.get(3).is_some_and(rdb::is_redis_8_stream)
+}
+
+/// Writes PINGs of exactly this many bytes, which must be at least 20.
+fn write_pings(out: &mut Vec<u8>, length: usize) {
+    // What the argument and the digits of its length have to fill.
+    let rest = length - PING.len() - "$\r\n\r\n".len();
+    let fits = |padding: &usize| padding + padding.to_string().len() == rest;
+    if let Some(padding) = (rest.saturating_sub(20)..rest).find(fits) {
+        return write_command(out, [&b"PING"[..], &vec![b' '; padding]]);
+    }
+    // No single PING has this length: one more byte of padding would add a digit.
+    out.extend_from_slice(PING);
+    write_pings(out, length - PING.len());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_readers_get_pings_of_the_same_length() {
+        for length in 0..1100 {
+            let mut feed = Vec::new();
+            write_command(&mut feed, ["XIDMPRECORD", "s", "p", &"i".repeat(length), "1-1"]);
+            write_command(&mut feed, ["DEL", "XIDMPRECORD"]);
+            let (masked, mut names, mut at) = (without_stream_state(&feed), Vec::new(), 0);
+            while at < masked.len() {
+                let mut ranges = ArgumentRanges::default();
+                let command = parse_stored(&masked[at..], &mut ranges).unwrap();
+                names.push(String::from_utf8_lossy(command.name()).into_owned());
+                at += command.raw().len();
+            }
+            names.dedup();
+            assert_eq!((masked.len(), names.join(" ").as_str()), (feed.len(), "PING DEL"));
+        }
+    }
+}
