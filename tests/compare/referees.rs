@@ -57,8 +57,9 @@ fn templates() -> Vec<&'static str> {
     let in_their_place = [
         "GEOSEARCHSTORE <y> <g> FROMLONLAT <lon> <lat> BYBOX <size> <size> <unit>",
         "= ZRANGESTORE <z> <z> <bound> <bound> BYSCORE [ REV ] [ LIMIT ( 0 | 2 ) <count> ]",
-        "XGROUP CREATE <r> <group> ( $ | <id> ) [ MKSTREAM ] [ ENTRIESREAD ( 0 | -1 ) ]",
-        "XGROUP SETID <r> <group> ( $ | <id> ) [ ENTRIESREAD ( 0 | -1 ) ]",
+        "XGROUP CREATE <r> <group> ( $ | <id> ) [ MKSTREAM ]",
+        "XGROUP SETID <r> <group> ( $ | <id> )",
+        "= XGROUP ( CREATE | SETID ) <r> <group> ( $ | <id> ) ENTRIESREAD ( 0 | -1 )",
     ];
     let all = FAMILIES.iter().flat_map(|family| family.templates).copied();
     all.filter(|template| !differs(template)).chain(in_their_place).collect()
