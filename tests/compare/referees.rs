@@ -65,9 +65,17 @@ fn templates() -> Vec<&'static str> {
     all.filter(|template| !differs(template)).chain(in_their_place).collect()
 }
 
-/// Valkey logs HSETEX with a repeated EX in a form that its own replicas refuse. Cairn halts there.
+/// Valkey logs HSETEX with a repeated EX in a form that its own replicas refuse. It does not log a BITFIELD whose writes all
+/// overflow with FAIL, although that creates the key, so a later RENAME fails on every replica. Cairn halts at both.
 fn valkey_templates() -> Vec<&'static str> {
-    templates().into_iter().filter(|template| !template.starts_with("HSETEX <h> {")).collect()
+    let is_logged_wrongly = |template: &str| {
+        template.starts_with("HSETEX <h> {") || template.starts_with("BITFIELD ") && template.contains("FAIL")
+    };
+    let in_their_place = [
+        "BITFIELD <b> { [ OVERFLOW ( WRAP | SAT | NONE ) ] ( GET <width> <field> | SET <width> <field> <i> | INCRBY <width> <field> <i> ) }",
+        "= BITFIELD <b> INCRBY u8 0 1 OVERFLOW FAIL { ( SET | INCRBY ) <width> <field> <i> }",
+    ];
+    templates().into_iter().filter(|template| !is_logged_wrongly(template)).chain(in_their_place).collect()
 }
 
 fn redis_8_templates() -> Vec<&'static str> {
