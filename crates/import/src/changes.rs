@@ -152,11 +152,14 @@ impl Changes {
 }
 
 /// Says that this reader knows the TTLs of hash fields. Valkey and Cairn ask for that; Redis refuses the option, and sends them.
+/// The capability makes Cairn send the IDMP state of streams. Other servers ignore it.
 fn introduce(link: &mut Link) -> Result<(), String> {
-    match link.call(&[b"REPLCONF", b"version", b"9.1.0"]) {
-        Ok(_) | Err(Failure::Refused(_)) => Ok(()),
-        Err(Failure::Lost(why)) => Err(why),
+    for (option, value) in [("version", "9.1.0"), ("capa", "cairn")] {
+        if let Err(Failure::Lost(why)) = link.call(&[b"REPLCONF", option.as_bytes(), value.as_bytes()]) {
+            return Err(why);
+        }
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -178,7 +181,7 @@ mod tests {
         assert!(changed("SORT a STORE b").keys.contains(&key(1, "b")));
         assert_eq!(changed("FUNCTION FLUSH"), Changed { functions: true, has_writes: true, ..Changed::default() });
         assert!(changed("HSET h f 1").has_writes && !changed("HDEL h f").has_writes);
-        for line in ["FLUSHALL", "SWAPDB 0 1", "EVAL x 1 a"] {
+        for line in ["FLUSHALL", "SWAPDB 0 1", "EVAL x 1 a", "TRIMSLOTS RANGES 1 0 100"] {
             assert!(changed(line).everything, "{line}");
         }
     }

@@ -27,4 +27,4 @@ pub use platform::tasks::{self, OsThreads};
 pub use platform::{
     CreateFile, DiskSpace, LogBounds, NewFile, NoFile, NodeThread, Platform, Random, Socket, ThreadMain, Threads,
 };
-pub use shard::{ImportStopped, Owned, Probe, Replay, entry_time_ms};
+pub use shard::{FileServer, ImportStopped, Owned, Probe, Replay, entry_time_ms};

@@ -53,6 +53,15 @@ impl Owned {
     }
 }
 
+/// The server that has to load a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileServer {
+    /// Redis 7.0; 7.4 for TTLs of hash fields, and 8.8 for the IDMP state and released entries of streams.
+    Redis,
+    /// Valkey; version 9 for TTLs of hash fields.
+    Valkey,
+}
+
 /// A replica without a group, which runs the entries that it is given.
 pub struct Replay {
     replica: Replica,
@@ -141,28 +150,33 @@ impl Replay {
         drop(data.keyspace.take_effects());
     }
 
-    /// Writes the data as a file of Redis, with the functions. Returns how many keys it has. `is_for_redis`: whether
-    /// the TTLs of hash fields have the format of Redis in place of that of Valkey.
+    /// Writes the data as a file of Redis, with the functions. `server`: the one that has to load it; without one, the file
+    /// is for Valkey unless that would lose the state of a stream. Returns how many keys the file has, and the key of a
+    /// stream whose IDMP state or released entries it lacks.
     ///
     /// # Errors
     /// If it cannot be written.
     pub fn write(
         &self,
         file: &mut dyn Write,
-        is_for_redis: bool,
+        server: Option<FileServer>,
         about: Vec<(&'static str, String)>,
-    ) -> io::Result<u64> {
+    ) -> io::Result<(u64, Option<Vec<u8>>)> {
         let contents = {
             let data = self.replica.shard.data.read();
             FileContents::of(&data.keyspace, &data.scripts.functions.payload)
         };
-        let field_ttls = if is_for_redis { FieldTtls::Redis } else { FieldTtls::Valkey };
+        let field_ttls = if server == Some(FileServer::Redis) { FieldTtls::Redis } else { FieldTtls::Valkey };
         let options = FileOptions { compresses: true, has_checksum: true, field_ttls, about };
-        let mut writer = FileWriter::new(contents, &options).keeping_producers();
+        let writer = FileWriter::new(contents, &options);
+        let (lost, mut writer) = match server {
+            Some(FileServer::Valkey) => (writer.redis_8_stream().map(<[u8]>::to_vec), writer),
+            Some(FileServer::Redis) | None => (None, writer.keeping_producers()),
+        };
         while let Some(chunk) = writer.next_chunk(CHUNK_BYTES) {
             file.write_all(&chunk)?;
         }
-        Ok(writer.key_count())
+        Ok((writer.key_count(), lost))
     }
 }
 

@@ -14,7 +14,7 @@ use anyhow::{Context as _, bail};
 use backup::{KeyCounts, Record, Selected, Selection, show_moment};
 use bytes::Bytes;
 use import::Report;
-use node::{OsThreads, Owned, Replay};
+use node::{FileServer, OsThreads, Owned, Replay};
 use raft::LogId;
 use slot::SlotSet;
 
@@ -33,8 +33,8 @@ pub(super) struct Rebuild<'a> {
     pub(super) to_ms: Option<u64>,
     /// Where the RDB files go; `None`: none are written.
     pub(super) folder: Option<&'a Path>,
-    /// Whether those files have the TTLs of hash fields in the format of Redis.
-    pub(super) is_for_redis: bool,
+    /// The server that has to load those files, if the operator has named one.
+    pub(super) server: Option<FileServer>,
     /// Whether other key counts than the server's are reported in place of refused.
     pub(super) allows_partial: bool,
     pub(super) terminal: &'a Terminal,
@@ -144,12 +144,14 @@ impl Rebuild<'_> {
             );
         }
         all.stored_users = replay.users();
-        let file = self
+        let written = self
             .folder
-            .map(|folder| write_file(&replay, self.is_for_redis, &folder.join(format!("shard-{}.rdb", number + 1))))
+            .map(|folder| write_file(&replay, self.server, &folder.join(format!("shard-{}.rdb", number + 1))))
             .transpose()?;
         let slots = slots.unwrap_or(&owned.open);
-        let origin = format!("{name}: {} slots, last write {}{comparison}", slots.len(), show_moment(clock_ms));
+        let (file, loss) = written.unzip();
+        let loss = loss.unwrap_or_default();
+        let origin = format!("{name}: {} slots, last write {}{comparison}{loss}", slots.len(), show_moment(clock_ms));
         Ok(RebuiltShard { file, keys, owned, clock_ms, origin })
     }
 
@@ -197,15 +199,21 @@ impl Rebuild<'_> {
     }
 }
 
-/// Writes the data as an RDB file that only its owner can read. Returns the path, and how many keys the file has.
-fn write_file(replay: &Replay, is_for_redis: bool, path: &Path) -> anyhow::Result<(PathBuf, u64)> {
+/// Writes the data as an RDB file that only its owner can read. Returns the path, how many keys the file has, and
+/// what to tell the operator if it lacks something.
+fn write_file(replay: &Replay, server: Option<FileServer>, path: &Path) -> anyhow::Result<((PathBuf, u64), String)> {
     let write = || {
         fs::create_dir_all(path.parent().expect("it lies in a folder"))?;
         let mut file =
             BufWriter::new(OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?);
-        let keys = replay.write(&mut file, is_for_redis, vec![("redis-ver", env!("CARGO_PKG_VERSION").to_owned())])?;
+        let (keys, lost) =
+            replay.write(&mut file, server, vec![("redis-ver", env!("CARGO_PKG_VERSION").to_owned())])?;
         file.into_inner()?.sync_all()?;
-        io::Result::Ok((path.to_owned(), keys))
+        let loss = lost.map(|key| {
+            let key = key.escape_ascii();
+            format!("; its file for Valkey LACKS the IDMP state or released entries of streams such as \"{key}\"")
+        });
+        io::Result::Ok(((path.to_owned(), keys), loss.unwrap_or_default()))
     };
     write().with_context(|| format!("writing {}", path.display()))
 }

@@ -151,7 +151,10 @@ impl Restore<'_> {
             selection,
             to_ms,
             folder,
-            is_for_redis: self.arguments.hash_ttl_format.as_deref() == Some("redis"),
+            server: self.arguments.hash_ttl_format.as_deref().map(|name| match name {
+                "redis" => node::FileServer::Redis,
+                _ => node::FileServer::Valkey,
+            }),
             allows_partial: self.arguments.allow_partial,
             terminal,
         }
