@@ -1,7 +1,7 @@
 //! REPLICAOF towards a server that sends something which Cairn cannot apply: nothing behind it is acknowledged.
 
 use std::io::{Read as _, Write as _};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 
 use crate::following::{DEBUG, SOURCE, await_equal, fill};
 use crate::harness::server::{Server, answers, info};
@@ -115,8 +115,8 @@ fn a_copy_that_cannot_be_loaded_is_not_asked_for_again() {
     await_equal(&mut here, &mut there);
 }
 
-/// Plays a source that sends a file with these keys, and returns what the replica sends after the file.
-fn send_copy(listener: &TcpListener, keys: &[u8]) -> Vec<u8> {
+/// Acts as Redis 6.2 for the next replica, and sends it a file with these keys. Returns the link.
+fn begin_copy(listener: &TcpListener, keys: &[u8]) -> TcpStream {
     let (mut link, _) = listener.accept().expect("a replica");
     link.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     loop {
@@ -125,6 +125,7 @@ fn send_copy(listener: &TcpListener, keys: &[u8]) -> Vec<u8> {
         let reply = match String::from_utf8_lossy(&block[..count]).split("\r\n").nth(2).expect("its name") {
             "PSYNC" => break,
             "SHARDJOIN" => "-ERR unknown command\r\n",
+            "HELLO" => "*4\r\n$7\r\nversion\r\n$5\r\n6.2.6\r\n$7\r\nmodules\r\n*0\r\n",
             _ => "+OK\r\n",
         };
         link.write_all(reply.as_bytes()).expect("it reads");
@@ -132,8 +133,13 @@ fn send_copy(listener: &TcpListener, keys: &[u8]) -> Vec<u8> {
     let file = [b"REDIS0010\xfe\x00", keys, b"\xff\0\0\0\0\0\0\0\0"].concat();
     let head = format!("+FULLRESYNC {} 77\r\n${}\r\n", "a".repeat(40), file.len());
     link.write_all(&[head.as_bytes(), &file].concat()).expect("it reads");
+    link
+}
+
+/// Plays a source that sends a file with these keys, and returns what the replica sends after the file.
+fn send_copy(listener: &TcpListener, keys: &[u8]) -> Vec<u8> {
     let mut said = Vec::new();
-    link.read_to_end(&mut said).expect("it closes the link");
+    begin_copy(listener, keys).read_to_end(&mut said).expect("it closes the link");
     said
 }
 
@@ -176,4 +182,25 @@ fn the_stream_of_a_replica_begins_in_the_database_that_its_copy_names() {
     await_equal(&mut here, &mut there);
     fill(&mut top, &["SET far 2"]);
     await_halt(&mut here, "SET far");
+}
+
+#[test]
+fn a_source_that_cannot_follow_afterwards_does_not_hand_over() {
+    let (listener, server) = (TcpListener::bind("127.0.0.1:0").expect("a port"), Server::start(&DEBUG));
+    let mut here = server.client();
+    let assert_refused = |here: &mut Client, why: &str| {
+        wait_for("a link", || (info(here, "master_link_status") == "up").then_some(()));
+        let id = info(here, "master_replid");
+        assert!(here.run(&format!("PSYNC {id} 1 FAILOVER")).is_error(&format!("ERR PSYNC FAILOVER is refused: {why}")));
+        assert!(here.run("SET mine 1").is_error("READONLY "));
+    };
+    fill(&mut here, &[&format!("REPLICAOF 127.0.0.1 {}", listener.local_addr().expect("an address").port())]);
+    let _link = begin_copy(&listener, b"");
+    assert_refused(&mut here, "Redis before 7.0");
+
+    // Like Redis 7.4, this client does not say that it knows the TTLs of hash fields.
+    let source = source();
+    fill(&mut source.client(), &["HSETEX h EX 1000 FIELDS 1 f v"]);
+    fill(&mut here, &[&format!("REPLICAOF 127.0.0.1 {}", source.port)]);
+    assert_refused(&mut here, "a hash field has a TTL");
 }

@@ -143,8 +143,8 @@ fn a_backup_as_files_loads_in_the_chosen_server() {
     fill(&mut here, &[&ENTRIES[..], &STATE, &["HSETEX h PXAT 4000000000000 FIELDS 1 f v"]].concat());
     let text = |name: &str| directory.join(name).to_str().expect("a path of text").to_owned();
     admin(&["backup", &text("backup"), "--from", &format!("127.0.0.1:{}", server.port)]);
-    admin(&["restore", &text("backup"), "--files", &text("redis"), "--hash-ttl-format", "redis"]);
-    let said = admin(&["restore", &text("backup"), "--files", &text("valkey"), "--hash-ttl-format", "valkey"]);
+    admin(&["restore", &text("backup"), "--files", &text("redis"), "--for", "redis"]);
+    let said = admin(&["restore", &text("backup"), "--files", &text("valkey"), "--for", "valkey"]);
     assert!(said.contains("LACKS the IDMP state or released entries of streams such as \"s\""), "{said}");
     let valkey = Valkey::start(&["--dir", &text("valkey"), "--dbfilename", "shard-1.rdb"]);
     assert_eq!(counters(&mut valkey.client()), counters(&mut here));

@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use config::Member;
+use keyspace::DATABASE_COUNT;
 use parking_lot::Mutex;
 use platform::Platform;
 use platform::tasks::Starter;
@@ -28,6 +29,7 @@ use resp::ErrorLine;
 use shard::{Import, NOREPLICAS, Stage};
 use tokio::sync::watch;
 
+use crate::field_ttls;
 use crate::loader::Loader;
 use crate::service::Service;
 use crate::source_sync::Broken;
@@ -197,10 +199,11 @@ impl<P: Platform> Service<P> {
     }
 
     /// `PSYNC id offset FAILOVER`: the source has held its writes until all of them were here, and becomes the replica.
+    /// `gets_field_ttls`: whether it can be sent the TTLs of hash fields.
     ///
     /// # Errors
-    /// The reply if this is not the source.
-    pub(crate) async fn take_over(&self, id: &str) -> Result<(), ErrorLine> {
+    /// The reply if this is not the source, or if the source cannot follow this server.
+    pub(crate) async fn take_over(&self, id: &str, gets_field_ttls: bool) -> Result<(), ErrorLine> {
         let source = self.following.source().ok_or("ERR PSYNC FAILOVER can't be sent to a master.")?;
         if let Some(reason) = self.halt_reason() {
             tracing::error!("the hand-over is refused, because replication has halted: {reason}");
@@ -209,9 +212,16 @@ impl<P: Platform> Service<P> {
         if self.place_in(&source.address).is_none_or(|(known, ..)| known != id) {
             return Err("ERR PSYNC FAILOVER replid must match my replid.".into());
         }
-        // The source asks for a copy next. If it does not get one, it stays a master beside this one.
-        if source.progress().major_version.is_some_and(|major| major < 7) {
-            let why = "Redis before 7.0 cannot load the files of Cairn, and would lose its data: use REPLICAOF NO ONE";
+        // The source asks for a copy next. If it gets none, it stays a master beside this one.
+        let obstacle = if source.progress().major_version.is_some_and(|major| major < 7) {
+            Some("Redis before 7.0 cannot load the files of Cairn, and would lose its data: use REPLICAOF NO ONE")
+        } else {
+            let home = self.membership.home();
+            let keyspace = &home.shard.data.read().keyspace;
+            let has_field_ttls = (0..DATABASE_COUNT).any(|database| keyspace.expiring_hash_count(database) > 0);
+            (has_field_ttls && !gets_field_ttls).then_some(field_ttls::UNSUPPORTED)
+        };
+        if let Some(why) = obstacle {
             tracing::error!("the hand-over is refused: {why}");
             return Err(ErrorLine::err(format!("PSYNC FAILOVER is refused: {why}")));
         }

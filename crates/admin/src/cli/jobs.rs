@@ -144,9 +144,9 @@ pub struct RestoreArguments {
     /// Write an RDB file for each shard into this directory
     #[arg(long, value_name = "DIR", conflicts_with_all = ["dir", "config", "shard"])]
     pub files: Option<PathBuf>,
-    /// Who can load those files if a hash field has a TTL (default: valkey)
-    #[arg(long, value_name = "SERVER", value_parser = ["valkey", "redis"], requires = "files")]
-    pub hash_ttl_format: Option<String>,
+    /// The server that has to load those files. Redis and Valkey differ in the TTLs of hash fields, and in streams
+    #[arg(long = "for", value_name = "SERVER", value_parser = ["valkey", "redis"], requires = "files")]
+    pub files_for: Option<String>,
     #[command(flatten)]
     #[allow(missing_docs, reason = "clap would show it as the help of the command")]
     pub existing: ExistingKeys,

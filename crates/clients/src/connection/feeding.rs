@@ -95,7 +95,7 @@ impl<P: Platform> Connection<P> {
         self.session.note_finished(&[]);
         self.session.count_finished(&[]);
         if let Some((id, _)) = call.has.as_ref().filter(|_| call.hands_over)
-            && let Err(why) = self.io.node.take_over(id).await
+            && let Err(why) = self.io.node.take_over(id, call.announced.field_ttls(&self.settings).is_some()).await
         {
             self.exchange.reply.error(why);
             return true;

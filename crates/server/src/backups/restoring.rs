@@ -151,7 +151,7 @@ impl Restore<'_> {
             selection,
             to_ms,
             folder,
-            server: self.arguments.hash_ttl_format.as_deref().map(|name| match name {
+            server: self.arguments.files_for.as_deref().map(|name| match name {
                 "redis" => node::FileServer::Redis,
                 _ => node::FileServer::Valkey,
             }),
