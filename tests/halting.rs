@@ -188,19 +188,19 @@ fn the_stream_of_a_replica_begins_in_the_database_that_its_copy_names() {
 fn a_source_that_cannot_follow_afterwards_does_not_hand_over() {
     let (listener, server) = (TcpListener::bind("127.0.0.1:0").expect("a port"), Server::start(&DEBUG));
     let mut here = server.client();
-    let assert_refused = |here: &mut Client, why: &str| {
+    let assert_refused = |here: &mut Client, id: &str, why: &str| {
         wait_for("a link", || (info(here, "master_link_status") == "up").then_some(()));
-        let id = info(here, "master_replid");
         assert!(here.run(&format!("PSYNC {id} 1 FAILOVER")).is_error(&format!("ERR PSYNC FAILOVER is refused: {why}")));
         assert!(here.run("SET mine 1").is_error("READONLY "));
     };
     fill(&mut here, &[&format!("REPLICAOF 127.0.0.1 {}", listener.local_addr().expect("an address").port())]);
     let _link = begin_copy(&listener, b"");
-    assert_refused(&mut here, "Redis before 7.0");
+    assert_refused(&mut here, &"a".repeat(40), "Redis before 7.0");
 
     // Like Redis 7.4, this client does not say that it knows the TTLs of hash fields.
     let source = source();
     fill(&mut source.client(), &["HSETEX h EX 1000 FIELDS 1 f v"]);
     fill(&mut here, &[&format!("REPLICAOF 127.0.0.1 {}", source.port)]);
-    assert_refused(&mut here, "a hash field has a TTL");
+    wait_for("the copy", || (here.run("EXISTS h") == Value::Integer(1)).then_some(()));
+    assert_refused(&mut here, &info(&mut source.client(), "master_replid"), "a hash field has a TTL");
 }

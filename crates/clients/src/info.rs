@@ -318,7 +318,6 @@ fn stats<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     lines.add("sync_full", count(&node.readers.full));
     lines.add("sync_partial_ok", count(&node.readers.resumed));
     lines.add("sync_partial_err", count(&node.readers.refused));
-    lines.add("cairn_stream_state_losses", count(&node.saving.stream_state_losses));
     node.refused.counts().into_iter().for_each(|(name, count)| lines.add(name, count));
     lines.add("client_query_buffer_limit_disconnections", count(&node.clients.over_query_limit));
     lines.add("client_output_buffer_limit_disconnections", count(&node.clients.over_output_limit));
@@ -399,6 +398,7 @@ fn replication<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     lines.add("repl_backlog_histlen", backlog.end - backlog.start);
     lines.add("cairn_feed_id", backlog.id.as_deref().unwrap_or(""));
     lines.add("cairn_feed_offset", backlog.end);
+    lines.add("cairn_stream_state_losses", node.saving.stream_state_losses.load(Ordering::Relaxed));
 }
 
 fn tls<P: Platform>(_: &Service<P>, lines: &mut Lines) {

@@ -32,7 +32,7 @@ const READ_STREAMS_EVERY: Duration = Duration::from_millis(100);
 const QUIET_ROUNDS: u32 = 20;
 /// The pause after a pass without changes, if the copy goes on.
 const PASS_EVERY: Duration = Duration::from_secs(5);
-/// How often the copy checks that the source has had no failover and no resharding.
+/// How often the copy checks that the source has had no failover and no resharding, and that the target answers.
 const CHECK_SOURCE_EVERY_MS: u64 = 2000;
 /// How often an idle source may count other keys than it lists. One such comparison may have overlapped with a write.
 const MISMATCHES_MAX: u32 = 3;
@@ -154,6 +154,8 @@ impl LiveCopy<'_> {
         self.keys.check_interrupt()?;
         if self.environment.now_ms().abs_diff(self.checked_ms) >= CHECK_SOURCE_EVERY_MS {
             self.origin.check_whole()?;
+            // Also keeps the target from closing idle connections.
+            self.keys.writer.target.key_count(0)?;
             self.checked_ms = self.environment.now_ms();
         }
         if let Some(streams) = &mut self.streams {
