@@ -53,6 +53,9 @@ const RELEASED_CRATES: [&str; 15] = [
     "xtask",
 ];
 
+/// The libraries of the client in its tests, which are built and never run.
+const TEST_CLIENT: [&str; 2] = ["combine", "redis"];
+
 /// The newest Redis that the tests compare with, as a package of conda-forge.
 const REDIS_8: &str = "redis-server=8.8";
 
@@ -131,9 +134,10 @@ fn share_libraries(today: &Path, source: &Path) -> std::io::Result<()> {
 fn with_profile(manifest: &str) -> String {
     let (before, rest) = manifest.split_once("[profile.dev]").expect("the release has a profile");
     let (_, after) = rest.split_once("[profile.release]").expect("the release has a second profile");
-    let own: String = RELEASED_CRATES.map(|name| format!("{name} = {{ opt-level = 0 }}\n")).concat();
+    let own: String =
+        RELEASED_CRATES.iter().chain(&TEST_CLIENT).map(|name| format!("{name} = {{ opt-level = 0 }}\n")).collect();
     format!(
-        "{before}[profile.dev]\nopt-level = 2\ndebug = false\n\n[profile.dev.package]\n{own}\n[profile.release]{after}"
+        "{before}[profile.dev]\nopt-level = 2\ndebug = false\nlto = \"off\"\n\n[profile.dev.package]\n{own}\n[profile.release]{after}"
     )
 }
 
