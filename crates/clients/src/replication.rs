@@ -73,7 +73,9 @@ impl Replication {
             let role = Role::Slave { master, is_up: is_up && !is_halted, silent_seconds, copying };
             return Self { offset: progress.offset, role, is_halted };
         }
-        let role = if is_master(node) {
+        // After a hand-over the node refuses writes until its log has ended the replication, so it is no master yet.
+        let is_read_only = node.is_serving() && home.shard.follows_source();
+        let role = if is_master(node) && !is_read_only {
             let replica = |(member, silent_seconds): (Member, u64)| Replica {
                 address: node.membership.client_address(&member),
                 offset: home.matched_index(member.node),

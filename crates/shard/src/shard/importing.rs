@@ -31,7 +31,7 @@ pub(crate) struct Failure {
 
 impl Shard {
     /// Whether clients cannot change the data, because it comes from another server, or will.
-    pub(super) fn follows_source(&self) -> bool {
+    pub fn follows_source(&self) -> bool {
         self.imported.has_source.load(Ordering::Relaxed) || self.imported.is_importing.load(Ordering::Relaxed)
     }
 
