@@ -7,7 +7,7 @@
 //! begin with    the backup that reaches furthest
 //! add           shards of other backups, the newest first, for as long as slots are missing
 //! take          of each shard the copy whose log Raft would prefer: the highest last term, then the highest index
-//! fill          slots that are missing even so with older copies: they have since migrated to a shard of which none is left
+//! fill          the remaining slots from older copies: such slots have since migrated to a shard that no backup has
 //! ```
 
 use slot::SlotSet;
@@ -70,7 +70,7 @@ impl<'a> Selection<'a> {
         missing
     }
 
-    /// What the operator should know about the backups of a shelf that this does not use.
+    /// Messages for the operator about the backups on `shelf` that the selection does not use.
     pub fn passed_over(&self, shelf: &Shelf) -> Vec<String> {
         let mut lines: Vec<String> =
             shelf.damaged.iter().map(|why| format!("another backup cannot be used: {why}")).collect();

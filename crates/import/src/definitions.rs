@@ -100,8 +100,8 @@ impl Definitions {
         !self.libraries.is_empty() || !self.scripts.is_empty()
     }
 
-    /// Reads those of all masters of a running source. Each master of Redis has its own. `known_scripts` are those
-    /// of its RDB files.
+    /// Reads the definitions of every master of a running source, because each master of Redis has its own.
+    /// `known_scripts` are the scripts in the source's RDB files.
     pub(crate) fn read(masters: &mut [Link], known_scripts: &[Vec<u8>], users: UserCopy) -> Result<Self, String> {
         let (mut all, mut unread_scripts) = (Self::default(), 0);
         all.scripts.extend(known_scripts.iter().cloned());
