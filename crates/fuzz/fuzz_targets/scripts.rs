@@ -77,6 +77,8 @@ fn run(engine: &mut Engine, body: &[u8]) -> Outcome {
         keys: &[b"key"],
         arguments: &[b"1", b"text"],
         now_ms: 1_700_000_000_000,
+        dialect: scripting::Dialect::V2,
+        seed: 0,
         steps_max: STEPS_MAX,
         watch: None,
     };

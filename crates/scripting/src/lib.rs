@@ -34,7 +34,7 @@ mod vararg;
 pub use engine::Engine;
 pub use header::{Header, ScriptFlags};
 pub use libraries::{Function, Libraries, Library, RestorePolicy};
-pub use run::{Code, Halt, Host, LogLevel, Run};
+pub use run::{Code, Dialect, Halt, Host, LogLevel, Run};
 
 #[cfg(test)]
 mod tests;

@@ -16,11 +16,24 @@ pub struct Run<'a> {
     pub arguments: &'a [&'a [u8]],
     /// The time of the log entry in milliseconds since 1970: `os.clock` begins with it.
     pub now_ms: u64,
+    /// The version of the language and its libraries.
+    pub dialect: Dialect,
+    /// The seed of `math.random`, until the script calls `math.randomseed`. [`Dialect::V1`] ignores it.
+    pub seed: u64,
     /// How many steps of the VM the script may take. Above that it is halted with [`Halt::OverBudget`].
     pub steps_max: u64,
     /// Asked every few thousand steps whether the script must stop. Only for reads, because what it answers may depend
     /// on the time and on SCRIPT KILL.
     pub watch: Option<Rc<dyn Fn() -> Option<Halt>>>,
+}
+
+/// The version of what scripts see. The format of an entry selects it, so an entry replays to the same data in every release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// For entries of formats 2 and 3. Its results and its count of steps never change.
+    V1,
+    /// For newer entries, and for reads outside of entries.
+    V2,
 }
 
 /// What runs.

@@ -18,6 +18,8 @@ pub(crate) fn run_of<'a>(hash: &'a str, body: &'a [u8]) -> Run<'a> {
         keys: &[b"k"],
         arguments: &[b"a"],
         now_ms: 1_766_285_000_123,
+        dialect: crate::Dialect::V2,
+        seed: 0,
         steps_max: 1_000_000,
         watch: None,
     }

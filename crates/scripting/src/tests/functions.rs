@@ -11,7 +11,16 @@ fn load(code: &str) -> Result<Library, ErrorLine> {
 
 fn call(engine: &mut Engine, libraries: &Libraries, name: &str) -> String {
     let code = Code::Function { libraries, name: name.as_bytes() };
-    let run = Run { code, keys: &[b"k"], arguments: &[b"a", b"b"], now_ms: 0, steps_max: 100_000, watch: None };
+    let run = Run {
+        code,
+        keys: &[b"k"],
+        arguments: &[b"a", b"b"],
+        now_ms: 0,
+        dialect: crate::Dialect::V2,
+        seed: 0,
+        steps_max: 100_000,
+        watch: None,
+    };
     let mut reply = Reply::new(Protocol::Resp2);
     engine.run(&run, &mut TestHost::new(), &mut reply).unwrap();
     escaped(reply.as_bytes())

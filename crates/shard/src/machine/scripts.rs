@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use commands::{Handler, ScriptCall, ScriptCommand, ScriptName, ScriptRun, Spec};
-use keyspace::Context;
+use keyspace::{Context, Semantics};
 use raft::Clock;
 use resp::{Arguments, ErrorLine, Reply};
-use scripting::{Halt, Host, LogLevel, Run};
+use scripting::{Dialect, Halt, Host, LogLevel, Run};
 
 use super::Turn;
 use crate::entry::{CommandHead, Shortage};
@@ -127,6 +127,11 @@ impl<C: Clock> Turn<'_, C> {
             keys: &keys,
             arguments: &values,
             now_ms: context.now_ms,
+            dialect: match context.semantics {
+                Semantics::V1 => Dialect::V1,
+                Semantics::V2 => Dialect::V2,
+            },
+            seed: context.seed,
             steps_max: STEPS_MAX,
             watch: Some(self.watch_script()),
         };

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use commands::{Handler, ScriptCall, ScriptRun, Spec};
 use keyspace::{Context, Keyspace};
 use resp::{Arguments, Reply};
-use scripting::{Halt, Host, LogLevel, Run};
+use scripting::{Dialect, Halt, Host, LogLevel, Run};
 
 use super::callers::Caller;
 use super::rules::{Found, Rules, code_of, depends_on_node, show_hash};
@@ -77,6 +77,8 @@ pub fn run_as_read(asked: &ReadCall<'_>, shown: Shown<'_>, reply: &mut Reply) ->
         keys: &keys,
         arguments: &values,
         now_ms: asked.times_ms.0,
+        dialect: Dialect::V2,
+        seed: asked.seed,
         steps_max: u64::MAX,
         watch: Some(Rc::clone(&asked.watch)),
     };
