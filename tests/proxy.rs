@@ -29,13 +29,14 @@ fn a_plain_client_uses_a_cluster_as_one_server() {
 fn copies_are_whole_or_refused(nodes: &Nodes) {
     let (port, mut normal) = (nodes.proxy_port(0), nodes.client(0));
     let mut client = Client::connect(port);
-    for line in ["SYNC", "PSYNC ? -1", "SAVE", "BGSAVE", "DEBUG DIGEST"] {
+    for line in ["SYNC", "PSYNC ? -1", "DEBUG DIGEST"] {
         let refusal = client.run(line);
         assert!(refusal.is_error("ERR ") && refusal.text().contains("only one shard"), "{line}: {refusal:?}");
     }
     // These keys are on three shards.
     assert_eq!(client.run("MSET {a}1 x {b}1 y {c}1 z"), Value::ok());
     let keys = ["{a}1", "{b}1", "{c}1"];
+    saves_reach_every_master(nodes, keys);
     let digests = keys.map(|key| nodes.client(nodes.master_of(0, key)).run(&format!("DEBUG DIGEST-VALUE {key}")));
     let digests: Vec<Value> = digests.iter().flat_map(Value::elements).collect();
     assert_eq!(client.run(&format!("DEBUG DIGEST-VALUE {}", keys.join(" "))).elements(), digests);
@@ -51,6 +52,21 @@ fn copies_are_whole_or_refused(nodes: &Nodes) {
     }
     let names = |client: &mut Client| client.run("KEYS *").elements().iter().map(Value::text).collect::<BTreeSet<_>>();
     assert_eq!(names(&mut restored.client()), names(&mut client));
+}
+
+/// `keys` has a key of each shard.
+fn saves_reach_every_master(nodes: &Nodes, keys: [&str; 3]) {
+    let mut client = Client::connect(nodes.proxy_port(0));
+    let saves = || {
+        keys.map(|key| info(&mut nodes.client(nodes.master_of(0, key)), "rdb_saves").parse::<u64>().expect("a number"))
+    };
+    let before = saves();
+    assert_eq!(client.run("SAVE"), Value::ok());
+    assert_eq!(saves(), before.map(|count| count + 1));
+    assert_eq!(client.run("BGSAVE").text(), "Background saving started");
+    wait_for("the file of each master", || (saves() == before.map(|count| count + 2)).then_some(()));
+    let oldest = keys.map(|key| nodes.client(nodes.master_of(0, key)).run("LASTSAVE").text()).into_iter().min();
+    assert_eq!(Some(client.run("LASTSAVE").text()), oldest);
 }
 
 #[test]

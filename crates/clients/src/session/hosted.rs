@@ -27,6 +27,11 @@ impl<P: Platform> Session<P> {
         self.client.guest.is_some()
     }
 
+    /// Whether this session is hosted, and its shard is not the one that clients are shown on this node.
+    pub(super) fn is_hosted_on_hidden(&self) -> bool {
+        self.is_hosted() && !Arc::ptr_eq(&self.replica, &self.node.membership.home())
+    }
+
     /// For a hosted session: follows the orders that came with the last commands.
     pub(crate) fn follow_orders(&mut self, exchange: &mut Exchange) {
         let Some(orders) = self.client.guest.as_ref().and_then(|guest| guest.news()) else { return };

@@ -25,6 +25,9 @@ pub(super) const DEBUG_FORBIDDEN: &str = "ERR DEBUG command not allowed. If the 
 pub(super) const MODULES_FORBIDDEN: &str = "ERR MODULE command not allowed. If the enable-module-command option is set to \"local\", you can run it \
     from a local connection, otherwise you need to set this option in the configuration file, and then restart the server.";
 
+/// A node writes only the file of its home replica. A hidden replica that leads transfers its leadership soon.
+const HIDDEN_LEADER: &str = "TRYAGAIN a shard was not saved, because it is changing its master";
+
 impl<P: Platform> Session<P> {
     pub(super) fn node_command(&mut self, command: NodeCommand, arguments: Arguments<'_>, reply: &mut Reply) -> Next {
         match command {
@@ -73,6 +76,7 @@ impl<P: Platform> Session<P> {
                 Ok(migration) => return Next::Deferred(Deferred::Migrate(Box::new(migration))),
                 Err(error) => reply.error(error.to_string()),
             },
+            NodeCommand::Save | NodeCommand::BackgroundSave if self.is_hosted_on_hidden() => reply.error(HIDDEN_LEADER),
             NodeCommand::Save => match self.node.saving.begin(self.node.clock.wall_ms()) {
                 Ok(begun) => return Next::Deferred(Deferred::Save(begun)),
                 Err(why) => reply.error(format!("ERR {why}")),

@@ -47,8 +47,6 @@ const NO_TRACKING: &str =
 const NO_MIGRATE: &str = "ERR MIGRATE is not available on proxy-port: use the normal port";
 const NO_SYNC: &str = "ERR SYNC and PSYNC on proxy-port would copy only one shard of the cluster: copy all shards with \
     cairn-admin backup or cairn-admin import, or replicate one node of each shard on its normal port";
-const NO_SAVE: &str = "ERR SAVE and BGSAVE on proxy-port would save only one shard of the cluster: use cairn-admin backup, \
-    or send the command to one node of each shard on its normal port";
 const NO_DIGEST: &str =
     "ERR DEBUG DIGEST on proxy-port would cover only one shard of the cluster: ask each master on its normal port";
 const NOT_HEARD: &str =
@@ -109,6 +107,9 @@ impl<P: Platform> Session<P> {
             }
             Handler::Node(NodeCommand::Info) => self.relay_info(spec, arguments, exchange),
             Handler::Node(NodeCommand::Wait | NodeCommand::WaitAof) => Some(self.relay_wait(spec, arguments, exchange)),
+            Handler::Node(NodeCommand::Save | NodeCommand::BackgroundSave | NodeCommand::LastSave) => {
+                self.is_proxy_of_other_shards().then(|| self.relay_command(spec, arguments, exchange))
+            }
             Handler::Session(SessionCommand::Watch)
             | Handler::Session(SessionCommand::PubSub(PubSubCommand::Publish { is_sharded: true }))
             | Handler::Read(_)
@@ -127,8 +128,8 @@ impl<P: Platform> Session<P> {
             Handler::Node(NodeCommand::Feed(FeedCommand::Sync | FeedCommand::PSync)) => {
                 self.is_proxy_of_other_shards().then_some(NO_SYNC)
             }
-            Handler::Node(NodeCommand::Save | NodeCommand::BackgroundSave) => {
-                self.is_proxy_of_other_shards().then_some(NO_SAVE)
+            Handler::Node(NodeCommand::Save | NodeCommand::BackgroundSave) if self.transaction.is_some() => {
+                self.is_proxy_of_other_shards().then_some(ALL_KEYS_IN_TRANSACTION)
             }
             Handler::Read(_) if spec.name == "DEBUG|DIGEST" => {
                 self.signs().view().is_none_or(|view| plan::shards(view).len() > 1).then_some(NO_DIGEST)

@@ -119,7 +119,8 @@ fn without_keys(spec: &Spec, arguments: Arguments<'_>, view: &View) -> Plan {
         "DBSIZE" => Plan::on_all(raw, view, Merge::Sum),
         "KEYS" => Plan::on_all(raw, view, Merge::Join),
         "FLUSHALL" | "FLUSHDB" | "SCRIPT|LOAD" | "SCRIPT|FLUSH" => Plan::on_all(raw, view, Merge::Last),
-        "SCRIPT|EXISTS" => Plan::on_all(raw, view, Merge::Least),
+        "SAVE" | "BGSAVE" => Plan::on_all(raw, view, Merge::Last),
+        "SCRIPT|EXISTS" | "LASTSAVE" => Plan::on_all(raw, view, Merge::Least),
         "SCRIPT|SHOW" | "SCRIPT|KILL" | "FUNCTION|KILL" => Plan::on_all(raw, view, Merge::AnySuccess),
         "RANDOMKEY" => {
             let mut both = Vec::new();
