@@ -2,17 +2,20 @@
 //!
 //! ```text
 //! +1339518083.107412 [0 127.0.0.1:60866] "set" "key" "value"
+//! +1339518083.107431 [0 lua] "get" "key"
 //! ```
 //! While nobody monitors, a command costs one look at a counter. Otherwise the line goes into a buffer of each monitor,
 //! from which its connection takes it. A connection that lets too much gather there is closed.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use commands::{REDACTED, secrets};
+use commands::{Flags, REDACTED, secrets};
+use config::is_secret;
 use parking_lot::Mutex;
 use resp::Arguments;
+use shard::CallLog;
 use tokio::sync::Notify;
 
 use crate::clients::Client;
@@ -61,8 +64,11 @@ impl Monitors {
         Monitoring { all: Arc::clone(self), own }
     }
 
-    /// Sends a line to all monitors.
+    /// Sends lines to all monitors.
     pub(crate) fn send(&self, line: &[u8]) {
+        if line.is_empty() {
+            return;
+        }
         for monitor in self.list.lock().iter() {
             monitor.waiting.lock().add(line);
             monitor.news.notify_one();
@@ -109,17 +115,26 @@ impl Drop for Monitoring {
     }
 }
 
-/// The line for a command of a client, without its secrets.
-pub(crate) fn line(
-    now_ms: u64,
-    database: usize,
-    client: &Client,
-    arguments: Arguments<'_>,
-    is_secret: fn(&[u8]) -> bool,
-) -> Vec<u8> {
-    let (seconds, milliseconds) = (now_ms / 1000, now_ms % 1000);
+/// The line for a command of a client.
+pub(crate) fn client_line(now_us: u64, database: usize, client: &Client, arguments: Arguments<'_>) -> Vec<u8> {
     let kind = if client.is_unix() { "unix:" } else { "" };
-    let mut line = format!("+{seconds}.{milliseconds:03}000 [{database} {kind}{}]", client.address);
+    line(now_us, format_args!("{database} {kind}{}", client.address), arguments)
+}
+
+/// The lines for the commands that scripts have called.
+pub(crate) fn script_lines(now_us: u64, calls: &CallLog) -> Vec<u8> {
+    let mut lines = Vec::new();
+    calls.for_each(|call| {
+        if !call.spec.flags.contains(Flags::ADMIN) {
+            lines.extend(line(now_us, format_args!("{} lua", call.database), call.arguments));
+        }
+    });
+    lines
+}
+
+/// The line for a command, without its secrets. `origin` is the database and who has sent the command.
+fn line(now_us: u64, origin: fmt::Arguments<'_>, arguments: Arguments<'_>) -> Vec<u8> {
+    let mut line = format!("+{}.{:06} [{origin}]", now_us / 1_000_000, now_us % 1_000_000);
     let hidden = secrets(arguments, is_secret);
     for (place, argument) in arguments.iter().enumerate() {
         let shown = if hidden.contains(&place) { REDACTED.as_bytes() } else { argument };

@@ -1,5 +1,5 @@
 //! What the clients of this node are told when the data of its replicas changes: notifications about keys, for subscribers,
-//! and invalidations, for clients that keep copies.
+//! invalidations, for clients that keep copies, and the commands of scripts, for monitors.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,6 +9,7 @@ use keyspace::{Event, EventClass, EventClasses};
 use parking_lot::RwLock;
 use shard::{ChangeObserver, Gate, Interest, Report, Shard};
 
+use crate::monitors::{Monitors, script_lines};
 use crate::pubsub::{Audience, KeyEvents};
 use crate::tracking::Tracking;
 
@@ -19,6 +20,8 @@ const EVENTS_AT_ONCE: usize = 1024;
 pub(crate) struct Notifier {
     audience: Arc<Audience>,
     tracking: Arc<Tracking>,
+    /// The clients that have called MONITOR.
+    pub(crate) monitors: Arc<Monitors>,
     /// `notify-keyspace-events`.
     classes: RwLock<EventClasses>,
     /// Whether that is not empty. If it is, nobody needs the lock above.
@@ -34,8 +37,13 @@ impl Notifier {
     /// Follows the directives from now on.
     pub(crate) fn new(config: &Config, audience: &Arc<Audience>, tracking: &Arc<Tracking>) -> Arc<Self> {
         let (audience, tracking) = (Arc::clone(audience), Arc::clone(tracking));
-        let own =
-            Arc::new(Self { audience, tracking, classes: RwLock::default(), has_classes: AtomicBool::new(false) });
+        let own = Arc::new(Self {
+            audience,
+            tracking,
+            monitors: Arc::default(),
+            classes: RwLock::default(),
+            has_classes: AtomicBool::new(false),
+        });
         let notifier = Arc::downgrade(&own);
         let follow = move |settings: &Settings| {
             if let Some(notifier) = notifier.upgrade() {
@@ -52,6 +60,7 @@ impl Notifier {
 
     /// Lets a replica report its changes. `is_home`: clients are shown it even while it does not lead.
     pub(crate) fn follow(self: &Arc<Self>, shard: &Shard, is_home: bool) {
+        shard.count_subscribers(&self.audience.for_scripts);
         shard.report_to(&(Arc::clone(self) as Arc<dyn ChangeObserver>), is_home);
     }
 
@@ -99,13 +108,16 @@ impl Notifier {
 
 impl ChangeObserver for Notifier {
     fn interest(&self) -> Interest {
-        Interest { events: self.wanted_events(), keys: self.tracking.is_any() }
+        Interest { events: self.wanted_events(), keys: self.tracking.is_any(), script_calls: self.monitors.are_there() }
     }
 
     fn observe(&self, report: Report) -> Option<Gate> {
         self.send(report.events, report.classes);
         if report.are_events_lost {
             self.audience.lose_events();
+        }
+        if self.monitors.are_there() {
+            self.monitors.send(&script_lines(report.time_us, &report.script_calls));
         }
         self.tracking.follow(&report.steps)
     }

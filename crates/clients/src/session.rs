@@ -51,6 +51,7 @@ mod transaction;
 mod users;
 mod web;
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -140,6 +141,8 @@ pub(crate) struct Session<P: Platform> {
     takes_redirects: bool,
     /// Set while it monitors.
     monitoring: Option<Monitoring>,
+    /// The lines for monitors about the commands of its last script.
+    script_lines: RefCell<Vec<u8>>,
     /// Set while it tracks the keys that it reads.
     tracker: Option<Box<Tracker>>,
     /// The untaken output ends with a message that all keys are stale.
@@ -203,6 +206,7 @@ impl<P: Platform> Session<P> {
             announced: feeding::Announced::default(),
             takes_redirects: false,
             monitoring: None,
+            script_lines: RefCell::default(),
             tracker: None,
             drops_everything: false,
             unfinished: None,

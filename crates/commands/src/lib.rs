@@ -62,6 +62,7 @@ mod semantics;
 mod slots;
 mod spec;
 mod table;
+mod time;
 
 mod acl;
 mod admin;
@@ -120,6 +121,7 @@ pub use table::{
     Family, Group, RowNumber, families, group_of, lookup, place_of, resolve, rows, subcommands, unknown_command,
     write_help,
 };
+pub use time::write_time;
 
 /// The version of Redis that the server claims to be. Clients choose their behaviour by it (CLIENTS: from 8.4 on tools
 /// expect another kind of slot migration).

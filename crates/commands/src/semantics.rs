@@ -17,6 +17,11 @@
 //! XINFO STREAM                       counts expired idempotent ids            does not count them
 //! counters of streams, in the feed   left out                                 sent
 //! IDMP state and XNACK, in the feed  left out                                 sent to Redis 8.8
+//! SORT BY nosort in a script         a set keeps its order                    a set is sorted
+//! TIME in a script                   whole milliseconds                       microseconds, later for each script
+//! PUBLISH in a script                replies 0                                the leader's subscribers
+//! PUBSUB NUMSUB, NUMPAT in a script  errors                                   the leader's subscribers
+//! Lua                                `scripting::Dialect::V1`                 `V2`
 //! forms that only logs have          errors                                   see `Context::is_replayed`
 //! ```
 

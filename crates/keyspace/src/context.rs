@@ -59,6 +59,8 @@ pub struct Context {
     /// The command comes from the append-only file or the replication stream of another server, where it has succeeded.
     /// It may have a form that clients cannot use. Never set with [`Semantics::V1`].
     pub is_replayed: bool,
+    /// A script calls the command.
+    pub is_in_script: bool,
 }
 
 impl Context {
@@ -91,6 +93,7 @@ impl Context {
             last_slot: None,
             semantics: Semantics::V2,
             is_replayed: false,
+            is_in_script: false,
         }
     }
 

@@ -7,6 +7,10 @@ pub trait Clock: Clone + Send + Sync + 'static {
     fn monotonic_ns(&self) -> u64;
     /// Milliseconds since 1970 by the wall clock, which may jump. Deadlines of keys are measured with it.
     fn wall_ms(&self) -> u64;
+    /// The wall clock in microseconds, for TIME.
+    fn wall_us(&self) -> u64 {
+        self.wall_ms().saturating_mul(1000)
+    }
     /// How much faster than tokio's clock this clock runs, in millionths. Timers are corrected by it. Always 0 outside
     /// `sim`.
     fn rate_ppm(&self) -> i32 {

@@ -22,10 +22,14 @@ impl Clock for SystemClock {
     }
 
     fn wall_ms(&self) -> u64 {
+        self.wall_us() / 1000
+    }
+
+    fn wall_us(&self) -> u64 {
         let time = clock_gettime(ClockId::Realtime);
         // A clock before 1970 was never set, and counts as 1970.
-        let real_ms = u64::try_from(time.tv_sec).unwrap_or(0) * 1000 + time.tv_nsec as u64 / 1_000_000;
-        real_ms.saturating_add_signed(wrong_clock::ahead_ms(real_monotonic_ns))
+        let real_us = u64::try_from(time.tv_sec).unwrap_or(0) * 1_000_000 + time.tv_nsec as u64 / 1000;
+        real_us.saturating_add_signed(wrong_clock::ahead_ms(real_monotonic_ns).saturating_mul(1000))
     }
 }
 

@@ -481,10 +481,15 @@ impl Batch {
         staged.clear();
     }
 
-    /// Writes the header, for the first time or again, and returns the entry.
-    pub(crate) fn seal(&mut self, now_ms: u64, seed: u64, sequence: u64) -> Bytes {
+    /// Whether its entry carries inputs for scripts.
+    pub(crate) fn needs_trailer(&self) -> bool {
+        self.kind == EntryKind::Commands && self.has_scripts && self.allows_v2
+    }
+
+    /// Writes the header and the trailer, for the first time or again, and returns the entry.
+    pub(crate) fn seal(&mut self, now_ms: u64, seed: u64, sequence: u64, trailer: Option<&[u8]>) -> Bytes {
         let mut payload = match self.sealed.take() {
-            Some(entry) => entry.to_vec(),
+            Some(entry) => entry::split_trailer(&entry).expect("this batch has written it").0.to_vec(),
             None => std::mem::take(&mut self.payload),
         };
         if payload.is_empty() {
@@ -494,6 +499,9 @@ impl Batch {
         let databases = if self.has_scripts { self.databases } else { entry::ALL_DATABASES };
         let header = entry::Header { version, kind, now_ms, seed, sequence, items, databases };
         entry::seal(&mut payload, header);
+        if let Some(trailer) = trailer {
+            entry::put_trailer(&mut payload, trailer);
+        }
         let entry = Bytes::from(payload);
         self.sealed = Some(entry.clone());
         entry
@@ -595,7 +603,7 @@ mod tests {
         batch.add(&mut staged(), ROUTE, Protocol::Resp2);
         for sealed in [false, true] {
             if sealed {
-                batch.seal(1, 2, 3);
+                batch.seal(1, 2, 3, None);
             }
             let deliveries = batch.failed(1, |slot, _| told(slot));
             assert_eq!(String::from_utf8_lossy(&deliveries[0].bytes), TOLD.repeat(2));

@@ -14,6 +14,9 @@ use std::time::Duration;
 use keyspace::{Context, Event, EventClass, EventClasses};
 use tokio::sync::watch;
 
+use crate::scripts::CallLog;
+use crate::subscribers::NodeSubscribers;
+
 /// How long replies wait for a gate. Usually it opens within microseconds.
 const GATE_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -67,6 +70,8 @@ pub struct Interest {
     pub events: EventClasses,
     /// Which keys were changed and read.
     pub keys: bool,
+    /// The commands that scripts of this node's clients call.
+    pub script_calls: bool,
 }
 
 /// What has happened since the last report.
@@ -80,6 +85,10 @@ pub struct Report {
     pub are_events_lost: bool,
     /// What happened to keys, in order.
     pub steps: Vec<KeyStep>,
+    /// The commands that scripts have called.
+    pub script_calls: CallLog,
+    /// When they were called, by the wall clock in microseconds.
+    pub time_us: u64,
 }
 
 /// Something that happened to keys. Their database does not matter.
@@ -114,6 +123,8 @@ pub fn missed_events(context: &Context) -> impl Iterator<Item = Event> + use<> {
 #[derive(Default)]
 pub(crate) struct Observed {
     pub(crate) observer: OnceLock<Arc<dyn ChangeObserver>>,
+    /// The subscribers of the node, for scripts.
+    pub(crate) subscribers: OnceLock<Arc<NodeSubscribers>>,
     /// Clients of this node are shown the replica even while it does not lead.
     pub(crate) is_home: AtomicBool,
     /// Another replica may lead without this one having noticed.

@@ -9,7 +9,8 @@
 //!   0  u8   format version: the oldest one that has everything in the entry
 //!   1  u8   kind: 0 commands, 1 settings, 2 fence; from version 2 on 3 functions; from version 3 on 4 users, 5 moves, 13 import,
 //!           20 feed
-//!   2  u16  0, or in version 2: how many databases scripts may use, if clients may not use all 16
+//!   2  u8   0, or in version 2: how many databases scripts may use, if clients may not use all 16
+//!   3  u8   0, or in version 4: 1 if the entry ends with a trailer
 //!   4  u64  now_ms, the leader's clock, never less than in an earlier entry
 //!  12  u64  seed of the entry's randomness
 //!  20  u64  sequence number, from 0 in each leadership
@@ -29,9 +30,10 @@
 //! moves (kind 5): a step of a move of slots (moves.rs)
 //! import (kind 13): an RESP array with the state of the import (import.rs), then commands as in kind 0, which are the items
 //! feed (kind 20): one RESP array (feed.rs)
+//! trailer, behind the items of an entry with scripts: their inputs (scripts/inputs.rs), then u32 length of the inputs
 //! ```
 //!
-//! Version 4 has the layout of version 3, and selects other semantics for some commands (`commands/semantics.rs`). The leader
+//! Version 4 adds the trailer, and selects other semantics for some commands (`commands/semantics.rs`). The leader
 //! uses it for entries with such commands, scripts, imported data or migrated keys, if all members of the group read it.
 //!
 //! Deletions of keys that the leader evicts are an entry of their own. It has the seed [`EVICTION_SEED`], because a deletion
@@ -70,6 +72,9 @@ pub(crate) const ALL_DATABASES: u8 = DATABASE_COUNT as u8;
 
 /// The seed of an entry with evictions. Any other entry draws this seed with a chance of one in 2^64.
 pub(crate) const EVICTION_SEED: u64 = 0xe71c_7104_5eed_0001;
+
+/// The place in the header that says whether there is a trailer.
+const HAS_TRAILER_AT: usize = 3;
 
 const ITEM_COMMAND: u8 = 0;
 const ITEM_TRANSACTION: u8 = 1;
@@ -239,6 +244,25 @@ pub(crate) fn seal(bytes: &mut [u8], header: Header) {
     bytes[28..32].copy_from_slice(&header.items.to_le_bytes());
 }
 
+/// Appends a trailer to a sealed entry.
+pub(crate) fn put_trailer(bytes: &mut Vec<u8>, trailer: &[u8]) {
+    bytes[HAS_TRAILER_AT] = 1;
+    bytes.extend_from_slice(trailer);
+    bytes.extend_from_slice(&u32::try_from(trailer.len()).expect("a trailer is bounded").to_le_bytes());
+}
+
+/// Splits an entry into its header with its items, and its trailer if it has one.
+pub(crate) fn split_trailer(bytes: &[u8]) -> Result<(&[u8], Option<&[u8]>), EntryError> {
+    if bytes.get(HAS_TRAILER_AT) != Some(&1) {
+        return Ok((bytes, None));
+    }
+    let parts = bytes.split_last_chunk().and_then(|(rest, length)| {
+        let start = rest.len().checked_sub(u32::from_le_bytes(*length) as usize)?;
+        (start >= HEADER_BYTES).then(|| (&rest[..start], Some(&rest[start..])))
+    });
+    parts.ok_or(EntryError::Malformed("its trailer is cut off"))
+}
+
 /// Appends one command; `raw` is its complete RESP array.
 pub(crate) fn put_command(bytes: &mut Vec<u8>, head: CommandHead, raw: &[u8]) {
     bytes.extend_from_slice(&[ITEM_COMMAND, head.to_byte()]);
@@ -281,6 +305,8 @@ pub(crate) fn put_transaction_command(bytes: &mut Vec<u8>, head: CommandHead, ra
 pub(crate) struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
+    /// The inputs of the entry's scripts.
+    pub(crate) trailer: Option<&'a [u8]>,
     ranges: &'a mut ArgumentRanges,
 }
 
@@ -305,12 +331,13 @@ impl<'a> Reader<'a> {
     /// Reads the header. `ranges` is scratch memory that is reused from entry to entry.
     pub(crate) fn open(bytes: &'a [u8], ranges: &'a mut ArgumentRanges) -> Result<(Header, Self), EntryError> {
         let header = read_header(bytes)?;
-        Ok((header, Self { bytes, at: HEADER_BYTES, ranges }))
+        let (bytes, trailer) = split_trailer(bytes)?;
+        Ok((header, Self { bytes, at: HEADER_BYTES, trailer, ranges }))
     }
 
     /// Reads items without a header.
     pub(crate) fn of_items(items: &'a [u8], ranges: &'a mut ArgumentRanges) -> Self {
-        Self { bytes: items, at: 0, ranges }
+        Self { bytes: items, at: 0, trailer: None, ranges }
     }
 
     /// Whether the next item is a single command.
@@ -366,7 +393,7 @@ impl<'a> Reader<'a> {
     where
         'a: 'b,
     {
-        Reader { bytes: self.bytes, at: self.at, ranges }
+        Reader { bytes: self.bytes, at: self.at, trailer: self.trailer, ranges }
     }
 
     /// The next command: its head and its arguments.
@@ -407,9 +434,10 @@ fn read_header(bytes: &[u8]) -> Result<Header, EntryError> {
         return Err(EntryError::Malformed("its header is cut off"));
     }
     let word = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
-    let databases = match [bytes[2], bytes[3]] {
-        [0, 0] => ALL_DATABASES,
-        [databases, 0] if version >= SCRIPTS_FORMAT && databases < ALL_DATABASES => databases,
+    let are_flags_known = bytes[HAS_TRAILER_AT] <= u8::from(version >= SEMANTICS_FORMAT);
+    let databases = match (bytes[2], are_flags_known) {
+        (0, true) => ALL_DATABASES,
+        (databases, true) if version >= SCRIPTS_FORMAT && databases < ALL_DATABASES => databases,
         _ => return Err(EntryError::Malformed("flags that this version does not know")),
     };
     Ok(Header {
@@ -469,6 +497,19 @@ mod tests {
         assert_eq!(reader.item().unwrap(), Item::Transaction { preconditions: vec![expected], commands: 1 });
         assert_eq!(reader.command().unwrap().0, in_transaction);
         assert!(reader.item().is_err());
+    }
+
+    #[test]
+    fn a_trailer_is_no_item_and_needs_format_4() {
+        for version in [3, 4] {
+            let (mut bytes, mut ranges, kind) = (Vec::new(), ArgumentRanges::default(), EntryKind::Commands);
+            begin(&mut bytes);
+            seal(&mut bytes, Header { version, kind, now_ms: 0, seed: 0, sequence: 0, items: 0, databases: 3 });
+            put_trailer(&mut bytes, b"inputs");
+            let read = Reader::open(&bytes, &mut ranges).map(|(_, reader)| (reader.rest().len(), reader.trailer));
+            assert_eq!(read.ok(), (version == 4).then_some((0, Some(&b"inputs"[..]))));
+            assert!(Reader::open(&bytes[..bytes.len() - 1], &mut ranges).is_err());
+        }
     }
 
     #[test]

@@ -48,6 +48,7 @@ mod shard;
 mod snapshot;
 mod state;
 mod stats;
+mod subscribers;
 mod users;
 
 pub use backlog::{Backlog, BacklogState, Cut, FeedReader};
@@ -78,8 +79,9 @@ pub use replay::{FileServer, Owned, Replay};
 pub use replica::Replica;
 pub use scripting::{Halt, Libraries, Library, RestorePolicy};
 pub use scripts::{
-    Caller, CallerRules, FUNCTIONS_CHANGED, Found, Functions, NO_SCRIPT, NoteDenied, NoteRead, ReadCall, ScriptHash,
-    ScriptTable, Scripts, Shown, check_script, load_library, parse_hash, restore_libraries, run_as_read, show_hash,
+    CallLog, Caller, CallerRules, FUNCTIONS_CHANGED, Found, Functions, LoggedCall, NO_SCRIPT, NoteDenied, NoteRead,
+    ReadCall, ReadOutcome, ScriptHash, ScriptTable, Scripts, Shown, check_script, load_library, parse_hash,
+    restore_libraries, run_as_read, show_hash,
 };
 pub use sealer::seal_batches;
 pub use settings::{EvictionPolicy, Fsync, ShardSettings};
@@ -89,4 +91,5 @@ pub use shard::{
 };
 pub use snapshot::NEWEST_SNAPSHOT_FORMAT;
 pub use stats::{CommandLog, Counts, DeniedTo, Hot, HotKeysOrder, Names, Ran, Stats, Tally};
+pub use subscribers::NodeSubscribers;
 pub use users::{SharedUsers, USERS_CHANGED};

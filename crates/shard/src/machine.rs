@@ -329,7 +329,7 @@ impl<C: Clock> Apply<C> {
         turn.serve_blocked_reads();
         let mut position = EntryPosition { header, number: 0, is_import: false };
         turn.ahead.begin(header.items);
-        turn.databases = header.databases;
+        turn.begin_scripts(&header, reader.trailer).unwrap_or_else(|why| panic!("entry {}: {why}", entry.id));
         let result = match (header.kind, &batch) {
             (EntryKind::Settings, _) => {
                 let applied = rules::change_settings(&mut self.settings, &mut turn.data, &mut reader, header);

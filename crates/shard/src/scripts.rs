@@ -1,7 +1,9 @@
 //! What a shard knows of scripts and functions. It is part of the state: entries change it, and snapshots contain it.
 
+mod call_log;
 mod callers;
 mod engine;
+mod inputs;
 mod read;
 mod rules;
 mod table;
@@ -12,14 +14,16 @@ use bytes::Bytes;
 use resp::ErrorLine;
 use scripting::Libraries;
 
+pub use call_log::{CallLog, LoggedCall};
 pub(crate) use callers::take_caller;
 pub use callers::{Caller, CallerRules, NoteDenied};
 pub use engine::{check_script, load_library, restore_libraries};
 pub(crate) use engine::{renew_engine, with_engine};
+pub(crate) use inputs::ScriptInputs;
 pub(crate) use read::log;
-pub use read::{NoteRead, ReadCall, Shown, run_as_read};
+pub use read::{NoteRead, ReadCall, ReadOutcome, Shown, run_as_read};
 pub use rules::{Found, NO_SCRIPT, parse_hash, show_hash};
-pub(crate) use rules::{Rules, code_of, depends_on_node};
+pub(crate) use rules::{Rules, code_of};
 pub(crate) use table::TooManyScripts;
 pub use table::{ScriptHash, ScriptTable};
 
@@ -32,6 +36,8 @@ pub struct Scripts {
     pub functions: Functions,
     /// The rules of restricted users who run scripts, as [`crate::CallerRules`] have them.
     pub callers: ScriptTable,
+    /// The time and the subscribers that scripts in entries see.
+    pub(crate) inputs: ScriptInputs,
 }
 
 /// The reply to functions that are not newer than those of the shard: somebody else has changed them.
@@ -88,7 +94,7 @@ impl Scripts {
         self.table.is_empty() && self.functions.version == 0
     }
 
-    /// Appends the scripts, without the rules of callers, as a snapshot holds them: the table, then `version u64 | length u32 | payload`.
+    /// Appends the scripts, without the rules of callers and the inputs, as a snapshot holds them: the table, then `version u64 | length u32 | payload`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         self.table.encode(out);
         let Functions { version, payload, .. } = &self.functions;
@@ -103,6 +109,6 @@ impl Scripts {
         let version = u64::from_le_bytes(*rest.split_off(..8)?.first_chunk()?);
         let length = u32::from_le_bytes(*rest.split_off(..4)?.first_chunk()?);
         let payload = Bytes::copy_from_slice(rest.split_off(..usize::try_from(length).ok()?)?);
-        Some(Self { table, functions: Functions::load(version, payload).ok()?, callers: ScriptTable::default() })
+        Some(Self { table, functions: Functions::load(version, payload).ok()?, ..Self::default() })
     }
 }

@@ -69,6 +69,7 @@ fn propose_due(node: &impl Holder, replica: &Replica, group: &raft::Group<BatchO
             term,
             now_ns: node.clock().monotonic_ns(),
             wall_ms: node.time_ms(),
+            wall_us: node.clock().wall_us(),
             seed: node.random().next_u64(),
             tick: std::mem::take(&mut tick),
             hurries: replica.shard.is_removal_behind(node.time_ms()),

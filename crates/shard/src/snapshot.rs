@@ -10,6 +10,7 @@
 //!                1 users: version u64 | payload             2 the rules of users who run scripts: a table of scripts
 //!                3 moves (snapshot/moves.rs)                4 the RESP array of an import (import.rs)
 //!                10 from format 6 on: the newest entry format that the group has written, u8, if that is 4 or more
+//!                11 from format 6 on: the time and the subscribers that scripts see (scripts/inputs.rs)
 //!                20 the RESP array of the change feed (feed.rs)
 //! ```
 //!
@@ -54,6 +55,7 @@ const CALLERS: u8 = 2;
 const MOVES: u8 = 3;
 const IMPORT: u8 = 4;
 const ENTRY_FORMAT: u8 = 10;
+const SCRIPT_INPUTS: u8 = 11;
 const FEED: u8 = 20;
 
 /// The bytes of a chunk. Encoding one takes a few ms.
@@ -184,6 +186,9 @@ impl OwnerPart<'_> {
         if self.entry_format >= SEMANTICS_FORMAT {
             sections.push((ENTRY_FORMAT, vec![self.entry_format]));
         }
+        if self.scripts.inputs.time_us > 0 {
+            sections.push((SCRIPT_INPUTS, self.scripts.inputs.encode()));
+        }
         if let Some(feed) = self.feed {
             let mut words = Vec::new();
             resp::write_command(&mut words, feed.to_words());
@@ -270,6 +275,7 @@ fn decode_section(rest: &mut &[u8], state: &mut ShardState) -> Option<()> {
             [format @ SEMANTICS_FORMAT..=NEWEST_ENTRY_FORMAT] => state.entry_format = *format,
             _ => return None,
         },
+        SCRIPT_INPUTS => state.scripts.inputs.apply(content)?,
         FEED => {
             let mut ranges = ArgumentRanges::default();
             state.feed = Some(Feed::parse(resp::parse_stored(content, &mut ranges).ok()?)?);

@@ -9,7 +9,7 @@ use keyspace::matches_glob;
 use membership::{Packed, Passing, Subscribers};
 use parking_lot::Mutex;
 use raft::NodeId;
-use shard::Route;
+use shard::{NodeSubscribers, Route};
 use tokio::sync::oneshot;
 
 use super::arrivals::{Arrival, Arrivals};
@@ -34,6 +34,8 @@ pub(crate) struct Audience {
     patterns: Mutex<Table>,
     /// Rises with each change of the patterns.
     patterns_version: AtomicU64,
+    /// The same counts, as scripts get them.
+    pub(crate) for_scripts: Arc<NodeSubscribers>,
     /// One for each I/O thread.
     pub(super) arrivals: Box<[Arrivals]>,
 }
@@ -106,6 +108,7 @@ impl Audience {
             sharded_channels: std::array::from_fn(|_| Mutex::default()),
             patterns: Mutex::default(),
             patterns_version: AtomicU64::new(0),
+            for_scripts: Arc::default(),
             arrivals: (0..io_threads).map(|_| Arrivals::default()).collect(),
         }
     }
@@ -127,6 +130,7 @@ impl Audience {
 
     /// Notes a new subscriber on an I/O thread.
     pub(super) fn add(&self, to: Subscribed, name: &Name, io: u16) {
+        self.for_scripts.add(to, name);
         let mut table = self.table(to, name).lock();
         table.entry(Arc::clone(name)).or_default().change(io, |count| count + 1);
         self.note_change(to);
@@ -137,6 +141,7 @@ impl Audience {
 
     /// Notes that a subscriber has gone.
     pub(super) fn remove(&self, from: Subscribed, name: &[u8], io: u16) {
+        self.for_scripts.remove(from, name);
         let mut table = self.table(from, name).lock();
         if let Some(counts) = table.get_mut(name) {
             counts.change(io, |count| count - 1);

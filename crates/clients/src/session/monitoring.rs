@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use commands::{Flags, Spec};
-use config::is_secret;
+use commands::{Flags, Handler, Spec};
 use platform::Platform;
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply, parse_stored};
+use shard::CallLog;
 
 use super::Session;
-use crate::monitors::{Monitor, line};
+use crate::monitors::{Monitor, client_line, script_lines};
 
 /// The reply to a monitor that wants to use keys. To Valkey, a monitor is a kind of replica.
 pub(super) const NO_KEYS: &str = "ERR Replica can't interact with the keyspace";
@@ -37,9 +37,21 @@ impl<P: Platform> Session<P> {
     /// Shows a command that has run to the monitors. They are not shown what operators do.
     #[inline]
     pub(super) fn show(&self, spec: &Spec, arguments: Arguments<'_>) {
-        if self.node.monitors.are_there() && !spec.flags.contains(Flags::ADMIN) && !self.is_hosted() {
-            let now_ms = self.node.clock.wall_ms();
-            self.node.monitors.send(&line(now_ms, self.database, &self.client, arguments, is_secret));
+        if !self.node.monitors.are_there() {
+            return;
+        }
+        if !spec.flags.contains(Flags::ADMIN) && !self.is_hosted() {
+            self.node.monitors.send(&client_line(self.node.clock.wall_us(), self.database, &self.client, arguments));
+        }
+        if let Handler::Script(_) = spec.handler {
+            self.node.monitors.send(&self.script_lines.take());
+        }
+    }
+
+    /// Keeps the commands of a script that ran as a read. Monitors get them behind the command that ran the script.
+    pub(super) fn show_script_calls(&self, calls: &CallLog) {
+        if self.node.monitors.are_there() {
+            self.script_lines.borrow_mut().extend(script_lines(self.node.clock.wall_us(), calls));
         }
     }
 

@@ -71,7 +71,7 @@ impl<P: Platform> Session<P> {
             NodeCommand::ShardJoin => self.node.invite(&self.client, reply),
             NodeCommand::Wait => return self.wait(arguments, reply),
             NodeCommand::WaitAof => return self.waitaof(arguments, reply),
-            NodeCommand::Time => self.time(reply),
+            NodeCommand::Time => commands::write_time(self.node.clock.wall_us(), reply),
             NodeCommand::Migrate => match Migration::parse(arguments) {
                 Ok(migration) => return Next::Deferred(Deferred::Migrate(Box::new(migration))),
                 Err(error) => reply.error(error.to_string()),
@@ -204,14 +204,6 @@ impl<P: Platform> Session<P> {
             return face.role(self.client.transport, &Facts::of(&self.node.membership), reply);
         }
         Replication::of(&self.node).write(reply);
-    }
-
-    fn time(&self, reply: &mut Reply) {
-        // The platform's clock counts milliseconds.
-        let now_ms = self.node.clock.wall_ms();
-        reply.array(2);
-        reply.bulk((now_ms / 1000).to_string());
-        reply.bulk((now_ms % 1000 * 1000).to_string());
     }
 
     /// Whether this client may use DEBUG.

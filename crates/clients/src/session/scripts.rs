@@ -10,6 +10,7 @@
 //! ```
 //! A follower runs every script as a read.
 
+use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
@@ -19,7 +20,8 @@ use platform::Platform;
 use raft::Clock;
 use resp::{Arguments, ErrorLine, Reply};
 use shard::{
-    Data, Found, Halt, NO_SCRIPT, NoteRead, OOM, Publication, ReadCall, ScriptHash, Shortage, Shown, show_hash,
+    CallLog, Data, Found, Halt, NO_SCRIPT, NoteRead, OOM, Publication, ReadCall, ReadOutcome, ScriptHash, Shortage,
+    Shown, show_hash,
 };
 
 use super::{BUSY, Deferred, Exchange, Next, Reading, Right, Session};
@@ -103,20 +105,10 @@ impl<P: Platform> Session<P> {
         reading: &mut Reading<'_>,
         exchange: &mut Exchange,
     ) -> Next {
-        // What is staged may make the script known, or change what it reads.
-        if exchange.must_wait() {
-            return Next::Replies;
-        }
-        if let Some(why) = exchange.denied.take() {
-            return refuse(why, exchange);
-        }
-        let right = reading.right(|| self.node.membership.holds_lease(&self.replica));
-        if right == Right::Unconfirmed {
-            return Next::ReadBarrier;
-        }
-        if reading.is_busy() {
-            return Next::Busy;
-        }
+        let right = match self.right_for_script(reading, exchange) {
+            ControlFlow::Continue(right) => right,
+            ControlFlow::Break(next) => return next,
+        };
         let (seed, wall_ms) = (reading.seed(), reading.wall_ms);
         let data = reading.data();
         let found = match Found::of_call(run, call, &data.scripts) {
@@ -147,6 +139,9 @@ impl<P: Platform> Session<P> {
             database: self.database(),
             databases: self.databases_of_scripts(),
             times_ms: (now_ms, wall_ms),
+            wall_us: self.node.clock.wall_us(),
+            monotonic_ns: &|| self.node.clock.monotonic_ns(),
+            subscribers: &self.node.audience.for_scripts,
             seed,
             refusal,
             caller: self.caller(!remember),
@@ -162,8 +157,9 @@ impl<P: Platform> Session<P> {
                 reading.release();
                 self.stage_script(spec, arguments, None, exchange)
             }
-            Ok(published) => {
+            Ok(ReadOutcome { published, calls }) => {
                 reading.release();
+                self.note_script_calls(&calls);
                 self.node.notifier.send_misses(notes.take_missed());
                 self.publish_all(&published)
             }
@@ -174,6 +170,22 @@ impl<P: Platform> Session<P> {
             Err(_) => {
                 self.run_on_copy(SlowScript::new(arguments, &asked, data, exchange.reply.protocol(), remember), call)
             }
+        }
+    }
+
+    /// The right with which a script may read now, or what has to happen first.
+    fn right_for_script(&self, reading: &mut Reading<'_>, exchange: &mut Exchange) -> ControlFlow<Next, Right> {
+        // What is staged may make the script known, or change what it reads.
+        if exchange.must_wait() {
+            return ControlFlow::Break(Next::Replies);
+        }
+        if let Some(why) = exchange.denied.take() {
+            return ControlFlow::Break(refuse(why, exchange));
+        }
+        match reading.right(|| self.node.membership.holds_lease(&self.replica)) {
+            Right::Unconfirmed => ControlFlow::Break(Next::ReadBarrier),
+            _ if reading.is_busy() => ControlFlow::Break(Next::Busy),
+            right => ControlFlow::Continue(right),
         }
     }
 
@@ -378,6 +390,9 @@ impl<P: Platform> Session<P> {
             database: u8::try_from(context.database).expect("there are 16 databases"),
             databases: self.databases_of_scripts(),
             times_ms: (context.now_ms, context.wall_ms),
+            wall_us: self.node.clock.wall_us(),
+            monotonic_ns: &|| self.node.clock.monotonic_ns(),
+            subscribers: &self.node.audience.for_scripts,
             seed: context.seed,
             refusal: Some(self.write_refusal(spec, false).unwrap_or(shard::READONLY)),
             caller: self.caller(true),
@@ -386,10 +401,18 @@ impl<P: Platform> Session<P> {
             note_read,
         };
         let shown = Shown { keyspace: &data.keyspace, fence: &data.fence, scripts: &data.scripts };
-        shard::run_as_read(&asked, shown, reply).unwrap_or_else(|why| {
+        let ReadOutcome { published, calls } = shard::run_as_read(&asked, shown, reply).unwrap_or_else(|why| {
             reply.error(format!("ERR {why}"));
-            Vec::new()
-        })
+            ReadOutcome::default()
+        });
+        self.note_script_calls(&calls);
+        published
+    }
+
+    /// Counts the commands of a script that ran as a read, and shows them to monitors.
+    fn note_script_calls(&self, calls: &CallLog) {
+        calls.for_each(|call| self.count(call.spec, call.arguments, call.nanoseconds, call.error));
+        self.show_script_calls(calls);
     }
 
     /// How many databases a script may use that runs as a read.

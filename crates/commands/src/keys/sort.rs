@@ -13,7 +13,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use keyspace::{
-    Context, DataError, Keyspace, ListValue, Member, SetValue, SortedSetValue, StringRef, Value, ValueType,
+    Context, DataError, Keyspace, ListValue, Member, Semantics, SetValue, SortedSetValue, StringRef, Value, ValueType,
     parse_double,
 };
 use resp::{Arguments, Reply};
@@ -162,8 +162,9 @@ fn sorted<'a>(
 ) -> Result<Vec<Text<'a>>, CommandError> {
     let Some(value_type) = keyspace.value_type(context, key) else { return Ok(Vec::new()) };
     let is_set = value_type == ValueType::Set;
-    // A set has no order of its own, and what is stored must not depend on chance.
-    let is_forced = options.keeps_order && is_set && options.store.is_some();
+    // A set has no order of its own, and what is stored or what a script sees must not depend on chance.
+    let is_for_script = context.is_in_script && context.semantics == Semantics::V2;
+    let is_forced = options.keeps_order && is_set && (options.store.is_some() || is_for_script);
     if options.keeps_order && !is_forced {
         let is_reversed = options.is_descending && !is_set;
         let mut elements = elements(keyspace, context, (key, value_type), |count| {

@@ -280,7 +280,7 @@ mod tests {
     /// The commands of an entry, each with the id of the blocked command; 0 for those of runs.
     fn commands_of(batch: &mut Batch) -> Vec<(BlockedId, String)> {
         let ops = batch.ops.clone();
-        let (entry, mut ranges) = (batch.seal(1, 2, 3), ArgumentRanges::default());
+        let (entry, mut ranges) = (batch.seal(1, 2, 3, None), ArgumentRanges::default());
         let (header, mut reader) = Reader::open(&entry, &mut ranges).unwrap();
         assert_eq!(header.items as usize, ops.len());
         let whose = |op: &Op| if let Op::Blocked(id) = op { *id } else { 0 };

@@ -7,6 +7,7 @@ use resp::Arguments;
 
 use super::Turn;
 use crate::changes::{Interest, KeyStep, Report, missed_events};
+use crate::scripts::LoggedCall;
 
 /// A report that would have more steps says that all keys have changed.
 const STEPS_MAX: usize = 100_000;
@@ -26,6 +27,7 @@ pub(super) struct Reporting {
 pub(super) struct ReportMark {
     events: usize,
     steps: usize,
+    script_calls: usize,
 }
 
 impl Reporting {
@@ -63,6 +65,20 @@ impl Reporting {
         }
     }
 
+    /// Notes a command that a script calls.
+    pub(super) fn script_call(
+        &mut self,
+        spec: &'static Spec,
+        arguments: Arguments<'_>,
+        database: u8,
+        clock: &impl Clock,
+    ) {
+        if self.interest.script_calls {
+            self.report.time_us = clock.wall_us();
+            self.report.script_calls.push(&LoggedCall { spec, arguments, database, nanoseconds: None, error: b"" });
+        }
+    }
+
     /// Notes that any key may have changed.
     pub(super) fn all_changed(&mut self) {
         if self.interest.keys {
@@ -71,13 +87,15 @@ impl Reporting {
     }
 
     pub(super) fn mark(&self) -> ReportMark {
-        ReportMark { events: self.report.events.len(), steps: self.report.steps.len() }
+        let Report { events, steps, script_calls, .. } = &self.report;
+        ReportMark { events: events.len(), steps: steps.len(), script_calls: script_calls.len() }
     }
 
     /// Drops what was collected since `mark`, because those changes were undone.
     pub(super) fn roll_back(&mut self, mark: ReportMark) {
         self.report.events.truncate(mark.events);
         self.report.steps.truncate(mark.steps);
+        self.report.script_calls.truncate(mark.script_calls);
     }
 
     /// Everything that was collected.
@@ -92,7 +110,7 @@ impl<C: Clock> Turn<'_, C> {
     /// lock: one of them may be the first to track what it reads.
     pub(super) fn renew_interest(&mut self) {
         self.reporting.interest = self.shard.interest();
-        let Interest { events, keys } = self.reporting.interest;
+        let Interest { events, keys, .. } = self.reporting.interest;
         let has_feed = self.data.feed.is_some();
         self.data.listen(keys || has_feed || self.shard.has_blocked());
         self.data.report_events(events);

@@ -13,8 +13,8 @@ use raft::Clock;
 use resp::{Arguments, ErrorLine, Reply};
 use scripting::{Dialect, Halt, Host, LogLevel, Run};
 
-use super::Turn;
-use crate::entry::{CommandHead, Shortage};
+use super::{Applied, Turn};
+use crate::entry::{CommandHead, EntryError, Header, Shortage};
 use crate::scripts::{self, Found, Rules};
 
 /// How many steps a script may take in an entry: more than half a minute's work.
@@ -28,6 +28,13 @@ const OVER_BUDGET: &str = "ERR the script was undone: it took more steps than a 
 const OUT_OF_MEMORY: &str = "ERR the script was undone: it needs more memory than a script may use";
 
 impl<C: Clock> Turn<'_, C> {
+    /// Takes what an entry says to its scripts.
+    pub(super) fn begin_scripts(&mut self, header: &Header, trailer: Option<&[u8]>) -> Applied {
+        self.databases = header.databases;
+        let Some(trailer) = trailer else { return Ok(()) };
+        self.data.scripts.inputs.apply(trailer).ok_or(EntryError::Malformed("inputs of scripts that cannot be read"))
+    }
+
     /// Runs a command of an entry that runs a script or is about scripts.
     pub(super) fn script_command(
         &mut self,
@@ -73,6 +80,9 @@ impl<C: Clock> Turn<'_, C> {
         let found = self.find_script(run, head, call)?;
         let rules = Rules::new(run, &found, &self.data.fence, call, head.database)?.limited_to(self.databases);
         let rules = rules.of_caller(self.caller.clone());
+        if context.semantics == Semantics::V2 {
+            self.data.scripts.inputs.advance_time(context.wall_ms);
+        }
         let outcome = match self.try_script(&found, call, rules.clone(), head, context, reply) {
             // How much a VM needs depends on what ran in it before, so only a new one decides.
             Err(Halt::OutOfMemory) if scripts::renew_engine() => {
@@ -205,11 +215,23 @@ impl<C: Clock> Applying<'_, '_, C> {
         let seed = self.context.seed ^ self.calls.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut context = Context::of_entry(usize::from(self.rules.database), self.context.now_ms, seed);
         (context.no_touch, context.semantics) = (self.context.no_touch, self.context.semantics);
+        context.is_in_script = true;
         self.turn.count(spec, command, &context, reply, |turn, reply| {
             turn.run_write(spec, command, &context, reply);
         });
         self.turn.handle_effects();
         self.turn.note_uses(spec, command, &context);
+    }
+
+    fn run_aside(&mut self, spec: &Spec, command: Arguments<'_>, reply: &mut Reply) {
+        self.turn.count(spec, command, self.context, reply, |turn, reply| {
+            let inputs = &turn.data.scripts.inputs;
+            let (time_us, subscribers) = match self.context.semantics {
+                Semantics::V1 => (self.context.now_ms.saturating_mul(1000), None),
+                Semantics::V2 => (inputs.time_us, Some(&*inputs.subscribers)),
+            };
+            self.rules.run_aside(spec, command, time_us, subscribers, reply);
+        });
     }
 }
 
@@ -229,13 +251,16 @@ impl<C: Clock> Host for Applying<'_, '_, C> {
                     && spec.flags.contains(commands::Flags::DENYOOM) =>
             {
                 reply.error(why);
+                return Ok(());
             }
             Handler::Read(_) | Handler::Write(_) => {
                 self.has_written |= spec.is_write();
                 self.run_data(spec, command, reply);
             }
-            _ if self.rules.run_aside(spec, command, self.context.now_ms, reply) => (),
-            _ => reply.error(scripts::depends_on_node(spec)),
+            _ => self.run_aside(spec, command, reply),
+        }
+        if self.turn.client.is_some() {
+            self.turn.reporting.script_call(spec, command, self.rules.database, self.turn.clock);
         }
         Ok(())
     }

@@ -9,10 +9,11 @@ use resp::{Arguments, Reply};
 use scripting::{Dialect, Halt, Host, LogLevel, Run};
 
 use super::callers::Caller;
-use super::rules::{Found, Rules, code_of, depends_on_node, show_hash};
-use super::{Scripts, with_engine};
+use super::rules::{Found, Rules, code_of, show_hash};
+use super::{CallLog, LoggedCall, Scripts, with_engine};
 use crate::fence::Fence;
 use crate::publication::Publication;
+use crate::subscribers::NodeSubscribers;
 
 /// What the script reads.
 #[derive(Clone, Copy)]
@@ -43,6 +44,12 @@ pub struct ReadCall<'a> {
     pub databases: u8,
     /// The time of the log and of the node, in ms since 1970: see [`Context::of_read`].
     pub times_ms: (u64, u64),
+    /// The wall clock of the node in microseconds, for TIME.
+    pub wall_us: u64,
+    /// Reads the monotonic clock, to time the script's commands.
+    pub monotonic_ns: &'a dyn Fn() -> u64,
+    /// The subscribers of the node.
+    pub subscribers: &'a NodeSubscribers,
     /// The source of random choices.
     pub seed: u64,
     /// What a command that writes is told. `None`: it ends the run, because the leader can run the script in an entry.
@@ -57,17 +64,25 @@ pub struct ReadCall<'a> {
     pub note_read: Option<NoteRead>,
 }
 
-/// Runs the script and writes its reply. Returns what it has published: the caller sends it, unless the script runs
-/// again in an entry.
+/// What a script has left beside its reply. The caller passes it on, unless the script runs again in an entry.
+#[derive(Default)]
+pub struct ReadOutcome {
+    /// What it has published.
+    pub published: Vec<Publication>,
+    /// The commands that it has called.
+    pub calls: CallLog,
+}
+
+/// Runs the script and writes its reply.
 ///
 /// # Errors
 /// The run was given up: it wrote nothing, neither data nor a reply.
-pub fn run_as_read(asked: &ReadCall<'_>, shown: Shown<'_>, reply: &mut Reply) -> Result<Vec<Publication>, Halt> {
+pub fn run_as_read(asked: &ReadCall<'_>, shown: Shown<'_>, reply: &mut Reply) -> Result<ReadOutcome, Halt> {
     let rules = match Rules::new(asked.run, asked.found, shown.fence, asked.call, asked.database) {
         Ok(rules) => rules.limited_to(asked.databases).of_caller(asked.caller.clone()),
         Err(why) => {
             reply.error(why);
-            return Ok(Vec::new());
+            return Ok(ReadOutcome::default());
         }
     };
     let hash = asked.found.script.as_ref().map(|(hash, _)| show_hash(hash)).unwrap_or_default();
@@ -82,10 +97,10 @@ pub fn run_as_read(asked: &ReadCall<'_>, shown: Shown<'_>, reply: &mut Reply) ->
         steps_max: u64::MAX,
         watch: Some(Rc::clone(&asked.watch)),
     };
-    let mut host = Reading { asked, shown, rules, calls: 0 };
+    let mut host = Reading { asked, shown, rules, calls: 0, log: CallLog::default() };
     with_engine(|engine| engine.run(&run, &mut host, reply))?;
     host.rules.note_denied();
-    Ok(host.rules.take_published())
+    Ok(ReadOutcome { published: host.rules.take_published(), calls: host.log })
 }
 
 struct Reading<'a> {
@@ -93,6 +108,26 @@ struct Reading<'a> {
     shown: Shown<'a>,
     rules: Rules,
     calls: u64,
+    log: CallLog,
+}
+
+impl Reading<'_> {
+    fn run(&mut self, spec: &Spec, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
+        self.calls += 1;
+        let Handler::Read(_) = spec.handler else {
+            let time_us = self.asked.wall_us.max(self.shown.scripts.inputs.time_us);
+            self.asked.subscribers.read(|counts| self.rules.run_aside(spec, command, time_us, Some(counts), reply));
+            return Ok(());
+        };
+        let (now_ms, wall_ms) = self.asked.times_ms;
+        let seed = self.asked.seed ^ self.calls.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let mut context = Context::of_read(usize::from(self.rules.database), now_ms, wall_ms, seed);
+        (context.no_touch, context.is_in_script) = (self.asked.no_touch, true);
+        commands::run_read(spec, self.shown.keyspace, command, &context, reply);
+        self.asked.note_read.iter().for_each(|note| note(spec, command, &context));
+        // The key is due by the leader's clock, but not yet by the log's: the next entry removes it for everybody.
+        if context.met_deadline.get() && self.asked.refusal.is_none() { Err(Halt::Writes) } else { Ok(()) }
+    }
 }
 
 impl Host for Reading<'_> {
@@ -108,21 +143,12 @@ impl Host for Reading<'_> {
             reply.error(self.asked.refusal.ok_or(Halt::Writes)?);
             return Ok(());
         }
-        self.calls += 1;
-        let (now_ms, wall_ms) = self.asked.times_ms;
-        let Handler::Read(_) = spec.handler else {
-            if !self.rules.run_aside(spec, command, now_ms, reply) {
-                reply.error(depends_on_node(spec));
-            }
-            return Ok(());
-        };
-        let seed = self.asked.seed ^ self.calls.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let mut context = Context::of_read(usize::from(self.rules.database), now_ms, wall_ms, seed);
-        context.no_touch = self.asked.no_touch;
-        commands::run_read(spec, self.shown.keyspace, command, &context, reply);
-        self.asked.note_read.iter().for_each(|note| note(spec, command, &context));
-        // The key is due by the leader's clock, but not yet by the log's: the next entry removes it for everybody.
-        if context.met_deadline.get() && self.asked.refusal.is_none() { Err(Halt::Writes) } else { Ok(()) }
+        let (mark, start_ns) = (reply.mark(), (self.asked.monotonic_ns)());
+        self.run(spec, command, reply)?;
+        let nanoseconds = Some((self.asked.monotonic_ns)().saturating_sub(start_ns));
+        let error = Some(reply.since(mark)).filter(|reply| reply.starts_with(b"-")).unwrap_or_default();
+        self.log.push(&LoggedCall { spec, arguments: command, database: self.rules.database, nanoseconds, error });
+        Ok(())
     }
 
     fn may_run(&mut self, command: Arguments<'_>) -> Option<bool> {

@@ -14,6 +14,7 @@ use crate::entry::ALL_DATABASES;
 use crate::fence::Fence;
 use crate::publication::Publication;
 use crate::refusals::NO_SWAPDB;
+use crate::subscribers::SubscriberCounts;
 
 /// The reply if nobody knows the script.
 pub const NO_SCRIPT: &str = "NOSCRIPT No matching script.";
@@ -26,6 +27,7 @@ const PUBLISHED_BYTES_MAX: usize = 64 << 20;
 /// The most refusals of one script that are noted.
 const DENIED_MAX: usize = 1000;
 const TOO_MUCH: &str = "ERR a script publishes 64mb at most";
+const TOO_MANY_SUBSCRIPTIONS: &str = "ERR a script that writes cannot count subscribers: the node has more than 2.5 million channels, or 32mb of patterns";
 const WRITES: &str = "ERR Can not execute a script with write flag using *_ro command.";
 
 /// A script that was found, before it runs.
@@ -274,9 +276,33 @@ impl Rules {
         Ok(())
     }
 
-    /// Runs a command that is not about data. Returns whether it could: it cannot if the command depends on the node.
-    pub(crate) fn run_aside(&mut self, spec: &Spec, command: Arguments<'_>, now_ms: u64, reply: &mut Reply) -> bool {
+    /// Runs a command that is not about data, or refuses it if it depends on the node. `subscribers` is `None` in entries of
+    /// [`keyspace::Semantics::V1`], which do not know them.
+    pub(crate) fn run_aside(
+        &mut self,
+        spec: &Spec,
+        command: Arguments<'_>,
+        time_us: u64,
+        subscribers: Option<&SubscriberCounts>,
+        reply: &mut Reply,
+    ) {
+        use PubSubCommand::{PatternCount, Publish, SubscriberCounts as OfChannels};
         match spec.handler {
+            Handler::Session(SessionCommand::PubSub(Publish { .. } | OfChannels(_) | PatternCount))
+                if subscribers.is_some_and(|counts| counts.is_overflowed) =>
+            {
+                reply.error(TOO_MANY_SUBSCRIPTIONS);
+            }
+            Handler::Session(SessionCommand::PubSub(OfChannels(kind))) if let Some(counts) = subscribers => {
+                reply.array(2 * (command.len() - 2));
+                for channel in command.iter().skip(2) {
+                    reply.bulk(channel);
+                    reply.count(counts.of_channel(kind, channel));
+                }
+            }
+            Handler::Session(SessionCommand::PubSub(PatternCount)) if let Some(counts) = subscribers => {
+                reply.count(counts.patterns().count());
+            }
             Handler::Session(SessionCommand::Ping) => match command.get(1) {
                 Some(message) => reply.bulk(message),
                 None => reply.simple("PONG"),
@@ -285,14 +311,10 @@ impl Rules {
             Handler::Session(SessionCommand::Select) => self.select(command, reply),
             // It does not wait, and nobody has the script's own writes yet.
             Handler::Node(NodeCommand::Wait) => reply.integer(0),
-            Handler::Session(SessionCommand::PubSub(PubSubCommand::Publish { is_sharded })) => {
-                self.publish(command, is_sharded, reply);
+            Handler::Session(SessionCommand::PubSub(Publish { is_sharded })) => {
+                self.publish(command, is_sharded, subscribers, reply);
             }
-            Handler::Node(NodeCommand::Time) => {
-                reply.array(2);
-                reply.bulk((now_ms / 1000).to_string());
-                reply.bulk((now_ms % 1000 * 1000).to_string());
-            }
+            Handler::Node(NodeCommand::Time) => commands::write_time(time_us, reply),
             Handler::Node(
                 command_about @ (NodeCommand::Command
                 | NodeCommand::CommandCount
@@ -302,20 +324,25 @@ impl Rules {
                 | NodeCommand::CommandGetKeys
                 | NodeCommand::CommandGetKeysAndFlags),
             ) => commands::describe(command_about, command, reply),
-            _ => return false,
+            _ => reply.error(depends_on_node(spec)),
         }
-        true
     }
 
-    /// Notes what a script publishes. The reply is 0, because nobody has received it yet.
-    fn publish(&mut self, command: Arguments<'_>, is_sharded: bool, reply: &mut Reply) {
+    /// Notes what a script publishes, and replies with the number of its receivers.
+    fn publish(
+        &mut self,
+        command: Arguments<'_>,
+        is_sharded: bool,
+        subscribers: Option<&SubscriberCounts>,
+        reply: &mut Reply,
+    ) {
         let (channel, message) = (command.get(1).unwrap_or_default(), command.get(2).unwrap_or_default());
         self.published_bytes += channel.len() + message.len() + size_of::<Publication>();
         if self.published_bytes > PUBLISHED_BYTES_MAX {
             return reply.error(TOO_MUCH);
         }
         self.published.push(Publication::new(channel, message, is_sharded));
-        reply.integer(0);
+        reply.count(subscribers.map_or(0, |counts| counts.receivers(channel, is_sharded)));
     }
 
     /// What the script has published, in order.
@@ -337,7 +364,7 @@ impl Rules {
 }
 
 /// The error for a command that only the node can answer, within a script.
-pub(crate) fn depends_on_node(spec: &Spec) -> String {
+fn depends_on_node(spec: &Spec) -> String {
     let name = spec.name.to_ascii_lowercase().replace('|', " ");
     format!("ERR '{name}' depends on the node and cannot be called from a script")
 }
@@ -366,7 +393,7 @@ mod tests {
             let command = resp::parse_stored(&raw, &mut ranges).unwrap();
             let spec = rules.check(&Fence::All, command).unwrap();
             let mut reply = Reply::new(resp::Protocol::Resp2);
-            assert!(rules.run_aside(spec, command, 0, &mut reply));
+            rules.run_aside(spec, command, 0, None, &mut reply);
             assert_eq!(reply.as_bytes(), b":0\r\n");
             published.push(Publication::new(b"channel", b"message", is_sharded));
         }

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::{GLANCE, Shard, Standing};
 use crate::changes::{ChangeObserver, Gate, Interest, KeyStep, Report};
+use crate::subscribers::NodeSubscribers;
 
 /// How often to look for the lock of the data before giving up.
 const LOOKS: usize = 100;
@@ -17,6 +18,11 @@ impl Shard {
         if self.observed.is_home.swap(is_home, Ordering::Relaxed) != is_home || is_new {
             self.renew_interest();
         }
+    }
+
+    /// Tells scripts about these subscribers while this replica leads. Called before clients are served; only the first call counts.
+    pub fn count_subscribers(&self, subscribers: &Arc<NodeSubscribers>) {
+        self.observed.subscribers.get_or_init(|| Arc::clone(subscribers));
     }
 
     /// Called when the interest of the observer may have changed. Apply asks for it before each batch of entries, but reads
@@ -45,7 +51,8 @@ impl Shard {
 
     /// Tells the observer what has happened. Returns the gate for the replies.
     pub(crate) fn report(&self, report: Report) -> Option<Gate> {
-        let is_news = !report.events.is_empty() || !report.steps.is_empty() || report.are_events_lost;
+        let is_news =
+            report.events.len() + report.steps.len() + report.script_calls.len() > 0 || report.are_events_lost;
         self.observed.observer.get().filter(|_| is_news)?.observe(report)
     }
 

@@ -42,6 +42,8 @@ pub(super) struct Open {
     /// The term and the sequence number of the last entry that apply accepted.
     pub(super) applied: (u64, Option<u64>),
     pub(super) last_now_ms: u64,
+    /// The version of the node's subscribers that the sealed entries bring to the state; `None` if that is not certain.
+    pub(super) subscribers_version: Option<u64>,
     pub(super) fault_timer: FaultTimer,
     pub(super) paused: bool,
     /// This replica is the only voter.

@@ -6,8 +6,10 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::open::Open;
 use super::{BatchOwner, Shard, Standing, Ticket};
 use crate::entry::{EVICTION_SEED, SEMANTICS_FORMAT};
+use crate::scripts::ScriptInputs;
 
 /// A sealed batch, ready to be proposed.
 pub(crate) struct Sealed {
@@ -22,6 +24,8 @@ pub(crate) struct SealContext {
     pub(crate) term: u64,
     pub(crate) now_ns: u64,
     pub(crate) wall_ms: u64,
+    /// The wall clock in microseconds. Only its place within the entry's millisecond counts.
+    pub(crate) wall_us: u64,
     pub(crate) seed: u64,
     /// Seal an entry even without commands, if none is in flight: a tick, which moves the shard's clock.
     pub(crate) tick: bool,
@@ -43,6 +47,7 @@ impl Shard {
             open.leadership = context.term;
             open.next_sequence = 0;
             open.undecided = 0;
+            open.subscribers_version = None;
         }
         let mut batch = open.next_batch(context)?;
         if batch.is_fresh() && !batch.evicts() {
@@ -58,13 +63,18 @@ impl Shard {
         if open.undecided == 0 {
             // The outcome of every entry is known, so the next number follows that of the last applied entry.
             let (term, last) = open.applied;
-            open.next_sequence = if term == context.term { last.map_or(0, |last| last + 1) } else { 0 };
+            let next = if term == context.term { last.map_or(0, |last| last + 1) } else { 0 };
+            if std::mem::replace(&mut open.next_sequence, next) != next {
+                // An entry was not applied, and it may have had changes of the subscribers.
+                open.subscribers_version = None;
+            }
         }
         open.last_now_ms = open.last_now_ms.max(context.wall_ms);
         batch.databases = self.open_databases.load(Ordering::Relaxed);
         batch.allows_v2 = self.formats.allows(SEMANTICS_FORMAT);
         let seed = if batch.evicts() { EVICTION_SEED } else { context.seed };
-        let payload = batch.seal(open.last_now_ms, seed, open.next_sequence);
+        let trailer = batch.needs_trailer().then(|| self.script_inputs(&mut open, context.wall_us));
+        let payload = batch.seal(open.last_now_ms, seed, open.next_sequence, trailer.as_deref());
         if batch.first_sealed_ns == 0 {
             batch.first_sealed_ns = context.now_ns;
         }
@@ -87,6 +97,16 @@ impl Shard {
         self.commands.fetch_add(commands, Ordering::Relaxed);
         let owner = BatchOwner::new(Arc::clone(self), ticket, context.term);
         Some(Sealed { payload, owner, term: context.term })
+    }
+
+    /// The trailer of the next entry with scripts.
+    fn script_inputs(&self, open: &mut Open, wall_us: u64) -> Vec<u8> {
+        let first_us = open.last_now_ms.saturating_mul(1000);
+        let time_us = wall_us.clamp(first_us, first_us.saturating_add(999));
+        let subscribers = self.observed.subscribers.get().cloned().unwrap_or_default();
+        let (trailer, version) = ScriptInputs::trailer(time_us, &subscribers, open.subscribers_version);
+        open.subscribers_version = version;
+        trailer
     }
 
     /// Moves the clock of entries forward to the clock in the data. Called when leadership begins.

@@ -33,7 +33,7 @@ fn add_write(shard: &Shard) {
 }
 
 fn context() -> SealContext {
-    SealContext { term: 1, now_ns: 1, wall_ms: 1, seed: 1, tick: false, hurries: false }
+    SealContext { term: 1, now_ns: 1, wall_ms: 1, wall_us: 1000, seed: 1, tick: false, hurries: false }
 }
 
 #[test]

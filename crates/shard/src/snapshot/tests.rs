@@ -243,7 +243,7 @@ fn import(
     commands.iter().for_each(|words| entry::put_command(&mut items, entry::CommandHead::of(0), &raw(words)));
     let import = Import { id: 9, after: 9, number, source: "a file".to_owned(), stage };
     let count = u32::try_from(commands.len()).expect("few");
-    let payload = Batch::of_import(&import, items, count, 0).seal(2_000_000, 1, sequence);
+    let payload = Batch::of_import(&import, items, count, 0).seal(2_000_000, 1, sequence, None);
     vec![CommittedEntry { id: LogId { term: 1, index: sequence + 1 }, payload: Some(payload), owner: None }]
 }
 

@@ -8,7 +8,7 @@ use keyspace::{Event, Keyspace};
 use platform::Platform;
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply};
-use shard::{Caller, Data, Fence, Found, Halt, Publication, ReadCall, Scripts, Shown, show_hash};
+use shard::{Caller, Data, Fence, Found, Halt, NodeSubscribers, ReadCall, ReadOutcome, Scripts, Shown, show_hash};
 use tokio::sync::oneshot;
 
 use super::super::reads::ReadNotes;
@@ -26,6 +26,7 @@ pub(crate) struct SlowScript {
     database: u8,
     databases: u8,
     times_ms: (u64, u64),
+    wall_us: u64,
     seed: u64,
     refusal: Option<&'static str>,
     caller: Option<Caller>,
@@ -42,7 +43,7 @@ pub(crate) struct SlowScript {
 /// What came of it.
 struct Outcome {
     reply: Vec<u8>,
-    published: Vec<Publication>,
+    effects: ReadOutcome,
     missed: Vec<Event>,
 }
 
@@ -61,6 +62,7 @@ impl SlowScript {
             database: asked.database,
             databases: asked.databases,
             times_ms: asked.times_ms,
+            wall_us: asked.wall_us,
             seed: asked.seed,
             refusal: asked.refusal,
             caller: asked.caller.clone(),
@@ -81,7 +83,7 @@ impl SlowScript {
     }
 
     /// Runs it to its end.
-    fn run(self, running: &Arc<Running>) -> Result<Outcome, Halt> {
+    fn run(self, running: &Arc<Running>, clock: &impl Clock, subscribers: &NodeSubscribers) -> Result<Outcome, Halt> {
         let mut ranges = ArgumentRanges::default();
         let arguments = resp::parse_stored(&self.raw, &mut ranges).expect("it was a command that decoded");
         let running = Arc::clone(running);
@@ -94,6 +96,9 @@ impl SlowScript {
             database: self.database,
             databases: self.databases,
             times_ms: self.times_ms,
+            wall_us: self.wall_us,
+            monotonic_ns: &|| clock.monotonic_ns(),
+            subscribers,
             seed: self.seed,
             refusal: self.refusal,
             caller: self.caller.clone(),
@@ -103,8 +108,8 @@ impl SlowScript {
         };
         let shown = Shown { keyspace: &self.keyspace, fence: &self.fence, scripts: &self.scripts };
         let mut reply = Reply::new(self.protocol);
-        let published = shard::run_as_read(&asked, shown, &mut reply)?;
-        Ok(Outcome { reply: reply.into_bytes(), published, missed: notes.take_missed() })
+        let effects = shard::run_as_read(&asked, shown, &mut reply)?;
+        Ok(Outcome { reply: reply.into_bytes(), effects, missed: notes.take_missed() })
     }
 }
 
@@ -124,10 +129,11 @@ impl<P: Platform> Session<P> {
             return exchange.reply.error(BUSY);
         };
         let (done, ended) = oneshot::channel();
+        let (clock, subscribers) = (self.node.clock.clone(), Arc::clone(&self.node.audience.for_scripts));
         let started = self.node.threads.give(Box::new(move || {
             Box::pin(async move {
                 // The client may have gone.
-                drop(done.send(slow.run(&running)));
+                drop(done.send(slow.run(&running, &clock, &subscribers)));
             })
         }));
         let outcome = match started {
@@ -136,7 +142,8 @@ impl<P: Platform> Session<P> {
         };
         self.node.running.end(self.client.id);
         match outcome {
-            Ok(Outcome { reply, published, missed }) if !remember => {
+            Ok(Outcome { reply, effects: ReadOutcome { published, calls }, missed }) if !remember => {
+                self.note_script_calls(&calls);
                 exchange.reply.raw(&reply);
                 self.node.notifier.send_misses(missed);
                 if !matches!(self.publish_all(&published), Next::Command) {

@@ -35,7 +35,11 @@ fn entry(number: u64, stage: Stage, lines: &[&str]) -> CommittedEntry<crate::sha
     }
     let import = Import { id: 1, after: 1, number, source: String::new(), stage };
     let mut batch = Batch::of_import(&import, commands, lines.len().try_into().unwrap(), 0);
-    CommittedEntry { id: LogId { term: 1, index: number + 1 }, payload: Some(batch.seal(1000, 0, number)), owner: None }
+    CommittedEntry {
+        id: LogId { term: 1, index: number + 1 },
+        payload: Some(batch.seal(1000, 0, number, None)),
+        owner: None,
+    }
 }
 
 #[tokio::test]

@@ -54,7 +54,7 @@ impl Side {
 
     async fn apply(&mut self, mut batch: Batch) {
         let (now_ms, sequence) = (1_000_000 + 100 * self.index, self.index);
-        let payload = Some(batch.seal(now_ms, sequence, sequence));
+        let payload = Some(batch.seal(now_ms, sequence, sequence, None));
         self.index += 1;
         let id = LogId { term: 1, index: self.index };
         self.machine.apply(vec![CommittedEntry { id, payload, owner: None }]).await;

@@ -1,0 +1,48 @@
+//! What scripts see of the leader: the time in microseconds and its subscribers. Entries with scripts carry both in a trailer
+//! (`entry.rs`), so that all replicas give scripts the same replies.
+//!
+//! ```text
+//! trailer, and the section of a snapshot:   u64 time_us | update of the subscriber counts (subscribers.rs)
+//! ```
+
+use std::sync::Arc;
+
+use crate::subscribers::{NodeSubscribers, SubscriberCounts};
+
+/// The time and the subscribers, as the state of a shard has them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ScriptInputs {
+    /// The newest time that an entry has brought or a script was given, in microseconds since 1970. 0 before the first trailer.
+    pub(crate) time_us: u64,
+    pub(crate) subscribers: Arc<SubscriberCounts>,
+}
+
+impl ScriptInputs {
+    /// The trailer for an entry, and the version of the subscribers in it. `since` is that of the previous trailer in the log, if it is
+    /// certain.
+    pub(crate) fn trailer(time_us: u64, subscribers: &NodeSubscribers, since: Option<u64>) -> (Vec<u8>, Option<u64>) {
+        let mut trailer = time_us.to_le_bytes().to_vec();
+        let version = subscribers.encode_update(since, &mut trailer);
+        (trailer, version)
+    }
+
+    /// Applies a trailer, or the section of a snapshot. `None` if it is malformed.
+    pub(crate) fn apply(&mut self, trailer: &[u8]) -> Option<()> {
+        let (time_us, update) = trailer.split_first_chunk()?;
+        self.time_us = self.time_us.max(u64::from_le_bytes(*time_us));
+        SubscriberCounts::apply(&mut self.subscribers, update)
+    }
+
+    /// The section of a snapshot.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut section = self.time_us.to_le_bytes().to_vec();
+        self.subscribers.encode(&mut section);
+        section
+    }
+
+    /// Sets the time of the next script. It is later than that of every earlier script of the shard, even if the leader's clock
+    /// stands still, and not before the clock of the log.
+    pub(crate) fn advance_time(&mut self, clock_ms: u64) {
+        self.time_us = self.time_us.saturating_add(1).max(clock_ms.saturating_mul(1000));
+    }
+}
