@@ -36,6 +36,7 @@ mod next;
 mod node_commands;
 mod observe;
 mod open_slots;
+mod pause;
 mod plain;
 mod pubsub;
 mod reading;
@@ -57,7 +58,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ::config::Renamed;
-use commands::{CommandError, Fieldsets, Flags, Handler, NOT_SERVED, PubSubCommand, SessionCommand, Spec};
+use commands::{CommandError, Fieldsets, Flags, Handler, NOT_SERVED, Spec};
 use keyspace::{Context, DATABASE_COUNT};
 use platform::{Platform, Random};
 use raft::Clock;
@@ -298,7 +299,7 @@ impl<P: Platform> Session<P> {
             Ok(spec) => match self.gate(spec) {
                 None if let Some(why) = self.user_refusal(spec, arguments, exchange.must_wait()) => why,
                 None if let Some(why) = self.subscriber_refusal(spec, exchange.reply.protocol()) => why,
-                None if self.node.pause.holds(|| self.is_write(spec)) => return Next::PauseEnd,
+                None if self.is_paused(spec, arguments, reading) => return Next::PauseEnd,
                 None => match self.redirection(spec) {
                     None => return self.run_noted(spec, arguments, reading, exchange),
                     Some(elsewhere) => elsewhere,
@@ -373,18 +374,6 @@ impl<P: Platform> Session<P> {
             });
         }
         None
-    }
-
-    /// Whether the command may change data.
-    fn is_write(&self, spec: &Spec) -> bool {
-        let is_exec = matches!(spec.handler, Handler::Session(SessionCommand::Exec));
-        let writes =
-            |transaction: &Transaction| transaction.writes() || transaction.may_store() || transaction.runs_scripts();
-        spec.changes_data()
-            || matches!(spec.handler, Handler::Session(SessionCommand::PubSub(PubSubCommand::Publish { .. })))
-            || spec.may_write_by_script()
-            || spec.leaves.is_some()
-            || is_exec && self.transaction.as_ref().is_some_and(writes)
     }
 
     fn run(

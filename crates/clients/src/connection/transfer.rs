@@ -29,6 +29,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::outgoing::write_some;
+use super::waiting::ShownAsBlocked;
 use super::{Connection, INPUT_BYTES_IDLE, INPUT_BYTES_READ, OUTPUT_BYTES_FLUSH};
 use crate::clients::{Buffer, Unsent};
 
@@ -197,6 +198,9 @@ impl<P: Platform> Connection<P> {
     /// Waits until CLIENT PAUSE ends. `false`: the connection has to close.
     pub(super) async fn wait_for_pause_end(&mut self, stream: &mut Stream<P>) -> bool {
         let (io, mailbox) = (Rc::clone(&self.io), Rc::clone(&self.mailbox));
+        // CLIENT UNBLOCK does not end this wait.
+        let command = self.session.client().summary.lock().last_command;
+        let _blocked = ShownAsBlocked::new(self.session.client(), &io.node.clients, None, command);
         let over = mailbox.unless_closed(io.node.pause.over(&io.node.clock));
         self.transfer_until(over, stream).await.flatten().is_some()
     }

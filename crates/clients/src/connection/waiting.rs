@@ -25,8 +25,13 @@ pub(super) struct ShownAsBlocked {
 }
 
 impl ShownAsBlocked {
-    pub(super) fn new(client: &Arc<Client>, clients: &Arc<Clients>, waits_on: WaitsOn, command: &'static str) -> Self {
-        *client.waits_on.lock() = Some(waits_on);
+    pub(super) fn new(
+        client: &Arc<Client>,
+        clients: &Arc<Clients>,
+        waits_on: impl Into<Option<WaitsOn>>,
+        command: &'static str,
+    ) -> Self {
+        *client.waits_on.lock() = waits_on.into();
         let mut summary = client.summary.lock();
         (summary.waits, summary.last_command) = (true, command);
         drop(summary);
