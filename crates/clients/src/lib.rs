@@ -29,6 +29,7 @@
 //! Commands on data go to a replica of a shard (`shard`); `membership` knows which replicas are on this node, and the
 //! other nodes. Not here: what commands do (`commands`).
 
+mod acknowledged_changes;
 mod admin;
 mod audit;
 mod clients;

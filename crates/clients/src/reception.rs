@@ -18,6 +18,7 @@ use resp::ErrorLine;
 use shard::{Holder, Inbox, Names, Stats};
 use tokio::sync::{mpsc, watch};
 
+use crate::acknowledged_changes::AcknowledgedChanges;
 use crate::admin::agent;
 use crate::admin::jobs::Programs;
 use crate::audit::AuditTrail;
@@ -199,6 +200,7 @@ impl<P: Platform> Reception<P> {
             stats,
             cut_off_since_ns: AtomicU64::new(0),
             pause: Pause::default(),
+            function_changes: AcknowledgedChanges::default(),
             failover: Failover::default(),
             memory,
             threads: Starter::new(threads, NodeThread::Script),

@@ -13,6 +13,7 @@ use raft::{Clock, Member};
 use shard::{Inbox, Stats};
 use tokio::sync::watch;
 
+use crate::acknowledged_changes::AcknowledgedChanges;
 use crate::audit::AuditTrail;
 use crate::clients::{Client, Clients};
 use crate::failover::Failover;
@@ -78,6 +79,8 @@ pub(crate) struct Service<P: Platform> {
     pub(crate) cut_off_since_ns: AtomicU64,
     /// CLIENT PAUSE.
     pub(crate) pause: Pause,
+    /// The changes of functions that its clients were told of.
+    pub(crate) function_changes: AcknowledgedChanges,
     /// FAILOVER.
     pub(crate) failover: Failover,
     /// Starts threads for slow scripts.

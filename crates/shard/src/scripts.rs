@@ -8,11 +8,11 @@ mod read;
 mod rules;
 mod table;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use resp::ErrorLine;
-use scripting::Libraries;
+use scripting::{Libraries, Library};
 
 pub use call_log::{CallLog, LoggedCall};
 pub(crate) use callers::take_caller;
@@ -55,14 +55,38 @@ pub struct Functions {
     /// The names of functions that have written on this replica, in lower case. They only tell the leader where to run a
     /// function first, and are no part of the state.
     writers: BTreeSet<Vec<u8>>,
+    /// For libraries that this replica has seen loaded, replaced or deleted: the version that did it. No part of the state.
+    pub changed_in: BTreeMap<String, u64>,
 }
+
+/// For how many libraries [`Functions::changed_in`] has the last change.
+const CHANGES_MAX: usize = 1024;
 
 impl Functions {
     /// The same functions in their next version, with other libraries. Not loaded by any shard yet.
     #[must_use]
     pub fn changed(&self, libraries: Libraries) -> Self {
         let payload = rdb::dump_libraries(libraries.iter().map(|library| &library.code[..])).into();
-        Self { version: self.version + 1, payload, libraries, writers: BTreeSet::new() }
+        Self { version: self.version + 1, payload, libraries, ..Self::default() }.after(self)
+    }
+
+    /// Notes which libraries differ from those of an earlier version.
+    #[must_use]
+    pub fn after(mut self, earlier: &Self) -> Self {
+        self.changed_in = earlier.changed_in.clone();
+        for Library { name, .. } in self.libraries.iter().chain(earlier.libraries.iter()) {
+            let [now, before] =
+                [&self.libraries, &earlier.libraries].map(|all| all.get(name).map(|library| &library.code));
+            if now != before {
+                self.changed_in.insert(name.clone(), self.version);
+            }
+        }
+        if self.changed_in.len() > CHANGES_MAX {
+            let mut changes: Vec<(String, u64)> = self.changed_in.into_iter().collect();
+            changes.sort_by_key(|(_, version)| *version);
+            self.changed_in = changes.into_iter().rev().take(CHANGES_MAX).collect();
+        }
+        self
     }
 
     /// Whether this function has written before, on this replica.
@@ -84,7 +108,7 @@ impl Functions {
     pub fn load(version: u64, payload: Bytes) -> Result<Self, ErrorLine> {
         let libraries = if payload.is_empty() { Vec::new() } else { restore_libraries(&payload)? };
         let libraries = Libraries::default().restored(libraries, scripting::RestorePolicy::Append)?;
-        Ok(Self { version, payload, libraries, writers: BTreeSet::new() })
+        Ok(Self { version, payload, libraries, ..Self::default() })
     }
 }
 

@@ -25,12 +25,16 @@ enum Proposed {
 impl<P: Platform> Connection<P> {
     pub(super) async fn change_functions(&mut self, change: &FunctionChange) {
         for _ in 0..TRIES_MAX {
-            let next = match self
-                .session
-                .functions()
-                .and_then(|current| Ok(current.changed(change.apply(&current.libraries)?)))
-            {
-                Ok(next) => next,
+            let current = match self.session.functions() {
+                Ok(current) => current,
+                Err(why) => return self.exchange.reply.error(why),
+            };
+            let next = match change.apply(&current.libraries) {
+                Ok(libraries) => current.changed(libraries),
+                Err(_) if self.is_made_by_other_node(change, &current) => {
+                    self.io.node.membership.functions_are_everywhere(current.version).await;
+                    return change.write(&mut self.exchange.reply);
+                }
                 Err(why) => return self.exchange.reply.error(why),
             };
             let proposed = match self.io.node.membership.cluster() {
@@ -38,12 +42,23 @@ impl<P: Platform> Connection<P> {
                 None => self.propose_to_shard(&next).await,
             };
             match proposed {
-                Proposed::Accepted => return change.write(&mut self.exchange.reply),
+                Proposed::Accepted => {
+                    self.io.node.function_changes.acknowledge(&change.names(&next), &next.changed_in);
+                    return change.write(&mut self.exchange.reply);
+                }
                 Proposed::Changed => (),
                 Proposed::Refused(reply) => return self.exchange.reply.raw(&reply),
             }
         }
         self.exchange.reply.error(FUNCTIONS_CHANGED);
+    }
+
+    /// Whether a cluster client may have sent the same change to another master first. Then this node acknowledges it, too.
+    fn is_made_by_other_node(&self, change: &FunctionChange, current: &Functions) -> bool {
+        self.io.node.membership.cluster().is_some()
+            && !self.session.is_plain()
+            && change.is_made(&current.libraries)
+            && self.io.node.function_changes.acknowledge(&change.names(current), &current.changed_in)
     }
 
     async fn propose_to_shard(&mut self, next: &Functions) -> Proposed {

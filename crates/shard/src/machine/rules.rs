@@ -54,7 +54,8 @@ pub(super) fn replace_functions(data: &mut Data, reader: &mut Reader<'_>) -> Res
         return Ok(false);
     }
     let loaded = Functions::load(version, Bytes::copy_from_slice(payload));
-    data.scripts.functions = loaded.map_err(|_| EntryError::Malformed("functions that do not load"))?;
+    let loaded = loaded.map_err(|_| EntryError::Malformed("functions that do not load"))?;
+    data.scripts.functions = loaded.after(&data.scripts.functions);
     Ok(true)
 }
 

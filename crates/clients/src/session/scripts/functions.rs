@@ -53,6 +53,29 @@ impl FunctionChange {
         }
     }
 
+    /// Whether the libraries are as the change would leave them.
+    pub(crate) fn is_made(&self, current: &Libraries) -> bool {
+        let is_loaded = |library: &Library| current.get(&library.name).is_some_and(|known| known.code == library.code);
+        match self {
+            Self::Load { library, .. } => is_loaded(library),
+            Self::Delete(name) => current.get(&String::from_utf8_lossy(name)).is_none(),
+            Self::Flush => current.iter().len() == 0,
+            Self::Restore { libraries, .. } => libraries.iter().all(is_loaded),
+        }
+    }
+
+    /// The names of the libraries that the change is about.
+    pub(crate) fn names<'a>(&'a self, functions: &'a Functions) -> Vec<&'a str> {
+        match self {
+            Self::Load { library, .. } => vec![&library.name],
+            Self::Delete(name) => vec![std::str::from_utf8(name).unwrap_or_default()],
+            Self::Flush | Self::Restore { policy: RestorePolicy::Flush, .. } => {
+                functions.changed_in.keys().map(String::as_str).collect()
+            }
+            Self::Restore { libraries, .. } => libraries.iter().map(|library| &library.name[..]).collect(),
+        }
+    }
+
     /// Writes the reply to a change that was made.
     pub(crate) fn write(&self, reply: &mut Reply) {
         match self {
@@ -83,7 +106,7 @@ impl<P: Platform> Session<P> {
         let own = self.replica.shard.glance().ok_or(super::super::BUSY)?.scripts.functions.clone();
         match self.node.membership.functions() {
             Some(newest) if newest.version > own.version => {
-                Functions::load(newest.version, newest.payload.to_vec().into())
+                Functions::load(newest.version, newest.payload.to_vec().into()).map(|newest| newest.after(&own))
             }
             _ => Ok(own),
         }
