@@ -10,8 +10,11 @@
 //! `loglevel` applies to Cairn's own crates. Events of libraries are logged from warnings on, and completely at
 //! `debug`. A change by CONFIG SET takes effect at once.
 //!
+//! An event is one line. Control characters in it are escaped, so text from clients and scripts cannot forge another line.
+//!
 //! A log file can be rotated in every usual way: by copying and truncating it, or by moving it, with or without SIGHUP.
 
+use std::fmt;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -181,7 +184,7 @@ where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
 {
-    fn format_event(&self, ctx: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> std::fmt::Result {
+    fn format_event(&self, ctx: &FmtContext<'_, S, N>, mut out: Writer<'_>, event: &Event<'_>) -> fmt::Result {
         let level = *event.metadata().level();
         write!(out, "{} {} {} ", self.pid, utc(SystemClock.wall_ms()), mark(level))?;
         let target = event.metadata().target();
@@ -189,8 +192,23 @@ where
         if from != BANNER && !OWN.contains(&from) {
             write!(out, "{from}: ")?;
         }
-        ctx.format_fields(out.by_ref(), event)?;
+        ctx.format_fields(Writer::new(&mut Escaping(out.by_ref())), event)?;
         writeln!(out)
+    }
+}
+
+/// Escapes what a reader of the log could take for the end of a line, or a terminal for a command.
+struct Escaping<W>(W);
+
+impl<W: fmt::Write> fmt::Write for Escaping<W> {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        text.chars().try_for_each(|character| match character {
+            '\t' => self.0.write_char(character),
+            _ if character.is_control() || matches!(character, '\u{2028}' | '\u{2029}') => {
+                write!(self.0, "{}", character.escape_default())
+            }
+            _ => self.0.write_char(character),
+        })
     }
 }
 
