@@ -19,6 +19,7 @@
 //! ```text
 //! differences  what may differ, and why
 //! kept         what followers, new leaders and restarted servers know of scripts
+//! server_state  time, random numbers, subscribers, MONITOR, SLOWLOG, CLIENT PAUSE and the log
 //! bad_input    endless loops, strings of gigabytes, replies without an end
 //! clients      BullMQ, redis-py's Lock and Django's cache do real work, also while a leader is killed
 //! ```
@@ -27,6 +28,7 @@ mod bad_input;
 mod clients;
 mod differences;
 mod kept;
+mod server_state;
 
 use std::collections::BTreeMap;
 use std::fs;
