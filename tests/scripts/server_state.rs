@@ -154,6 +154,7 @@ fn all_replicas_store_what_the_leader_saw_also_after_a_restart_and_a_failover() 
     // After its restart the follower knows these subscribers only from its snapshot.
     trio.level();
     assert_eq!(trio.nodes[follower].client().run("SAVE"), Value::ok());
+    trio.nodes[follower].kill();
     trio.nodes[follower].restart();
     assert_eq!(eval(&mut client, STORE).text(), "2");
     trio.level();
@@ -178,7 +179,7 @@ fn a_script_cannot_forge_a_line_of_the_log() {
 }
 
 #[test]
-fn each_master_acknowledges_a_change_of_functions_once() {
+fn each_master_acknowledges_a_change_of_functions_or_users_once() {
     let nodes = Nodes::create(3, 0);
     let on_all = |words: &[&[u8]]| [0, 1, 2].map(|at| nodes.client(at).call(words).text());
     let at_once = |words: &[&[u8]]| {
@@ -207,4 +208,12 @@ fn each_master_acknowledges_a_change_of_functions_once() {
     assert_eq!(on_all(&delete), not_found);
     assert_eq!(on_all(&[b"FUNCTION", b"RESTORE", &payload]), ["OK"; 3]);
     assert!(on_all(&[b"FUNCTION", b"RESTORE", &payload]).iter().all(|reply| reply.contains("already exists")));
+
+    let acl = |line: &str| on_all(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+    for line in ["ACL SETUSER ann on >old >new", "ACL SETUSER ann <old (+get)"] {
+        assert_eq!(acl(line), ["OK"; 3], "{line}");
+    }
+    assert_eq!(nodes.client(0).run("ACL LIST").elements()[0].text().matches("+get").count(), 1);
+    assert!(acl("ACL SETUSER ann <old").iter().all(|reply| reply.contains("does not exist")));
+    assert_eq!([acl("ACL DELUSER ann"), acl("ACL DELUSER ann")], [["1"; 3], ["0"; 3]]);
 }

@@ -1,18 +1,21 @@
 //! Which changes of cluster-wide state this node has acknowledged to a client.
 //!
-//! Redis Cluster keeps functions on each node, so cluster clients send FUNCTION LOAD and DELETE to every master. Cairn keeps them once.
-//! The first master makes the change, and the others find it made. Each of them acknowledges it once, as it would in Redis; a second
+//! Redis Cluster keeps functions and users on each node, so cluster clients send their changes to every node. Cairn keeps them once.
+//! The first node makes the change, and the others find it made. Each of them acknowledges it once, as it would in Redis; a second
 //! command on the same node gets the usual error.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use acl::Users;
+use config::Config;
 use parking_lot::Mutex;
 
 /// For each library, the newest version of the functions in which this node has acknowledged a change of it.
 #[derive(Default)]
-pub(crate) struct AcknowledgedChanges(Mutex<BTreeMap<String, u64>>);
+pub(crate) struct FunctionChanges(Mutex<BTreeMap<String, u64>>);
 
-impl AcknowledgedChanges {
+impl FunctionChanges {
     /// Notes that a client was told of the last changes of these names. `changed_in` has the version of each name's last change.
     /// Returns whether all of them were changed, and no client of this node was told before.
     pub(crate) fn acknowledge(&self, names: &[&str], changed_in: &BTreeMap<String, u64>) -> bool {
@@ -25,5 +28,42 @@ impl AcknowledgedChanges {
         let changes = names.iter().filter_map(|name| changed_in.get_key_value(*name));
         acknowledged.extend(changes.map(|(name, version)| (name.clone(), *version)));
         are_new
+    }
+}
+
+/// The last change of the users, until this node has acknowledged it.
+pub(crate) struct UserChanges(Mutex<LastChange>);
+
+struct LastChange {
+    /// `None` once the change is acknowledged.
+    before: Option<Arc<Users>>,
+    after: Arc<Users>,
+}
+
+impl UserChanges {
+    /// Follows the users from now on.
+    pub(crate) fn new(config: &Config) -> Arc<Self> {
+        let own = Arc::new(Self(Mutex::new(LastChange { before: None, after: config.users() })));
+        let changes = Arc::downgrade(&own);
+        config.watch_users(move |users| {
+            if let Some(changes) = changes.upgrade() {
+                let mut last = changes.0.lock();
+                last.before = Some(std::mem::replace(&mut last.after, Arc::clone(users)));
+            }
+        });
+        own
+    }
+
+    /// The users before the last change, unless a client of this node was told of that change.
+    pub(crate) fn before_unacknowledged(&self) -> Option<Arc<Users>> {
+        self.0.lock().before.clone()
+    }
+
+    /// Notes that a client was told of a change with this result.
+    pub(crate) fn acknowledge(&self, users: &Users) {
+        let mut last = self.0.lock();
+        if *last.after == *users {
+            last.before = None;
+        }
     }
 }

@@ -18,7 +18,7 @@ use resp::ErrorLine;
 use shard::{Holder, Inbox, Names, Stats};
 use tokio::sync::{mpsc, watch};
 
-use crate::acknowledged_changes::AcknowledgedChanges;
+use crate::acknowledged_changes::{FunctionChanges, UserChanges};
 use crate::admin::agent;
 use crate::admin::jobs::Programs;
 use crate::audit::AuditTrail;
@@ -183,6 +183,7 @@ impl<P: Platform> Reception<P> {
         let service = Arc::new(Service {
             signpost,
             appendonly: watch::Sender::new(config.current().appendonly),
+            user_changes: UserChanges::new(&config),
             renames: config.current().renames.clone(),
             config,
             clock: membership.clock().clone(),
@@ -200,7 +201,7 @@ impl<P: Platform> Reception<P> {
             stats,
             cut_off_since_ns: AtomicU64::new(0),
             pause: Pause::default(),
-            function_changes: AcknowledgedChanges::default(),
+            function_changes: FunctionChanges::default(),
             failover: Failover::default(),
             memory,
             threads: Starter::new(threads, NodeThread::Script),

@@ -13,7 +13,7 @@ use raft::{Clock, Member};
 use shard::{Inbox, Stats};
 use tokio::sync::watch;
 
-use crate::acknowledged_changes::AcknowledgedChanges;
+use crate::acknowledged_changes::{FunctionChanges, UserChanges};
 use crate::audit::AuditTrail;
 use crate::clients::{Client, Clients};
 use crate::failover::Failover;
@@ -80,7 +80,9 @@ pub(crate) struct Service<P: Platform> {
     /// CLIENT PAUSE.
     pub(crate) pause: Pause,
     /// The changes of functions that its clients were told of.
-    pub(crate) function_changes: AcknowledgedChanges,
+    pub(crate) function_changes: FunctionChanges,
+    /// The same for users.
+    pub(crate) user_changes: Arc<UserChanges>,
     /// FAILOVER.
     pub(crate) failover: Failover,
     /// Starts threads for slow scripts.

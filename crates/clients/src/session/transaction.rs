@@ -91,11 +91,6 @@ impl Transaction {
         self.any(|queued| queued.spec.flags.contains(Flags::DENYOOM))
     }
 
-    /// Whether one of the commands is a read that may store its result.
-    pub(super) fn may_store(&self) -> bool {
-        self.any(|queued| queued.spec.leaves.is_some())
-    }
-
     /// Whether one of the commands is about the keys of all slots that the node serves.
     pub(super) fn is_about_all_keys(&self) -> bool {
         self.any(|queued| is_about_all_keys(queued.spec))

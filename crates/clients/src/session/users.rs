@@ -323,8 +323,10 @@ impl<P: Platform> Session<P> {
             // BEFORE the users are read: so they have at least this version.
             let version = membership.users_version();
             let users = config.users();
-            let (next, done) = change.apply(&users, &config.current())?;
-            // Some clients send ACL SETUSER to every node.
+            let (next, done) = match self.made_by_other_node(change, &users) {
+                Some(made) => made,
+                None => change.apply(&users, &config.current())?,
+            };
             let is_news = next != *users;
             let is_done = match is_news {
                 true => membership.replace_users(&self.replica, version + 1, &next.to_stored()).await,
@@ -332,10 +334,18 @@ impl<P: Platform> Session<P> {
             };
             if is_done.map_err(error_line)? {
                 membership.users_are_everywhere(version + u64::from(is_news)).await;
+                self.node.user_changes.acknowledge(&next);
                 return Ok(done);
             }
         }
         Err(CHANGED.into())
+    }
+
+    /// The result of a change that a cluster client has sent to another node first. This node acknowledges it, too.
+    fn made_by_other_node(&self, change: &UserChange, users: &Users) -> Option<(Users, Done)> {
+        self.node.membership.cluster().filter(|_| !self.is_plain())?;
+        let before = self.node.user_changes.before_unacknowledged()?;
+        change.apply(&before, &self.node.config.current()).ok().filter(|(after, _)| after == users)
     }
 }
 
