@@ -386,8 +386,10 @@ fn a_stopped_leader_waits_for_voters_that_have_just_started() {
     trio.write_somewhere(&[leader], &[b"SET", b"k", b"v"]);
     trio.nodes[leader].process().signal(Signal::TERM);
     assert!(trio.nodes[leader].process().end().success());
-    let roles: Vec<_> = others.iter().map(|&at| trio.nodes[at].client().run("ROLE").elements()[0].text()).collect();
-    assert!(roles.contains(&"master".to_owned()), "nobody leads: {roles:?}");
+    // The new leader is elected by now. ROLE says master only when it has committed its first entry, too.
+    let roles: Vec<_> = others.iter().map(|&at| trio.nodes[at].info("raft_role")).collect();
+    assert!(roles.contains(&"leader".to_owned()), "nobody leads: {roles:?}");
+    trio.write_somewhere(&others, &[b"SET", b"k", b"w"]);
 }
 
 #[test]
