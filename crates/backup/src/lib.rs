@@ -40,7 +40,7 @@ pub use log::{LogReader, Record};
 pub use manifest::{FileSum, Manifest, ShardCopy, SnapshotPlace};
 pub use moment::{parse_moment, show_moment};
 pub use selection::{Selected, Selection};
-pub use shelf::{Backup, Shelf, users_file};
+pub use shelf::{Backup, Shelf, cluster_file, users_file};
 pub use store::Store;
 pub use verify::verify;
 pub use writer::Writer;

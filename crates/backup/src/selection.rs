@@ -5,10 +5,12 @@
 //!
 //! ```text
 //! begin with    the backup that reaches furthest
-//! add           shards of other backups, the newest first, for as long as slots are missing
+//! add           shards of other backups of the same cluster, the newest first, for as long as slots are missing
 //! take          of each shard the copy whose log Raft would prefer: the highest last term, then the highest index
 //! fill          the remaining slots from older copies: such slots have since migrated to a shard that no backup has
 //! ```
+
+use std::collections::BTreeSet;
 
 use slot::SlotSet;
 
@@ -44,8 +46,7 @@ impl<'a> Selection<'a> {
     /// If there is no backup, or the log of a copy that may be the best cannot be read.
     pub fn merged(shelf: &'a Shelf) -> Result<Self, Error> {
         let mut selection = Self::of(shelf.choose(None)?);
-        let mut others: Vec<&Backup> = shelf.backups.iter().collect();
-        others.retain(|other| other.manifest.is_cluster == selection.newest.manifest.is_cluster);
+        let mut others = of_same_cluster(selection.newest, shelf);
         others.sort_by_key(|other| std::cmp::Reverse(other.manifest.reaches_ms));
         let others: Vec<Selected<'_>> = others.into_iter().flat_map(shards_of).collect();
         for &other in &others {
@@ -97,12 +98,11 @@ impl<'a> Selection<'a> {
 
 impl Selected<'_> {
     fn is_ahead_of(&self, other: &Self) -> Result<bool, Error> {
-        // Only the log of a stopped node can end with entries that were never committed. Its backup began after its last entry.
-        let is_rescued = |copy: &Self| copy.backup.manifest.begun_ms > copy.backup.manifest.reaches_ms;
         if self.backup.path == other.backup.path || self.shard.next <= other.shard.first() {
             return Ok(false);
         }
-        if !is_rescued(self) && !is_rescued(other) {
+        // Only the log of a stopped node can end with entries that were never committed.
+        if !is_rescued(self.backup) && !is_rescued(other.backup) {
             return Ok(self.shard.next > other.shard.next);
         }
         Ok((self.last_term()?, self.shard.next) > (other.last_term()?, other.shard.next))
@@ -116,6 +116,31 @@ impl Selected<'_> {
         }
         Ok(term)
     }
+}
+
+/// Whether a backup is that of a stopped node. One without the id of its cluster began after its last entry.
+fn is_rescued(backup: &Backup) -> bool {
+    backup.cluster_id().is_some() || backup.manifest.begun_ms > backup.manifest.reaches_ms
+}
+
+/// The backups that belong to the cluster or server of `newest`.
+fn of_same_cluster<'a>(newest: &Backup, shelf: &'a Shelf) -> Vec<&'a Backup> {
+    let is_same_kind = |other: &&Backup| other.manifest.is_cluster == newest.manifest.is_cluster;
+    let (rescued, others): (Vec<&Backup>, Vec<&Backup>) = shelf
+        .backups
+        .iter()
+        .filter(is_same_kind)
+        .partition(|other| is_rescued(other) && other.cluster_id() == newest.cluster_id());
+    // A backup of a running cluster has no id, but it has all shards. The id of a shard is unique among all clusters.
+    let known: BTreeSet<&str> = rescued
+        .iter()
+        .copied()
+        .chain([newest])
+        .flat_map(|backup| &backup.manifest.shards)
+        .map(|shard| &*shard.id)
+        .collect();
+    let shares_shard = |other: &&Backup| other.manifest.shards.iter().any(|shard| known.contains(&*shard.id));
+    others.into_iter().filter(shares_shard).chain(rescued.iter().copied()).collect()
 }
 
 fn shards_of(backup: &Backup) -> impl Iterator<Item = Selected<'_>> {

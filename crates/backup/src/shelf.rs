@@ -35,6 +35,13 @@ pub(crate) fn folder_name(begun_ms: u64) -> String {
     show_moment(begun_ms).replace(':', "-")
 }
 
+const CLUSTER: &str = "cluster-";
+
+/// The name of the empty file, within the backup of a stopped node, that says to which cluster the node belonged.
+pub fn cluster_file(cluster_id: &str) -> String {
+    format!("{CLUSTER}{cluster_id}")
+}
+
 /// The name of the file with the users since this moment, within a backup.
 pub fn users_file(since_ms: u64) -> String {
     format!("{USERS}{since_ms:015}.acl")
@@ -157,6 +164,11 @@ impl Backup {
         // Their names sort by time.
         let last = at_ms.map_or_else(|| users_file(u64::MAX), users_file);
         names().filter(|name| **name <= last).max().or_else(|| names().min()).map(|name| self.path.join(name))
+    }
+
+    /// The id of the cluster, if this is the backup of one of its stopped nodes and says so.
+    pub(crate) fn cluster_id(&self) -> Option<&str> {
+        self.manifest.files.iter().find_map(|file| file.path.strip_prefix(CLUSTER))
     }
 
     /// Removes the backup. Whatever stops meanwhile, it does not count from now on.

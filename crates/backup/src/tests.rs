@@ -134,9 +134,20 @@ fn a_store_has_backups_as_they_grow_and_drops_old_ones() {
 
 /// Writes the backup of a stopped node. Each shard has an id, slots, and the terms of its entries.
 fn rescue(directory: &Path, begun_ms: u64, shards: &[(&str, &str, &[u64])]) {
+    write_cluster(directory, (begun_ms, begun_ms - 500), None, shards);
+}
+
+fn write_cluster(
+    directory: &Path,
+    (begun_ms, reaches_ms): (u64, u64),
+    id: Option<&str>,
+    shards: &[(&str, &str, &[u64])],
+) {
     let mut writer = Writer::begin(directory, begun_ms).unwrap();
-    let mut manifest =
-        Manifest { server: "0".into(), begun_ms, reaches_ms: begun_ms - 500, is_cluster: true, ..Manifest::default() };
+    let mut manifest = Manifest { server: "0".into(), begun_ms, reaches_ms, is_cluster: true, ..Manifest::default() };
+    if let Some(id) = id {
+        writer.create(&cluster_file(id)).unwrap();
+    }
     for (id, slots, terms) in shards {
         let records: Vec<Record> = terms.iter().map(|&term| Record { term, ..Record::default() }).collect();
         writer.create(&format!("{id}/log")).unwrap();
@@ -168,4 +179,18 @@ fn each_shard_comes_from_the_copy_that_raft_would_prefer() {
     let selection = Selection::merged(&shelf).unwrap();
     let copies = selection.shards.iter().filter(|taken| taken.shard.id == "bb");
     assert_eq!(copies.map(|taken| taken.backup.manifest.begun_ms).collect::<Vec<_>>(), [5000, 3000]);
+}
+
+#[test]
+fn missing_slots_never_come_from_another_cluster() {
+    let directory = Directory::new();
+    let missing = || Selection::merged(&Shelf::open(&directory.0).unwrap()).unwrap().missing_slots().to_string();
+    write_cluster(&directory.0, (1000, 1100), None, &[("xx", "0-99", &[1]), ("yy", "100-16383", &[1])]);
+    write_cluster(&directory.0, (2000, 1900), Some("other"), &[("yy", "100-16383", &[1])]);
+    write_cluster(&directory.0, (9000, 8900), Some("ours"), &[("aa", "0-99", &[1])]);
+    assert_eq!(missing(), "100-16383");
+    write_cluster(&directory.0, (8000, 7900), Some("ours"), &[("bb", "100-199", &[1])]);
+    assert_eq!(missing(), "200-16383");
+    write_cluster(&directory.0, (3000, 3100), None, &[("bb", "0-199", &[1]), ("cc", "200-16383", &[1])]);
+    assert_eq!(missing(), "");
 }

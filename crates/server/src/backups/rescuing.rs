@@ -4,7 +4,9 @@
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
-use backup::{Backup, Manifest, Record, Selection, ShardCopy, Shelf, SnapshotPlace, Writer, show_moment, users_file};
+use backup::{
+    Backup, Manifest, Record, Selection, ShardCopy, Shelf, SnapshotPlace, Writer, cluster_file, show_moment, users_file,
+};
 use node::config::Users;
 use node::{HeldReplica, HeldReplicas, StoredCluster};
 use raft::{Clock as _, LogId, LogStore as _, SnapshotReader as _, StoredEntry};
@@ -62,6 +64,9 @@ pub(super) async fn rescue(
         let name = users_file(now_ms);
         writer.create(&name)?;
         writer.append(&name, &users.file())?;
+    }
+    if let Some(group) = held.cluster {
+        writer.create(&cluster_file(&group.to_string()))?;
     }
     writer.save(&mut manifest)?;
     let (written, all) = (Backup { path: writer.folder().to_owned(), manifest }, Shelf::open(output)?);
