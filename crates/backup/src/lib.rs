@@ -4,6 +4,7 @@
 //! DIR/2026-12-19T10-00-00.000Z/     one backup, named by when it was begun           shelf.rs
 //!   manifest                        what it has, with checksums: written last         manifest.rs
 //!   users-<ms>.acl                  the users since this moment
+//!   cluster-<id>                    empty; only in the backup of a stopped node
 //!   <shard>/snapshot                the state of the shard at one entry of its log
 //!   <shard>/log                     the entries after that                            log.rs
 //!   <shard>/keys                    how many keys the server counted; optional        counts.rs
