@@ -352,3 +352,34 @@ fn a_blocked_command_whose_entry_is_rejected_has_its_place_again() {
     drop(again);
     assert!(shard.inboxes[0].take().starts_with("-UNCERTAIN"));
 }
+
+#[test]
+fn subscribers_are_sent_whole_unless_the_previous_entry_counts() {
+    let (shard, subscribers) = (leading_shard(), Arc::new(crate::NodeSubscribers::default()));
+    shard.count_subscribers(&subscribers);
+    shard.formats.allow(crate::SEMANTICS_FORMAT);
+    subscribers.add(commands::Subscribed::Channel, b"news");
+    let add_scripts = || {
+        let mut staged = Staged::default();
+        for _ in 0..LARGE_BATCH_COMMANDS {
+            staged.write_script(0, b"*3\r\n$4\r\nEVAL\r\n$0\r\n\r\n$1\r\n0\r\n", false, false, crate::Shortage::None);
+        }
+        assert_eq!(shard.add(&mut staged, ROUTE, Protocol::Resp2), Added::Accepted);
+    };
+    // How many receivers a replica knows of that has applied only this entry.
+    let receivers = |sealed: &Sealed| {
+        let mut inputs = crate::scripts::ScriptInputs::default();
+        inputs.apply(crate::entry::split_trailer(&sealed.payload).unwrap().1.unwrap()).unwrap();
+        inputs.subscribers.receivers(b"news", false)
+    };
+    add_scripts();
+    let first = shard.seal(context()).unwrap();
+    add_scripts();
+    let second = shard.seal(context()).unwrap();
+    assert_eq!([&first, &second].map(receivers), [1, 0]);
+    let bytes = first.payload.len();
+    [first, second].into_iter().for_each(|sealed| sealed.owner.rejected(Rejection::NoLease));
+    shard.retry();
+    let again = shard.seal(context()).unwrap();
+    assert_eq!((receivers(&again), again.payload.len()), (1, bytes));
+}

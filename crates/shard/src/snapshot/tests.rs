@@ -367,3 +367,18 @@ fn the_format_of_an_entry_decides_its_semantics_and_survives_a_snapshot() {
         });
     }
 }
+
+/// The values are those that the release with format 3 stores.
+#[test]
+fn scripts_in_entries_of_format_3_replay_to_the_same_data() {
+    let script = "EVAL redis.call('APPEND','seen',redis.call('TIME')[2]..','..math.random(1000)..','..redis.call('PUBLISH','c','m')\
+                  ..','..(redis.pcall('PUBSUB','NUMPAT').err):sub(1,3)..','..(1/3)..';') 0";
+    let (mut machine, shard, work) = machine();
+    let test = async {
+        machine.apply(entry_of(3, 0, &[script, script])).await;
+        let (data, context) = (shard.data.read(), keyspace::Context::of_entry(0, 1000, 0));
+        let seen = data.string(&context, b"seen").unwrap().unwrap().to_bytes();
+        assert_eq!(String::from_utf8_lossy(&seen), "0,171,0,ERR,0.3333333333333333;".repeat(2));
+    };
+    run(test, work);
+}

@@ -24,6 +24,8 @@ pub(crate) struct AnyHost {
     hosts: SharedHosts,
     oracle: Rc<RefCell<Oracle>>,
     connection: Option<Connection>,
+    /// With scripts: a second connection, which only subscribes.
+    subscriber: Option<Connection>,
     /// The current host, or the one to try next.
     host: usize,
     /// The client sends its commands by way of scripts.
@@ -36,7 +38,7 @@ const CHANGES_ONE_IN: u32 = 30;
 impl AnyHost {
     /// Creates the client with this number.
     pub(crate) fn new(number: usize, hosts: SharedHosts, oracle: Rc<RefCell<Oracle>>) -> Self {
-        Self { number, hosts, oracle, connection: None, host: number, scripts: false }
+        Self { number, hosts, oracle, connection: None, subscriber: None, host: number, scripts: false }
     }
 
     /// Sets the host that is tried first.
@@ -62,6 +64,16 @@ impl AnyHost {
         }
     }
 
+    /// Replaces this client's subscriber by one on any host. Scripts count the subscribers of their leader.
+    async fn subscribe_elsewhere(&mut self, random: &mut SmallRng, timeout: Duration) {
+        let host = random.random_range(0..self.hosts.borrow().count());
+        self.subscriber = self.hosts.borrow().connect(host, self.number).map(Connection::new);
+        if let Some(subscriber) = &mut self.subscriber {
+            // A subscriber that fails is one less.
+            let _ = subscriber.call(&[scripts::subscribe()], timeout, &mut Vec::new()).await;
+        }
+    }
+
     fn trace(&self, what: &str, bytes: &[u8]) {
         self.hosts.borrow().trace().note(Topic::Client, self.number, what, bytes);
     }
@@ -73,6 +85,7 @@ impl Reach for AnyHost {
             let change = scripts::change(random);
             self.connect_again(random).await;
             self.exchange(random, &[change], timeout).await;
+            self.subscribe_elsewhere(random, timeout).await;
         }
         self.connect_again(random).await;
         self.call_again(random, commands, timeout).await

@@ -1,7 +1,7 @@
 //! `--scripts`: clients send most of their commands by way of scripts and functions.
 //!
-//! A script that writes also stores what must be the same on every replica: the time, a random number, the order of a
-//! table, and which version of a library ran, and how often. So replicas differ if one of these depends on the node.
+//! A script that writes also stores what must be the same on every replica: the time, a random number, the number of
+//! subscribers, the order of a table, and which version of a library ran, and how often. So replicas differ if one of these depends on the node.
 
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -18,7 +18,7 @@ for key in pairs({ one = 1, two = 2, three = 3, [4] = 4, [{}] = 5 }) do
   order[#order + 1] = type(key) == 'table' and 'table' or key
 end
 local time = redis.call('TIME')
-redis.call('RPUSH', 'seen', table.concat(order, ' '), time[1], time[2], math.random(), os.clock())
+redis.call('RPUSH', 'seen', table.concat(order, ' '), time[1], time[2], math.random(), os.clock(), redis.call('PUBLISH', 'news', ''))
 redis.call('LTRIM', 'seen', -50, -1)
 return redis.call(unpack(ARGV))";
 
@@ -46,6 +46,11 @@ pub(super) fn by_scripts(random: &mut SmallRng, direct: &[Command]) -> Vec<Comma
         head.into_iter().chain(direct.iter().cloned()).collect()
     };
     direct.iter().map(by_script).collect()
+}
+
+/// Subscribes to the channel on which scripts publish.
+pub(super) fn subscribe() -> Command {
+    command(["SUBSCRIBE", "news"])
 }
 
 /// A change of what is known: another version of the library, or no scripts.
