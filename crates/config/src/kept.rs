@@ -69,21 +69,10 @@ pub(super) const KEPT: &[Param] = &[
     flag("repl-rdb-channel", "no", NO_STREAM),
     memory("replica-full-sync-buffer-limit", "0", NO_STREAM),
     choice("propagation-error-behavior", &["ignore", "panic", "panic-on-replicas"], "ignore", NO_STREAM),
-    text("replica-announce-ip", "", "has no effect: nodes know each other by the addresses in initial-members")
-        .alias("slave-announce-ip"),
-    number(
-        "replica-announce-port",
-        0,
-        65_535,
-        "0",
-        "has no effect: nodes know each other by the ports in initial-members",
-    )
-    .alias("slave-announce-port"),
     text("masteruser", "", "has no effect but as the login at other servers, as with REPLICAOF: peers prove that they know masterauth, and have no names")
         .alias("primaryuser"),
     text("bind-source-addr", "", "has no effect: the system chooses the address that this node connects from"),
     flag("replica-lazy-flush", "yes", NO_LAZINESS).alias("slave-lazy-flush"),
-    number("replica-priority", 0, INT_MAX, "100", "has no effect: the voters elect a leader").alias("slave-priority"),
     only("replica-read-only", "yes", "a replica never takes writes of its own: leave it at yes")
         .alias("slave-read-only"),
     only(
@@ -95,7 +84,6 @@ pub(super) const KEPT: &[Param] = &[
     flag("replica-ignore-maxmemory", "yes", "has no effect: a replica has exactly the keys that its leader has")
         .alias("slave-ignore-maxmemory"),
     flag("replica-ignore-disk-write-errors", "no", "has no effect: a replica that cannot write stops"),
-    only("replica-announced", "yes", "every replica is shown to clients: leave it at yes"),
     number("min-replicas-to-write", 0, INT_MAX, "0", NO_WIDENING).alias("min-slaves-to-write"),
     number("min-replicas-max-lag", 0, INT_MAX, "10", NO_WIDENING).alias("min-slaves-max-lag"),
     // Memory.

@@ -39,6 +39,7 @@ mod ports;
 mod print;
 mod refused;
 mod renames;
+mod replication;
 mod rewrite;
 mod sentinel_file;
 mod sentinels;
@@ -74,6 +75,7 @@ pub use params::{Form, Home, Mutable, Param, ParamKind, is_secret, param, params
 pub use percentiles::Percentile;
 pub use print::{help, sample};
 pub use renames::{Renamed, Renames};
+pub use replication::ReplicationSettings;
 pub use rewrite::{replace, rewrite};
 pub use sentinel_file::{Sentinel, SentinelCall, VoteCall, WatchedMaster, is_for_voters};
 pub use settings::{

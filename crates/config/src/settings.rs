@@ -20,6 +20,7 @@ use super::params::params;
 use super::percentiles::Percentile;
 use super::ports;
 use super::renames::Renames;
+use super::replication::ReplicationSettings;
 use super::tls::{self, Tls};
 
 /// Added to the client port to get the peer port, as Redis does for its cluster bus.
@@ -168,6 +169,8 @@ pub struct Settings {
     pub files: DataFiles,
     /// The change feed.
     pub feed: FeedSettings,
+    /// Whether this node may be promoted, and how it is shown as a replica.
+    pub replication: ReplicationSettings,
     /// Whether the node belongs to a cluster.
     pub cluster_enabled: bool,
     /// After how many milliseconds without contact a node is shown as failing.

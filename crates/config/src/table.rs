@@ -8,11 +8,11 @@
 
 use shard::{EvictionPolicy, Fsync};
 
-use super::params::{Form, Home, Param, ParamKind, listed_address, listed_hostname, node_name};
+use super::params::{Home, Param, ParamKind, listed_address, listed_hostname, node_name};
 use super::settings::{EndpointType, LogLevel, Settings, Supervised};
 use super::{
-    allowed, audit, backups, ciphers, dumps, encodings, eviction, feed, notices, observe, places, ports, sentinels,
-    tls, users, words,
+    allowed, audit, backups, ciphers, dumps, encodings, eviction, feed, notices, observe, places, ports, replication,
+    sentinels, tls, users, words,
 };
 
 /// The largest C int, which is the maximum of many directives of Redis.
@@ -353,6 +353,10 @@ pub const PARAMS: &[Param] = &[
     .alias("primaryauth")
     .secret()
     .fixed(),
+    replication::PRIORITY,
+    replication::ANNOUNCE_IP,
+    replication::ANNOUNCE_PORT,
+    replication::ANNOUNCED,
     tls::CLUSTER_SECRET,
     tls::CLUSTER_SECRET_OLD,
     Param::new(
@@ -551,14 +555,7 @@ pub const PARAMS: &[Param] = &[
     )
     .alias("cluster-slave-validity-factor")
     .inert("has no effect: a replica that lacks anything acknowledged is never elected"),
-    Param::new(
-        "cluster-replica-no-failover",
-        Home::Node,
-        ParamKind::Kept(Form::Only("every replica that votes can be elected: leave it at no")),
-        "no",
-        "Kept for files of Redis Cluster.",
-    )
-    .alias("cluster-slave-no-failover"),
+    replication::NO_FAILOVER,
     Param::new(
         "cluster-allow-pubsubshard-when-down",
         Home::Node,

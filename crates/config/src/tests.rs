@@ -169,7 +169,7 @@ fn config_set_refuses_in_redis_words() {
         ("cluster-announce-ip", "10.0.0.1 x", "Addresses may only contain alphanumeric characters and .:-_%"),
         ("cluster-announce-hostname", "a_b", "Hostnames may only contain alphanumeric characters, hyphens or dots"),
         ("cluster-announce-human-nodename", "a\nb", "Announced human node name contained invalid character"),
-        ("cluster-slave-no-failover", "yes", "every replica that votes can be elected: leave it at no"),
+        ("cluster-slave-no-failover", "maybe", "argument must be 'yes' or 'no'"),
         ("activedefrag", "yes", "there is no active defragmentation: tables do not need it"),
         ("save", "60 1 30", "Invalid save parameters"),
         ("save", "0 1", "Invalid save parameters"),

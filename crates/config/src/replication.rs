@@ -1,0 +1,72 @@
+//! The directives about a node as a replica: whether it may be promoted, and how it is shown to clients.
+
+use super::params::{Home, Param, ParamKind, listed_address};
+use super::table::{INT_MAX, integer};
+
+/// Their values.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReplicationSettings {
+    /// `replica-priority`: a lower number is preferred in a failover; 0: never promoted.
+    pub priority: u32,
+    /// `cluster-replica-no-failover`: in a cluster, only a manual failover promotes this node.
+    pub no_failover: bool,
+    /// `replica-announce-ip`, as it was written. Use [`ReplicationSettings::announced_host`] to read it.
+    pub announce_ip: Vec<u8>,
+    /// `replica-announce-port`; 0: the real port.
+    pub announce_port: u16,
+    /// `replica-announced`: whether Sentinels list this replica.
+    pub announced: bool,
+}
+
+impl ReplicationSettings {
+    /// The address or host name of `replica-announce-ip`. `None` if it is empty, or has characters that no address has: like
+    /// Redis, the directive accepts any text, and such a text must not reach INFO.
+    pub fn announced_host(&self) -> Option<&str> {
+        std::str::from_utf8(&self.announce_ip).ok().filter(|host| !host.is_empty() && listed_address(host).is_ok())
+    }
+}
+
+pub(super) const PRIORITY: Param = Param::new(
+    "replica-priority",
+    Home::Node,
+    integer(0, INT_MAX, |s| s.replication.priority.into(), |s, v| s.replication.priority = v as u32),
+    "100",
+    "Which replica a failover promotes: a lower number is preferred, and a replica with 0 is never promoted.",
+)
+.alias("slave-priority");
+
+pub(super) const NO_FAILOVER: Param = Param::new(
+    "cluster-replica-no-failover",
+    Home::Node,
+    ParamKind::Flag { get: |s| s.replication.no_failover, set: |s, v| s.replication.no_failover = v },
+    "no",
+    "With yes, this replica of a cluster does not take over when its master fails. CLUSTER FAILOVER still promotes it.",
+)
+.alias("cluster-slave-no-failover");
+
+pub(super) const ANNOUNCE_IP: Param = Param::new(
+    "replica-announce-ip",
+    Home::Node,
+    ParamKind::Bytes { get: |s| &s.replication.announce_ip, set: |s, v| s.replication.announce_ip = v },
+    "",
+    "The address or host name under which its master and the Sentinels list this replica, as needed behind NAT; empty is the \
+     real address.",
+)
+.alias("slave-announce-ip");
+
+pub(super) const ANNOUNCE_PORT: Param = Param::new(
+    "replica-announce-port",
+    Home::Node,
+    integer(0, 65_535, |s| s.replication.announce_port.into(), |s, v| s.replication.announce_port = v as u16),
+    "0",
+    "The port under which its master and the Sentinels list this replica; 0 is the real port.",
+)
+.alias("slave-announce-port");
+
+pub(super) const ANNOUNCED: Param = Param::new(
+    "replica-announced",
+    Home::Node,
+    ParamKind::Flag { get: |s| s.replication.announced, set: |s, v| s.replication.announced = v },
+    "yes",
+    "With no, SENTINEL REPLICAS leaves this replica out. It can still be promoted, unless replica-priority is 0.",
+);
