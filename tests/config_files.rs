@@ -1,6 +1,8 @@
 //! Configuration from real installations: files of Redis, sockets in the file system, renamed commands, rotated logs;
 //! and the server's warnings where it does something else than Redis.
 
+mod min_replicas;
+
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;

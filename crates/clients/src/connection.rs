@@ -58,7 +58,7 @@ const LEADERLESS_LOOK_EVERY: Duration = Duration::from_millis(250);
 /// The same for a command that waits for a slot that is changing hands.
 const SLOT_LOOK_EVERY: Duration = Duration::from_millis(2);
 
-/// The same for a command that waits while the node starts.
+/// The same for a command that waits while the node starts, or for the first answers of replicas.
 const START_LOOK_EVERY: Duration = Duration::from_millis(10);
 
 /// How long the first script of a new shard waits for the answers of the shard's members.
@@ -198,7 +198,7 @@ impl<P: Platform> Connection<P> {
                     self.await_replies().await;
                     Box::pin(self.session.take_slot(slot)).await;
                 }
-                Next::Start => tokio::time::sleep(START_LOOK_EVERY).await,
+                Next::Start | Next::GoodReplicas => tokio::time::sleep(START_LOOK_EVERY).await,
                 Next::Busy => self.wait_for_script().await,
                 Next::Formats => self.wait_for_formats().await,
                 Next::Memory => self.session.wait_for_memory().await,

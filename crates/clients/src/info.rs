@@ -377,6 +377,9 @@ fn replication<P: Platform>(node: &Service<P>, lines: &mut Lines) {
         }
         None => lines.0.push_str(&with_readers(Replication::of(node).lines(), &readers)),
     }
+    if !lines.1.is_plain && node.config.current().replication.min_replicas().is_some() {
+        lines.add("min_slaves_good_slaves", node.good_replica_count(&home));
+    }
     let group = home.group().map_or(0, |group| group.id().0);
     lines.add("master_failover_state", node.failover.stage());
     // The group's id: like the history of the data, it stays when the leader changes.

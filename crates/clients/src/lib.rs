@@ -19,6 +19,7 @@
 //! readers      who reads the change feed                   full_copy    the file that such a reader gets first
 //! joining      REPLICAOF towards a server of Cairn         sentinel     what Sentinel clients are told of the masters
 //! loading      what clients are told while files of Redis are loaded
+//! good_replicas  how many replicas count for `min-replicas-to-write`
 //! metrics      the numbers of INFO for Prometheus
 //! hosting      runs commands of plain clients on the leader of their shard
 //! not_run      what these commands are told where they cannot run
@@ -41,6 +42,7 @@ mod failover;
 mod field_ttls;
 mod following;
 mod full_copy;
+mod good_replicas;
 mod guesses;
 mod hosting;
 mod info;

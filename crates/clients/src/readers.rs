@@ -82,6 +82,14 @@ impl Readers {
         };
         self.list.lock().iter().map(show).collect()
     }
+
+    /// How many have their full copy, and have acknowledged within this many whole seconds.
+    pub(crate) fn good_count(&self, now_ms: u64, lag_seconds_max: u64) -> usize {
+        let is_good = |Progress { state, heard_ms, .. }: Progress| {
+            state == "online" && now_ms.saturating_sub(heard_ms) / 1000 <= lag_seconds_max
+        };
+        self.list.lock().iter().filter(|reader| is_good(*reader.progress.lock())).count()
+    }
 }
 
 impl Reader {

@@ -25,6 +25,7 @@ use crate::audit::AuditTrail;
 use crate::clients::Clients;
 use crate::failover::Failover;
 use crate::following::Following;
+use crate::good_replicas::FirstAnswerWaits;
 use crate::guesses::Guesses;
 use crate::hosting::{Host, Run};
 use crate::io_thread::{self, Accepted};
@@ -200,6 +201,7 @@ impl<P: Platform> Reception<P> {
             refused,
             stats,
             cut_off_since_ns: AtomicU64::new(0),
+            first_answer_waits: FirstAnswerWaits::default(),
             pause: Pause::default(),
             function_changes: FunctionChanges::default(),
             failover: Failover::default(),

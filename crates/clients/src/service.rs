@@ -18,6 +18,7 @@ use crate::audit::AuditTrail;
 use crate::clients::{Client, Clients};
 use crate::failover::Failover;
 use crate::following::Following;
+use crate::good_replicas::FirstAnswerWaits;
 use crate::guesses::Guesses;
 use crate::hosting::Host;
 use crate::loading::Loading;
@@ -77,6 +78,8 @@ pub(crate) struct Service<P: Platform> {
     pub(crate) stats: Arc<Stats>,
     /// When a check first found the node cut off from its cluster, by the monotonic clock; 0 if it is not cut off.
     pub(crate) cut_off_since_ns: AtomicU64,
+    /// For `min-replicas-to-write`.
+    pub(crate) first_answer_waits: FirstAnswerWaits,
     /// CLIENT PAUSE.
     pub(crate) pause: Pause,
     /// The changes of functions that its clients were told of.

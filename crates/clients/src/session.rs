@@ -31,6 +31,7 @@ mod guesses;
 mod hosted;
 mod memory;
 mod memory_limit;
+mod min_replicas;
 mod monitoring;
 mod next;
 mod node_commands;
@@ -154,6 +155,8 @@ pub(crate) struct Session<P: Platform> {
     writers: Vec<Vec<u8>>,
     /// What it needs at the memory limit of the shard.
     pub(crate) for_memory: memory_limit::ForMemory,
+    /// What it knows for `min-replicas-to-write`.
+    min_replicas: min_replicas::MinReplicas,
     /// It has waited for [`Next::Formats`], and does not do so again.
     pub(crate) has_awaited_formats: bool,
     /// The snapshot that it copies.
@@ -213,6 +216,7 @@ impl<P: Platform> Session<P> {
             unfinished: None,
             writers: Vec::new(),
             for_memory: memory_limit::ForMemory::default(),
+            min_replicas: min_replicas::MinReplicas::default(),
             has_awaited_formats: false,
             copied: None,
             noted: audit::Noted::default(),
@@ -401,6 +405,9 @@ impl<P: Platform> Session<P> {
         if self.replica.shard.memory.is_limited()
             && let Some(next) = self.ask_for_memory(spec, arguments, exchange)
         {
+            return next;
+        }
+        if let Some(next) = self.check_min_replicas(spec, arguments, exchange) {
             return next;
         }
         self.last = Some(spec);

@@ -14,7 +14,6 @@ const NO_RDB: &str = "has no effect: the RDB file is written and synced in the b
 const NO_STREAM: &str = "has no effect: replicas follow by the Raft log";
 const NO_TABLES: &str = "has no effect: tables grow a little with each command, and nothing is moved in the background";
 const NO_LAZINESS: &str = "has no effect: what is big is always freed beside the commands";
-const NO_WIDENING: &str = "has no effect: what was acknowledged is on a majority of the voters in any case";
 const NO_TUNING: &str = "has no effect: the operating system's own settings stay as they are";
 const NO_TUNING_OF_READS: &str = "has no effect: what a connection has sent is run at once";
 const NO_SHUTDOWN: &str = "has no effect: what was acknowledged is on disk, whatever stops the node";
@@ -84,8 +83,6 @@ pub(super) const KEPT: &[Param] = &[
     flag("replica-ignore-maxmemory", "yes", "has no effect: a replica has exactly the keys that its leader has")
         .alias("slave-ignore-maxmemory"),
     flag("replica-ignore-disk-write-errors", "no", "has no effect: a replica that cannot write stops"),
-    number("min-replicas-to-write", 0, INT_MAX, "0", NO_WIDENING).alias("min-slaves-to-write"),
-    number("min-replicas-max-lag", 0, INT_MAX, "10", NO_WIDENING).alias("min-slaves-max-lag"),
     // Memory.
     flag("activerehashing", "yes", NO_TABLES),
     flag("activedefrag", "no", NO_TABLES).live_only("no", "there is no active defragmentation: tables do not need it"),

@@ -1,4 +1,5 @@
-//! The directives about a node as a replica: whether it may be promoted, and how it is shown to clients.
+//! The directives about masters and replicas: how many replicas a master needs, whether a replica may be promoted, and how
+//! it is shown to clients.
 
 use super::params::{Home, Param, ParamKind, listed_address};
 use super::table::{INT_MAX, integer};
@@ -16,15 +17,47 @@ pub struct ReplicationSettings {
     pub announce_port: u16,
     /// `replica-announced`: whether Sentinels list this replica.
     pub announced: bool,
+    /// `min-replicas-to-write`. Use [`ReplicationSettings::min_replicas`] to read it.
+    pub min_replicas_to_write: u32,
+    /// `min-replicas-max-lag`: a good replica has answered within this many whole seconds.
+    pub max_lag_seconds: u64,
 }
 
 impl ReplicationSettings {
+    /// How many good replicas a master needs to accept writes. `None` if either directive turns the check off.
+    pub fn min_replicas(&self) -> Option<usize> {
+        (self.min_replicas_to_write > 0 && self.max_lag_seconds > 0).then_some(self.min_replicas_to_write as usize)
+    }
+
     /// The address or host name of `replica-announce-ip`. `None` if it is empty, or has characters that no address has: like
     /// Redis, the directive accepts any text, and such a text must not reach INFO.
     pub fn announced_host(&self) -> Option<&str> {
         std::str::from_utf8(&self.announce_ip).ok().filter(|host| !host.is_empty() && listed_address(host).is_ok())
     }
 }
+
+pub(super) const MIN_REPLICAS: Param = Param::new(
+    "min-replicas-to-write",
+    Home::Node,
+    integer(
+        0,
+        INT_MAX,
+        |s| s.replication.min_replicas_to_write.into(),
+        |s, v| s.replication.min_replicas_to_write = v as u32,
+    ),
+    "0",
+    "A master with fewer good replicas refuses writes with -NOREPLICAS; 0 turns the check off.",
+)
+.alias("min-slaves-to-write");
+
+pub(super) const MAX_LAG: Param = Param::new(
+    "min-replicas-max-lag",
+    Home::Node,
+    integer(0, INT_MAX, |s| s.replication.max_lag_seconds as i64, |s, v| s.replication.max_lag_seconds = v as u64),
+    "10",
+    "Seconds within which a connected replica must have answered to be good for min-replicas-to-write; 0 turns the check off.",
+)
+.alias("min-slaves-max-lag");
 
 pub(super) const PRIORITY: Param = Param::new(
     "replica-priority",

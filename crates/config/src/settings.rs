@@ -169,7 +169,7 @@ pub struct Settings {
     pub files: DataFiles,
     /// The change feed.
     pub feed: FeedSettings,
-    /// Whether this node may be promoted, and how it is shown as a replica.
+    /// How many replicas this node needs as a master; whether it may be promoted, and how it is shown as a replica.
     pub replication: ReplicationSettings,
     /// Whether the node belongs to a cluster.
     pub cluster_enabled: bool,

@@ -353,6 +353,8 @@ pub const PARAMS: &[Param] = &[
     .alias("primaryauth")
     .secret()
     .fixed(),
+    replication::MIN_REPLICAS,
+    replication::MAX_LAG,
     replication::PRIORITY,
     replication::ANNOUNCE_IP,
     replication::ANNOUNCE_PORT,

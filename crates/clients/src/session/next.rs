@@ -52,6 +52,8 @@ pub(crate) enum Next {
     Formats,
     /// Wait until keys were evicted; then dispatch the command again.
     Memory,
+    /// Wait a moment for the first answers of replicas, for `min-replicas-to-write`; then dispatch the command again.
+    GoodReplicas,
     /// Wait until CLIENT PAUSE ends; then dispatch the command again.
     PauseEnd,
     /// Finish the command, which has to await something.
@@ -74,6 +76,7 @@ impl Next {
                 | Self::Busy
                 | Self::Formats
                 | Self::Memory
+                | Self::GoodReplicas
                 | Self::Replica(_)
                 | Self::Leader
                 | Self::OpenSlot(_)

@@ -262,6 +262,9 @@ impl<P: Platform> Session<P> {
             if exchange.must_wait() {
                 return Some(Next::Replies);
             }
+            if let Some(next) = self.check_min_replicas_of(&served, spec, arguments, exchange) {
+                return Some(next);
+            }
             let seed = self.next_seed();
             if let Some(fan_out) = FanOut::new(spec, arguments, self.database, served.clone(), seed) {
                 exchange.commands += 1;

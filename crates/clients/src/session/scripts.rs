@@ -87,6 +87,7 @@ impl<P: Platform> Session<P> {
     fn is_known_writer(&self, run: ScriptRun, call: ScriptCall<'_>) -> bool {
         run.by == ScriptName::Hash
             && !run.is_read_only
+            && self.min_replicas.script_refusal.is_none()
             && self.replica.leads()
             && self.writers.iter().any(|known| known.eq_ignore_ascii_case(call.name))
     }
@@ -225,7 +226,7 @@ impl<P: Platform> Session<P> {
     /// Why a script cannot write here; `None` if it can.
     fn write_refusal(&self, spec: &'static Spec, leads: bool) -> Option<&'static str> {
         let formats = &self.replica.shard.formats;
-        match self.refusal(spec, 0) {
+        match self.refusal(spec, 0).or(self.min_replicas.script_refusal) {
             None if !leads => Some(shard::READONLY),
             None => (!formats.allows(self.scripts_format())).then_some(NOT_YET),
             refusal => refusal,

@@ -355,7 +355,7 @@ impl<P: Platform> Session<P> {
         let may_store = transaction.any(|queued| queued.is_about_data() && self.may_store(queued.spec));
         let leaves = may_store && self.replica.shard.refusal().is_none();
         let runs_scripts = transaction.runs_scripts();
-        if data && leads && (writes || mixed || leaves || runs_scripts) {
+        if data && leads && self.min_replicas.script_refusal.is_none() && (writes || mixed || leaves || runs_scripts) {
             return self.propose_transaction(mixed, exchange);
         }
         self.run_transaction(reading, exchange)
