@@ -5,6 +5,7 @@ mod min_replicas;
 
 use std::fs;
 use std::io::{Read as _, Write as _};
+use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::{UnixDatagram, UnixStream};
 
@@ -12,7 +13,7 @@ use rustix::process::Signal;
 
 use crate::harness::server::{CAIRN, FILE, Process, answers, command, free_port};
 use crate::harness::tools::{Valkey, redis_cli};
-use crate::harness::{Client, Directory, Server, Value, wait_for};
+use crate::harness::{Client, Directory, Server, Value, wait_for, wire};
 
 /// A server with a configuration file.
 fn start_with(text: &str) -> Server {
@@ -131,6 +132,23 @@ fn a_unix_socket_serves_who_may_use_it() {
     server.process().signal(Signal::TERM);
     assert!(server.process().end().success());
     assert!(!path.exists(), "it is removed at a clean exit");
+}
+
+#[test]
+fn outgoing_connections_come_from_bind_source_addr() {
+    let (master, peer) = (free_port(), free_port());
+    let source = "bind-source-addr 127.0.0.7\n";
+    let listeners = [master, peer + 10_000].map(|port| TcpListener::bind(wire::local(port)).expect("it is free"));
+    let _replica = start_with(&format!("{source}replicaof 127.0.0.1 {master}"));
+    let (port, directory) = (free_port(), Directory::new());
+    fs::write(directory.join(FILE), format!("{source}initial-members 127.0.0.1:{port} 127.0.0.1:{peer}"))
+        .expect("the test's directory is writable");
+    let _member = Server::launch(CAIRN, port, directory, Vec::new());
+    for listener in listeners {
+        listener.set_nonblocking(true).expect("it is a socket");
+        let (_, from) = wait_for("a connection", || listener.accept().ok());
+        assert_eq!(from.ip().to_string(), "127.0.0.7");
+    }
 }
 
 #[test]

@@ -68,9 +68,6 @@ pub(super) const KEPT: &[Param] = &[
     flag("repl-rdb-channel", "no", NO_STREAM),
     memory("replica-full-sync-buffer-limit", "0", NO_STREAM),
     choice("propagation-error-behavior", &["ignore", "panic", "panic-on-replicas"], "ignore", NO_STREAM),
-    text("masteruser", "", "has no effect but as the login at other servers, as with REPLICAOF: peers prove that they know masterauth, and have no names")
-        .alias("primaryuser"),
-    text("bind-source-addr", "", "has no effect: the system chooses the address that this node connects from"),
     flag("replica-lazy-flush", "yes", NO_LAZINESS).alias("slave-lazy-flush"),
     only("replica-read-only", "yes", "a replica never takes writes of its own: leave it at yes")
         .alias("slave-read-only"),
@@ -110,8 +107,16 @@ pub(super) const KEPT: &[Param] = &[
     number("array-sparse-kmax", 0, INT_MAX, "10", NO_ARRAYS),
     number("array-sparse-kmin", 0, INT_MAX, "5", NO_ARRAYS),
     // Streams.
-    only("stream-idmp-duration", "100", "a stream keeps idempotent ids for 100 seconds: change that for each stream with XCFGSET"),
-    only("stream-idmp-maxsize", "100", "a stream keeps 100 idempotent ids of each producer: change that for each stream with XCFGSET"),
+    only(
+        "stream-idmp-duration",
+        "100",
+        "a stream keeps idempotent ids for 100 seconds: change that for each stream with XCFGSET",
+    ),
+    only(
+        "stream-idmp-maxsize",
+        "100",
+        "a stream keeps 100 idempotent ids of each producer: change that for each stream with XCFGSET",
+    ),
     // The process.
     number("hz", 0, INT_MAX, "10", NO_TIMER),
     flag("dynamic-hz", "yes", NO_TIMER),

@@ -7,6 +7,8 @@ use super::table::{INT_MAX, integer};
 /// Their values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicationSettings {
+    /// `masteruser`; empty: the default user.
+    pub master_user: Vec<u8>,
     /// `replica-priority`: a lower number is preferred in a failover; 0: never promoted.
     pub priority: u32,
     /// `cluster-replica-no-failover`: in a cluster, only a manual failover promotes this node.
@@ -35,6 +37,23 @@ impl ReplicationSettings {
         std::str::from_utf8(&self.announce_ip).ok().filter(|host| !host.is_empty() && listed_address(host).is_ok())
     }
 }
+
+pub(super) const MASTER_USER: Param = Param::new(
+    "masteruser",
+    Home::Node,
+    ParamKind::Bytes { get: |s| &s.replication.master_user, set: |s, v| s.replication.master_user = v },
+    "",
+    "The user as whom this server logs in at the server that it follows, with the password masterauth; empty is default.",
+)
+.alias("primaryuser");
+
+pub(super) const SOURCE_ADDRESS: Param = Param::new(
+    "bind-source-addr",
+    Home::Node,
+    ParamKind::Bytes { get: |s| &s.bind_source_addr, set: |s, v| s.bind_source_addr = v },
+    "",
+    "The IP address from which the node connects to other nodes and servers, usually one of bind; empty lets the system choose.",
+);
 
 pub(super) const MIN_REPLICAS: Param = Param::new(
     "min-replicas-to-write",

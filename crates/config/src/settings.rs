@@ -35,6 +35,8 @@ pub struct Settings {
     pub renames: Renames,
     /// Addresses to listen on, in the order given.
     pub bind: Vec<BindAddress>,
+    /// `bind-source-addr`, as it was written. Use [`Settings::source_address`] to read it.
+    pub bind_source_addr: Vec<u8>,
     /// TCP port for clients; 0: no TCP.
     pub port: u16,
     /// TCP port for peers; 0: `port` + 10000, which is the only choice for now. Use [`Settings::peer_port`] to read it.
@@ -396,6 +398,11 @@ impl Settings {
                  hold); CONFIG SET appendfsync always ends that"
             }
         }
+    }
+
+    /// The address from which this node connects to others; `None` if the directive names no IP address.
+    pub fn source_address(&self) -> Option<IpAddr> {
+        std::str::from_utf8(&self.bind_source_addr).ok()?.parse().ok()
     }
 
     /// How many databases clients may use, numbered from 0.

@@ -41,6 +41,7 @@ pub const PARAMS: &[Param] = &[
          with a leading '-' may be missing on the machine.",
     )
     .fixed(),
+    replication::SOURCE_ADDRESS,
     Param::new(
         "port",
         Home::Node,
@@ -353,6 +354,7 @@ pub const PARAMS: &[Param] = &[
     .alias("primaryauth")
     .secret()
     .fixed(),
+    replication::MASTER_USER,
     replication::MIN_REPLICAS,
     replication::MAX_LAG,
     replication::PRIORITY,

@@ -1,6 +1,7 @@
 //! The configuration of a node's peer links.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +31,8 @@ pub struct RpcConfig {
     pub feature_level: u32,
     /// The limits.
     pub limits: Limits,
+    /// Returns the address from which new links connect; `None` lets the system choose.
+    pub source_address: fn() -> Option<IpAddr>,
     /// Counts the traffic.
     pub(crate) counters: Arc<Counters>,
     /// Milliseconds since 1970 by this node's wall clock.
@@ -49,7 +52,8 @@ impl RpcConfig {
         let wall_ms = Arc::new(move || clock.wall_ms());
         let (node, counters) = (Arc::new(Mutex::new(node)), Arc::default());
         let access = Access::new(secret.into());
-        Self { node, access, election_timeout_ms, feature_level, limits: Limits::default(), counters, wall_ms }
+        let limits = Limits::default();
+        Self { node, access, election_timeout_ms, feature_level, limits, source_address: || None, counters, wall_ms }
     }
 
     /// The id of this node.

@@ -32,6 +32,7 @@ use crate::generated::peer_client::PeerClient;
 use crate::handshake::{self, HandshakeError, Proof, Proved};
 use crate::link::Link;
 use crate::links::Context;
+use crate::source::connect_from;
 
 /// After this time without traffic HTTP/2 sends a ping. If no answer comes in the same time, the connection is closed.
 pub(crate) const KEEPALIVE: Duration = Duration::from_secs(1);
@@ -174,7 +175,9 @@ async fn reach(link: &Link, context: &Context) -> Result<(Wire, Proved), Failure
     for way in rules.ways() {
         let stream = match unused.take() {
             Some(stream) => stream,
-            None => TcpStream::connect(&link.to.address).await.map_err(Failure::passing)?,
+            None => {
+                connect_from((context.config.source_address)(), &link.to.address).await.map_err(Failure::passing)?
+            }
         };
         let peer = stream.peer_addr().map_err(Failure::passing)?;
         if let Err(why) = admits(way.is_encrypted, way.secret, peer.ip()) {

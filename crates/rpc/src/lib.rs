@@ -38,6 +38,7 @@ mod link;
 mod links;
 mod listen;
 mod notices;
+mod source;
 mod tasks;
 mod traffic;
 
@@ -46,3 +47,4 @@ pub use clocks::ClockOffset;
 pub use config::{ClassLimits, Limits, RpcConfig};
 pub use handshake::greet;
 pub use links::PeerLinks;
+pub use source::connect_from;

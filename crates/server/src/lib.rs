@@ -26,6 +26,7 @@ mod sentinel_port;
 mod sentinel_process;
 mod serve;
 mod signals;
+mod source_address;
 mod stream;
 mod supervisor;
 mod telemetry;

@@ -125,6 +125,7 @@ pub(crate) fn start(
 ) -> anyhow::Result<(Node<Production>, Store)> {
     let settings = config.current();
     let cores = thread::available_parallelism().map_or(2, usize::from);
+    crate::source_address::follow(config);
     let (network, open_port) = network(&settings, identity.node(), tls)?;
     let start = Start {
         config: config.clone(),
@@ -174,6 +175,7 @@ fn network(settings: &Settings, node: NodeId, tls: &Tls) -> anyhow::Result<(Netw
     let timeout = (settings.election_timeout_ms.min_ms, settings.election_timeout_ms.max_ms);
     let mut config = RpcConfig::new(node, settings.peer_secret(), timeout, FEATURE_LEVEL, SystemClock);
     tls.guard_peers(&config.access);
+    config.source_address = crate::source_address::current;
     config.limits.message_bytes_max = MESSAGE_BYTES_MAX;
     let (open_port, later) = later_port(settings);
     let network: Network<Production> = Box::new(move |peers| {

@@ -83,7 +83,8 @@ impl node::Socket for Socket {
     }
 
     async fn connect(address: String) -> io::Result<Stream> {
-        let stream = <std::net::TcpStream as node::Socket>::connect(address.clone()).await?;
+        let stream = rpc::connect_from(crate::source_address::current(), &address).await?;
+        stream.set_nodelay(true)?;
         if tls::encrypts_outgoing() {
             return tls::connect(&address, stream).await.map(Stream::Tls);
         }
