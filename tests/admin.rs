@@ -93,6 +93,26 @@ fn master(servers: &[Server]) -> usize {
 }
 
 #[test]
+fn the_log_and_the_status_warn_about_the_configuration() {
+    const RELAXED: &str = "durability is relaxed: appendonly yes with appendfsync everysec acknowledges writes before";
+    let flags = format!("--admin-port {} --appendonly yes --appendfsync everysec --oom-score-adj yes", free_port());
+    let mut server = Server::start(&flags.split(' ').collect::<Vec<_>>());
+    let (admin, mut client) = (Admin::of([&server]), server.client());
+    assert_eq!(client.run("CONFIG SET slave-ignore-maxmemory no"), Value::ok());
+    for text in
+        [RELAXED, "oom-score-adj other than no is not supported", "replica-ignore-maxmemory no is not supported"]
+    {
+        admin.await_status(0, &format!("- warning: {text}"));
+        wait_for(text, || server.process().output().contains(text).then_some(()));
+    }
+    assert_eq!(admin.json("status")["warnings"][0]["directive"], "appendfsync");
+    assert_eq!(client.run("CONFIG SET appendfsync always oom-score-adj no slave-ignore-maxmemory yes"), Value::ok());
+    admin.await_well();
+    assert_eq!(client.run("CONFIG SET min-replicas-to-write 1"), Value::ok());
+    admin.says("status", 6, "refuses writes: it has fewer good replicas than min-replicas-to-write");
+}
+
+#[test]
 fn rules_of_users_and_the_audit_log_cover_calls() {
     let server = Server::start(&["--admin-port", &free_port().to_string(), "--audit-log-file", "stdout"]);
     let (admin, mut client, mut server) = (Admin::of([&server]), server.client(), server);

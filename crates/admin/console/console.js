@@ -93,7 +93,11 @@ function verdict(className, text, lines) {
 
 function drawHealth() {
   const lines = cluster.problems.map((problem) => [make("strong", "", `${problem.text}: `), problem.advice]);
+  for (const { text, advice, nodes } of cluster.warnings) {
+    lines.push([make("strong", "", `Warning${nodes.length ? ` on ${nodes.join(", ")}` : ""}: ${text}: `), advice]);
+  }
   if (!lines.length) verdict("good", "All is well", lines);
+  else if (!cluster.problems.length) verdict("good", "Clients are served, but the configuration has warnings", lines);
   else if (cluster.problems[0].is_outage) verdict("bad", "Some clients get errors", lines);
   else verdict("risk", "Clients are served, but something needs you", lines);
   find("#where").textContent = `${cluster.mode}, seen from ${cluster.answered_by}`;

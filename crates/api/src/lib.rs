@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! Cluster -> problems       what is wrong, and what to do           problems.rs
+//! Cluster -> warnings       about the configuration of its nodes    warnings.rs
 //! Cluster, Cluster -> events                                        events.rs
 //! Question                  what a node asks the others to answer a call
 //! ```
@@ -15,12 +16,14 @@ mod generated;
 mod problems;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
 use serde::{Deserialize, Serialize};
 
 pub use events::events;
 pub use generated::*;
 pub use problems::problems;
+pub use warnings::warnings;
 
 /// How many digits of an id are shown to people. They may name it by as few.
 const SHORT_ID_DIGITS: usize = 8;

@@ -36,6 +36,9 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
     if process.is_disk_full {
         let problem = warning("disk", format!("the disk of {address} is full"), "free space there, or delete keys");
         Some(Problem { is_outage: node.role == "master", ..problem })
+    } else if process.has_too_few_replicas {
+        let text = format!("{address} refuses writes: it has fewer good replicas than min-replicas-to-write");
+        Some(outage("member", text, "start the missing replicas, or lower min-replicas-to-write"))
     } else if process.damaged_replicas > 0 {
         let text = format!("{address} has a copy that may have lost writes");
         Some(warning("damage", text, "keep the other nodes running: they replace it"))

@@ -45,6 +45,17 @@ fn disks_and_damage_are_named() {
 }
 
 #[test]
+fn a_warning_names_its_nodes_unless_all_have_it() {
+    let mut cluster = cluster(0);
+    let warning = |text: &str| Warning { text: text.to_owned(), ..Warning::default() };
+    for (node, texts) in cluster.nodes.iter_mut().zip([&["all", "some"][..], &["all"], &["some", "all"]]) {
+        node.process = Some(Process { warnings: texts.iter().copied().map(warning).collect(), ..Process::default() });
+    }
+    let some = Warning { nodes: vec!["host:0".into(), "host:2".into()], ..warning("some") };
+    assert_eq!((warnings(&cluster), problems(&cluster)), (vec![warning("all"), some], Vec::new()));
+}
+
+#[test]
 fn events_tell_what_begins_and_ends_once() {
     let (well, hurt) = (cluster(0), cluster(1));
     let expected = ["host:0 does not answer", "shard a has 2 of 3 voters up to date", "host:1 leads shard a"];

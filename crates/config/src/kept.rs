@@ -1,8 +1,8 @@
 //! Directives of Redis and Valkey that have no meaning here but are in the configuration files of many users.
 //!
 //! Values that Redis accepts are accepted, and CONFIG GET shows them as they were written. Values that Redis refuses
-//! are refused with its words. If a value is not the default, the log says at start why it has no effect. If a missing
-//! feature would be noticed (users, announced addresses), only the default is accepted, and the error says why.
+//! are refused with its words. If a value is not the default, the log says at start why it has no effect. warnings.rs lists
+//! the values that ask for something that Cairn lacks. For some directives only the default is accepted, and the error says why.
 
 use super::params::{Form, Home, Param, ParamKind};
 
@@ -24,6 +24,7 @@ const NOT_YET: &str = "has no effect in this version yet";
 const NO_BUS: &str = "has no effect: what a node knows of its cluster comes by a log, not by gossip";
 const NO_MODULES: &str = "has no effect: there are no modules";
 const NO_SESSIONS: &str = "has no effect: clients keep their sessions themselves, encrypted";
+const NO_SYSLOG: &str = "has no effect: the log goes to logfile, or to standard output";
 const NO_FORMAT: &str = "has no effect: lines of the log have one form";
 const NO_ENCODING: &str = "has no effect: there is no such encoding";
 const NO_ARRAYS: &str = "has no effect: there are no arrays";
@@ -68,7 +69,7 @@ pub(super) const KEPT: &[Param] = &[
     flag("repl-rdb-channel", "no", NO_STREAM),
     memory("replica-full-sync-buffer-limit", "0", NO_STREAM),
     choice("propagation-error-behavior", &["ignore", "panic", "panic-on-replicas"], "ignore", NO_STREAM),
-    flag("replica-lazy-flush", "yes", NO_LAZINESS).alias("slave-lazy-flush"),
+    flag("replica-lazy-flush", "yes", NO_LAZINESS).stock("no").alias("slave-lazy-flush"),
     only("replica-read-only", "yes", "a replica never takes writes of its own: leave it at yes")
         .alias("slave-read-only"),
     only(
@@ -91,11 +92,11 @@ pub(super) const KEPT: &[Param] = &[
     number("active-defrag-cycle-max", 1, 99, "25", NO_TABLES),
     number("active-defrag-max-scan-fields", 1, i64::MAX, "1000", NO_TABLES),
     flag("jemalloc-bg-thread", "yes", "has no effect: the allocator always has its threads"),
-    flag("lazyfree-lazy-eviction", "yes", NO_LAZINESS),
-    flag("lazyfree-lazy-expire", "yes", NO_LAZINESS),
-    flag("lazyfree-lazy-server-del", "yes", NO_LAZINESS),
-    flag("lazyfree-lazy-user-del", "yes", NO_LAZINESS),
-    flag("lazyfree-lazy-user-flush", "yes", NO_LAZINESS),
+    flag("lazyfree-lazy-eviction", "yes", NO_LAZINESS).stock("no"),
+    flag("lazyfree-lazy-expire", "yes", NO_LAZINESS).stock("no"),
+    flag("lazyfree-lazy-server-del", "yes", NO_LAZINESS).stock("no"),
+    flag("lazyfree-lazy-user-del", "yes", NO_LAZINESS).stock("no"),
+    flag("lazyfree-lazy-user-flush", "yes", NO_LAZINESS).stock("no"),
     number("lookahead", 1, INT_MAX, "16", NO_TUNING_OF_READS),
     number("prefetch-batch-max-size", 0, 128, "16", NO_TUNING_OF_READS),
     flag("lazyexpire-nested-arbitrary-keys", "yes", NO_LAZINESS).hidden(),
@@ -134,10 +135,14 @@ pub(super) const KEPT: &[Param] = &[
     flag("io-threads-do-reads", "no", "has no effect: the threads of io-threads always read"),
     flag("crash-log-enabled", "yes", "has no effect: a panic is always logged"),
     flag("crash-memcheck-enabled", "yes", "has no effect: the memory is not tested"),
-    flag("syslog-enabled", "no", "has no effect: the log goes to logfile, or to standard output").fixed(),
+    flag("syslog-enabled", "no", NO_SYSLOG).fixed(),
     choice("log-format", &["legacy", "logfmt", "json"], "legacy", NO_FORMAT),
     choice("log-timestamp-format", &["legacy", "iso8601", "milliseconds"], "legacy", NO_FORMAT),
-    flag("hide-user-data-from-log", "yes", "has no effect: the log never holds keys or values"),
+    flag(
+        "hide-user-data-from-log",
+        "yes",
+        "has no effect: the log holds no values, and names a key only where a copy or a replication cannot carry it",
+    ),
     text("locale-collate", "", "has no effect: SORT compares texts byte by byte"),
     text("hash-seed", "", "has no effect: each shard has a random one of its own").fixed(),
     flag("extended-redis-compatibility", "no", "has no effect: clients are always answered as by Redis"),
@@ -168,7 +173,7 @@ pub(super) const KEPT: &[Param] = &[
     choice("cluster-config-save-behavior", &["sync", "best-effort"], "sync", NO_BUS),
     number("cluster-manual-failover-timeout", 1, INT_MAX, "5000", NO_BUS),
     number("cluster-ping-interval", 0, INT_MAX, "0", NO_BUS).hidden(),
-    flag("cluster-bus-port-protected-mode", "no", NO_BUS),
+    flag("cluster-bus-port-protected-mode", "no", "has no effect: peers on other machines always need a secret or TLS"),
     number("cluster-compatibility-sample-ratio", 0, 100, "0", NOT_YET),
     text("cluster-slot-stats-enabled", "no", NOT_YET),
     number("cluster-slot-migration-log-max-len", 0, i64::MAX, "1000", NOT_YET),
@@ -182,13 +187,13 @@ pub(super) const KEPT: &[Param] = &[
     text("tls-dh-params-file", "", "has no effect: keys are agreed on by elliptic curves"),
     number("tls-session-cache-size", 0, INT_MAX, "20480", NO_SESSIONS),
     number("tls-session-cache-timeout", 0, INT_MAX, "300", NO_SESSIONS),
-    text("syslog-ident", "valkey", NOT_YET).fixed(),
-    text("syslog-facility", "local0", NOT_YET).fixed(),
+    text("syslog-ident", "valkey", NO_SYSLOG).stock("redis").fixed(),
+    text("syslog-facility", "local0", NO_SYSLOG).fixed(),
     text("ignore-warnings", "", "has no effect: there are no such warnings"),
     // Features that are planned.
     only("import-mode", "no", "there is no import mode yet: leave it at no"),
     choice("enable-module-command", PROTECTED, "no", NO_MODULES).fixed(),
-    flag("lua-enable-deprecated-api", "no", NOT_YET).fixed().hidden(),
+    flag("lua-enable-deprecated-api", "no", "has no effect: scripts have no deprecated functions").fixed().hidden(),
     flag("lua-replicate-commands", "yes", NOT_YET).hidden(),
     only("gopher-enabled", "no", "there is no Gopher: leave it at no").hidden(),
 ];

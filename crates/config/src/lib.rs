@@ -48,6 +48,7 @@ mod table;
 mod tls;
 mod users;
 mod variables;
+mod warnings;
 mod words;
 
 #[cfg(test)]
@@ -84,6 +85,7 @@ pub use settings::{
 };
 pub use table::PARAMS;
 pub use tls::{CertificateUser, ClientCertificate, Tls};
+pub use warnings::{UNSUPPORTED, Unsupported, Warning};
 
 pub use shard::{EvictionPolicy, Fsync, ShardSettings};
 
@@ -245,8 +247,7 @@ impl Config {
                 return Err(refused(why.to_owned()));
             }
             param.set_value(&mut next, value).map_err(refused)?;
-            let is_news = param.value(&next) != param.value(&current) && param.text(&next) != param.default_text();
-            if !param.inert.is_empty() && is_news {
+            if param.value(&next) != param.value(&current) && param.is_set_in_vain(&next) {
                 plan.without_effect.push(param.name);
             }
             if param.home != Home::Shard {
@@ -278,16 +279,21 @@ impl Config {
     /// Changes the node's own values. The shard's values were committed before, and arrive through
     /// [`Config::adopt_shard`].
     pub fn commit(&self, plan: &Plan) {
-        for name in &plan.without_effect {
-            let why = param(name).map_or("", |param| param.inert);
-            tracing::warn!("CONFIG SET: {name} {why}");
-        }
+        let known = warnings::unsupported(&self.current());
         self.change(|settings| {
             for (name, value) in &plan.node {
                 let param = param(name).expect("the plan holds names of rows");
                 param.set_value(settings, value).expect("parsing does not depend on other settings");
             }
         });
+        let warnings = warnings::unsupported(&self.current());
+        for warning in warnings.iter().filter(|warning| !known.contains(warning)) {
+            tracing::warn!("CONFIG SET: {}", warning.line());
+        }
+        for name in plan.without_effect.iter().filter(|name| warnings.iter().all(|known| known.directive != **name)) {
+            let why = param(name).map_or("", |param| param.inert);
+            tracing::warn!("CONFIG SET: {name} {why}");
+        }
     }
 
     /// Copies the shard's settings after they were applied or came with a snapshot.

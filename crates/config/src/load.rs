@@ -25,12 +25,16 @@ use super::params::{Param, param};
 use super::sentinel_file::{self, SentinelCall, VoteCall};
 use super::settings::Settings;
 use super::users::{self, UserLines};
+use super::warnings::{self, Warning};
 use super::{backups, refused, variables, words};
 
 /// How deep files may include each other. This also ends circles.
 const INCLUDE_DEPTH_MAX: usize = 16;
 /// How many files may be read in all. This ends circles that patterns create.
 const FILES_MAX: usize = 1000;
+
+const APPENDFSYNC_IGNORED: &str = "appendfsync counts only together with 'appendonly yes': a write is answered when it is on disk, \
+    unless dir was set to less by CONFIG SET";
 
 /// What the command line asks for.
 #[derive(Debug)]
@@ -64,8 +68,10 @@ pub struct Loaded {
     pub sets_durability: bool,
     /// Whether a file or a flag sets `appendonly`. If so, it says which files of Redis are loaded.
     pub sets_appendonly: bool,
-    /// Lines for the log that the operator should read once.
+    /// Warnings for the log that the operator should read once.
     pub notes: Vec<String>,
+    /// A line for the log if `appendfsync` does not count. It is no warning, because the stock files of Redis cause it.
+    pub durability_notice: Option<&'static str>,
 }
 
 /// Why the settings could not be loaded. Its text is what the process prints.
@@ -343,8 +349,9 @@ impl<'a> Loader<'a> {
     }
 
     pub(super) fn finish(mut self, file: Option<PathBuf>) -> Result<Loaded, LoadError> {
-        let mut notes = Vec::new();
-        let sets_durability = self.decide_durability(&mut notes);
+        let asked = self.settings.shard.appendfsync;
+        let sets_durability = self.decide_durability();
+        let durability_notice = (self.settings.shard.appendfsync != asked).then_some(APPENDFSYNC_IGNORED);
         let sets_appendonly = self.given.contains_key("appendonly");
         if let Err((name, reason)) = self.settings.check() {
             let default = || (Origin::Defaults, name.to_owned());
@@ -353,11 +360,13 @@ impl<'a> Loader<'a> {
         }
         self.define_users()?;
         let given = self.given.keys().filter_map(|name| param(name));
-        let without_effect =
-            given.filter(|param| !param.inert.is_empty() && param.text(&self.settings) != param.default_text());
+        let warnings = warnings::unsupported(&self.settings);
+        let has_warning = |param: &Param| warnings.iter().any(|warning| warning.directive == param.name);
+        let without_effect = given.filter(|param| param.is_set_in_vain(&self.settings) && !has_warning(param));
+        let mut notes: Vec<String> = warnings.iter().map(Warning::line).collect();
         notes.extend(without_effect.map(|param| format!("{} {}", param.name, param.inert)));
         notes.extend(self.settings.notes());
-        Ok(Loaded { settings: self.settings, file, sets_durability, sets_appendonly, notes })
+        Ok(Loaded { settings: self.settings, file, sets_durability, sets_appendonly, notes, durability_notice })
     }
 
     /// The users of `user` lines or of the aclfile.
@@ -380,16 +389,11 @@ impl<'a> Loader<'a> {
 
     /// Many files of Redis contain `appendfsync everysec` together with `appendonly no`, where it has no effect. So it
     /// has none here either. Returns whether `appendfsync` counts.
-    fn decide_durability(&mut self, notes: &mut Vec<String>) -> bool {
+    fn decide_durability(&mut self) -> bool {
         let settings = &mut self.settings;
         let is_meant = settings.relaxed_durability || (settings.appendonly && self.given.contains_key("appendonly"));
         let is_relaxed = settings.shard.appendfsync != Fsync::Always;
         if is_relaxed && !is_meant {
-            notes.push(
-                "appendfsync counts only together with 'appendonly yes': a write is answered when it is on disk, unless dir was set \
-                 to less by CONFIG SET"
-                    .to_owned(),
-            );
             settings.shard.appendfsync = Fsync::Always;
         }
         settings.relaxed_durability = is_relaxed && is_meant;

@@ -33,6 +33,8 @@ pub struct Param {
     pub live_only: (&'static str, &'static str),
     /// Why the directive has no effect; empty if it has one. Logged once at start if a file or a flag sets it.
     pub inert: &'static str,
+    /// For a directive without effect: a value besides the default that stock files have, and that is not logged.
+    pub stock_value: Option<&'static str>,
     /// Whether further lines of a file add to the first one instead of replacing it.
     pub adds_up: bool,
     /// Whether the value must not be shown in logs.
@@ -214,6 +216,7 @@ impl Param {
             mutable: Mutable::Yes,
             live_only: ("", ""),
             inert: "",
+            stock_value: None,
             adds_up: false,
             secret: false,
             hidden: false,
@@ -258,6 +261,12 @@ impl Param {
         self
     }
 
+    /// The stock files of Redis have this value, and those of Valkey the default.
+    pub(super) const fn stock(mut self, value: &'static str) -> Self {
+        self.stock_value = Some(value);
+        self
+    }
+
     /// Further lines of a file add to the first one.
     pub(super) const fn adding_up(mut self) -> Self {
         self.adds_up = true;
@@ -296,6 +305,12 @@ impl Param {
         let mut settings = Settings::default();
         self.set_text(&mut settings, self.default).expect("a table test parses every default");
         self.text(&settings)
+    }
+
+    /// Whether it has no effect, and a value that somebody has chosen.
+    pub(super) fn is_set_in_vain(&self, settings: &Settings) -> bool {
+        let is_chosen = |text: String| text != self.default_text() && Some(text.as_str()) != self.stock_value;
+        !self.inert.is_empty() && is_chosen(self.text(settings))
     }
 
     /// The value as lines of a file, without the name and with quotes where necessary.

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 use acl::{PubSubDefault, Users};
 use keyspace::EventClasses;
-use shard::{Fsync, ShardSettings};
+use shard::ShardSettings;
 
 use super::allowed::Allowed;
 use super::audit::{self, Audit};
@@ -387,17 +387,6 @@ impl Settings {
             param.set_text(&mut settings, param.default).expect("a table test parses every default");
         }
         settings
-    }
-
-    /// A line for the log that says what an acknowledged write survives.
-    pub fn durability(&self) -> &'static str {
-        match self.shard.appendfsync {
-            Fsync::Always => "durability is synced: a write is answered when it is on disk",
-            Fsync::EverySecond | Fsync::No => {
-                "durability is relaxed: appendfsync is not always, so a write that was answered can be lost (promise P1 does not \
-                 hold); CONFIG SET appendfsync always ends that"
-            }
-        }
     }
 
     /// The address from which this node connects to others; `None` if the directive names no IP address.

@@ -612,11 +612,9 @@ pub const PARAMS: &[Param] = &[
         Home::Node,
         ParamKind::Flag { get: |s| s.appendonly, set: |s, v| s.appendonly = v },
         "yes",
-        "Kept for Redis's tools.",
-    )
-    .inert(
-        "has no effect but on the first start, which loads dbfilename instead of an append-only file of Redis, and on WAITAOF, \
-         which refuses to count this node's log: it persists every write either way",
+        "Every write goes into the Raft log with either value. But yes in a file or a flag lets appendfsync count, so together with \
+         'appendfsync everysec' an acknowledged write can be lost. With no, the first start loads dbfilename instead of an \
+         append-only file of Redis, and WAITAOF refuses to count this node's log.",
     ),
     Param::new(
         "aof-use-rdb-preamble",

@@ -3,6 +3,7 @@
 mod durability;
 mod people;
 mod rewriting;
+mod warnings;
 
 use std::ffi::OsString;
 use std::io;

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-use node::config::{Form, Home, Mutable, Param, ParamKind, params};
+use node::config::{Form, Home, Mutable, Param, ParamKind, UNSUPPORTED, params};
 
 const BEGIN: &str = "<!-- From the table of directives: `cargo xtask fix` writes what follows. -->\n";
 const END: &str = "<!-- End of what is written. -->\n";
@@ -63,6 +63,13 @@ fn rendered() -> String {
         if let ParamKind::Kept(Form::Only(why)) = param.kind {
             let _ = writeln!(out, "| {} | {} | {} |", names(param), code(param.default), cell(why));
         }
+    }
+    out.push_str(
+        "\n## Accepted with a warning\n\nThe log and `cairn-admin status` warn about these values, also after `CONFIG SET`.\n\n\
+         | directive | what happens instead | what to do |\n| --- | --- | --- |\n",
+    );
+    for row in UNSUPPORTED {
+        let _ = writeln!(out, "| `{}` {} | {} | {} |", row.name, row.values, cell(row.consequence), cell(row.advice));
     }
     out.push_str("\n## Accepted without effect\n\n| why | directives |\n| --- | --- |\n");
     let mut reasons: BTreeMap<&str, Vec<String>> = BTreeMap::new();

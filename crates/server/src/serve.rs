@@ -32,9 +32,15 @@ const PROTECTED: &str = "DENIED Running in protected mode because protected mode
      authentication password for the default user. NOTE: You only need to do one of the above things in order for the server to \
      start accepting connections from the outside.";
 
+/// What the log says about the configuration at the start.
+struct Notes {
+    warnings: Vec<String>,
+    notice: Option<&'static str>,
+}
+
 /// Serves until a signal asks it to stop. An error is one line for the operator.
 pub(crate) fn serve(loaded: Loaded, store_options: StoreOptions) -> anyhow::Result<()> {
-    let Loaded { mut settings, file, sets_durability, sets_appendonly, mut notes } = loaded;
+    let Loaded { mut settings, file, sets_durability, sets_appendonly, mut notes, durability_notice } = loaded;
     // BEFORE an upgrade can replace the file.
     anew::installed();
     files::make_absolute(&mut settings)?;
@@ -42,6 +48,7 @@ pub(crate) fn serve(loaded: Loaded, store_options: StoreOptions) -> anyhow::Resu
     let file = file.map(std::path::absolute).transpose().context("finding the place of the configuration file")?;
     let config = Config::new(settings, file, sets_durability);
     let log = Log::start(&config)?;
+    let notes = Notes { warnings: notes, notice: durability_notice };
     let done = match run(&config, log, &notes, sets_appendonly, store_options) {
         Ok(true) => Err(anew::start()),
         done => done.map(drop),
@@ -59,7 +66,7 @@ pub(crate) fn serve(loaded: Loaded, store_options: StoreOptions) -> anyhow::Resu
 fn run(
     config: &Config,
     log: Log,
-    notes: &[String],
+    notes: &Notes,
     sets_appendonly: bool,
     store_options: StoreOptions,
 ) -> anyhow::Result<bool> {
@@ -163,7 +170,7 @@ fn listen_to_clients(settings: &Settings) -> anyhow::Result<Ports> {
 }
 
 /// Logs the banner and what the operator should know about the configuration.
-fn say_hello(settings: &Settings, clients: &Ports, notes: &[String]) {
+fn say_hello(settings: &Settings, clients: &Ports, notes: &Notes) {
     let mut addresses: Vec<String> =
         clients.all().filter_map(|listener| Some(listener.local_addr().ok()?.to_string())).collect();
     addresses.extend(Some(&settings.unixsocket).filter(|path| !path.is_empty()).cloned());
@@ -181,8 +188,11 @@ fn say_hello(settings: &Settings, clients: &Ports, notes: &[String]) {
         settings.dir,
         std::process::id()
     );
-    for note in notes {
-        tracing::warn!("{note}");
+    for warning in &notes.warnings {
+        tracing::warn!("{warning}");
+    }
+    if let Some(notice) = notes.notice {
+        tracing::info!("{notice}");
     }
 }
 

@@ -1,14 +1,15 @@
 //! Results as text for people.
 
-use api::{Cluster, Event, Incident, Keys, Node, Operation, RecentActivity, Setting, Shard, short_id};
+use api::{Cluster, Event, Incident, Keys, Node, Operation, RecentActivity, Setting, Shard, Warning, short_id};
 use indicatif::HumanBytes;
 
-/// With two lines for each of so many problems, the status has at most ten.
+/// With two lines for each of so many problems, the status has at most ten, without warnings.
 const PROBLEMS_MAX: usize = 3;
 
 pub(super) fn status(cluster: &Cluster) -> String {
     let verdict = match cluster.problems.first() {
-        None => "OK: all is well",
+        None if cluster.warnings.is_empty() => "OK: all is well",
+        None => "OK: clients are served, but the configuration has warnings",
         Some(worst) if worst.is_outage => "OUTAGE: some clients get errors",
         Some(_) => "AT RISK: clients are served, but something needs you",
     };
@@ -31,10 +32,16 @@ pub(super) fn status(cluster: &Cluster) -> String {
     if cluster.problems.len() > PROBLEMS_MAX {
         lines.push(format!("- and {} more: `cairn-admin events` lists all", cluster.problems.len() - PROBLEMS_MAX));
     }
+    lines.extend(cluster.warnings.iter().map(warning));
     let running: Vec<String> =
         cluster.operations.iter().filter(|known| known.is_running()).map(Operation::title).collect();
     lines.extend((!running.is_empty()).then(|| format!("running: {}", running.join(", "))));
     lines.join("\n")
+}
+
+fn warning(Warning { text, advice, nodes, .. }: &Warning) -> String {
+    let place = if nodes.is_empty() { String::new() } else { format!(" on {}", nodes.join(", ")) };
+    format!("- warning{place}: {text}\n  to do: {advice}")
 }
 
 pub(super) fn nodes(nodes: &[Node]) -> String {

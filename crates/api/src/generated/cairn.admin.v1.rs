@@ -42,11 +42,14 @@ pub struct Cluster {
     /// The calls that this user may make, in lower case.
     #[prost(string, repeated, tag = "11")]
     pub allowed_calls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The warnings of all nodes, each once. Unlike problems, they hold up no restart or upgrade.
+    #[prost(message, repeated, tag = "12")]
+    pub warnings: ::prost::alloc::vec::Vec<Warning>,
 }
 /// One process.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Node {
     /// 40 hex digits.
     #[prost(string, tag = "1")]
@@ -79,7 +82,7 @@ pub struct Node {
 /// What a node says about itself.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Process {
     /// That of Cairn.
     #[prost(string, tag = "1")]
@@ -117,6 +120,12 @@ pub struct Process {
     /// Copies that may have lost writes, and wait to be replaced.
     #[prost(uint32, tag = "12")]
     pub damaged_replicas: u32,
+    /// Writes are refused because of `min-replicas-to-write`.
+    #[prost(bool, tag = "13")]
+    pub has_too_few_replicas: bool,
+    /// About its configuration.
+    #[prost(message, repeated, tag = "14")]
+    pub warnings: ::prost::alloc::vec::Vec<Warning>,
 }
 /// Slots, and the copies of their keys.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -189,6 +198,24 @@ pub struct Problem {
     /// What to do.
     #[prost(string, tag = "4")]
     pub advice: ::prost::alloc::string::String,
+}
+/// A setting that gives the operator less than they may expect.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Warning {
+    /// The name of the directive.
+    #[prost(string, tag = "1")]
+    pub directive: ::prost::alloc::string::String,
+    /// What is wrong.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+    /// What to do.
+    #[prost(string, tag = "3")]
+    pub advice: ::prost::alloc::string::String,
+    /// The addresses of the nodes that have the setting; empty if all have it, and in a Process.
+    #[prost(string, repeated, tag = "4")]
+    pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A change.
 #[derive(serde::Serialize, serde::Deserialize)]

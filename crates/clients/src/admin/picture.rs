@@ -43,6 +43,7 @@ pub(crate) async fn picture<P: Platform>(node: &Service<P>) -> Called<Cluster> {
     let own = cluster.node(&node.membership.id().to_string());
     cluster.answered_by = own.map_err(|_| "This node was removed from its cluster: ask another one")?.address.clone();
     cluster.problems = api::problems(&cluster);
+    cluster.warnings = api::warnings(&cluster);
     Ok(cluster)
 }
 

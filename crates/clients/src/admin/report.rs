@@ -1,12 +1,16 @@
 //! What a node reports about itself for the admin API.
 
-use api::{Cluster, Incident, Node, Process, RecentActivity, Replica, Setting, SettingList, Shard};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use api::{Cluster, Incident, Node, Process, RecentActivity, Replica, Setting, SettingList, Shard, Warning};
 use keyspace::DATABASE_COUNT;
 use platform::Platform;
 use raft::Clock;
 use shard::Holder as _;
 
 use super::shown;
+use crate::good_replicas::GoodReplicas;
 use crate::service::Service;
 
 /// How many slow commands are shown, and how many refusals.
@@ -15,6 +19,15 @@ pub(super) const INCIDENTS_MAX: usize = 10;
 /// This node and its replicas.
 pub(super) fn report<P: Platform>(node: &Service<P>, needs_restart: bool) -> Cluster {
     let (replicas, totals) = (node.membership.replicas(), node.stats.totals());
+    let lacks_replicas = |replica: &Arc<shard::Replica>| {
+        replica.shard.serves_any.load(Ordering::Relaxed) && node.good_replicas(replica) == GoodReplicas::TooFew
+    };
+    let warning = |config::Warning { directive, text, advice }| Warning {
+        directive: directive.to_owned(),
+        text,
+        advice: advice.to_owned(),
+        nodes: Vec::new(),
+    };
     let process = Process {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         run_id: node.run_id.clone(),
@@ -32,6 +45,8 @@ pub(super) fn report<P: Platform>(node: &Service<P>, needs_restart: bool) -> Clu
         disk_free_bytes: node.membership.disk_space().map_or(0, |disk| disk.free_bytes),
         is_disk_full: replicas.iter().any(|replica| replica.shard.disk.is_full() || !replica.shard.disk.has_space(0)),
         damaged_replicas: u32::try_from(node.membership.doubts().len()).unwrap_or(u32::MAX),
+        has_too_few_replicas: replicas.iter().any(lacks_replicas),
+        warnings: node.config.current().warnings().into_iter().map(warning).collect(),
     };
     let shard = |replica: &shard::Replica| {
         // The keys of a shard whose data a slow script holds are missing.

@@ -18,8 +18,8 @@ fn appendfsync_counts_together_with_appendonly() {
         "appendonly yes\nappendfsync no\nappendonly no",
     ] {
         assert_eq!(loaded(ignored), SYNCED, "{ignored}");
-        let notes = file(ignored).unwrap().notes.join("\n");
-        assert!(notes.contains("appendfsync counts only together with 'appendonly yes'"), "{notes}");
+        let notice = file(ignored).unwrap().durability_notice.unwrap();
+        assert!(notice.contains("appendfsync counts only together with 'appendonly yes'"), "{notice}");
     }
     assert_eq!(loaded("appendfsync everysec\nappendonly yes"), (Fsync::EverySecond, true, true));
     assert_eq!(loaded("appendfsync no\nrelaxed-durability yes\nappendonly no"), (Fsync::No, true, true));

@@ -35,6 +35,9 @@ const STOCK: &str = r#"
     hz 10
     jemalloc-bg-thread yes
     lazyfree-lazy-eviction no
+    lazyfree-lazy-expire no
+    lazyfree-lazy-server-del no
+    lazyfree-lazy-user-del no
     lazyfree-lazy-user-flush yes
     list-compress-depth 0
     locale-collate ""
@@ -49,6 +52,7 @@ const STOCK: &str = r#"
     rdb-del-sync-files no
     repl-diskless-load disabled
     repl-diskless-sync-delay 5
+    replica-lazy-flush no
     replica-priority 100
     replica-read-only yes
     replica-serve-stale-data yes
@@ -71,6 +75,7 @@ fn bytes(text: &[u8]) -> Result<Loaded, String> {
 fn the_stock_files_start_and_stay_durable() {
     let loaded = file(STOCK).unwrap();
     assert_eq!(loaded.settings.shard.appendfsync, Fsync::Always);
+    assert_eq!((&loaded.notes, loaded.settings.warnings()), (&Vec::new(), Vec::new()));
     let text = rewriting::rewritten(STOCK, &loaded.settings);
     assert_eq!(file(&text).unwrap().settings, loaded.settings, "{text}");
 }
