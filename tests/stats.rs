@@ -1,5 +1,7 @@
 //! INFO, SLOWLOG and LATENCY compared with a real valkey-server.
 
+mod exporter;
+
 use std::collections::BTreeMap;
 
 use crate::harness::tools::Valkey;

@@ -4,6 +4,7 @@
 
 mod guest;
 mod limit;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -20,6 +21,7 @@ use crate::invalidations::Invalidations;
 pub(crate) use guest::{Guest, Orders};
 use limit::Limit;
 pub(crate) use limit::limit_bytes;
+use usage::{RecentPeak, Traffic};
 
 /// Clients that send HTTP are logged at most once in this time, so that they cannot fill the log.
 const LOGGED_EVERY_MS: u64 = 60_000;
@@ -44,6 +46,23 @@ pub(crate) struct Clients {
     /// When a client that sent HTTP was last logged.
     pub(crate) http_logged_ms: LoggedMs,
     pub(crate) limit: Limit,
+    /// The largest input buffer of the last seconds, and the most output that waited for one client.
+    pub(crate) input_peak: RecentPeak,
+    pub(crate) output_peak: RecentPeak,
+}
+
+/// What INFO shows of all clients together.
+#[derive(Default)]
+pub(crate) struct Totals {
+    /// Clients that watch keys.
+    pub(crate) watching: usize,
+    /// Blocked clients with a timeout.
+    pub(crate) with_timeout: usize,
+    /// The largest buffers of the last seconds, in bytes.
+    pub(crate) input_bytes_max: usize,
+    pub(crate) output_bytes_max: usize,
+    /// The bytes held for readers of the change feed.
+    pub(crate) replica_bytes: u64,
 }
 
 /// One connected client.
@@ -72,6 +91,7 @@ pub(crate) struct Client {
     pub(crate) invalidations: Invalidations,
     /// Set for a hosted connection.
     pub(crate) guest: Option<Guest>,
+    pub(crate) traffic: Traffic,
     /// What the connection updates.
     pub(crate) summary: Mutex<Summary>,
 }
@@ -138,6 +158,8 @@ pub(crate) struct Summary {
     pub(crate) subscriptions: [usize; 3],
     /// Its command waits for a key or for copies.
     pub(crate) waits: bool,
+    /// The last command that could wait had a timeout.
+    pub(crate) has_timeout: bool,
     pub(crate) no_evict: bool,
     pub(crate) no_touch: bool,
     /// It has called MONITOR.
@@ -169,6 +191,7 @@ impl Default for Summary {
             watching: 0,
             subscriptions: [0; 3],
             waits: false,
+            has_timeout: false,
             no_evict: false,
             no_touch: false,
             monitors: false,
@@ -237,6 +260,7 @@ impl Clients {
             certificate: OnceLock::new(),
             invalidations: Invalidations::default(),
             guest,
+            traffic: Traffic::default(),
             summary,
         })
     }
@@ -270,6 +294,21 @@ impl Clients {
     /// All clients in the order of their ids, except those that are being closed.
     pub(crate) fn all(&self) -> Vec<Arc<Client>> {
         self.list.lock().values().filter(|client| !client.is_killed()).cloned().collect()
+    }
+
+    /// Goes over all clients. `now_ns` is of the monotonic clock.
+    pub(crate) fn totals(&self, now_ns: u64) -> Totals {
+        let (input_bytes_max, output_bytes_max) = (self.input_peak.bytes(now_ns), self.output_peak.bytes(now_ns));
+        let mut totals = Totals { input_bytes_max, output_bytes_max, ..Totals::default() };
+        for client in self.all() {
+            let summary = client.summary.lock();
+            totals.watching += usize::from(summary.watching > 0);
+            totals.with_timeout += usize::from(summary.waits && summary.has_timeout);
+            totals.input_bytes_max = totals.input_bytes_max.max(summary.input.bytes + summary.input.free_bytes);
+            totals.output_bytes_max = totals.output_bytes_max.max(summary.output.bytes);
+            totals.replica_bytes += if summary.reads_feed { client.held_bytes.load(Ordering::Relaxed) } else { 0 };
+        }
+        totals
     }
 
     /// The bytes held for all clients.
@@ -349,7 +388,7 @@ impl Client {
         line
     }
 
-    /// Writes the client's line of CLIENT LIST in the format of Redis 7.2 and with Valkey's `capa`, with a newline.
+    /// Writes the client's line of CLIENT LIST in the format of Valkey, with a newline.
     pub(crate) fn line(&self, now_ms: u64, out: &mut String) {
         let s = self.summary.lock().clone();
         let seconds = |since: u64| now_ms.saturating_sub(since) / 1000;
@@ -363,7 +402,7 @@ impl Client {
             out,
             "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={flags} capa={} db={} sub={channels} psub={patterns} ssub={sharded} multi={multi} watch={} \
              qbuf={} qbuf-free={} argv-mem=0 multi-mem={} rbs=0 rbp=0 obl=0 oll={} omem={} tot-mem={} events={} cmd={} user={} \
-             redir={} resp={} lib-name={} lib-ver={}",
+             redir={} resp={} lib-name={} lib-ver={} tot-net-in={} tot-net-out={} tot-cmds={}",
             self.id,
             self.address,
             self.local_address,
@@ -387,6 +426,9 @@ impl Client {
             s.protocol,
             s.lib_name,
             s.lib_version,
+            self.traffic.bytes_in.get(),
+            self.traffic.bytes_out.get(),
+            self.traffic.commands.get(),
         )
         .expect("writing to a string does not fail");
     }

@@ -273,8 +273,10 @@ impl<P: Platform> Connection<P> {
             let next = self.session.dispatch(arguments, &mut reading, &mut self.exchange);
             if !next.is_repeated() {
                 self.consumed += consumed;
+                self.session.client().traffic.commands.add(1);
             }
             if !matches!(next, Next::Command) {
+                self.session.publish_timeout(&next, arguments);
                 break next;
             }
         };

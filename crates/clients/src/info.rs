@@ -1,10 +1,12 @@
 //! INFO: sections of `name:value` lines in the format of Redis 7.2, and a section `# Raft`.
 //!
 //! A field is shown only if Cairn has a real value for it. Redis's fields about things that Cairn does not have (forks,
-//! rewriting the append-only file) are left out, except those that tools are known to read.
+//! defragmentation) are left out, except those that tools are known to read. The Raft log and its snapshots stand for the
+//! append-only file.
 
 use std::collections::BTreeSet;
 use std::fmt::{Arguments as Format, Write as _};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -117,17 +119,26 @@ fn server<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     lines.add("server_time_usec", now_ms * 1000);
     lines.add("uptime_in_seconds", uptime_seconds);
     lines.add("uptime_in_days", uptime_seconds / 86_400);
+    lines.add("config_file", node.config.file().map(Path::to_string_lossy).unwrap_or_default());
+    // Every connection is served by an I/O thread.
+    lines.add("io_threads_active", 1);
     lines.add("availability_zone", &node.config.current().availability_zone);
     lines.add("cairn_host", &node.config.current().cairn_host);
 }
 
 fn clients<P: Platform>(node: &Service<P>, lines: &mut Lines) {
+    let totals = node.clients.totals(node.clock.monotonic_ns());
     lines.add("connected_clients", node.clients.len());
+    lines.add("cluster_connections", node.membership.links().len());
     lines.add("cairn_unauthenticated_clients", node.strangers.len());
     lines.add("maxclients", node.config.current().maxclients);
+    lines.add("client_recent_max_input_buffer", totals.input_bytes_max);
+    lines.add("client_recent_max_output_buffer", totals.output_bytes_max);
     lines.add("blocked_clients", node.clients.waiting.load(Ordering::Relaxed));
     lines.add("tracking_clients", node.tracking.totals().clients);
     lines.add("pubsub_clients", node.membership.broadcast().listening.clients());
+    lines.add("watching_clients", totals.watching);
+    lines.add("clients_in_timeout_table", totals.with_timeout);
     let replicas = node.membership.replicas();
     let waited = replicas.iter().map(|replica| replica.shard.waited_keys());
     let (keys, keys_on_nokey) = waited.fold((0, 0), |sum, keys| (sum.0 + keys.0, sum.1 + keys.1));
@@ -172,6 +183,13 @@ fn memory<P: Platform>(node: &Service<P>, lines: &mut Lines) {
         lines.add("total_system_memory", total);
         lines.add("total_system_memory_human", human(total));
     }
+    // The simulator measures no memory: its runs share one process.
+    if usage.resident_bytes.is_some() {
+        let bytes = shard::vm_bytes();
+        lines.add("used_memory_lua", bytes);
+        lines.add("used_memory_lua_human", human(bytes));
+        lines.add("used_memory_vm_total", bytes);
+    }
     scripts(&node.membership.home().shard, lines);
     lines.add("maxmemory", settings.shard.maxmemory_bytes);
     lines.add("maxmemory_human", human(settings.shard.maxmemory_bytes));
@@ -190,7 +208,9 @@ fn memory<P: Platform>(node: &Service<P>, lines: &mut Lines) {
             lines.write(format_args!("{name}_ratio:{ratio:.2}\r\n{name}_bytes:{bytes}\r\n"));
         }
     }
-    lines.add("mem_clients_normal", node.clients.held_bytes());
+    lines
+        .add("mem_not_counted_for_evict", usage.used_bytes().saturating_sub(node.membership.home().shard.used_bytes()));
+    buffers(node, lines);
     if let Some(allocator) = (node.memory.probe.allocator)() {
         lines.add("mem_allocator", allocator);
     }
@@ -200,6 +220,16 @@ fn memory<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     };
     lines.add("lazyfree_pending_objects", sum(|shard| &shard.freeing));
     lines.add("lazyfreed_objects", sum(|shard| &shard.freed));
+}
+
+/// The memory of connections, and of the backlog of the change feed.
+fn buffers<P: Platform>(node: &Service<P>, lines: &mut Lines) {
+    let backlog = node.membership.home().shard.backlog.state();
+    let replica_bytes = node.clients.totals(node.clock.monotonic_ns()).replica_bytes;
+    lines.add("mem_replication_backlog", backlog.end - backlog.start);
+    lines.add("mem_clients_slaves", replica_bytes);
+    lines.add("mem_clients_normal", node.clients.held_bytes().saturating_sub(replica_bytes));
+    lines.add("mem_cluster_links", node.membership.links().iter().map(|link| link.queued_bytes).sum::<u64>());
 }
 
 /// The bytes of this node's replicas, by role: led, followed or hidden. `maxmemory` is a limit for each shard, so it is
@@ -230,6 +260,7 @@ fn scripts(shard: &Shard, lines: &mut Lines) {
     lines.add("number_of_functions", functions.libraries.functions_count());
     lines.add("number_of_libraries", functions.libraries.iter().len());
     lines.add("used_memory_functions", functions.payload.len());
+    lines.add("used_memory_scripts", bytes + functions.payload.len());
 }
 
 /// Formats a number of bytes as Redis does for people.
@@ -269,11 +300,26 @@ fn persistence<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     lines.add("rdb_last_load_keys_expired", expired);
     lines.add("rdb_last_load_keys_loaded", loaded);
     lines.add("aof_enabled", 1);
+    log_rewrites(&home, lines);
     lines.add("aof_last_write_status", if home.shard.disk.is_full() { "err" } else { "ok" });
     let is_relaxed = node.config.current().relaxed_durability;
     lines.add("cairn_durability", if is_relaxed { "relaxed" } else { "synced" });
     lines.add("cairn_audit_status", if node.audit.is_failing() { "err" } else { "ok" });
     lines.add("cairn_audit_dropped_lines", node.audit.dropped());
+}
+
+/// The snapshots of a shard, which shorten its log as a rewrite shortens an append-only file. BGREWRITEAOF begins one.
+fn log_rewrites(replica: &Replica, lines: &mut Lines) {
+    lines.add("aof_rewrite_in_progress", u8::from(Arc::strong_count(&replica.shard.saving) > 1));
+    // A snapshot never waits for BGSAVE.
+    lines.add("aof_rewrite_scheduled", 0);
+    let Some(attempts) = replica.group().map(raft::Group::snapshot_attempts) else { return };
+    let seconds = attempts.duration.map_or_else(|| "-1".to_owned(), |took| took.as_secs().to_string());
+    lines.add("aof_last_rewrite_time_sec", seconds);
+    lines.add("aof_last_bgrewrite_status", if attempts.failure.is_some() { "err" } else { "ok" });
+    lines.add("aof_rewrites", attempts.written_count + attempts.given_up_count);
+    lines.add("aof_current_size", attempts.newest_bytes + replica.status().log_bytes);
+    lines.add("aof_base_size", attempts.newest_bytes);
 }
 
 fn stats<P: Platform>(node: &Service<P>, lines: &mut Lines) {
@@ -315,6 +361,8 @@ fn stats<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     lines.add("total_error_replies", count(&stats.error_count));
     lines.add("total_reads_processed", stats.reads());
     lines.add("total_writes_processed", stats.writes());
+    lines.add("io_threaded_reads_processed", stats.reads());
+    lines.add("io_threaded_writes_processed", stats.writes());
     lines.add("sync_full", count(&node.readers.full));
     lines.add("sync_partial_ok", count(&node.readers.resumed));
     lines.add("sync_partial_err", count(&node.readers.refused));
@@ -327,6 +375,8 @@ fn processor<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     if let Some(times) = (node.processor_times)() {
         lines.write(format_args!("used_cpu_sys:{:.6}\r\n", times.system.as_secs_f64()));
         lines.write(format_args!("used_cpu_user:{:.6}\r\n", times.user.as_secs_f64()));
+        lines.write(format_args!("used_cpu_sys_children:{:.6}\r\n", times.children_system.as_secs_f64()));
+        lines.write(format_args!("used_cpu_user_children:{:.6}\r\n", times.children_user.as_secs_f64()));
     }
 }
 

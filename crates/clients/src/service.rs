@@ -45,6 +45,10 @@ pub struct ProcessorTimes {
     pub user: Duration,
     /// In the system, on its behalf.
     pub system: Duration,
+    /// Both for its child processes that have ended, such as backups.
+    pub children_user: Duration,
+    /// See `children_user`.
+    pub children_system: Duration,
 }
 
 /// See the module.

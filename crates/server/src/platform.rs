@@ -245,5 +245,5 @@ fn processor_times() -> Option<ProcessorTimes> {
     let (_, behind_name) = stat.rsplit_once(')')?;
     let mut fields = behind_name.split_ascii_whitespace().skip(11);
     let mut time = || Some(Duration::from_millis(fields.next()?.parse::<u64>().ok()? * (1000 / TICKS_PER_SECOND)));
-    Some(ProcessorTimes { user: time()?, system: time()? })
+    Some(ProcessorTimes { user: time()?, system: time()?, children_user: time()?, children_system: time()? })
 }

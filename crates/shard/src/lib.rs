@@ -90,6 +90,6 @@ pub use shard::{
     KeysImport, LARGE_BYTES, Reserved, STALLED_AFTER_NS, Shard, Standing, UnblockOutcome,
 };
 pub use snapshot::NEWEST_SNAPSHOT_FORMAT;
-pub use stats::{CommandLog, Counts, DeniedTo, Hot, HotKeysOrder, Names, Ran, Stats, Tally};
+pub use stats::{CommandLog, Counts, DeniedTo, Hot, HotKeysOrder, Names, Ran, Stats, Tally, vm_bytes};
 pub use subscribers::NodeSubscribers;
 pub use users::{SharedUsers, USERS_CHANGED};

@@ -9,6 +9,7 @@ mod command_log;
 mod hot_keys;
 mod latency;
 mod tally;
+mod vm_memory;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +27,8 @@ pub use hot_keys::{Hot, HotKeysOrder};
 pub(crate) use latency::Latency;
 pub use tally::Tally;
 pub(crate) use tally::Totals;
+pub(crate) use vm_memory::note_vm_bytes;
+pub use vm_memory::vm_bytes;
 
 /// How many I/O threads have counters of their own. Further threads share them.
 const COUNTS: usize = 16;

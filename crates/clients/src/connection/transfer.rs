@@ -325,12 +325,14 @@ impl<P: Platform> Connection<P> {
         self.filled = self.input.len() == self.input.capacity();
         self.counts().reads.fetch_add(1, Ordering::Relaxed);
         self.counts().bytes_in.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.session.client().traffic.bytes_in.add(bytes);
         self.session.publish_input(self.io.node.clock.wall_ms(), self.unread());
     }
 
     fn count_written(&self, bytes: usize) {
         self.counts().writes.fetch_add(1, Ordering::Relaxed);
         self.counts().bytes_out.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.session.client().traffic.bytes_out.add(bytes);
     }
 
     /// Starts the timeout of a client that is over the soft limit, or clears it.

@@ -2,8 +2,9 @@
 
 use platform::Platform;
 use raft::Clock;
+use resp::Arguments;
 
-use super::{Session, Transaction};
+use super::{Deferred, Next, Session, Transaction};
 use crate::clients::{Buffer, NO_COMMAND, Summary, Unsent};
 
 /// What CLIENT LIST shows of a session's commands.
@@ -39,8 +40,25 @@ impl<P: Platform> Session<P> {
 
     /// Publishes the client's unprocessed input, and the replies that it has not taken.
     pub(crate) fn publish_buffers(&self, input: Buffer, output: Unsent) {
+        let (clients, now_ns) = (&self.node.clients, self.node.clock.monotonic_ns());
+        clients.input_peak.note(now_ns, input.bytes + input.free_bytes);
+        clients.output_peak.note(now_ns, output.bytes);
         let mut summary = self.client.summary.lock();
         (summary.input, summary.output) = (input, output);
+    }
+
+    /// For a command that may block: publishes whether it has a timeout.
+    pub(crate) fn publish_timeout(&self, next: &Next, arguments: Arguments<'_>) {
+        let has_timeout = match next {
+            Next::Deferred(Deferred::Wait(call)) => call.timeout.is_some(),
+            // On `proxy-port` the leader keeps the time, so only the arguments tell. WAIT and WAITAOF end with their timeout.
+            Next::Deferred(Deferred::Blocking(command)) => match commands::wait_of(command.spec, arguments) {
+                Some(wait) => wait.timeout.is_some(),
+                None => arguments.get(arguments.len() - 1).is_some_and(|timeout| timeout != b"0"),
+            },
+            _ => return,
+        };
+        self.client.summary.lock().has_timeout = has_timeout;
     }
 
     /// The memory that the session itself holds.

@@ -189,10 +189,13 @@ impl<P: Platform> Session<P> {
     /// Takes a snapshot in the background, which shortens the log. If one is being taken already, another follows.
     fn snapshot_beside(&self) {
         let replica = Arc::clone(&self.replica);
+        // BEFORE the reply: tools ask INFO next, and take `aof_rewrite_in_progress:0` for the end.
+        let in_progress = Arc::clone(&replica.shard.saving);
         drop(tasks::beside(async move {
             if let Err(why) = take_snapshot(&replica).await {
                 tracing::error!(%why, "no snapshot was taken");
             }
+            drop(in_progress);
         }));
     }
 

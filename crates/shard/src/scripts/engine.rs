@@ -15,7 +15,12 @@ thread_local! {
 
 /// Calls `work` with the VM of this thread. Scripts do not run scripts, so this is never called within itself.
 pub(crate) fn with_engine<T>(work: impl FnOnce(&mut Engine) -> T) -> T {
-    ENGINE.with_borrow_mut(|engine| work(engine.get_or_insert_with(|| Engine::new(MEMORY_BYTES_MAX))))
+    ENGINE.with_borrow_mut(|engine| {
+        let engine = engine.get_or_insert_with(|| Engine::new(MEMORY_BYTES_MAX));
+        let result = work(engine);
+        crate::stats::note_vm_bytes(engine.used_bytes());
+        result
+    })
 }
 
 /// Replaces the VM of this thread by a new one, unless it is new.
