@@ -1,6 +1,7 @@
 //! INFO, SLOWLOG and LATENCY compared with a real valkey-server.
 
 mod exporter;
+mod user_text;
 
 use std::collections::BTreeMap;
 

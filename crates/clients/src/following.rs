@@ -119,6 +119,10 @@ impl<P: Platform> Service<P> {
     /// # Errors
     /// If the log does not take that now, or no thread can be started.
     pub(crate) async fn replicate(self: &Arc<Self>, address: Member) -> Result<bool, ErrorLine> {
+        // INFO and the log show the host.
+        if !address.host.chars().all(crate::readers::is_of_host) {
+            return Err("ERR Invalid master host".into());
+        }
         if self.halt_reason().is_some() {
             let begun = Loader::begin_beside(Arc::clone(&self.membership), format!("{SCHEME}{address}")).await;
             begun.map_err(ErrorLine::err)?;

@@ -87,7 +87,9 @@ pub(crate) struct Asker {
 struct Lines(String, Asker);
 
 impl Lines {
+    /// Adds a field. Its value stays on one line, whoever has chosen it: some clients also split at Unicode's separators.
     fn add(&mut self, name: &str, value: impl std::fmt::Display) {
+        let value = value.to_string().replace(|c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}'), " ");
         self.write(format_args!("{name}:{value}\r\n"));
     }
 
@@ -443,7 +445,8 @@ fn replication<P: Platform>(node: &Service<P>, lines: &mut Lines) {
     }
     let halt = node.halt_reason();
     lines.add("cairn_replication_halted", u8::from(halt.is_some()));
-    lines.add("cairn_replication_error", halt.unwrap_or_default());
+    // It quotes the source's commands. Clients parse a value with `=` as a list of fields.
+    lines.add("cairn_replication_error", halt.unwrap_or_default().replace('=', "_"));
     let backlog = home.shard.backlog.state();
     lines.add("repl_backlog_active", u8::from(backlog.id.is_some()));
     lines.add("repl_backlog_size", backlog.kept_bytes);

@@ -66,6 +66,8 @@ impl Default for Readers {
 impl Readers {
     /// Shows a reader that has just come.
     pub(crate) fn add(self: &Arc<Self>, address: (String, String), backlog: &Arc<Backlog>, now_ms: u64) -> Registered {
+        // The reader chooses its host, which must not add fields to its line of INFO.
+        let address = (address.0.replace(|letter| !is_of_host(letter), "_"), address.1);
         let progress = Mutex::new(Progress { state: "wait_bgsave", offset: 0, heard_ms: now_ms });
         let reader = Arc::new(Reader { address, backlog: Arc::clone(backlog), progress });
         self.list.lock().push(Arc::clone(&reader));
@@ -109,6 +111,11 @@ impl Drop for Registered {
     fn drop(&mut self) {
         self.all.list.lock().retain(|reader| !Arc::ptr_eq(reader, &self.reader));
     }
+}
+
+/// Whether an IP address or a host name can have this character.
+pub(crate) fn is_of_host(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || ".:-_%[]".contains(letter)
 }
 
 /// Adds readers to the lines of INFO from `role` to the last `slaveN`.

@@ -6,6 +6,7 @@
 //! counting.
 
 mod command_log;
+mod errors;
 mod hot_keys;
 mod latency;
 mod tally;
@@ -22,6 +23,7 @@ use resp::Arguments;
 
 pub use command_log::CommandLog;
 pub(crate) use command_log::Shortening;
+use errors::ErrorCounts;
 pub(crate) use hot_keys::HotKeys;
 pub use hot_keys::{Hot, HotKeysOrder};
 pub(crate) use latency::Latency;
@@ -33,9 +35,6 @@ pub use vm_memory::vm_bytes;
 /// How many I/O threads have counters of their own. Further threads share them.
 const COUNTS: usize = 16;
 
-/// How many first words of errors are counted separately.
-const ERROR_KINDS_MAX: usize = 128;
-
 /// What has happened since the start, or since CONFIG RESETSTAT.
 #[derive(Default)]
 pub struct Stats {
@@ -43,7 +42,7 @@ pub struct Stats {
     counts: [Counts; COUNTS],
     /// Errors that clients got as replies.
     pub error_count: AtomicU64,
-    errors: Mutex<BTreeMap<String, u64>>,
+    errors: Mutex<ErrorCounts>,
     tallies: Mutex<Vec<Arc<Tally>>>,
     /// The tallies at the last CONFIG RESETSTAT, to be subtracted. They cannot be set to 0, because only their own
     /// threads write them.
@@ -264,20 +263,12 @@ impl Stats {
     /// Counts an error that a client got, given as it was encoded.
     pub fn error(&self, reply: &[u8]) {
         self.error_count.fetch_add(1, Ordering::Relaxed);
-        let line = reply.strip_prefix(b"-").unwrap_or(reply);
-        let word = line.split(|byte| byte.is_ascii_whitespace()).next().unwrap_or_default();
-        let mut errors = self.errors.lock();
-        let word = String::from_utf8_lossy(word);
-        if let Some(count) = errors.get_mut(word.as_ref()) {
-            *count += 1;
-        } else if errors.len() < ERROR_KINDS_MAX {
-            errors.insert(word.into_owned(), 1);
-        }
+        self.errors.lock().add(reply);
     }
 
-    /// How often each first word of an error was sent.
+    /// How often each error code was sent.
     pub fn errors(&self) -> BTreeMap<String, u64> {
-        self.errors.lock().clone()
+        self.errors.lock().0.clone()
     }
 
     /// The counts of all threads, by the position of the command's row.
@@ -321,7 +312,7 @@ impl Stats {
             }
         }
         self.error_count.store(0, Ordering::Relaxed);
-        self.errors.lock().clear();
+        self.errors.lock().0.clear();
         *self.rates.lock() = Rates::default();
         *self.forgotten.lock() = self.all_time();
     }
