@@ -1,9 +1,11 @@
 //! Users and their rules: the same commands for a real valkey-server and for Cairn, and users that all nodes share.
 
+mod blocked;
+
 use std::collections::BTreeMap;
 use std::fs;
 
-use crate::harness::nodes::Nodes;
+use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::server::{CAIRN, FILE, free_port};
 use crate::harness::tools::Valkey;
 use crate::harness::trio::Trio;
@@ -337,7 +339,7 @@ fn a_file_of_users_is_loaded_and_saved() {
 
 #[test]
 fn a_user_of_one_node_counts_on_all() {
-    let mut nodes = Nodes::create(3, 0);
+    let mut nodes = Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}")]);
     assert_eq!(nodes.client(0).run("ACL SETUSER ann on >pw ~a* +@all -flushall"), Value::ok());
     let login = |nodes: &Nodes, at: usize| {
         let mut client = nodes.client(at);
@@ -349,6 +351,7 @@ fn a_user_of_one_node_counts_on_all() {
         assert_eq!(client.run("ACL WHOAMI").text(), "ann");
     }
     scripts_of_restricted_users(&nodes);
+    blocked::in_a_cluster(&nodes);
     // Two nodes change the same user at the same time.
     let changes = ["+@read", "-@write", "~b*", "~c*"].map(|rule| {
         let mut client = nodes.client(rule.len() % 3);

@@ -128,11 +128,17 @@ impl Setup {
 /// The callbacks for statistics: they look up a client's name, tell which directives are secret, and note the commands
 /// that a script was refused.
 fn names(clients: &Arc<Clients>, refused: &Arc<Refused>) -> Names {
+    let check_blocked = Some(refused.check_blocked());
     let (clients, refused) = (Arc::clone(clients), Arc::clone(refused));
     let denied = move |client: u64, user: &User, reason: Reason, object: &[u8]| {
         refused.note_script(client, user, reason, object);
     };
-    Names { client: Box::new(move |id| clients.address_and_name(id)), is_secret, denied: Box::new(denied) }
+    Names {
+        client: Box::new(move |id| clients.address_and_name(id)),
+        is_secret,
+        denied: Box::new(denied),
+        check_blocked,
+    }
 }
 
 /// Sets how hosted connections are opened. The I/O threads end with the last sender, so this keeps none.

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use acl::{AclLog, Asker, Denied, LogReason, Reason, User};
+use commands::Spec;
 use config::Config;
 use parking_lot::Mutex;
-use resp::Reply;
+use resp::{Arguments, Reply};
+use shard::{CheckPermissions, Revoked};
 
 use crate::clients::{Client, Clients};
 
@@ -50,6 +52,36 @@ impl Refused {
         let now_ms = client.summary.lock().last_active_ms;
         let by = By { client: &client, user: user.name(), asker: Asker::Script };
         self.note(by, LogReason::Call(reason), object, now_ms);
+    }
+
+    /// Why a blocked client may not run its command any more; `None` if it may, or has gone. This reads the node's newest
+    /// users, and not those that the session knows: a session looks them up only between commands.
+    pub(crate) fn revoked(
+        self: &Arc<Self>,
+        client: u64,
+        database: u8,
+        spec: &Spec,
+        arguments: Arguments<'_>,
+    ) -> Option<Revoked> {
+        let (client, users) = (self.clients.get(client)?, self.config.users());
+        let Some(user) = users.find(&client.summary.lock().user) else {
+            // Its connection is about to close.
+            return Some(Revoked { error: "NOPERM the user was deleted".to_owned(), log: Box::new(|_| ()) });
+        };
+        let refusal = user.check(spec, arguments, usize::from(database)).err()?;
+        let error = refusal.error(user, spec, Asker::Client);
+        let (own, user, object) = (Arc::clone(self), Arc::clone(user), refusal.object(spec, arguments));
+        let log = move |now_ms| {
+            let by = By { client: &client, user: user.name(), asker: Asker::Client };
+            own.note(by, LogReason::Call(refusal.reason), &object, now_ms);
+        };
+        Some(Revoked { error, log: Box::new(log) })
+    }
+
+    /// [`Self::revoked`] for the shards.
+    pub(crate) fn check_blocked(self: &Arc<Self>) -> Arc<CheckPermissions> {
+        let own = Arc::clone(self);
+        Arc::new(move |client, database, spec, arguments| own.revoked(client, database, spec, arguments))
     }
 
     /// Runs ACL LOG.

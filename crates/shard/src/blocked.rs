@@ -16,10 +16,14 @@
 //! apply runs them when their key has changed. Ids only grow, so a command that comes back is in its old place. Each
 //! client has at most one blocked command, so `maxclients` limits the table.
 //!
+//! A client's permissions are checked again before its command is launched. So no element that was pushed after a
+//! change of the users is popped for a client that has lost the right to it.
+//!
 //! When the replica stops leading, clients that wait to pop something get an error at once. In a cluster they stay
 //! until the new leader is known and are redirected to it, or continue to wait if this replica leads again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use commands::{KeyUse, Spec};
 use keyspace::ValueType;
@@ -73,6 +77,26 @@ pub enum UnblockReason {
     ClientGone,
 }
 
+/// Checks the blocked command of a client against the user's current permissions. Gets the client's id and the selected
+/// database. `None`: it may run. It is called under the shard's locks.
+pub type CheckPermissions = dyn Fn(u64, u8, &'static Spec, Arguments<'_>) -> Option<Revoked> + Send + Sync;
+
+/// Why a blocked command may not run any more.
+pub struct Revoked {
+    /// The client's reply.
+    pub error: String,
+    /// Adds the refusal to ACL LOG. Gets the wall clock in ms.
+    pub log: Box<dyn FnOnce(u64) + Send>,
+}
+
+/// A command that was removed instead of being launched.
+pub(crate) struct Denied {
+    pub(crate) command: BlockedCommand,
+    pub(crate) revoked: Revoked,
+    /// If it was due, the commands that are due in its place.
+    pub(crate) successors: Vec<BlockedId>,
+}
+
 /// The result of an attempt to remove a client's command.
 pub(crate) enum Withdrawn {
     /// It is removed. If it was due, the commands behind it are due now.
@@ -98,6 +122,10 @@ pub(crate) struct BlockedCommands {
     clients: BTreeMap<u64, BlockedId>,
     /// By database and key.
     keys: BTreeMap<u8, BTreeMap<Box<[u8]>, BTreeSet<BlockedId>>>,
+    /// `None`: everybody may do everything.
+    check: Option<Arc<CheckPermissions>>,
+    /// Their clients have no reply yet.
+    denied: Vec<Denied>,
 }
 
 impl BlockedCommand {
@@ -151,6 +179,10 @@ impl BlockedCommand {
 }
 
 impl BlockedCommands {
+    pub(crate) fn new(check: Option<Arc<CheckPermissions>>) -> Self {
+        Self { check, ..Self::default() }
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.commands.len()
     }
@@ -285,16 +317,22 @@ impl BlockedCommands {
         self.leads() && self.change(id, BlockedPhase::Waiting, BlockedPhase::Due)
     }
 
-    /// Marks a command as in flight. Returns `None` if it already is.
+    /// Marks a command as in flight. Returns `None` if it already is, or if it is denied.
     pub(crate) fn launch(&mut self, id: BlockedId) -> Option<&BlockedCommand> {
+        let command = self.commands.get(&id).filter(|command| command.phase != BlockedPhase::InFlight)?;
+        if let Some(revoked) = self.revoked(command) {
+            self.deny(id, revoked);
+            return None;
+        }
         let is_launched = self.change(id, BlockedPhase::Waiting, BlockedPhase::InFlight)
             || self.change(id, BlockedPhase::Due, BlockedPhase::InFlight);
         self.commands.get(&id).filter(|_| is_launched)
     }
 
-    /// The first `most` commands that wait for a key, are not in flight and want a type that fits.
+    /// The first `most` commands that wait for a key, are not in flight and want a type that fits. Denies those among them
+    /// that may not run any more, and takes the next ones instead.
     pub(crate) fn launchable(
-        &self,
+        &mut self,
         database: u8,
         key: &[u8],
         most: usize,
@@ -302,7 +340,35 @@ impl BlockedCommands {
     ) -> Vec<BlockedId> {
         let waiting =
             self.on(database, key).filter(|(_, command)| command.writes && command.phase != BlockedPhase::InFlight);
-        waiting.filter(|(_, command)| fits(command.wants)).take(most).map(|(id, _)| id).collect()
+        let (mut allowed, mut denied) = (Vec::new(), Vec::new());
+        for (id, command) in waiting.filter(|(_, command)| fits(command.wants)) {
+            if allowed.len() == most {
+                break;
+            }
+            match self.revoked(command) {
+                None => allowed.push(id),
+                Some(revoked) => denied.push((id, revoked)),
+            }
+        }
+        denied.into_iter().for_each(|(id, revoked)| self.deny(id, revoked));
+        allowed
+    }
+
+    fn revoked(&self, command: &BlockedCommand) -> Option<Revoked> {
+        let (check, mut ranges) = (self.check.as_ref()?, ArgumentRanges::default());
+        let (spec, arguments) = command.parsed(&mut ranges);
+        check(command.route.client, command.database, spec, arguments)
+    }
+
+    fn deny(&mut self, id: BlockedId, revoked: Revoked) {
+        let Some(command) = self.remove(id) else { return };
+        let successors = if command.phase == BlockedPhase::Due { self.successors(&command) } else { Vec::new() };
+        self.denied.push(Denied { command, revoked, successors });
+    }
+
+    /// The commands that were denied since the last call. The caller replies to their clients.
+    pub(crate) fn take_denied(&mut self) -> Vec<Denied> {
+        std::mem::take(&mut self.denied)
     }
 
     /// Returns a command that found nothing to its old place. If its client wants to leave, removes it and returns it

@@ -53,7 +53,7 @@ mod users;
 
 pub use backlog::{Backlog, BacklogState, Cut, FeedReader};
 pub use batch::Staged;
-pub use blocked::{DEMOTED, UNBLOCKED, UnblockReason, ends_a_wait};
+pub use blocked::{CheckPermissions, DEMOTED, Revoked, UNBLOCKED, UnblockReason, ends_a_wait};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, gate, missed_events};
 pub use contact::is_in_touch;
 pub use data::Data;

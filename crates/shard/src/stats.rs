@@ -21,6 +21,8 @@ use commands::{Flags, RowNumber, Spec};
 use parking_lot::Mutex;
 use resp::Arguments;
 
+use crate::blocked::CheckPermissions;
+
 pub use command_log::CommandLog;
 pub(crate) use command_log::Shortening;
 use errors::ErrorCounts;
@@ -72,6 +74,8 @@ pub struct Names {
     pub is_secret: fn(&[u8]) -> bool,
     /// Told what the script of a client, given by its id, was refused because of its user.
     pub denied: Box<DeniedTo>,
+    /// Checks that a blocked client still has the right to its command.
+    pub check_blocked: Option<Arc<CheckPermissions>>,
 }
 
 /// See [`Names::denied`].
@@ -84,6 +88,7 @@ impl Default for Names {
             client: Box::new(|_| <(String, String)>::default()),
             is_secret: |_| false,
             denied: Box::new(|_, _, _, _| ()),
+            check_blocked: None,
         }
     }
 }
@@ -152,6 +157,11 @@ impl Stats {
     /// Notes that a script of this client was refused a command.
     pub(crate) fn denied(&self, client: u64, user: &User, reason: Reason, object: &[u8]) {
         (self.names.denied)(client, user, reason, object);
+    }
+
+    /// See [`Names::check_blocked`].
+    pub(crate) fn check_blocked(&self) -> Option<Arc<CheckPermissions>> {
+        self.names.check_blocked.clone()
     }
 
     /// The counters of the I/O thread with this number.

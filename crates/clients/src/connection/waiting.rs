@@ -79,6 +79,7 @@ impl<P: Platform> Connection<P> {
             return Box::pin(self.relay_blocking(spec, stream)).await;
         }
         let (mut is_counted, mut untracked) = (reads.is_none(), None);
+        let raw_read = reads.as_ref().map(|reads| reads.raw.clone());
         match reads {
             None => self.submit().await,
             Some(mut reads) => {
@@ -101,9 +102,17 @@ impl<P: Platform> Connection<P> {
         }
         let mark = self.exchange.reply.mark();
         self.take_replies();
+        let reply = self.exchange.reply.since(mark);
+        let has_data = !reply.starts_with(b"-") && !commands::is_null(reply);
+        if let Some(error) = raw_read.filter(|_| has_data).and_then(|raw| self.session.revoked_read(spec, &raw)) {
+            self.exchange.reply.rollback(mark);
+            self.exchange.reply.error(error);
+        }
         self.session.note_finished(self.exchange.reply.since(begin));
         untracked.into_iter().for_each(|stale| self.session.distrust(stale));
-        if !is_counted {
+        if self.exchange.reply.since(mark).starts_with(b"-NOPERM ") {
+            self.session.count_revoked(spec, self.exchange.reply.since(mark));
+        } else if !is_counted {
             self.session.count_waited(spec, self.exchange.reply.since(mark));
         }
         !is_demotion(self.exchange.reply.since(mark)) || self.stays_open_after_demotion(stream).await

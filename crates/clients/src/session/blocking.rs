@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use commands::Spec;
 use platform::Platform;
-use resp::{Arguments, Reply};
+use raft::Clock;
+use resp::{ArgumentRanges, Arguments, Reply, parse_stored};
 use shard::{STALLED_AFTER_NS, Shard, UnblockOutcome, UnblockReason};
 
 use super::{Deferred, Exchange, Next, Session};
@@ -67,6 +68,21 @@ impl<P: Platform> Session<P> {
         let untracked = self.stale_after_wait(spec, arguments);
         let reads = Some(DeferredRead { database: self.database(), raw: arguments.raw().to_vec(), stale, untracked });
         Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout, reads })))
+    }
+
+    /// The error that replaces the reply of a blocked read, if the user has lost the right to it meanwhile. The shard checks
+    /// blocked writes before they run.
+    pub(crate) fn revoked_read(&self, spec: &Spec, raw: &[u8]) -> Option<String> {
+        let mut ranges = ArgumentRanges::default();
+        let arguments = parse_stored(raw, &mut ranges).expect("it was a command that decoded");
+        let revoked = self.node.refused.revoked(self.client.id, self.database(), spec, arguments)?;
+        (revoked.log)(self.node.clock.wall_ms());
+        Some(revoked.error)
+    }
+
+    /// Counts a blocked command that its user may not run any more. As in Valkey, it is rejected and not called.
+    pub(crate) fn count_revoked(&self, spec: &Spec, reply: &[u8]) {
+        self.count_refusal(Some(spec), reply);
     }
 
     pub(super) fn client_unblock(&self, arguments: Arguments<'_>, reply: &mut Reply) -> Next {

@@ -194,8 +194,10 @@ impl<P: Platform> Session<P> {
     /// client is told, so nothing is noted.
     #[inline]
     pub(super) fn user_refusal(&self, spec: &Spec, arguments: Arguments<'_>, is_repeated: bool) -> Option<String> {
-        // What a hosted connection gets was checked before it was sent.
-        match self.identity.user.is_unrestricted() || self.is_hosted() {
+        // What a hosted connection gets was checked before it was sent. But a blocking command is sent again after a
+        // failover or a slot migration, perhaps long after that check.
+        let is_checked = || self.is_hosted() && (spec.waits.is_none() || self.transaction.is_some());
+        match self.identity.user.is_unrestricted() || is_checked() {
             true => None,
             false => self.refusal_by_rules(spec, arguments, is_repeated),
         }

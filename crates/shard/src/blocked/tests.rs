@@ -32,6 +32,18 @@ fn they_stand_in_the_order_in_which_they_came() {
 }
 
 #[test]
+fn a_denied_command_is_not_launched_and_the_next_one_takes_its_turn() {
+    let mut blocked = waiting(&["BLPOP a 0", "BLPOP a 0", "BLPOP b 0", "BLPOP b 0"]);
+    let revoked = || Revoked { error: "NOPERM".to_owned(), log: Box::new(|_| ()) };
+    blocked.check = Some(Arc::new(move |client, _, _, _| (client % 2 == 1).then(revoked)));
+    assert_eq!(blocked.launchable(0, b"a", 1, |_| true), [2]);
+    assert!(blocked.make_due(3) && blocked.launch(3).is_none());
+    let denied: Vec<_> = blocked.take_denied().into_iter().map(|it| (it.command.route.client, it.successors)).collect();
+    assert_eq!(denied, [(1, vec![]), (3, vec![4])]);
+    assert!(blocked.launch(2).is_some() && blocked.launch(4).is_some() && blocked.len() == 2);
+}
+
+#[test]
 fn who_is_in_flight_leaves_with_the_outcome() {
     let mut blocked = waiting(&["BLPOP a 0", "BLPOP a 0"]);
     blocked.launch(1);

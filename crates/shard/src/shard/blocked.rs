@@ -9,7 +9,7 @@ use resp::ArgumentRanges;
 use slot::Slot;
 
 use super::{AWAIT_MAX_NS, Batch, HOLD_MAX_NS, READONLY, Shard, Standing, UNCERTAIN};
-use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId, DEMOTED, UnblockReason, Withdrawn};
+use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId, DEMOTED, Denied, UnblockReason, Withdrawn};
 use crate::data::Data;
 use crate::inbox::{Delivery, Route};
 
@@ -108,6 +108,21 @@ impl Shard {
             self.open.lock().due_blocked.append(&mut due);
             self.due.notify_one();
         }
+    }
+
+    /// Adds blocked commands to a batch that is about to be sealed, and replies to the clients that have lost the right to
+    /// theirs. Returns the commands that are due for the next batch.
+    pub(super) fn place_blocked(&self, batch: &mut Batch, due: Vec<BlockedId>, wall_ms: u64) -> Vec<BlockedId> {
+        let (mut due, denied) = self.with_blocked(|blocked| (batch.place(blocked, due), blocked.take_denied()));
+        for Denied { command, revoked, successors } in denied {
+            (revoked.log)(wall_ms);
+            self.deliver_each([(command.route, command.error(&revoked.error))]);
+            if !successors.is_empty() {
+                due.extend(successors);
+                self.due.notify_one();
+            }
+        }
+        due
     }
 
     /// Called when this replica begins to lead: launches commands that would find something by now.

@@ -53,7 +53,7 @@ impl Shard {
         if batch.is_fresh() && !batch.evicts() {
             let due = std::mem::take(&mut open.due_blocked);
             if self.has_blocked() {
-                open.due_blocked = self.with_blocked(|blocked| batch.place(blocked, due));
+                open.due_blocked = self.place_blocked(&mut batch, due, context.wall_ms);
             }
         }
         if batch.is_empty() && !batch.evicts() && !context.tick && !context.hurries {
