@@ -1,6 +1,7 @@
 //! Users and their rules: the same commands for a real valkey-server and for Cairn, and users that all nodes share.
 
 mod blocked;
+mod foreign;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -12,12 +12,13 @@ use resp::Arguments;
 
 use crate::catalog::{CommandSet, Row, catalog};
 use crate::error::Fault;
+use crate::foreign::is_foreign;
 use crate::text::has_blanks;
 
 /// What happens to a rule about a command that this version does not know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UnknownNames {
-    /// It is refused.
+    /// It is refused, unless Redis, Valkey or one of their modules has the command.
     Refused,
     /// It is kept, because another version has accepted it, and has no effect.
     Kept,
@@ -75,10 +76,12 @@ impl CommandRules {
             (_, Some(bar)) if allows => self.allow_part(name, &name[..bar], &name[bar + 1..])?,
             _ => catalog().find(name).map(|row| self.change(&catalog().with_subcommands(row), allows)),
         };
-        if done.is_none() && (unknown == UnknownNames::Refused || has_blanks(name)) {
+        let name = name.to_ascii_lowercase();
+        let is_kept = || unknown == UnknownNames::Kept && !has_blanks(&name) || is_foreign(&name);
+        if done.is_none() && !is_kept() {
             return Err(Fault::UnknownName);
         }
-        self.note(allows, name.to_ascii_lowercase());
+        self.note(allows, name);
         Ok(())
     }
 
@@ -129,6 +132,12 @@ impl CommandRules {
             out.extend_from_slice(&rule.name);
         }
         out
+    }
+
+    /// The rules that have no effect, because Cairn lacks their command or category.
+    pub(crate) fn foreign(&self) -> impl Iterator<Item = String> {
+        let foreign = self.rules.iter().filter(|rule| is_foreign(&rule.name));
+        foreign.map(|rule| format!("{}{}", if rule.allows { '+' } else { '-' }, rule.name.escape_ascii()))
     }
 
     /// Other rules with the same effect, but without categories: what is in them differs between versions.

@@ -1,7 +1,8 @@
 //! Users as files define them: an ACL file, or the `user` lines of a configuration file.
 //!
 //! ```text
-//! user ann on >secret ~cache:* +@read        one user a line; blank lines are allowed, comments are not
+//! # the shop                                 a comment is a whole line, as in Redis 8.8: in a rule, # begins a hash
+//! user ann on >secret ~cache:* +@read        one user a line; blank lines are allowed
 //! ```
 //!
 //! Nothing is applied before everything is right. The caller reads the file; a byte order mark and the line ends of any
@@ -44,6 +45,39 @@ enum DefinitionFault {
 #[derive(Debug, PartialEq, Eq)]
 pub struct FileErrors(Vec<String>);
 
+/// A line of an ACL file that is neither blank nor a comment.
+pub struct FileLine<'a> {
+    /// From 1.
+    number: usize,
+    text: &'a [u8],
+    /// `None` if the line does not begin with `user` and a name.
+    pub user: Option<UserLine<'a>>,
+}
+
+/// The words of a line that defines a user. They are not checked.
+pub struct UserLine<'a> {
+    /// The user's name.
+    pub name: &'a [u8],
+    /// The words behind it.
+    pub rules: Vec<&'a [u8]>,
+}
+
+/// The lines of an ACL file, without blank lines and comments.
+pub fn user_lines(text: &[u8]) -> impl Iterator<Item = FileLine<'_>> {
+    let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
+    let end = if text.contains(&b'\n') { b'\n' } else { b'\r' };
+    let is_skipped = |part: &&[u8]| words(part).next().is_none_or(|first| first.starts_with(b"#"));
+    (1..).zip(text.split(move |&byte| byte == end)).filter_map(move |(number, text)| {
+        // A comment also ends at a lone CR, so that it hides no user in a file with mixed line ends.
+        let mut words = text.split(|&byte| byte == b'\r').skip_while(is_skipped).flat_map(words);
+        let user = match (words.next()?, words.next()) {
+            (b"user", Some(name)) => Some(UserLine { name, rules: words.collect() }),
+            _ => None,
+        };
+        Some(FileLine { number, text, user })
+    })
+}
+
 impl Definitions {
     /// None yet. The default is that of `acl-pubsub-default`.
     pub fn new(default: PubSubDefault) -> Self {
@@ -77,21 +111,20 @@ impl Users {
     /// # Errors
     /// If anything in it is wrong.
     pub fn parse_file(file: &str, text: &[u8], default: PubSubDefault) -> Result<Self, FileErrors> {
-        let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
         if text.contains(&0) {
             return Err(FileErrors(vec![format!("{file} holds zero bytes: save it as UTF-8.")]));
         }
         let (mut definitions, mut errors) = (Definitions::new(default), Vec::new());
-        let end = if text.contains(&b'\n') { b'\n' } else { b'\r' };
-        for (number, line) in (1..).zip(text.split(|&byte| byte == end)) {
-            let (mut words, earlier) = (words(line), errors.len());
-            match (words.next(), words.next()) {
-                (None, _) => {}
-                (Some(b"user"), Some(name)) => {
-                    let added = definitions.add(name, words);
+        for FileLine { number, text: line, user } in user_lines(text) {
+            let earlier = errors.len();
+            match user {
+                Some(UserLine { name, rules }) => {
+                    let added = definitions.add(name, rules);
                     errors.extend(added.err().into_iter().flat_map(|error| error.in_file(file, number)));
                 }
-                _ => errors.push(format!("{file}:{number} should start with user keyword followed by the username.")),
+                None => {
+                    errors.push(format!("{file}:{number} should start with user keyword followed by the username."))
+                }
             }
             // It comes along when a line is copied from a page, and looks like a space.
             if errors.len() > earlier && line.windows(2).any(|bytes| bytes == "\u{a0}".as_bytes()) {

@@ -15,6 +15,7 @@
 //! - Several rules are applied together or not at all.
 //! - The line of a user gives the same user again, also on a node whose command table is older or newer: names that it
 //!   does not know are kept, and have no effect there.
+//! - A rule may name a command that only Redis, Valkey or one of their modules has. It is kept, and has no effect.
 //! - A decision allocates nothing. For a user who may do everything it costs one branch.
 //!
 //! The crate is pure. It gets the time for the log of refusals and the random numbers for a password as arguments, and
@@ -30,6 +31,7 @@ mod command_rules;
 mod databases;
 mod error;
 mod file;
+mod foreign;
 mod keys;
 mod log;
 mod password;
@@ -43,7 +45,7 @@ mod users;
 pub use answers::{write_categories, write_dry_run, write_password};
 pub use check::{Asker, Reason, Refusal};
 pub use error::{Fault, RuleError};
-pub use file::{DefinitionError, Definitions, FileErrors};
+pub use file::{DefinitionError, Definitions, FileErrors, FileLine, UserLine, user_lines};
 pub use log::{AclLog, Denied, LogReason, LoggedRefusal};
 pub use user::{PubSubDefault, User};
 pub use users::{DefaultUserStays, SetUserError, Users};

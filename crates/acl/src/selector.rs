@@ -112,6 +112,11 @@ impl Selector {
         self.channels.allows(kind, channel)
     }
 
+    /// The rules about commands and categories that Cairn lacks.
+    pub(crate) fn foreign_rules(&self) -> impl Iterator<Item = String> {
+        self.commands.foreign()
+    }
+
     /// The same with rules that mean the same in every version.
     pub(crate) fn by_name(&self) -> Self {
         Self { commands: self.commands.by_name(), ..self.clone() }

@@ -133,6 +133,25 @@ fn a_login_needs_the_right_password_of_a_user_who_is_on() {
     assert!(users.remove([&b"default"[..]]).is_err());
 }
 
+#[test]
+fn rules_about_what_cairn_lacks_are_kept_and_change_no_permission() {
+    let foreign = "+json.get -ft.config|set +@search -@json -cluster|flushslot +cluster|syncslots +vadd -_ft.debug";
+    for base in ["-@all", "+@all", "-@all +cluster", "+@all -cluster"] {
+        let (plain, ann) = (user(base), user(&format!("{base} {}", foreign.to_uppercase())));
+        assert_eq!(text(&ann), format!("{} {foreign}", text(&plain)));
+        assert_eq!(ann.foreign_rules().join(" "), foreign);
+        assert_eq!(ann.script_line(), plain.script_line(), "the same commands are allowed");
+        assert_eq!(User::stored(&ann.line()), Ok(ann));
+    }
+    assert_eq!(user("+get (~a +json.get)").foreign_rules(), ["+json.get"]);
+    let typos =
+        ["-flushal", "-flush.all", "-@dangerus", "-@jsn", "-cluster|flushslt", "-jsn.get", "-json.", "+json.a)"];
+    for typo in typos.into_iter().chain(["-sentinel|failover", "-get|json.get"]) {
+        let refused = changed(&Users::default(), "ann", typo);
+        assert!(matches!(refused, Err(SetUserError::Rule(error)) if error.fault == Fault::UnknownName), "{typo}");
+    }
+}
+
 /// A line can come from a node with a later version.
 #[test]
 fn names_of_other_versions_are_kept() {
@@ -175,6 +194,8 @@ fn a_file_is_read_whole_or_not_at_all() {
         "\u{feff}user ann on +get\nuser ben on nopass ~*",
         "user ann on +get\r\n\r\nuser ben on nopass ~*\r\n",
         "user ann on +get\ruser ben on nopass ~*\r",
+        "\u{feff}# users\r\nuser ann on +get\r\n  #user eve on\r\nuser ben on nopass ~*\r\n#",
+        "# users\ruser ann on +get\n# more\ruser ben on nopass ~*",
         "  user\tann  on   +get  \n\n\n\tuser ben on nopass ~* \n",
     ] {
         assert_eq!(read(same).as_ref(), Ok(&expected), "{same:?}");
@@ -183,7 +204,11 @@ fn a_file_is_read_whole_or_not_at_all() {
     assert_eq!(Users::parse_file("f", &expected.file(), DEFAULT), Ok(expected));
     let tail = " WARNING: ACL errors detected, no change to the previously active ACL rules was performed";
     for (text, error) in [
-        ("# users", "users.acl:1 should start with user keyword followed by the username."),
+        ("# users\nusers", "users.acl:2 should start with user keyword followed by the username."),
+        (
+            "user a on # -get",
+            "users.acl:1: The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters.",
+        ),
         ("user a on\n\nuser a on", "WARNING: Duplicate user 'a' found on line 3."),
         (
             "user a bad worse +no\nuser b (+get",

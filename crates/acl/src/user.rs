@@ -241,6 +241,11 @@ impl User {
         self.selectors.iter().any(|selector| selector.may_listen(kind, channel))
     }
 
+    /// The rules that have no effect, because only Redis, Valkey or one of their modules has the command or category.
+    pub fn foreign_rules(&self) -> Vec<String> {
+        self.selectors.iter().flat_map(Selector::foreign_rules).collect()
+    }
+
     /// The user as a line of an ACL file, and as ACL LIST shows it.
     pub fn line(&self) -> Vec<u8> {
         self.written(&self.selectors, &self.passwords)

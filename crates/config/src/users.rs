@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use acl::{Definitions, PubSubDefault, Users};
+use acl::{Definitions, PubSubDefault, User, Users};
 use parking_lot::{Mutex, RwLock};
 
 use super::files::{self, Files};
@@ -161,6 +161,8 @@ impl UserList {
             if *present.current == current {
                 return;
             }
+            let is_changed = |user: &&Arc<User>| present.current.find(user.name()) != Some(*user);
+            current.iter().filter(is_changed).for_each(|user| warn_of_foreign_rules(user));
             present.current = Arc::new(current);
             // Whoever sees the new version must see at least these users.
             self.version.fetch_add(1, Ordering::Release);
@@ -180,6 +182,17 @@ impl UserList {
         let default = present.current.default_user();
         let is_right = if requirepass.is_empty() { default.needs_no_password() } else { default.accepts(requirepass) };
         !present.shared.asks_requirepass() && !is_right
+    }
+}
+
+/// Logs the rules of a user that have no effect here.
+fn warn_of_foreign_rules(user: &User) {
+    let rules = user.foreign_rules();
+    if !rules.is_empty() {
+        let (name, rules) = (user.name().escape_ascii(), rules.join(" "));
+        tracing::warn!(
+            "these ACL rules of the user {name} have no effect, because Cairn lacks their commands: {rules}"
+        );
     }
 }
 
@@ -223,12 +236,17 @@ impl Config {
         }
     }
 
+    /// Logs the rules in the files of this node that have no effect. Those of shared users are logged when they arrive.
+    pub fn warn_of_foreign_rules(&self) {
+        self.current().users.iter().for_each(|user| warn_of_foreign_rules(user));
+    }
+
     /// Names those of these users who do not count as they are, and `default` if `requirepass` is not its password.
     pub fn lost_users(&self, own: &Users) -> Vec<String> {
         let (users, settings) = (self.users(), self.current());
         let requirepass = &settings.requirepass[..];
         let own = own.with_requirepass(requirepass);
-        let is_lost = |user: &&Arc<acl::User>| users.find(user.name()) != Some(*user);
+        let is_lost = |user: &&Arc<User>| users.find(user.name()) != Some(*user);
         let is_ignored = !requirepass.is_empty() && self.shared.users.ignores(requirepass);
         let default = is_ignored.then(|| own.default_user());
         let mut lost: Vec<&[u8]> = own.defined().filter(is_lost).chain(default).map(|user| user.name()).collect();

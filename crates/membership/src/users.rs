@@ -213,8 +213,10 @@ pub(crate) async fn maybe_share<P: Platform>(node: &Membership<P>, meta: &Meta, 
     }
 }
 
-/// Logs which users in the node's files differ from the shared users, and so do not take effect.
+/// Logs what in the node's files has no effect: rules about commands that Cairn lacks, and users that differ from the
+/// shared users.
 pub(crate) fn name_unused(config: &Config) {
+    config.warn_of_foreign_rules();
     let lost = config.lost_users(&config.current().users);
     if config.shared_users_version() > 0 && !lost.is_empty() {
         tracing::warn!(

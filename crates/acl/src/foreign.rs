@@ -1,0 +1,57 @@
+//! The commands and categories that Redis, Valkey and their modules have, and Cairn lacks.
+//!
+//! A rule may name them, so that ACL files of those servers load. Such a rule is kept, and allows or denies nothing. Any
+//! other unknown name is refused, because it may be a typo in a rule that was to deny a command.
+//!
+//! SENTINEL is not listed: the Sentinel port has that command and checks no rules, so `-sentinel|failover` must not load.
+
+#[rustfmt::skip]
+const COMMANDS: &[&str] = &[
+    // Redis 6.
+    "stralgo",
+    // Arrays of Redis 8.
+    "arcount", "ardel", "ardelrange", "arget", "argetrange", "argrep", "arinfo", "arinsert", "arlastitems", "arlen",
+    "armget", "armset", "arnext", "arop", "arring", "arscan", "arseek", "arset",
+    // Vector sets of Redis 8.
+    "vadd", "vcard", "vdim", "vemb", "vgetattr", "vinfo", "vismember", "vlinks", "vrandmember", "vrange", "vrem",
+    "vsetattr", "vsim",
+    // RedisGears.
+    "tfcall", "tfcallasync", "tfunction",
+];
+
+const SUBCOMMANDS: &[&str] = &["cluster|flushslot", "cluster|syncslots"];
+
+/// What stands before the dot in the commands of a module. No command of Cairn has a dot.
+#[rustfmt::skip]
+const MODULES: &[&str] = &[
+    "json", "ft", "_ft", "search", "ts", "timeseries", "bf", "cf", "cms", "topk", "tdigest", "graph", "ai", "rg",
+    "redisgears_2", "ldap",
+];
+
+const CATEGORIES: &[&str] = &["array", "json", "search", "timeseries", "bloom", "cuckoo", "cms", "topk", "tdigest"];
+
+/// Whether a rule with this name, in lower case and without its sign, is about something that only those servers have.
+pub(crate) fn is_foreign(name: &[u8]) -> bool {
+    let is_plain = |name: &&str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"@|._-".contains(&byte));
+    let Some(name) = str::from_utf8(name).ok().filter(is_plain) else { return false };
+    if let Some(category) = name.strip_prefix('@') {
+        return CATEGORIES.contains(&category);
+    }
+    let command = name.split_once('|').map_or(name, |(command, _)| command);
+    let is_of_module =
+        command.split_once('.').is_some_and(|(module, rest)| MODULES.contains(&module) && !rest.is_empty());
+    is_of_module || COMMANDS.contains(&command) || SUBCOMMANDS.contains(&name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Who adds one of these commands removes it from the lists.
+    #[test]
+    fn nothing_of_cairn_is_foreign() {
+        for name in commands::rows().map(|row| row.name).chain(commands::CATEGORIES.iter().copied()) {
+            assert!(!is_foreign(name.to_ascii_lowercase().as_bytes()), "{name}");
+        }
+    }
+}
