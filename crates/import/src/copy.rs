@@ -15,11 +15,12 @@ mod streamed;
 
 use std::time::Duration;
 
-use crate::definitions::{Definitions, UserCopy};
+use crate::definitions::Definitions;
 use crate::environment::Environment;
 use crate::layout::Endpoint;
 use crate::summary::Summary;
 use crate::target::Target;
+use crate::users::UserCopy;
 use crate::writer::{Existing, Writer, unchanged};
 use checks::{Comparison, Counts};
 use keys::{Depth, KeyCopier};

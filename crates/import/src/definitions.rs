@@ -2,26 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use acl::{PubSubDefault, Users};
-use resp::Value;
-
 use crate::info::InfoFields;
 use crate::link::{Failure, Link};
 use crate::replay::name_of;
 use crate::target::Target;
-
-const DEFAULT_USER: &[u8] = b"default";
-
-/// What a copy does about the users of a running source.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UserCopy {
-    /// It fails unless it can copy them.
-    Required,
-    /// It lists them as not copied if the source or the target refuses.
-    IfPossible,
-    /// It does not read them.
-    Skipped,
-}
+use crate::users::{UserCopy, UserRules};
 
 /// The functions, scripts and users of a source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,8 +16,7 @@ pub struct Definitions {
     /// Whether the libraries are known, so that those in files do not count.
     has_all_libraries: bool,
     scripts: BTreeSet<Vec<u8>>,
-    /// The rules of each user, by name.
-    users: BTreeMap<Vec<u8>, Vec<u8>>,
+    users: UserRules,
     /// What is not copied, and why.
     pub(crate) left_out: Vec<String>,
 }
@@ -48,14 +32,7 @@ impl Definitions {
     /// # Errors
     /// If a line defines no user.
     pub fn add_users(&mut self, file: &[u8]) -> Result<(), String> {
-        for line in file.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
-            let mut words = line.splitn(3, |byte| *byte == b' ');
-            let (Some(b"user"), Some(name), Some(rules)) = (words.next(), words.next(), words.next()) else {
-                return Err("the list of users has a line that defines no user".to_owned());
-            };
-            self.users.insert(name.to_vec(), rules.to_vec());
-        }
-        Ok(())
+        self.users.add_file(file)
     }
 
     /// Takes the libraries of this reply to FUNCTION DUMP, and no others. An empty payload has none.
@@ -86,13 +63,13 @@ impl Definitions {
 
     /// How many libraries, scripts and users there are.
     pub fn counts(&self) -> [usize; 3] {
-        [self.libraries.len(), self.scripts.len(), self.users.len()]
+        [self.libraries.len(), self.scripts.len(), self.users.count()]
     }
 
     /// A warning if the target's clients will need another password.
     pub(crate) fn default_user_warning(&self) -> Option<String> {
         let warning = "the user default gets the password and the rules that it had in the backup";
-        self.users.contains_key(DEFAULT_USER).then(|| warning.to_owned())
+        self.users.has_default().then(|| warning.to_owned())
     }
 
     /// Whether there are libraries or scripts.
@@ -117,10 +94,8 @@ impl Definitions {
                 unread_scripts = unread_scripts.max(cached);
             }
         }
-        // Only a source with the search module knows this command.
-        if let Some(Ok(Value::Array(indexes))) = masters.first_mut().map(|link| link.call(&[b"FT._LIST"])) {
-            let names = indexes.iter().filter_map(Value::as_bytes);
-            all.left_out.extend(names.map(|name| format!("the search index {}: Cairn has none", name.escape_ascii())));
+        if let Some(link) = masters.first_mut() {
+            all.left_out.extend(search_indexes(link)?);
         }
         if unread_scripts > 0 {
             all.left_out.push(format!(
@@ -130,7 +105,7 @@ impl Definitions {
         match users {
             UserCopy::Skipped => all.left_out.push("the users, because of --skip-users".to_owned()),
             _ => {
-                let read = masters.iter_mut().try_for_each(|link| all.read_users(link));
+                let read = masters.iter_mut().try_for_each(|link| all.users.add_server(link));
                 all.tolerate(read, users)?;
             }
         }
@@ -147,26 +122,11 @@ impl Definitions {
     /// Returns whether the server has listed its scripts.
     fn read_scripts(&mut self, link: &mut Link) -> Result<bool, String> {
         match link.call(&[b"SHARDCOPY", b"SCRIPTS"]) {
-            Ok(reply) => self.scripts.extend(texts(&reply, link)?),
+            Ok(reply) => self.scripts.extend(link.texts(&reply)?),
             Err(Failure::Refused(_)) => return Ok(false),
             Err(Failure::Lost(why)) => return Err(why),
         }
         Ok(true)
-    }
-
-    fn read_users(&mut self, link: &mut Link) -> Result<(), String> {
-        if InfoFields::ask(link, "server")?.is_before(6) {
-            return Ok(());
-        }
-        for (name, rules) in list_users(link)? {
-            if self.users.insert(name.clone(), rules.clone()).is_some_and(|other| other != rules) {
-                return Err(format!(
-                    "the masters of the source have different rules for the user {}",
-                    name.escape_ascii()
-                ));
-            }
-        }
-        Ok(())
     }
 
     /// Turns an error about users into a refusal, or gives up the users.
@@ -178,7 +138,7 @@ impl Definitions {
                 why.trim_end_matches('.')
             ));
         }
-        self.users.clear();
+        self.users = UserRules::default();
         self.left_out.push(format!("the users: {why}"));
         Ok(())
     }
@@ -191,42 +151,7 @@ impl Definitions {
         replaces: bool,
         users: UserCopy,
     ) -> Result<(), String> {
-        // A source without a password must not open a target that has one.
-        let is_open =
-            |rules: &[u8]| rules.starts_with(b"on ") && rules.split(|byte| *byte == b' ').any(|rule| rule == b"nopass");
-        self.users.retain(|name, rules| name != DEFAULT_USER || !is_open(rules));
-        if self.users.is_empty() {
-            return Ok(());
-        }
-        let planned = list_users(target.any_link()?).and_then(|existing| {
-            for (name, rules) in std::mem::take(&mut self.users) {
-                let (shown, words) = (name.escape_ascii(), rules.split(|byte| *byte == b' '));
-                if name == DEFAULT_USER && !replaces {
-                    self.left_out.push("the user default: the target keeps its own password and rules".to_owned());
-                    continue;
-                }
-                let user =
-                    Users::default().changed(&name, [&b"reset"[..]].into_iter().chain(words), PubSubDefault::default());
-                let user = match user.map_err(|why| format!("the user {shown}: Cairn refuses its rules: {why}")) {
-                    Err(why) if users == UserCopy::IfPossible => {
-                        self.left_out.push(why);
-                        continue;
-                    }
-                    user => user?,
-                };
-                let mut normalized = Self::default();
-                normalized.add_users(&Users::new([user]).file())?;
-                match existing.get(&name) {
-                    Some(own) if !replaces && *own != rules && Some(own) != normalized.users.get(&name) => {
-                        self.left_out.push(format!(
-                            "the user {shown}: the target has other rules for that name, and keeps them"
-                        ));
-                    }
-                    _ => drop(self.users.insert(name, rules)),
-                }
-            }
-            Ok(())
-        });
+        let planned = self.users.plan(target, replaces, users, &mut self.left_out);
         self.tolerate(planned, users)
     }
 
@@ -261,32 +186,64 @@ impl Definitions {
 
     /// Creates the users on all masters of the target. The copy may lose its login by that, so this comes last.
     pub(crate) fn write_users(&self, target: &mut Target<'_>) -> Result<(), String> {
-        let (address, user) = (target.endpoint.address.clone(), target.endpoint.user.clone());
-        let own = if user.is_empty() { DEFAULT_USER } else { user.as_bytes() };
-        let mut users: Vec<_> = self.users.iter().collect();
-        users.sort_by_key(|(name, _)| *name == own);
-        for (name, rules) in users {
-            let words = [&b"ACL"[..], b"SETUSER", name, b"reset"].into_iter().chain(rules.split(|byte| *byte == b' '));
-            let words: Vec<&[u8]> = words.collect();
-            // The masters of a Cairn cluster share their users, and the first one may close the other connections.
-            let set = match name == own {
-                true => target.any_link()?.call(&words).map(drop),
-                false => target.run_everywhere(&words),
-            };
-            set.map_err(|why| format!("{address} refuses the user {}: {why}", name.escape_ascii()))?;
-        }
-        Ok(())
+        self.users.write(target)
     }
 }
 
-/// The rules of each user of a server.
-fn list_users(link: &mut Link) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, String> {
-    let (reply, mut listed) = (link.ask(&[b"ACL", b"LIST"])?, Definitions::default());
-    listed.add_users(&texts(&reply, link)?.join(&b'\n'))?;
-    Ok(listed.users)
+/// A line for each search index of a server, or one that says why they cannot be listed. No index is copied.
+fn search_indexes(link: &mut Link) -> Result<Vec<String>, String> {
+    match link.call(&[b"FT._LIST"]) {
+        Ok(reply) => {
+            let line = |name: &Vec<u8>| format!("the search index {}: Cairn has none", name.escape_ascii());
+            Ok(link.texts(&reply)?.iter().map(line).collect())
+        }
+        // Only a server with the search module knows this command.
+        Err(Failure::Refused(why)) if why.to_ascii_lowercase().contains("unknown command") => Ok(Vec::new()),
+        Err(Failure::Refused(why)) => {
+            Ok(vec![format!("search indexes, if there are any: {} refuses FT._LIST: {why}", link.address())])
+        }
+        Err(Failure::Lost(why)) => Err(why),
+    }
 }
 
-fn texts(reply: &Value, from: &Link) -> Result<Vec<Vec<u8>>, String> {
-    let texts = reply.as_array().and_then(|items| items.iter().map(|item| Some(item.as_bytes()?.to_vec())).collect());
-    texts.ok_or_else(|| format!("{}: a list of texts was expected", from.address()))
+#[cfg(test)]
+mod tests {
+    use std::io::{self, Read, Write};
+
+    use super::*;
+
+    /// A server that sends these bytes, whatever it gets, and then closes.
+    struct Canned(&'static [u8]);
+
+    impl Read for Canned {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            self.0.read(buffer)
+        }
+    }
+
+    impl Write for Canned {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn only_an_unknown_command_means_that_there_are_no_indexes() {
+        let indexes = |reply: &'static str| {
+            let connect = move |_: &str| Ok(Box::new(Canned(reply.as_bytes())) as Box<dyn crate::Stream>);
+            search_indexes(&mut Link::open(&connect, "source", "", b"").unwrap())
+        };
+        assert_eq!(indexes("-ERR unknown command 'FT._LIST', with args beginning with: \r\n"), Ok(Vec::new()));
+        assert_eq!(indexes("*0\r\n"), Ok(Vec::new()));
+        assert_eq!(indexes("*1\r\n+books\r\n").unwrap(), ["the search index books: Cairn has none"]);
+        assert_eq!(
+            indexes("-NOPERM no\r\n").unwrap(),
+            ["search indexes, if there are any: source refuses FT._LIST: NOPERM no"]
+        );
+        assert!(indexes("").is_err() && indexes(":1\r\n").is_err());
+    }
 }

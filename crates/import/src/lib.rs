@@ -12,6 +12,7 @@
 //! target      routes commands to the masters of the target                         writer     writes keys there, and counts them
 //! layout      which master owns which slot                                         link       a connection to one server
 //! definitions functions, scripts and users                                         summary    how the target compares with the source
+//! users       which users the target gets
 //! ```
 //!
 //! Who runs the commands decides what they mean: a server that loads its own files runs them through its shard's log, and
@@ -46,12 +47,13 @@ mod source;
 mod summary;
 mod target;
 mod unsupported;
+mod users;
 mod writer;
 
 pub use absolute::absolute;
 pub use batch::{Batch, Command};
 pub use copy::{CopyOptions, copy};
-pub use definitions::{Definitions, UserCopy};
+pub use definitions::Definitions;
 pub use environment::Environment;
 pub use error::ImportError;
 pub use layout::Endpoint;
@@ -67,4 +69,5 @@ pub use resp::Value;
 pub use send::{SendOptions, send};
 pub use source::{Source, SourceOptions};
 pub use summary::{Compared, Summary};
+pub use users::UserCopy;
 pub use writer::Existing;

@@ -90,6 +90,13 @@ impl Link {
         })
     }
 
+    /// The elements of a reply of this server that is a list of texts.
+    pub(crate) fn texts(&self, reply: &Value) -> Result<Vec<Vec<u8>>, String> {
+        let texts =
+            reply.as_array().and_then(|items| items.iter().map(|item| Some(item.as_bytes()?.to_vec())).collect());
+        texts.ok_or_else(|| format!("{}: a list of texts was expected", self.address))
+    }
+
     /// Selects a database, unless it is selected already.
     pub(crate) fn select(&mut self, database: u8) -> Result<(), String> {
         if self.database != database {

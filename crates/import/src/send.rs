@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 use slot::{SLOT_COUNT, Slot};
 
 use crate::contents::Contents;
-use crate::definitions::{Definitions, UserCopy};
+use crate::definitions::Definitions;
 use crate::environment::Environment;
 use crate::key_command::{Effect, KeyName, created, effect, expiry_ms, may_have_expired, show_key};
 use crate::layout::Endpoint;
@@ -21,6 +21,7 @@ use crate::places::Found;
 use crate::source::SourceOptions;
 use crate::summary::{Compared, Summary};
 use crate::target::Target;
+use crate::users::UserCopy;
 use crate::writer::{Conflicts, Existing, Writer, unchanged};
 
 /// How files are copied.

@@ -1,0 +1,134 @@
+//! The users of a source: which of them the target gets, and how they are created there.
+
+use std::collections::BTreeMap;
+
+use acl::{PubSubDefault, UserLine, Users};
+
+use crate::info::InfoFields;
+use crate::link::Link;
+use crate::target::Target;
+
+const DEFAULT_USER: &[u8] = b"default";
+
+/// What a copy does about the users of a running source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UserCopy {
+    /// It fails unless it can copy them.
+    Required,
+    /// It lists them as not copied if the source or the target refuses.
+    IfPossible,
+    /// It does not read them.
+    Skipped,
+}
+
+/// The rules of each user, by name, as the server has written them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct UserRules(BTreeMap<Vec<u8>, Vec<Vec<u8>>>);
+
+impl UserRules {
+    /// Adds the users of an ACL file.
+    pub(crate) fn add_file(&mut self, file: &[u8]) -> Result<(), String> {
+        for line in acl::user_lines(file) {
+            let UserLine { name, rules } = line.user.ok_or("the list of users has a line that defines no user")?;
+            self.0.insert(name.to_vec(), rules.into_iter().map(<[u8]>::to_vec).collect());
+        }
+        Ok(())
+    }
+
+    /// Adds the users of a running server. Fails if another master has other rules for one of them.
+    pub(crate) fn add_server(&mut self, link: &mut Link) -> Result<(), String> {
+        if InfoFields::ask(link, "server")?.is_before(6) {
+            return Ok(());
+        }
+        for (name, rules) in Self::list(link)?.0 {
+            if self.0.insert(name.clone(), rules.clone()).is_some_and(|other| other != rules) {
+                return Err(format!(
+                    "the masters of the source have different rules for the user {}",
+                    name.escape_ascii()
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn list(link: &mut Link) -> Result<Self, String> {
+        let (reply, mut listed) = (link.ask(&[b"ACL", b"LIST"])?, Self::default());
+        listed.add_file(&link.texts(&reply)?.join(&b'\n'))?;
+        Ok(listed)
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn has_default(&self) -> bool {
+        self.0.contains_key(DEFAULT_USER)
+    }
+
+    /// Keeps only the users that the target is to get, and checks that Cairn knows their rules. Changes nothing there.
+    /// `replaces`: whether users of the target get the rules of the source. Names the others in `left_out`.
+    pub(crate) fn plan(
+        &mut self,
+        target: &mut Target<'_>,
+        replaces: bool,
+        copy: UserCopy,
+        left_out: &mut Vec<String>,
+    ) -> Result<(), String> {
+        // A source without a password must not open a target that has one.
+        let is_open =
+            |rules: &[Vec<u8>]| [&b"on"[..], b"nopass"].iter().all(|flag| rules.iter().any(|rule| rule == flag));
+        self.0.retain(|name, rules| name != DEFAULT_USER || !is_open(rules));
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        let existing = Self::list(target.any_link()?)?;
+        for (name, rules) in std::mem::take(&mut self.0) {
+            let shown = name.escape_ascii();
+            if name == DEFAULT_USER && !replaces {
+                left_out.push("the user default: the target keeps its own password and rules".to_owned());
+                continue;
+            }
+            let user = Users::default().changed(&name, from_scratch(&rules), PubSubDefault::default());
+            let user = match user.map_err(|why| format!("the user {shown}: Cairn refuses its rules: {why}")) {
+                Err(why) if copy == UserCopy::IfPossible => {
+                    left_out.push(why);
+                    continue;
+                }
+                user => user?,
+            };
+            let mut normalized = Self::default();
+            normalized.add_file(&user.line())?;
+            match existing.0.get(&name) {
+                Some(own) if !replaces && *own != rules && Some(own) != normalized.0.get(&name) => {
+                    left_out
+                        .push(format!("the user {shown}: the target has other rules for that name, and keeps them"));
+                }
+                _ => drop(self.0.insert(name, rules)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates the users on all masters of the target. The copy may lose its login by that, so its own user comes last.
+    pub(crate) fn write(&self, target: &mut Target<'_>) -> Result<(), String> {
+        let (address, user) = (target.endpoint.address.clone(), target.endpoint.user.clone());
+        let own = if user.is_empty() { DEFAULT_USER } else { user.as_bytes() };
+        let mut users: Vec<_> = self.0.iter().collect();
+        users.sort_by_key(|(name, _)| *name == own);
+        for (name, rules) in users {
+            let words: Vec<&[u8]> = [&b"ACL"[..], b"SETUSER", name].into_iter().chain(from_scratch(rules)).collect();
+            // The masters of a Cairn cluster share their users, and the first one may close the other connections.
+            let set = match name == own {
+                true => target.any_link()?.call(&words).map(drop),
+                false => target.run_everywhere(&words),
+            };
+            set.map_err(|why| format!("{address} refuses the user {}: {why}", name.escape_ascii()))?;
+        }
+        Ok(())
+    }
+}
+
+/// The arguments of ACL SETUSER that give a user these rules and no others.
+fn from_scratch(rules: &[Vec<u8>]) -> impl Iterator<Item = &[u8]> {
+    std::iter::once(&b"reset"[..]).chain(rules.iter().map(Vec::as_slice))
+}
