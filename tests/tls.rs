@@ -1,6 +1,8 @@
 //! TLS: real clients, certificates that are replaced or have faults, and a cluster that switches to it while it works.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, also in its helpers")]
 
+mod defaults;
+
 use std::fs;
 use std::process::{Command, Stdio};
 

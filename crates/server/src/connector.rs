@@ -2,13 +2,15 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::cli::{Access, TlsFiles};
+use admin::cli::Access;
 use anyhow::{Context as _, bail};
 use import::{Endpoint, Stream};
 use node::config::{Config, ServerUrl, Settings, param};
+use pki::{Identity, Password};
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig, ClientConnection, StreamOwned};
 
@@ -54,10 +56,12 @@ pub(crate) fn endpoint_by_directives(
     timeout: Duration,
 ) -> anyhow::Result<Endpoint> {
     let tls = if url.uses_tls {
-        let file = |path: &String| (!path.is_empty()).then(|| path.into());
-        let (cacert, cert, key) =
-            (file(&settings.tls.ca_cert_file), file(&settings.tls.cert_file), file(&settings.tls.key_file));
-        Some(Arc::new(TlsFiles { cacert, cert, key }.client_config()?))
+        let tls = &settings.tls;
+        let [authorities, certificate, key] =
+            [&tls.ca_cert_file, &tls.cert_file, &tls.key_file].map(|path| (!path.is_empty()).then(|| Path::new(path)));
+        let password = Password { directive: "tls-key-file-pass", text: &tls.key_file_pass };
+        let identity = certificate.map(|file| Identity::load(file, key.unwrap_or(file), Some(password)));
+        Some(Arc::new(pki::client_config(authorities, identity.transpose()?)?))
     } else if settings.encrypts_outgoing() {
         let outgoing = Tls::start(&Config::new(settings.clone(), None, false))?.outgoing();
         Some(outgoing.context("TLS needs tls-ca-cert-file or tls-ca-cert-dir")?)

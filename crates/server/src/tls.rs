@@ -8,14 +8,11 @@
 //! New connections use the newest material. Those that exist keep what they began with, so none is lost by a change.
 //! Material that has a fault changes nothing: the earlier one stays in use.
 
-mod certificate;
 mod clients;
 mod files;
 mod material;
 mod peers;
-mod pem;
 mod reasons;
-mod verifier;
 
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
@@ -308,6 +305,3 @@ fn date(seconds: i64) -> String {
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
-
-#[cfg(test)]
-mod tests;

@@ -8,12 +8,12 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use node::config::CertificateUser;
+use pki::Certificate;
 use raft::Clock as _;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
-use super::certificate::Certificate;
 use super::reasons::explained;
 use super::{OF_PROCESS, Tls, server_name};
 use crate::clock::SystemClock;

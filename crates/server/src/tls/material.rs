@@ -11,18 +11,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use node::config::{ClientCertificate, Settings, Tls};
-use pkcs8::EncryptedPrivateKeyInfo;
-use pkcs8::pkcs5::Error;
+use pki::{Authorities, Certificate, FileCertificate, Identity, IdentityError, Password, Peer, Verifier};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
-use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
+use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 
-use super::certificate::Certificate;
 use super::files::{Files, files};
-use super::pem::{self, Flaw, Section};
-use super::verifier::NodeVerifier;
 use crate::telemetry::utc;
 
 /// A directive, and what is wrong with its value.
@@ -65,29 +59,26 @@ impl Material {
         // BEFORE they are read: a change in between is noticed later.
         let files = files(tls);
         let provider = provider(tls);
-        let (own, identity) = identity(&Pair::own(tls), &provider)?;
-        let for_servers = Pair::for_servers(tls).map(|pair| self::identity(&pair, &provider)).transpose()?;
-        let (for_servers, identity_for_servers) = for_servers.unzip();
-        let authorities = authorities(tls)?;
-        let mut roots = RootCertStore::empty();
-        for Authority { directive, place, der, .. } in &authorities {
-            let added = roots.add(CertificateDer::from(der.as_slice()));
-            added.map_err(|why| (*directive, format!("{place}: it cannot be an authority: {why}")))?;
+        let Identity { certificate: own, resolver } = Pair::own(tls).load()?;
+        let for_servers = Pair::for_servers(tls).map(|pair| pair.load()).transpose()?;
+        let (for_servers, resolver_for_servers) = for_servers.map(|it| (it.certificate, it.resolver)).unzip();
+        let listed = authorities(tls)?;
+        let mut roots = Authorities::default();
+        for (directive, FileCertificate { place, der, .. }) in &listed {
+            roots.add(der).map_err(|why| (*directive, format!("{place}: it cannot be an authority: {why}")))?;
         }
-        let authority = authorities.into_iter().map(|authority| authority.certificate).min_by_key(|it| it.not_after);
-        let roots = Arc::new(roots);
-        let (versions, resolver) = (versions(tls), Arc::new(SingleCertAndKey::from(identity)));
+        let authority = listed.into_iter().map(|(_, found)| found.certificate).min_by_key(|it| it.not_after);
+        let (roots, versions) = (Arc::new(roots), versions(tls));
         let wrong = |why: rustls::Error| ("tls-protocols", why.to_string());
         let serving = || ServerConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(&versions);
 
         let verifier = match tls.auth_clients {
             ClientCertificate::No => WebPkiClientVerifier::no_client_auth(),
-            asked => {
-                let builder = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
-                let may_lack = asked == ClientCertificate::Optional;
-                let built = if may_lack { builder.allow_unauthenticated().build() } else { builder.build() };
-                built.map_err(|why| (CA_FILE, why.to_string()))?
+            _ if roots.is_empty() => {
+                return Err((CA_FILE, "is not set, but tls-auth-clients needs an authority".to_owned()));
             }
+            ClientCertificate::Optional => Verifier::new(&roots, Peer::OptionalClient),
+            _ => Verifier::new(&roots, Peer::Client),
         };
         let mut clients =
             serving().map_err(wrong)?.with_client_cert_verifier(verifier).with_cert_resolver(resolver.clone());
@@ -103,7 +94,7 @@ impl Material {
         let (peers, outgoing) = if roots.is_empty() {
             (None, None)
         } else {
-            let verifier = Arc::new(NodeVerifier::new(roots, &provider));
+            let verifier = Verifier::new(&roots, Peer::Node);
             let accept = serving().map_err(wrong)?.with_client_cert_verifier(verifier.clone());
             let mut accept = accept.with_cert_resolver(resolver.clone());
             accept.session_storage = Arc::new(NoServerSessionStorage {});
@@ -116,8 +107,8 @@ impl Material {
                 Ok::<_, Refusal>(Arc::new(dial))
             };
             let nodes = dial(resolver)?;
-            let outgoing = match identity_for_servers {
-                Some(identity) => dial(Arc::new(SingleCertAndKey::from(identity)))?,
+            let outgoing = match resolver_for_servers {
+                Some(resolver) => dial(resolver)?,
                 None => Arc::clone(&nodes),
             };
             (Some(Peers { accept: Arc::new(accept), dial: nodes }), Some(outgoing))
@@ -137,12 +128,8 @@ impl Material {
     }
 }
 
-#[expect(
-    deprecated,
-    reason = "the provider that replaces it takes minutes to build, and is wanted for post-quantum keys only"
-)]
 pub(super) fn provider(tls: &Tls) -> Arc<CryptoProvider> {
-    Arc::new(CryptoProvider { cipher_suites: ciphers(tls), ..ring::default_provider() })
+    Arc::new(CryptoProvider { cipher_suites: ciphers(tls), ..pki::provider() })
 }
 
 /// `21 Nov 2026 22:36:04 UTC` from seconds since 1970.
@@ -176,18 +163,6 @@ fn versions(tls: &Tls) -> Vec<&'static SupportedProtocolVersion> {
     all.into_iter().filter(|(name, _)| is_wanted(name)).map(|(_, version)| version).collect()
 }
 
-/// Reads a PEM file. An error names the file and the line.
-fn read(directive: &'static str, path: &str) -> Result<Vec<Section>, Refusal> {
-    let refused = |why: String| (directive, format!("{path}{why}"));
-    let bytes = fs::read(path).map_err(|why| refused(format!(": {why}")))?;
-    pem::sections(&bytes).map_err(|Flaw { line, why }| refused(at(line, &why)))
-}
-
-/// What follows the path of a file in a message.
-fn at(line: Option<usize>, why: &str) -> String {
-    line.map_or_else(|| format!(": {why}"), |line| format!(", line {line}: {why}"))
-}
-
 /// A certificate and its private key, as directives name them.
 struct Pair<'a> {
     certificate: (&'static str, &'a str),
@@ -213,84 +188,18 @@ impl<'a> Pair<'a> {
         };
         (!tls.client_cert_file.is_empty()).then_some(pair)
     }
-}
 
-/// The certificate of this node, and the same with its private key and those that lead to the authority.
-fn identity(pair: &Pair<'_>, provider: &CryptoProvider) -> Result<(Certificate, CertifiedKey), Refusal> {
-    let (directive, path) = pair.certificate;
-    let sections = read(directive, path)?;
-    let mut own = None;
-    let mut chain = Vec::new();
-    for Section { line, bytes, .. } in sections.into_iter().filter(is_certificate) {
-        let Some(certificate) = Certificate::read(&bytes) else {
-            return Err((
-                directive,
-                format!("{path}{}", at(Some(line), "the certificate that begins here is damaged")),
-            ));
-        };
-        own = own.or(Some(certificate));
-        chain.push(CertificateDer::from(bytes));
+    fn load(&self) -> Result<Identity, Refusal> {
+        let password = Password { directive: self.password.0, text: self.password.1 };
+        Identity::load(Path::new(self.certificate.1), Path::new(self.key.1), Some(password)).map_err(|why| match why {
+            IdentityError::Certificate(why) => (self.certificate.0, why),
+            IdentityError::Key(why) => (self.key.0, why),
+        })
     }
-    let own = own.ok_or_else(|| (directive, format!("{path}: there is no certificate in it")))?;
-    let key = private_key(pair, provider)?;
-    if key.public_key().is_some_and(|public| *public != *own.public_key) {
-        let (directive, key_path) = pair.key;
-        return Err((directive, format!("{key_path}: this private key does not belong to the certificate in {path}")));
-    }
-    Ok((own, CertifiedKey::new(chain, key)))
 }
 
-fn is_certificate(section: &Section) -> bool {
-    matches!(section.label.as_str(), "CERTIFICATE" | "X509 CERTIFICATE")
-}
-
-/// The first private key of its file.
-fn private_key(pair: &Pair<'_>, provider: &CryptoProvider) -> Result<Arc<dyn SigningKey>, Refusal> {
-    let ((directive, path), (password_directive, password)) = (pair.key, pair.password);
-    let sections = read(directive, path)?;
-    let Some(section) = sections.into_iter().find(|section| section.label.ends_with("PRIVATE KEY")) else {
-        return Err((directive, format!("{path}: there is no private key in it")));
-    };
-    let refused = |why: &str| (directive, format!("{path}{}", at(Some(section.line), why)));
-    if section.has_old_encryption {
-        return Err(refused("the key is encrypted in an old way: convert it with openssl pkcs8 -topk8"));
-    }
-    let key: PrivateKeyDer<'static> = match section.label.as_str() {
-        "PRIVATE KEY" => PrivatePkcs8KeyDer::from(section.bytes).into(),
-        "RSA PRIVATE KEY" => PrivatePkcs1KeyDer::from(section.bytes).into(),
-        "EC PRIVATE KEY" => PrivateSec1KeyDer::from(section.bytes).into(),
-        "ENCRYPTED PRIVATE KEY" if password.is_empty() => {
-            return Err(refused(&format!("the key is protected by a password: set {password_directive}")));
-        }
-        "ENCRYPTED PRIVATE KEY" => decrypted(&section.bytes, pair.password).map_err(|why| refused(&why))?,
-        other => return Err(refused(&format!("a key of this kind is not supported: {other}"))),
-    };
-    provider
-        .key_provider
-        .load_private_key(key)
-        .map_err(|why| refused(&format!("the private key cannot be used: {why}")))
-}
-
-fn decrypted(bytes: &[u8], (directive, password): (&str, &str)) -> Result<PrivateKeyDer<'static>, String> {
-    let damaged = |why: pkcs8::Error| format!("the encrypted key is damaged: {why}");
-    let key =
-        EncryptedPrivateKeyInfo::try_from(bytes).map_err(damaged)?.decrypt(password).map_err(|why| match why {
-            // Bytes that were decrypted with another password are no key.
-            pkcs8::Error::EncryptedPrivateKey(Error::DecryptFailed | Error::EncryptFailed) | pkcs8::Error::Asn1(_) => {
-                format!("{directive} is not the password of this key")
-            }
-            why => format!("the key cannot be decrypted: {why}"),
-        })?;
-    Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into())
-}
-
-/// A certificate that may sign others, and where it was found.
-struct Authority {
-    directive: &'static str,
-    place: String,
-    der: Vec<u8>,
-    certificate: Certificate,
-}
+/// A trusted certificate, and the directive that lists it.
+type Authority = (&'static str, FileCertificate);
 
 /// All authorities of both directives.
 fn authorities(tls: &Tls) -> Result<Vec<Authority>, Refusal> {
@@ -315,15 +224,8 @@ fn authorities(tls: &Tls) -> Result<Vec<Authority>, Refusal> {
 }
 
 fn authorities_in(directive: &'static str, path: &str) -> Result<Vec<Authority>, Refusal> {
-    let mut found = Vec::new();
-    for Section { line, bytes: der, .. } in read(directive, path)?.into_iter().filter(is_certificate) {
-        let place = format!("{path}, line {line}");
-        let Some(certificate) = Certificate::read(&der) else {
-            return Err((directive, format!("{place}: the certificate that begins here is damaged")));
-        };
-        found.push(Authority { directive, place, der, certificate });
-    }
-    Ok(found)
+    let found = pki::read_certificates(Path::new(path)).map_err(|why| (directive, why))?;
+    Ok(found.into_iter().map(|certificate| (directive, certificate)).collect())
 }
 
 /// The files of a directory that contain text with a certificate, in order.
@@ -333,7 +235,7 @@ fn files_in(path: &Path) -> std::io::Result<Vec<String>> {
         let path = entry?.path();
         let has_certificate = || {
             let bytes = fs::read(&path).unwrap_or_default();
-            bytes.windows(CERTIFICATE_BEGINS.len()).any(|part| part == CERTIFICATE_BEGINS)
+            CERTIFICATE_BEGINS.iter().any(|begin| bytes.windows(begin.len()).any(|part| part == *begin))
         };
         if path.is_file() && has_certificate() {
             names.extend(path.into_os_string().into_string().ok());
@@ -343,4 +245,4 @@ fn files_in(path: &Path) -> std::io::Result<Vec<String>> {
     Ok(names)
 }
 
-const CERTIFICATE_BEGINS: &[u8] = b"CERTIFICATE-----";
+const CERTIFICATE_BEGINS: [&[u8]; 2] = [b"BEGIN CERTIFICATE-----", b"BEGIN X509 CERTIFICATE-----"];

@@ -40,7 +40,14 @@ fn fault(why: &CertificateError) -> String {
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => "it is not valid yet",
         CertificateError::UnknownIssuer => "no authority in tls-ca-cert-file or tls-ca-cert-dir has signed it",
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "its extended key usage does not allow this"
+            "its key usage or extended key usage does not allow this"
+        }
+        CertificateError::BadSignature => {
+            "a signature is wrong: its issuer may have the name of an authority, but another key"
+        }
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "its signature algorithm is not supported: sign it again with -sha256, and with an RSA, ECDSA or Ed25519 key"
         }
         other => return format!("{other}"),
     };

@@ -136,8 +136,26 @@ const ROWS: &[Row] = &[
     },
     Row { name: "api", uses: &[], tests_use: &[], libraries: &["prost", "serde"], pure: false },
     Row {
+        name: "pki",
+        uses: &[],
+        tests_use: &[],
+        libraries: &[
+            "rustls",
+            "rustls-webpki",
+            "rustls-native-certs",
+            "ring",
+            "p521",
+            "pkcs8",
+            "aes",
+            "cbc",
+            "des",
+            "md-5",
+        ],
+        pure: false,
+    },
+    Row {
         name: "admin",
-        uses: &["api", "resp"],
+        uses: &["api", "pki", "resp"],
         tests_use: &[],
         libraries: &[
             "tonic",
@@ -156,7 +174,6 @@ const ROWS: &[Row] = &[
             "clap_complete",
             "clap_mangen",
             "indicatif",
-            "rustls-native-certs",
             "rustls",
             "tokio-rustls",
             "tokio",
@@ -210,7 +227,7 @@ const ROWS: &[Row] = &[
     },
     Row {
         name: "cairn",
-        uses: &["admin", "import", "faces", "sentinel", "backup", "node", "raft", "rpc", "slot", "storage"],
+        uses: &["admin", "import", "faces", "sentinel", "backup", "node", "pki", "raft", "rpc", "slot", "storage"],
         tests_use: &["resp", "commands"],
         libraries: &[
             "tracing-subscriber",
@@ -220,7 +237,6 @@ const ROWS: &[Row] = &[
             "rustix",
             "rustls",
             "tokio-rustls",
-            "pkcs8",
             "tokio",
             "bytes",
             "tracing",
@@ -253,7 +269,7 @@ const SHARED: &[(&str, &str)] = &[
     ("prost", "the messages of both services"),
     ("serde", "the messages of api are JSON between admin and clients"),
     ("serde_json", "the same; and the histories of jepsen"),
-    ("rustls", "the server has the TLS of nodes, admin that of its command line"),
+    ("rustls", "the server has the TLS of nodes, admin that of its command line, pki the certificates of both"),
     ("tokio-rustls", "goes with rustls"),
     ("futures-util", "streams, as the traits of openraft, tonic and object_store ask for them"),
 ];

@@ -4,24 +4,25 @@
 //! Certificate  SEQUENCE { tbs, algorithm, signature }
 //! tbs          SEQUENCE { [0] version?, serial, algorithm, issuer, validity, subject, public key, ..., [3] extensions? }
 //! ```
-//! This reads and decides nothing: rustls verifies the certificates of others.
+//! This reads and decides nothing: webpki verifies the certificates of others.
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Certificate {
+pub struct Certificate {
     /// In hex digits, as `openssl x509 -serial` shows it.
-    pub(super) serial: String,
-    /// When it begins and ceases to be valid, in seconds since 1970.
-    pub(super) not_before: i64,
-    pub(super) not_after: i64,
+    pub serial: String,
+    /// When it begins to be valid, in seconds since 1970.
+    pub not_before: i64,
+    /// When it expires, in seconds since 1970.
+    pub not_after: i64,
     /// The common name of its subject; empty if there is none, or more than one.
-    pub(super) common_name: String,
+    pub common_name: String,
     /// The URIs among its alternative names.
-    pub(super) uris: Vec<String>,
+    pub uris: Vec<String>,
     /// Its public key, in DER.
-    pub(super) public_key: Vec<u8>,
+    pub public_key: Vec<u8>,
     /// 1 or 3. Certificates without extensions are often of version 1.
-    pub(super) version: u8,
+    pub version: u8,
 }
 
 const INTEGER: u8 = 0x02;
@@ -44,7 +45,7 @@ const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 0x11];
 
 impl Certificate {
     /// Reads a certificate in DER. `None` if it is none.
-    pub(super) fn read(der: &[u8]) -> Option<Self> {
+    pub fn read(der: &[u8]) -> Option<Self> {
         let mut tbs = Reader(Reader(Reader(der).take(SEQUENCE)?).take(SEQUENCE)?);
         let version = tbs.take(VERSION).and_then(|version| Reader(version).take(INTEGER)?.first().copied());
         // A number whose first bit is set has a zero in front.
@@ -64,7 +65,7 @@ impl Certificate {
     }
 
     /// What it is called in lines about its owner: the common name, a URI, or else its serial number.
-    pub(super) fn name(&self) -> String {
+    pub fn name(&self) -> String {
         match (self.common_name.as_str(), self.uris.first()) {
             ("", Some(uri)) => uri.clone(),
             ("", None) => format!("serial {}", self.serial),

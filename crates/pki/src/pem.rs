@@ -11,25 +11,25 @@
 
 /// One BEGIN with its END.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Section {
-    pub(super) label: String,
+pub(crate) struct Section {
+    pub(crate) label: String,
     /// The line of its BEGIN, from 1.
-    pub(super) line: usize,
+    pub(crate) line: usize,
     /// What it contains.
-    pub(super) bytes: Vec<u8>,
-    /// It is encrypted in the way of old versions of OpenSSL.
-    pub(super) has_old_encryption: bool,
+    pub(crate) bytes: Vec<u8>,
+    /// The cipher and the IV of OpenSSL's traditional PEM encryption: the value of the header `DEK-Info`.
+    pub(crate) encryption: Option<String>,
 }
 
 /// What is wrong with a file, and in which line.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Flaw {
-    pub(super) line: Option<usize>,
-    pub(super) why: String,
+pub(crate) struct Flaw {
+    pub(crate) line: Option<usize>,
+    pub(crate) why: String,
 }
 
 impl Flaw {
-    pub(super) fn at(line: usize, why: impl Into<String>) -> Self {
+    pub(crate) fn at(line: usize, why: impl Into<String>) -> Self {
         Self { line: Some(line), why: why.into() }
     }
 }
@@ -41,7 +41,7 @@ impl From<&str> for Flaw {
 }
 
 /// All sections of a file.
-pub(super) fn sections(file: &[u8]) -> Result<Vec<Section>, Flaw> {
+pub(crate) fn sections(file: &[u8]) -> Result<Vec<Section>, Flaw> {
     let text = text(file)?;
     let mut lines = (1..).zip(text.lines().map(str::trim));
     let mut found = Vec::new();
@@ -50,7 +50,7 @@ pub(super) fn sections(file: &[u8]) -> Result<Vec<Section>, Flaw> {
             continue;
         };
         let end = format!("-----END {label}-----");
-        let (mut decoder, mut has_old_encryption) = (Decoder::default(), false);
+        let (mut decoder, mut encryption) = (Decoder::default(), None);
         loop {
             let Some((at, line)) = lines.next() else {
                 let why = format!("the {label} that begins here has no end: the file is cut off");
@@ -66,14 +66,16 @@ pub(super) fn sections(file: &[u8]) -> Result<Vec<Section>, Flaw> {
             if line.starts_with("-----") {
                 return Err(Flaw::at(at, format!("'{end}' is missing before this line")));
             }
-            if line.contains(':') {
-                has_old_encryption |= line.starts_with("Proc-Type") && line.ends_with("ENCRYPTED");
+            if let Some((header, value)) = line.split_once(':') {
+                if header == "DEK-Info" {
+                    encryption = Some(value.trim().to_owned());
+                }
                 continue;
             }
             decoder.add(line).map_err(|why| Flaw::at(at, why))?;
         }
         let bytes = decoder.finish().map_err(|why| Flaw::at(begin, format!("the {label} that begins here {why}")))?;
-        found.push(Section { label: label.to_owned(), line: begin, bytes, has_old_encryption });
+        found.push(Section { label: label.to_owned(), line: begin, bytes, encryption });
     }
     Ok(found)
 }
@@ -89,10 +91,6 @@ fn text(file: &[u8]) -> Result<String, Flaw> {
         [0xff, 0xfe, rest @ ..] => Ok(wide(rest, u16::from_le_bytes)),
         [0xfe, 0xff, rest @ ..] => Ok(wide(rest, u16::from_be_bytes)),
         [] => Err(Flaw::from("it is empty")),
-        // The first byte of both, and no text begins with it.
-        [0x30, second, ..] if *second >= 0x80 => {
-            Err(Flaw::from("it is binary (DER or PKCS#12): convert it to PEM with openssl x509, pkey or pkcs12"))
-        }
         _ => Ok(String::from_utf8_lossy(file).into_owned()),
     }
 }
@@ -190,12 +188,11 @@ mod tests {
         );
         assert_eq!(flaw(&GOOD.replace("TWFu", "T===")).0, Some(4), "text behind the padding");
         assert_eq!(flaw(""), (None, "it is empty".to_owned()));
-        assert!(sections(&[0x30, 0x82, 1, 2]).unwrap_err().why.contains("binary"));
     }
 
     #[test]
     fn an_old_key_is_known_by_its_header() {
         let old = "-----BEGIN K-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,AB\n\nTWFu\n-----END K-----";
-        assert!(sections(old.as_bytes()).unwrap()[0].has_old_encryption);
+        assert_eq!(sections(old.as_bytes()).unwrap()[0].encryption.as_deref(), Some("AES-128-CBC,AB"));
     }
 }

@@ -1,0 +1,114 @@
+//! The certificate of the other side, in a form that webpki parses.
+//!
+//! webpki refuses three things that OpenSSL makes by default and accepts. So it gets a copy that differs only in these:
+//!
+//! | the certificate | the copy |
+//! | --- | --- |
+//! | is of version 1 | is of version 3 |
+//! | says `CA:TRUE`, and its key usage allows signatures | has no basic constraints, so it cannot be an issuer |
+//! | names its host only in the common name | has that name as its alternative name, so name constraints apply to it |
+//!
+//! webpki checks the copy like any certificate: chain, validity, constraints, extended key usage and critical extensions.
+//! It verifies the issuer's signature over the bytes of the original. Intermediate certificates are never changed.
+
+use std::net::IpAddr;
+
+use pkcs8::der::asn1::AnyRef;
+use pkcs8::der::{Encode as _, Tag, TagNumber};
+use rustls::pki_types::{AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm};
+
+use crate::certificate::Certificate;
+use crate::fields::{ALTERNATIVE_NAMES, BASIC_CONSTRAINTS, Fields, KeyUsage};
+use crate::provider::ALGORITHMS;
+
+/// The tags of a host name and of an IP address among alternative names.
+const DNS_NAME: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(2) };
+const IP_ADDRESS: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(7) };
+
+/// See the module.
+pub(crate) struct EndEntity<'a> {
+    /// The certificate as the other side has shown it.
+    pub(crate) original: &'a [u8],
+    /// The copy, or the original if webpki needs none or cannot have one.
+    pub(crate) der: CertificateDer<'a>,
+    /// The `tbs` of the copy, and that of the original.
+    signed: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+impl<'a> EndEntity<'a> {
+    /// For a check that ignores the host name.
+    pub(crate) fn new(original: &'a [u8]) -> Self {
+        Self::with_names(original, None)
+    }
+
+    /// For a check of the host name. The common name counts only if the certificate has no alternative names.
+    pub(crate) fn of_host(original: &'a [u8]) -> Self {
+        Self::with_names(original, common_name_as_alternative(original).as_deref())
+    }
+
+    fn with_names(original: &'a [u8], names: Option<&[u8]>) -> Self {
+        Self::copy(original, names).unwrap_or_else(|| Self { original, der: original.into(), signed: None })
+    }
+
+    fn copy(original: &'a [u8], names: Option<&[u8]>) -> Option<Self> {
+        let mut fields = Fields::parse(original)?;
+        let is_authority = fields.is_authority() == Some(true);
+        let names = names.filter(|_| fields.extension(ALTERNATIVE_NAMES).is_none());
+        if !fields.is_version_1 && !is_authority && names.is_none() {
+            return None;
+        }
+        if is_authority {
+            if fields.allows(KeyUsage::DigitalSignature) == Some(false) {
+                return None;
+            }
+            fields.remove_extension(BASIC_CONSTRAINTS);
+        }
+        if let Some(names) = names {
+            fields.add_extension(&ALTERNATIVE_NAMES, names)?;
+        }
+        let (der, tbs) = fields.encode()?;
+        Some(Self { original, der: der.into(), signed: Some((tbs, fields.signed_bytes()?)) })
+    }
+
+    /// The algorithms with which webpki has to verify the chain.
+    pub(crate) fn algorithms(&self) -> Vec<OverOriginal<'_>> {
+        ALGORITHMS.all.iter().map(|&algorithm| OverOriginal { algorithm, signed: self.signed.as_ref() }).collect()
+    }
+}
+
+/// The value of an extension `subjectAltName` that holds the common name.
+fn common_name_as_alternative(der: &[u8]) -> Option<Vec<u8>> {
+    let name = Certificate::read(der)?.common_name;
+    let (tag, bytes) = match name.parse() {
+        Ok(IpAddr::V4(address)) => (IP_ADDRESS, address.octets().to_vec()),
+        Ok(IpAddr::V6(address)) => (IP_ADDRESS, address.octets().to_vec()),
+        Err(_) if name.is_empty() => return None,
+        Err(_) => (DNS_NAME, name.into_bytes()),
+    };
+    [AnyRef::new(tag, &bytes).ok()?].to_der().ok()
+}
+
+/// An algorithm that verifies the signature of the copy over the original, and all other signatures as usual.
+#[derive(Debug)]
+pub(crate) struct OverOriginal<'a> {
+    algorithm: &'static dyn SignatureVerificationAlgorithm,
+    signed: Option<&'a (Vec<u8>, Vec<u8>)>,
+}
+
+impl SignatureVerificationAlgorithm for OverOriginal<'_> {
+    fn verify_signature(&self, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let message = match self.signed {
+            Some((copy, original)) if copy == message => original,
+            _ => message,
+        };
+        self.algorithm.verify_signature(public_key, message, signature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.signature_alg_id()
+    }
+}

@@ -1,0 +1,112 @@
+//! The fields and extensions of a certificate, as the library `der` splits and joins them. Their content stays as it is.
+//!
+//! ```text
+//! Certificate  SEQUENCE { tbs, algorithm, signature }
+//! tbs          SEQUENCE { [0] version?, serial, algorithm, issuer, validity, subject, public key, [3] extensions? }
+//! extension    SEQUENCE { id, critical?, OCTET STRING }
+//! ```
+//! Section 4.1 of RFC 5280 has the details.
+
+use pkcs8::ObjectIdentifier;
+use pkcs8::der::asn1::{AnyRef, BitStringRef};
+use pkcs8::der::{Decode as _, Encode as _, Tag, TagNumber, Tagged as _};
+
+pub(crate) const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
+pub(crate) const ALTERNATIVE_NAMES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
+pub(crate) const BASIC_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.19");
+
+const VERSION: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
+const EXTENSIONS: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(3) };
+/// The content of the field `version` in X.509 v3: INTEGER 2.
+const VERSION_3: &[u8] = &[0x02, 0x01, 0x02];
+
+/// A bit of the extension `keyUsage`.
+#[derive(Clone, Copy)]
+pub(crate) enum KeyUsage {
+    DigitalSignature = 0,
+    KeyCertSign = 5,
+}
+
+/// See the module.
+pub(crate) struct Fields<'a> {
+    /// What the issuer has signed.
+    tbs: AnyRef<'a>,
+    /// The algorithm and the signature.
+    signature: [AnyRef<'a>; 2],
+    /// From the serial number to the public key.
+    basic: [AnyRef<'a>; 6],
+    extensions: Vec<Vec<AnyRef<'a>>>,
+    pub(crate) is_version_1: bool,
+}
+
+impl<'a> Fields<'a> {
+    /// `None` if it is no certificate of version 1 or 3.
+    pub(crate) fn parse(der: &'a [u8]) -> Option<Self> {
+        let [tbs, algorithm, signature] = Vec::<AnyRef<'a>>::from_der(der).ok()?[..] else { return None };
+        let fields: Vec<AnyRef<'a>> = tbs.decode_as().ok()?;
+        let is_version_1 = fields.first()?.tag() != VERSION;
+        let (basic, rest) = fields[usize::from(!is_version_1)..].split_first_chunk()?;
+        let extensions = match rest {
+            _ if !is_version_1 && fields[0].value() != VERSION_3 => return None,
+            [] => Vec::new(),
+            [list] if !is_version_1 && list.tag() == EXTENSIONS => Vec::from_der(list.value()).ok()?,
+            _ => return None,
+        };
+        Some(Self { tbs, signature: [algorithm, signature], basic: *basic, extensions, is_version_1 })
+    }
+
+    /// The bytes that the issuer has signed.
+    pub(crate) fn signed_bytes(&self) -> Option<Vec<u8>> {
+        self.tbs.to_der().ok()
+    }
+
+    /// Whether issuer and subject have the same name.
+    pub(crate) fn is_self_issued(&self) -> bool {
+        let [_, _, issuer, _, subject, _] = self.basic;
+        issuer == subject
+    }
+
+    /// The value of an extension.
+    pub(crate) fn extension(&self, id: ObjectIdentifier) -> Option<&'a [u8]> {
+        Some(self.extensions.iter().find(|extension| has_id(extension, id))?.last()?.value())
+    }
+
+    /// Whether its basic constraints say `CA:TRUE`; `None` if it has none.
+    pub(crate) fn is_authority(&self) -> Option<bool> {
+        let constraints = Vec::<AnyRef<'_>>::from_der(self.extension(BASIC_CONSTRAINTS)?).unwrap_or_default();
+        Some(constraints.first().is_some_and(|first| first.decode_as::<bool>().unwrap_or(false)))
+    }
+
+    /// Whether its key usage allows this; `None` if it has none, which allows everything.
+    pub(crate) fn allows(&self, usage: KeyUsage) -> Option<bool> {
+        let bits = BitStringRef::from_der(self.extension(KEY_USAGE)?);
+        Some(bits.is_ok_and(|bits| bits.bits().nth(usage as usize) == Some(true)))
+    }
+
+    pub(crate) fn remove_extension(&mut self, id: ObjectIdentifier) {
+        self.extensions.retain(|extension| !has_id(extension, id));
+    }
+
+    /// Adds an extension that is not critical.
+    pub(crate) fn add_extension(&mut self, id: &'a ObjectIdentifier, value: &'a [u8]) -> Option<()> {
+        self.extensions.push(vec![id.into(), AnyRef::new(Tag::OctetString, value).ok()?]);
+        Some(())
+    }
+
+    /// A certificate of version 3 with these fields and the original signature, and its `tbs`.
+    pub(crate) fn encode(&self) -> Option<(Vec<u8>, Vec<u8>)> {
+        let extensions = self.extensions.to_der().ok()?;
+        let mut fields = vec![AnyRef::new(VERSION, VERSION_3).ok()?];
+        fields.extend(self.basic);
+        if !self.extensions.is_empty() {
+            fields.push(AnyRef::new(EXTENSIONS, &extensions).ok()?);
+        }
+        let tbs = fields.to_der().ok()?;
+        let certificate = [AnyRef::from_der(&tbs).ok()?, self.signature[0], self.signature[1]].to_der().ok()?;
+        Some((certificate, tbs))
+    }
+}
+
+fn has_id(extension: &[AnyRef<'_>], id: ObjectIdentifier) -> bool {
+    extension.first().is_some_and(|first| first.tag() == Tag::ObjectIdentifier && first.value() == id.as_bytes())
+}

@@ -1,0 +1,134 @@
+//! Decides for rustls whether the other side of a connection is accepted.
+
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::verify_server_name;
+use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use webpki::KeyUsage;
+
+use crate::authorities::Authorities;
+use crate::end_entity::EndEntity;
+use crate::provider::ALGORITHMS;
+
+/// What the other side has to be. An extended key usage, if its certificate has one, must allow that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Peer {
+    /// A client with a certificate.
+    Client,
+    /// A client with or without a certificate.
+    OptionalClient,
+    /// A server with any name, as in Redis: nodes change their addresses. A node shows its server certificate in both
+    /// directions, so a certificate for clients only is not that of a node.
+    Node,
+    /// A server whose certificate is valid for the host that was dialled.
+    Host,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Verifier {
+    authorities: Arc<Authorities>,
+    peer: Peer,
+}
+
+impl Verifier {
+    /// Accepts such peers if one of these authorities has signed their certificate.
+    pub fn new(authorities: &Arc<Authorities>, peer: Peer) -> Arc<Self> {
+        Arc::new(Self { authorities: Arc::clone(authorities), peer })
+    }
+
+    fn usage(&self) -> KeyUsage {
+        match self.peer {
+            Peer::Client | Peer::OptionalClient => KeyUsage::client_auth(),
+            Peer::Node | Peer::Host => KeyUsage::server_auth(),
+        }
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let checks_name = self.peer != Peer::Node;
+        let end_entity = if checks_name { EndEntity::of_host(shown) } else { EndEntity::new(shown) };
+        self.authorities.verify(&end_entity, intermediates, self.usage(), now)?;
+        if checks_name {
+            verify_server_name(&ParsedCertificate::try_from(&end_entity.der)?, host)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, &EndEntity::new(shown).der, signed, &ALGORITHMS)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, &EndEntity::new(shown).der, signed, &ALGORITHMS)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        ALGORITHMS.supported_schemes()
+    }
+}
+
+impl ClientCertVerifier for Verifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.peer != Peer::OptionalClient
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.authorities.subjects()
+    }
+
+    fn verify_client_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.authorities.verify(&EndEntity::new(shown), intermediates, self.usage(), now)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        ServerCertVerifier::verify_tls12_signature(self, message, shown, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        shown: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        ServerCertVerifier::verify_tls13_signature(self, message, shown, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        ALGORITHMS.supported_schemes()
+    }
+}
