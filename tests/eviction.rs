@@ -131,9 +131,79 @@ fn a_cache_stays_at_its_limit_while_it_is_written_to() {
     assert!(matches!(client.run("DBSIZE"), Value::Integer(count) if count > 5000));
 }
 
+/// Ways to add data, each as a pipeline. `KEY` stands for a key of its own.
+const WRITES: &[&[&[&str]]] = &[
+    &[&["SET", "KEY", "VALUE"]],
+    &[&["MULTI"], &["SET", "KEY", "VALUE"], &["APPEND", "KEY", "VALUE"], &["EXEC"]],
+    &[&["EVAL", "return redis.call('SET', KEYS[1], ARGV[1])", "1", "KEY", "VALUE"]],
+    &[&["EVAL", "#!lua\nreturn redis.call('SET', KEYS[1], ARGV[1])", "1", "KEY", "VALUE"]],
+];
+
+/// Sends all [`WRITES`] at the same time, each by its own client, and checks that none is refused.
+fn all_writes_succeed(clients: &mut [Client], round: usize, value: &str) {
+    for (number, (client, commands)) in clients.iter_mut().zip(WRITES).enumerate() {
+        let key = format!("written:{round}:{number}");
+        for command in *commands {
+            let words = command.iter().map(|word| match *word {
+                "KEY" => key.as_bytes(),
+                "VALUE" => value.as_bytes(),
+                other => other.as_bytes(),
+            });
+            client.send(&encode(&words.collect::<Vec<_>>())).expect("the server reads");
+        }
+    }
+    for (client, commands) in clients.iter_mut().zip(WRITES) {
+        for command in *commands {
+            let reply = client.reply().expect("the server answers");
+            assert!(!format!("{reply:?}").contains("Error"), "{command:?}: {reply:?}");
+        }
+    }
+}
+
+#[test]
+fn writes_wait_for_slow_eviction_and_memory_stays_bounded() {
+    let server = Server::start(&[
+        "--maxmemory",
+        "2mb",
+        "--maxmemory-policy",
+        "allkeys-lru",
+        "--appendfsync",
+        "no",
+        "--enable-debug-command",
+        "yes",
+    ]);
+    let (mut client, mut writers) = (server.client(), WRITES.iter().map(|_| server.client()).collect::<Vec<_>>());
+    for round in 0..8 {
+        pipeline(&mut client, round * 1000..(round + 1) * 1000, set);
+    }
+    // A short command exceeds the limit by far. Then eviction stands still, as on a busy machine.
+    client.send(b"SETRANGE large 1500000 x\r\nDEBUG SLEEP 0.4\r\n").expect("the server reads");
+    wait_for("the large value", || (writers[0].run("EXISTS large") == Value::Integer(1)).then_some(()));
+    all_writes_succeed(&mut writers, 0, "short");
+    let value = "x".repeat(200_000);
+    for round in 1..8 {
+        all_writes_succeed(&mut writers, round, &value);
+        // The allocator rounds the values up.
+        let used = number(&server, "cairn_shard_bytes");
+        assert!(used <= 2 * MIB * 21 / 20 + 200_000, "{used}");
+    }
+}
+
+#[test]
+fn a_key_that_gets_a_ttl_can_be_evicted_at_once() {
+    let server = Server::start(&["--maxmemory", "1mb", "--maxmemory-policy", "volatile-lru", "--appendfsync", "no"]);
+    let mut client = server.client();
+    for round in 0..20 {
+        assert_eq!(client.run("SETRANGE large 2000000 x"), Value::Integer(2_000_001));
+        assert!(client.run("SET key value").is_error("OOM "));
+        assert_eq!(client.run("EXPIRE large 1000"), Value::Integer(1));
+        assert_eq!(client.run("SET key value"), Value::ok(), "round {round}");
+    }
+}
+
 #[test]
 fn followers_evict_what_their_leader_does() {
-    let trio = Trio::start(&["--appendfsync", "no"]);
+    let mut trio = Trio::start(&["--appendfsync", "no"]);
     let leader = trio.leader();
     let follower = trio.others(leader)[0];
     // As tools do it on every node.
@@ -160,6 +230,10 @@ fn followers_evict_what_their_leader_does() {
     assert_eq!(trio.nodes[follower].info("evicted_keys"), "0");
     // The nearest deadlines have gone.
     assert_eq!((client.run("EXISTS key:100"), client.run("EXISTS key:7990")), (Value::Integer(0), Value::Integer(1)));
+    // Without a majority nothing is evicted. A write that waits for room gets the error of any write.
+    trio.others(leader).into_iter().for_each(|at| trio.nodes[at].kill());
+    let refused = client.call(&[b"SET", b"large", &vec![b'x'; 400_000]]);
+    assert!(refused.is_error("NOREPLICAS "), "{refused:?}");
 }
 
 #[test]

@@ -201,7 +201,7 @@ impl<P: Platform> Connection<P> {
                 Next::Start | Next::GoodReplicas => tokio::time::sleep(START_LOOK_EVERY).await,
                 Next::Busy => self.wait_for_script().await,
                 Next::Formats => self.wait_for_formats().await,
-                Next::Memory => self.session.wait_for_memory().await,
+                Next::Memory(bytes) => Box::pin(self.session.wait_for_memory(bytes)).await,
                 Next::Replica(replica) => {
                     self.await_replies().await;
                     self.session.switch_to(replica);

@@ -8,11 +8,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use keyspace::{EvictionOrder, EvictionPool, EvictionRule, Random, Victim};
+use keyspace::{DATABASE_COUNT, EvictionOrder, EvictionPool, EvictionRule, Keyspace, Random, Victim};
 use raft::Clock;
 
 use crate::batch::{BATCH_BYTES_MAX, Batch, Evicting};
 use crate::entry::{self, CommandHead, Precondition};
+use crate::memory::Evictable;
 use crate::settings::{EvictionPolicy, ShardSettings};
 use crate::shard::{Shard, Standing};
 
@@ -50,6 +51,13 @@ fn rule_of(policy: EvictionPolicy, samples: usize) -> Option<EvictionRule> {
     Some(EvictionRule { order, only_expiring, samples })
 }
 
+/// Whether there are keys that this rule evicts.
+fn evictable(keyspace: &Keyspace, rule: EvictionRule) -> Evictable {
+    let count =
+        |database| if rule.only_expiring { keyspace.expiring(database).0 } else { keyspace.key_count(database) };
+    if (0..DATABASE_COUNT).any(|database| count(database) > 0) { Evictable::Keys } else { Evictable::Nothing }
+}
+
 /// How long choosing may take at once. As in Valkey: 50 µs for each point up to ten, then 15 % more for each.
 fn time_limit_ns(tenacity: u64) -> u64 {
     match tenacity {
@@ -68,9 +76,10 @@ impl Evictor {
 
     /// Notes how much memory the data takes. Called before any client gets a reply.
     pub(crate) fn note(&self, shard: &Shard, settings: &ShardSettings, clock: &impl Clock) {
-        let may_evict = settings.maxmemory_policy != EvictionPolicy::NoEviction;
+        let rule = rule_of(settings.maxmemory_policy, 0).filter(|_| settings.maxmemory_bytes > 0);
+        let evictable = rule.map_or(Evictable::Never, |rule| evictable(&shard.data.read(), rule));
         let data_bytes = shard.data_bytes.load(Ordering::Relaxed);
-        shard.memory.note(data_bytes, settings.maxmemory_bytes, may_evict, || clock.monotonic_ns());
+        shard.memory.note(data_bytes, settings.maxmemory_bytes, evictable, || clock.monotonic_ns());
     }
 
     /// On the leader, at the limit: chooses keys and proposes their deletion.
@@ -93,9 +102,10 @@ impl Evictor {
         if excess == 0 || !shard.takes_evictions() {
             return;
         }
-        shard.memory.take_excess_bytes();
         let wanted = excess + (settings.maxmemory_bytes / AHEAD_SHARE).min(AHEAD_BYTES_MAX);
-        let until_ns = clock.monotonic_ns().saturating_add(time_limit_ns(tenacity));
+        // The time limit lets writes run between evictions. If they wait for room, it would only delay them.
+        let limit_ns = if shard.memory.is_claimed() { u64::MAX } else { time_limit_ns(tenacity) };
+        let until_ns = clock.monotonic_ns().saturating_add(limit_ns);
         let (mut payload, mut keys, mut bytes) = (Vec::new(), 0, 0);
         entry::begin(&mut payload);
         let data = shard.data.read();
@@ -112,8 +122,10 @@ impl Evictor {
                 break;
             }
         }
+        // The next entries remove keys that have expired, which frees memory too.
+        let has_expired = data.next_deadline_ms().is_some_and(|deadline_ms| deadline_ms <= data.clock_ms());
         drop(data);
-        shard.memory.note_victims(keys > 0 || pending > 0);
+        shard.memory.note_victims(keys > 0 || pending > 0 || has_expired);
         if keys > 0 {
             shard.propose_evictions(Batch::of_evictions(payload, keys, Evicting::new(&self.pending_bytes, bytes)));
         }

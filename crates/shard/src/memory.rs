@@ -5,7 +5,13 @@
 //!                                     limit                + 1/32
 //! ```
 //! Commands that add data reserve their length until they have their replies, so that those on their way do not lead to
-//! more than 1/20 above the limit. If there is nothing to evict, they are refused above the limit.
+//! more than 1/20 above the limit. They are refused only above the limit, and only if there is nothing to evict.
+//!
+//! One waiting command at a time has a **claim**: keys are evicted until it fits, and other commands leave that room to
+//! it. So short commands cannot starve a long one.
+//!
+//! After the limit was lowered, eviction may take long. Meanwhile the least that was in use since then counts as the
+//! limit for commands, so they go on, and memory still only falls.
 //!
 //! Apply notes the bytes in use on every replica. Only a leader lets commands wait, refuses them, or evicts
 //! (evictor.rs).
@@ -13,6 +19,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 /// A shard without keys takes about this much, which counts as in use.
 pub(crate) const EMPTY_BYTES: u64 = 72 << 10;
@@ -37,17 +44,43 @@ pub enum Room {
     No,
 }
 
-/// See the module.
+/// What the policy can evict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Evictable {
+    /// The policy is `noeviction`.
+    Never,
+    /// There is no key that the policy evicts.
+    Nothing,
+    /// There are such keys.
+    Keys,
+}
+
+/// The claim of a waiting command. It ends when this is dropped.
+pub(crate) struct Claim<'a>(&'a MemoryGauge);
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        self.0.claimed_bytes.store(0, Ordering::Relaxed);
+        self.0.changed.notify_waiters();
+    }
+}
+
+/// The memory that a shard uses, and the room that commands have reserved.
 #[derive(Default)]
 pub struct MemoryGauge {
     /// 0: there is no limit.
     limit_bytes: AtomicU64,
     used_bytes: AtomicU64,
-    /// Whether there may be something to evict.
+    /// Whether there is something to evict.
     may_evict: AtomicBool,
+    /// The limit is exceeded, and there is nothing to evict. One flag, so that nobody sees only one of the two change.
+    is_full: AtomicBool,
+    /// What was in use when the limit was set or eviction was turned on, and the least that was in use since.
+    initial_bytes: AtomicU64,
+    lowest_bytes: AtomicU64,
     reserved_bytes: AtomicU64,
-    /// The length of the longest command that waits for room.
-    wanted_bytes: AtomicU64,
+    /// The room that a waiting command has claimed; 0 if none has.
+    claimed_bytes: AtomicU64,
     /// Notified when a command that waits should ask again.
     changed: Notify,
     /// Since when more is in use than the limit, by the monotonic clock; 0 if it is not.
@@ -71,28 +104,38 @@ impl MemoryGauge {
         self.used_bytes.load(Ordering::Relaxed)
     }
 
-    /// Asks whether a command of this length may add data. `used_before` is set once its wait has timed out: the
-    /// bytes that were in use when it began to wait.
-    pub(crate) fn ask(&self, bytes: u64, used_before: Option<u64>) -> Room {
+    /// Asks whether a command of this length may add data. `has_claim`: the current claim is that of this command.
+    pub(crate) fn ask(&self, bytes: u64, has_claim: bool) -> Room {
         let (limit, used) = (self.limit_bytes.load(Ordering::Relaxed), self.used_bytes());
         let may_evict = self.may_evict.load(Ordering::Relaxed);
         if limit == 0 {
-            return Room::Yes;
-        }
-        if used > limit + if may_evict { limit / TOLERANCE } else { 0 } {
-            return match used_before {
-                // After the limit was lowered, a command that has waited runs if eviction has freed memory meanwhile.
-                Some(before) if may_evict && used < before => self.reserve(bytes),
-                None if may_evict => Room::Soon,
-                _ => Room::No,
-            };
-        }
-        let reserved = self.reserved_bytes.load(Ordering::Relaxed);
-        if used + reserved + bytes <= limit + limit / EXCESS || reserved == 0 && !may_evict || used_before.is_some() {
             return self.reserve(bytes);
         }
-        self.wanted_bytes.fetch_max(bytes.min(limit / MADE_ROOM), Ordering::Relaxed);
-        Room::Soon
+        if self.is_full.load(Ordering::Relaxed) {
+            return Room::No;
+        }
+        let lowest = self.lowest_bytes.load(Ordering::Relaxed);
+        let level = if lowest < self.initial_bytes.load(Ordering::Relaxed) { lowest.max(limit) } else { limit };
+        let claimed = if has_claim { 0 } else { self.claimed_bytes.load(Ordering::Relaxed) };
+        let promised = self.reserved_bytes.load(Ordering::Relaxed) + claimed;
+        let fits = used <= level + limit / TOLERANCE && used + promised + self.needed(bytes) <= level + limit / EXCESS;
+        if fits || promised == 0 && !may_evict { self.reserve(bytes) } else { Room::Soon }
+    }
+
+    /// How much room a command of this length waits for.
+    fn needed(&self, bytes: u64) -> u64 {
+        bytes.min(self.limit_bytes.load(Ordering::Relaxed) / MADE_ROOM).max(1)
+    }
+
+    /// Claims room for a waiting command of this length. `None` while another command has the claim.
+    pub(crate) fn claim(&self, bytes: u64) -> Option<Claim<'_>> {
+        let claimed = self.claimed_bytes.compare_exchange(0, self.needed(bytes), Ordering::Relaxed, Ordering::Relaxed);
+        claimed.ok().map(|_| Claim(self))
+    }
+
+    /// Whether a command waits for room.
+    pub(crate) fn is_claimed(&self) -> bool {
+        self.claimed_bytes.load(Ordering::Relaxed) > 0
     }
 
     /// Whether so many more bytes fit below the limit, or keys can be evicted for them.
@@ -112,13 +155,13 @@ impl MemoryGauge {
         self.changed.notify_waiters();
     }
 
-    /// Waits until it makes sense to ask again.
-    pub async fn changed(&self) {
-        self.changed.notified().await;
+    /// Is ready at the first change after this call, after which a waiting command asks again.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
     }
 
-    /// Notes what is in use, and the limit. `may_evict`: whether the policy has keys evicted.
-    pub(crate) fn note(&self, data_bytes: u64, limit_bytes: u64, may_evict: bool, now_ns: impl FnOnce() -> u64) {
+    /// Notes what is in use, the limit, and what can be evicted.
+    pub(crate) fn note(&self, data_bytes: u64, limit_bytes: u64, evictable: Evictable, now_ns: impl FnOnce() -> u64) {
         let limit_before = self.limit_bytes.load(Ordering::Relaxed);
         if limit_bytes == 0 && limit_before == 0 {
             return;
@@ -127,9 +170,13 @@ impl MemoryGauge {
         let is_exceeded = limit_bytes > 0 && used > limit_bytes;
         self.used_bytes.store(used, Ordering::Relaxed);
         self.limit_bytes.store(limit_bytes, Ordering::Relaxed);
-        // Only the evictor finds out that there is nothing to evict.
-        if !may_evict || !is_exceeded || limit_before != limit_bytes {
-            self.may_evict.store(may_evict, Ordering::Relaxed);
+        self.may_evict.store(evictable == Evictable::Keys, Ordering::Relaxed);
+        self.is_full.store(is_exceeded && evictable != Evictable::Keys, Ordering::Relaxed);
+        if evictable == Evictable::Never || limit_before != limit_bytes {
+            self.initial_bytes.store(used, Ordering::Relaxed);
+            self.lowest_bytes.store(used, Ordering::Relaxed);
+        } else {
+            self.lowest_bytes.fetch_min(used, Ordering::Relaxed);
         }
         let since_ns = self.exceeded_since_ns.load(Ordering::Relaxed);
         if is_exceeded && since_ns == 0 {
@@ -141,25 +188,20 @@ impl MemoryGauge {
         self.changed.notify_waiters();
     }
 
-    /// Notes whether there is anything to evict.
+    /// Notes whether the evictor has found anything to evict.
     pub(crate) fn note_victims(&self, are_there: bool) {
+        let is_exceeded = self.used_bytes() > self.limit_bytes.load(Ordering::Relaxed);
+        self.is_full.store(is_exceeded && !are_there, Ordering::Relaxed);
         if self.may_evict.swap(are_there, Ordering::Relaxed) != are_there {
             self.changed.notify_waiters();
         }
     }
 
-    /// How many bytes have to go: what exceeds the limit, with the longest command that waits for room.
+    /// How many bytes have to go: what exceeds the limit, with the claim of a waiting command.
     pub(crate) fn excess_bytes(&self) -> u64 {
-        let wanted = self.wanted_bytes.load(Ordering::Relaxed);
+        let claimed = self.claimed_bytes.load(Ordering::Relaxed);
         let limit = self.limit_bytes.load(Ordering::Relaxed);
-        if limit == 0 { 0 } else { (self.used_bytes() + wanted).saturating_sub(limit) }
-    }
-
-    /// As [`Self::excess_bytes`]. A command that still waits asks again.
-    pub(crate) fn take_excess_bytes(&self) -> u64 {
-        let excess = self.excess_bytes();
-        self.wanted_bytes.store(0, Ordering::Relaxed);
-        excess
+        if limit == 0 { 0 } else { (self.used_bytes() + claimed).saturating_sub(limit) }
     }
 
     /// Whether keys should be evicted.
@@ -191,56 +233,4 @@ impl MemoryGauge {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MIB: u64 = 1 << 20;
-
-    fn gauge(used_mib: u64, limit_mib: u64, may_evict: bool) -> MemoryGauge {
-        let gauge = MemoryGauge::default();
-        gauge.note((used_mib * MIB).saturating_sub(EMPTY_BYTES), limit_mib * MIB, may_evict, || 5);
-        gauge
-    }
-
-    #[test]
-    fn without_eviction_commands_are_refused_above_the_limit() {
-        assert_eq!(gauge(9, 0, false).ask(MIB, None), Room::Yes, "no limit");
-        let full = gauge(100, 100, false);
-        assert_eq!(full.ask(50 * MIB, None), Room::Yes, "the limit is not exceeded yet");
-        assert_eq!(full.ask(1, None), Room::Soon, "it would be, by what is on its way");
-        full.note(100 * MIB, 100 * MIB, false, || 5);
-        assert_eq!([full.ask(1, None), full.ask(1, Some(200 * MIB))], [Room::No, Room::No]);
-        let tiny = MemoryGauge::default();
-        tiny.note(0, 1, false, || 5);
-        assert_eq!(tiny.ask(1, None), Room::No, "as in Redis, a limit of one byte refuses everything");
-    }
-
-    #[test]
-    fn while_keys_are_evicted_commands_wait() {
-        assert_eq!(gauge(103, 100, true).ask(100, None), Room::Yes);
-        let gauge = gauge(104, 100, true);
-        assert_eq!(gauge.ask(100, None), Room::Soon);
-        assert_eq!(gauge.ask(100, Some(104 * MIB)), Room::No, "nothing became free");
-        assert_eq!(gauge.ask(100, Some(105 * MIB)), Room::Yes, "eviction makes progress");
-        gauge.note_victims(false);
-        assert_eq!(gauge.ask(100, None), Room::No);
-        gauge.note(99 * MIB, 100 * MIB, true, || 5);
-        assert_eq!(gauge.ask(100, None), Room::Yes);
-    }
-
-    #[test]
-    fn room_is_made_for_a_long_command() {
-        let gauge = gauge(90, 100, true);
-        assert_eq!((gauge.ask(10 * MIB, None), gauge.wants_eviction()), (Room::Yes, false));
-        assert_eq!((gauge.ask(20 * MIB, None), gauge.take_excess_bytes()), (Room::Soon, 10 * MIB));
-        assert_eq!((gauge.excess_bytes(), gauge.ask(20 * MIB, Some(90 * MIB))), (0, Room::Yes));
-    }
-
-    #[test]
-    fn the_time_above_the_limit_is_counted() {
-        let gauge = gauge(200, 100, false);
-        assert_eq!(gauge.exceeded_ms(7_000_005), (7, 7));
-        gauge.note(0, 100 * MIB, false, || 9_000_005);
-        assert_eq!(gauge.exceeded_ms(20_000_000), (9, 0));
-    }
-}
+mod tests;

@@ -28,8 +28,6 @@ const BURST_PUSHES: std::ops::RangeInclusive<usize> = 32..=40;
 /// How many keys clients fill the memory with, and how long the values are, in numbers.
 const FILLERS: usize = 400;
 const FILLER_REPEATS: usize = 150;
-/// A write gets `-OOM` only if evictions are not committed within 100 ms, by the node's clock.
-const OOM_AFTER: Duration = Duration::from_millis(95);
 /// A client that found no node waits this long before it tries again.
 pub(crate) const PAUSE: Duration = Duration::from_millis(20);
 
@@ -262,11 +260,10 @@ impl<R: Reach> Client<R> {
 
     /// Sends commands about a key, and about other keys of its slot, to a node that accepts them.
     async fn call(&mut self, key: &str, commands: &[Command]) -> Heard {
-        let (timeout, sent) = (self.timeout(), time::Instant::now());
+        let timeout = self.timeout();
         let heard = self.reach.call(&mut self.random, key, commands, timeout).await;
         let is_oom = |reply: &Value| matches!(reply, Value::Error(line) if line.starts_with(b"OOM"));
-        let has_waited = sent.elapsed() >= OOM_AFTER;
-        assert!(has_waited || !heard.replies.iter().any(is_oom), "-OOM without a wait, although keys can be evicted");
+        assert!(!heard.replies.iter().any(is_oom), "-OOM, although keys can be evicted");
         heard
     }
 

@@ -1,27 +1,19 @@
 //! Commands that add data while the shard is at its memory limit: they wait until keys are evicted, or are refused.
 
-use std::time::Duration;
-
-use commands::{Flags, Handler, ScriptCommand, SessionCommand, Spec};
+use commands::{Flags, Handler, SessionCommand, Spec};
 use platform::Platform;
-use raft::Clock;
 use resp::Arguments;
 use shard::{OOM, Reserved, Room, Shortage};
 
 use super::{Exchange, Next, Session};
-
-/// How long a command waits until keys are evicted.
-const WAIT_MAX_NS: u64 = 100_000_000;
-/// It asks again at least this often.
-const ASK_EVERY: Duration = Duration::from_millis(2);
 
 /// What a session needs at the memory limit.
 #[derive(Default)]
 pub(crate) struct ForMemory {
     /// Room for the commands that have no reply yet.
     reserved: Reserved,
-    /// Until when the next command waits, by the monotonic clock, and how many bytes were in use when that began.
-    waits: Option<(u64, u64)>,
+    /// How the wait of the next command has ended, if it has waited.
+    waited: Option<Result<Room, &'static str>>,
     /// The next command is a script, which runs although it must not add data.
     is_short: bool,
 }
@@ -29,6 +21,7 @@ pub(crate) struct ForMemory {
 impl ForMemory {
     /// Called when all commands have their replies.
     pub(crate) fn release(&mut self) {
+        self.waited = None;
         if self.reserved.is_any() {
             self.reserved.release();
         }
@@ -45,35 +38,37 @@ impl<P: Platform> Session<P> {
         exchange: &mut Exchange,
     ) -> Option<Next> {
         self.for_memory.is_short = false;
-        let runs_script = |spec: &Spec| matches!(spec.handler, Handler::Script(ScriptCommand::Run(_)));
+        let waited = self.for_memory.waited.take();
+        if waited.is_none() && !exchange.must_wait() {
+            // What was reserved for queued commands, or for a script that has only read, would be in the way of waiters.
+            self.for_memory.release();
+        }
         let (adds_data, may_add_data, bytes) = match &self.transaction {
             Some(transaction) if matches!(spec.handler, Handler::Session(SessionCommand::Exec)) => {
                 (transaction.adds_data(), transaction.runs_scripts(), transaction.bytes())
             }
             queued => {
-                let may_add_data = queued.is_none() && runs_script(spec);
+                let may_add_data = queued.is_none() && spec.may_write_by_script();
                 (spec.flags.contains(Flags::DENYOOM), may_add_data, arguments.raw().len())
             }
         };
         if !(adds_data || may_add_data) || !self.replica.leads() {
             return None;
         }
-        let (shard, clock) = (&self.replica.shard, &self.node.clock);
-        let is_over = |(until_ns, _): &(u64, u64)| clock.monotonic_ns() >= *until_ns;
-        let used_before = self.for_memory.waits.filter(is_over).map(|(_, used)| used);
-        let room = self.for_memory.reserved.ask(shard, bytes, used_before);
-        if room != Room::Yes && exchange.must_wait() {
-            return Some(Next::Replies);
-        }
-        if room == Room::Soon {
-            let begin = || (clock.monotonic_ns() + WAIT_MAX_NS, shard.memory.used_bytes());
-            self.for_memory.waits.get_or_insert_with(begin);
-            return Some(Next::Memory);
-        }
-        self.for_memory.waits = None;
-        if room == Room::No && adds_data {
-            return Some(self.refuse_for_memory(spec, arguments, exchange));
-        }
+        let shard = &self.replica.shard;
+        let room = match waited.unwrap_or_else(|| Ok(self.for_memory.reserved.ask(shard, bytes))) {
+            Ok(Room::Yes) => Room::Yes,
+            _ if exchange.must_wait() => return Some(Next::Replies),
+            // The shard evicts nothing now, and the command gets the error that says why.
+            Ok(Room::Soon) if shard.refusal().is_some() => return None,
+            Ok(Room::Soon) => return Some(Next::Memory(bytes)),
+            Ok(Room::No) if adds_data => return Some(self.refuse_for_memory(OOM, spec, arguments, exchange)),
+            Ok(Room::No) => Room::No,
+            Err(why) => {
+                let why = shard.not_applied_error(why, None, self.id());
+                return Some(self.refuse_for_memory(&why, spec, arguments, exchange));
+            }
+        };
         self.for_memory.is_short = room == Room::No;
         if spec.waits.is_some() {
             // A blocking command may wait for any time, so it must not keep its reservation.
@@ -82,22 +77,30 @@ impl<P: Platform> Session<P> {
         None
     }
 
-    fn refuse_for_memory(&mut self, spec: &'static Spec, arguments: Arguments<'_>, exchange: &mut Exchange) -> Next {
+    fn refuse_for_memory(
+        &mut self,
+        why: &str,
+        spec: &'static Spec,
+        arguments: Arguments<'_>,
+        exchange: &mut Exchange,
+    ) -> Next {
         if let Some(transaction) = &mut self.transaction {
             transaction.fail();
         }
         exchange.commands += 1;
         let mark = exchange.reply.mark();
-        self.answer_refusal(arguments, OOM, exchange);
+        self.answer_refusal(arguments, why, exchange);
         self.last = Some(spec);
         self.count_refusal(Some(spec), exchange.reply.since(mark));
         Next::Command
     }
 
-    /// Waits until it makes sense to ask again.
-    pub(crate) async fn wait_for_memory(&self) {
-        // A change between the question and this call is missed, so it does not wait long.
-        let _ = tokio::time::timeout(ASK_EVERY, self.replica.shard.memory.changed()).await;
+    /// Waits until the next command, which has this length, may add data or has to be refused.
+    pub(crate) async fn wait_for_memory(&mut self, bytes: usize) {
+        let (node, replica) = (&self.node, &self.replica);
+        let (holds_lease, is_killed) = (|| node.membership.holds_lease(replica), || self.client.is_killed());
+        let waited = self.for_memory.reserved.wait(&replica.shard, bytes, &node.clock, holds_lease, is_killed).await;
+        self.for_memory.waited = Some(waited).filter(|waited| *waited != Ok(Room::Soon));
     }
 
     /// Why the commands of a script must not add data.

@@ -50,8 +50,8 @@ pub(crate) enum Next {
     Busy,
     /// Wait until the shard knows whether all its members can read entries with scripts; then dispatch the command again.
     Formats,
-    /// Wait until keys were evicted; then dispatch the command again.
-    Memory,
+    /// Wait until keys were evicted for a command of this length; then dispatch the command again.
+    Memory(usize),
     /// Wait a moment for the first answers of replicas, for `min-replicas-to-write`; then dispatch the command again.
     GoodReplicas,
     /// Wait until CLIENT PAUSE ends; then dispatch the command again.
@@ -75,7 +75,7 @@ impl Next {
                 | Self::Start
                 | Self::Busy
                 | Self::Formats
-                | Self::Memory
+                | Self::Memory(_)
                 | Self::GoodReplicas
                 | Self::Replica(_)
                 | Self::Leader

@@ -2,10 +2,19 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use super::Shard;
+use raft::Clock;
+
+use super::{HOLD_MAX_NS, STALLED_AFTER_NS, Shard};
 use crate::batch::Batch;
 use crate::memory::{EMPTY_BYTES, Room};
+use crate::refusals::{NOREPLICAS, STALLED};
+
+/// A command that waits for room asks again at least this often.
+const ASK_EVERY: Duration = Duration::from_millis(10);
+/// If the log works but no memory is freed for so long, nothing counts as evictable. A stalled disk is reported earlier.
+const NO_PROGRESS_MAX_NS: u64 = 2 * STALLED_AFTER_NS;
 
 impl Shard {
     /// What is compared with `maxmemory`: the data, and what a shard takes without any.
@@ -43,20 +52,62 @@ pub struct Reserved {
 }
 
 impl Reserved {
-    /// Asks whether a command of this length may add data, and reserves room for it. `used_before` is set once the
-    /// command's wait has timed out: it is [`crate::MemoryGauge::used_bytes`] from when the wait began.
-    pub fn ask(&mut self, shard: &Arc<Shard>, bytes: usize, used_before: Option<u64>) -> Room {
-        if self.shard.as_ref().is_none_or(|known| !Arc::ptr_eq(known, shard)) {
-            self.release();
-            self.shard = Some(Arc::clone(shard));
-        }
-        let bytes = bytes as u64;
-        let room = shard.memory.ask(bytes, used_before);
-        match room {
-            Room::Yes => self.bytes += bytes,
+    /// Asks whether a command of this length may add data, and reserves room for it.
+    pub fn ask(&mut self, shard: &Arc<Shard>, bytes: usize) -> Room {
+        self.reserve(shard, bytes as u64, false)
+    }
+
+    /// Waits until there is room for a command of this length and reserves it, or until nothing can be evicted. Returns
+    /// [`Room::Soon`] only if the shard stops taking writes, or `is_cancelled` says so. Nothing may be reserved before.
+    ///
+    /// # Errors
+    /// The reply to the command if the log cannot commit evictions. It is that of any write to such a shard.
+    pub async fn wait(
+        &mut self,
+        shard: &Arc<Shard>,
+        bytes: usize,
+        clock: &impl Clock,
+        holds_lease: impl Fn() -> bool,
+        is_cancelled: impl Fn() -> bool,
+    ) -> Result<Room, &'static str> {
+        let began_ns = clock.monotonic_ns();
+        let (mut claim, mut used, mut progress_ns) = (None, shard.memory.used_bytes(), began_ns);
+        while shard.refusal().is_none() && !is_cancelled() {
+            claim = claim.or_else(|| shard.memory.claim(bytes as u64));
+            let changed = shard.memory.changed();
+            let room = self.reserve(shard, bytes as u64, claim.is_some());
+            if room != Room::Soon {
+                return Ok(room);
+            }
+            let now_ns = clock.monotonic_ns();
+            if std::mem::replace(&mut used, shard.memory.used_bytes()) > used {
+                progress_ns = now_ns;
+            }
+            if shard.is_closing() {
+                return Err(NOREPLICAS);
+            }
+            if now_ns.saturating_sub(began_ns) > HOLD_MAX_NS && !shard.may_make_room(now_ns) {
+                return Err(if holds_lease() { STALLED } else { NOREPLICAS });
+            }
+            if now_ns.saturating_sub(progress_ns) > NO_PROGRESS_MAX_NS {
+                return Ok(Room::No);
+            }
             // Without other entries, nobody would notice that something has to be evicted.
-            Room::Soon => shard.due.notify_one(),
-            Room::No => (),
+            shard.due.notify_one();
+            // Whatever ends the wait, the command asks again.
+            let _ = tokio::time::timeout(ASK_EVERY, changed).await;
+        }
+        Ok(Room::Soon)
+    }
+
+    fn reserve(&mut self, shard: &Arc<Shard>, bytes: u64, has_claim: bool) -> Room {
+        let room = shard.memory.ask(bytes, has_claim);
+        if room == Room::Yes {
+            if self.shard.as_ref().is_none_or(|known| !Arc::ptr_eq(known, shard)) {
+                self.release();
+                self.shard = Some(Arc::clone(shard));
+            }
+            self.bytes += bytes;
         }
         room
     }
