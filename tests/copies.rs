@@ -1,5 +1,7 @@
 //! WAIT and WAITAOF: which replicas have the writes of a connection, and on which disks these are.
 
+pub(crate) mod replica_reads;
+
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;

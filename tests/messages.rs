@@ -1,6 +1,7 @@
 //! Publish and subscribe: compared with a real valkey-server, with redis-py, and across nodes.
 
 use crate::caching::no_cached_value_survives_a_failover;
+use crate::copies::replica_reads::a_readonly_client_reads_what_wait_has_counted;
 use crate::harness::nodes::Nodes;
 use crate::harness::server::info;
 use crate::harness::tools::{Valkey, run_python};
@@ -323,6 +324,7 @@ fn a_cluster_tells_clients_on_all_nodes() {
     }
     who_subscribes_hears_what_is_published_next(&nodes);
     sharded_channels_stay_in_their_shard(&nodes);
+    a_readonly_client_reads_what_wait_has_counted(&nodes);
     let master = nodes.master_of(0, "channel");
     no_cached_value_survives_a_failover(&mut nodes, master);
     subscriptions_end_with_their_slot(&nodes);

@@ -32,7 +32,7 @@ use tokio::time::Instant;
 use crate::mailbox::{Mailbox, Mailboxes};
 use crate::not_run::MASTERDOWN;
 use crate::service::Service;
-use crate::session::{BUSY, Deferred, Exchange, Next, Reading, Session};
+use crate::session::{BUSY, Barrier, Deferred, Exchange, Next, Reading, Session};
 
 /// The first capacity of a connection's input buffer.
 const INPUT_BYTES_IDLE: usize = 1024;
@@ -255,7 +255,7 @@ impl<P: Platform> Connection<P> {
             self.replica = Rc::new(Arc::clone(self.session.replica()));
         }
         let (replica, wall_ms) = (Rc::clone(&self.replica), self.io.node.membership.time_ms());
-        let mut reading = Reading::new(&replica.shard, wall_ms, self.session.next_seed(), self.exchange.confirmed);
+        let mut reading = Reading::new(&replica, wall_ms, self.session.next_seed(), self.exchange.barrier);
         let mut fetched_until = 0;
         let next = loop {
             if self.exchange.reply.len() >= self.flush_bytes {
@@ -285,7 +285,7 @@ impl<P: Platform> Connection<P> {
             // Now and not with the next command: until then a client that has logged in would count as a stranger.
             self.refresh_limits();
         }
-        (self.exchange.confirmed, self.exchange.denied) = (false, None);
+        (self.exchange.barrier, self.exchange.denied) = (Barrier::Pending, None);
         self.exchange.report(self.io.node.stats.of(self.io.number));
         next
     }
@@ -447,9 +447,15 @@ impl<P: Platform> Connection<P> {
 
     /// Has this replica's right to answer reads confirmed. A leader without a lease asks its group, a follower that led
     /// until lately asks the leader. If a leader of a cluster's shard stops leading meanwhile, the read is not refused
-    /// but routed again.
+    /// but routed again. Any other follower only catches up with its own log.
     async fn confirm_reading(&mut self) {
         let replica = Arc::clone(self.session.replica());
+        if !replica.leads() && !replica.shard.may_read_older_data() {
+            if Box::pin(replica.catch_up()).await {
+                self.exchange.barrier = Barrier::CaughtUp;
+            }
+            return;
+        }
         let moves_on = self.io.node.membership.cluster().is_some() && replica.leads();
         // The next leader can confirm it in a moment.
         let fails_over = self.io.node.failover.is_running();
@@ -469,7 +475,7 @@ impl<P: Platform> Connection<P> {
             }
         };
         match tokio::time::timeout(SHARD_TIMEOUT, confirming).await.unwrap_or(Confirmed::No) {
-            Confirmed::Yes => self.exchange.confirmed = true,
+            Confirmed::Yes => self.exchange.barrier = Barrier::Confirmed,
             Confirmed::Elsewhere => (),
             Confirmed::No => self.exchange.denied = Some(if moves_on { faces::DOWN } else { MASTERDOWN }),
         }

@@ -5,6 +5,9 @@
 //! replicas that have *stored* it: it would survive a power cut there, whatever `appendfsync` says. Nobody reports that
 //! unasked. So this node syncs its own log, and asks the others to sync theirs. The replica remembers what they have stored.
 //!
+//! A replica counts only once it knows that the write is committed. From then on its reads see the write, even if the
+//! leader fails.
+//!
 //! Hidden replicas do not count. If a connection wrote to several shards, the one with the fewest copies counts.
 
 use std::collections::BTreeSet;
@@ -160,13 +163,14 @@ impl<P: Platform> CopyCounter<P> {
         let (mut asking, mut asked) = (Vec::new(), BTreeSet::new());
         let mut pause = FIRST_PAUSE;
         loop {
-            if !replica.leads() {
-                return Err(Demoted);
-            }
+            let Some(group) = replica.group().filter(|_| replica.leads()) else { return Err(Demoted) };
+            let acknowledged = group.commit_acknowledged();
             let have = self.others(replica, index);
             if have.len() >= self.call.others {
                 return Ok(());
             }
+            let lacking = group.matched().into_keys().filter(|member| !have.contains(member));
+            lacking.for_each(|member| group.send_commit_notice(member, index));
             if self.call.copies != Copies::Held {
                 for member in self.holders(replica, index).into_iter().filter(|member| !have.contains(&member.replica))
                 {
@@ -180,6 +184,7 @@ impl<P: Platform> CopyCounter<P> {
                 answered = next(&mut asking) => {
                     asked.remove(&answered);
                 }
+                () = acknowledged => (),
                 changed = status.changed() => {
                     changed.map_err(|_| Demoted)?;
                 }
@@ -210,10 +215,11 @@ impl<P: Platform> CopyCounter<P> {
         }
     }
 
-    /// The other replicas that hold the write and are shown to clients.
+    /// The other replicas that hold the write, know that it is committed, and are shown to clients.
     fn holders(&self, replica: &Replica, index: u64) -> Vec<Member> {
         let Some(group) = replica.group() else { return Vec::new() };
         let members = replica.members_holding(index).into_iter();
+        let members = members.filter(|member| group.knows_committed(member.replica, index));
         members.filter(|member| self.node.membership.is_visible(group.id(), member)).collect()
     }
 }

@@ -3,7 +3,7 @@
 //! openraft tells a follower of every commit at once; if there is no entry to send, it sends a request without entries.
 //! Such a commit notice costs a message, an answer and several wake-ups on both sides: as much as an entry. Under load
 //! the next entry follows almost immediately, and can carry the commit index. So a notice waits for the next entry, for
-//! at most [`NOTICE_DELAY`], and for the answers to earlier requests.
+//! at most [`NOTICE_DELAY`], and for the answers to earlier requests. It does not wait if a client needs it (commits.rs).
 //!
 //! Invariant: an answer proves only that its own request arrived. openraft counts an answer for every request that ends
 //! at or before the same log id. If a notice was sent after an append, both end at the same log id, and the answer to
@@ -23,6 +23,7 @@ use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use tokio::time::{Instant, Sleep};
 
+use crate::commits::FollowerCommit;
 use crate::log::LogState;
 use crate::machine::ProposalOwner;
 use crate::runtime::SeededRuntime;
@@ -31,8 +32,8 @@ use crate::types::{RaftLogId, Types};
 /// The most unanswered appends to one follower. Each carries at most 1 MiB of entries, or one larger entry.
 const IN_FLIGHT_MAX: usize = 16;
 
-/// How long a commit notice waits for an entry that can carry it. Followers apply the last committed entries that much
-/// later.
+/// How long a commit notice waits for an entry that can carry it. Followers without readers apply the last committed
+/// entries that much later.
 const NOTICE_DELAY: Duration = Duration::from_millis(10);
 
 /// The result of one request, as openraft wants it.
@@ -57,8 +58,17 @@ where
     Sending: Future<Output = Answer<O>>,
 {
     /// `send` starts sending a request when it is called; `log` is the log from which openraft takes the entries.
-    pub(crate) fn new(input: Input, log: Arc<LogState<O>>, send: Send) -> Self {
-        let requests = Requests { input, log, sent: None, is_waiting: false, delay: None, is_delaying: false };
+    pub(crate) fn new(input: Input, log: Arc<LogState<O>>, commit: Arc<FollowerCommit>, send: Send) -> Self {
+        let requests = Requests {
+            input,
+            log,
+            commit,
+            sent: None,
+            sent_commit: 0,
+            is_waiting: false,
+            delay: None,
+            is_delaying: false,
+        };
         Self { requests, send, sending: FuturesOrdered::new(), lasts: VecDeque::new(), ended: false }
     }
 
@@ -112,8 +122,10 @@ where
 struct Requests<O: ProposalOwner, Input> {
     input: Input,
     log: Arc<LogState<O>>,
-    /// The last log id of the latest request.
+    commit: Arc<FollowerCommit>,
+    /// The last log id of the latest request, and its commit index.
     sent: Option<RaftLogId>,
+    sent_commit: u64,
     /// `input` had no request when it was last polled, so it will wake this task when it has one.
     is_waiting: bool,
     /// The timer of [`NOTICE_DELAY`], and whether it is running. It is reused for all notices, because resetting a
@@ -130,7 +142,8 @@ where
     /// `idle`: no request is unanswered.
     fn poll_next(&mut self, context: &mut Context<'_>, idle: bool) -> Poll<Option<AppendEntriesRequest<Types<O>>>> {
         // `input` woke this task, but the log has no new entry: the request must be a commit notice.
-        if self.is_waiting && !self.has_entries() && !self.is_delay_over(context, idle) {
+        let is_notice = self.is_waiting && !self.has_entries();
+        if is_notice && !self.commit.poll_wants_more(context, self.sent_commit) && !self.is_delay_over(context, idle) {
             return Poll::Pending;
         }
         self.is_delaying = false;
@@ -138,6 +151,7 @@ where
         self.is_waiting = next.is_pending();
         if let Poll::Ready(Some(request)) = &next {
             self.sent = last(request);
+            self.sent_commit = request.leader_commit.map_or(0, |commit| commit.index());
         }
         next
     }

@@ -3,6 +3,7 @@
 //! All tasks of the group run on the runtime where [`Group::open`] was called. The handle is cheap to clone and may be
 //! used from any thread; its async functions need a tokio runtime with time enabled.
 
+mod commits;
 mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -151,8 +152,8 @@ impl<O: ProposalOwner> Group<O> {
         let progress = Arc::new(Progress::new(config.snapshot_log_bytes));
         let state = StateMachine::new(machine, snapshots.clone(), owners.clone(), progress.clone());
         let eligible = network::ask_eligible(transport.clone(), group, me, config.lease_length());
-        let (timeout, disk_timeout) = (config.answer_timeout(), config.disk_timeout());
-        let network = Network { transport, log: log.state().clone(), group, me, timeout, disk_timeout };
+        let network = Network::new(transport.clone(), log.state().clone(), &config);
+        let commits = network.commits.clone();
         let voted = log.has_voted();
         let raft_config = Arc::new(config.to_raft(!voted && config.catch_up_to.is_none())?);
         let log_state = log.state().clone();
@@ -171,6 +172,7 @@ impl<O: ProposalOwner> Group<O> {
                 heartbeat_disk_wait: config.heartbeat_disk_wait(),
                 receiving: Mutex::new(None),
                 heard: parking_lot::Mutex::default(),
+                commits,
             }),
             log: log_state.clone(),
             own_log,
@@ -189,6 +191,7 @@ impl<O: ProposalOwner> Group<O> {
         let reporting = log_state.clone();
         group.spawn(async move { reporting.report().await });
         group.spawn(group.inner.reads.clone().run(raft.clone(), group.inner.config.answer_timeout()));
+        group.spawn(group.clone().send_commit_queries(transport));
         raft.run();
         let observer = Observer {
             raft,

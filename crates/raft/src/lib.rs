@@ -17,6 +17,7 @@
 mod appends;
 mod clock;
 mod codec;
+mod commits;
 mod config;
 pub mod conformance;
 mod entry;

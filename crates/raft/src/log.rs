@@ -107,6 +107,11 @@ impl<O: ProposalOwner> LogState<O> {
         self.inner.lock().last
     }
 
+    /// The last entry that openraft has committed on this replica. It is set before the entry is applied.
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        self.inner.lock().committed
+    }
+
     /// Whether the store has made this vote durable.
     pub(crate) fn has_saved(&self, vote: &RaftVote) -> bool {
         self.inner.lock().vote.as_ref() == Some(vote)

@@ -8,6 +8,7 @@
 //!   start     attempt u64 | last log id | length u64 | membership        of a snapshot
 //!   chunk     attempt u64 | offset u64 | bytes
 //!   finish    attempt u64 | vote
+//!   commit    nothing. The answer is the commit index u64. Nodes before message format 3 answer `gone`
 //! answer    version u8 = 1 | status u8 | body
 //!   done      depends on the request
 //!   gone      the receiver has no such group or replica
@@ -49,6 +50,8 @@ pub(crate) enum MessageKind {
     SnapshotFinish = 7,
     /// Asks whether the replica can be elected, before leadership is transferred to it.
     Eligible = 8,
+    /// Asks the leader for its commit index, and for a commit notice.
+    CommitQuery = 9,
 }
 
 impl MessageKind {
@@ -67,6 +70,7 @@ impl MessageKind {
             6 => Self::SnapshotChunk,
             7 => Self::SnapshotFinish,
             8 => Self::Eligible,
+            9 => Self::CommitQuery,
             _ => return None,
         })
     }
@@ -208,6 +212,24 @@ pub(crate) fn read_vote<O: ProposalOwner>(mut reader: Reader) -> Option<VoteRequ
 
 pub(crate) fn encode_eligible(route: &Route) -> Bytes {
     header(MessageKind::Eligible, route, 0).freeze()
+}
+
+pub(crate) fn encode_commit_query(route: &Route) -> Bytes {
+    header(MessageKind::CommitQuery, route, 0).freeze()
+}
+
+pub(crate) fn encode_commit_answer(index: u64) -> Bytes {
+    let mut out = done(8);
+    out.put_u64(index);
+    out.freeze()
+}
+
+/// The commit index in a whole answer; `None` if the peer has not told it.
+pub(crate) fn read_commit_answer(answer: Bytes) -> Option<u64> {
+    let (_, mut reader) = read_answer(answer).filter(|(status, _)| *status == Status::Done)?;
+    let index = reader.u64()?;
+    reader.end()?;
+    Some(index)
 }
 
 pub(crate) fn encode_vote_answer<O: ProposalOwner>(answer: &VoteResponse<Types<O>>) -> Bytes {

@@ -23,6 +23,8 @@ use openraft::storage::Snapshot;
 
 use crate::appends::Appends;
 use crate::codec::Reader;
+use crate::commits::{Commits, FollowerCommit, committed_by};
+use crate::config::GroupConfig;
 use crate::ids::{GroupId, ReplicaId};
 use crate::log::LogState;
 use crate::log_store::SnapshotReader;
@@ -41,20 +43,22 @@ const TIMEOUT_PER_MIB: Duration = Duration::from_secs(1);
 
 /// Creates a client for each of openraft's replication tasks.
 pub(crate) struct Network<T, O: ProposalOwner> {
-    pub(crate) transport: T,
-    pub(crate) log: Arc<LogState<O>>,
-    pub(crate) group: GroupId,
-    pub(crate) me: ReplicaId,
+    transport: T,
+    log: Arc<LogState<O>>,
+    pub(crate) commits: Arc<Commits>,
+    group: GroupId,
+    me: ReplicaId,
     /// The timeout of an answer to a snapshot chunk.
-    pub(crate) timeout: Duration,
+    timeout: Duration,
     /// The timeout of an answer to an append, which includes the peer's disk.
-    pub(crate) disk_timeout: Duration,
+    disk_timeout: Duration,
 }
 
 /// Sends the messages of one group to one peer.
 pub(crate) struct Client<T, O: ProposalOwner> {
     transport: T,
     log: Arc<LogState<O>>,
+    commit: Arc<FollowerCommit>,
     to: PeerAddress,
     route: Route,
     append_class: Class,
@@ -77,10 +81,17 @@ impl Drop for Unanswered {
 }
 
 impl<T: Transport, O: ProposalOwner> Network<T, O> {
+    pub(crate) fn new(transport: T, log: Arc<LogState<O>>, config: &GroupConfig) -> Self {
+        let (timeout, disk_timeout) = (config.answer_timeout(), config.disk_timeout());
+        let (group, me) = (config.group, config.me.replica);
+        Self { transport, log, commits: Arc::default(), group, me, timeout, disk_timeout }
+    }
+
     fn client(&self, target: u64, member: &Member, append_class: Class) -> Client<T, O> {
         Client {
             transport: self.transport.clone(),
             log: self.log.clone(),
+            commit: self.commits.follower(ReplicaId(target)),
             to: member.address(),
             route: Route { group: self.group, to: ReplicaId(target), from: self.me },
             append_class,
@@ -176,6 +187,7 @@ impl<T: Transport, O: ProposalOwner> Client<T, O> {
     ) -> impl Future<Output = Result<StreamAppendResult<Types<O>>, Error<O>>> + Send + use<T, O> {
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.id).or(previous);
+        let (commit, committed) = (self.commit.clone(), committed_by(request));
         let message = message::encode_append(&self.route, request);
         let (unanswered, timeout) = self.expect_append(message.len());
         let answer = self.ask(self.append_class, message, timeout);
@@ -185,6 +197,9 @@ impl<T: Transport, O: ProposalOwner> Client<T, O> {
                 message::read_append_answer(answer.await?).ok_or_else(unread)?;
             if previous.is_none() && matches!(answer, AppendEntriesResponse::Conflict) {
                 return Err(unread());
+            }
+            if matches!(answer, AppendEntriesResponse::Success) {
+                commit.note_known(committed);
             }
             Ok(answer.into_stream_result(previous, last))
         }
@@ -201,7 +216,9 @@ impl<T: Transport, O: ProposalOwner> NetStreamAppend<Types<O>> for Client<T, O> 
         S: Stream<Item = AppendEntriesRequest<Types<O>>> + Send + Unpin + 'static,
     {
         let client = &*self;
-        let appends = Appends::new(input, self.log.clone(), |request: &_| client.append(request));
+        // A heartbeat is never delayed, and must not take the place of the task that sends commit notices.
+        let commit = if self.append_class == Class::Log { self.commit.clone() } else { Arc::default() };
+        let appends = Appends::new(input, self.log.clone(), commit, |request: &_| client.append(request));
         Box::pin(async move { Ok(appends.boxed()) })
     }
 }

@@ -19,6 +19,7 @@
 use std::future::{Future, ready};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,6 +32,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::task::coop::unconstrained;
 
 use crate::codec::Reader;
+use crate::commits::{Commits, committed_by};
 use crate::ids::{GroupId, ReplicaId};
 use crate::log::LogState;
 use crate::log_store::SnapshotMeta;
@@ -59,6 +61,7 @@ pub(crate) struct Server<O: ProposalOwner> {
     pub(crate) receiving: Mutex<Option<Receiving>>,
     /// When a message of a leader last arrived.
     pub(crate) heard: parking_lot::Mutex<Option<LocalInstant>>,
+    pub(crate) commits: Arc<Commits>,
 }
 
 /// A snapshot that is being received.
@@ -89,6 +92,7 @@ impl<O: ProposalOwner> Server<O> {
             MessageKind::Vote | MessageKind::PreVote => self.vote(kind, body),
             MessageKind::Transfer => self.transfer(body),
             MessageKind::Eligible => answer(if *self.may_vote.borrow() { Status::Done } else { Status::Retry }),
+            MessageKind::CommitQuery => self.commit_query(route.from),
             MessageKind::SnapshotStart | MessageKind::SnapshotChunk | MessageKind::SnapshotFinish => {
                 let server = self.clone();
                 Box::pin(async move {
@@ -104,31 +108,55 @@ impl<O: ProposalOwner> Server<O> {
         self.hear(&request.vote);
         // In this class leaders send only heartbeats.
         let leader = (class == Class::Control && request.entries.is_empty()).then_some(request.vote);
-        let raft = self.raft.clone();
+        let (server, committed) = (self.clone(), committed_by(&request));
         let appended = async move {
-            match raft.append_entries(request).await {
-                Ok(answer) => message::encode_append_answer(&answer),
+            match server.raft.append_entries(request).await {
+                Ok(answer) => server.answer_append(&answer, committed),
                 Err(_) => message::encode_status(Status::Retry),
             }
         };
         let appended = started(appended);
         match leader {
-            Some(vote) => Box::pin(self.clone().heartbeat(vote, appended)),
+            Some(vote) => Box::pin(self.clone().heartbeat(vote, committed, appended)),
             None => appended,
         }
     }
 
     /// Answers a heartbeat, even while earlier entries are being synced. See the head of the module.
-    async fn heartbeat(self: Arc<Self>, vote: RaftVote, mut appended: Answer) -> Bytes {
+    async fn heartbeat(self: Arc<Self>, vote: RaftVote, committed: u64, mut appended: Answer) -> Bytes {
         if let Ok(answer) = SeededRuntime::timeout(self.heartbeat_disk_wait, &mut appended).await {
             return answer;
         }
         // openraft handles its queue in order, so it has handled the heartbeat before it answers this.
         let follows = self.raft.with_raft_state(move |state| *state.vote_ref() == vote).await;
         if follows.unwrap_or(false) && self.log.has_saved(&vote) {
-            return message::encode_append_answer::<O>(&AppendEntriesResponse::Success);
+            return self.answer_append(&AppendEntriesResponse::Success, committed);
         }
         appended.await
+    }
+
+    /// Encodes the answer to an append that commits the log up to `committed`.
+    fn answer_append(&self, answer: &AppendEntriesResponse<Types<O>>, committed: u64) -> Bytes {
+        if matches!(answer, AppendEntriesResponse::Success) {
+            // BEFORE the leader has the answer: from then on WAIT counts this replica, and its reads must wait for apply.
+            self.commits.accepted.fetch_max(committed, Ordering::AcqRel);
+        }
+        message::encode_append_answer(answer)
+    }
+
+    /// Tells a follower the commit index, and sends it the commit notice.
+    fn commit_query(&self, from: ReplicaId) -> Answer {
+        let leading_term = {
+            let metrics = self.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.state.is_leader().then_some(metrics.vote.leader_id.term)
+        };
+        // RAFT: a leader knows what its predecessors have committed only when an entry of its own term is committed.
+        let Some(committed) = self.log.committed().filter(|committed| Some(committed.term) == leading_term) else {
+            return answer(Status::Retry);
+        };
+        self.commits.follower(from).want(committed.index);
+        Box::pin(ready(message::encode_commit_answer(committed.index)))
     }
 
     /// Notes that a leader was heard from, unless its term is over.

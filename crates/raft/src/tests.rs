@@ -3,6 +3,7 @@
 mod chaos;
 mod cluster;
 mod codec;
+mod commits;
 mod elections;
 mod leases;
 mod machine;

@@ -27,6 +27,7 @@ mod entry;
 mod evictor;
 mod feed;
 mod fence;
+mod follower_reads;
 mod held;
 mod holder;
 mod import;

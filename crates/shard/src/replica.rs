@@ -22,6 +22,7 @@ use raft::{Clock, Group, GroupId, LogId, Member, ReplicaId, Role, Status};
 use tokio::sync::watch;
 
 use crate::fence::Fence;
+use crate::follower_reads::ReadTimeouts;
 use crate::holder::Holder;
 use crate::inbox::Inbox;
 use crate::machine::{Machine, OnSettings};
@@ -68,6 +69,7 @@ pub struct Replica {
     snapshot_ms: AtomicU64,
     /// Locked while [`Self::transfer_leadership_to_any`] runs.
     transferring: tokio::sync::Mutex<()>,
+    pub(crate) read_timeouts: ReadTimeouts,
     /// The keys that MIGRATE is sending from here.
     pub migrating: Migrating,
 }
@@ -96,6 +98,7 @@ impl Replica {
             stored: Mutex::default(),
             snapshot_ms: AtomicU64::new(0),
             transferring: tokio::sync::Mutex::default(),
+            read_timeouts: ReadTimeouts::default(),
             migrating: Migrating::default(),
         })
     }

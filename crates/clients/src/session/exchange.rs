@@ -6,6 +6,7 @@ use keyspace::Context;
 use resp::{Mark, Protocol, Reply};
 use shard::{Counts, Staged};
 
+use super::Barrier;
 use super::plain::Relayed;
 use crate::mailbox::Mailbox;
 
@@ -20,9 +21,9 @@ pub(crate) struct Exchange {
     pub(crate) staged: Staged,
     /// Commands of a plain client that the connection sends to the leaders of their shards.
     pub(crate) relayed: Relayed,
-    /// The group has confirmed that this replica may answer reads, for one call of `advance`.
-    pub(crate) confirmed: bool,
-    /// It was not confirmed: the error that the read gets.
+    /// The read barrier that was passed. It counts for one call of `advance`.
+    pub(crate) barrier: Barrier,
+    /// The barrier has failed: the error that the read gets.
     pub(crate) denied: Option<&'static str>,
     /// Commands that have run since the last [`Exchange::report`].
     pub(crate) commands: u64,
@@ -53,7 +54,7 @@ impl Default for Exchange {
             reply: Reply::new(Protocol::Resp2),
             staged: Staged::default(),
             relayed: Relayed::default(),
-            confirmed: false,
+            barrier: Barrier::Pending,
             denied: None,
             commands: 0,
             hits: 0,

@@ -36,7 +36,7 @@ pub(crate) enum Next {
     Flush,
     /// Submit what is staged and await its replies; then dispatch the command again.
     Replies,
-    /// Have the group confirm that this replica may answer reads; then dispatch the command again.
+    /// Have the group confirm that this replica may answer reads, or let a follower catch up; then dispatch the command again.
     ReadBarrier,
     /// Switch to this replica, which the command is for; then dispatch it again.
     Replica(Arc<Replica>),

@@ -4,7 +4,7 @@
 use keyspace::{FETCHED_MAX, Spot};
 use parking_lot::RwLockReadGuard;
 use resp::{ArgumentRanges, parse_stored};
-use shard::{Data, Shard, Standing};
+use shard::{Data, Replica, Shard, Standing};
 
 /// The shard's lock is released after this many reads of a pipeline.
 const READS_PER_LOCK: u32 = 64;
@@ -15,12 +15,13 @@ const LOOK_BYTES_MAX: usize = 4 << 10;
 
 /// Access to the shard's data, until the connection has to await something.
 pub(crate) struct Reading<'a> {
+    replica: &'a Replica,
     shard: &'a Shard,
     pub(super) wall_ms: u64,
     seed: u64,
     /// `None` until the first read.
     right: Option<Right>,
-    confirmed: bool,
+    barrier: Barrier,
     guard: Option<RwLockReadGuard<'a, Data>>,
     reads: u32,
 }
@@ -32,14 +33,26 @@ pub(super) enum Right {
     Linearizable,
     /// Yes, with data that may be old: it follows.
     Stale,
-    /// Only if the group confirms it. It may have lost its leadership, or it led until lately and may now lack writes
-    /// that it had shown to clients.
+    /// Only after a read barrier. It may have lost its leadership; or it led until lately and may now lack writes that it
+    /// had shown to clients; or it follows, and holds entries that may be committed and are not applied.
     Unconfirmed,
 }
 
+/// The read barrier that the received commands of a connection have passed.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Barrier {
+    /// None.
+    #[default]
+    Pending,
+    /// This follower has applied the committed entries that it held.
+    CaughtUp,
+    /// The group has confirmed that this replica has every acknowledged write.
+    Confirmed,
+}
+
 impl<'a> Reading<'a> {
-    pub(crate) fn new(shard: &'a Shard, wall_ms: u64, seed: u64, confirmed: bool) -> Self {
-        Self { shard, wall_ms, seed, right: None, confirmed, guard: None, reads: 0 }
+    pub(crate) fn new(replica: &'a Replica, wall_ms: u64, seed: u64, barrier: Barrier) -> Self {
+        Self { replica, shard: &replica.shard, wall_ms, seed, right: None, barrier, guard: None, reads: 0 }
     }
 
     /// A seed for the next command.
@@ -51,12 +64,13 @@ impl<'a> Reading<'a> {
     /// Decided once per call of `advance`. All commands of the call were received before, so their reads may count as
     /// done at this moment.
     pub(super) fn right(&mut self, holds_lease: impl FnOnce() -> bool) -> Right {
-        let confirmed = self.confirmed;
-        let shard = self.shard;
+        let (replica, shard, barrier) = (self.replica, self.shard, self.barrier);
+        let confirmed = barrier == Barrier::Confirmed;
         *self.right.get_or_insert_with(|| match shard.standing() {
             Standing::Leading if confirmed || holds_lease() => Right::Linearizable,
             Standing::Leading => Right::Unconfirmed,
             _ if shard.may_read_older_data() && !confirmed => Right::Unconfirmed,
+            _ if barrier == Barrier::Pending && replica.must_catch_up() => Right::Unconfirmed,
             Standing::Following | Standing::Leaderless | Standing::Awaiting => Right::Stale,
         })
     }

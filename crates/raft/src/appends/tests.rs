@@ -38,6 +38,7 @@ fn request(previous: u64, last: u64) -> Request {
 
 struct Bench {
     log: Arc<LogState<Nobody>>,
+    commit: Arc<FollowerCommit>,
     requests: mpsc::Sender<Request>,
     asked: mpsc::Receiver<Asked>,
     answers: Pin<Box<dyn Stream<Item = Answer<Nobody>> + Send>>,
@@ -57,8 +58,9 @@ impl Bench {
             assert!(ask.try_send(question).is_ok(), "few are asked");
             async move { answered.await.unwrap() }
         };
-        let answers = Box::pin(Appends::new(input, log.clone(), send));
-        Self { log, requests, asked, answers }
+        let commit = Arc::<FollowerCommit>::default();
+        let answers = Box::pin(Appends::new(input, log.clone(), commit.clone(), send));
+        Self { log, commit, requests, asked, answers }
     }
 
     /// openraft has a new request.
@@ -124,6 +126,25 @@ async fn a_notice_goes_alone_after_a_while() {
     advance(NOTICE_DELAY + Duration::from_millis(1)).await;
     accept(bench.one(5, 0), 5);
     assert_eq!(bench.heard(), [Some(5)]);
+}
+
+#[tokio::test]
+async fn only_the_notice_that_a_client_needs_goes_at_once() {
+    let mut bench = Bench::new().await;
+    bench.wants(request(4, 5));
+    accept(bench.one(5, 1), 5);
+    assert_eq!(bench.heard(), [Some(5)]);
+    bench.wants(request(5, 5));
+    bench.commit.want(4);
+    assert!(bench.heard().is_empty() && bench.asked().is_empty(), "the entry has carried that index");
+    bench.commit.want(5);
+    accept(bench.one(5, 0), 5);
+    assert_eq!(bench.heard(), [Some(5)]);
+    bench.wants(request(5, 6));
+    accept(bench.one(6, 1), 6);
+    assert_eq!(bench.heard(), [Some(6)]);
+    bench.wants(request(6, 6));
+    assert!(bench.heard().is_empty() && bench.asked().is_empty());
 }
 
 #[tokio::test]

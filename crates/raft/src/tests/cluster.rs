@@ -39,6 +39,8 @@ pub(super) struct Links {
     groups: BTreeMap<NodeId, Group<TestOwner>>,
     cut: BTreeSet<(NodeId, NodeId)>,
     queues: BTreeMap<(NodeId, NodeId, Class), mpsc::Sender<Delivery>>,
+    /// How many requests were sent.
+    sent_count: u64,
 }
 
 #[derive(Clone)]
@@ -88,6 +90,7 @@ impl Transport for TestTransport {
         let (sender, receiver) = oneshot::channel();
         let to = to.node;
         let mut links = self.links.lock();
+        links.sent_count += 1;
         let queue = links.queues.entry((self.me, to, class)).or_insert_with(|| {
             let (sender, receiver) = mpsc::channel(1024);
             SeededRuntime::spawn(self.clone().deliver(to, class, receiver));
@@ -384,6 +387,11 @@ impl Cluster {
     pub(super) fn applied_proposals(&self, number: usize) -> Vec<u64> {
         let decode = |(_, payload): (LogId, Bytes)| u64::from_be_bytes(payload[1..9].try_into().unwrap());
         self.entries(number).into_iter().map(decode).collect()
+    }
+
+    /// How many requests all replicas have sent.
+    pub(super) fn sent_count(&self) -> u64 {
+        self.links.lock().sent_count
     }
 
     /// Virtual milliseconds since the start of the cluster.

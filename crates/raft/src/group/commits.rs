@@ -1,0 +1,64 @@
+//! The commit index of followers, for reads on them and for WAIT. [`crate::commits`] has the protocol.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::sync::futures::Notified;
+
+use super::Group;
+use crate::ids::ReplicaId;
+use crate::machine::ProposalOwner;
+use crate::message::{self, Route};
+use crate::transport::{Class, Transport};
+
+impl<O: ProposalOwner> Group<O> {
+    /// How long a follower waits for its leader's commit index. A client waits for this, so it is short.
+    pub const COMMIT_QUERY_TIMEOUT: Duration = Duration::from_millis(250);
+
+    /// The index of the last entry in this replica's log, committed or not. Unlike the status, it is current.
+    pub fn last_index(&self) -> u64 {
+        self.inner.log.last().map_or(0, |last| last.index)
+    }
+
+    /// The index up to which this replica knows that its log is committed. It applies these entries without a leader.
+    pub fn commit_index(&self) -> u64 {
+        let saved = self.inner.log.committed().map_or(0, |committed| committed.index);
+        saved.max(self.inner.server.commits.accepted.load(Ordering::Acquire))
+    }
+
+    /// On a follower: asks the leader for its commit index, which makes the leader send a commit notice at once.
+    /// Concurrent callers share one message. `None` if the leader does not answer, was just elected, or runs a version
+    /// without this question. The caller needs a timeout, because a stopped group never answers.
+    pub async fn ask_commit_index(&self) -> Option<u64> {
+        self.inner.server.commits.queries.next_answer().await
+    }
+
+    /// On the leader: whether a member has acknowledged that it holds the log up to this index, and that it is
+    /// committed.
+    pub fn knows_committed(&self, member: ReplicaId, index: u64) -> bool {
+        self.inner.server.commits.follower(member).known() >= index
+    }
+
+    /// On the leader: tells a member without the usual delay that the log is committed up to this index.
+    pub fn send_commit_notice(&self, member: ReplicaId, index: u64) {
+        self.inner.server.commits.follower(member).want(index);
+    }
+
+    /// On the leader: is ready when a member acknowledges a notice of [`Self::send_commit_notice`] after this call.
+    pub fn commit_acknowledged(&self) -> Notified<'_> {
+        self.inner.server.commits.acknowledged.notified()
+    }
+
+    /// Sends the questions of [`Self::ask_commit_index`], until the future is dropped.
+    pub(super) async fn send_commit_queries<T: Transport>(self, transport: T) {
+        self.inner.server.commits.queries.run(|| self.query_leader(&transport)).await;
+    }
+
+    async fn query_leader<T: Transport>(&self, transport: &T) -> Option<u64> {
+        let leader = self.inner.status.borrow().leader.clone().filter(|leader| leader.replica != self.me().replica)?;
+        let query =
+            message::encode_commit_query(&Route { group: self.id(), to: leader.replica, from: self.me().replica });
+        let answer = transport.request(&leader.address(), Class::Control, query.into(), Self::COMMIT_QUERY_TIMEOUT);
+        message::read_commit_answer(answer.await.ok()?)
+    }
+}

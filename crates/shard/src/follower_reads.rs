@@ -1,0 +1,101 @@
+//! What a read on a follower waits for, so that it sees every committed entry that the follower holds.
+//!
+//! ```text
+//! log of the follower:  | applied | committed | held                                  |
+//! a read waits for:       nothing   apply       the leader's commit index, then apply
+//! ```
+//! Both waits have a timeout, after which the read gets the data as it is. Further reads skip a wait that has timed out
+//! until the follower makes progress, so a follower without a leader serves its data at full speed.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use raft::Group;
+use tokio::time::{Instant, timeout};
+
+use crate::replica::Replica;
+use crate::shard::{BatchOwner, Standing};
+
+/// How long a read waits for entries that are known to be committed. Only a long backlog or a snapshot takes so long.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a waiting read checks whether a slow script holds apply up.
+const SCRIPT_LOOK_EVERY: Duration = Duration::from_millis(10);
+
+/// Where a follower stood when its reads last timed out.
+pub(crate) struct ReadTimeouts {
+    /// Its commit index when the leader did not answer.
+    leader_at: AtomicU64,
+    /// Its applied index when apply was too slow.
+    apply_at: AtomicU64,
+}
+
+impl Default for ReadTimeouts {
+    fn default() -> Self {
+        Self { leader_at: AtomicU64::new(u64::MAX), apply_at: AtomicU64::new(u64::MAX) }
+    }
+}
+
+impl Replica {
+    /// On a follower: whether a read has to call [`Self::catch_up`] first.
+    pub fn must_catch_up(&self) -> bool {
+        let Some(group) = self.group() else { return false };
+        let (applied, held) = (self.shard.applied_index(), group.last_index());
+        // While a slow script holds the data, reads wait for that or get -BUSY.
+        if applied >= held || self.shard.slow_script_since_ns().is_some() {
+            return false;
+        }
+        let committed = group.commit_index();
+        self.read_timeouts.apply_at.load(Ordering::Relaxed) != applied
+            && (applied < committed || self.may_ask(committed))
+    }
+
+    /// On a follower: waits until the committed entries that it holds now are applied, or a timeout passes. Returns
+    /// false if a slow script has ended the wait.
+    pub async fn catch_up(&self) -> bool {
+        let Some(group) = self.group() else { return true };
+        let (held, mut committed) = (group.last_index(), group.commit_index());
+        if committed < held && self.may_ask(committed) {
+            let asking = timeout(Group::<BatchOwner>::COMMIT_QUERY_TIMEOUT, self.follow_leader(group, held));
+            if asking.await.is_err() {
+                self.read_timeouts.leader_at.store(committed, Ordering::Relaxed);
+                committed = group.commit_index();
+            }
+        }
+        self.apply_committed(committed.min(held)).await
+    }
+
+    /// Whether there is a leader that has not failed to answer at this commit index.
+    fn may_ask(&self, committed: u64) -> bool {
+        self.shard.standing() != Standing::Leaderless
+            && self.read_timeouts.leader_at.load(Ordering::Relaxed) != committed
+    }
+
+    /// Waits until the entries up to `held` are applied, as far as the leader has committed them.
+    async fn follow_leader(&self, group: &Group<BatchOwner>, held: u64) {
+        let asking = async {
+            // Without an answer, any of the entries may be committed. The leader's next commit notice tells.
+            let committed = group.ask_commit_index().await.unwrap_or(held);
+            self.shard.applied_up_to(committed).await;
+        };
+        tokio::select! {
+            biased;
+            () = self.shard.applied_up_to(held) => (),
+            () = asking => (),
+        }
+    }
+
+    /// Waits until the committed entries up to `index` are applied. Returns false if a slow script is among them.
+    async fn apply_committed(&self, index: u64) -> bool {
+        let until = Instant::now() + APPLY_TIMEOUT;
+        while timeout(SCRIPT_LOOK_EVERY, self.shard.applied_up_to(index)).await.is_err() {
+            if self.shard.slow_script_since_ns().is_some() {
+                return false;
+            }
+            if Instant::now() >= until {
+                self.read_timeouts.apply_at.store(self.shard.applied_index(), Ordering::Relaxed);
+                break;
+            }
+        }
+        true
+    }
+}
