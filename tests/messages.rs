@@ -1,5 +1,7 @@
 //! Publish and subscribe: compared with a real valkey-server, with redis-py, and across nodes.
 
+mod replicaof;
+
 use crate::caching::no_cached_value_survives_a_failover;
 use crate::copies::replica_reads::a_readonly_client_reads_what_wait_has_counted;
 use crate::harness::nodes::Nodes;

@@ -72,6 +72,7 @@ mod service;
 mod session;
 mod signpost;
 mod source_link;
+mod source_messages;
 mod source_sync;
 mod strangers;
 mod stream_state;

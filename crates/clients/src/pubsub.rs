@@ -141,6 +141,12 @@ impl PubSub {
                         }
                         drop(done);
                     }
+                    Arrival::OfSource(publications) => {
+                        delivery_count += publications.len();
+                        for publication in publications {
+                            self.publish(publication.channel(), publication.message(), publication.is_sharded);
+                        }
+                    }
                     Arrival::Events(events) => {
                         delivery_count += self.subscribers.borrow().deliver_events(&events, bytes_max);
                     }

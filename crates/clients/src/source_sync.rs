@@ -19,6 +19,7 @@ use crate::following::{SCHEME, Source, address_of};
 use crate::loader::Loader;
 use crate::service::Service;
 use crate::source_link::{Answer, Link, Login, SILENT, SILENT_MAX, Transfer};
+use crate::source_messages::SourceMessages;
 
 /// How many bytes of commands become one entry.
 const ENTRY_BYTES: usize = 2 << 20;
@@ -217,6 +218,7 @@ impl<P: Platform> Service<P> {
     ) -> Result<(), Broken> {
         let (mut commands, mut batch, mut report) = (LogCommands::new(database), Batch::default(), Report::default());
         let (mut unread, mut heard_ns) = (Vec::new(), self.clock.monotonic_ns());
+        let mut messages = SourceMessages::default();
         loop {
             link.acknowledge(source.progress().offset).await?;
             match tokio::time::timeout(ACKNOWLEDGE_EVERY, link.take(None)).await {
@@ -236,14 +238,16 @@ impl<P: Platform> Service<P> {
                     let name = shown(name.as_bytes());
                     return Err(Broken::Halted(format!("its stream has {name}, which this server does not know")));
                 }
+                messages.read(&unread[..taken]);
                 unread.drain(..taken);
                 offset += taken as u64;
                 // An open transaction is not applied yet, so the place is in front of it.
                 let place = commands.place(offset);
-                let is_drained = batch.is_empty();
-                if !is_drained {
+                let (is_drained, published) = (batch.is_empty(), messages.take());
+                if !is_drained || !published.is_empty() {
                     apply_batch(&mut loader, &batch, id, place).await?;
                     batch.clear();
+                    self.audience.publish_for_source(published).await;
                 }
                 source.note(|progress| (progress.offset, progress.changed_ms) = (place.0, now_ms));
                 if is_drained {

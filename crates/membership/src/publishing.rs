@@ -26,9 +26,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use platform::{Platform, tasks};
-use raft::{Class, NodeId, PeerAddress, Transport};
-use shard::Publication;
+use raft::{Class, NodeId, PeerAddress, Status, Transport};
+use shard::{Publication, Replica};
 use slot::Slot;
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -55,7 +56,7 @@ const PASSED_ON_WITHIN: Duration = Duration::from_secs(10);
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 /// A stream ends after this time without a publication.
 const IDLE_MAX: Duration = Duration::from_secs(60);
-/// Outside of a cluster: how often the members of the group are looked at while there are streams.
+/// Outside of a cluster: how often to check whether a member has been upgraded, and now takes publications.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// A future that is ready when the subscribers have room for more publications.
@@ -136,15 +137,42 @@ impl Drop for Owned {
     }
 }
 
+/// Outside of a cluster: watches the members of the only group. A server without any gets some when another one
+/// follows it with `REPLICAOF`.
+struct Members {
+    status: watch::Receiver<Status>,
+    /// The term and the log index of the membership that was seen last.
+    seen: (u64, u64),
+}
+
+impl Members {
+    fn of(home: &Replica) -> Self {
+        Self { status: home.watch_status(), seen: (0, 0) }
+    }
+
+    /// Waits until the nodes that take publications may have changed.
+    async fn changed(&mut self) {
+        let Self { status, seen } = self;
+        let has_others = {
+            let status = status.borrow();
+            status.voters.len() + status.learners.len() > 1
+        };
+        let is_new = |status: &Status| std::mem::replace(seen, (status.term, status.members_at)) != *seen;
+        tokio::select! {
+            biased;
+            // The node's replica owns the sender, so this does not fail.
+            _ = status.wait_for(is_new) => (),
+            () = sleep(LOOK_EVERY), if has_others => (),
+        }
+    }
+}
+
 /// Sends what is published, as long as the node runs.
 pub(crate) async fn run<P: Platform, T: Transport>(node: Arc<Membership<P>>, transport: T) {
     let outlets = &node.broadcast.outlets;
-    if node.cluster.is_none() && node.own_member.is_none() {
-        // There are no other nodes, and there will be none.
-        return outlets.want(false);
-    }
     let mut streams = BTreeMap::<NodeId, Owned>::new();
     let mut news = node.cluster.as_ref().map(Cluster::news);
+    let mut members = Members::of(&node.home());
     loop {
         if streams.is_empty() && outlets.is_wanted() {
             outlets.filled().await;
@@ -152,7 +180,7 @@ pub(crate) async fn run<P: Platform, T: Transport>(node: Arc<Membership<P>>, tra
             let other_nodes = async {
                 match &mut news {
                     Some(news) => drop(news.changed().await),
-                    None => sleep(LOOK_EVERY).await,
+                    None => members.changed().await,
                 }
             };
             tokio::select! {

@@ -23,6 +23,8 @@ pub(super) enum Arrival {
     Publication { publication: Arc<Publication>, patterns: Vec<Name> },
     /// What another node has sent. It has reached nobody yet. The sender is dropped when it was passed on.
     OfNode(Packed, oneshot::Sender<()>),
+    /// What the source of `REPLICAOF` has published. It has reached nobody yet, nor any other node.
+    OfSource(Vec<Publication>),
     /// Events of keys, for subscribers of this thread.
     Events(Arc<KeyEvents>),
     /// A client of this thread has to be told something.
@@ -35,6 +37,9 @@ impl Arrival {
             + match self {
                 Self::Publication { publication, .. } => publication.bytes(),
                 Self::OfNode(publications, _) => publications.bytes(),
+                Self::OfSource(publications) => {
+                    publications.iter().map(|publication| size_of::<Publication>() + publication.bytes()).sum()
+                }
                 Self::Events(events) => events.bytes(),
                 Self::News(_) => 0,
             }

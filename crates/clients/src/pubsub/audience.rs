@@ -9,7 +9,7 @@ use keyspace::matches_glob;
 use membership::{Packed, Passing, Subscribers};
 use parking_lot::Mutex;
 use raft::NodeId;
-use shard::{NodeSubscribers, Route};
+use shard::{NodeSubscribers, Publication, Route};
 use tokio::sync::oneshot;
 
 use super::arrivals::{Arrival, Arrivals};
@@ -219,6 +219,15 @@ impl Audience {
         let is_wanted = |name: &&Name| pattern.is_none_or(|pattern| matches_glob(pattern, name, false));
         let tables = self.tables(of).iter();
         tables.flat_map(|table| table.lock().keys().filter(is_wanted).cloned().collect::<Vec<_>>()).collect()
+    }
+
+    /// Publishes messages of a followed server, on this node and on others. Returns when there is room for more.
+    pub(crate) async fn publish_for_source(&self, publications: Vec<Publication>) {
+        if !publications.is_empty() {
+            // Always the same thread, which keeps the order.
+            self.arrivals[0].add(Arrival::OfSource(publications));
+            self.room().await;
+        }
     }
 
     /// Waits until all I/O threads have caught up with what was published.
