@@ -14,8 +14,9 @@ use crate::service::Service;
 pub(crate) struct Replication {
     offset: u64,
     role: Role,
-    /// Replication from another server has halted. Priority 0 keeps a Sentinel from promoting this server.
-    is_halted: bool,
+    /// `replica-priority`; 0 if replication from another server has halted, so that no Sentinel promotes this server.
+    priority: u32,
+    is_announced: bool,
 }
 
 enum Role {
@@ -47,9 +48,10 @@ pub(crate) fn is_master<P: Platform>(node: &Service<P>) -> bool {
 
 /// Where clients reach the leader, if this node does not lead and knows who does.
 pub(crate) fn master_address<P: Platform>(node: &Service<P>) -> Option<String> {
-    let is_other = |leader: &Member| leader.node != node.membership.id() && node.membership.is_shown(leader);
-    let leader = node.membership.home().status().leader.filter(is_other);
-    leader.map(|leader| node.membership.client_address(&leader))
+    let (membership, status) = (&node.membership, node.membership.home().status());
+    let is_master = |leader: &Member| membership.is_shown(leader) && membership.may_serve_in(leader, status.term);
+    let leader = status.leader.as_ref().filter(|leader| leader.node != membership.id() && is_master(leader));
+    leader.map(|leader| membership.client_address(leader))
 }
 
 impl Replication {
@@ -58,20 +60,23 @@ impl Replication {
         Self {
             offset: node.membership.home().status().applied.map_or(0, |id| id.index),
             role: Role::Master(Vec::new(), Vec::new()),
-            is_halted: false,
+            priority: 0,
+            is_announced: true,
         }
     }
 
     /// The roles as they are now.
     pub(crate) fn of<P: Platform>(node: &Service<P>) -> Self {
         let (home, status) = (node.membership.home(), node.membership.home().status());
-        let is_halted = node.halt_reason().is_some();
+        let (is_halted, settings) = (node.halt_reason().is_some(), node.config.current());
+        let priority = if is_halted { 0 } else { settings.replication.priority };
+        let is_announced = settings.replication.announced;
         if let Some(source) = node.following.source() {
             let progress = source.progress();
             let silent_seconds = Some(node.clock.wall_ms().saturating_sub(progress.changed_ms) / 1000);
             let (master, is_up, copying) = (Some(source.address.to_string()), progress.is_up, progress.copying);
             let role = Role::Slave { master, is_up: is_up && !is_halted, silent_seconds, copying };
-            return Self { offset: progress.offset, role, is_halted };
+            return Self { offset: progress.offset, role, priority, is_announced };
         }
         // After a hand-over the node refuses writes until its log has ended the replication, so it is no master yet.
         let is_read_only = node.is_serving() && home.shard.follows_source();
@@ -89,7 +94,7 @@ impl Replication {
             let is_up = master.is_some() && home.is_in_touch();
             Role::Slave { master, is_up, silent_seconds: home.silent_seconds(), copying: None }
         };
-        Self { offset: status.applied.map_or(0, |id| id.index), role, is_halted }
+        Self { offset: status.applied.map_or(0, |id| id.index), role, priority, is_announced }
     }
 
     /// Writes the reply to ROLE.
@@ -143,12 +148,13 @@ impl Replication {
                 let silent = silent_seconds.map_or(-1, |seconds| i64::try_from(seconds).unwrap_or(i64::MAX));
                 let (state, last_io) = if *is_up { ("up", silent) } else { ("down", -1) };
                 let down = if *is_up { String::new() } else { format!("master_link_down_since_seconds:{silent}\r\n") };
-                let (offset, priority) = (self.offset, if self.is_halted { 0 } else { 100 });
+                let (offset, priority, announced) = (self.offset, self.priority, u8::from(self.is_announced));
                 let (is_copying, copied) = (u8::from(copying.is_some()), copying.map(copied).unwrap_or_default());
                 format!(
                     "role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{state}\r\n\
                      master_last_io_seconds_ago:{last_io}\r\nmaster_sync_in_progress:{is_copying}\r\n{copied}{down}slave_read_repl_offset:{offset}\r\n\
-                     slave_repl_offset:{offset}\r\nslave_priority:{priority}\r\nslave_read_only:1\r\nconnected_slaves:0\r\n"
+                     slave_repl_offset:{offset}\r\nslave_priority:{priority}\r\nslave_read_only:1\r\n\
+                     replica_announced:{announced}\r\nconnected_slaves:0\r\n"
                 )
             }
         }

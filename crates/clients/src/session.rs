@@ -301,7 +301,11 @@ impl<P: Platform> Session<P> {
         let refused = match &found {
             Ok(spec) if self.began_before_loaded && self.waits_for_start(spec, arguments) => return Next::Start,
             Ok(spec) => match self.gate(spec) {
-                None if let Some(why) = self.user_refusal(spec, arguments, exchange.must_wait()) => why,
+                None if !self.may_join_shard(spec, arguments)
+                    && let Some(why) = self.user_refusal(spec, arguments, exchange.must_wait()) =>
+                {
+                    why
+                }
                 None if let Some(why) = self.subscriber_refusal(spec, exchange.reply.protocol()) => why,
                 None if self.is_paused(spec, arguments, reading) => return Next::PauseEnd,
                 None => match self.redirection(spec) {

@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use config::Settings;
 use platform::{Platform, Socket};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -82,9 +83,14 @@ impl<P: Platform> Link<P> {
         Err(io::Error::other("its reply to HELLO has no end"))
     }
 
-    /// Says that this server is a replica, with this port for clients.
-    pub(crate) async fn introduce(&mut self, port: u16) -> io::Result<()> {
+    /// Says that this server is a replica, and where clients reach it.
+    pub(crate) async fn introduce(&mut self, settings: &Settings) -> io::Result<()> {
+        let announced = &settings.replication;
+        let port = if announced.announce_port == 0 { settings.client_port() } else { announced.announce_port };
         refuse_error(self.ask(&[b"REPLCONF", b"listening-port", port.to_string().as_bytes()]).await?)?;
+        if let Some(host) = announced.announced_host() {
+            refuse_error(self.ask(&[b"REPLCONF", b"ip-address", host.as_bytes()]).await?)?;
+        }
         refuse_error(self.ask(&[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"]).await?)?;
         // Only Valkey knows this, and needs it to send fields that expire.
         self.ask(&[b"REPLCONF", b"version", b"9.1.0"]).await.map(drop)

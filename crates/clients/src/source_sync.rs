@@ -119,7 +119,7 @@ impl<P: Platform> Service<P> {
         }
         let major_version = link.major_version().await?;
         source.note(|progress| progress.major_version = major_version);
-        link.introduce(settings.client_port()).await?;
+        link.introduce(&settings).await?;
         Ok(link)
     }
 

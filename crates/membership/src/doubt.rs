@@ -325,7 +325,7 @@ pub(crate) async fn answer<P: Platform>(node: &Membership<P>, group: GroupId, as
             None => None,
         },
         (None, Some(replica)) => match replica.group().filter(|open| open.id() == group) {
-            Some(open) => log_state(open, held, replica.leads()).await,
+            Some(open) => log_state(open, held, replica.leads() || node.is_interim_leader(group)).await,
             None => None,
         },
         (None, None) => None,

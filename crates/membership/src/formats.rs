@@ -43,7 +43,7 @@ impl Formats {
         entry: NEWEST_ENTRY_FORMAT,
         topology: topology::NEWEST_FORMAT,
         snapshot: NEWEST_SNAPSHOT_FORMAT,
-        message: 2,
+        message: 3,
     };
 
     /// The versions in the order of [`Self::of`], which messages use.

@@ -9,6 +9,8 @@
 //! own          the node's id, and the replicas that it holds
 //! peers        answers other nodes; their questions are in messages
 //! peering      servers that found each other without a list; who of them votes is in roster
+//! profiles     the priority and the announced address of each member
+//! promotion    which replica is promoted, and which never is
 //! doubt        replicas that may have forgotten what they acknowledged
 //! restored     finds out whether the directory is an older copy
 //! alone        a node whose data comes from a backup, or is the last copy of its shard
@@ -63,6 +65,9 @@ mod peering;
 mod peers;
 mod permit;
 mod probe;
+mod profile;
+mod profiles;
+mod promotion;
 mod proxying;
 mod publishing;
 mod questions;
@@ -92,7 +97,9 @@ pub use packed::Packed;
 pub use peering::{GIVEN_AWAY, OpenPort};
 pub use peers::Peers;
 pub use probe::{ClusterProbe, KnownLeader, ReplicaProbe};
+pub use profile::Profile;
 pub use proxying::{Answering, Host};
 pub use publishing::{Broadcast, Passing, Subscribers};
+pub use sentinels::Votes;
 pub use start::run;
 pub use steward::{forbids_meeting, request_leadership, reset};

@@ -29,6 +29,8 @@ use crate::messages::Request;
 use crate::own::{Own, Record};
 use crate::peering::OpenPort;
 use crate::permit::Permit;
+use crate::profiles::Profiles;
+use crate::promotion::Promotions;
 use crate::proxying::Host;
 use crate::publishing::{Broadcast, Subscribers};
 use crate::roster::Roster;
@@ -109,6 +111,9 @@ pub struct Membership<P: Platform> {
     pub(crate) behind: Mutex<Behind>,
     /// Where other nodes answer as Sentinels.
     pub(crate) sentinels: Mutex<Sentinels>,
+    /// The priorities and announced addresses of other nodes.
+    pub(crate) profiles: Profiles,
+    pub(crate) promotions: Mutex<Promotions>,
     pub(crate) broadcast: Arc<Broadcast>,
     pub(crate) host: Arc<dyn Host>,
     /// Up to where the voters of this node's groups have acknowledged their logs.
@@ -174,6 +179,8 @@ impl<P: Platform> Membership<P> {
             formats: Agreement::new(formats),
             behind: Mutex::default(),
             sentinels: Mutex::default(),
+            profiles: Mutex::default(),
+            promotions: Mutex::default(),
             acknowledged: Acknowledged::new(notes),
             doubts: Mutex::default(),
             feeds: Feeds::default(),
@@ -225,11 +232,6 @@ impl<P: Platform> Membership<P> {
     /// The nodes that are too old to read what their groups write.
     pub fn outdated_nodes(&self) -> BTreeSet<NodeId> {
         self.formats.cut_off.nodes()
-    }
-
-    /// Where clients reach a member of the node's only group.
-    pub fn client_address(&self, member: &Member) -> String {
-        self.transport().map_or_else(|| member.client_address.clone(), |links| links.addresses().client_address(member))
     }
 
     /// The address of the node that was asked to admit this one to its cluster, while that is undecided.
@@ -384,12 +386,16 @@ impl<P: Platform> Membership<P> {
             // BEFORE the first entry of this leader.
             self.check_clock();
         }
-        let begins = replica.observe(status, is_shown, self.clock.wall_ms());
+        // Connections see an interim leader as one that is not ready yet.
+        let interim = self.decide_on_serving(replica, status).then(|| Status { ready: false, ..status.clone() });
+        let begins = replica.observe(interim.as_ref().unwrap_or(status), is_shown, self.clock.wall_ms());
         if begins {
             self.propose_wished_settings(replica);
         }
         // A node of a cluster can serve clients earlier, as soon as it knows where to redirect them.
-        if self.cluster.is_none() && replica.shard.standing() != Standing::Leaderless {
+        if self.cluster.is_none()
+            && (replica.shard.standing() != Standing::Leaderless || interim.is_some() && status.ready)
+        {
             self.answer_clients();
         }
         if let Some(why) = &status.stopped {
@@ -433,7 +439,9 @@ impl<P: Platform> Membership<P> {
         // BEFORE the transfers: a hidden replica that gets the leadership would transfer it back to this node if it did
         // not know that this node is stopping.
         self.announce_stopping();
+        self.until_voters_are_odd().await;
         for replica in replicas {
+            self.transfer_by_priority(replica).await;
             replica.transfer_leadership_to_any(self).await;
         }
         if let Some(meta) = self.cluster.as_ref().and_then(Cluster::meta) {
@@ -538,7 +546,7 @@ impl<P: Platform> Holder for Membership<P> {
     }
 
     fn is_visible(&self, group: GroupId, member: &Member) -> bool {
-        self.is_visible(group, member)
+        self.is_visible(group, member) && self.is_promotable(group, member.node)
     }
 
     fn note_memory(&self) {

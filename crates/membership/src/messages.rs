@@ -10,6 +10,7 @@ use raft::{GroupId, LogId, Member, NodeId, ReplicaId};
 
 use crate::announced::Announced;
 use crate::formats::{Formats, NodeFormats};
+use crate::profile::Profile;
 
 /// The first byte of these messages. No message of a Raft group begins with it.
 pub(crate) const MARK: u8 = 0xfe;
@@ -104,6 +105,10 @@ pub(crate) enum Request {
     Users(GroupId, Bytes),
     /// Take this replica into your group, which has no list of members: see peering.rs.
     Follow(Member),
+    /// What are your priority and your address for clients? Since format 3.
+    Profile,
+    /// An operator wants you to lead this group, whatever your priority. Since format 3.
+    Promote(GroupId),
     /// A question for a call of the admin API. What it says is the business of `clients`.
     Admin(Bytes),
 }
@@ -151,6 +156,8 @@ pub(crate) enum Answer {
     Process { node: NodeId, run: u64 },
     /// The replica has acknowledged the log up to here; `None` if nothing is known.
     Acknowledged(Option<LogId>),
+    /// For [`Request::Profile`].
+    Profile(Profile),
     /// For [`Request::Admin`].
     Admin(Bytes),
 }
@@ -182,10 +189,7 @@ impl Request {
                 out.u8(1);
                 out.identity(identity);
             }
-            Self::Join { member } => {
-                out.u8(2);
-                out.member(member);
-            }
+            Self::Join { member } => out.with_member(2, member),
             Self::ReadIndex(group) => out.about(3, *group),
             Self::Change(group, payload) => out.about_bytes(4, *group, payload),
             Self::Leads { group, term, node } => {
@@ -230,10 +234,9 @@ impl Request {
             Self::ReadsFeed(group, id) => out.about_bytes(60, *group, id),
             Self::UsersVersion => out.u8(44),
             Self::Users(group, users) => out.about_bytes(45, *group, users),
-            Self::Follow(member) => {
-                out.u8(70);
-                out.member(member);
-            }
+            Self::Follow(member) => out.with_member(70, member),
+            Self::Profile => out.u8(71),
+            Self::Promote(group) => out.about(72, *group),
             Self::Here(cluster, node, address) => {
                 out.about_bytes(13, *cluster, &node.0);
                 out.text(address);
@@ -282,6 +285,8 @@ impl Request {
             44 => Self::UsersVersion,
             45 => Self::Users(read.group()?, read.rest()),
             70 => Self::Follow(read.member()?),
+            71 => Self::Profile,
+            72 => Self::Promote(read.group()?),
             13 => Self::Here(read.group()?, NodeId(read.array()?), read.text()?),
             12 => Self::IsMember(read.group()?, ReplicaId(read.u64()?)),
             11 => {
@@ -312,6 +317,7 @@ impl Answer {
             }
             Self::AskAt(address) => out.with_text(2, address),
             Self::Admin(answer) => out.with_bytes(12, answer),
+            Self::Profile(profile) => out.profile(profile),
             Self::NotNow => out.with_text(2, ""),
             Self::Refused(why) => out.with_text(3, why),
             Self::LacksRoom(why) => out.with_text(13, why),
@@ -402,6 +408,7 @@ impl Answer {
                 Self::Listeners((0..count).map(|_| Some((read.text()?, address(&mut read)?))).collect::<Option<_>>()?)
             }
             12 => Self::Admin(read.rest()),
+            14 => Self::Profile(read.profile()?),
             10 => Self::Acknowledged(if read.flag()? { Some(read.log_id()?) } else { None }),
             _ => return None,
         };
@@ -521,6 +528,19 @@ impl Writer {
         self.text(text);
     }
 
+    fn with_member(&mut self, kind: u8, member: &Member) {
+        self.u8(kind);
+        self.member(member);
+    }
+
+    fn profile(&mut self, profile: &Profile) {
+        self.with_text(14, &profile.host);
+        self.u16(profile.port);
+        self.0.extend_from_slice(&profile.priority.to_be_bytes());
+        self.u8(u8::from(profile.is_announced));
+        self.u64(profile.serving_term);
+    }
+
     fn announced(&mut self, announced: &Announced) {
         self.u8(u8::try_from(announced.len()).expect("a node has few listeners"));
         for (name, Address { host, port }) in announced {
@@ -622,6 +642,11 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn log_id(&mut self) -> Option<LogId> {
         Some(LogId { term: self.u64()?, index: self.u64()? })
+    }
+
+    fn profile(&mut self) -> Option<Profile> {
+        let (host, port, priority) = (self.text()?, self.u16()?, u32::from_be_bytes(self.array()?));
+        Some(Profile { host, port, priority, is_announced: self.flag()?, serving_term: self.u64()? })
     }
 
     fn held_log(&mut self) -> Option<HeldLog> {

@@ -49,7 +49,11 @@ impl<P: Platform> Membership<P> {
         let peer_address = address(host, settings.later_peer_port()?);
         let client_address = match peering.only_votes {
             true => hidden_address(&peer_address),
-            false => address(host, settings.client_port()),
+            false => {
+                let announced = &settings.replication;
+                let port = if announced.announce_port == 0 { settings.client_port() } else { announced.announce_port };
+                address(announced.announced_host().unwrap_or(host), port)
+            }
         };
         Some(Member { replica, node: self.id(), peer_address, client_address })
     }

@@ -156,6 +156,8 @@ impl<P: Platform> Peers<P> {
             Some(Request::Remembered { group, replica }) => witness::remembered(&self.node, group, replica),
             Some(Request::Formats) => Answer::Formats(upgrades::say(&self.node)),
             Some(Request::Listeners) => Answer::Listeners(announced::own(&self.node.config.current())),
+            Some(Request::Profile) => Answer::Profile(self.node.profile(self.node.id())),
+            Some(Request::Promote(group)) => self.promote(group),
             Some(Request::Process) => Answer::Process { node: self.node.id(), run: self.node.run() },
             Some(Request::Probe) => {
                 Answer::Node { node: self.node.id(), group: self.node.own.identity().map(|identity| identity.group) }
@@ -176,10 +178,7 @@ impl<P: Platform> Peers<P> {
                 self.node.cluster.iter().for_each(|cluster| cluster.note_failed(&report));
                 Answer::Accepted(None)
             }
-            Some(Request::Offsets(group)) => match self.node.replica_of(group).filter(|replica| replica.leads()) {
-                Some(replica) => Answer::Offsets(replica.offsets()),
-                None => Answer::NotNow,
-            },
+            Some(Request::Offsets(group)) => self.offsets(group),
             Some(Request::Stopping(node)) => {
                 let now_ns = self.node.clock.monotonic_ns();
                 self.node.cluster.iter().for_each(|cluster| cluster.note_stopping(topology::NodeId(node.0), now_ns));
@@ -222,6 +221,16 @@ impl<P: Platform> Peers<P> {
                 Err(why) => Answer::Refused(why.to_string()),
             },
         }
+    }
+
+    fn promote(&self, group: GroupId) -> Answer {
+        self.node.request_promotion(group);
+        Answer::Accepted(None)
+    }
+
+    fn offsets(&self, group: GroupId) -> Answer {
+        let led = self.node.replica_of(group).filter(|replica| replica.leads());
+        led.map_or(Answer::NotNow, |replica| Answer::Offsets(replica.offsets()))
     }
 
     fn change(&self, group: GroupId, payload: Bytes) -> Answer {

@@ -9,6 +9,10 @@
 //!
 //! A server that is lost keeps its vote unless a live one can take it. Whoever only votes, votes only if the servers are an
 //! even number. There are at most [`VOTERS_MAX`] votes; further servers copy the data without one.
+//!
+//! A server without a vote is promoted in three steps: it gets an extra vote ([`give_vote`]), the leader transfers its
+//! leadership, and the new leader makes the number of votes odd again. So the one vote of two servers moves with the
+//! leadership. Between these steps a pair needs both servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,16 +20,24 @@ use std::time::Duration;
 
 use platform::Platform;
 use raft::{Clock, Group, Member, NodeId, ReplicaId, Status};
-use shard::BatchOwner;
+use shard::{BatchOwner, Replica};
 use topology::{MemberStep, Members, Standing, next_step};
 
 use crate::membership::Membership;
+use crate::not_done::NotDone;
 use crate::one_process;
+use crate::promotion::HEARD_WITHIN_MS;
 
 /// The most votes.
 const VOTERS_MAX: usize = 5;
 /// The pause between two looks.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The same on a leader whose group has an even number of votes.
+const LOOK_WHILE_EVEN_EVERY: Duration = Duration::from_millis(10);
+/// How long the leader leaves an extra vote in place for a leader transfer.
+const EXTRA_VOTE_FOR_NS: u64 = 3_000_000_000;
+/// How long a promotion or a stop waits for the extra vote to go.
+const ODD_WITHIN: Duration = Duration::from_secs(1);
 /// How long a step may take. After that it is tried again.
 const STEP_WITHIN: Duration = Duration::from_secs(5);
 /// A member that only votes is replaced after this silence. Its successor needs a copy of the data.
@@ -56,9 +68,18 @@ pub(crate) struct Seen {
     pub(crate) only_votes: bool,
     /// It is not the leader.
     pub(crate) follows: bool,
+    /// Its priority is 0.
+    pub(crate) is_never_promoted: bool,
     /// It has no vote.
     pub(crate) learns: bool,
     pub(crate) replica: ReplicaId,
+}
+
+impl Seen {
+    /// Somebody who is no member yet.
+    const fn guest(replica: ReplicaId, only_votes: bool) -> Self {
+        Self { is_lost: false, only_votes, follows: true, is_never_promoted: false, learns: true, replica }
+    }
 }
 
 /// Who should vote: an odd number.
@@ -85,6 +106,8 @@ pub(crate) struct Roster {
     led_since_ns: u64,
     /// Who has asked to be taken in, and when.
     guests: BTreeMap<NodeId, (Member, u64)>,
+    /// The term in which a server has got an extra vote, and until when it keeps that.
+    extra_vote: Option<(u64, u64)>,
 }
 
 impl Roster {
@@ -103,6 +126,7 @@ pub(crate) fn look<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>)
     let (status, heard_ms) = (group.status().borrow().clone(), group.heard_ms_ago());
     let (me, now_ns) = (group.me().replica, node.clock.monotonic_ns());
     let server_lost_ms = node.config.current().cluster_voter_replace_after_ms;
+    let is_interim = node.is_interim_leader(group.id());
     let mut roster = node.roster.lock();
     let led_ms = now_ns.saturating_sub(roster.led_since_ns) / 1_000_000;
     let mut seen: Vec<(Member, Seen)> = Vec::new();
@@ -113,20 +137,21 @@ pub(crate) fn look<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>)
         let lost_ms = if only_votes { VOTER_LOST_MS } else { server_lost_ms };
         // Silence counts only from when this node became the leader.
         let silent_ms = heard_ms.get(&member.replica).copied().unwrap_or(u64::MAX).min(led_ms);
-        let is_lost = member.replica != me && silent_ms >= lost_ms;
-        let follows = member.replica != me;
-        seen.push((member.clone(), Seen { is_lost, only_votes, follows, learns, replica: member.replica }));
+        let (follows, is_never_promoted) = (member.replica != me, node.priority(member.node) == 0);
+        // An interim leader waits for the lost server. Without it among the voters, it would promote itself.
+        let is_awaited = is_interim && !only_votes && !learns;
+        let is_lost = follows && silent_ms >= lost_ms && !is_awaited;
+        let of = Seen { is_lost, only_votes, follows, is_never_promoted, learns, replica: member.replica };
+        seen.push((member.clone(), of));
     }
     roster.guests.retain(|_, (_, at_ns)| now_ns.saturating_sub(*at_ns) / 1_000_000 < EXPECTED_MS);
     for (member, _) in roster.guests.values() {
         // A server that comes back with an empty directory replaces its old member.
         seen.retain(|(known, of)| {
-            of.replica == member.replica || known.client_address != member.client_address && known.node != member.node
+            of.replica == member.replica || known.peer_address != member.peer_address && known.node != member.node
         });
         if seen.iter().all(|(_, of)| of.replica != member.replica) {
-            let only_votes = is_hidden(member);
-            let of = Seen { is_lost: false, only_votes, follows: true, learns: true, replica: member.replica };
-            seen.push((member.clone(), of));
+            seen.push((member.clone(), Seen::guest(member.replica, is_hidden(member))));
         }
     }
     seen
@@ -135,7 +160,7 @@ pub(crate) fn look<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>)
 /// Whether a new member that only votes would get a vote.
 pub(crate) fn needs_helper(seen: &[(Member, Seen)]) -> bool {
     let mut all: Vec<Seen> = seen.iter().map(|(_, of)| *of).collect();
-    let helper = Seen { is_lost: false, only_votes: true, follows: true, learns: true, replica: ReplicaId(u64::MAX) };
+    let helper = Seen::guest(ReplicaId(u64::MAX), true);
     all.push(helper);
     voters(&all).contains(&helper.replica)
 }
@@ -143,10 +168,16 @@ pub(crate) fn needs_helper(seen: &[(Member, Seen)]) -> bool {
 /// As long as the node runs: if it leads, changes the members step by step. One who only votes hands its leadership over.
 pub(crate) async fn keep<P: Platform>(node: Arc<Membership<P>>, group: Group<BatchOwner>) {
     let mut status = group.status();
-    let mut is_guarded = false;
+    let (mut is_guarded, mut has_even_votes) = (false, false);
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        let is_even = |status: &Status| status.leads() && status.ready && status.voters.len().is_multiple_of(2);
+        tokio::select! {
+            biased;
+            () = tokio::time::sleep(if has_even_votes { LOOK_WHILE_EVEN_EVERY } else { LOOK_EVERY }) => (),
+            _ = status.wait_for(is_even), if !has_even_votes && node.is_peered() => (),
+        }
         let now = status.borrow_and_update().clone();
+        has_even_votes = is_even(&now) && node.is_peered();
         if now.stopped.is_some() || status.has_changed().is_err() {
             return;
         }
@@ -168,7 +199,11 @@ pub(crate) async fn keep<P: Platform>(node: Arc<Membership<P>>, group: Group<Bat
         }
         if is_hidden(&own) {
             // Clients are served by servers. If none can lead now, the next look tries again.
-            node.home().transfer_leadership(|member| !is_hidden(member)).await;
+            let home = node.home();
+            let is_server = |member: &Member| !is_hidden(member) && now.voters.contains_key(&member.replica);
+            if let Some(to) = node.successor(&home, is_server) {
+                home.transfer_leadership(|member| member.replica == to).await;
+            }
             continue;
         }
         if group.lease().holds(node.clock.monotonic_ns()) {
@@ -180,6 +215,10 @@ pub(crate) async fn keep<P: Platform>(node: Arc<Membership<P>>, group: Group<Bat
 async fn take_step<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>, status: &Status, own: Member) {
     if status.is_joint() {
         return report("finishing a change of voters", group.finish_change(true)).await;
+    }
+    let now_ns = node.clock.monotonic_ns();
+    if node.roster.lock().extra_vote.is_some_and(|(term, until_ns)| term == status.term && now_ns < until_ns) {
+        return;
     }
     if status.member(own.replica).is_some_and(|known| *known != own) {
         return report("changing the address of this server", group.set_member(own)).await;
@@ -222,6 +261,45 @@ async fn take_step<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>,
         }
         // There is no topology to tell.
         Some(MemberStep::Confirm) | None => (),
+    }
+}
+
+/// On the leader: makes sure that a member votes, so that leadership can be transferred to it.
+///
+/// # Errors
+/// If it has no vote and gets none now.
+pub(crate) async fn give_vote<P: Platform>(node: &Membership<P>, led: &Replica, to: ReplicaId) -> Result<(), NotDone> {
+    let (status, group) = (led.status(), led.group().ok_or(NotDone::NoMajority)?);
+    if status.voters.contains_key(&to) {
+        return Ok(());
+    }
+    // Commits will need this member, so it must answer now.
+    let answers = group.heard_ms_ago().get(&to).is_some_and(|ms| *ms <= HEARD_WITHIN_MS);
+    if !node.is_peered() || !answers || !status.caught_up.contains(&to) {
+        return Err("The replica does not vote: it has not caught up yet".into());
+    }
+    if status.voters.len().is_multiple_of(2) || status.is_joint() {
+        return Err("The voters of the shard are changing, ask again".into());
+    }
+    node.roster.lock().extra_vote = Some((status.term, node.clock.monotonic_ns() + EXTRA_VOTE_FOR_NS));
+    tracing::info!("a replica gets a vote, so that it can be promoted");
+    let change = async {
+        group.change_voters(status.voters.keys().copied().chain([to]).collect(), true).await.ok()?;
+        let votes = |status: &Status| status.voters.contains_key(&to) && !status.is_joint();
+        led.watch_status().wait_for(votes).await.ok().map(drop)
+    };
+    let done = tokio::time::timeout(STEP_WITHIN, change).await.ok().flatten();
+    done.ok_or_else(|| "The replica did not get a vote in time, ask again".into())
+}
+
+impl<P: Platform> Membership<P> {
+    /// Waits for a moment until the extra vote of a promotion is gone. From then on the previous leader may stop.
+    pub async fn until_voters_are_odd(&self) {
+        if self.is_peered() {
+            let mut status = self.home().watch_status();
+            let is_odd = |status: &Status| status.voters.is_empty() || !status.voters.len().is_multiple_of(2);
+            drop(tokio::time::timeout(ODD_WITHIN, status.wait_for(is_odd)).await);
+        }
     }
 }
 

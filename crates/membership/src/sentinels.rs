@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use config::Member;
 use platform::Platform;
-use raft::{GroupId, ReplicaId, Transport};
+use raft::{GroupId, NodeId, ReplicaId, Transport};
 use topology::{Mark, ShardId, Standing};
 
 use crate::announced::{SENTINEL, Sentinels};
@@ -21,6 +21,19 @@ use crate::upgrades::others;
 
 /// The pause between two rounds of questions.
 const ASK_EVERY: Duration = Duration::from_secs(2);
+/// A node that was silent for longer does not count for a failover. Nodes are asked more often than that.
+const SILENT_MS: u64 = 2_500;
+
+/// The votes of a shard, as far as they matter when its leader fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Votes {
+    /// How many voters it has.
+    pub total: usize,
+    /// How many of them answer, without the leader.
+    pub remaining: usize,
+    /// Whether one of these can be promoted.
+    pub has_candidate: bool,
+}
 
 /// Asks the other nodes for their Sentinel ports every [`ASK_EVERY`], for as long as the node lives.
 pub(crate) async fn watch<P: Platform, T: Transport>(node: Arc<Membership<P>>, transport: T) {
@@ -58,7 +71,38 @@ impl<P: Platform> Membership<P> {
         !is_hidden(member)
     }
 
-    /// Makes another voter the leader of a shard: one on a node that clients are shown as its replica.
+    /// The votes of a shard with this leader.
+    pub fn votes(&self, group: GroupId, leader: Option<NodeId>) -> Votes {
+        // For each voter: its node, whether it answers, and whether it serves clients.
+        let voters: Vec<(NodeId, bool, bool)> = match &self.cluster {
+            Some(cluster) => {
+                let topology = cluster.topology();
+                let replicas =
+                    topology.iter().flat_map(|known| known.replicas(topology::Group::Shard(ShardId(group.0))));
+                let nodes = replicas.filter(|replica| replica.is == Standing::Voter).map(|voter| NodeId(voter.node.0));
+                nodes.map(|node| (node, self.has_answered(node), true)).collect()
+            }
+            None => {
+                let voter = |voter: &raft::Member| (voter.node, self.answers(voter), self.is_shown(voter));
+                self.home().status().voters.values().map(voter).collect()
+            }
+        };
+        let remaining = || voters.iter().filter(|(node, answers, _)| *answers && Some(*node) != leader);
+        let has_candidate = remaining().any(|(node, _, serves)| *serves && self.priority(*node) > 0);
+        Votes { total: voters.len(), remaining: remaining().count(), has_candidate }
+    }
+
+    fn has_answered(&self, node: NodeId) -> bool {
+        self.silent_ms(node).is_some_and(|ms| ms < SILENT_MS)
+    }
+
+    /// Outside of a cluster: whether a member answers. The leader knows that best.
+    fn answers(&self, member: &raft::Member) -> bool {
+        let home = self.home();
+        if home.leads() { home.hears(member.replica) } else { self.has_answered(member.node) }
+    }
+
+    /// Makes another replica the leader of a shard: the one with the best priority that clients are shown.
     ///
     /// # Errors
     /// Why that is not possible now.
@@ -67,12 +111,15 @@ impl<P: Platform> Membership<P> {
             Some(_) => self.leader_and_successor(ShardId(group.0)),
             None => {
                 let status = self.home().status();
-                let is_fit = |voter: &&raft::Member| {
-                    status.leader.as_ref().is_some_and(|leader| leader.replica != voter.replica)
-                        && self.is_visible(group, voter)
-                        && (!status.leads() || self.home().hears(voter.replica))
+                let is_fit = |member: &&raft::Member| {
+                    status.leader.as_ref().is_some_and(|leader| leader.replica != member.replica)
+                        && self.is_shown(member)
+                        && self.priority(member.node) > 0
+                        && self.answers(member)
                 };
-                let successor = status.voters.values().find(is_fit).map(|voter| voter.replica);
+                let members = status.voters.values().chain(status.learners.values().filter(|_| self.is_peered()));
+                let best = members.filter(is_fit).min_by_key(|member| self.priority(member.node));
+                let successor = best.map(|member| member.replica);
                 status.leader.as_ref().map(raft::Member::address).zip(successor)
             }
         }
@@ -87,6 +134,11 @@ impl<P: Platform> Membership<P> {
     pub async fn take_leadership(self: &Arc<Self>) -> Result<(), NotDone> {
         let home = self.home();
         let (group, leader) = home.group().zip(home.status().leader).ok_or("No master is known: ask again")?;
+        self.request_promotion(group.id());
+        if leader.node == self.id() {
+            // It is an interim leader, or not ready yet.
+            return Ok(());
+        }
         self.ask_for_transfer(group.id(), leader.address(), group.me().replica).await
     }
 
@@ -118,6 +170,7 @@ impl<P: Platform> Membership<P> {
             !replica.hidden
                 && (replica.is, replica.wanted) == (Standing::Voter, Standing::Voter)
                 && replica.node != leader
+                && self.priority(NodeId(replica.node.0)) > 0
                 && overlay.mark_of(replica.node) == Mark::Live
         };
         let successor = topology.shard(shard)?.replicas.iter().find(is_fit)?;

@@ -9,7 +9,10 @@ use tokio::sync::watch;
 
 use crate::addresses::Rerouted;
 use crate::membership::Membership;
-use crate::{alone, formation, listeners, one_process, peering, publishing, sentinels, steward, upgrades, witness};
+use crate::{
+    alone, formation, listeners, one_process, peering, profiles, promotion, publishing, sentinels, steward, upgrades,
+    witness,
+};
 
 /// Runs the node with this transport, until it stops.
 pub async fn run<P: Platform>(
@@ -21,6 +24,7 @@ pub async fn run<P: Platform>(
     let transport = Rerouted::new(transport, addresses, Arc::clone(&node.formats.cut_off));
     assert!(node.transport.set(transport.clone()).is_ok(), "a node has one transport");
     tasks::beside(upgrades::watch(Arc::clone(node), transport.clone()));
+    tasks::beside(profiles::watch(Arc::clone(node), transport.clone()));
     if !node.config.current().listeners.is_empty() {
         tasks::beside(listeners::watch(Arc::clone(node), transport.clone()));
     }
@@ -56,6 +60,7 @@ async fn run_replica<P: Platform>(
     tasks::beside(guard_process(Arc::clone(node), group.status()));
     tasks::beside(shard::seal_batches(Arc::clone(node), Arc::clone(&home), group.clone()));
     tasks::beside(witness::keep_track(Arc::clone(node), group.clone()));
+    tasks::beside(promotion::leave_interim(Arc::clone(node), Arc::clone(&home), group.clone()));
     let arriving = node.arriving.lock().take().expect("a node runs one replica");
     tasks::beside(formation::admit_newcomers(group.clone(), arriving));
     let mut status = group.status();
@@ -64,8 +69,10 @@ async fn run_replica<P: Platform>(
         transport.addresses().follow_members(&now);
         node.observe(&home, &now, true);
         alone::follow(node, &now)?;
-        if status.changed().await.is_err() {
-            return Ok(());
+        tokio::select! {
+            biased;
+            changed = status.changed() => if changed.is_err() { return Ok(()) },
+            () = tokio::time::sleep(promotion::CHECK_EVERY), if node.is_interim_leader(group.id()) => (),
         }
     }
 }

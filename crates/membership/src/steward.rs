@@ -59,7 +59,7 @@ use crate::holdings::Held;
 use crate::membership::Membership;
 use crate::messages::{FailedNodes, Identity, Request};
 use crate::twins::{Twins, is_taken};
-use crate::{doubt, one_process, opening, users};
+use crate::{doubt, one_process, opening, promotion, users};
 use health::Health;
 use leadership::{Announce, Hidden, ShardView, decide, leader};
 use members::{Remaining, change_members};
@@ -243,6 +243,9 @@ async fn watch<P: Platform>(steward: Steward<P>, shard: ShardId, replica: Arc<Re
         let changed = async {
             match hidden.since_ns {
                 Some(_) => drop(tokio::time::timeout(Duration::from_millis(100), status.changed()).await),
+                None if node.is_interim_leader(group.id()) => {
+                    drop(tokio::time::timeout(promotion::CHECK_EVERY, status.changed()).await);
+                }
                 // If a hidden leader announces itself after all, only the routes change.
                 None if replica.shard.standing() == Standing::Awaiting => tokio::select! {
                     biased;
@@ -259,8 +262,8 @@ async fn watch<P: Platform>(steward: Steward<P>, shard: ShardId, replica: Arc<Re
     }
 }
 
-/// Whether a node's replica of a shard is hidden from clients, because the node's home is another shard. Also true for
-/// a replica that is newer than the known topology.
+/// Whether a node's replica of a shard is hidden from clients, because the node's home is another shard or it must not
+/// be promoted. Also true for a replica that is newer than the known topology.
 fn is_hidden<P: Platform>(steward: &Steward<P>, shard: ShardId, node: NodeId) -> bool {
     !homes(steward, shard).contains(&node)
 }
@@ -271,9 +274,14 @@ fn is_shown_to_lead<P: Platform>(steward: &Steward<P>, shard: ShardId, node: Nod
     shown.is_some_and(|leader| leader.node == node) || !is_hidden(steward, shard, node)
 }
 
-/// The nodes whose home is this shard.
+/// The nodes whose home is this shard, without those that must not be promoted.
 fn homes<P: Platform>(steward: &Steward<P>, shard: ShardId) -> Vec<NodeId> {
-    steward.cluster().topology().map(|topology| topology.homes(shard).collect()).unwrap_or_default()
+    let is_promotable = |home: &NodeId| steward.node.is_promotable(raft::GroupId(shard.0), raft::NodeId(home.0));
+    steward
+        .cluster()
+        .topology()
+        .map(|topology| topology.homes(shard).filter(is_promotable).collect())
+        .unwrap_or_default()
 }
 
 /// Announces that this node leads a shard: in its own routes, and to every other node. `keep_shard` tells the topology
@@ -299,6 +307,9 @@ async fn keep_shard<P: Platform>(steward: Steward<P>, shard: ShardId, replica: A
     // The last term in which this replica has made sure that it knows the newest topology.
     let mut sure_in = 0;
     while looks.next().await {
+        if steward.node.is_interim_leader(group.id()) {
+            change_members_meanwhile(&steward, shard, &replica, &group).await;
+        }
         let Some(topology) = cluster.topology().filter(|_| replica.leads()) else { continue };
         let Some(known) = topology.shard(shard) else { continue };
         let status = replica.status();
@@ -330,6 +341,23 @@ async fn keep_shard<P: Platform>(steward: Steward<P>, shard: ShardId, replica: A
             None => (),
         }
         tell(&steward.node, news).await;
+    }
+}
+
+/// On an interim leader: changes the members, because the replica that can take over may have to get a vote first.
+async fn change_members_meanwhile<P: Platform>(
+    steward: &Steward<P>,
+    shard: ShardId,
+    replica: &Replica,
+    group: &Group<BatchOwner>,
+) {
+    let Some(topology) = steward.cluster().topology() else { return };
+    match change_members(group, Wanted::Shard(shard), &topology).await {
+        Some(Remaining::Tell(change)) => tell(&steward.node, vec![change]).await,
+        Some(Remaining::TransferLeader { to, .. }) => {
+            let _ = replica.transfer_leadership(|member| member.replica == to).await;
+        }
+        None => (),
     }
 }
 

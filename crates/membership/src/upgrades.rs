@@ -135,7 +135,7 @@ fn agree<P: Platform>(node: &Membership<P>, replica: &Replica) -> bool {
     let others = other_members(node, &replica.status());
     let common = node.formats.common(others.iter().copied(), node.config.current().hold_formats);
     let written = replica.shard.formats.allow(common.entry);
-    if replica.leads() {
+    if replica.leads() || node.is_interim_leader(group) {
         cut_off(node, group, others, written, |reads| reads.entry);
     }
     true

@@ -97,7 +97,9 @@ impl<P: Platform> Session<P> {
             return Err("ERR FAILOVER is not valid when server is a replica.".into());
         }
         let home = self.node.membership.home();
-        let replicas: Vec<Member> = home.heard().into_iter().map(|(member, _)| member).collect();
+        let membership = &self.node.membership;
+        let heard = home.heard().into_iter().map(|(member, _)| member);
+        let replicas: Vec<Member> = heard.filter(|member| membership.is_shown(member)).collect();
         if replicas.is_empty() {
             return Err("ERR FAILOVER requires connected replicas.".into());
         }
@@ -106,12 +108,15 @@ impl<P: Platform> Session<P> {
             return Err(why.into());
         }
         let target = match &to {
+            None if replicas.iter().all(|member| membership.priority(member.node) == 0) => {
+                return Err("ERR FAILOVER requires a replica whose replica-priority is not 0, or a target.".into());
+            }
             None => None,
             Some((host, port)) => {
-                let is_meant = |member: &&Member| is_at(&self.node.membership.client_address(member), host, *port);
+                let is_meant = |member: &&Member| is_at(&membership.client_address(member), host, *port);
                 let target = replicas.iter().find(is_meant);
                 let target = target.ok_or("ERR FAILOVER target HOST and PORT is not a replica.")?;
-                if !home.status().voters.contains_key(&target.replica) {
+                if !home.status().voters.contains_key(&target.replica) && !membership.is_peered() {
                     return Err("ERR FAILOVER target replica is not online.".into());
                 }
                 Some(target.replica)
@@ -138,7 +143,7 @@ struct Begun<P: Platform> {
     node: Arc<Service<P>>,
     home: Arc<Replica>,
     number: u64,
-    /// `None`: whichever replica has most of the log.
+    /// `None`: the replica with the best priority, and among those the one with most of the log.
     target: Option<ReplicaId>,
     timeout: Option<Duration>,
     is_forced: bool,
@@ -158,6 +163,7 @@ impl<P: Platform> Begun<P> {
             is_over = self.try_until(Some(Instant::now() + FORCED_WITHIN)).await;
             pause.release();
         }
+        self.node.membership.until_voters_are_odd().await;
         match is_over {
             true => tracing::info!("FAILOVER: another node is the master now"),
             false => tracing::warn!("FAILOVER: it was aborted, or no replica could take over in time"),
@@ -185,13 +191,18 @@ impl<P: Platform> Begun<P> {
 
     /// The replica that can take over at this moment.
     fn successor(&self) -> Option<ReplicaId> {
-        let status = self.home.status();
+        let (membership, status) = (&self.node.membership, self.home.status());
         let can_take_over = |member: &Member| {
-            let is_wanted = self.target.is_none_or(|target| target == member.replica);
-            is_wanted && self.hears(member.replica) && status.caught_up.contains(&member.replica)
+            let is_wanted = match self.target {
+                Some(target) => target == member.replica,
+                // The voter in a Sentinel would give the leadership back.
+                None => membership.is_shown(member) && membership.priority(member.node) > 0,
+            };
+            let can_vote = membership.is_peered() || status.voters.contains_key(&member.replica);
+            is_wanted && can_vote && status.caught_up.contains(&member.replica)
         };
         // While voters change, the next leader may be one that is to lose its vote.
-        if status.is_joint() { None } else { status.furthest(can_take_over) }
+        if status.is_joint() { None } else { membership.successor(&self.home, can_take_over) }
     }
 
     /// Whether a replica answers at the moment.
@@ -203,6 +214,9 @@ impl<P: Platform> Begun<P> {
     /// Holds writes, and transfers leadership to this replica.
     async fn attempt(&self, successor: ReplicaId) {
         let (failover, home) = (&self.node.failover, &self.home);
+        if let Err(why) = self.node.membership.prepare_promotion(successor, self.target.is_some()).await {
+            return tracing::debug!(%why, "FAILOVER: the replica cannot take over yet");
+        }
         self.node.pause.hold();
         let is_answered = tokio::select! {
             biased;

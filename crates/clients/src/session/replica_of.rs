@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use commands::{Handler, NodeCommand, Spec};
 use config::Member;
 use platform::Platform;
 use resp::{Arguments, ErrorLine, Reply};
@@ -25,6 +26,18 @@ const LEADER_WITHIN: Duration = Duration::from_secs(4);
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 impl<P: Platform> Session<P> {
+    /// Whether this is SHARDJOIN from a user with the rights of a replica (PSYNC) or of a Sentinel (SLAVEOF). ACL files of
+    /// Redis cannot name SHARDJOIN, so these rights include it, unless the user's rules have `-shardjoin`. The command only
+    /// opens the port for peers, which asks for their secret.
+    pub(super) fn may_join_shard(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
+        let allows = |name: &&str| {
+            commands::lookup(name.as_bytes()).is_some_and(|right| self.user().check(right, arguments, 0).is_ok())
+        };
+        matches!(spec.handler, Handler::Node(NodeCommand::ShardJoin))
+            && ["PSYNC", "SLAVEOF", "REPLICAOF"].iter().any(allows)
+            && !self.user().line().split(|byte| b" ()".contains(byte)).any(|rule| rule == b"-shardjoin")
+    }
+
     /// The server that REPLICAOF names; `None` for NO ONE.
     pub(super) fn parse_source(&self, arguments: Arguments<'_>) -> Result<Option<Member>, &'static str> {
         if self.node.membership.cluster().is_some() {
@@ -68,7 +81,7 @@ impl<P: Platform> Session<P> {
     fn is_member(&self, server: &Member) -> bool {
         let (status, address) = (self.replica.status(), server.to_string());
         let mut members = status.voters.values().chain(status.learners.values());
-        members.any(|member| self.node.membership.client_address(member) == address)
+        members.any(|member| self.node.membership.is_at(member, &address))
     }
 
     async fn become_master(&self, may_leave: bool) -> Result<(), ErrorLine> {
@@ -76,6 +89,8 @@ impl<P: Platform> Session<P> {
         let mut refusal = "ERR The master did not hand over in time: it may still happen".into();
         while tokio::time::Instant::now() < until {
             if self.replica.leads() {
+                // BEFORE the reply: the operator may stop the previous master next.
+                membership.until_voters_are_odd().await;
                 return self.node.be_master().await;
             }
             if let Err(why) = membership.take_leadership().await {

@@ -46,6 +46,8 @@ fn requests_come_back_as_they_were_and_cuts_are_noticed() {
         Request::SlotBytes(GroupId(4), "0-5 7".to_owned()),
         Request::LackOfRoom(GroupId(4), 1 << 40),
         Request::UsersVersion,
+        Request::Profile,
+        Request::Promote(GroupId(4)),
     ] {
         let bytes = request.encode();
         assert_eq!(Request::decode(&bytes), Some(request));
@@ -67,6 +69,7 @@ fn answers_come_back_as_they_were_and_cuts_are_noticed() {
         Answer::Accepted(Some(identity())),
         Answer::AskAt("127.0.0.1:17000".into()),
         Answer::NotNow,
+        Answer::Profile(Profile { priority: 7, is_announced: false, host: "a".into(), port: 8, serving_term: 9 }),
         Answer::Refused("no".into()),
         Answer::Index(7),
         Answer::Offsets(vec![(node, 7), (NodeId([2; 20]), 8)]),

@@ -1,13 +1,15 @@
 use super::*;
 
-const SERVER: Seen = Seen { is_lost: false, only_votes: false, follows: true, learns: false, replica: ReplicaId(0) };
+const SERVER: Seen = Seen { learns: false, ..Seen::guest(ReplicaId(0), false) };
 
-/// Servers `a`, `b`, ..., those who only vote `x`, `y`, ...; the first leads. `-` follows a lost one, `?` one without a vote.
+/// Servers `a`, `b`, ..., those who only vote `x`, `y`, ...; the first leads. `-` follows a lost one, `?` one without a vote,
+/// `0` one with that priority.
 fn votes(text: &str) -> String {
     let mut seen: Vec<Seen> = Vec::new();
     for letter in text.bytes() {
         match letter {
             b'-' => seen.last_mut().unwrap().is_lost = true,
+            b'0' => seen.last_mut().unwrap().is_never_promoted = true,
             b'?' => seen.last_mut().unwrap().learns = true,
             _ => seen.push(Seen {
                 only_votes: letter >= b'v',
@@ -34,6 +36,12 @@ fn two_have_one_vote_and_three_have_three() {
         ("abxy?", "abx"),
         ("abcx", "abc"),
         ("abcd?x?", "abcdx"),
+        // After a promotion the vote stays with the new leader.
+        ("ba", "b"),
+        ("dabc", "abd"),
+        // Servers that can be promoted get votes first.
+        ("ab0cd?", "acd"),
+        ("ab0?x?", "abx"),
     ] {
         assert_eq!(votes(seen), expected, "{seen}");
     }

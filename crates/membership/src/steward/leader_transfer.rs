@@ -24,6 +24,7 @@ use crate::cluster::Cluster;
 use crate::membership::Membership;
 use crate::messages::{Answer, Request};
 use crate::not_done::NotDone;
+use crate::roster;
 
 /// How long a failover may take while there is a leader.
 const WITHIN: Duration = Duration::from_secs(3);
@@ -64,6 +65,7 @@ async fn request_until_leading<P: Platform>(
         return Err("You should send CLUSTER FAILOVER to a replica".into());
     }
     let (Some(group), Some(cluster)) = (home.group(), &node.cluster) else { return Err(NOT_READY.into()) };
+    node.request_promotion(group.id());
     // A replica that has just started cannot be elected yet.
     group.eligible().await;
     let mut news = cluster.news();
@@ -156,7 +158,8 @@ async fn become_voter<P: Platform>(
 
 /// On the leader: transfers leadership to this replica.
 pub(crate) async fn answer_transfer<P: Platform>(node: Arc<Membership<P>>, group: GroupId, to: ReplicaId) -> Answer {
-    let Some(replica) = node.replica_of(group).filter(|replica| replica.leads()) else {
+    let Some(replica) = node.replica_of(group).filter(|replica| replica.leads() || node.is_interim_leader(group))
+    else {
         return Answer::Refused("Another node leads by now, ask again".to_owned());
     };
     let (status, cluster) = (replica.status(), node.cluster.as_ref());
@@ -164,8 +167,8 @@ pub(crate) async fn answer_transfer<P: Platform>(node: Arc<Membership<P>>, group
     if status.is_joint() || cluster.is_some_and(|cluster| !is_wanted_to_vote(cluster, group, to)) {
         return Answer::NotNow;
     }
-    if !status.voters.contains_key(&to) {
-        return Answer::Refused("The replica does not vote: it has not caught up yet".to_owned());
+    if let Err(why) = roster::give_vote(&node, &replica, to).await {
+        return Answer::Refused(why.to_string());
     }
     if replica.transfer_leadership(|member| member.replica == to).await {
         Answer::Accepted(None)

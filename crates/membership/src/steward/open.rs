@@ -198,6 +198,7 @@ pub(super) async fn open_replica<P: Platform>(steward: &Steward<P>, identity: Id
     tasks::beside(shard::seal_batches(Arc::clone(node), Arc::clone(&replica), group.clone()));
     tasks::beside(witness::keep_track(Arc::clone(node), group.clone()));
     tasks::beside(watch(steward.clone(), shard, Arc::clone(&replica), group.clone()));
+    tasks::beside(crate::promotion::leave_interim(Arc::clone(node), Arc::clone(&replica), group.clone()));
     tasks::beside(keep_moves(steward.clone(), shard, Arc::clone(&replica), group.clone()));
     tasks::beside(settle_moves(steward.clone(), shard, Arc::clone(&replica)));
     tasks::beside(keep_shard(steward.clone(), shard, Arc::clone(&replica), group));
