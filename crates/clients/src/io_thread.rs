@@ -14,6 +14,7 @@ use crate::mailbox::Mailboxes;
 use crate::pubsub::{PubSub, Subscriptions};
 use crate::service::Service;
 use crate::session::Session;
+use crate::step_down;
 
 /// How many accepted connections may wait for one I/O thread.
 pub(crate) const ACCEPTED_MAX: usize = 1024;
@@ -44,7 +45,7 @@ pub(crate) async fn run<P: Platform>(number: u16, node: Arc<Service<P>>, mut acc
     let closing = {
         let (io, pubsub, mut version) = (Rc::clone(&io), Rc::clone(&pubsub), 0);
         tasks::beside(async move {
-            let mut stopping = io.node.stop.subscribe();
+            let (mut stopping, mut step_downs) = (io.node.stop.subscribe(), 0);
             while !*stopping.borrow_and_update() {
                 // A change of the users wakes this task, too.
                 if std::mem::replace(&mut version, io.node.config.users_version()) != version {
@@ -54,6 +55,7 @@ pub(crate) async fn run<P: Platform>(number: u16, node: Arc<Service<P>>, mut acc
                         user.is_some_and(|user| user.may_listen(to, name))
                     });
                 }
+                io.node.disconnect_after_step_down(&mut step_downs, &io.mailboxes);
                 // CLIENT KILL wakes this, too, AFTER it has marked the client.
                 io.mailboxes.close_killed();
                 // The sender is dropped only with the node.
@@ -65,6 +67,7 @@ pub(crate) async fn run<P: Platform>(number: u16, node: Arc<Service<P>>, mut acc
         })
     };
     let saving = (number == 0).then(|| tasks::beside(Arc::clone(&io.node).follow_save_points()));
+    let stepping_down = (number == 0).then(|| tasks::beside(step_down::watch(Arc::clone(&io.node))));
     let hosting = (number == 0).then(|| {
         let host = Arc::clone(&io.node.host);
         tasks::beside(async move { host.tend().await })
@@ -94,7 +97,7 @@ pub(crate) async fn run<P: Platform>(number: u16, node: Arc<Service<P>>, mut acc
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
     distributing.abort();
-    saving.iter().chain(&hosting).for_each(JoinHandle::abort);
+    saving.iter().chain(&hosting).chain(&stepping_down).for_each(JoinHandle::abort);
     of_channels.iter().for_each(JoinHandle::abort);
 }
 

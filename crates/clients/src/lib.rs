@@ -74,6 +74,7 @@ mod signpost;
 mod source_link;
 mod source_messages;
 mod source_sync;
+mod step_down;
 mod strangers;
 mod stream_state;
 mod tracking;

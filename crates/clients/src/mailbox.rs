@@ -133,6 +133,13 @@ impl Mailboxes {
         }
     }
 
+    /// Makes the connections of some clients close as soon as they have their replies.
+    pub(crate) fn close_those(&self, is_meant: impl Fn(&Client) -> bool) {
+        let table = self.table.borrow();
+        let mailboxes = table.list.iter().filter_map(|(_, mailbox)| mailbox.as_ref());
+        mailboxes.filter(|mailbox| is_meant(&mailbox.client)).for_each(|mailbox| mailbox.close());
+    }
+
     /// Puts the replies to each connection into its mailbox.
     pub(crate) fn deliver(&self, delivery: &Delivery) {
         let table = self.table.borrow();

@@ -41,6 +41,7 @@ use crate::saving::Saving;
 use crate::service::{ProcessorTimes, Restart, Service};
 use crate::session::note_by_settings;
 use crate::signpost::Signpost;
+use crate::step_down::StepDowns;
 use crate::strangers::Strangers;
 use crate::tracking::Tracking;
 
@@ -211,6 +212,7 @@ impl<P: Platform> Reception<P> {
             pause: Pause::default(),
             function_changes: FunctionChanges::default(),
             failover: Failover::default(),
+            step_downs: StepDowns::default(),
             memory,
             threads: Starter::new(threads, NodeThread::Script),
             running: RunningScripts::default(),

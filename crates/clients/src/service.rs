@@ -32,6 +32,7 @@ use crate::refused::Refused;
 use crate::running::RunningScripts;
 use crate::saving::Saving;
 use crate::signpost::Signpost;
+use crate::step_down::StepDowns;
 use crate::strangers::Strangers;
 use crate::tracking::Tracking;
 
@@ -92,6 +93,8 @@ pub(crate) struct Service<P: Platform> {
     pub(crate) user_changes: Arc<UserChanges>,
     /// FAILOVER.
     pub(crate) failover: Failover,
+    /// When clients are disconnected because another node has become the master.
+    pub(crate) step_downs: StepDowns,
     /// Starts threads for slow scripts.
     pub(crate) threads: Starter,
     /// The scripts on these threads.
