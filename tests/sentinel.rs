@@ -1,5 +1,7 @@
 //! Sentinel's protocol: on `sentinel-port` of servers, and of processes with `--sentinel` and the usual files.
 
+mod promotion;
+
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStdout, Stdio};
 

@@ -3,7 +3,7 @@
 //! In a cluster every shard with slots is a master, named by the id that CLUSTER SHARDS shows. A server without a cluster is
 //! one master, with the name of `sentinel-master-name`.
 
-use faces::sentinel::{Colleague, Instance, Master, Replica, Rules, Watched};
+use faces::sentinel::{Colleague, Instance, Master, Replica, Rules, Votes, Watched};
 use platform::Platform;
 use raft::GroupId;
 use resp::ErrorLine;
@@ -42,7 +42,11 @@ impl<P: Platform> Service<P> {
     /// Redis's Sentinels tell each other every two seconds whom they take for the master. If one names a follower of this
     /// leader, returns the message with which a Sentinel that knows better would answer. They believe the higher epoch.
     pub(crate) fn correct_sentinel(&self, channel: &[u8], message: &[u8]) -> Option<String> {
-        if channel != b"__sentinel__:hello" || self.membership.cluster().is_some() || !is_master(self) {
+        if channel != b"__sentinel__:hello" || self.membership.cluster().is_some() {
+            return None;
+        }
+        self.step_downs.note_sentinel();
+        if !is_master(self) {
             return None;
         }
         // They count the sender as one of them from then on, so it has to answer.
@@ -59,6 +63,11 @@ impl<P: Platform> Service<P> {
 
     fn rules(&self) -> Rules {
         Rules { quorum: QUORUM, down_after_ms: self.config.current().cluster_node_timeout_ms, ..Rules::default() }
+    }
+
+    fn votes(&self, group: GroupId, leader: Option<raft::NodeId>) -> Votes {
+        let membership::Votes { total, remaining, has_candidate } = self.membership.votes(group, leader);
+        Votes { total, remaining, has_candidate }
     }
 
     fn colleagues(&self) -> Vec<Colleague> {
@@ -80,11 +89,15 @@ impl<P: Platform> Service<P> {
                         follows: node.is_member && node.mark == Mark::Live,
                         master: (master.endpoint.ip.clone(), master.endpoint.client_port()),
                         offset: self.membership.home().matched_index(raft::NodeId(node.id.0)),
+                        priority: self.membership.priority(raft::NodeId(node.id.0)),
+                        is_announced: self.membership.profile(raft::NodeId(node.id.0)).is_announced,
                     };
                     (instance(master), view.followers(place).map(replica).collect())
                 }
             };
+            let leader = led.node.map(|place| raft::NodeId(view.nodes()[place].id.0));
             Master {
+                votes: Some(self.votes(GroupId(led.shard.0), leader)),
                 name: led.shard.to_string(),
                 is_lost: at.is_down || !led.can_decide,
                 at,
@@ -105,14 +118,22 @@ impl<P: Platform> Service<P> {
         let is_shown = |member: &&raft::Member| self.membership.is_shown(member);
         let leads = is_master(self);
         // One that was just elected cannot take writes yet.
-        let is_ready = |leader: &&raft::Member| is_shown(leader) && (leads || leader.node != self.membership.id());
+        let is_ready = |leader: &&raft::Member| {
+            let is_other = leader.node != self.membership.id();
+            is_shown(leader) && (leads || is_other && self.membership.may_serve_in(leader, status.term))
+        };
         let mut last = self.last_master.lock();
         let leader = status.leader.as_ref().filter(is_ready).cloned().or_else(|| last.clone());
         last.clone_from(&leader);
         drop(last);
         let rules = self.rules();
         let silent_ms = home.group().and_then(raft::Group::silent_ms).unwrap_or_default();
-        let is_down = leader.is_none() || silent_ms >= rules.down_after_ms;
+        // The group may have a leader that is no master, so the master's own silence counts too.
+        let is_silent = |leader: &raft::Member| {
+            status.leader.as_ref() != Some(leader)
+                && self.membership.silent_ms(leader.node).is_none_or(|ms| ms >= rules.down_after_ms)
+        };
+        let is_down = leader.as_ref().is_none_or(is_silent) || silent_ms >= rules.down_after_ms;
         let at = |member: &raft::Member, is_down| {
             let address = self.membership.client_address(member);
             let (host, port) = split_address(&address);
@@ -128,10 +149,14 @@ impl<P: Platform> Service<P> {
             follows: !leads || home.hears(member.replica),
             master: (master.host.clone(), master.port),
             offset: home.matched_index(member.node),
+            priority: self.membership.priority(member.node),
+            is_announced: self.membership.profile(member.node).is_announced,
         };
         let mut replicas: Vec<Replica> = others.map(replica).collect();
         replicas.sort_by(|one, other| (&one.at.host, one.at.port).cmp(&(&other.at.host, other.at.port)));
+        let group = home.group().map_or(GroupId(0), raft::Group::id);
         Master {
+            votes: Some(self.votes(group, leader.map(|leader| leader.node))),
             name: self.config.current().sentinel_master_name.clone(),
             is_lost: is_down,
             at: master,

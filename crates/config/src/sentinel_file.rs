@@ -54,6 +54,8 @@ pub struct Sentinel {
     pub settings: Vec<(String, String)>,
     /// What each line means here.
     pub notes: Vec<String>,
+    /// The same for lines that an operator may rely on, and that have no effect.
+    pub warnings: Vec<String>,
 }
 
 /// A master that a Sentinel watches.
@@ -77,6 +79,8 @@ pub struct WatchedMaster {
     pub password: String,
     /// Its replicas, as they were known last.
     pub replicas: Vec<Member>,
+    /// `rename-command`: commands, and the names that its servers have for them.
+    pub renames: Vec<(String, String)>,
     /// Further lines about it, which stay as they are: names and values.
     pub others: Vec<(String, String)>,
 }
@@ -94,6 +98,7 @@ impl WatchedMaster {
             user: String::new(),
             password: String::new(),
             replicas: Vec::new(),
+            renames: Vec::new(),
             others: Vec::new(),
         }
     }
@@ -130,16 +135,26 @@ impl WatchedMaster {
                 value.clone_into(&mut self.password);
                 "is the password of the master and its replicas, and proves that this process may vote"
             }
+            "rename-command" => {
+                let (from, to) = value.split_once(' ').unwrap_or((value, value));
+                self.rename(from, to)
+            }
             "notification-script" | "client-reconfig-script" => {
                 self.keep(option, value);
                 SCRIPT
             }
-            "master-reboot-down-after-period" | "config-epoch" | "leader-epoch" | "rename-command" => {
+            "master-reboot-down-after-period" | "config-epoch" | "leader-epoch" => {
                 self.keep(option, value);
                 "has no effect: the voters keep their own account of elections"
             }
             _ => return Err(format!("there is no '{option}' of a master")),
         })
+    }
+
+    fn rename(&mut self, from: &str, to: &str) -> &'static str {
+        self.renames.retain(|(known, _)| !known.eq_ignore_ascii_case(from));
+        self.renames.push((from.to_owned(), to.to_owned()));
+        "is the name under which the command is sent"
     }
 
     fn keep(&mut self, option: &str, value: &str) {
@@ -160,11 +175,8 @@ impl WatchedMaster {
                 add(option, quoted(text));
             }
         }
-        for (option, value) in &self.others {
-            // A renamed command and its new name are two words.
-            let words = value.splitn(if option == "rename-command" { 2 } else { 1 }, ' ');
-            add(option, words.map(quoted).collect::<Vec<_>>().join(" "));
-        }
+        self.others.iter().for_each(|(option, value)| add(option, quoted(value)));
+        self.renames.iter().for_each(|(from, to)| add("rename-command", format!("{} {}", quoted(from), quoted(to))));
         self.replicas.iter().for_each(|replica| add("known-replica", format!("{} {}", replica.host, replica.port)));
         lines
     }
@@ -239,24 +251,23 @@ impl Sentinel {
             ("current-epoch", [_]) => "has no effect: the voters keep their own account of elections",
             ("announce-ip" | "announce-port" | "resolve-hostnames" | "announce-hostnames", [value]) => {
                 self.settings.push((option.clone(), (*value).to_owned()));
-                if option.starts_with("announce-h") || option.starts_with("resolve") {
-                    "has no effect: host names are always resolved, and clients are told what the master announces"
-                } else {
-                    "is told to the other Sentinels"
+                match option.as_str() {
+                    "announce-hostnames" => "says whether clients are told the host names of servers",
+                    "resolve-hostnames" => "with yes, clients are told IP addresses, unless announce-hostnames is yes",
+                    _ => "is told to the other Sentinels",
                 }
             }
             ("deny-scripts-reconfig" | "sentinel-user" | "sentinel-pass", [value]) => {
                 self.settings.push((option.clone(), (*value).to_owned()));
                 "has no effect: there are no scripts, and Sentinels do not log in at each other"
             }
-            ("rename-command", [name, from, to]) => {
-                self.master(name)?.set("rename-command", &format!("{from} {to}"))?
-            }
+            ("rename-command", [name, from, to]) => self.master(name)?.rename(from, to),
             (_, [name, value]) => self.master(name)?.set(&option, value)?,
             _ => return Err("Unrecognized sentinel configuration statement.".to_owned()),
         };
         let shown = if option.ends_with("pass") { format!("{option} ...") } else { line.join(" ") };
-        self.notes.push(format!("sentinel {shown}: {meaning}"));
+        let notes = if meaning == SCRIPT { &mut self.warnings } else { &mut self.notes };
+        notes.push(format!("sentinel {shown}: {meaning}"));
         Ok(())
     }
 }

@@ -10,6 +10,7 @@
 
 mod events;
 mod info;
+mod quorum;
 mod replies;
 
 use commands::Arity;
@@ -17,6 +18,7 @@ use resp::{Arguments, Reply};
 
 pub use events::{Event, events};
 pub use info::{Process, write_info};
+pub use quorum::Votes;
 
 /// A server, as it was heard last.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,6 +52,10 @@ pub struct Replica {
     pub master: (String, u16),
     /// How far it has the data.
     pub offset: u64,
+    /// A lower number is preferred in a failover; 0: it is never promoted.
+    pub priority: u32,
+    /// Whether SENTINEL REPLICAS lists it.
+    pub is_announced: bool,
 }
 
 /// Another Sentinel that watches the same master.
@@ -76,6 +82,8 @@ pub struct Master {
     pub replicas: Vec<Replica>,
     /// The other Sentinels, in the order of their ids.
     pub sentinels: Vec<Colleague>,
+    /// The votes of its shard; `None` if it is not known to be a server of Cairn.
+    pub votes: Option<Votes>,
     /// What its directives say.
     pub rules: Rules,
 }
@@ -226,7 +234,7 @@ fn order(name: &str, watched: &Watched, arguments: Arguments<'_>) -> Option<Resu
     Some(match name {
         "failover" => match watched.master(asked) {
             Some(master) if master.is_changing => Err("INPROG Failover already in progress".to_owned()),
-            Some(master) if master.replicas.iter().all(|replica| replica.at.is_down) => {
+            Some(master) if master.replicas.iter().all(|replica| replica.at.is_down || replica.priority == 0) => {
                 Err("NOGOODSLAVE No suitable replica to promote".to_owned())
             }
             _ => known(Order::Failover),
@@ -335,27 +343,15 @@ fn of_master(name: &str, master: &Master, reply: &mut Reply) {
     match name {
         "master" | "primary" => replies::write_master(master, reply),
         "replicas" | "slaves" => {
-            reply.array(master.replicas.len());
-            master.replicas.iter().for_each(|replica| replies::write_replica(replica, &master.rules, reply));
+            let announced = || master.replicas.iter().filter(|replica| replica.is_announced);
+            reply.array(announced().count());
+            announced().for_each(|replica| replies::write_replica(replica, &master.rules, reply));
         }
         "sentinels" => {
             reply.array(master.sentinels.len());
             master.sentinels.iter().for_each(|other| replies::write_colleague(other, &master.rules, reply));
         }
-        "ckquorum" => {
-            let usable = 1 + master.sentinels.iter().filter(|other| !other.at.is_down).count();
-            if usable >= master.rules.quorum && !master.is_lost {
-                reply.simple(format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached"));
-            } else if master.is_lost {
-                reply.error(format!(
-                    "NOQUORUM {usable} usable Sentinels. The voters of the shard are no majority, so nobody can be the master"
-                ));
-            } else {
-                reply.error(format!(
-                    "NOQUORUM {usable} usable Sentinels. Not enough available Sentinels to reach the specified quorum for this master"
-                ));
-            }
-        }
+        "ckquorum" => quorum::check(master, reply),
         _ => unreachable!("every subcommand has an answer"),
     }
 }

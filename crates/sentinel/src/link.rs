@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use config::WatchedMaster;
 use platform::Socket;
 use resp::{Value, parse_reply, write_command};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -15,14 +16,17 @@ const REPLY_BYTES_MAX: usize = 4 << 20;
 pub(crate) struct Link<S: Socket> {
     stream: S::Stream,
     unread: Vec<u8>,
+    /// `sentinel rename-command`: commands, and the names that the server has for them.
+    renames: Vec<(String, String)>,
 }
 
 impl<S: Socket> Link<S> {
     /// Connects to `host:port` and logs in, if there is a password.
-    pub(crate) async fn open(address: String, user: &str, password: &str) -> Result<Self, String> {
+    pub(crate) async fn open(address: String, of: &WatchedMaster) -> Result<Self, String> {
+        let WatchedMaster { user, password, .. } = of;
         let connecting = tokio::time::timeout(ANSWERS_WITHIN, S::connect(address)).await;
         let stream = connecting.map_err(|_| "it does not answer")?.map_err(|why| why.to_string())?;
-        let mut link = Self { stream, unread: Vec::new() };
+        let mut link = Self { stream, unread: Vec::new(), renames: of.renames.clone() };
         let login = [b"AUTH", user.as_bytes(), password.as_bytes()];
         let login = if user.is_empty() { &[b"AUTH", password.as_bytes()][..] } else { &login[..] };
         if !password.is_empty() {
@@ -36,15 +40,23 @@ impl<S: Socket> Link<S> {
     /// # Errors
     /// The text of an error reply, or why there is none. In the latter case the link is of no more use.
     pub(crate) async fn call(&mut self, words: &[&[u8]]) -> Result<Value, String> {
+        self.call_within(words, ANSWERS_WITHIN).await
+    }
+
+    /// As [`Self::call`], for a command that may take this long.
+    pub(crate) async fn call_within(&mut self, words: &[&[u8]], timeout: Duration) -> Result<Value, String> {
         self.send(words).await?;
-        match tokio::time::timeout(ANSWERS_WITHIN, self.next()).await.map_err(|_| "it does not answer")?? {
+        match tokio::time::timeout(timeout, self.next()).await.map_err(|_| "it does not answer")?? {
             Value::Error(why) => Err(String::from_utf8_lossy(&why).into_owned()),
             reply => Ok(reply),
         }
     }
 
     pub(crate) async fn send(&mut self, words: &[&[u8]]) -> Result<(), String> {
-        let mut command = Vec::new();
+        let (mut command, mut words) = (Vec::new(), words.to_vec());
+        if let Some((_, name)) = self.renames.iter().find(|(from, _)| from.as_bytes().eq_ignore_ascii_case(words[0])) {
+            words[0] = name.as_bytes();
+        }
         write_command(&mut command, words);
         let writing = tokio::time::timeout(ANSWERS_WITHIN, self.stream.write_all(&command)).await;
         writing.map_err(|_| "it does not read")?.map_err(|why| why.to_string())

@@ -3,14 +3,23 @@
 //! The master is who says so of itself: a server of Cairn does only while a majority of its shard's voters follows it. If
 //! several say so, it is one with the data of the last master (`master_replid`), in the newest term. A server that has lost its
 //! data is a master, too, but not this one.
+//!
+//! A server may be known at several addresses, such as a host name and an IP address. Its `run_id` shows that, and clients
+//! are told one of them.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use config::{Member, WatchedMaster};
-use faces::sentinel::{Colleague, Instance, Master, Replica, Rules, Watched};
+use faces::sentinel::{Colleague, Instance, Master, Replica, Rules, Votes, Watched};
+
+use crate::told::{Address, Told};
 
 /// After this time without an answer a server is not counted on.
 const SILENT_MS: u64 = 400;
+/// After this time without an answer a replica is not promoted, and another address of a server is preferred.
+const UNREACHABLE_MS: u64 = 2_000;
 /// After this time without a word another Sentinel is shown as down.
 const COLLEAGUE_LOST_MS: u64 = 5_000;
 /// For so long a server may have lost its data before it is made a replica.
@@ -18,54 +27,16 @@ const STRAYS_MS: u64 = 10_000;
 /// The most servers and Sentinels of a master.
 const SERVERS_MAX: usize = 64;
 
-/// A server's address for clients.
-pub(crate) type Address = (String, u16);
-
-/// What a server says in INFO.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Told {
-    pub(crate) run_id: String,
-    /// Names the data: it stays when another server becomes the master.
-    pub(crate) data_id: String,
-    pub(crate) term: u64,
-    pub(crate) is_master: bool,
-    pub(crate) is_cairn: bool,
-    /// The master that it follows.
-    pub(crate) master: Address,
-    pub(crate) follows: bool,
-    pub(crate) offset: u64,
-    pub(crate) replicas: Vec<Address>,
-}
-
-impl Told {
-    pub(crate) fn parse(info: &str) -> Self {
-        let mut told = Self::default();
-        for (name, value) in info.lines().filter_map(|line| line.split_once(':')) {
-            let number = || value.parse().unwrap_or_default();
-            match name {
-                "run_id" => value.clone_into(&mut told.run_id),
-                "master_replid" => value.clone_into(&mut told.data_id),
-                "raft_term" => told.term = number(),
-                "role" => told.is_master = value == "master",
-                "server_name" => told.is_cairn = value == "cairn",
-                "master_host" => value.clone_into(&mut told.master.0),
-                "master_port" => told.master.1 = value.parse().unwrap_or_default(),
-                "master_link_status" => told.follows = value == "up",
-                "master_repl_offset" => told.offset = number(),
-                _ if name.starts_with("slave") && name[5..].bytes().all(|digit| digit.is_ascii_digit()) => {
-                    told.replicas.extend(replica(value));
-                }
-                _ => {}
-            }
-        }
-        told
-    }
-}
-
-/// `ip=127.0.0.1,port=6380,...`
-fn replica(line: &str) -> Option<Address> {
-    let field = |name: &str| line.split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
-    Some((field("ip")?.to_owned(), field("port")?.parse().ok()?))
+/// How clients are told a server that is known by a host name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum HostNames {
+    /// As it was given.
+    #[default]
+    Unchanged,
+    /// By its IP address: `resolve-hostnames yes` alone.
+    Resolved,
+    /// By the name, also if it is known by an IP address too: `announce-hostnames yes`.
+    Announced,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -79,11 +50,18 @@ struct Server {
     known_since_ms: u64,
     /// The connection has broken since.
     is_gone: bool,
+    /// What its host name was last resolved to.
+    ip: Option<IpAddr>,
 }
 
 impl Server {
     fn silent_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.heard_ms.max(self.known_since_ms))
+    }
+
+    fn is_candidate(&self, now_ms: u64) -> bool {
+        let answers = !self.is_gone && self.told_ms > 0 && self.silent_ms(now_ms) < UNREACHABLE_MS;
+        answers && !self.told.is_master && self.told.priority() > 0
     }
 
     fn is_master(&self, now_ms: u64) -> bool {
@@ -104,17 +82,20 @@ struct Sighted {
     epoch: u64,
     servers: BTreeMap<Address, Server>,
     others: BTreeMap<String, Other>,
+    /// The address at which the master was first watched.
+    monitored: Address,
 }
 
 /// See the module.
 pub(crate) struct Sight {
     id: String,
     masters: BTreeMap<String, Sighted>,
+    pub(crate) host_names: HostNames,
 }
 
 impl Sight {
     pub(crate) fn new(id: String, masters: Vec<WatchedMaster>, now_ms: u64) -> Self {
-        let mut sight = Self { id, masters: BTreeMap::new() };
+        let mut sight = Self { id, masters: BTreeMap::new(), host_names: HostNames::default() };
         masters.into_iter().for_each(|master| sight.watch(master, now_ms));
         sight
     }
@@ -125,8 +106,9 @@ impl Sight {
         let known = std::iter::once(master.clone()).chain(wanted.replicas.iter().map(address));
         let servers = known.map(|at| (at, Server { known_since_ms: now_ms, ..Server::default() })).collect();
         let name = wanted.name.clone();
-        let others = BTreeMap::new();
-        self.masters.insert(name, Sighted { wanted, master, data_id: String::new(), epoch: 0, servers, others });
+        let (others, monitored) = (BTreeMap::new(), master.clone());
+        self.masters
+            .insert(name, Sighted { wanted, master, data_id: String::new(), epoch: 0, servers, others, monitored });
     }
 
     /// Whether this server is to be watched.
@@ -182,6 +164,25 @@ impl Sight {
         of.servers.get(at).is_some_and(|server| server.told.is_cairn && !server.told.replicas.is_empty())
     }
 
+    /// Whether the master is a server of Cairn.
+    pub(crate) fn is_cairn(&self, name: &str) -> bool {
+        self.masters.get(name).and_then(|of| of.servers.get(&of.master)).is_some_and(|server| server.told.is_cairn)
+    }
+
+    /// The replica that SENTINEL FAILOVER promotes: by priority, then one that votes, then by offset.
+    pub(crate) fn successor(&self, name: &str, now_ms: u64) -> Option<Address> {
+        let replicas = self.masters.get(name)?.candidates(now_ms).filter(|(_, server)| server.told.follows);
+        let best = replicas.min_by_key(|(_, Server { told, .. })| (told.priority(), !told.votes, Reverse(told.offset)));
+        best.map(|(at, _)| at.clone())
+    }
+
+    /// Notes the IP address of a server that is known by a host name.
+    pub(crate) fn resolved(&mut self, name: &str, at: &Address, ip: IpAddr) {
+        if let Some(server) = self.masters.get_mut(name).and_then(|of| of.servers.get_mut(at)) {
+            server.ip = Some(ip);
+        }
+    }
+
     /// A server has said whether it is a master; `info`: and everything else.
     pub(crate) fn hear(&mut self, name: &str, at: &Address, is_master: bool, info: Option<&str>, now_ms: u64) {
         let Some(of) = self.masters.get_mut(name) else { return };
@@ -204,14 +205,14 @@ impl Sight {
                 of.servers.entry(other).or_insert_with(|| Server { known_since_ms: now_ms, ..Server::default() });
             }
         }
-        of.choose_master(now_ms);
+        of.choose_master(self.host_names, now_ms);
     }
 
     /// The connection to a server has broken.
     pub(crate) fn lose(&mut self, name: &str, at: &Address, now_ms: u64) {
         let Some(of) = self.masters.get_mut(name) else { return };
         of.servers.get_mut(at).into_iter().for_each(|server| server.is_gone = true);
-        of.choose_master(now_ms);
+        of.choose_master(self.host_names, now_ms);
     }
 
     /// Whether this server was the master, has lost its data and has no other since: it is to follow the present master.
@@ -239,15 +240,41 @@ impl Sight {
 
     /// The picture for the face.
     pub(crate) fn watched(&self, now_ms: u64) -> Watched {
-        let masters: Vec<Master> = self.masters.iter().map(|(name, of)| of.master(name, now_ms)).collect();
+        let masters: Vec<Master> =
+            self.masters.iter().map(|(name, of)| of.master(name, self.host_names, now_ms)).collect();
         let epoch = masters.iter().map(|master| master.epoch).max().unwrap_or_default();
         Watched { id: self.id.clone(), epoch, masters }
     }
 }
 
 impl Sighted {
+    /// Of all addresses of the server at this one, that which clients are told.
+    fn main_address<'a>(&'a self, at: &'a Address, host_names: HostNames, now_ms: u64) -> &'a Address {
+        let run_id = self.servers.get(at).map_or("", |server| server.told.run_id.as_str());
+        let same = self.servers.iter().filter(|(_, server)| !run_id.is_empty() && server.told.run_id == run_id);
+        let best = same.max_by_key(|(at, server)| {
+            let is_announced = host_names == HostNames::Announced && is_host_name(&at.0);
+            (server.silent_ms(now_ms) < UNREACHABLE_MS, **at == self.master, is_announced, **at == self.monitored)
+        });
+        best.map_or(at, |(at, _)| at)
+    }
+
+    /// The replicas that have the master's data, answer, and may be promoted.
+    fn candidates(&self, now_ms: u64) -> impl Iterator<Item = (&Address, &Server)> {
+        self.servers.iter().filter(move |(at, server)| {
+            **at != self.master && server.told.data_id == self.data_id && server.is_candidate(now_ms)
+        })
+    }
+
+    fn votes(&self, now_ms: u64) -> Option<Votes> {
+        let told = &self.servers.get(&self.master).filter(|server| server.told.is_cairn)?.told;
+        let has_candidate = self.candidates(now_ms).any(|(_, server)| server.told.votes);
+        let remaining = told.voter_count.saturating_sub(1 + told.silent_voter_count);
+        Some(Votes { total: told.voter_count, remaining, has_candidate })
+    }
+
     /// Decides who is the master.
-    fn choose_master(&mut self, now_ms: u64) {
+    fn choose_master(&mut self, host_names: HostNames, now_ms: u64) {
         let known = &self.data_id;
         let is_it = |server: &Server| server.is_master(now_ms) && (known.is_empty() || server.told.data_id == *known);
         let newest = self.servers.iter().filter(|(_, server)| is_it(server));
@@ -264,6 +291,7 @@ impl Sighted {
         if server.told_ms == 0 {
             return;
         }
+        let at = self.main_address(at, host_names, now_ms);
         let (at, data_id, term) = (at.clone(), server.told.data_id.clone(), server.told.term);
         if at != self.master {
             self.epoch += 1;
@@ -271,7 +299,7 @@ impl Sighted {
         (self.master, self.data_id, self.epoch) = (at, data_id, self.epoch.max(term));
     }
 
-    fn master(&self, name: &str, now_ms: u64) -> Master {
+    fn master(&self, name: &str, host_names: HostNames, now_ms: u64) -> Master {
         let rules = Rules {
             quorum: self.wanted.quorum,
             down_after_ms: self.wanted.down_after_ms,
@@ -279,7 +307,10 @@ impl Sighted {
             parallel_syncs: self.wanted.parallel_syncs,
         };
         let instance = |at: &Address, server: &Server| Instance {
-            host: at.0.clone(),
+            host: server
+                .ip
+                .filter(|_| host_names == HostNames::Resolved)
+                .map_or_else(|| at.0.clone(), |ip| ip.to_string()),
             port: at.1,
             run_id: server.told.run_id.clone(),
             silent_ms: server.silent_ms(now_ms),
@@ -293,7 +324,11 @@ impl Sighted {
             follows: server.told.follows && server.silent_ms(now_ms) < rules.down_after_ms,
             master: server.told.master.clone(),
             offset: server.told.offset,
+            priority: server.told.priority(),
+            is_announced: !server.told.is_unlisted,
         };
+        let is_replica =
+            |(at, _): &(&Address, &Server)| **at != self.master && self.main_address(at, host_names, now_ms) == *at;
         let colleague = |(id, other): (&String, &Other)| {
             let silent_ms = now_ms.saturating_sub(other.heard_ms);
             let (host, port) = other.at.clone();
@@ -310,11 +345,17 @@ impl Sighted {
             at,
             is_changing: false,
             epoch: self.epoch,
-            replicas: self.servers.iter().filter(|(at, _)| **at != self.master).map(replica).collect(),
+            replicas: self.servers.iter().filter(is_replica).map(replica).collect(),
             sentinels: self.others.iter().map(colleague).collect(),
+            votes: self.votes(now_ms),
             rules,
         }
     }
+}
+
+/// Whether a host is given by name, and not as an IP address.
+pub(crate) fn is_host_name(host: &str) -> bool {
+    host.trim_matches(['[', ']']).parse::<IpAddr>().is_err()
 }
 
 #[cfg(test)]

@@ -9,6 +9,8 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -19,10 +21,12 @@ use platform::{Socket, tasks};
 use raft::Clock;
 use resp::Value;
 
+use crate::failover;
 use crate::hall::{Done, Watcher};
 use crate::link::Link;
 use crate::session::HELLO;
-use crate::sight::{Address, Sight};
+use crate::sight::{HostNames, Sight, is_host_name};
+use crate::told::Address;
 
 const ROLE_EVERY: Duration = Duration::from_millis(100);
 const INFO_EVERY_MS: u64 = 1_000;
@@ -32,6 +36,13 @@ const INVITATION_EVERY_MS: u64 = 2_000;
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// The pause between two looks for servers that are new.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The pause between two checks whether a failover is possible. The log warns if two in a row say no.
+const CHECK_EVERY: Duration = Duration::from_secs(10);
+/// How long the name service may take.
+const RESOLVED_WITHIN: Duration = Duration::from_secs(1);
+
+/// Looks up the IP address of a host name.
+pub type Resolve = fn(String) -> Pin<Box<dyn Future<Output = Option<IpAddr>>>>;
 
 /// Where somebody can ask for a vote, and where he is reached himself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,23 +66,26 @@ pub struct Watch<S: Socket, C: Clock> {
     /// The masters whose other Sentinels are heard by a task.
     listened: RefCell<BTreeSet<String>>,
     invitations: RefCell<BTreeMap<String, Invitation>>,
+    resolve: Resolve,
     stop: Box<dyn Fn()>,
     _socket: std::marker::PhantomData<fn() -> S>,
 }
 
 impl<S: Socket, C: Clock> Watch<S, C> {
     /// `port`: that for clients of this Sentinel. `stop` ends the process.
-    pub fn new(mut lines: Sentinel, port: u16, clock: C, stop: Box<dyn Fn()>) -> Rc<Self> {
+    pub fn new(mut lines: Sentinel, port: u16, clock: C, resolve: Resolve, stop: Box<dyn Fn()>) -> Rc<Self> {
         let masters = std::mem::take(&mut lines.masters);
-        let sight = RefCell::new(Sight::new(lines.id.clone(), masters, clock.monotonic_ns() / 1_000_000));
+        let mut sight = Sight::new(lines.id.clone(), masters, clock.monotonic_ns() / 1_000_000);
+        sight.host_names = host_names(&lines);
         Rc::new(Self {
             clock,
             port,
-            sight,
+            sight: RefCell::new(sight),
             lines: RefCell::new(lines),
             followed: RefCell::default(),
             listened: RefCell::default(),
             invitations: RefCell::default(),
+            resolve,
             stop,
             _socket: std::marker::PhantomData,
         })
@@ -94,6 +108,7 @@ impl<S: Socket, C: Clock> Watch<S, C> {
 
     /// Watches, forever.
     pub async fn run(self: Rc<Self>) {
+        drop(tasks::beside(Rc::clone(&self).warn_of_obstacles()));
         loop {
             let servers = self.sight.borrow().servers();
             for (name, at) in servers {
@@ -105,6 +120,23 @@ impl<S: Socket, C: Clock> Watch<S, C> {
                 }
             }
             tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Logs what SENTINEL CKQUORUM would say about masters with replicas, if it is not `OK` and stays so.
+    async fn warn_of_obstacles(self: Rc<Self>) {
+        let (mut before, mut logged) = (BTreeSet::new(), BTreeSet::new());
+        loop {
+            tokio::time::sleep(CHECK_EVERY).await;
+            let masters = self.sight.borrow().watched(self.now_ms()).masters;
+            let replicated = masters.iter().filter(|master| !master.replicas.is_empty());
+            let found: BTreeSet<(String, String)> =
+                replicated.filter_map(|master| Some((master.name.clone(), master.failover_obstacle()?))).collect();
+            let lasting: BTreeSet<_> = found.intersection(&before).cloned().collect();
+            for (name, why) in lasting.difference(&logged) {
+                tracing::warn!("no failover of {name} is possible: {why}");
+            }
+            (before, logged) = (found, lasting);
         }
     }
 
@@ -129,7 +161,15 @@ impl<S: Socket, C: Clock> Watch<S, C> {
 
     async fn open(&self, name: &str, at: &Address) -> Result<Link<S>, String> {
         let wanted = self.sight.borrow().wanted(name).ok_or("it is not watched any more")?;
-        Link::open(member(at).to_string(), &wanted.user, &wanted.password).await
+        Link::open(member(at).to_string(), &wanted).await
+    }
+
+    /// Looks up the IP address of a server, if clients are to be told that in place of its host name.
+    async fn resolve(&self, name: &str, at: &Address) {
+        let is_wanted = self.sight.borrow().host_names == HostNames::Resolved && is_host_name(&at.0);
+        if is_wanted && let Ok(Some(ip)) = tokio::time::timeout(RESOLVED_WITHIN, (self.resolve)(at.0.clone())).await {
+            self.sight.borrow_mut().resolved(name, at, ip);
+        }
     }
 
     async fn follow_server(self: Rc<Self>, name: String, at: Address) {
@@ -149,9 +189,11 @@ impl<S: Socket, C: Clock> Watch<S, C> {
 
     /// Returns when the connection breaks, or nobody wants it any more.
     async fn follow_once(&self, name: &str, at: &Address, said: &mut String) -> Result<(), String> {
+        let host_names = self.sight.borrow().host_names;
+        self.resolve(name, at).await;
         let mut link = self.open(name, at).await?;
         let (mut told_ms, mut hello_ms, mut invited_ms, mut was_master) = (0, 0, 0, None);
-        while self.is_watched(name, at) {
+        while self.is_watched(name, at) && self.sight.borrow().host_names == host_names {
             let role = link.call(&[b"ROLE"]).await?;
             said.clear();
             let role = role.as_array().and_then(|role| role.first()?.as_bytes()).unwrap_or_default() == b"master";
@@ -185,8 +227,7 @@ impl<S: Socket, C: Clock> Watch<S, C> {
                     member(at),
                     member(&master)
                 );
-                let words = [b"REPLICAOF", master.0.as_bytes(), &master.1.to_string().into_bytes()[..]];
-                link.call(&words).await?;
+                failover::demote(&mut link, &master).await?;
             }
             tokio::time::sleep(ROLE_EVERY).await;
         }
@@ -244,13 +285,26 @@ impl<S: Socket, C: Clock> Watch<S, C> {
     }
 
     async fn fail_over(&self, name: &str) -> Result<Done, String> {
-        let master = self.sight.borrow().master(name).cloned().unwrap_or_default();
+        let (master, is_cairn, successor) = {
+            let sight = self.sight.borrow();
+            (
+                sight.master(name).cloned().unwrap_or_default(),
+                sight.is_cairn(name),
+                sight.successor(name, self.now_ms()),
+            )
+        };
+        // A replica of Redis would become a second master.
+        if is_cairn {
+            let successor = successor.ok_or("NOGOODSLAVE No suitable replica to promote")?;
+            let mut link = self.open(name, &successor).await.map_err(|why| format!("ERR the replica: {why}"))?;
+            match failover::promote(&mut link).await {
+                Ok(()) => return Ok(Done::Ok),
+                Err(why) if failover::is_denied(&why) => (),
+                Err(why) => return Err(format!("ERR the replica: {}", why.trim_start_matches("ERR "))),
+            }
+        }
         let mut link = self.open(name, &master).await.map_err(|why| format!("ERR the master: {why}"))?;
-        link.call(&[b"FAILOVER"]).await.map_err(|why| match why.strip_prefix("ERR ") {
-            Some(why) if why.contains("replica") => format!("NOGOODSLAVE {why}"),
-            _ => why,
-        })?;
-        Ok(Done::Ok)
+        failover::hand_over(&mut link).await.map(|()| Done::Ok)
     }
 
     fn set(&self, name: &str, pairs: &[(String, String)]) -> Result<Done, String> {
@@ -266,6 +320,22 @@ impl<S: Socket, C: Clock> Watch<S, C> {
 
 fn member((host, port): &Address) -> Member {
     Member { host: host.clone(), port: *port }
+}
+
+/// What `announce-hostnames` and `resolve-hostnames` say.
+fn host_names(lines: &Sentinel) -> HostNames {
+    let is_on = |name: &str| {
+        lines
+            .settings
+            .iter()
+            .rfind(|(known, _)| known == name)
+            .is_some_and(|(_, value)| value.eq_ignore_ascii_case("yes"))
+    };
+    match (is_on("announce-hostnames"), is_on("resolve-hostnames")) {
+        (true, _) => HostNames::Announced,
+        (false, true) => HostNames::Resolved,
+        (false, false) => HostNames::Unchanged,
+    }
 }
 
 /// SENTINEL CONFIG: settings of the whole Sentinel.
@@ -292,7 +362,9 @@ impl<S: Socket, C: Clock> Watcher for Rc<Watch<S, C>> {
                 if !is_fit || name.is_empty() {
                     return Err("ERR Invalid master name".to_owned());
                 }
-                if host.parse::<std::net::IpAddr>().is_err() {
+                let takes_names = self.sight.borrow().host_names != HostNames::Unchanged;
+                let resolving = tokio::time::timeout(RESOLVED_WITHIN, (self.resolve)(host.clone()));
+                if host.parse::<IpAddr>().is_err() && !(takes_names && matches!(resolving.await, Ok(Some(_)))) {
                     return Err("ERR Invalid IP address or hostname specified".to_owned());
                 }
                 let master = WatchedMaster::new(name, Member { host, port }, quorum);
@@ -325,6 +397,7 @@ impl<S: Socket, C: Clock> Watcher for Rc<Watch<S, C>> {
                     lines.settings.retain(|(known, _)| *known != name);
                     lines.settings.push((name, value));
                 }
+                self.sight.borrow_mut().host_names = host_names(&lines);
             }
             // The file is written whenever something has changed.
             Order::Flush => {}

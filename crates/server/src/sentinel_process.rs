@@ -7,6 +7,7 @@
 //! ```
 
 use std::fs;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::rc::Rc;
@@ -66,6 +67,7 @@ pub(crate) fn run(call: SentinelCall) -> anyhow::Result<()> {
         );
     }
     sentinel.notes.iter().for_each(|note| tracing::info!("{note}"));
+    warn_of_ignored(&sentinel, &config);
     let (stop, stopped) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let (ended, has_ended) = oneshot::channel();
     let work = {
@@ -99,6 +101,23 @@ pub(crate) fn run(call: SentinelCall) -> anyhow::Result<()> {
     })
 }
 
+/// Logs the settings that an operator may rely on, and that have no effect.
+fn warn_of_ignored(sentinel: &Sentinel, config: &Config) {
+    sentinel.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    for user in config.users().iter().filter(|user| user.is_on() && !user.is_unrestricted()) {
+        let name = String::from_utf8_lossy(user.name());
+        tracing::warn!("user {name}: a Sentinel checks only the password, so this user may call all of its commands");
+    }
+}
+
+/// Looks up a host name. Prefers IPv4, on which servers listen by default.
+fn resolve(host: String) -> Pin<Box<dyn Future<Output = Option<IpAddr>>>> {
+    Box::pin(async move {
+        let found = tokio::net::lookup_host((host, 0)).await.ok()?;
+        found.map(|address| address.ip()).min_by_key(IpAddr::is_ipv6)
+    })
+}
+
 /// The id of this Sentinel: that of `myid`, or one that was drawn at the first start.
 fn own_id(home: &Path, given: &str) -> anyhow::Result<String> {
     let path = home.join("id");
@@ -126,7 +145,7 @@ async fn watch(
     (stop, asks_to_stop): (Arc<Notify>, Arc<Notify>),
 ) {
     let (port, id) = (config.current().client_port(), lines.id.clone());
-    let watch = Watch::<Socket, _>::new(lines, port, SystemClock, Box::new(move || asks_to_stop.notify_one()));
+    let watch = Watch::<Socket, _>::new(lines, port, SystemClock, resolve, Box::new(move || asks_to_stop.notify_one()));
     let hall = Hall::new(Rc::clone(&watch), config.clone(), SystemClock, process(port, id));
     drop(beside(serve(listeners, hall, config.clone())));
     drop(beside(Rc::clone(&watch).run()));

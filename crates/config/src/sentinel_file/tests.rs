@@ -80,6 +80,19 @@ fn values_with_blanks_and_empty_ones_come_back() {
 }
 
 #[test]
+fn all_renamed_commands_are_kept_and_scripts_get_a_warning() {
+    let text = format!(
+        "{FILE}sentinel rename-command mymaster SLAVEOF follow\nsentinel rename-command mymaster INFO facts\n\
+         sentinel client-reconfig-script mymaster /bin/move-address\n"
+    );
+    let sentinel = file(&text).unwrap().sentinel;
+    assert!(matches!(&sentinel.warnings[..], [only] if only.contains("/bin/move-address: is not run")), "{sentinel:?}");
+    let rewritten = String::from_utf8(sentinel.rewritten(text.as_bytes()).unwrap()).unwrap();
+    let renames = [("SLAVEOF", "follow"), ("INFO", "facts")].map(|(from, to)| (from.to_owned(), to.to_owned()));
+    assert_eq!(file(&rewritten).unwrap().sentinel.masters[0].renames, renames);
+}
+
+#[test]
 fn wrong_lines_are_named() {
     for (line, why) in [
         ("sentinel monitor a 127.0.0.1 0 2", "the port is invalid"),

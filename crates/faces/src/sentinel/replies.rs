@@ -74,9 +74,9 @@ pub(super) fn write_replica(replica: &Replica, rules: &Rules, reply: &mut Reply)
         ("master-link-status", if replica.follows { "ok" } else { "err" }.to_owned()),
         ("master-host", if is_known { host.clone() } else { "?".to_owned() }),
         ("master-port", port.to_string()),
-        ("slave-priority", "100".to_owned()),
+        ("slave-priority", replica.priority.to_string()),
         ("slave-repl-offset", replica.offset.to_string()),
-        ("replica-announced", "1".to_owned()),
+        ("replica-announced", u8::from(replica.is_announced).to_string()),
     ]);
     write(&fields, reply);
 }

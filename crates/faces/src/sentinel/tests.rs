@@ -14,8 +14,14 @@ fn instance(port: u16) -> Instance {
 }
 
 fn watched(master: u16, replica: u16) -> Watched {
-    let replica =
-        Replica { at: instance(replica), follows: true, master: ("127.0.0.1".to_owned(), master), offset: 850 };
+    let replica = Replica {
+        at: instance(replica),
+        follows: true,
+        master: ("127.0.0.1".to_owned(), master),
+        offset: 850,
+        priority: 100,
+        is_announced: true,
+    };
     let rules = Rules { down_after_ms: 1000, failover_timeout_ms: 10_000, ..Rules::default() };
     let mymaster = Master {
         name: "mymaster".to_owned(),
@@ -23,6 +29,7 @@ fn watched(master: u16, replica: u16) -> Watched {
         replicas: vec![replica],
         sentinels: vec![Colleague { at: instance(2112) }],
         rules,
+        votes: Some(Votes { total: 3, remaining: 2, has_candidate: true }),
         ..Master::default()
     };
     Watched { id: "1".repeat(40), epoch: 0, masters: vec![mymaster] }
@@ -106,6 +113,35 @@ fn what_changes_something_is_an_order() {
     watched.masters[0].replicas[0].at.is_down = true;
     let refused = ask(&watched, "sentinel failover mymaster");
     assert_eq!(refused, ("-NOGOODSLAVE No suitable replica to promote".to_owned(), None));
+}
+
+#[test]
+fn ckquorum_is_ok_only_if_the_master_can_be_replaced() {
+    let votes = |total, remaining, has_candidate| Some(Votes { total, remaining, has_candidate });
+    for (votes, expected) in [
+        (votes(5, 3, true), "+OK 2 usable"),
+        (votes(5, 2, true), "2 of its 5 voters"),
+        (votes(3, 1, true), "1 of its 3 voters"),
+        (votes(1, 0, false), "only voter"),
+        (votes(3, 2, false), "replica-priority"),
+        (None, "not a server of Cairn"),
+    ] {
+        let mut watched = watched(2171, 2172);
+        watched.masters[0].votes = votes;
+        let (reply, _) = ask(&watched, "sentinel ckquorum mymaster");
+        assert!(reply.contains(expected), "{reply}");
+        assert_eq!(reply.starts_with("-NOQUORUM 2 usable Sentinels. "), !expected.starts_with('+'), "{reply}");
+    }
+}
+
+#[test]
+fn a_replica_can_be_unlisted_and_never_promoted() {
+    let mut watched = watched(2171, 2172);
+    watched.masters[0].replicas[0].priority = 0;
+    assert!(ask(&watched, "sentinel replicas mymaster").0.contains(" slave-priority 0 "));
+    assert!(ask(&watched, "sentinel failover mymaster").0.starts_with("-NOGOODSLAVE"));
+    watched.masters[0].replicas[0].is_announced = false;
+    assert_eq!(ask(&watched, "sentinel replicas mymaster").0, "");
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn info(is_master: bool, data: &str, term: u64, replica: u16) -> String {
         true => format!("role:master\r\nconnected_slaves:1\r\nslave0:ip=10.0.0.1,port={replica},state=online\r\n"),
         false => format!("role:slave\r\nmaster_host:10.0.0.1\r\nmaster_port:{replica}\r\nmaster_link_status:up\r\n"),
     };
-    format!("run_id:abc\r\nserver_name:cairn\r\n{role}master_replid:{data}\r\nraft_term:{term}\r\n")
+    format!("server_name:cairn\r\n{role}master_replid:{data}\r\nraft_term:{term}\r\n")
 }
 
 fn master(sight: &Sight) -> u16 {
@@ -58,7 +58,7 @@ fn a_server_without_its_data_is_not_the_master() {
 
 #[test]
 fn another_master_of_redis_is_believed_when_the_old_one_is_gone() {
-    let redis = |role: &str, data: &str| format!("run_id:abc\r\nrole:{role}\r\nmaster_replid:{data}\r\n");
+    let redis = |role: &str, data: &str| format!("role:{role}\r\nmaster_replid:{data}\r\n");
     let mut sight = sight();
     sight.hear(
         NAME,
@@ -86,4 +86,49 @@ fn sentinels_introduce_themselves() {
     assert!(others(&sight, 1100 + COLLEAGUE_LOST_MS)[0].at.is_down);
     sight.reset(NAME);
     assert!(others(&sight, 1100).is_empty());
+}
+
+#[test]
+fn a_server_with_two_addresses_is_told_by_one() {
+    let named = ("first.example".to_owned(), 1);
+    for (host_names, expected) in [
+        (HostNames::Unchanged, "first.example"),
+        (HostNames::Announced, "first.example"),
+        (HostNames::Resolved, "10.0.0.1"),
+    ] {
+        let monitored = WatchedMaster::new(NAME.to_owned(), Member { host: named.0.clone(), port: 1 }, 2);
+        let mut sight = Sight::new("f".repeat(40), vec![monitored], 1000);
+        sight.host_names = host_names;
+        sight.resolved(NAME, &named, IpAddr::from([10, 0, 0, 1]));
+        // The first server leads in odd terms. Its replica knows it by its IP address.
+        for term in [1, 2, 3] {
+            let (leads, now_ms) = (term != 2, 1000 + 100 * term);
+            let first = format!("run_id:one\r\n{}", info(leads, "data", term, 2));
+            let second = format!("run_id:two\r\n{}", info(!leads, "data", term, 1));
+            sight.hear(NAME, &at(1), leads, Some(&first), now_ms);
+            sight.hear(NAME, &named, leads, Some(&first), now_ms);
+            sight.hear(NAME, &at(2), !leads, Some(&second), now_ms);
+            sight.hear(NAME, &at(1), leads, Some(&first), now_ms);
+            let Master { at, replicas, .. } = &sight.watched(now_ms).masters[0];
+            assert_eq!(replicas.len(), 1, "{host_names:?} in term {term}");
+            let shown = if leads { at } else { &replicas[0].at };
+            assert_eq!((shown.host.as_str(), shown.port), (expected, 1), "{host_names:?} in term {term}");
+        }
+    }
+}
+
+#[test]
+fn priorities_and_votes_decide_on_a_failover() {
+    let mut sight = sight();
+    let votes = "raft_voters:5\r\nraft_silent_voters:voter 10.0.0.9:36379\r\n";
+    for (port, priority, role) in [(2, 0, "follower"), (3, 50, "follower"), (4, 10, "learner")] {
+        sight.hear(NAME, &at(1), true, Some(&(info(true, "data", 3, port) + votes)), 1100);
+        let told = format!("{}slave_priority:{priority}\r\nraft_role:{role}\r\n", info(false, "data", 3, 1));
+        sight.hear(NAME, &at(port), false, Some(&told), 1100);
+        assert_eq!(sight.successor(NAME, 1100), (priority > 0).then(|| at(port)));
+    }
+    let votes = |sight: &Sight| sight.watched(1200).masters[0].votes;
+    assert_eq!(votes(&sight), Some(Votes { total: 5, remaining: 3, has_candidate: true }));
+    sight.lose(NAME, &at(3), 1200);
+    assert_eq!(votes(&sight), Some(Votes { total: 5, remaining: 3, has_candidate: false }));
 }

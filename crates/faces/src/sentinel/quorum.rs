@@ -1,0 +1,53 @@
+//! SENTINEL CKQUORUM: whether another server would take over if the master failed now.
+//!
+//! The voters of the shard elect the master, so enough Sentinels are not enough for `OK`.
+
+use resp::Reply;
+
+use super::Master;
+
+/// The votes of a master's shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Votes {
+    /// How many voters the shard has.
+    pub total: usize,
+    /// How many of them answer, without the master.
+    pub remaining: usize,
+    /// Whether one of these can be promoted.
+    pub has_candidate: bool,
+}
+
+impl Master {
+    /// Why no other server would take over if this master failed now; `None` if one would.
+    pub fn failover_obstacle(&self) -> Option<String> {
+        Some(match self.votes {
+            _ if self.is_lost => "The voters of the shard are no majority, so nobody can be the master".to_owned(),
+            None => {
+                "The master has not answered, or is not a server of Cairn: this Sentinel cannot replace it".to_owned()
+            }
+            Some(Votes { total: 1, .. }) => {
+                "The master is the only voter of its shard. A failover needs a replica and a third \
+                 vote: a Sentinel gets it if its auth-pass or its cluster-secret is the masterauth of the servers"
+                    .to_owned()
+            }
+            Some(Votes { total, remaining, .. }) if remaining * 2 <= total => {
+                format!("Without the master, the shard has {remaining} of its {total} voters, which is no majority")
+            }
+            Some(Votes { has_candidate: false, .. }) => {
+                "No replica that votes and answers has a replica-priority above 0".to_owned()
+            }
+            Some(_) => return None,
+        })
+    }
+}
+
+/// Writes the reply to SENTINEL CKQUORUM.
+pub(super) fn check(master: &Master, reply: &mut Reply) {
+    const TOO_FEW: &str = "Not enough available Sentinels to reach the specified quorum for this master";
+    let usable = 1 + master.sentinels.iter().filter(|other| !other.at.is_down).count();
+    let too_few = (usable < master.rules.quorum && !master.is_lost).then(|| TOO_FEW.to_owned());
+    match too_few.or_else(|| master.failover_obstacle()) {
+        None => reply.simple(format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached")),
+        Some(why) => reply.error(format!("NOQUORUM {usable} usable Sentinels. {why}")),
+    }
+}

@@ -1,0 +1,48 @@
+//! The commands with which a Sentinel changes the role of a server.
+//!
+//! Redis's documentation gives the user of a Sentinel the rights to MULTI, SLAVEOF and EXEC, so these come first.
+
+use std::time::Duration;
+
+use platform::Socket;
+use resp::Value;
+
+use crate::link::Link;
+use crate::told::Address;
+
+/// How long a replica may take to become the master. It gives up earlier by itself.
+const PROMOTED_WITHIN: Duration = Duration::from_secs(10);
+
+/// Whether an error reply says that this user cannot call the command.
+pub(crate) fn is_denied(why: &str) -> bool {
+    why.starts_with("NOPERM") || why.starts_with("ERR unknown command")
+}
+
+/// Makes a replica of Cairn the master, and returns when it is. Within MULTI the command never takes the replica out of its
+/// shard.
+pub(crate) async fn promote<S: Socket>(replica: &mut Link<S>) -> Result<(), String> {
+    replica.call(&[b"MULTI"]).await?;
+    replica.call(&[b"SLAVEOF", b"NO", b"ONE"]).await?;
+    match replica.call_within(&[b"EXEC"], PROMOTED_WITHIN).await?.as_array() {
+        Some([Value::Error(why)]) => Err(String::from_utf8_lossy(why).into_owned()),
+        Some([_]) => Ok(()),
+        _ => Err("ERR The replica has not run the transaction".to_owned()),
+    }
+}
+
+/// Has the master choose a replica and hand over to it.
+pub(crate) async fn hand_over<S: Socket>(master: &mut Link<S>) -> Result<(), String> {
+    master.call(&[b"FAILOVER"]).await.map(drop).map_err(|why| match why.strip_prefix("ERR ") {
+        Some(why) if why.contains("replica") => format!("NOGOODSLAVE {why}"),
+        _ => why,
+    })
+}
+
+/// Makes a server a replica of this master.
+pub(crate) async fn demote<S: Socket>(server: &mut Link<S>, (host, port): &Address) -> Result<(), String> {
+    let port = port.to_string();
+    match server.call(&[b"SLAVEOF", host.as_bytes(), port.as_bytes()]).await {
+        Err(why) if is_denied(&why) => server.call(&[b"REPLICAOF", host.as_bytes(), port.as_bytes()]).await.map(drop),
+        done => done.map(drop),
+    }
+}

@@ -1,0 +1,76 @@
+//! What a watched server says in INFO.
+
+/// A server's address for clients.
+pub(crate) type Address = (String, u16);
+
+/// The default of `replica-priority`. A master shows none.
+const DEFAULT_PRIORITY: u32 = 100;
+
+/// The fields of INFO that a Sentinel uses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Told {
+    pub(crate) run_id: String,
+    /// Names the data: it stays when another server becomes the master.
+    pub(crate) data_id: String,
+    pub(crate) term: u64,
+    pub(crate) is_master: bool,
+    pub(crate) is_cairn: bool,
+    /// The master that it follows.
+    pub(crate) master: Address,
+    pub(crate) follows: bool,
+    pub(crate) offset: u64,
+    pub(crate) replicas: Vec<Address>,
+    priority: Option<u32>,
+    /// It has `replica-announced no`.
+    pub(crate) is_unlisted: bool,
+    /// Whether it is a voter of its shard.
+    pub(crate) votes: bool,
+    /// How many voters its shard has.
+    pub(crate) voter_count: usize,
+    /// On the master: how many of them do not answer.
+    pub(crate) silent_voter_count: usize,
+}
+
+impl Told {
+    pub(crate) fn parse(info: &str) -> Self {
+        let mut told = Self::default();
+        for (name, value) in info.lines().filter_map(|line| line.split_once(':')) {
+            let number = || value.parse().unwrap_or_default();
+            match name {
+                "run_id" => value.clone_into(&mut told.run_id),
+                "master_replid" => value.clone_into(&mut told.data_id),
+                "raft_term" => told.term = number(),
+                "role" => told.is_master = value == "master",
+                "server_name" => told.is_cairn = value == "cairn",
+                "master_host" => value.clone_into(&mut told.master.0),
+                "master_port" => told.master.1 = value.parse().unwrap_or_default(),
+                "master_link_status" => told.follows = value == "up",
+                "master_repl_offset" => told.offset = number(),
+                "slave_priority" => told.priority = value.parse().ok(),
+                "replica_announced" => told.is_unlisted = value == "0",
+                "raft_role" => told.votes = value != "learner",
+                "raft_voters" => told.voter_count = value.parse().unwrap_or_default(),
+                // Addresses. That of a voter in a Sentinel has the word `voter` in front.
+                "raft_silent_voters" => {
+                    told.silent_voter_count = value.split(' ').filter(|word| word.contains(':')).count();
+                }
+                _ if name.starts_with("slave") && name[5..].bytes().all(|digit| digit.is_ascii_digit()) => {
+                    told.replicas.extend(replica(value));
+                }
+                _ => {}
+            }
+        }
+        told
+    }
+
+    /// `replica-priority`.
+    pub(crate) fn priority(&self) -> u32 {
+        self.priority.unwrap_or(DEFAULT_PRIORITY)
+    }
+}
+
+/// `ip=127.0.0.1,port=6380,...`
+fn replica(line: &str) -> Option<Address> {
+    let field = |name: &str| line.split(',').find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
+    Some((field("ip")?.to_owned(), field("port")?.parse().ok()?))
+}

@@ -1,0 +1,181 @@
+//! Which server becomes the master: by command, by priority, and with the users that Redis's documentation describes.
+
+use super::{NAME, await_answer, told_master};
+use crate::harness::nodes::Nodes;
+use crate::harness::room::Room;
+use crate::harness::server::{CAIRN, FILE, free_port};
+use crate::harness::trio::Trio;
+use crate::harness::{Client, Directory, Server, TIMEOUT, Value, wait_for, wire};
+
+/// The users for replicas and Sentinels, with the rights that Redis's documentation lists.
+const USERS: &str = "\
+user default on nopass ~* &* +@all
+user copier on >first-secret +psync +replconf +ping
+user watcher on >second-secret allchannels +multi +slaveof +ping +exec +subscribe +config|rewrite +role +publish +info \
++client|setname +client|kill +script|kill
+masteruser copier
+masterauth first-secret
+";
+
+fn start(file: &str, arguments: &[&str]) -> Server {
+    let directory = Directory::new();
+    std::fs::write(directory.join(FILE), file).expect("the test's directory is writable");
+    let mut server = Server::launch(CAIRN, free_port(), directory, arguments.iter().map(ToString::to_string).collect());
+    await_answer(&mut server);
+    server
+}
+
+/// The reply; `None` if the server restarts or disconnects its clients at this moment.
+fn ask(port: u16, line: &str) -> Option<Value> {
+    let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+    Client::try_connect(wire::local(port), TIMEOUT).ok()?.try_call(&words).ok()
+}
+
+/// Waits until the reply to a command contains a text.
+fn await_reply(port: u16, line: &str, part: &str) {
+    let has = |reply: &Value| match reply {
+        Value::Array(elements) => elements.iter().any(|one| matches!(one, Value::Bulk(_)) && one.text() == part),
+        other => other.text().contains(part),
+    };
+    wait_for(&format!("{part} in the reply to {line}"), || ask(port, line).filter(has));
+}
+
+/// Waits until a server takes a write, and returns the new value of the key.
+fn await_increment(port: u16) -> i64 {
+    wait_for("a write", || if let Value::Integer(value) = ask(port, "INCR key")? { Some(value) } else { None })
+}
+
+fn pair(of_replica: &str) -> (Server, Server) {
+    let master = start(USERS, &[]);
+    let replica = start(&format!("{USERS}replicaof 127.0.0.1 {}\n{of_replica}", master.port), &[]);
+    await_reply(replica.port, "INFO replication", "master_link_status:up");
+    (master, replica)
+}
+
+#[test]
+fn the_replica_of_a_pair_is_promoted_by_command() {
+    let _room = Room::take(2);
+    let (mut first, second) =
+        pair("replica-announce-ip replica.example\nreplica-announce-port 7\nreplica-priority 0\n");
+    await_reply(first.port, "INFO replication", "slave0:ip=replica.example,port=7,");
+    let mut client = first.client();
+    assert_eq!(client.run("SET key 1"), Value::ok());
+    assert_eq!(second.info("slave_priority"), "0");
+    assert_eq!(client.run("FAILOVER TO replica.example 7"), Value::ok());
+    await_reply(first.port, "INFO replication", "master_host:replica.example\r\nmaster_port:7\r\n");
+    assert_eq!(await_increment(second.port), 2);
+    assert_eq!(second.client().run("FAILOVER"), Value::ok());
+    await_reply(second.port, "INFO replication", "master_failover_state:no-failover");
+    await_reply(first.port, "ROLE", "master");
+    assert!(client.run("FAILOVER").is_error("ERR FAILOVER requires a"), "the only replica has priority 0");
+    assert_eq!(client.run("INCR key"), Value::Integer(3), "without Sentinels a client stays connected");
+
+    assert_eq!(client.run("ACL SETUSER copier +@all -shardjoin"), Value::ok());
+    assert_eq!(client.run("ACL SETUSER reader on nopass +@read"), Value::ok());
+    for login in ["AUTH copier first-secret", "AUTH reader any"] {
+        assert_eq!(client.run(login), Value::ok());
+        assert!(client.run("SHARDJOIN").is_error("NOPERM"), "{login}");
+    }
+
+    // The vote has moved when the reply comes.
+    assert_eq!(second.client().run("REPLICAOF NO ONE"), Value::ok());
+    first.kill();
+    assert_eq!(second.client().run("INCR key"), Value::Integer(4));
+}
+
+#[test]
+fn a_sentinel_with_its_own_user_changes_the_master() {
+    let _room = Room::take(4);
+    let (mut first, second) = pair("");
+    let lines = format!(
+        "sentinel monitor {NAME} 127.0.0.1 {} 1\nsentinel auth-user {NAME} watcher\nsentinel auth-pass {NAME} second-secret\n",
+        first.port
+    );
+    let (check, fail_over) = (format!("SENTINEL CKQUORUM {NAME}"), format!("SENTINEL FAILOVER {NAME}"));
+    let without_vote = start(&lines, &["--sentinel"]);
+    await_reply(without_vote.port, &check, "NOQUORUM 1 usable Sentinels. The master is the only voter");
+    drop(without_vote);
+    let sentinel = start(&format!("{lines}cluster-secret first-secret\n"), &["--sentinel"]);
+    await_reply(sentinel.port, &check, "OK ");
+
+    let (mut writer, mut subscriber) = (first.client(), first.client());
+    assert_eq!(writer.run("SET key 1"), Value::ok());
+    subscriber.run("SUBSCRIBE news");
+    assert_eq!(sentinel.client().run(&fail_over), Value::ok());
+    assert_eq!(second.client().run("INCR key"), Value::Integer(2));
+    for mut client in [writer, subscriber] {
+        assert_eq!(client.until_closed().expect("the old master closes the connection"), b"");
+    }
+    wait_for("the new master", || (told_master(sentinel.port) == Some(second.port)).then_some(()));
+    assert_eq!(second.client().run("ACL LOG"), Value::Array(Vec::new()));
+    assert_eq!(first.client().run("ACL LOG"), Value::Array(Vec::new()));
+
+    // The voter in the Sentinel is no target: the leadership moves once.
+    let term: u64 = second.info("raft_term").parse().expect("a number");
+    let mut operator = second.client();
+    assert_eq!(operator.run("CONFIG SET replica-priority 0"), Value::ok());
+    assert_eq!(operator.run("FAILOVER"), Value::ok());
+    operator.until_closed().expect("the old master closes the connection");
+    assert_eq!((first.info("role"), first.info("raft_term")), ("master".to_owned(), (term + 1).to_string()));
+
+    await_reply(sentinel.port, &check, "replica-priority");
+    assert!(sentinel.client().run(&fail_over).is_error("NOGOODSLAVE"));
+    first.kill();
+    await_reply(second.port, "INFO raft", "raft_role:leader");
+    assert!(second.client().run("INCR key").is_error("NOREPLICAS"));
+    assert_eq!((second.info("role"), told_master(sentinel.port)), ("slave".to_owned(), Some(first.port)));
+    first.restart();
+    assert_eq!(await_increment(first.port), 3);
+}
+
+/// The master acknowledges a write that only it and the third server have, and fails. Only the third can win the election.
+fn lose_master_while_successor_is_behind(servers: &mut [Server], master: usize, successor: usize) {
+    servers[successor].kill();
+    assert_eq!(servers[master].client().run("SET key acknowledged"), Value::ok());
+    servers[master].kill();
+    servers[successor].relaunch();
+    await_reply(servers[successor].port, "ROLE", "master");
+    await_reply(servers[successor].port, "GET key", "acknowledged");
+}
+
+#[test]
+fn priorities_choose_the_master_and_lose_no_write() {
+    let mut trio = Trio::start(&[]);
+    let old = trio.leader();
+    let [best, other] = trio.others(old)[..] else { unreachable!("there are three") };
+    let set = |server: &Server, priority| {
+        assert_eq!(server.client().run(&format!("CONFIG SET replica-priority {priority}")), Value::ok());
+    };
+    set(&trio.nodes[best], 10);
+    set(&trio.nodes[other], 50);
+    // A node sends its priority together with its address.
+    for server in [&trio.nodes[best], &trio.nodes[other]] {
+        assert_eq!(server.client().run("CONFIG SET replica-announce-ip localhost"), Value::ok());
+        await_reply(trio.nodes[old].port, "INFO replication", &format!("ip=localhost,port={}", server.port));
+    }
+    trio.level();
+    assert_eq!(trio.nodes[old].client().run("FAILOVER"), Value::ok());
+    await_reply(trio.nodes[best].port, "ROLE", "master");
+
+    set(&trio.nodes[other], 0);
+    lose_master_while_successor_is_behind(&mut trio.nodes, best, old);
+    assert_eq!(trio.nodes[other].client().run("REPLICAOF NO ONE"), Value::ok());
+    assert_eq!(trio.nodes[other].client().run("SET key promoted"), Value::ok());
+}
+
+#[test]
+fn a_replica_of_a_cluster_with_no_failover_is_promoted_only_by_command() {
+    let mut nodes = Nodes::launch(3);
+    assert_eq!(nodes.client(0).run("CLUSTER ADDSLOTSRANGE 0 16383"), Value::ok());
+    assert_eq!(nodes.client(2).run("CONFIG SET cluster-replica-no-failover yes"), Value::ok());
+    for at in [1, 2] {
+        assert_eq!(nodes.client(0).run(&format!("CLUSTER MEET 127.0.0.1 {}", nodes.list[at].port)), Value::ok());
+        await_reply(nodes.list[at].port, &format!("CLUSTER REPLICATE {}", nodes.id(0)), "OK");
+    }
+    nodes.await_whole();
+    lose_master_while_successor_is_behind(&mut nodes.list, 0, 1);
+    await_reply(nodes.list[2].port, "SET key refused", &format!("MOVED 12539 127.0.0.1:{}", nodes.list[1].port));
+    assert_eq!(nodes.client(2).run("CLUSTER FAILOVER"), Value::ok());
+    assert_eq!(nodes.client(2).run("GET key"), Value::bulk("acknowledged"));
+    await_reply(nodes.list[1].port, "SET key refused", &format!("MOVED 12539 127.0.0.1:{}", nodes.list[2].port));
+}
