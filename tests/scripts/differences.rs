@@ -6,12 +6,8 @@ use crate::harness::Value;
 
 /// A part of a line whose replies may differ, and the reason.
 const LINES: &[(&str, &str)] = &[
-    ("return 5 // 2", "Luau has operators that Lua 5.1 lacks"),
-    ("x += 1", "Luau has operators that Lua 5.1 lacks"),
-    ("return 0b101", "Luau has numbers that Lua 5.1 lacks"),
-    ("'a sum: ' .. (0.1 + 0.2)", "the operator `..` shows all digits of a number; tostring and string.format do not"),
     ("return cjson.encode(2 / 3)", "settings of a library end with the script that made them"),
-    ("FCALL count_calls 0", "a library's variables start each call as they were after loading, on every replica"),
+    ("FCALL count_calls 0", "a library's variables do not outlive a call, so counting in one is an error"),
     ("redis.call('set', 'k', 1) return type(redis.call('info'))", "after a write, a script cannot ask about the node"),
     ("redis.call('set', 'k', 1) return type(redis.call('role'))", "after a write, a script cannot ask about the node"),
     ("redis.call('object', 'idletime', 'k')", "after a write, a script cannot ask about the node"),
@@ -20,21 +16,19 @@ const LINES: &[(&str, &str)] = &[
     ("FCALL late 0", "the error says what is wrong, instead of that a field is missing"),
     ("> EXEC", "libraries are not changed inside of a transaction"),
     ("return f(n - 1) end return f(100000)", "Luau keeps a frame for a call at the end of a function, too"),
-    (";return 1", "Luau takes an empty statement"),
     ("nan'", "Lua shows the sign of a number that is none; here it is always the same"),
     ("NaN'", "Lua shows the sign of a number that is none; here it is always the same"),
     ("gcinfo()", "how much memory is in use depends on what ran before"),
     ("collectgarbage('", "how much memory is in use depends on what ran before"),
-    ("__len = function", "Luau asks for the length of a table as later versions of Lua do"),
     ("coroutine.yield(1) end) end)()", "a coroutine may yield from within pcall"),
-    ("('hello'):find('', 10)", "Luau finds nothing behind the end of a text"),
     ("EVAL @names 0 cmsgpack", "texts about the authors of a library are left out"),
-    ("table.sort(string)", "a table that cannot be changed cannot be sorted, not even if it is empty"),
-    ("loadstring(", "positions in a text that is loaded are written in another way"),
-    ("EVAL @locals 0", "Luau allows more local variables"),
+    ("loadstring('x = 1')()", "the position in a text that is loaded is written in another way"),
+    ("loadstring('return x')()", "the position in a text that is loaded is written in another way"),
+    ("loadstring(\"error('where')\"", "the position in a text that is loaded is written in another way"),
+    ("loadstring(string.dump(", "there is no bytecode to dump"),
+    ("return 1\\x00return 2", "the syntax error is at the zero byte, which Lua takes for a part of the number"),
     ("for i = 1, 300 do t = {t} end return t", "a reply has at most 256 levels"),
     ("{pcall(cjson.decode, '{')}", "an error of a library has the position of the script"),
-    ("\\x00", "Luau reads a script up to its first zero byte"),
     ("COMMAND GETKEYS EVAL \"return 1\" 5 a", "wrong arguments are named"),
     ("redis.call('info')", "INFO is about the node"),
     ("publish'", "there are no messages between clients yet"),
@@ -70,9 +64,6 @@ const MACHINE: &[&str] = &[
     "wrong number of arguments to 'insert'",
 ];
 
-/// What stands before the message of the compiler, which has its own words for everything.
-const COMPILER: &[&str] = &["Error compiling script (new function): ", "Error compiling function: "];
-
 /// Whether Cairn may answer a line like this.
 pub(super) fn are_accepted(line: &str, expected: &Value, found: &Value) -> bool {
     if line.contains("FUNCTION LIST") && sorted(expected) == sorted(found) {
@@ -82,7 +73,7 @@ pub(super) fn are_accepted(line: &str, expected: &Value, found: &Value) -> bool 
 }
 
 /// Whether the replies are equal except for the words of the Lua machine.
-fn is_reworded(expected: &Value, found: &Value) -> bool {
+pub(super) fn is_reworded(expected: &Value, found: &Value) -> bool {
     match (expected, found) {
         (Value::Array(expected), Value::Array(found)) => {
             let mut pairs = expected.iter().zip(found);
@@ -96,13 +87,7 @@ fn is_reworded(expected: &Value, found: &Value) -> bool {
 
 /// Whether `expected` has a message of the machine, and the text around it is equal.
 fn has_equal_frame(expected: &str, found: &str) -> bool {
-    let compiler = COMPILER.iter().find_map(|before| expected.find(before).map(|at| at + before.len()));
-    let begin = match compiler {
-        // The name of the script and the line follow.
-        Some(at) => expected[at..].find(": ").map(|colon| at + colon + 2),
-        None => MACHINE.iter().filter_map(|message| expected.find(message)).min(),
-    };
-    let Some(begin) = begin else { return false };
+    let Some(begin) = MACHINE.iter().filter_map(|message| expected.find(message)).min() else { return false };
     let (before, message) = expected.split_at(begin);
     let behind = message.find(" script: on ").map_or("", |end| &message[end..]);
     found.len() > before.len() + behind.len() && found.starts_with(before) && found.ends_with(behind)

@@ -1,6 +1,6 @@
 //! Runs the Lua scripts of clients (EVAL, FCALL) in a sandboxed VM.
 //!
-//! An [`Engine`] is one VM. It runs a script against a [`Host`], which runs commands for it, and writes the script's
+//! An [`Engine`] has one VM for each [`Dialect`]. It runs a script against a [`Host`], which runs commands for it, and writes the script's
 //! reply. The crate knows nothing of Raft, keys or connections, and only it names `mlua`.
 //!
 //! What always holds:
@@ -8,6 +8,7 @@
 //! - **The result depends on the [`Run`] and on the host's replies, and on nothing else.** There is no clock, no
 //!   randomness, no address. Nothing that a script leaves behind is seen by the next one.
 //! - **A script pays with steps, not with time**, so every replica stops it at the same place.
+//! - **A released dialect never changes**, neither its results nor its steps nor what it compiles: old entries replay.
 //! - **A halted script is over.** A [`Halt`] cannot be caught by `pcall`; the engine remains usable.
 
 mod bits;
@@ -29,7 +30,9 @@ mod reply_writer;
 mod run;
 mod sandbox;
 mod state;
+mod translate;
 mod vararg;
+mod vm;
 
 pub use engine::Engine;
 pub use header::{Header, ScriptFlags};

@@ -7,6 +7,7 @@
 use resp::ErrorLine;
 
 use crate::header::ScriptFlags;
+use crate::run::Dialect;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -19,6 +20,9 @@ pub struct Library {
     pub code: Vec<u8>,
     /// What it registered, sorted by name.
     pub functions: Vec<Function>,
+    /// The dialect in which its functions always run, if it does not load alike in both. A release without
+    /// [`Dialect::V2`] cannot read a library that has that one here.
+    pub only_dialect: Option<Dialect>,
 }
 
 /// A function that FCALL can call.
@@ -169,7 +173,8 @@ mod tests {
     fn library(name: &str, functions: &[&str]) -> Library {
         let function =
             |name: &&str| Function { name: (*name).to_owned(), description: None, flags: ScriptFlags::default() };
-        Library { name: name.to_owned(), code: Vec::new(), functions: functions.iter().map(function).collect() }
+        let functions = functions.iter().map(function).collect();
+        Library { name: name.to_owned(), code: Vec::new(), functions, only_dialect: None }
     }
 
     fn names(libraries: &Libraries) -> Vec<&str> {

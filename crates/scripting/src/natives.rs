@@ -3,10 +3,11 @@
 
 use crate::compile::compile;
 use crate::errors::{describe, is_out_of_memory, reword};
-use crate::random::Random;
-use crate::run::{Halt, LogLevel};
+use crate::random::{Random, address};
+use crate::run::{Dialect, Halt, LogLevel};
 use crate::state::{Request, RunState};
-use mlua::{Error, FromLuaMulti, IntoLuaMulti, Lua, LuaString, Result, Table, Value};
+use crate::translate::Origin;
+use mlua::{Error, FromLuaMulti, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Value};
 use resp::Protocol;
 use sha1::{Digest, Sha1};
 use std::rc::Rc;
@@ -37,6 +38,7 @@ pub(crate) fn install(lua: &Lua, state: &Rc<RunState>) -> Result<Table> {
         run.random.set(Random::new(seed));
         Ok(())
     })?;
+    natives.add("address", |_, run, serial: u32| Ok(address(run.seed.get(), serial) as f64))?;
     natives.add("charge", |_, run, length: f64| run.meter.charge(length as u64 / WORK_PER_STEP).map_err(halted))?;
     natives.add("set_protocol", |_, run, version: i32| {
         run.protocol.set(if version == 3 { Protocol::Resp3 } else { Protocol::Resp2 });
@@ -79,16 +81,17 @@ impl Natives<'_> {
 }
 
 /// Makes the text of an error that the script may see. If the run was halted, or the VM is out of memory, it sees
-/// nothing more.
-#[expect(clippy::needless_pass_by_value, reason = "the VM passes values")]
-fn explain(lua: &Lua, state: &RunState, error: Value) -> Result<LuaString> {
+/// nothing more. The error that the script has raised itself keeps its words.
+fn explain(lua: &Lua, state: &RunState, (error, own): (Value, Option<LuaString>)) -> Result<LuaString> {
     let text = match &error {
         Value::String(text) => {
             let text = text.as_bytes();
             if text.ends_with(b"not enough memory") {
                 return Err(halted(state.meter.halt(Halt::OutOfMemory)));
             }
-            reword(&text)
+            let position = own.and_then(|own| text.strip_suffix(&*own.as_bytes()));
+            let is_own = position.is_some_and(|position| position.is_empty() || position.ends_with(b": "));
+            if is_own { text.to_vec() } else { reword(&text) }
         }
         Value::Error(error) if is_out_of_memory(error) => {
             return Err(halted(state.meter.halt(Halt::OutOfMemory)));
@@ -107,14 +110,15 @@ fn compile_text(
     lua: &Lua,
     state: &RunState,
     (source, name, globals): (LuaString, LuaString, Table),
-) -> Result<(Value, Value)> {
+) -> Result<MultiValue> {
     let source = source.as_bytes();
     state.meter.charge(source.len() as u64 / BYTES_PER_STEP).map_err(halted)?;
     let name = name.to_string_lossy().replace('\0', " ");
-    match compile(lua, &source, &name, &globals) {
-        Ok(function) => Ok((Value::Function(function), Value::Nil)),
+    match compile(lua, state.dialect, Origin::Loaded, &source, &name, &globals) {
+        Ok(function) if state.dialect == Dialect::V1 => (function, Value::Nil).into_lua_multi(lua),
+        Ok(function) => function.into_lua_multi(lua),
         Err(error) if is_out_of_memory(&error) => Err(error),
-        Err(error) => Ok((Value::Nil, Value::String(lua.create_string(describe(&error))?))),
+        Err(error) => (Value::Nil, describe(&error)).into_lua_multi(lua),
     }
 }
 

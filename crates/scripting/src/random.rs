@@ -12,9 +12,14 @@ const INCREMENT: u64 = 0xB;
 const STATE_BITS: u64 = (1 << 48) - 1;
 
 impl Random {
-    /// The sequence that begins with this seed. Every script begins with 0.
+    /// The sequence that begins with this seed. Every script of dialect V1 begins with 0.
     pub(crate) const fn new(seed: i32) -> Self {
         Self(((seed.cast_unsigned() as u64) << 16) | 0x330E)
+    }
+
+    /// The sequence for the seed of a run. Seeds that differ in any bit give unrelated sequences.
+    pub(crate) const fn of_run(seed: u64) -> Self {
+        Self(mix(seed) & STATE_BITS)
     }
 
     /// The next number, from 0 up to but not including 1.
@@ -23,6 +28,19 @@ impl Random {
         let number = self.0 >> 17;
         (number % u64::from(i32::MAX.unsigned_abs())) as f64 / f64::from(i32::MAX)
     }
+}
+
+/// What `tostring` shows as the address of the object with this serial number in a run.
+pub(crate) const fn address(seed: u64, serial: u32) -> u64 {
+    (0x4000_0000_0000 | (mix(!seed) >> 23 << 4)) + serial as u64 * 64
+}
+
+/// One step of the generator SplitMix64: each bit of the seed changes about half of the bits of the result.
+const fn mix(seed: u64) -> u64 {
+    let bits = seed.wrapping_add(0x9E37_79B9_7F4A_7C15);
+    let bits = (bits ^ (bits >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+    let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+    bits ^ (bits >> 31)
 }
 
 #[cfg(test)]

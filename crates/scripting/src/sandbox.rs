@@ -3,7 +3,8 @@
 //! Scripts see only the tables of globals that the bridge returns. Everything that can be reached from them is
 //! read-only, so a script leaves nothing behind. `KEYS` and `ARGV` are set for each run.
 
-use crate::compile::compiler;
+use crate::compile::{bridge_compiler, set_operators};
+use crate::run::Dialect;
 use crate::state::RunState;
 use crate::{bits, json, msgpack, natives, pack};
 use mlua::chunk::ChunkMode;
@@ -12,10 +13,18 @@ use std::rc::Rc;
 
 const LANGUAGE: &str = include_str!("bridge/language.luau");
 const SERVER: &str = include_str!("bridge/server.luau");
+/// What dialect V2 replaces of [`LANGUAGE`], in the order of loading.
+const V2_LIBRARIES: [&str; 3] = [
+    include_str!("bridge/v2/basics.luau"),
+    include_str!("bridge/v2/strings.luau"),
+    include_str!("bridge/v2/tables.luau"),
+];
+const V2_OPERATORS: &str = include_str!("bridge/v2/operators.luau");
 
 /// A VM, and the functions of the bridge that start scripts.
 pub(crate) struct Sandbox {
     pub(crate) lua: Lua,
+    pub(crate) dialect: Dialect,
     /// `run(calls, script, ...)`: whether it succeeded, the result or the text of the error, and where that was.
     pub(crate) run: Function,
     /// `call_function(library, name, keys, arguments)`, to be run by `run`.
@@ -38,8 +47,16 @@ impl Sandbox {
         // Lets the bridge use Luau's own functions without looking them up.
         lua.globals().set_safeenv(true);
         let natives = natives::install(&lua, state)?;
-        let language: Table = load_bridge(&lua, LANGUAGE)?.call(&natives)?;
-        let server: Table = load_bridge(&lua, SERVER)?.call((natives, &language, extensions(&lua)?))?;
+        let load = |source| load_bridge(&lua, state.dialect, source);
+        let language: Table = load(LANGUAGE)?.call(&natives)?;
+        if state.dialect == Dialect::V2 {
+            let shared = lua.create_table()?;
+            for source in V2_LIBRARIES {
+                load(source)?.call::<()>((&natives, &language, &shared))?;
+            }
+            set_operators(&lua, load(V2_OPERATORS)?.call((&natives, &language, &shared))?)?;
+        }
+        let server: Table = load(SERVER)?.call((natives, &language, extensions(&lua)?))?;
 
         let strings: Table = language.get::<Table>("globals")?.get("string")?;
         let metatable = lua.type_metatable::<LuaString>().expect("Luau's strings have methods");
@@ -56,6 +73,7 @@ impl Sandbox {
             library_globals: server.get("library_globals")?,
             keys: lua.create_string("KEYS")?,
             arguments: lua.create_string("ARGV")?,
+            dialect: state.dialect,
             lua,
         };
         sandbox.function_globals.set_safeenv(true);
@@ -109,7 +127,7 @@ fn extensions(lua: &Lua) -> Result<Table> {
 
 /// Compiles a part of the bridge. It has no line numbers, so that errors have the position of the script that called
 /// it, and no function is inlined, so that the levels of `error` are right.
-fn load_bridge(lua: &Lua, source: &str) -> Result<Function> {
-    let compiler = compiler().set_debug_level(0);
+fn load_bridge(lua: &Lua, dialect: Dialect, source: &str) -> Result<Function> {
+    let compiler = bridge_compiler(dialect).set_debug_level(0);
     lua.load(source).set_name("=engine").set_mode(ChunkMode::Text).set_compiler(compiler).into_function()
 }

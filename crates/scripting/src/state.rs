@@ -2,13 +2,17 @@
 
 use crate::meter::Meter;
 use crate::random::Random;
-use crate::run::{LogLevel, Run};
+use crate::run::{Dialect, LogLevel, Run};
 use resp::Protocol;
 use std::cell::Cell;
 
 /// The state of the run; between two runs that of the next one.
 pub(crate) struct RunState {
+    /// The dialect of the VM.
+    pub(crate) dialect: Dialect,
     pub(crate) meter: Meter,
+    /// [`Run::seed`].
+    pub(crate) seed: Cell<u64>,
     /// Of `math.random`.
     pub(crate) random: Cell<Random>,
     /// In which the script gets replies (`redis.setresp`).
@@ -31,8 +35,10 @@ pub(crate) enum Request {
 }
 
 impl RunState {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(dialect: Dialect) -> Self {
         let state = Self {
+            dialect,
+            seed: Cell::new(0),
             meter: Meter::default(),
             random: Cell::new(Random::new(0)),
             protocol: Cell::new(Protocol::Resp2),
@@ -45,13 +51,17 @@ impl RunState {
 
     /// Begins a run.
     pub(crate) fn begin(&self, run: &Run<'_>) {
-        self.reset(run.now_ms);
+        self.reset(run.now_ms, run.seed);
         self.meter.begin(run);
     }
 
     /// Begins with the values that every run begins with.
-    pub(crate) fn reset(&self, now_ms: u64) {
-        self.random.set(Random::new(0));
+    pub(crate) fn reset(&self, now_ms: u64, seed: u64) {
+        self.seed.set(seed);
+        self.random.set(match self.dialect {
+            Dialect::V1 => Random::new(0),
+            Dialect::V2 => Random::of_run(seed),
+        });
         self.protocol.set(Protocol::Resp2);
         self.now_ms.set(now_ms);
         self.request.set(Request::Command);

@@ -1,5 +1,6 @@
 //! Scripts that run here, and what must come of them.
 
+mod dialects;
 mod functions;
 mod host;
 mod sandbox;

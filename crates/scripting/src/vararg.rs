@@ -1,4 +1,4 @@
-//! The table `arg`, which Lua 5.1 gives to functions with `...`, and Luau does not.
+//! The table `arg`, which Lua 5.1 gives to functions with `...`, and Luau does not. Only for dialect V1.
 //!
 //! Where a function with `...` uses the name `arg`, its declaration is put behind the parameters, on the same line:
 //!

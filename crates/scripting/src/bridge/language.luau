@@ -2,6 +2,8 @@
 --
 -- Gets the functions of `natives.rs`, and returns the globals that all scripts share. `server.luau` adds the rest.
 --
+-- Dialect V1 is this file as it stands, so its results and its count of steps must not change. `v2/` replaces parts.
+--
 -- A function here calls Luau's own one where it can. This chunk has no line numbers. So an error that is raised for the
 -- caller (`error(text, 2)`) has the position of the script, and one that Luau's function raises here has none; it gets
 -- that of the script in `server.luau`, unless the script catches it. `natives.explain` gives errors the words of Redis.
@@ -268,7 +270,7 @@ end
 -- The error as the script may see it. Raises again if the script was halted.
 local function explained(value)
 	local kind = type(value)
-	return if kind == "string" or kind == "userdata" then natives.explain(value) else value
+	return if kind == "string" or kind == "userdata" then natives.explain(value, natives.own_error) else value
 end
 
 -- Redis gives the text of an error table to those who call `pcall`.
@@ -410,6 +412,7 @@ coroutines.resume = resume
 
 return {
 	begin = begin,
+	charge = charge,
 	add_loaders = add_loaders,
 	explained = explained,
 	text_of = text_of,

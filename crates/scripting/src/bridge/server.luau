@@ -1,5 +1,5 @@
 -- The tables `redis` and `server`, and how a script or a function is started. Runs once in each new VM, after
--- `language.luau`.
+-- `language.luau`. Both dialects use it, so its results and its count of steps must not change.
 --
 -- An error of these functions is a table with the field `err`, as in Redis: `pcall` gives its text to the script, and
 -- the client gets it with its own code instead of `ERR`.
@@ -294,11 +294,11 @@ end
 local function on_error(value)
 	value = explained(value)
 	local level, is_ours = 1, false
-	local source, line
+	local source, line, running
 	repeat
 		level += 1
-		source, line = debug.info(level, "sl")
-		is_ours = is_ours or source == "engine"
+		source, line, running = debug.info(level, "slf")
+		is_ours = is_ours or source == "engine" and running ~= language.raise
 	until source ~= "[C]" and source ~= "engine"
 	place = if source then string.format(" script: on @%s:%d.", source, line) else ""
 	if is_ours and source and type(value) == "string" and not has_position(value) then
@@ -314,7 +314,7 @@ end
 -- Runs a script to its end. Returns whether it succeeded, its result or the text of its error, and where that was.
 local function run(calls, script, ...)
 	language.begin()
-	dispatch, place, wanted = calls, nil, nil
+	dispatch, place, wanted, language.is_in_function = calls, nil, nil, false
 	local ok, result = xpcall(script, on_error, ...)
 	dispatch = nil
 	return ok, result, place
@@ -325,7 +325,7 @@ local function call_function(library, name, keys, arguments)
 	local calls = dispatch
 	dispatch, wanted, callback = nil, name, nil
 	library()
-	dispatch, wanted = calls, nil
+	dispatch, wanted, language.is_in_function = calls, nil, true
 	return callback(keys, arguments)
 end
 

@@ -102,7 +102,7 @@ fn a_function_gets_keys_and_arguments_and_fresh_local_variables() {
         .load_library(
             b"#!lua name=lib\nlocal count, list = 0, {}\n\
               redis.register_function('Echo', function(keys, args) return {keys[1], args[1], args[2]} end)\n\
-              redis.register_function('count', function() count = count + 1 list[#list+1] = 1 return count + #list end)\n\
+              redis.register_function('count', function() local n = count + 1 count = n list[#list+1] = 1 return n + #list end)\n\
               redis.register_function('fail', function() return redis.call('get', 'list') end)\n\
               redis.register_function('globals', function() return KEYS end)\n\
               redis.register_function('late', function() redis.register_function('x', function() end) end)",
@@ -126,6 +126,32 @@ fn a_function_gets_keys_and_arguments_and_fresh_local_variables() {
         "-ERR server.register_function can only be called on FUNCTION LOAD command script: on @user_function:7.\\r\\n"
     );
     assert_eq!(call(&mut engine, &set, "nosuch"), "-ERR Function not found\\r\\n");
+}
+
+#[test]
+fn a_function_cannot_count_in_a_variable_of_its_library() {
+    let mut engine = Engine::new(MEMORY_BYTES_MAX);
+    for (body, refused) in [
+        ("n = n + 1", Some("n")),
+        ("bump()", Some("n")),
+        ("text = text .. 'x'", Some("text")),
+        ("t[args[1]] = (t[args[1]] or 0) + 1", Some("t")),
+        ("t.hits = t.hits + 1", Some("t")),
+        ("n = 0 bump() bump()", None),
+        ("t = {hits = 0} t.hits = t.hits + 1", None),
+        ("cache = cache or {} t.double = t.hits * 2", None),
+        ("local n = 1 n = n + 1 text = 'a text ' .. n", None),
+    ] {
+        let code = format!(
+            "#!lua name=lib\nlocal n, text, t, cache = 0, '', {{hits = 0}} local function bump() n = n + 1 end bump() \
+             redis.register_function('f', function(keys, args) {body} return 1 end)"
+        );
+        let set = Libraries::default().with(engine.load_library(code.as_bytes()).unwrap(), false).unwrap();
+        let expected =
+            refused.map_or_else(|| ":1".to_owned(), |name| format!("-ERR user_function:2: cannot update '{name}'"));
+        let reply = call(&mut engine, &set, "f");
+        assert!(reply.starts_with(&expected), "{body}: {reply}");
+    }
 }
 
 #[test]

@@ -122,7 +122,7 @@ fn a_script_leaves_nothing_behind() {
         let check = "return {('x'):len(), #KEYS, #ARGV, KEYS[1], tostring(KEYS[5]), tostring(ARGV.x), \
                      tostring(math.random()), type(redis.call('get', 'nokey')), tostring(rawget(_G, 'x'))}";
         let expected = "*9\\r\\n:1\\r\\n:1\\r\\n:1\\r\\n$1\\r\\nk\\r\\n$3\\r\\nnil\\r\\n$3\\r\\nnil\\r\\n\
-                        $16\\r\\n0.17082803611217\\r\\n$7\\r\\nboolean\\r\\n$3\\r\\nnil\\r\\n";
+                        $16\\r\\n0.63025771436759\\r\\n$7\\r\\nboolean\\r\\n$3\\r\\nnil\\r\\n";
         assert_eq!(reply(&mut engine, check).as_deref(), Ok(expected), "after {script}");
     }
 }
@@ -150,8 +150,8 @@ fn no_address_is_seen() {
         let mut engine = Engine::new(MEMORY_BYTES_MAX);
         let script = "local a, b = {}, {} return {tostring(b), tostring(a), tostring(b), tostring(print == nil)}";
         let script = script.replace("print == nil", "function() end");
-        let expected = "*4\\r\\n$17\\r\\ntable: 0x00000001\\r\\n$17\\r\\ntable: 0x00000002\\r\\n\
-                        $17\\r\\ntable: 0x00000001\\r\\n$20\\r\\nfunction: 0x00000003\\r\\n";
+        let expected = "*4\\r\\n$21\\r\\ntable: 0x5c9b2e2ee3a0\\r\\n$21\\r\\ntable: 0x5c9b2e2ee3e0\\r\\n\
+                        $21\\r\\ntable: 0x5c9b2e2ee3a0\\r\\n$24\\r\\nfunction: 0x5c9b2e2ee420\\r\\n";
         assert_eq!(reply(&mut engine, &script).as_deref(), Ok(expected));
         assert_eq!(reply(&mut engine, &script).as_deref(), Ok(expected));
     }
@@ -167,6 +167,18 @@ fn objects_as_keys_have_no_order() {
     assert_eq!(reply(&mut engine, one).as_deref(), Ok("$5\\r\\n2abto\\r\\n"));
     let empty = "local seen = {} seen[seen] = true return {next(seen) == nil, next({}) == nil}";
     assert_eq!(reply(&mut engine, empty).as_deref(), Ok("*2\\r\\n$-1\\r\\n:1\\r\\n"));
+}
+
+#[test]
+fn a_table_does_not_become_weak() {
+    let mut engine = Engine::new(MEMORY_BYTES_MAX);
+    for weaken in ["m.__mode = 'v'", "m['__' .. 'mode'] = 'v'", "rawset(m, '__mode', 'v')", "m.a, m.__mode = 1, 'v'"] {
+        let script = format!(
+            "local m = {{}} local t = setmetatable({{}}, m) {weaken} for i = 1, 50 do t[i] = {{}} end \
+             for i = 1, 100 do local garbage = string.rep('x', 100000 + i) end return #t"
+        );
+        assert_eq!(reply(&mut engine, &script).as_deref(), Ok(":50\\r\\n"), "{weaken}");
+    }
 }
 
 #[test]

@@ -62,5 +62,5 @@ pub fn restore_libraries(payload: &[u8]) -> Result<Vec<Library>, ErrorLine> {
         rdb::PayloadError::Value(rdb::Error::Malformed(what)) => ErrorLine::err(what),
         rdb::PayloadError::Value(why) => ErrorLine::err(why),
     })?;
-    codes.iter().map(|code| load_library(code)).collect()
+    codes.iter().map(|code| with_engine(|engine| engine.restore_library(code))).collect()
 }

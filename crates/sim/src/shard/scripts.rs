@@ -63,7 +63,8 @@ pub(super) fn change(random: &mut SmallRng) -> Command {
         "#!lua name=work
 local calls = 0
 redis.register_function('work', function(keys, arguments)
-  calls = calls + 1
+  local before = calls
+  calls = before + 1
   redis.call('SET', 'calls', '{version} ' .. calls)
   return redis.call(unpack(arguments))
 end)"

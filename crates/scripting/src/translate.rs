@@ -1,0 +1,128 @@
+//! Translates Lua 5.1 into Luau that gives the same results. [`Dialect::V2`](crate::Dialect::V2) compiles only what
+//! comes out of here.
+//!
+//! One pass parses the source by the grammar of Lua 5.1, with its error texts, and writes each token on its original
+//! line. Where Luau has other rules, the output calls a function of `bridge/v2/operators.luau`:
+//!
+//! ```text
+//! 'a\x'                    "ax"                              literals are decoded and written again
+//! 'n' .. f()               "n" .. _L_text(f())               a number has 14 digits
+//! #f()                     _L_length(f())                    no `__len`, and Lua's border in a list with holes
+//! {a, b}                   _L_list({a, b}, 2, ...)           notes the size of a list with holes
+//! t[i], t[j] = a, b        temporary variables               Lua assigns from right to left
+//! a == b                   _L_equal(a, b)                    only in a script with `__eq`
+//! x ^ 3                    x ^ (_L_nil or 3)                 Luau would multiply, and round twice
+//! for i = a, b do          for i = _L_first(a, b, 1), ...    Lua subtracts the step and adds it again
+//! for k in t do            for k in _L_iterator(t) do        a table is not an iterator
+//! function(...)            function(...) local arg = ...     if the function uses `arg`
+//! ```
+//!
+//! A call costs two steps. For a variable, the output tests inline whether it needs the call.
+//!
+//! The parser nests at most 200 levels deep, and the output is at most a constant factor longer than the source.
+//! The output decides how many steps a script takes. Once a release has this dialect, a change here needs a new one.
+
+mod assignments;
+mod expressions;
+mod lexer;
+mod output;
+mod parser;
+mod scopes;
+mod statements;
+#[cfg(test)]
+mod tests;
+
+use parser::Parser;
+
+/// What the output uses of the table that `bridge/v2/operators.luau` returns.
+const OPERATORS: [&str; 17] = [
+    "arg",
+    "concat",
+    "count",
+    "equal",
+    "first",
+    "hole",
+    "iterator",
+    "key",
+    "layouts",
+    "length",
+    "list",
+    "metatables",
+    "range",
+    "reset",
+    "text",
+    "update",
+    "kind",
+];
+
+/// Globals that the compiler must look up at each use. `KEYS` and `ARGV` change with each run. The others do not exist,
+/// but Luau would replace calls of their functions by instructions.
+const DYNAMIC_GLOBALS: &str = "if false then KEYS,ARGV,bit32,buffer,integer,vector=nil end ";
+
+/// Where a source comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// EVAL.
+    Script,
+    /// A library, for FCALL.
+    Library,
+    /// A library, for FUNCTION LOAD. It sees none of Lua's globals.
+    Registration,
+    /// `load` or `loadstring`.
+    Loaded,
+}
+
+/// A translated source.
+pub(crate) struct Translation {
+    /// A chunk of Luau. It takes the table of operators, and returns the source as a function.
+    pub(crate) code: Vec<u8>,
+    /// Whether the script may have a list with holes, whose length only the bridge knows.
+    pub(crate) tracks_holes: bool,
+}
+
+/// Why a source is not Lua 5.1, in Lua's words.
+#[derive(Debug)]
+pub(crate) struct SyntaxError {
+    pub(crate) line: usize,
+    pub(crate) message: String,
+}
+
+/// Which metamethods a script may define, judged by its text. Without them the output can take shortcuts.
+#[derive(Clone, Copy)]
+struct Metamethods {
+    /// `__index`: reading a field twice is not the same as reading it once.
+    index: bool,
+    /// `__len` or `__concat`.
+    operators: bool,
+    /// `__eq`.
+    equality: bool,
+    /// `__mode`.
+    mode: bool,
+}
+
+/// Translates a source.
+pub(crate) fn translate(source: &[u8], origin: Origin) -> Result<Translation, SyntaxError> {
+    let mentions = |word: &str| source.windows(word.len()).any(|window| window == word.as_bytes());
+    let shares_values = origin == Origin::Loaded || mentions("loadstring") || mentions("load(");
+    // `'__' .. name` can be any metamethod.
+    let has_any = shares_values || mentions("setmetatable") && (mentions("__'") || mentions("__\""));
+    let metamethods = Metamethods {
+        index: has_any || mentions("__index"),
+        operators: has_any || mentions("__len") || mentions("__concat"),
+        equality: has_any || mentions("__eq"),
+        mode: has_any || mentions("__mode"),
+    };
+    let mut parser = Parser::new(source, origin, metamethods)?;
+    parser.out.push(prologue(origin));
+    parser.chunk()?;
+    parser.out.push("end");
+    Ok(Translation { tracks_holes: parser.tracks_holes || shares_values, code: parser.out.finish() })
+}
+
+/// What precedes the source on its first line. `_L_nil` is assigned so that the compiler does not know its value.
+fn prologue(origin: Origin) -> String {
+    let operators: String = OPERATORS.iter().map(|name| format!("local _L_{name}=(...).{name} ")).collect();
+    // The compiler turns a call of the global `type` into an instruction.
+    let type_of = if origin == Origin::Registration { "_L_kind" } else { "type" };
+    format!("{DYNAMIC_GLOBALS}{operators}local _L_type={type_of} local _L_nil _L_nil=nil return function(...)")
+}

@@ -1,0 +1,127 @@
+//! Translates assignments.
+//!
+//! An assignment with one target mostly stays as it is. Lua evaluates all tables, keys and values first, and then
+//! stores from right to left. Luau stores earlier and from left to right, so the output has temporary variables:
+//!
+//! ```text
+//! t[i], u.x = a, b
+//! do local _L_t0, _L_k0, _L_t1, _L_v0, _L_v1 = t, i, u, a, b  _L_t1.x = _L_v1; _L_t0[_L_k0] = _L_v0; end
+//! ```
+
+use super::Origin;
+use super::expressions::{Kind, Last, Suffixed};
+use super::parser::{DEPTH_MAX, Parsed, Parser};
+use super::scopes::LOCALS_MAX;
+
+/// What is assigned to, and where the `,` or `=` behind it is in the output.
+struct Target<'a> {
+    place: Suffixed<'a>,
+    separator: usize,
+}
+
+impl<'a> Parser<'a> {
+    pub(super) fn call_or_assignment(&mut self) -> Parsed {
+        let mut place = self.suffixed()?;
+        if place.last == Last::Call {
+            return Ok(());
+        }
+        let mut targets = Vec::new();
+        loop {
+            if matches!(place.last, Last::Call | Last::Parentheses) {
+                return Err(self.error("syntax error"));
+            }
+            targets.push(Target { place, separator: self.mark() });
+            if !self.accept(",")? {
+                break;
+            }
+            place = self.suffixed()?;
+            if targets.len() > DEPTH_MAX - self.depth {
+                return Err(self.limit_error(DEPTH_MAX - self.depth, "variables in assignment"));
+            }
+        }
+        self.expect("=")?;
+        let values = self.expressions()?;
+        let checks = self.library_state_checks(&targets, &values);
+        let has_room = self.scopes.locals_count() + 3 * targets.len() <= LOCALS_MAX;
+        if has_room && self.needs_temporaries(&targets, &values) {
+            self.assign_through_temporaries(&targets, &values);
+        }
+        if !checks.is_empty() {
+            self.out.push(format!(";{checks}"));
+        }
+        Ok(())
+    }
+
+    /// The calls that tell the bridge how a function changes the variables of its library. They start each call as they
+    /// were after loading, so the bridge refuses `count = count + 1` unless this call has set `count` before.
+    fn library_state_checks(&self, targets: &[Target<'a>], values: &[Kind]) -> String {
+        let mut checks = String::new();
+        for Target { place, separator } in targets {
+            let is_state = |root: &&[u8]| self.origin == Origin::Library && self.scopes.is_top_level_upvalue(root);
+            let Some(root) = place.root.filter(is_state) else { continue };
+            let is_update = place.is_path && matches!(values, [Kind::Arithmetic | Kind::Concatenation]) && {
+                let path = self.out.text(place.start - 1..place.end);
+                let value = self.out.text(*separator..self.out.position());
+                path.len() <= 256 && value.windows(path.len()).any(|window| window == path)
+            };
+            let check = if is_update { "update" } else { "reset" };
+            checks.push_str(&format!("_L_{check}('{}') ", String::from_utf8_lossy(root)));
+        }
+        checks
+    }
+
+    fn needs_temporaries(&self, targets: &[Target<'a>], values: &[Kind]) -> bool {
+        let place = &targets[0].place;
+        targets.len() > 1 || makes_hole(place, values.first()) || self.may_set_mode(place)
+    }
+
+    /// Whether this could make a table weak, which would show when the garbage collector runs.
+    fn may_set_mode(&self, place: &Suffixed<'a>) -> bool {
+        self.metamethods.mode && matches!(place.last, Last::Index { .. } | Last::Field { name: b"__mode", .. })
+    }
+
+    fn assign_through_temporaries(&mut self, targets: &[Target<'a>], values: &[Kind]) {
+        let (mut names, mut stores) = (Vec::new(), Vec::new());
+        for (index, Target { place, separator }) in targets.iter().enumerate() {
+            let (table, mut key) = (format!("_L_t{index}"), format!("_L_k{index}"));
+            self.out.make_comma(*separator);
+            let mut store = match place.last {
+                Last::Index { open, close } => {
+                    self.out.make_comma(open);
+                    self.out.erase(close..place.end);
+                    names.extend([table.clone(), key.clone()]);
+                    format!("{table}[{key}]=_L_v{index};")
+                }
+                Last::Field { name, start } => {
+                    let name = String::from_utf8_lossy(name);
+                    self.out.erase(start..place.end);
+                    names.push(table.clone());
+                    key = format!("'{name}'");
+                    format!("{table}.{name}=_L_v{index};")
+                }
+                _ => {
+                    let name = String::from_utf8_lossy(self.out.text(place.start..place.end)).into_owned();
+                    self.out.erase(place.start..separator + 1);
+                    format!("{name}=_L_v{index};")
+                }
+            };
+            if makes_hole(place, values.get(index)) {
+                self.tracks_holes = true;
+                store = format!("if _L_type({key})=='number' then _L_hole({table},{key}) end {store}");
+            }
+            if self.may_set_mode(place) {
+                store = format!("if {key}~='__mode' or not _L_metatables[{table}] then {store} end ");
+            }
+            stores.push(store);
+        }
+        names.extend((0..targets.len()).map(|index| format!("_L_v{index}")));
+        stores.reverse();
+        let (before, after) = (format!("do local {}=", names.join(",")), format!(";{}end", stores.concat()));
+        self.out.wrap(targets[0].place.start, before, &after);
+    }
+}
+
+/// Whether this is `t[k] = nil`.
+fn makes_hole(place: &Suffixed<'_>, value: Option<&Kind>) -> bool {
+    matches!(place.last, Last::Index { .. }) && value == Some(&Kind::Nil)
+}
