@@ -18,6 +18,7 @@
 //!
 //! ```text
 //! differences  what may differ, and why
+//! generated    thousands of programs from a grammar, beside the same server
 //! kept         what followers, new leaders and restarted servers know of scripts
 //! server_state  time, random numbers, subscribers, MONITOR, SLOWLOG, CLIENT PAUSE and the log
 //! bad_input    endless loops, strings of gigabytes, replies without an end
@@ -27,6 +28,7 @@
 mod bad_input;
 mod clients;
 mod differences;
+mod generated;
 mod kept;
 mod server_state;
 
