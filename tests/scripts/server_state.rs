@@ -35,6 +35,7 @@ fn scripts_see_the_server_and_the_server_shows_them() {
             a_set_is_sorted(port, prefix);
             commands_are_shown_once(port, prefix);
         }
+        a_script_that_writes_by_chance_does_so_at_its_rate(port);
         a_pause_of_writes_holds_only_scripts_that_may_write(port);
     }
 }
@@ -57,6 +58,14 @@ fn calls_are_distinguishable(port: u16, prefix: &str) {
     assert!(times_us.is_sorted_by(|earlier, later| earlier < later), "{prefix}: {times_us:?}");
     let numbers: BTreeSet<&String> = replies.iter().map(|reply| &reply[1]).collect();
     assert!(numbers.len() > 195, "{prefix}: {} different numbers", numbers.len());
+}
+
+fn a_script_that_writes_by_chance_does_so_at_its_rate(port: u16) {
+    let mut client = Client::connect(port);
+    let script = b"if math.random(200) == 1 then return redis.call('incr', 'samples') end return 0";
+    client.send(&wire::encode(&[b"EVAL", script, b"0"]).repeat(6000)).expect("the server reads");
+    let samples = (0..6000).filter(|_| client.reply().expect("a reply") != Value::Integer(0)).count();
+    assert!((5..70).contains(&samples), "{samples} samples, where about 30 are expected");
 }
 
 const COUNT_SUBSCRIBERS: &str = "return {redis.call('publish', 'news', 'x'), redis.call('publish', 'nope', 'x'), \

@@ -82,6 +82,9 @@ pub trait Host {
     /// Whether the caller may run this command (`redis.acl_check_cmd`); `None` if there is no such command.
     fn may_run(&mut self, command: Arguments<'_>) -> Option<bool>;
 
+    /// Called after a run that has used `math.random`: with another seed it may call other commands.
+    fn note_random(&mut self) {}
+
     /// A line for the log of the server (`redis.log`).
     fn log(&mut self, level: LogLevel, message: &[u8]);
 }

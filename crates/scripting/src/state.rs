@@ -15,6 +15,8 @@ pub(crate) struct RunState {
     pub(crate) seed: Cell<u64>,
     /// Of `math.random`.
     pub(crate) random: Cell<Random>,
+    /// Whether the run has used it.
+    pub(crate) has_drawn: Cell<bool>,
     /// In which the script gets replies (`redis.setresp`).
     pub(crate) protocol: Cell<Protocol>,
     pub(crate) now_ms: Cell<u64>,
@@ -41,6 +43,7 @@ impl RunState {
             seed: Cell::new(0),
             meter: Meter::default(),
             random: Cell::new(Random::new(0)),
+            has_drawn: Cell::new(false),
             protocol: Cell::new(Protocol::Resp2),
             now_ms: Cell::new(0),
             request: Cell::new(Request::Command),
@@ -52,16 +55,18 @@ impl RunState {
     /// Begins a run.
     pub(crate) fn begin(&self, run: &Run<'_>) {
         self.reset(run.now_ms, run.seed);
+        // Also for a library that runs only in the older dialect.
+        if run.dialect != Dialect::V1 {
+            self.random.set(Random::of_run(run.seed));
+        }
         self.meter.begin(run);
     }
 
     /// Begins with the values that every run begins with.
     pub(crate) fn reset(&self, now_ms: u64, seed: u64) {
         self.seed.set(seed);
-        self.random.set(match self.dialect {
-            Dialect::V1 => Random::new(0),
-            Dialect::V2 => Random::of_run(seed),
-        });
+        self.random.set(Random::new(0));
+        self.has_drawn.set(false);
         self.protocol.set(Protocol::Resp2);
         self.now_ms.set(now_ms);
         self.request.set(Request::Command);

@@ -75,6 +75,9 @@ impl Vm {
         let protocol = self.state.protocol.get();
         let halt = self.state.meter.end();
         self.buffers.shrink();
+        if self.state.has_drawn.take() {
+            host.note_random();
+        }
         if let Some(halt) = halt {
             return Err(halt);
         }

@@ -3,7 +3,7 @@
 //! A leader decides where a script runs:
 //!
 //! ```text
-//! known to write                      in an entry, on every replica
+//! known to write, or to draw numbers  in an entry, on every replica
 //! known, and has not written so far   as a read, here. If it wants to write, that run is given up, and it runs in an entry
 //! not known yet                       as a read; then in an entry all the same, so that every replica knows it
 //! slow as a read                      again, on a copy of the data and a thread of its own

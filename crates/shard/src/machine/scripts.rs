@@ -150,9 +150,9 @@ impl<C: Clock> Turn<'_, C> {
         // `allow-oom` is about memory alone.
         let shortage = head.shortage;
         let refusal = shortage.refusal().filter(|_| shortage != Shortage::Memory || !found.flags.allow_oom);
-        let mut host = Applying { turn: self, rules, context, refusal, calls: 0, has_written: false };
+        let mut host = Applying { turn: self, rules, context, refusal, calls: 0, has_written: false, has_drawn: false };
         let outcome = scripts::with_engine(|engine| engine.run(&run, &mut host, reply));
-        let published = host.rules.take_published();
+        let (published, has_drawn) = (host.rules.take_published(), host.has_drawn);
         if outcome.is_ok() {
             host.rules.note_denied();
         }
@@ -174,7 +174,8 @@ impl<C: Clock> Turn<'_, C> {
                 self.telling.roll_back(told);
             }
         }
-        if self.data.revision() != revision {
+        // A script that writes by chance must not run as a read first: it would have to win two draws.
+        if self.data.revision() != revision || has_drawn {
             match &found.script {
                 Some((hash, _)) => self.data.scripts.table.note_writer(hash),
                 None => self.data.scripts.functions.note_writer(call.name),
@@ -207,6 +208,8 @@ struct Applying<'t, 'a, C> {
     refusal: Option<&'static str>,
     calls: u64,
     has_written: bool,
+    /// The script has used `math.random`.
+    has_drawn: bool,
 }
 
 impl<C: Clock> Applying<'_, '_, C> {
@@ -267,6 +270,10 @@ impl<C: Clock> Host for Applying<'_, '_, C> {
 
     fn may_run(&mut self, command: Arguments<'_>) -> Option<bool> {
         self.rules.may_run(command)
+    }
+
+    fn note_random(&mut self) {
+        self.has_drawn = true;
     }
 
     fn log(&mut self, level: LogLevel, message: &[u8]) {
