@@ -226,3 +226,26 @@ fn each_master_acknowledges_a_change_of_functions_or_users_once() {
     assert!(acl("ACL SETUSER ann <old").iter().all(|reply| reply.contains("does not exist")));
     assert_eq!([acl("ACL DELUSER ann"), acl("ACL DELUSER ann")], [["1"; 3], ["0"; 3]]);
 }
+
+#[test]
+fn a_transaction_with_a_script_works_right_after_the_start() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    client.run("MULTI");
+    eval(&mut client, "return redis.call('incr', 'n')");
+    assert_eq!(texts(&client.run("EXEC")), ["1"]);
+}
+
+#[test]
+fn a_library_that_an_earlier_release_cannot_compile_is_refused_while_formats_are_held() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    assert_eq!(eval(&mut client, WRITE), Value::Null);
+    let library = br"#!lua name=paths
+        redis.register_function('path', function() return 'dir\users' end)";
+    assert_eq!(client.run("CONFIG SET hold-formats yes"), Value::ok());
+    assert!(client.call(&[b"FUNCTION", b"LOAD", library]).is_error("ERR an earlier release"));
+    assert_eq!(client.run("CONFIG SET hold-formats no"), Value::ok());
+    assert_eq!(client.call(&[b"FUNCTION", b"LOAD", library]).text(), "paths");
+    assert_eq!(client.run("FCALL path 0").text(), "dirusers");
+}

@@ -156,7 +156,7 @@ fn change_libraries(libraries: &Libraries, raw: &[u8], may_repeat: bool) -> Opti
     let word = |place| arguments.get(place).unwrap_or_default();
     let says = |place, option: &str| word(place).eq_ignore_ascii_case(option.as_bytes());
     Some(match word(1).to_ascii_uppercase().as_slice() {
-        b"LOAD" => shard::load_library(word(arguments.len() - 1))
+        b"LOAD" => shard::restore_library(word(arguments.len() - 1))
             .and_then(|library| libraries.with(library, may_repeat || arguments.len() > 3 && says(2, "replace"))),
         b"DELETE" => match libraries.without(&String::from_utf8_lossy(word(2))) {
             Err(_) if may_repeat => Ok(libraries.clone()),

@@ -52,6 +52,18 @@ impl<P: Platform> Membership<P> {
         self.change_topology(vec![Change::SetFunctions { version, payload: payload.into() }]).await
     }
 
+    /// Whether all other nodes read this entry format. Before the answer is no, this node asks them.
+    pub async fn all_read_entries_of(&self, format: u8) -> bool {
+        let all_read = || {
+            let others = upgrades::others(self).into_iter().map(|other| other.node);
+            self.formats.common(others, self.config.current().hold_formats).entry >= format
+        };
+        if !all_read() {
+            upgrades::ask_now(self).await;
+        }
+        all_read()
+    }
+
     /// Waits until every shard has applied the functions of this version or a later one, as its leader says. False if
     /// that takes longer than 2 s; then the log names the shards that are missing. They get the functions as soon as
     /// they have a leader that knows the topology. Also false if this node does not know the topology.

@@ -64,7 +64,7 @@ fn formats_in(answer: Option<Answer>) -> Option<NodeFormats> {
 }
 
 /// Asks all other nodes at once, without waiting for the next round.
-async fn ask_now<P: Platform>(node: &Membership<P>) {
+pub(crate) async fn ask_now<P: Platform>(node: &Membership<P>) {
     let (others, Some(transport)) = (others(node), node.transport()) else { return };
     let answers = ask_each(transport, &others, &Request::Formats, ANSWER_WITHIN).await;
     others.iter().zip(answers).for_each(|(other, answer)| note(node, other.node, answer));

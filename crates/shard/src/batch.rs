@@ -510,7 +510,7 @@ impl Batch {
     /// The oldest format of entries that has everything in this batch.
     pub(crate) const fn format(&self) -> u8 {
         match self.kind {
-            EntryKind::Import | EntryKind::Moves if self.allows_v2 => SEMANTICS_FORMAT,
+            EntryKind::Import | EntryKind::Moves | EntryKind::Functions if self.allows_v2 => SEMANTICS_FORMAT,
             EntryKind::Commands if self.wants_v2 && self.allows_v2 => SEMANTICS_FORMAT,
             EntryKind::Import => IMPORT_FORMAT,
             EntryKind::Moves => MOVES_FORMAT,

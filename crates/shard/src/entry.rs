@@ -34,7 +34,7 @@
 //! ```
 //!
 //! Version 4 adds the trailer, and selects other semantics for some commands (`commands/semantics.rs`). The leader
-//! uses it for entries with such commands, scripts, imported data or migrated keys, if all members of the group read it.
+//! uses it for entries with such commands, scripts, functions, imported data or migrated keys, if all members of the group read it.
 //!
 //! Deletions of keys that the leader evicts are an entry of their own. It has the seed [`EVICTION_SEED`], because a deletion
 //! needs none, and its items are transactions: the key, with its revision as the precondition, and DEL. So version 0.1.0

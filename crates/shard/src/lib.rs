@@ -82,7 +82,7 @@ pub use scripting::{Halt, Libraries, Library, RestorePolicy};
 pub use scripts::{
     CallLog, Caller, CallerRules, FUNCTIONS_CHANGED, Found, Functions, LoggedCall, NO_SCRIPT, NoteDenied, NoteRead,
     ReadCall, ReadOutcome, ScriptHash, ScriptTable, Scripts, Shown, check_script, load_library, parse_hash,
-    restore_libraries, run_as_read, show_hash,
+    restore_libraries, restore_library, run_as_read, show_hash,
 };
 pub use sealer::seal_batches;
 pub use settings::{EvictionPolicy, Fsync, ShardSettings};

@@ -12,12 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use resp::ErrorLine;
-use scripting::{Libraries, Library};
+use scripting::{Dialect, Libraries, Library};
+
+use crate::entry::{SCRIPTS_FORMAT, SEMANTICS_FORMAT};
 
 pub use call_log::{CallLog, LoggedCall};
 pub(crate) use callers::take_caller;
 pub use callers::{Caller, CallerRules, NoteDenied};
-pub use engine::{check_script, load_library, restore_libraries};
+pub use engine::{check_script, load_library, restore_libraries, restore_library};
 pub(crate) use engine::{renew_engine, with_engine};
 pub(crate) use inputs::ScriptInputs;
 pub(crate) use read::log;
@@ -87,6 +89,12 @@ impl Functions {
             self.changed_in = changes.into_iter().rev().take(CHANGES_MAX).collect();
         }
         self
+    }
+
+    /// The oldest entry format whose readers can load these libraries.
+    pub fn format(&self) -> u8 {
+        let needs_v2 = self.libraries.iter().any(|library| library.only_dialect == Some(Dialect::V2));
+        if needs_v2 { SEMANTICS_FORMAT } else { SCRIPTS_FORMAT }
     }
 
     /// Whether this function has written before, on this replica.

@@ -13,6 +13,9 @@ use crate::session::{FunctionChange, SCRIPTS_NOT_YET};
 /// How often the change is made again if others are faster.
 const TRIES_MAX: usize = 20;
 
+const NEEDS_UPGRADE: &str =
+    "ERR an earlier release cannot compile this library: upgrade all nodes first, and set hold-formats to no";
+
 /// What became of a version that was proposed.
 enum Proposed {
     Accepted,
@@ -37,6 +40,9 @@ impl<P: Platform> Connection<P> {
                 }
                 Err(why) => return self.exchange.reply.error(why),
             };
+            if next.format() > current.format() && !self.io.node.membership.all_read_entries_of(next.format()).await {
+                return self.exchange.reply.error(NEEDS_UPGRADE);
+            }
             let proposed = match self.io.node.membership.cluster() {
                 Some(_) => self.propose_to_cluster(&next).await,
                 None => self.propose_to_shard(&next).await,

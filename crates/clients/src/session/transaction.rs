@@ -330,7 +330,8 @@ impl<P: Platform> Session<P> {
             exchange.reply.null_array();
             return Next::Command;
         }
-        if self.awaits_formats() && transaction.any(|queued| commands::depends_on_semantics(transaction.raw(queued))) {
+        let needs_format = |queued| commands::depends_on_semantics(transaction.raw(queued));
+        if self.awaits_formats() && (transaction.runs_scripts() || transaction.any(needs_format)) {
             return Next::Formats;
         }
         let writes = transaction.writes();

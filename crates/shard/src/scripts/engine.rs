@@ -52,6 +52,14 @@ pub fn load_library(code: &[u8]) -> Result<Library, ErrorLine> {
     with_engine(|engine| engine.load_library(code))
 }
 
+/// The same for a library from a file or a log, which an earlier release may have accepted.
+///
+/// # Errors
+/// Valkey's text if it does not load.
+pub fn restore_library(code: &[u8]) -> Result<Library, ErrorLine> {
+    with_engine(|engine| engine.restore_library(code))
+}
+
 /// Loads the libraries of a payload of FUNCTION DUMP.
 ///
 /// # Errors
@@ -62,5 +70,5 @@ pub fn restore_libraries(payload: &[u8]) -> Result<Vec<Library>, ErrorLine> {
         rdb::PayloadError::Value(rdb::Error::Malformed(what)) => ErrorLine::err(what),
         rdb::PayloadError::Value(why) => ErrorLine::err(why),
     })?;
-    codes.iter().map(|code| with_engine(|engine| engine.restore_library(code))).collect()
+    codes.iter().map(|code| restore_library(code)).collect()
 }
