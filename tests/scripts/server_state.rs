@@ -249,3 +249,21 @@ fn a_library_that_an_earlier_release_cannot_compile_is_refused_while_formats_are
     assert_eq!(client.call(&[b"FUNCTION", b"LOAD", library]).text(), "paths");
     assert_eq!(client.run("FCALL path 0").text(), "dirusers");
 }
+
+#[test]
+fn a_script_cannot_store_what_differs_between_replicas() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    assert_eq!(client.run("SET k v"), Value::ok());
+    for read in ["redis.call('memory', 'usage', 'k')", "redis.call('object', 'idletime', 'k')"] {
+        // The first call of a script runs in an entry, the second as a read.
+        for _ in 0..2 {
+            assert!(matches!(eval(&mut client, &format!("return {read}")), Value::Integer(_)), "{read}");
+        }
+        for script in [format!("redis.call('set', 'out', {read})"), format!("{WRITE}redis.call('set', 'out', {read})")]
+        {
+            assert!(eval(&mut client, &script).is_error("ERR a script cannot write after"), "{script}");
+        }
+    }
+    assert_eq!(texts(&client.run("MGET out writes")), ["(nil)", "2"]);
+}

@@ -24,6 +24,11 @@ const STEPS_MAX: u64 = 3_000_000_000;
 const SLOW_NS: u64 = 2_000_000;
 
 const TOO_MANY: &str = "ERR SCRIPT LOAD keeps 64mb of scripts at most: SCRIPT FLUSH makes room";
+/// Commands whose replies differ between replicas: by the layout of their memory, and by the reads that each has served.
+const LOCAL_READS: [&str; 3] = ["MEMORY|USAGE", "OBJECT|IDLETIME", "OBJECT|FREQ"];
+
+const WRITE_AFTER_LOCAL_READ: &str = "ERR a script cannot write after MEMORY USAGE, OBJECT IDLETIME or OBJECT FREQ, because \
+    their replies differ between replicas: call them first, and pass the result as an argument";
 const OVER_BUDGET: &str = "ERR the script was undone: it took more steps than a script may";
 const OUT_OF_MEMORY: &str = "ERR the script was undone: it needs more memory than a script may use";
 
@@ -150,8 +155,22 @@ impl<C: Clock> Turn<'_, C> {
         // `allow-oom` is about memory alone.
         let shortage = head.shortage;
         let refusal = shortage.refusal().filter(|_| shortage != Shortage::Memory || !found.flags.allow_oom);
-        let mut host = Applying { turn: self, rules, context, refusal, calls: 0, has_written: false, has_drawn: false };
-        let outcome = scripts::with_engine(|engine| engine.run(&run, &mut host, reply));
+        let mut host = Applying {
+            turn: self,
+            rules,
+            context,
+            refusal,
+            calls: 0,
+            has_written: false,
+            has_drawn: false,
+            has_read_locally: false,
+        };
+        let mut outcome = scripts::with_engine(|engine| engine.run(&run, &mut host, reply));
+        if let (Err(why), true) = (outcome, host.has_read_locally) {
+            // Other replicas may not have halted, and keep the earlier writes.
+            reply.error(format!("ERR {why}"));
+            outcome = Ok(());
+        }
         let (published, has_drawn) = (host.rules.take_published(), host.has_drawn);
         if outcome.is_ok() {
             host.rules.note_denied();
@@ -210,6 +229,8 @@ struct Applying<'t, 'a, C> {
     has_written: bool,
     /// The script has used `math.random`.
     has_drawn: bool,
+    /// The script has called one of [`LOCAL_READS`]. From then on it may differ between replicas, so it must not change data.
+    has_read_locally: bool,
 }
 
 impl<C: Clock> Applying<'_, '_, C> {
@@ -219,8 +240,11 @@ impl<C: Clock> Applying<'_, '_, C> {
         let mut context = Context::of_entry(usize::from(self.rules.database), self.context.now_ms, seed);
         (context.no_touch, context.semantics) = (self.context.no_touch, self.context.semantics);
         context.is_in_script = true;
-        self.turn.count(spec, command, &context, reply, |turn, reply| {
-            turn.run_write(spec, command, &context, reply);
+        self.has_read_locally |= context.semantics == Semantics::V2 && LOCAL_READS.contains(&spec.name);
+        self.turn.count(spec, command, &context, reply, |turn, reply| match self.has_read_locally {
+            // `run_write` lets a read store its result.
+            true => commands::run_read(spec, &turn.data, command, &context, reply),
+            false => turn.run_write(spec, command, &context, reply),
         });
         self.turn.handle_effects();
         self.turn.note_uses(spec, command, &context);
@@ -248,6 +272,10 @@ impl<C: Clock> Host for Applying<'_, '_, C> {
             }
         };
         match spec.handler {
+            Handler::Write(_) if self.has_read_locally => {
+                reply.error(WRITE_AFTER_LOCAL_READ);
+                return Ok(());
+            }
             Handler::Write(_)
                 if let Some(why) = self.refusal
                     && !self.has_written
