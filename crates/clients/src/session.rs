@@ -457,7 +457,9 @@ impl<P: Platform> Session<P> {
         exchange.commands += 1;
         let reply = exchange.reply.since(mark);
         // Apply counts a staged read, and `count_waited` a command that waits.
-        let has_no_reply_yet = matches!(spec.handler, Handler::Read(_) | Handler::Script(_)) && reply.is_empty();
+        let has_no_reply_yet = matches!(spec.handler, Handler::Read(_) | Handler::Script(_))
+            && reply.is_empty()
+            && !matches!(next, Next::Deferred(Deferred::Functions(_)));
         match &next {
             _ if has_no_reply_yet => (),
             Next::Deferred(Deferred::Wait(_)) => (),

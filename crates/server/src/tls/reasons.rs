@@ -47,7 +47,8 @@ fn fault(why: &CertificateError) -> String {
         }
         CertificateError::UnsupportedSignatureAlgorithmContext { .. }
         | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "its signature algorithm is not supported: sign it again with -sha256, and with an RSA, ECDSA or Ed25519 key"
+            "its signature algorithm is not supported: sign it again with -sha256, and with an RSA, ECDSA or Ed25519 key; \
+             RSA-PSS also needs -sigopt rsa_pss_saltlen:digest"
         }
         other => return format!("{other}"),
     };

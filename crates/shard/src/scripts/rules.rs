@@ -3,7 +3,9 @@
 
 use acl::{Asker, Reason};
 use bytes::Bytes;
-use commands::{Flags, Handler, NodeCommand, PubSubCommand, ScriptCall, ScriptName, ScriptRun, SessionCommand, Spec};
+use commands::{
+    ClusterCommand, Flags, Handler, NodeCommand, PubSubCommand, ScriptCall, ScriptName, ScriptRun, SessionCommand, Spec,
+};
 use resp::{Arguments, ErrorLine, Reply};
 use scripting::{Code, Header, Libraries, ScriptFlags};
 use slot::Slot;
@@ -201,7 +203,8 @@ impl Rules {
             return Err(NOT_FROM_SCRIPTS.into());
         }
         self.check_caller(spec, command)?;
-        if self.is_read_only && (spec.changes_data() || spec.leaves.is_some()) {
+        let publishes = matches!(spec.handler, Handler::Session(SessionCommand::PubSub(PubSubCommand::Publish { .. })));
+        if self.is_read_only && (spec.changes_data() || spec.leaves.is_some() || publishes) {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         }
         if *fence != Fence::All {
@@ -277,7 +280,7 @@ impl Rules {
     }
 
     /// Runs a command that is not about data, or refuses it if it depends on the node. `subscribers` is `None` in entries of
-    /// [`keyspace::Semantics::V1`], which do not know them.
+    /// [`keyspace::Semantics::V1`], which know neither them nor CLUSTER KEYSLOT.
     pub(crate) fn run_aside(
         &mut self,
         spec: &Spec,
@@ -302,6 +305,9 @@ impl Rules {
             }
             Handler::Session(SessionCommand::PubSub(PatternCount)) if let Some(counts) = subscribers => {
                 reply.count(counts.patterns().count());
+            }
+            Handler::Cluster(ClusterCommand::KeySlot) if subscribers.is_some() => {
+                reply.count(Slot::of_key(command.get(2).unwrap_or_default()).index());
             }
             Handler::Session(SessionCommand::Ping) => match command.get(1) {
                 Some(message) => reply.bulk(message),
@@ -379,7 +385,7 @@ mod tests {
         let mut rules = Rules {
             caller: None,
             denied: Vec::new(),
-            is_read_only: true,
+            is_read_only: false,
             crosses_slots: true,
             slot: None,
             database: 0,

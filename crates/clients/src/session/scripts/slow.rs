@@ -144,6 +144,8 @@ impl<P: Platform> Session<P> {
         match outcome {
             Ok(Outcome { reply, effects: ReadOutcome { published, calls }, missed }) if !remember => {
                 self.note_script_calls(&calls);
+                // Monitors have got the command that runs the script already.
+                self.node.monitors.send(&self.script_lines.take());
                 exchange.reply.raw(&reply);
                 self.node.notifier.send_misses(missed);
                 if !matches!(self.publish_all(&published), Next::Command) {
