@@ -172,6 +172,14 @@ fn all_replicas_store_what_the_leader_saw_also_after_a_restart_and_a_failover() 
         assert_eq!((seen(&trio, at).len(), seen(&trio, at)), (6, seen(&trio, first)));
     }
 
+    let mut on_replica = trio.nodes[follower].client();
+    let loaded = on_replica.call(&[b"SCRIPT", b"LOAD", b"return 8"]).text();
+    let run = eval(&mut on_replica, "return redis.sha1hex('return 9')").text();
+    assert_eq!(eval(&mut on_replica, "return 9").text(), "9");
+    assert_eq!([&loaded, &run].map(|hash| on_replica.run(&format!("EVALSHA {hash} 0")).text()), ["8", "9"]);
+    assert_eq!(texts(&on_replica.run(&format!("SCRIPT EXISTS {loaded} {run}"))), ["1", "1"]);
+    assert!(client.run(&format!("EVALSHA {loaded} 0")).is_error("NOSCRIPT"));
+
     trio.nodes[first].kill();
     let (second, _) = trio.write_somewhere(&trio.others(first), &[b"SET", b"k", b"v"]);
     assert_eq!(eval(&mut trio.nodes[second].client(), STORE).text(), "0", "the subscribers have gone with their node");

@@ -210,6 +210,7 @@ impl<P: Platform> Reception<P> {
             cut_off_since_ns: AtomicU64::new(0),
             first_answer_waits: FirstAnswerWaits::default(),
             pause: Pause::default(),
+            replica_scripts: parking_lot::Mutex::default(),
             function_changes: FunctionChanges::default(),
             failover: Failover::default(),
             step_downs: StepDowns::default(),

@@ -87,6 +87,8 @@ pub(crate) struct Service<P: Platform> {
     pub(crate) first_answer_waits: FirstAnswerWaits,
     /// CLIENT PAUSE.
     pub(crate) pause: Pause,
+    /// The scripts that clients have sent to this node while it was a replica.
+    pub(crate) replica_scripts: Mutex<shard::Scripts>,
     /// The changes of functions that its clients were told of.
     pub(crate) function_changes: FunctionChanges,
     /// The same for users.

@@ -8,7 +8,7 @@
 //! not known yet                       as a read; then in an entry all the same, so that every replica knows it
 //! slow as a read                      again, on a copy of the data and a thread of its own
 //! ```
-//! A follower runs every script as a read.
+//! A follower runs every script as a read, and keeps those that its shard does not know (`on_replica.rs`).
 
 use std::ops::ControlFlow;
 use std::rc::Rc;
@@ -28,6 +28,7 @@ use super::{BUSY, Deferred, Exchange, Next, Reading, Right, Session};
 use slow::SlowScript;
 
 pub(super) mod functions;
+mod on_replica;
 pub(super) mod slow;
 
 /// How long a script may hold the lock of the data as a read.
@@ -112,7 +113,7 @@ impl<P: Platform> Session<P> {
         };
         let (seed, wall_ms) = (reading.seed(), reading.wall_ms);
         let data = reading.data();
-        let found = match Found::of_call(run, call, &data.scripts) {
+        let found = match self.find_script(run, call, &data.scripts) {
             Ok(found) => found,
             Err(why) => return refuse(why, exchange),
         };
@@ -305,6 +306,11 @@ impl<P: Platform> Session<P> {
                 _ => check_flush("SCRIPT FLUSH", arguments),
             };
             return match checked {
+                Ok(()) if self.is_on_replica() && exchange.must_wait() => Next::Replies,
+                Ok(()) if self.is_on_replica() && command == ScriptCommand::Load => {
+                    self.load_on_replica(arguments.get(2).unwrap_or_default(), &mut exchange.reply);
+                    Next::Command
+                }
                 Ok(()) => self.stage_script(spec, arguments, None, exchange),
                 Err(why) => refuse(why, exchange),
             };
@@ -333,7 +339,8 @@ impl<P: Platform> Session<P> {
                 let table = &data.scripts.table;
                 reply.array(arguments.len() - 2);
                 for name in arguments.iter().skip(2) {
-                    let is_known = shard::parse_hash(name).is_some_and(|hash| table.get(&hash).is_some());
+                    let is_known = shard::parse_hash(name)
+                        .is_some_and(|hash| table.get(&hash).is_some() || self.has_replica_script(&hash));
                     reply.integer(i64::from(is_known));
                 }
             }
@@ -376,7 +383,7 @@ impl<P: Platform> Session<P> {
             return Vec::new();
         };
         let call = ScriptCall::parse(arguments).map_err(ErrorLine::from);
-        let found = call.and_then(|call| Ok((call, Found::of_call(run, call, &data.scripts)?)));
+        let found = call.and_then(|call| Ok((call, self.find_script(run, call, &data.scripts)?)));
         let (call, found) = match found {
             Ok(found) => found,
             Err(why) => {

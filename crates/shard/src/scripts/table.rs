@@ -153,7 +153,7 @@ impl ScriptTable {
     }
 
     /// EVAL with the script.
-    pub(crate) fn use_new(&mut self, hash: ScriptHash, body: &[u8]) -> Bytes {
+    pub fn use_new(&mut self, hash: ScriptHash, body: &[u8]) -> Bytes {
         if let Some(known) = self.recall(&hash) {
             return known;
         }
