@@ -84,6 +84,27 @@ fn the_replica_of_a_pair_is_promoted_by_command() {
 }
 
 #[test]
+fn the_old_master_follows_the_replica_that_went_on_alone() {
+    let _room = Room::take(2);
+    let (mut first, mut second) = pair("");
+    let follow = format!("REPLICAOF 127.0.0.1 {}", second.port);
+    assert_eq!(await_increment(first.port), 1);
+    await_reply(second.port, "GET key", "1");
+    first.kill();
+    assert_eq!(second.client().run("REPLICAOF NO ONE"), Value::ok());
+    assert_eq!(await_increment(second.port), 2);
+
+    second.kill();
+    first.restart();
+    await_reply(first.port, &follow, "ERR This server stays the master");
+    second.restart();
+    assert_eq!(await_increment(second.port), 3);
+    assert_eq!(first.client().run(&follow), Value::ok());
+    await_reply(first.port, "GET key", "3");
+    assert!(first.client().run("INCR key").is_error("READONLY"));
+}
+
+#[test]
 fn a_sentinel_with_its_own_user_changes_the_master() {
     let _room = Room::take(4);
     let (mut first, second) = pair("");

@@ -28,7 +28,7 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
     if !node.answers {
         let advice = match &*cluster.mode {
             "cluster" => format!("start it; if it is lost: `cairn-admin replace {} NEW-HOST:PORT`", short_id(&node.id)),
-            _ => "start it; if its disk is lost, with an empty dir".to_owned(),
+            _ => "start it; if its disk is lost: first make sure that another server is the master, then start it with an empty dir".to_owned(),
         };
         return Some(warning("member", format!("{address} does not answer"), &advice));
     }

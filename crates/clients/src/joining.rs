@@ -8,7 +8,9 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::time::Duration;
 
+use config::Member;
 use membership::NotDone;
 use platform::Platform;
 use resp::Reply;
@@ -17,7 +19,10 @@ use crate::clients::Client;
 use crate::not_done::error_line;
 use crate::replication::split_address;
 use crate::service::{Restart, Service};
-use crate::source_link::Link;
+use crate::source_link::{Link, Login};
+
+/// How long a member may take to say which shard it has.
+const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 
 /// What a server with a shard answers.
 pub(crate) struct Invitation {
@@ -72,6 +77,32 @@ impl<P: Platform> Service<P> {
             }
             Err(why) => reply.error(error_line(why)),
         }
+    }
+
+    /// REPLICAOF towards a server that this shard lists as a member. It may have left the shard since: by REPLICAOF NO ONE, or
+    /// by losing its data. Then this server joins the new shard there.
+    ///
+    /// # Errors
+    /// If that server does not say which shard it has, or this one cannot join. Then nothing has changed.
+    pub(crate) async fn join_if_left(&self, member: &Member) -> io::Result<()> {
+        let asking = async {
+            let mut link = Link::<P>::open(member.to_string(), &Login::of(&self.config.current())).await?;
+            let invitation = link.invitation().await?.ok_or_else(|| io::Error::other("it is no server of Cairn"))?;
+            let has_left = self.membership.has_other_shard(&invitation.peer).await;
+            let has_left = has_left.ok_or_else(|| io::Error::other("its port for other servers does not answer"))?;
+            io::Result::Ok(has_left.then_some(invitation))
+        };
+        let asked =
+            tokio::time::timeout(ANSWER_WITHIN, asking).await.map_err(|_| io::Error::other("it does not answer"))?;
+        let Some(invitation) = asked? else { return Ok(()) };
+        tracing::warn!("{member} has another shard by now: this server gives up its data, and joins that shard");
+        // BEFORE the data is given up: later writes would be lost.
+        let home = self.membership.home();
+        home.shard.follow_source(true);
+        self.join_shard(invitation).await.map_err(|why| {
+            home.shard.follow_source(self.following.source().is_some());
+            io::Error::other(why.to_string())
+        })
     }
 
     /// Becomes a member of the shard of the server that has sent this invitation. The process has to start anew.

@@ -25,6 +25,14 @@ pub(crate) struct Login {
     pub(crate) password: Vec<u8>,
 }
 
+impl Login {
+    /// `masteruser` and `masterauth`.
+    pub(crate) fn of(settings: &Settings) -> Self {
+        let user = config::param("masteruser").expect("it is a directive").text(settings);
+        Self { user, password: settings.masterauth.clone() }
+    }
+}
+
 /// The reply to PSYNC.
 pub(crate) enum Answer {
     /// A file comes, and then the stream from this offset on.

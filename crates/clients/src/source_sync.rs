@@ -7,7 +7,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::param;
 use import::{Batch, LogCommands, Reader, ReaderOptions, Report, Wants};
 use keyspace::DATABASE_COUNT;
 use platform::Platform;
@@ -108,8 +107,7 @@ impl<P: Platform> Service<P> {
     /// Connects, logs in and introduces this server as a replica.
     async fn connect_to(&self, source: &Source) -> Result<Link<P>, Broken> {
         let (settings, address) = (self.config.current(), source.address.to_string());
-        let user = param("masteruser").expect("it is a directive").text(&settings);
-        let mut link = Link::<P>::open(address.clone(), &Login { user, password: settings.masterauth.clone() }).await?;
+        let mut link = Link::<P>::open(address.clone(), &Login::of(&settings)).await?;
         // A server with peers does not join the shard of another Cairn server. It reads that server's change feed.
         let is_alone = !self.membership.is_peered() && !settings.has_peers();
         if is_alone && let Some(invitation) = link.invitation().await? {

@@ -93,6 +93,14 @@ impl<P: Platform> Membership<P> {
         Ok(own.ok_or("it does not know its own address")?.peer_address)
     }
 
+    /// Whether the server at this peer address has another shard than this one. `None` if it does not say.
+    pub async fn has_other_shard(&self, peer: &str) -> Option<bool> {
+        match ask(self.transport()?, &anyone_at(peer), &Request::Probe).await? {
+            Answer::Node { group, .. } => Some(group? != self.own.identity()?.group),
+            _ => None,
+        }
+    }
+
     /// Gives up this server's data in order to join the shard of the server at the address `peer`. The node must
     /// restart afterwards. `host`: where the others reach this server.
     ///

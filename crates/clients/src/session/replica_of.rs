@@ -6,6 +6,8 @@
 //! on a follower          no effect                refused            this node becomes the leader
 //!   that hears none      no effect                refused            if it has joined by REPLICAOF: it goes on alone
 //! ```
+//! A member that does not answer may have left the shard. If it has another one by now, this server joins that.
+//!
 //! Redis's Sentinel sends these commands within MULTI, whenever it believes that the master has changed. There a server never
 //! leaves its shard: the master may only be cut off, and writes would be lost.
 
@@ -14,6 +16,7 @@ use std::time::Duration;
 use commands::{Handler, NodeCommand, Spec};
 use config::Member;
 use platform::Platform;
+use raft::ReplicaId;
 use resp::{Arguments, ErrorLine, Reply};
 
 use super::Session;
@@ -55,7 +58,10 @@ impl<P: Platform> Session<P> {
     /// See the module. `may_leave`: whether the server may leave its shard.
     pub(super) async fn replica_of(&self, source: Option<Member>, may_leave: bool, reply: &mut Reply) {
         let done = match source {
-            Some(source) if self.is_member(&source) => Ok(true),
+            Some(source) if let Some(member) = self.member_at(&source) => match may_leave {
+                true => self.follow_member(&source, member).await.map(|()| true),
+                false => Ok(true),
+            },
             Some(_) if !self.replica.leads() => {
                 Err("ERR This server is a replica in a shard: send REPLICAOF to its master".into())
             }
@@ -78,10 +84,25 @@ impl<P: Platform> Session<P> {
         status.voters.len() + status.learners.len() > 1
     }
 
-    fn is_member(&self, server: &Member) -> bool {
+    /// REPLICAOF towards a member of the shard. That changes nothing, unless the member has left the shard.
+    async fn follow_member(&self, address: &Member, member: ReplicaId) -> Result<(), ErrorLine> {
+        let leads = self.replica.leads();
+        let is_self = self.replica.group().is_some_and(|group| group.me().replica == member);
+        let is_in_touch = if leads { is_self || self.replica.hears(member) } else { self.replica.is_in_touch() };
+        if is_in_touch || !self.node.membership.is_peered() {
+            return Ok(());
+        }
+        match self.node.join_if_left(address).await {
+            Err(why) if leads => Err(ErrorLine::err(format!("This server stays the master. {address}: {why}"))),
+            // A replica goes on waiting for its master.
+            _ => Ok(()),
+        }
+    }
+
+    fn member_at(&self, server: &Member) -> Option<ReplicaId> {
         let (status, address) = (self.replica.status(), server.to_string());
         let mut members = status.voters.values().chain(status.learners.values());
-        members.any(|member| self.node.membership.is_at(member, &address))
+        members.find(|member| self.node.membership.is_at(member, &address)).map(|member| member.replica)
     }
 
     async fn become_master(&self, may_leave: bool) -> Result<(), ErrorLine> {
