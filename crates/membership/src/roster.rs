@@ -42,6 +42,8 @@ const ODD_WITHIN: Duration = Duration::from_secs(1);
 const STEP_WITHIN: Duration = Duration::from_secs(5);
 /// A member that only votes is replaced after this silence. Its successor needs a copy of the data.
 const VOTER_LOST_MS: u64 = 5_000;
+/// After this silence a server is the first to give its vote to a new one.
+const SILENT_MS: u64 = 2 * HEARD_WITHIN_MS;
 /// How long the leader remembers a request to join.
 const EXPECTED_MS: u64 = 10_000;
 /// How many such requests it remembers.
@@ -65,6 +67,8 @@ pub(crate) fn hidden_address(peer_address: &str) -> String {
 pub(crate) struct Seen {
     /// Whether it is lost. The fields are in the order in which votes are given.
     pub(crate) is_lost: bool,
+    /// It does not answer, while a Sentinel votes. A new server then takes its vote, and not that of the Sentinel.
+    pub(crate) is_silent: bool,
     pub(crate) only_votes: bool,
     /// It is not the leader.
     pub(crate) follows: bool,
@@ -78,7 +82,15 @@ pub(crate) struct Seen {
 impl Seen {
     /// Somebody who is no member yet.
     const fn guest(replica: ReplicaId, only_votes: bool) -> Self {
-        Self { is_lost: false, only_votes, follows: true, is_never_promoted: false, learns: true, replica }
+        Self {
+            is_lost: false,
+            is_silent: false,
+            only_votes,
+            follows: true,
+            is_never_promoted: false,
+            learns: true,
+            replica,
+        }
     }
 }
 
@@ -127,6 +139,7 @@ pub(crate) fn look<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>)
     let (me, now_ns) = (group.me().replica, node.clock.monotonic_ns());
     let server_lost_ms = node.config.current().cluster_voter_replace_after_ms;
     let is_interim = node.is_interim_leader(group.id());
+    let has_helper = status.voters.values().any(is_hidden);
     let mut roster = node.roster.lock();
     let led_ms = now_ns.saturating_sub(roster.led_since_ns) / 1_000_000;
     let mut seen: Vec<(Member, Seen)> = Vec::new();
@@ -141,7 +154,8 @@ pub(crate) fn look<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>)
         // An interim leader waits for the lost server. Without it among the voters, it would promote itself.
         let is_awaited = is_interim && !only_votes && !learns;
         let is_lost = follows && silent_ms >= lost_ms && !is_awaited;
-        let of = Seen { is_lost, only_votes, follows, is_never_promoted, learns, replica: member.replica };
+        let is_silent = has_helper && follows && !only_votes && !is_awaited && silent_ms >= SILENT_MS;
+        let of = Seen { is_lost, is_silent, only_votes, follows, is_never_promoted, learns, replica: member.replica };
         seen.push((member.clone(), of));
     }
     roster.guests.retain(|_, (_, at_ns)| now_ns.saturating_sub(*at_ns) / 1_000_000 < EXPECTED_MS);

@@ -3,12 +3,13 @@ use super::*;
 const SERVER: Seen = Seen { learns: false, ..Seen::guest(ReplicaId(0), false) };
 
 /// Servers `a`, `b`, ..., those who only vote `x`, `y`, ...; the first leads. `-` follows a lost one, `?` one without a vote,
-/// `0` one with that priority.
+/// `0` one with that priority, `~` a silent one.
 fn votes(text: &str) -> String {
     let mut seen: Vec<Seen> = Vec::new();
     for letter in text.bytes() {
         match letter {
             b'-' => seen.last_mut().unwrap().is_lost = true,
+            b'~' => seen.last_mut().unwrap().is_silent = true,
             b'0' => seen.last_mut().unwrap().is_never_promoted = true,
             b'?' => seen.last_mut().unwrap().learns = true,
             _ => seen.push(Seen {
@@ -55,6 +56,11 @@ fn who_is_lost_is_replaced_if_somebody_can() {
         ("abx-y?", "aby"),
         // The server that is left and the Sentinel are two of three.
         ("ba-x", "abx"),
+        ("ab~x", "abx"),
+        // A new server takes the vote of the silent one, until that answers again.
+        ("ab~xc?", "acx"),
+        ("acxb~?", "acx"),
+        ("acxb?", "abc"),
         ("bca-", "abc"),
         ("bca-x?", "bcx"),
         // It never voted, so it does not make an even number odd.
