@@ -38,6 +38,14 @@ pub(crate) async fn hand_over<S: Socket>(master: &mut Link<S>) -> Result<(), Str
     })
 }
 
+/// Closes the connections of a server's clients and subscribers.
+pub(crate) async fn disconnect_clients<S: Socket>(server: &mut Link<S>) -> Result<(), String> {
+    for kind in [&b"normal"[..], b"pubsub"] {
+        server.call(&[b"CLIENT", b"KILL", b"TYPE", kind]).await?;
+    }
+    Ok(())
+}
+
 /// Makes a server a replica of this master.
 pub(crate) async fn demote<S: Socket>(server: &mut Link<S>, (host, port): &Address) -> Result<(), String> {
     let port = port.to_string();

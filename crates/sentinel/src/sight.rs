@@ -39,6 +39,15 @@ pub(crate) enum HostNames {
     Announced,
 }
 
+/// A watched server that is a master of other data: it has lost its directory, or was promoted by hand.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SecondMaster {
+    /// It can become a replica without a loss.
+    Empty,
+    /// Only an operator may discard its keys.
+    HasKeys,
+}
+
 #[derive(Clone, Debug, Default)]
 struct Server {
     told: Told,
@@ -52,6 +61,8 @@ struct Server {
     is_gone: bool,
     /// What its host name was last resolved to.
     ip: Option<IpAddr>,
+    /// The process whose clients were disconnected, because it was a second master.
+    disconnected_run_id: Option<String>,
 }
 
 impl Server {
@@ -215,16 +226,26 @@ impl Sight {
         of.choose_master(self.host_names, now_ms);
     }
 
-    /// Whether this server was the master, has lost its data and has no other since: it is to follow the present master.
-    pub(crate) fn strays(&self, name: &str, at: &Address, now_ms: u64) -> bool {
-        let Some(of) = self.masters.get(name).filter(|of| of.master != *at) else { return false };
-        let is_led = of.servers.get(&of.master).is_some_and(|server| server.is_master(now_ms) && server.told.is_cairn);
-        let is_empty = |server: &Server| !server.info.lines().any(|line| line.starts_with("db0:"));
-        is_led
-            && of.servers.get(at).is_some_and(|server| {
-                let is_other = server.told.is_cairn && server.told.data_id != of.data_id && server.is_master(now_ms);
-                is_other && is_empty(server) && now_ms.saturating_sub(server.role_since_ms) >= STRAYS_MS
-            })
+    /// Whether this server is a master with other data beside the present master, and what is to be done about that.
+    pub(crate) fn second_master(&self, name: &str, at: &Address, now_ms: u64) -> Option<SecondMaster> {
+        let of = self.masters.get(name).filter(|of| of.master != *at)?;
+        of.servers.get(&of.master).filter(|master| master.is_master(now_ms) && master.told.is_cairn)?;
+        let is_other =
+            |server: &&Server| server.told.is_cairn && server.told.data_id != of.data_id && server.is_master(now_ms);
+        let server = of.servers.get(at).filter(is_other)?;
+        let is_database = |line: &str| line.starts_with("db") && line.contains(":keys=");
+        if server.info.lines().any(is_database) {
+            return Some(SecondMaster::HasKeys);
+        }
+        (now_ms.saturating_sub(server.role_since_ms) >= STRAYS_MS).then_some(SecondMaster::Empty)
+    }
+
+    /// Notes that the clients of a server are disconnected. Returns false if that was done for this process before.
+    pub(crate) fn note_disconnection(&mut self, name: &str, at: &Address) -> bool {
+        let server = self.masters.get_mut(name).and_then(|of| of.servers.get_mut(at));
+        server.is_some_and(|server| {
+            server.disconnected_run_id.replace(server.told.run_id.clone()).as_ref() != Some(&server.told.run_id)
+        })
     }
 
     /// Another Sentinel has told about itself. // redis: sentinel.c sentinelProcessHelloMessage

@@ -25,7 +25,7 @@ use crate::failover;
 use crate::hall::{Done, Watcher};
 use crate::link::Link;
 use crate::session::HELLO;
-use crate::sight::{HostNames, Sight, is_host_name};
+use crate::sight::{HostNames, SecondMaster, Sight, is_host_name};
 use crate::told::Address;
 
 const ROLE_EVERY: Duration = Duration::from_millis(100);
@@ -207,9 +207,9 @@ impl<S: Socket, C: Clock> Watch<S, C> {
             } else {
                 self.sight.borrow_mut().hear(name, at, role, None, now_ms);
             }
-            let (is_master, strays) = {
+            let (is_master, second_master) = {
                 let sight = self.sight.borrow();
-                (sight.master(name) == Some(at), sight.strays(name, at, now_ms))
+                (sight.master(name) == Some(at), sight.second_master(name, at, now_ms))
             };
             if is_master && is_due(hello_ms, HELLO_EVERY_MS) {
                 hello_ms = now_ms;
@@ -220,16 +220,40 @@ impl<S: Socket, C: Clock> Watch<S, C> {
                 invited_ms = now_ms;
                 self.ask_for_invitation(name, &mut link).await;
             }
-            if strays {
-                let master = self.sight.borrow().master(name).cloned().unwrap_or_default();
-                tracing::warn!(
-                    "{} of {name} has lost its data: it becomes a replica of {}",
-                    member(at),
-                    member(&master)
-                );
-                failover::demote(&mut link, &master).await?;
+            if let Some(state) = second_master {
+                self.resolve_second_master(name, at, state, &mut link).await?;
             }
             tokio::time::sleep(ROLE_EVERY).await;
+        }
+        Ok(())
+    }
+
+    /// Makes an empty second master a replica. One with keys keeps them, and its clients are made to ask a Sentinel again.
+    async fn resolve_second_master(
+        &self,
+        name: &str,
+        at: &Address,
+        state: SecondMaster,
+        link: &mut Link<S>,
+    ) -> Result<(), String> {
+        let master = self.sight.borrow().master(name).cloned().unwrap_or_default();
+        let (second, first) = (member(at), member(&master));
+        if state == SecondMaster::Empty {
+            tracing::warn!("{second} of {name} has lost its data: it becomes a replica of {first}");
+            return failover::demote(link, &master).await;
+        }
+        // Once for each process: CLIENT KILL also closes the links of the other Sentinels, and an operator's.
+        if !self.sight.borrow_mut().note_disconnection(name, at) {
+            return Ok(());
+        }
+        tracing::warn!(
+            "{second} is a SECOND MASTER of {name}, with keys that {first} does not have: its clients are disconnected. \
+             Save what is needed of these keys, then send it REPLICAOF {} {}",
+            master.0,
+            master.1
+        );
+        if let Err(why) = failover::disconnect_clients(link).await {
+            tracing::warn!("the clients of {second} were not disconnected: {why}");
         }
         Ok(())
     }

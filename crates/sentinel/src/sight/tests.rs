@@ -49,11 +49,14 @@ fn a_server_without_its_data_is_not_the_master() {
     sight.hear(NAME, &at(2), true, Some(&info(true, "data", 4, 1)), 1300);
     sight.hear(NAME, &at(1), true, Some(&info(true, "other", 1, 9)), 1400);
     assert_eq!((master(&sight), sight.servers().len()), (2, 2), "and its replicas are not ours");
-    assert!(!sight.strays(NAME, &at(1), 1500));
+    assert_eq!(sight.second_master(NAME, &at(1), 1500), None);
     let later = 1400 + STRAYS_MS;
     sight.hear(NAME, &at(2), true, None, later);
     sight.hear(NAME, &at(1), true, None, later);
-    assert!(sight.strays(NAME, &at(1), later) && !sight.strays(NAME, &at(2), later));
+    assert_eq!([1, 2].map(|server| sight.second_master(NAME, &at(server), later)), [Some(SecondMaster::Empty), None]);
+    sight.hear(NAME, &at(1), true, Some(&(info(true, "other", 1, 9) + "\r\ndb3:keys=1,expires=0\r\n")), later);
+    assert_eq!(sight.second_master(NAME, &at(1), later), Some(SecondMaster::HasKeys));
+    assert_eq!([(); 2].map(|()| sight.note_disconnection(NAME, &at(1))), [true, false]);
 }
 
 #[test]
