@@ -14,7 +14,7 @@ use std::time::Duration;
 use keyspace::{Context, Event, EventClass, EventClasses};
 use tokio::sync::watch;
 
-use crate::scripts::CallLog;
+use crate::call_log::CallLog;
 use crate::subscribers::NodeSubscribers;
 
 /// How long replies wait for a gate. Usually it opens within microseconds.

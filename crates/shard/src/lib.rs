@@ -19,6 +19,7 @@
 mod backlog;
 mod batch;
 mod blocked;
+mod call_log;
 mod changes;
 mod contact;
 mod data;
@@ -55,6 +56,7 @@ mod users;
 pub use backlog::{Backlog, BacklogState, Cut, FeedReader};
 pub use batch::Staged;
 pub use blocked::{CheckPermissions, DEMOTED, Revoked, UNBLOCKED, UnblockReason, ends_a_wait};
+pub use call_log::{CallLog, LoggedCall};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, gate, missed_events};
 pub use contact::is_in_touch;
 pub use data::Data;
@@ -80,9 +82,9 @@ pub use replay::{FileServer, Owned, Replay};
 pub use replica::Replica;
 pub use scripting::{Halt, Libraries, Library, RestorePolicy};
 pub use scripts::{
-    CallLog, Caller, CallerRules, FUNCTIONS_CHANGED, Found, Functions, LoggedCall, NO_SCRIPT, NoteDenied, NoteRead,
-    ReadCall, ReadOutcome, ScriptHash, ScriptTable, Scripts, Shown, check_script, load_library, parse_hash,
-    restore_libraries, restore_library, run_as_read, show_hash,
+    Caller, CallerRules, FUNCTIONS_CHANGED, Found, Functions, NO_SCRIPT, NoteDenied, NoteRead, ReadCall, ReadOutcome,
+    ScriptHash, ScriptTable, Scripts, Shown, check_script, load_library, parse_hash, restore_libraries,
+    restore_library, run_as_read, show_hash,
 };
 pub use sealer::seal_batches;
 pub use settings::{EvictionPolicy, Fsync, ShardSettings};

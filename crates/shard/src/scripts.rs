@@ -1,6 +1,5 @@
 //! What a shard knows of scripts and functions. It is part of the state: entries change it, and snapshots contain it.
 
-mod call_log;
 mod callers;
 mod engine;
 mod inputs;
@@ -16,7 +15,6 @@ use scripting::{Dialect, Libraries, Library};
 
 use crate::entry::{SCRIPTS_FORMAT, SEMANTICS_FORMAT};
 
-pub use call_log::{CallLog, LoggedCall};
 pub(crate) use callers::take_caller;
 pub use callers::{Caller, CallerRules, NoteDenied};
 pub use engine::{check_script, load_library, restore_libraries, restore_library};

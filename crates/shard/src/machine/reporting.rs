@@ -6,8 +6,8 @@ use raft::Clock;
 use resp::Arguments;
 
 use super::Turn;
+use crate::call_log::LoggedCall;
 use crate::changes::{Interest, KeyStep, Report, missed_events};
-use crate::scripts::LoggedCall;
 
 /// A report that would have more steps says that all keys have changed.
 const STEPS_MAX: usize = 100_000;

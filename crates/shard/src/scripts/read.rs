@@ -10,7 +10,8 @@ use scripting::{Dialect, Halt, Host, LogLevel, Run};
 
 use super::callers::Caller;
 use super::rules::{Found, Rules, code_of, show_hash};
-use super::{CallLog, LoggedCall, Scripts, with_engine};
+use super::{Scripts, with_engine};
+use crate::call_log::{CallLog, LoggedCall};
 use crate::fence::Fence;
 use crate::publication::Publication;
 use crate::subscribers::NodeSubscribers;
