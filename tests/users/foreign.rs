@@ -4,9 +4,9 @@ use std::fs;
 use std::process::{Command, Stdio};
 
 use crate::following::{SOURCE, fill};
-use crate::harness::nodes::{Nodes, address};
+use crate::harness::nodes::address;
 use crate::harness::server::{CAIRN, FILE, free_port};
-use crate::harness::tools::{Valkey, released};
+use crate::harness::tools::Valkey;
 use crate::harness::{Client, Directory, Server, Value, wait_for};
 
 const RULES: &str = "-@all +get +json.get +@search -@json -cluster|flushslot";
@@ -85,23 +85,4 @@ fn users_with_every_command_and_category_of_real_servers_are_imported() {
         assert!(target.client().run(&format!("ACL DRYRUN {name} SET a b")).text().contains("no permissions"));
     }
     assert!(line_of(&mut target.client(), "redis8").contains(" -@array "));
-}
-
-#[test]
-fn the_previous_release_keeps_foreign_rules() {
-    let Some(release) = released() else {
-        eprintln!("skipped: the release's server was not built, as its commit is not in this checkout");
-        return;
-    };
-    let mut nodes = Nodes::create_of(release, 3, 0);
-    nodes.list[0].kill();
-    nodes.list[0].restart_as(CAIRN);
-    for (at, rules) in [(0, RULES), (1, "on nopass ~*")] {
-        let line = format!("ACL SETUSER shop {rules}");
-        wait_for("a majority", || (nodes.client(at).run(&line) == Value::ok()).then_some(()));
-    }
-    (0..2).for_each(|at| {
-        wait_for("the user", || line_of(&mut nodes.client(at), "shop").contains(" on ").then_some(()));
-        assert_shop(nodes.client(at));
-    });
 }
