@@ -44,6 +44,7 @@ const OWN: &[&str] = &[
     "node",
     "clients",
     "membership",
+    "sentinel",
     "config",
     "shard",
     "raft",
