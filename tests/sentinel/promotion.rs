@@ -105,6 +105,33 @@ fn the_old_master_follows_the_replica_that_went_on_alone() {
 }
 
 #[test]
+fn a_replaced_replica_can_take_over_and_a_second_master_is_reported() {
+    let _room = Room::take(4);
+    let (mut first, mut second) = pair("");
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
+    let (mut sentinel, check) = (start(&lines, &["--sentinel"]), format!("SENTINEL CKQUORUM {NAME}"));
+    await_reply(sentinel.port, &check, "OK ");
+    second.kill();
+    let third = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
+    await_reply(third.port, "INFO raft", "raft_role:follower");
+    assert_eq!(await_increment(first.port), 1);
+    assert_ne!(first.info("raft_hidden_voters"), "", "the Sentinel keeps its vote");
+    let is_known = |replicas: &Value| {
+        replicas.elements().iter().any(|one| one.elements().contains(&Value::bulk(&third.port.to_string())))
+    };
+    wait_for("the new replica", || ask(sentinel.port, &format!("SENTINEL REPLICAS {NAME}")).filter(is_known));
+
+    first.kill();
+    assert_eq!(await_increment(third.port), 2);
+    let mut empty = Server::launch(CAIRN, first.port, Directory::new(), Vec::new());
+    await_answer(&mut empty);
+    await_increment(empty.port);
+    wait_for("a warning", || sentinel.process().output().contains("is a SECOND MASTER").then_some(()));
+    assert_eq!(told_master(sentinel.port), Some(third.port));
+    await_reply(empty.port, "DBSIZE", "1");
+}
+
+#[test]
 fn a_sentinel_with_its_own_user_changes_the_master() {
     let _room = Room::take(4);
     let (mut first, second) = pair("");

@@ -142,6 +142,9 @@ pub(crate) fn look<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>)
     let has_helper = status.voters.values().any(is_hidden);
     let mut roster = node.roster.lock();
     let led_ms = now_ns.saturating_sub(roster.led_since_ns) / 1_000_000;
+    // A server that has just failed is told apart by this: it has not answered since its replacement asked to join.
+    let joins = roster.guests.values().filter(|(guest, _)| !is_hidden(guest));
+    let silent_after_ms = joins.map(|(_, at_ns)| now_ns.saturating_sub(*at_ns) / 1_000_000).fold(SILENT_MS, u64::min);
     let mut seen: Vec<(Member, Seen)> = Vec::new();
     let members =
         status.voters.values().map(|voter| (voter, false)).chain(status.learners.values().map(|one| (one, true)));
@@ -154,7 +157,7 @@ pub(crate) fn look<P: Platform>(node: &Membership<P>, group: &Group<BatchOwner>)
         // An interim leader waits for the lost server. Without it among the voters, it would promote itself.
         let is_awaited = is_interim && !only_votes && !learns;
         let is_lost = follows && silent_ms >= lost_ms && !is_awaited;
-        let is_silent = has_helper && follows && !only_votes && !is_awaited && silent_ms >= SILENT_MS;
+        let is_silent = has_helper && follows && !only_votes && !is_awaited && silent_ms > silent_after_ms;
         let of = Seen { is_lost, is_silent, only_votes, follows, is_never_promoted, learns, replica: member.replica };
         seen.push((member.clone(), of));
     }
