@@ -16,8 +16,8 @@ use parking_lot::Mutex;
 pub(crate) struct FunctionChanges(Mutex<BTreeMap<String, u64>>);
 
 impl FunctionChanges {
-    /// Notes that a client was told of the last changes of these names. `changed_in` has the version of each name's last change.
-    /// Returns whether all of them were changed, and no client of this node was told before.
+    /// Marks the last change of each named library as acknowledged. `changed_in` has the versions of those changes.
+    /// Returns whether every named library had a change that this node had not acknowledged yet.
     pub(crate) fn acknowledge(&self, names: &[&str], changed_in: &BTreeMap<String, u64>) -> bool {
         let mut acknowledged = self.0.lock();
         let is_new = |name: &&str| {

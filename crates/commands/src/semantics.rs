@@ -21,6 +21,7 @@
 //! TIME in a script                   whole milliseconds                       microseconds, later for each script
 //! PUBLISH in a script                replies 0                                the leader's subscribers
 //! PUBSUB NUMSUB, NUMPAT in a script  errors                                   the leader's subscribers
+//! CLUSTER KEYSLOT in a script        an error                                 the slot
 //! writes of a script after MEMORY    allowed                                  errors
 //!   USAGE, OBJECT IDLETIME or FREQ
 //! Lua                                `scripting::Dialect::V1`                 `V2`

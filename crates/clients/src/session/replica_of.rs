@@ -6,7 +6,7 @@
 //! on a follower          no effect                refused            this node becomes the leader
 //!   that hears none      no effect                refused            if it has joined by REPLICAOF: it goes on alone
 //! ```
-//! A member that does not answer may have left the shard. If it has another one by now, this server joins that.
+//! A member that does not answer may have left the shard. If that member has a new shard, this server joins the new shard.
 //!
 //! Redis's Sentinel sends these commands within MULTI, whenever it believes that the master has changed. There a server never
 //! leaves its shard: the master may only be cut off, and writes would be lost.
@@ -58,10 +58,9 @@ impl<P: Platform> Session<P> {
     /// See the module. `may_leave`: whether the server may leave its shard.
     pub(super) async fn replica_of(&self, source: Option<Member>, may_leave: bool, reply: &mut Reply) {
         let done = match source {
-            Some(source) if let Some(member) = self.member_at(&source) => match may_leave {
-                true => self.follow_member(&source, member).await.map(|()| true),
-                false => Ok(true),
-            },
+            Some(source) if let Some(member) = self.member_at(&source) => {
+                self.follow_member(&source, member, may_leave).await.map(|()| true)
+            }
             Some(_) if !self.replica.leads() => {
                 Err("ERR This server is a replica in a shard: send REPLICAOF to its master".into())
             }
@@ -85,11 +84,11 @@ impl<P: Platform> Session<P> {
     }
 
     /// REPLICAOF towards a member of the shard. That changes nothing, unless the member has left the shard.
-    async fn follow_member(&self, address: &Member, member: ReplicaId) -> Result<(), ErrorLine> {
+    async fn follow_member(&self, address: &Member, member: ReplicaId, may_leave: bool) -> Result<(), ErrorLine> {
         let leads = self.replica.leads();
         let is_self = self.replica.group().is_some_and(|group| group.me().replica == member);
         let is_in_touch = if leads { is_self || self.replica.hears(member) } else { self.replica.is_in_touch() };
-        if is_in_touch || !self.node.membership.is_peered() {
+        if is_in_touch || !may_leave || !self.node.membership.is_peered() {
             return Ok(());
         }
         match self.node.join_if_left(address).await {

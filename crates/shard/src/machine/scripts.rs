@@ -28,12 +28,12 @@ const TOO_MANY: &str = "ERR SCRIPT LOAD keeps 64mb of scripts at most: SCRIPT FL
 const LOCAL_READS: [&str; 3] = ["MEMORY|USAGE", "OBJECT|IDLETIME", "OBJECT|FREQ"];
 
 const WRITE_AFTER_LOCAL_READ: &str = "ERR a script cannot write after MEMORY USAGE, OBJECT IDLETIME or OBJECT FREQ, because \
-    their replies differ between replicas: call them first, and pass the result as an argument";
+    their replies differ between replicas: call them outside of the script, and pass the result as an argument";
 const OVER_BUDGET: &str = "ERR the script was undone: it took more steps than a script may";
 const OUT_OF_MEMORY: &str = "ERR the script was undone: it needs more memory than a script may use";
 
 impl<C: Clock> Turn<'_, C> {
-    /// Takes what an entry says to its scripts.
+    /// Prepares for the scripts of an entry: sets their number of databases, and applies the trailer.
     pub(super) fn begin_scripts(&mut self, header: &Header, trailer: Option<&[u8]>) -> Applied {
         self.databases = header.databases;
         let Some(trailer) = trailer else { return Ok(()) };
@@ -166,8 +166,10 @@ impl<C: Clock> Turn<'_, C> {
             has_read_locally: false,
         };
         let mut outcome = scripts::with_engine(|engine| engine.run(&run, &mut host, reply));
-        if let (Err(why), true) = (outcome, host.has_read_locally) {
-            // Other replicas may not have halted, and keep the earlier writes.
+        if host.has_read_locally
+            && let Err(why) = outcome
+        {
+            // Another replica may finish the script. So this one must keep the earlier writes, too.
             reply.error(format!("ERR {why}"));
             outcome = Ok(());
         }
@@ -193,7 +195,8 @@ impl<C: Clock> Turn<'_, C> {
                 self.telling.roll_back(told);
             }
         }
-        // A script that writes by chance must not run as a read first: it would have to win two draws.
+        // A read and its repetition in an entry have different seeds. So a script that writes with probability p would do so
+        // with p squared if it ran as a read first.
         if self.data.revision() != revision || has_drawn {
             match &found.script {
                 Some((hash, _)) => self.data.scripts.table.note_writer(hash),
@@ -242,7 +245,7 @@ impl<C: Clock> Applying<'_, '_, C> {
         context.is_in_script = true;
         self.has_read_locally |= context.semantics == Semantics::V2 && LOCAL_READS.contains(&spec.name);
         self.turn.count(spec, command, &context, reply, |turn, reply| match self.has_read_locally {
-            // `run_write` lets a read store its result.
+            // Under `run_write` even a read may change data: PFCOUNT stores its estimate.
             true => commands::run_read(spec, &turn.data, command, &context, reply),
             false => turn.run_write(spec, command, &context, reply),
         });

@@ -18,8 +18,8 @@ pub(crate) struct ScriptInputs {
 }
 
 impl ScriptInputs {
-    /// The trailer for an entry, and the version of the subscribers in it. `since` is that of the previous trailer in the log, if it is
-    /// certain.
+    /// The trailer for an entry, and the version of the subscriber counts in it. `since` is the version in the previous trailer.
+    /// With `None` the trailer has all counts.
     pub(crate) fn trailer(time_us: u64, subscribers: &NodeSubscribers, since: Option<u64>) -> (Vec<u8>, Option<u64>) {
         let mut trailer = time_us.to_le_bytes().to_vec();
         let version = subscribers.encode_update(since, &mut trailer);

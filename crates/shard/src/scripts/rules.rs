@@ -279,8 +279,8 @@ impl Rules {
         Ok(())
     }
 
-    /// Runs a command that is not about data, or refuses it if it depends on the node. `subscribers` is `None` in entries of
-    /// [`keyspace::Semantics::V1`], which know neither them nor CLUSTER KEYSLOT.
+    /// Runs a command that is not about data, or refuses it if it depends on the node. `subscribers` is `None` under
+    /// [`keyspace::Semantics::V1`]. There PUBLISH replies 0, and PUBSUB and CLUSTER KEYSLOT are refused.
     pub(crate) fn run_aside(
         &mut self,
         spec: &Spec,

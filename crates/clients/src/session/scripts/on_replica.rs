@@ -1,5 +1,5 @@
 //! Scripts that clients have sent to a replica. A replica cannot add them to the log, so the node keeps them in memory, as Redis does.
-//! They count only while the node takes no writes: a leader knows exactly what all its replicas know.
+//! A leader ignores these scripts, because its entries may name only scripts that every replica has.
 
 use commands::{ScriptCall, ScriptName, ScriptRun};
 use platform::Platform;
