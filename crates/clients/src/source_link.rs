@@ -28,7 +28,7 @@ pub(crate) struct Login {
 impl Login {
     /// `masteruser` and `masterauth`.
     pub(crate) fn of(settings: &Settings) -> Self {
-        let user = config::param("masteruser").expect("it is a directive").text(settings);
+        let user = String::from_utf8_lossy(&settings.replication.master_user).into_owned();
         Self { user, password: settings.masterauth.clone() }
     }
 }
