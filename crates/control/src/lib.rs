@@ -11,6 +11,7 @@
 //! | `single_shard` | bootstraps or joins the only shard of a node without a cluster, and chooses its voters |
 //! | `sole_voter` | supports a node whose data comes from a backup, or is the last copy of its shard |
 //! | `cluster` | holds the topology, the metadata group and the routes of a cluster |
+//! | `shard_map` | tells the proxy which shard has a slot, and which node leads that shard |
 //! | `reconciler` | brings a node of a cluster into the state that the topology specifies |
 //! | `migration` | handles clients' requests for slot migrations |
 //! | `failover` | handles the priorities of replicas, interim leaders and Sentinels |
@@ -43,6 +44,7 @@ mod pubsub;
 mod quarantine;
 mod reconciler;
 mod replicas;
+mod shard_map;
 mod single_shard;
 mod sole_voter;
 mod start;
@@ -66,6 +68,7 @@ pub use pubsub::packed::PackedMessages;
 pub use quarantine::acknowledged::Notes;
 pub use reconciler::{forbids_meeting, request_leadership, reset};
 pub use replicas::resources::ReplicaResources;
+pub use shard_map::ShardMap;
 pub use single_shard::state::OpenPort;
 pub use sole_voter::{LocalReplica, LocalReplicas, StoredCluster};
 pub use start::run;

@@ -75,6 +75,7 @@ async fn run_replica(node: &Arc<ControlPlane>, log_store: DynLogStore, transport
         let now = status.borrow_and_update().clone();
         transport.addresses().follow_members(&now);
         node.observe(&home, &now, true);
+        node.single_shard.set_leader(now.leader.as_ref().map(|leader| leader.node));
         sole_voter::follow(node, &now)?;
         tokio::select! {
             biased;

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use raft::{GroupId, Member, NodeId};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::identity::manifest::Peering;
 
@@ -25,6 +25,10 @@ pub(crate) struct SingleShard {
     pub(super) open_port: OpenPort,
     /// The peering state that the node was started with. It is held here until it is saved in the node's manifest.
     first_peering: Mutex<Option<Peering>>,
+    /// The node that leads the group, as far as this node knows.
+    leader: Mutex<Option<NodeId>>,
+    /// Counts the changes of `leader`.
+    leader_version: watch::Sender<u64>,
     newcomers: mpsc::Sender<Member>,
     newcomers_receiver: Mutex<Option<mpsc::Receiver<Member>>>,
 }
@@ -37,9 +41,28 @@ impl SingleShard {
             voter_set: Mutex::default(),
             open_port,
             first_peering: Mutex::new(first_peering),
+            leader: Mutex::default(),
+            leader_version: watch::Sender::new(0),
             newcomers,
             newcomers_receiver: Mutex::new(Some(receiver)),
         }
+    }
+
+    /// The node that leads the group, as far as this node knows.
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        *self.leader.lock()
+    }
+
+    /// Records which node leads the group, and wakes the watchers if the leader has changed.
+    pub(crate) fn set_leader(&self, leader: Option<NodeId>) {
+        if std::mem::replace(&mut *self.leader.lock(), leader) != leader {
+            self.leader_version.send_modify(|version| *version += 1);
+        }
+    }
+
+    /// Subscribes to changes of the leader.
+    pub(crate) fn watch_leader(&self) -> watch::Receiver<u64> {
+        self.leader_version.subscribe()
     }
 
     /// Takes the peering state that the node was started with. Later calls return `None`.

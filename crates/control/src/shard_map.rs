@@ -1,0 +1,68 @@
+//! What the proxy needs to route a command: which shard has a slot, and which node leads that shard. The answers have
+//! the same form with and without a cluster, and they may be stale.
+
+use std::sync::Arc;
+
+use slot::Slot;
+use tokio::sync::watch;
+use topology::{Mark, NodeId, ShardId, View};
+
+use crate::control_plane::ControlPlane;
+
+/// The assignment of slots to shards.
+#[derive(Clone)]
+pub enum ShardMap {
+    /// The shards of a cluster.
+    Cluster(Arc<View>),
+    /// The only shard of servers without a cluster. It has all slots.
+    Single(ShardId),
+}
+
+impl ShardMap {
+    /// The shard that owns a slot; `None` if the slot is unassigned.
+    pub fn shard_of(&self, slot: Slot) -> Option<ShardId> {
+        match self {
+            Self::Cluster(view) => view.route(slot).map(|route| route.shard),
+            Self::Single(shard) => Some(*shard),
+        }
+    }
+
+    /// The shards that have slots.
+    pub fn shards(&self) -> Vec<ShardId> {
+        match self {
+            Self::Cluster(view) => view.led().map(|led| led.shard).collect(),
+            Self::Single(shard) => vec![*shard],
+        }
+    }
+}
+
+impl ControlPlane {
+    /// The current assignment of slots to shards; `None` while the node does not know its cluster or its shard.
+    pub fn shard_map(&self) -> Option<ShardMap> {
+        match &self.cluster {
+            Some(cluster) => cluster.routes().view().cloned().map(ShardMap::Cluster),
+            None => self.single_shard.group.get().map(|group| ShardMap::Single(ShardId(group.0))),
+        }
+    }
+
+    /// The node that leads a shard, which may be this node. `None` if no leader is known, or if the leader has failed.
+    pub fn leader_of(&self, shard: ShardId) -> Option<NodeId> {
+        let Some(cluster) = &self.cluster else { return self.single_shard.leader().map(|node| NodeId(node.0)) };
+        let routes = cluster.routes();
+        let (view, me) = routes.view().zip(routes.me())?;
+        // Check the local replica BEFORE the view: a new leader knows that it leads before the view does.
+        if routes.replica(shard).is_some_and(|replica| replica.leads()) {
+            return Some(me);
+        }
+        let is_alive = |node: &NodeId| view.node(*node).is_some_and(|node| node.mark != Mark::Failed);
+        view.leader(shard).map(|leader| leader.node).filter(|node| *node != me && is_alive(node))
+    }
+
+    /// Subscribes to changes of [`Self::shard_map`] and [`Self::leader_of`].
+    pub fn watch_leaders(&self) -> watch::Receiver<u64> {
+        match &self.cluster {
+            Some(cluster) => cluster.watch_routes(),
+            None => self.single_shard.watch_leader(),
+        }
+    }
+}
