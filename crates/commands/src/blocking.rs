@@ -169,6 +169,15 @@ pub fn read_or_wait(
     Some(streams::resolve_dollar_ids(keyspace, arguments, context))
 }
 
+/// For a blocking read that has found nothing: the call with each `$` replaced by its stream's last id. `None` if the
+/// call has no `$`.
+pub fn with_fixed_ids(keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) -> Option<Vec<u8>> {
+    let fixed = streams::resolve_dollar_ids(keyspace, arguments, context);
+    let mut ranges = resp::ArgumentRanges::default();
+    let words = resp::parse_stored(&fixed, &mut ranges).expect("just written");
+    words.iter().ne(arguments.iter()).then_some(fixed)
+}
+
 /// Whether a reply is a null. A blocking call blocks instead of sending that reply.
 pub fn is_null(reply: &[u8]) -> bool {
     matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")

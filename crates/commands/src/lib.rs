@@ -70,7 +70,8 @@ mod time;
 
 pub use args::Args;
 pub use blocking::{
-    HasReply, TimeoutPosition, Wait, Waits, block_ms, has_reply, is_null, read_or_wait, servable, shorten_wait, wait_of,
+    HasReply, TimeoutPosition, Wait, Waits, block_ms, has_reply, is_null, read_or_wait, servable, shorten_wait,
+    wait_of, with_fixed_ids,
 };
 pub use data::hashes::{FieldsetCommand, Fieldsets};
 pub use data::keys::{MigrateArgs, swapped_databases, target_database};

@@ -18,3 +18,4 @@ pub(crate) mod refused;
 pub(crate) mod replication;
 pub(crate) mod sentinel;
 pub(crate) mod tls;
+pub(crate) mod unavailable;

@@ -55,6 +55,10 @@ pub struct Settings {
     pub http_port: u16,
     /// TCP port of the proxy, for clients that are not cluster-aware; 0: none.
     pub proxy_port: u16,
+    /// How long a proxy client waits for a shard without a leader.
+    pub proxy_timeout_ms: u64,
+    /// Whether a connection is closed instead of getting an error that says that its shard is unavailable.
+    pub disconnect_when_unavailable: bool,
     /// TCP port for Sentinel clients; 0: none.
     pub sentinel_port: u16,
     /// The master's name for Sentinel clients, outside cluster mode.

@@ -15,7 +15,7 @@ use super::{users, words};
 use crate::command_line::backups;
 use crate::directives::{
     allowed, audit, ciphers, data_files, encodings, eviction, feed, location, notifications, observability, ports,
-    replication, sentinel, tls,
+    replication, sentinel, tls, unavailable,
 };
 
 /// The largest C int, which is the maximum of many directives of Redis.
@@ -82,6 +82,8 @@ pub const PARAMS: &[Param] = &[
     )
     .fixed(),
     ports::PROXY,
+    unavailable::PROXY_TIMEOUT,
+    unavailable::DISCONNECT,
     tls::PORT,
     tls::CERT_FILE,
     tls::KEY_FILE,

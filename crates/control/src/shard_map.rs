@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use shard::Replica;
 use slot::Slot;
 use tokio::sync::watch;
 use topology::{Mark, NodeId, ShardId, View};
@@ -56,6 +57,19 @@ impl ControlPlane {
         }
         let is_alive = |node: &NodeId| view.node(*node).is_some_and(|node| node.mark != Mark::Failed);
         view.leader(shard).map(|leader| leader.node).filter(|node| *node != me && is_alive(node))
+    }
+
+    /// This node's replica of a shard, if it has one.
+    pub fn replica_of_shard(&self, shard: ShardId) -> Option<Arc<Replica>> {
+        match &self.cluster {
+            Some(cluster) => cluster.routes().replica(shard).cloned(),
+            None => self.single_shard.group.get().filter(|group| group.0 == shard.0).map(|_| self.home()),
+        }
+    }
+
+    /// Whether this node may have to forward commands: it is in a cluster, or shares its shard with other servers.
+    pub fn has_peers(&self) -> bool {
+        self.cluster.is_some() || self.config.current().initial_members.len() > 1 || self.is_peered()
     }
 
     /// Subscribes to changes of [`Self::shard_map`] and [`Self::leader_of`].

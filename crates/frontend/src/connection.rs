@@ -197,6 +197,7 @@ impl Connection {
                     self.finish(deferred).await;
                     self.session.audit_deferred_reply(self.exchange.reply.since(mark));
                     self.session.count_finished(self.exchange.reply.since(mark));
+                    self.session.record_unlogged_replies(mark, &mut self.exchange);
                     // A client that deletes its own user gets its reply first.
                     if self.session.client.is_killed() {
                         let _ = self.flush(stream).await;

@@ -1,7 +1,16 @@
 //! Reads the errors that reach a session only as text: replies from apply or from another node.
-//! Other code asks here, and does not compare the text of an error. `proxy/not_run.rs` reads the errors of a backend.
+//! Other code asks here, and does not compare the text of an error.
 
-use shard::{DEMOTED, FUNCTIONS_CHANGED};
+use adapters::DOWN;
+use resp::ReplyEnds;
+use shard::{DEMOTED, FUNCTIONS_CHANGED, NOREPLICAS, UNCERTAIN};
+
+/// The reply to a read that this replica may not answer: the replica was the leader, and cannot confirm that its data
+/// is current.
+pub(crate) const MASTERDOWN: &str = "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.";
+
+/// The errors which say that a command's shard has no leader with a majority.
+const UNAVAILABLE: [&str; 4] = [UNCERTAIN, DOWN, NOREPLICAS, MASTERDOWN];
 
 /// The errors on which a session or a connection acts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +49,20 @@ pub(crate) fn error_code(reply: &[u8]) -> Option<&[u8]> {
     reply.strip_prefix(b"-")?.split(u8::is_ascii_whitespace).next()
 }
 
+/// Finds the first of these replies which says that a shard is unavailable, and returns its offset.
+pub(crate) fn first_unavailable(replies: &[u8]) -> Option<usize> {
+    let (mut ends, mut start) = (ReplyEnds::default(), 0);
+    while let Some(end) = ends.next(replies) {
+        if let Some(line) = replies[start..end - 2].strip_prefix(b"-")
+            && UNAVAILABLE.iter().any(|error| error.as_bytes() == line)
+        {
+            return Some(start);
+        }
+        start = end;
+    }
+    None
+}
+
 /// Builds the EXECABORT error for a transaction that is discarded because of `error`.
 pub(crate) fn exec_abort(error: &[u8]) -> Vec<u8> {
     [b"EXECABORT Transaction discarded because of: ", error.strip_prefix(b"ERR ").unwrap_or(error)].concat()
@@ -50,12 +73,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_whole_reply_says_that_a_shard_is_unavailable() {
+        let harmless = format!("+OK\r\n${}\r\n-{DOWN}\r\n-CLUSTERDOWN Hash slot not served\r\n", DOWN.len() + 1);
+        assert_eq!(first_unavailable(harmless.as_bytes()), None);
+        assert_eq!(first_unavailable(format!("{harmless}-{UNCERTAIN}\r\n:1\r\n").as_bytes()), Some(harmless.len()));
+    }
+
+    #[test]
     fn errors_have_a_kind() {
         let kind = |line: &str| ErrorKind::of(format!("-{line}\r\n").as_bytes());
         assert_eq!(kind("NOPERM No permissions to access a key"), Some(ErrorKind::NoPermission));
         assert_eq!(kind(DEMOTED), Some(ErrorKind::Demoted));
         assert_eq!(kind(FUNCTIONS_CHANGED), Some(ErrorKind::FunctionsChanged));
-        assert_eq!(kind(shard::UNCERTAIN), Some(ErrorKind::Uncertain));
+        assert_eq!(kind(UNCERTAIN), Some(ErrorKind::Uncertain));
         assert_eq!(kind(shard::UNBLOCKED), Some(ErrorKind::Other));
         assert_eq!(ErrorKind::of(b"+NOPERM\r\n"), None);
     }

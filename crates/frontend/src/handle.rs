@@ -33,7 +33,9 @@ use crate::notifier::Notifier;
 use crate::persistence::progress::Loading;
 use crate::persistence::save_status::SaveState;
 use crate::persistence::state::PersistenceState;
-use crate::proxy::backend::{Backend, Run};
+use crate::proxy::backend::Backend;
+use crate::proxy::message::Run;
+use crate::proxy::request_ids::RequestIds;
 use crate::pubsub::SubscriberIndex;
 use crate::replication::state::ReplicationState;
 use crate::routing::table::RoutingTable;
@@ -153,7 +155,7 @@ fn stats_hooks(clients: &Arc<Clients>, acl_log: &Arc<AclRefusals>) -> StatsHooks
 fn connect_backend(service: &Arc<Service>, io: &Arc<[mpsc::Sender<Accepted>]>) {
     let io: Vec<_> = io.iter().map(mpsc::Sender::downgrade).collect();
     let weak = Arc::downgrade(service);
-    service.backend.set_opener(Box::new(move |run: &Run| {
+    let open = Box::new(move |run: &Run| {
         let service = weak.upgrade()?;
         let (limit, now_ms) = (service.config.current().maxclients as usize, service.clock.wall_ms());
         let client = service.clients.admit_backend(run.address.clone(), now_ms, limit, run.client_context.clone())?;
@@ -165,7 +167,8 @@ fn connect_backend(service: &Arc<Service>, io: &Arc<[mpsc::Sender<Accepted>]>) {
             return None;
         }
         Some((ours, client))
-    }));
+    });
+    service.backend.connect(&service.control, open);
 }
 
 /// The handle of a running frontend. Cheap to clone.
@@ -207,6 +210,7 @@ impl Frontend {
             shutdown: Shutdown::default(),
             pause: Pause::default(),
             clock: control.clock().clone(),
+            request_ids: RequestIds::new(&control),
             control,
             config,
             stats,

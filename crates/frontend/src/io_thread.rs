@@ -69,8 +69,10 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
     let saving = (number == 0).then(|| tasks::spawn(Arc::clone(&io.node).follow_save_points()));
     let stepping_down = (number == 0).then(|| tasks::spawn(step_down::watch(Arc::clone(&io.node))));
     let closing_idle = (number == 0).then(|| {
-        let backend = Arc::clone(&io.node.backend);
-        tasks::spawn(async move { backend.close_idle_connections().await })
+        let node = Arc::clone(&io.node);
+        tasks::spawn(async move {
+            tokio::join!(node.backend.close_idle_connections(), node.request_ids.release_idle_sessions());
+        })
     });
     while let Some(Accepted { socket, client }) = accepted.recv().await {
         let (route, mailbox) = io.mailboxes.register(number, Arc::clone(&client));

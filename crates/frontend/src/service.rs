@@ -16,6 +16,7 @@ use crate::info::process::Process;
 use crate::notifier::Notifier;
 use crate::persistence::state::PersistenceState;
 use crate::proxy::backend::Backend;
+use crate::proxy::request_ids::RequestIds;
 use crate::replication::state::ReplicationState;
 use crate::routing::table::RoutingTable;
 use crate::scripts::NodeScripts;
@@ -37,6 +38,8 @@ pub(crate) struct Service {
     pub(crate) routing_table: Arc<RoutingTable>,
     /// The proxy's backend. It runs the commands of proxy clients, including this node's own.
     pub(crate) backend: Arc<Backend>,
+    /// The ids of the requests that this node's proxy sends.
+    pub(crate) request_ids: RequestIds,
     /// Notifies subscribers, tracking clients and monitors of changes.
     pub(crate) notifier: Arc<Notifier>,
     pub(crate) auth: AuthState,
@@ -95,6 +98,14 @@ impl Service {
         client.killed.store(true, Ordering::Relaxed);
         // Wake all waiting connections AFTER the flag is set. Each connection then checks its own flag.
         self.shutdown.wake_io_threads();
+    }
+
+    /// The sessions in the reply tables of this node's replicas, and the bytes of their replies.
+    pub(crate) fn reply_table_usage(&self) -> (usize, usize) {
+        let usage = self.control.replicas().into_iter().map(|replica| replica.shard.reply_table_usage());
+        usage.fold((0, 0), |(sessions, bytes), (more_sessions, more_bytes)| {
+            (sessions + more_sessions, bytes + more_bytes)
+        })
     }
 
     /// Measures the memory usage of the process and of its data.

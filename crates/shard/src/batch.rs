@@ -17,6 +17,7 @@
 //! element.
 
 mod placing;
+mod staged;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,12 +28,13 @@ use slot::Slot;
 
 use crate::blocked::BlockedId;
 use crate::entry::{
-    self, CommandHead, EntryKind, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, Item, SCRIPTS_FORMAT,
-    SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, Shortage, USERS_FORMAT,
+    self, EntryKind, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, Item, REQUESTS_FORMAT, SCRIPTS_FORMAT,
+    SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, USERS_FORMAT,
 };
 use crate::import::Import;
 use crate::inbox::{Delivery, Route};
 use crate::state::fence::{self, FencedSlots};
+pub use staged::Staged;
 
 /// A batch accepts no further commands beyond this size, unless it is empty. When the batch is sealed, the commands of
 /// blocked clients may add up to this many bytes again.
@@ -53,186 +55,6 @@ pub(crate) enum Op {
     /// A piggybacked read, which follows a write of its connection and is not logged. Holds its database, and the range
     /// of its RESP array in [`Batch::reads`].
     Read { database: u8, start: u32, end: u32 },
-}
-
-/// The commands that a connection collects from one socket read, so that it takes the shard's lock only once.
-#[derive(Default)]
-pub struct Staged {
-    items: Vec<u8>,
-    item_count: u32,
-    reads: Vec<u8>,
-    ops: Vec<Op>,
-    /// The kind of entry that the commands need. Settings, functions and ACL users each have their own kind.
-    kind: EntryKind,
-    /// Whether any command runs or manages scripts, which needs a newer entry format.
-    has_scripts: bool,
-    /// Whether the commands carry ACL users or ACL rules, which need an even newer entry format.
-    has_users: bool,
-    /// Whether the result of any command may depend on the version of the command semantics.
-    wants_v2: bool,
-    /// CLIENT NO-TOUCH: the commands do not count as accesses of their keys on this node.
-    pub no_touch: bool,
-    /// CLIENT TRACKING: the keys that the commands read are tracked for the client.
-    pub is_tracked: bool,
-}
-
-impl Staged {
-    /// Whether nothing is staged.
-    pub fn is_empty(&self) -> bool {
-        self.ops.is_empty()
-    }
-
-    /// How many commands are staged. Each gets one reply.
-    pub fn len(&self) -> usize {
-        self.ops.len()
-    }
-
-    /// Whether `more` bytes still fit.
-    pub fn has_capacity(&self, more: usize) -> bool {
-        self.ops.is_empty()
-            || (self.ops.len() < RUN_OPS_MAX && self.items.len() + self.reads.len() + more <= BATCH_BYTES_MAX)
-    }
-
-    /// Whether any staged command goes into the log.
-    pub(crate) fn changes_data(&self) -> bool {
-        self.kind == EntryKind::Commands && self.item_count > 0
-    }
-
-    /// Whether any command uses a slot for which `is_one` is true.
-    pub(crate) fn is_about(&self, is_one: impl Fn(Slot) -> bool) -> bool {
-        let items = self.items.get(entry::HEADER_BYTES..).filter(|_| self.kind == EntryKind::Commands);
-        let (mut slots, mut ranges) = (Slots::new(items.unwrap_or_default(), &self.reads), ArgumentRanges::default());
-        self.ops.iter().any(|op| slots.of(*op, &mut ranges).is_some_and(&is_one))
-    }
-
-    /// The total length of the staged commands that go into the log.
-    pub fn item_bytes(&self) -> usize {
-        self.items.len()
-    }
-
-    /// Stages a command that goes into the log.
-    pub fn write(&mut self, database: u8, raw: &[u8]) {
-        self.write_with(CommandHead::of(database), raw);
-    }
-
-    /// Stages a command that runs or manages scripts. `by_hash` marks an EVAL that carries only the hash of a cached
-    /// script, instead of its body. `has_rules` means that [`crate::CallerRules`] follow the arguments. `shortage` says
-    /// whether the disk or memory is too full for the script to add data.
-    pub fn write_script(&mut self, database: u8, raw: &[u8], by_hash: bool, has_rules: bool, shortage: Shortage) {
-        self.write_with(CommandHead { database, by_hash, has_rules, shortage }, raw);
-        (self.has_scripts, self.wants_v2) = (true, true);
-        self.has_users |= has_rules;
-    }
-
-    fn write_with(&mut self, head: CommandHead, raw: &[u8]) {
-        entry::put_command(self.items(), head, raw);
-        self.wants_v2 |= commands::depends_on_semantics(raw);
-        self.item_count += 1;
-        self.ops.push(Op::Item);
-    }
-
-    /// Stages a command that blocks its client if it finds nothing. Nothing else may be staged with it.
-    pub fn write_or_block(&mut self, database: u8, raw: &[u8]) {
-        assert!(self.is_empty(), "a blocking command is a run of its own");
-        self.write(database, raw);
-        self.ops[0] = Op::MayBlock;
-    }
-
-    /// Stages a piggybacked read: a read that follows a write of its connection. It runs with the batch but is not
-    /// logged.
-    pub fn read(&mut self, database: u8, raw: &[u8]) {
-        let start = offset(self.reads.len());
-        self.reads.extend_from_slice(raw);
-        self.ops.push(Op::Read { database, start, end: offset(self.reads.len()) });
-    }
-
-    /// Starts a transaction; `commands` calls of [`Self::transaction_command`] follow.
-    pub fn transaction(&mut self, preconditions: &[entry::Precondition], commands: u32) {
-        entry::put_transaction(self.items(), preconditions, commands);
-        self.item_count += 1;
-        self.ops.push(Op::Item);
-    }
-
-    /// Stages the next command of a transaction.
-    pub fn transaction_command(&mut self, database: u8, raw: &[u8]) {
-        entry::put_transaction_command(&mut self.items, CommandHead::of(database), raw);
-        self.wants_v2 |= commands::depends_on_semantics(raw);
-    }
-
-    /// Like [`Self::transaction_command`], for a command that runs or manages scripts.
-    pub fn transaction_script(&mut self, database: u8, raw: &[u8], has_rules: bool, shortage: Shortage) {
-        let head = CommandHead { database, by_hash: false, has_rules, shortage };
-        entry::put_transaction_command(&mut self.items, head, raw);
-        (self.has_scripts, self.wants_v2) = (true, true);
-        self.has_users |= has_rules;
-    }
-
-    /// Stages settings of the shard. Nothing else may be staged with them.
-    pub fn settings(&mut self, pairs: &[(&'static str, String)]) {
-        assert!(self.is_empty(), "settings make an entry of their own");
-        for (name, value) in pairs {
-            resp::write_command(self.items(), [name.as_bytes(), value.as_bytes()]);
-            self.item_count += 1;
-        }
-        self.ops.push(Op::Item);
-        self.kind = EntryKind::Settings;
-    }
-
-    /// Stages a replacement of all function libraries. Nothing else may be staged with it. The reply is OK, or
-    /// [`crate::FUNCTIONS_CHANGED`] if the shard already has this version.
-    pub fn functions(&mut self, version: u64, payload: &[u8]) {
-        self.versioned(EntryKind::Functions, version, payload);
-        self.has_scripts = true;
-    }
-
-    /// Stages a replacement of all ACL users. Nothing else may be staged with it. The reply is OK, or
-    /// [`crate::USERS_CHANGED`] if the shard already has this version.
-    pub fn users(&mut self, version: u64, payload: &[u8]) {
-        self.versioned(EntryKind::Users, version, payload);
-        self.has_users = true;
-    }
-
-    fn versioned(&mut self, kind: EntryKind, version: u64, payload: &[u8]) {
-        assert!(self.is_empty(), "they make an entry of their own");
-        resp::write_command(self.items(), [version.to_string().as_bytes(), payload]);
-        self.item_count += 1;
-        self.ops.push(Op::Item);
-        self.kind = kind;
-    }
-
-    /// Returns the buffer of the commands that go into the log. The buffer begins with space for the entry header, so a
-    /// large buffer can become an entry without being copied.
-    fn items(&mut self) -> &mut Vec<u8> {
-        if self.items.is_empty() {
-            entry::begin(&mut self.items);
-        }
-        &mut self.items
-    }
-
-    /// Answers every staged command with an error and discards it. `line` builds the error from the command's slot,
-    /// because the error may be a redirect.
-    pub fn fail(&mut self, line: impl Fn(Option<Slot>) -> String, reply: &mut Reply) {
-        let items = self.items.get(entry::HEADER_BYTES..).filter(|_| self.kind == EntryKind::Commands);
-        let items = items.unwrap_or_default();
-        let mut slots = Slots::new(items, &self.reads);
-        let mut ranges = ArgumentRanges::default();
-        for op in &self.ops {
-            reply.error(line(slots.of(*op, &mut ranges)));
-        }
-        self.clear();
-    }
-
-    fn clear(&mut self) {
-        self.items.clear();
-        self.reads.clear();
-        self.ops.clear();
-        self.item_count = 0;
-        (self.kind, self.is_tracked) = (EntryKind::Commands, false);
-        (self.has_scripts, self.has_users, self.wants_v2) = (false, false, false);
-        // Shrink the buffers, so that one huge command does not pin memory for the life of the connection.
-        self.items.shrink_to(BATCH_BYTES_MAX);
-        self.reads.shrink_to(BATCH_BYTES_MAX);
-    }
 }
 
 /// A cursor over a batch's commands that yields the hash slot of each. Redirect errors need the slot.
@@ -276,6 +98,7 @@ fn slot_of_item(reader: &mut entry::Reader<'_>) -> Option<Slot> {
             }
             slot
         }
+        Item::Close(_) => None,
     }
 }
 
@@ -332,6 +155,7 @@ pub(crate) struct Batch {
     has_scripts: bool,
     has_users: bool,
     wants_v2: bool,
+    has_requests: bool,
     /// Whether the Raft group may write entries in [`SEMANTICS_FORMAT`]. Set when the batch is sealed.
     pub(crate) allows_v2: bool,
     /// How many databases the batch's scripts may use. Set at sealing.
@@ -483,6 +307,7 @@ impl Batch {
         self.has_scripts |= staged.has_scripts;
         self.has_users |= staged.has_users;
         self.wants_v2 |= staged.wants_v2;
+        self.has_requests |= staged.has_requests;
         let base = offset(self.reads.len());
         self.reads.extend_from_slice(&staged.reads);
         self.ops.extend(staged.ops.iter().map(|op| match *op {
@@ -524,6 +349,7 @@ impl Batch {
     /// The oldest entry format that can express everything in this batch.
     pub(crate) const fn format(&self) -> u8 {
         match self.kind {
+            _ if self.has_requests => REQUESTS_FORMAT,
             EntryKind::Import | EntryKind::SlotMigrations | EntryKind::Functions if self.allows_v2 => SEMANTICS_FORMAT,
             EntryKind::Commands if self.wants_v2 && self.allows_v2 => SEMANTICS_FORMAT,
             EntryKind::Import => IMPORT_FORMAT,
@@ -540,14 +366,19 @@ impl Batch {
         self.ops.iter().filter_map(|op| if let Op::Blocked(id) = op { Some(*id) } else { None })
     }
 
+    /// Whether the batch was last sealed into this entry.
+    pub(crate) fn is_sealed_as(&self, entry: &Bytes) -> bool {
+        self.sealed.as_ref() == Some(entry)
+    }
+
     /// Whether the batch was never sealed.
     pub(crate) fn is_fresh(&self) -> bool {
         self.ordinal.is_none() && self.sealed.is_none()
     }
 
-    /// Builds the error replies to all connections in the batch, as one delivery per I/O thread. `line` builds each
-    /// error from the command's slot and the client id, because the error may be a redirect.
-    pub(crate) fn failed(&self, io_threads: usize, line: impl Fn(Option<Slot>, u64) -> String) -> Vec<Delivery> {
+    /// Builds the error replies to all connections in the batch, as one delivery per I/O thread. `fail` writes each
+    /// error, given the command's slot and connection, because the error may be a redirect.
+    pub(crate) fn failed(&self, io_threads: usize, fail: impl Fn(Option<Slot>, Route, &mut Reply)) -> Vec<Delivery> {
         let mut deliveries: Vec<Delivery> = (0..io_threads).map(|_| Delivery::default()).collect();
         let payload = self.sealed.as_deref().unwrap_or(&self.payload);
         let items = payload.get(entry::HEADER_BYTES..).filter(|_| self.kind == EntryKind::Commands).unwrap_or_default();
@@ -562,7 +393,7 @@ impl Batch {
             {
                 let slot = slots.of(*op, &mut ranges);
                 if !matches!(op, Op::Blocked(_)) {
-                    reply.error(line(slot, run.route.client));
+                    fail(slot, run.route, &mut reply);
                     left -= 1;
                 }
             }
@@ -577,7 +408,7 @@ impl Batch {
 mod tests {
     use super::*;
 
-    const ROUTE: Route = Route { io: 0, place: 0, generation: 0, client: 0 };
+    const ROUTE: Route = Route { io: 0, place: 0, generation: 0, client: 0, is_backend: false };
 
     fn staged() -> Staged {
         let command = |words: &[&str]| {
@@ -605,7 +436,7 @@ mod tests {
     fn what_was_staged_is_told_by_its_slots() {
         let mut reply = Reply::new(Protocol::Resp2);
         let mut staged = staged();
-        staged.fail(told, &mut reply);
+        staged.fail(|slot| reply.error(told(slot)));
         assert_eq!(String::from_utf8(reply.into_bytes()).unwrap(), TOLD);
         assert!(staged.is_empty());
     }
@@ -619,7 +450,7 @@ mod tests {
             if sealed {
                 batch.seal(1, 2, 3, None);
             }
-            let deliveries = batch.failed(1, |slot, _| told(slot));
+            let deliveries = batch.failed(1, |slot, _, reply| reply.error(told(slot)));
             assert_eq!(String::from_utf8_lossy(&deliveries[0].bytes), TOLD.repeat(2));
             let ends: Vec<usize> = deliveries[0].parts.iter().map(|(_, end)| *end).collect();
             assert_eq!(ends, [TOLD.len(), 2 * TOLD.len()]);

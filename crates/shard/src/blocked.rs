@@ -32,6 +32,7 @@ use keyspace::ValueType;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply};
 use slot::Slot;
 
+use crate::exactly_once::RequestId;
 use crate::inbox::Route;
 
 /// The error for blocked clients when their replica stops leading. The text is that of Redis.
@@ -56,6 +57,8 @@ pub(crate) struct BlockedCommand {
     pub(crate) writes: bool,
     /// The client accepts stale data, so the command may wait on a follower.
     pub(crate) stale: bool,
+    /// For a proxy client: the request under which every replica stores the reply.
+    pub(crate) request: Option<RequestId>,
     phase: BlockedPhase,
     reason: Option<UnblockReason>,
 }
@@ -136,7 +139,8 @@ impl BlockedCommand {
     pub(crate) fn new(route: Route, protocol: Protocol, database: u8, raw: &[u8], spec: &Spec, stale: bool) -> Self {
         let wants = spec.waits.expect("only a blocking command blocks").wants;
         let (writes, raw) = (spec.is_write(), raw.into());
-        Self { route, protocol, database, raw, wants, writes, stale, phase: BlockedPhase::Waiting, reason: None }
+        let phase = BlockedPhase::Waiting;
+        Self { route, protocol, database, raw, wants, writes, stale, request: None, phase, reason: None }
     }
 
     /// Parses the stored command. Returns its row in the command table, and its arguments.
@@ -167,6 +171,20 @@ impl BlockedCommand {
     pub(crate) fn error(&self, line: &str) -> Vec<u8> {
         let mut reply = Reply::new(self.protocol);
         reply.error(line);
+        reply.into_bytes()
+    }
+
+    /// Builds the reply that ends the wait with this error, because the command may not wait on this replica.
+    pub(crate) fn not_run(&self, error: &str) -> Vec<u8> {
+        let mut reply = Reply::new(self.protocol);
+        self.route.write_not_run(error, &mut reply);
+        reply.into_bytes()
+    }
+
+    /// Builds the reply that says that the command may have popped an element.
+    pub(crate) fn uncertain(&self) -> Vec<u8> {
+        let mut reply = Reply::new(self.protocol);
+        self.route.write_uncertain(&mut reply);
         reply.into_bytes()
     }
 
@@ -273,6 +291,15 @@ impl BlockedCommands {
         let Some(command) = self.remove(id) else { return Withdrawn::NotThere };
         let successors = if was_due { self.successors(&command) } else { Vec::new() };
         Withdrawn::Yes(command, successors)
+    }
+
+    /// Moves the deadline of a client's request, unless its command is in flight. Returns whether the deadline moved.
+    pub(crate) fn extend_deadline(&mut self, client: u64, deadline_ms: u64) -> bool {
+        let command = self.clients.get(&client).and_then(|id| self.commands.get_mut(id));
+        let waiting = command.filter(|command| command.phase != BlockedPhase::InFlight);
+        let Some(request) = waiting.and_then(|command| command.request.as_mut()) else { return false };
+        request.deadline_ms = request.deadline_ms.max(deadline_ms);
+        true
     }
 
     /// Schedules a retry of the next waiting command on each key of `left`, and returns those commands. Call it after
@@ -421,6 +448,11 @@ impl BlockedCommands {
         self.dismiss(|command| !command.stale && command.slot().is_some_and(&is_meant))
     }
 
+    /// Removes the commands that need a leader, if the replica does not lead. Commands in flight stay.
+    pub(crate) fn dismiss_while_demoted(&mut self) -> Vec<BlockedCommand> {
+        if self.leads { Vec::new() } else { self.dismiss(|command| !command.stale) }
+    }
+
     /// Removes all commands that await a redirect, once they have waited for more than `after_ns`.
     pub(crate) fn dismiss_overdue(&mut self, now_ns: u64, after_ns: u64) -> Vec<BlockedCommand> {
         if !self.has_awaiting_redirect() {
@@ -445,7 +477,7 @@ impl BlockedCommands {
 
 /// Whether this is the reply for a client that was unblocked without a result.
 pub fn is_unblock_reply(reply: &[u8]) -> bool {
-    let errors: [&[u8]; 3] = [b"-UNBLOCKED ", b"-MOVED ", b"-CLUSTERDOWN "];
+    let errors: [&[u8]; 4] = [b"-UNBLOCKED ", b"-MOVED ", b"-CLUSTERDOWN ", b"!"];
     commands::is_null(reply) || errors.iter().any(|error| reply.starts_with(error))
 }
 

@@ -20,6 +20,11 @@
 //!   u8 1  a transaction:  u16 preconditions, u32 commands,
 //!                         then each precondition: u8 database, u8 1 if present, u64 revision, u32 length, key,
 //!                         then each command: u8 head, RESP array
+//!   u8 5  version >= 5, closes a request of a proxy (exactly_once.rs): its id
+//!   tag: in version >= 5, a command or a transaction of a request follows one of these
+//!         u8 2 | request id | u8 1 for RESP3 | u32 index in the request
+//!         u8 3: the command that follows the last one with tag 2 or 3 in its request
+//!         u8 4 | request id | u8 1 for RESP3: a blocking command
 //!   head: the database. Version 2 adds 128 to it if the command is an EVAL that has the hash of its script in place of the
 //!         script, and 64 or 32 if a script's commands that add data are refused: the disk or the memory is full. Version 3
 //!         adds 16 if the ACL rules of a restricted user follow the arguments (scripts/callers.rs)
@@ -37,6 +42,8 @@
 //! leader writes version 4 only if all members of the group can read it. It does so for entries with such commands,
 //! scripts, functions, imported data or migrated keys.
 //!
+//! Version 5 adds the requests of proxies. Its transactions also need the slots of their watched keys to be served.
+//!
 //! The deletions of evicted keys form an entry of their own. Deletions need no randomness, so the seed
 //! [`EVICTION_SEED`] marks such an entry. Each item is a transaction of one DEL, with the key's revision as the
 //! precondition. So Cairn 0.1.0 can read these entries too.
@@ -44,8 +51,9 @@
 //! A replica that cannot read an entry stops ([`EntryError`]); it never guesses.
 
 use keyspace::{DATABASE_COUNT, Semantics, WatchMark};
-use resp::{ArgumentRanges, Arguments};
+use resp::{ArgumentRanges, Arguments, Protocol};
 
+use crate::exactly_once::{RequestId, RequestTag};
 use crate::shard::refusals::{MISCONF, OOM};
 
 /// The length of the header.
@@ -54,7 +62,7 @@ pub(crate) const HEADER_BYTES: usize = 32;
 /// The first entry format, which Cairn 0.1.0 reads.
 pub const FIRST_ENTRY_FORMAT: u8 = 1;
 /// The newest entry format that this version reads.
-pub const NEWEST_ENTRY_FORMAT: u8 = 4;
+pub const NEWEST_ENTRY_FORMAT: u8 = 5;
 /// The first entry format with commands that run scripts.
 pub const SCRIPTS_FORMAT: u8 = 2;
 /// The first entry format that can hold imported data.
@@ -67,6 +75,8 @@ pub const FEED_FORMAT: u8 = 3;
 pub const USERS_FORMAT: u8 = 3;
 /// The first entry format whose commands run with [`Semantics::V2`].
 pub const SEMANTICS_FORMAT: u8 = 4;
+/// The first entry format with the request ids of proxies.
+pub const REQUESTS_FORMAT: u8 = 5;
 
 /// The number of databases of a keyspace.
 pub(crate) const ALL_DATABASES: u8 = DATABASE_COUNT as u8;
@@ -79,6 +89,10 @@ const HAS_TRAILER_AT: usize = 3;
 
 const ITEM_COMMAND: u8 = 0;
 const ITEM_TRANSACTION: u8 = 1;
+const TAG_REQUEST: u8 = 2;
+const TAG_NEXT: u8 = 3;
+const TAG_BLOCKING: u8 = 4;
+const ITEM_CLOSE: u8 = 5;
 
 /// The byte that precedes a command: its database and flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -271,6 +285,27 @@ pub(crate) fn put_command(bytes: &mut Vec<u8>, head: CommandHead, raw: &[u8]) {
     bytes.extend_from_slice(raw);
 }
 
+/// Appends the tag that makes the next command or transaction a part of a request.
+pub(crate) fn put_tag(bytes: &mut Vec<u8>, tag: RequestTag) {
+    bytes.push(if tag.may_block { TAG_BLOCKING } else { TAG_REQUEST });
+    bytes.extend_from_slice(&tag.id.to_bytes());
+    bytes.push(u8::from(tag.protocol == Protocol::Resp3));
+    if !tag.may_block {
+        bytes.extend_from_slice(&tag.index.to_le_bytes());
+    }
+}
+
+/// Appends the short tag for the command that follows the last tagged one in its request.
+pub(crate) fn put_next_tag(bytes: &mut Vec<u8>) {
+    bytes.push(TAG_NEXT);
+}
+
+/// Appends an item that closes a request.
+pub(crate) fn put_close(bytes: &mut Vec<u8>, id: RequestId) {
+    bytes.push(ITEM_CLOSE);
+    bytes.extend_from_slice(&id.to_bytes());
+}
+
 /// A condition of a transaction: the key has not changed since it was watched.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Precondition {
@@ -309,6 +344,8 @@ pub(crate) struct Reader<'a> {
     at: usize,
     /// The entry's trailer, which holds the time and the subscriber counts for its scripts.
     pub(crate) trailer: Option<&'a [u8]>,
+    /// The tag of the last command that does not block. A short tag continues it.
+    last_tag: Option<RequestTag>,
     ranges: &'a mut ArgumentRanges,
 }
 
@@ -319,6 +356,19 @@ pub(crate) enum Item<'a> {
     Command,
     /// A transaction with these preconditions follows. Read it by calling [`Reader::command`] `commands` times.
     Transaction { preconditions: Vec<PreconditionRef<'a>>, commands: u32 },
+    /// Closes this request. No command follows.
+    Close(RequestId),
+}
+
+impl Item<'_> {
+    /// How many commands follow.
+    pub(crate) const fn commands(&self) -> u32 {
+        match self {
+            Self::Command => 1,
+            Self::Transaction { commands, .. } => *commands,
+            Self::Close(_) => 0,
+        }
+    }
 }
 
 /// A precondition, borrowed from the entry.
@@ -334,22 +384,59 @@ impl<'a> Reader<'a> {
     pub(crate) fn open(bytes: &'a [u8], ranges: &'a mut ArgumentRanges) -> Result<(Header, Self), EntryError> {
         let header = read_header(bytes)?;
         let (bytes, trailer) = split_trailer(bytes)?;
-        Ok((header, Self { bytes, at: HEADER_BYTES, trailer, ranges }))
+        Ok((header, Self { bytes, at: HEADER_BYTES, trailer, last_tag: None, ranges }))
     }
 
     /// Creates a reader for the body of an entry, without a header.
     pub(crate) fn of_items(items: &'a [u8], ranges: &'a mut ArgumentRanges) -> Self {
-        Self { bytes: items, at: 0, trailer: None, ranges }
+        Self { bytes: items, at: 0, trailer: None, last_tag: None, ranges }
     }
 
     /// Whether a single command comes next, as opposed to a transaction.
     pub(crate) fn is_at_command(&self) -> bool {
-        self.rest().first() == Some(&ITEM_COMMAND)
+        self.rest().get(self.tag_bytes()) == Some(&ITEM_COMMAND)
     }
 
-    /// Reads the start of the next command or transaction.
+    /// The length of the next item's tag; 0 if the item has none.
+    fn tag_bytes(&self) -> usize {
+        match self.rest().first() {
+            Some(&TAG_REQUEST) => 1 + RequestId::BYTES + 1 + 4,
+            Some(&TAG_NEXT) => 1,
+            Some(&TAG_BLOCKING) => 1 + RequestId::BYTES + 1,
+            _ => 0,
+        }
+    }
+
+    /// Reads the tag of the next item, if the item belongs to a request.
+    pub(crate) fn tag(&mut self) -> Result<Option<RequestTag>, EntryError> {
+        if self.tag_bytes() == 0 {
+            return Ok(None);
+        }
+        let [kind] = self.take()?;
+        let tag = if kind == TAG_NEXT {
+            self.last_tag.ok_or(EntryError::Malformed("a command that continues no request"))?.next()
+        } else {
+            let id = RequestId::from_bytes(self.take()?);
+            let protocol = if self.take()? == [1] { Protocol::Resp3 } else { Protocol::Resp2 };
+            if kind == TAG_BLOCKING {
+                return Ok(Some(RequestTag::of_blocking(id, protocol)));
+            }
+            RequestTag { id, protocol, index: u32::from_le_bytes(self.take()?), may_block: false }
+        };
+        self.last_tag = Some(tag);
+        Ok(Some(tag))
+    }
+
+    /// Skips the next item with its commands.
+    pub(crate) fn skip_item(&mut self) -> Result<(), EntryError> {
+        (0..self.item()?.commands()).try_for_each(|_| self.command().map(drop))
+    }
+
+    /// Reads the start of the next item. Skips its tag, unless [`Self::tag`] has read that.
     pub(crate) fn item(&mut self) -> Result<Item<'a>, EntryError> {
+        self.at += self.tag_bytes();
         match self.take::<1>()?[0] {
+            ITEM_CLOSE => Ok(Item::Close(RequestId::from_bytes(self.take()?))),
             ITEM_COMMAND => Ok(Item::Command),
             ITEM_TRANSACTION => {
                 let conditions = u16::from_le_bytes(self.take()?);
@@ -366,11 +453,7 @@ impl<'a> Reader<'a> {
     pub(crate) fn has_at_most(&self, arguments: usize) -> bool {
         let mut ranges = ArgumentRanges::default();
         let mut ahead = self.fork(&mut ranges);
-        let commands = match ahead.item() {
-            Ok(Item::Command) => 1,
-            Ok(Item::Transaction { commands, .. }) => commands,
-            Err(_) => return false,
-        };
+        let Ok(commands) = ahead.item().map(|item| item.commands()) else { return false };
         let mut left = arguments;
         (0..commands).all(|_| {
             let rest = ahead.argument_count().and_then(|count| left.checked_sub(count));
@@ -396,7 +479,7 @@ impl<'a> Reader<'a> {
     where
         'a: 'b,
     {
-        Reader { bytes: self.bytes, at: self.at, trailer: self.trailer, ranges }
+        Reader { bytes: self.bytes, at: self.at, trailer: self.trailer, last_tag: self.last_tag, ranges }
     }
 
     /// Reads the next command: its database and flags, and its arguments.
@@ -473,64 +556,4 @@ pub fn entry_time_ms(payload: &[u8]) -> Option<u64> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn what_is_written_is_read() {
-        let mut bytes = Vec::new();
-        begin(&mut bytes);
-        let head = CommandHead { database: 3, by_hash: true, has_rules: true, shortage: Shortage::Memory };
-        put_command(&mut bytes, head, b"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n");
-        let mark = WatchMark { present: true, revision: 77 };
-        let condition = Precondition { database: 1, key: b"watched".to_vec(), mark };
-        put_transaction(&mut bytes, std::slice::from_ref(&condition), 1);
-        let in_transaction = CommandHead { database: 1, by_hash: false, has_rules: false, shortage: Shortage::Disk };
-        put_transaction_command(&mut bytes, in_transaction, b"*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n");
-        let kind = EntryKind::Commands;
-        let header = Header { version: 2, kind, now_ms: 5, seed: 6, sequence: 7, items: 2, databases: 3 };
-        seal(&mut bytes, header);
-
-        let mut ranges = ArgumentRanges::default();
-        let (read, mut reader) = Reader::open(&bytes, &mut ranges).unwrap();
-        assert_eq!(read, header);
-        assert_eq!(reader.item().unwrap(), Item::Command);
-        let (read_head, arguments) = reader.command().unwrap();
-        assert_eq!((read_head, arguments.get(0), arguments.get(1)), (head, Some(&b"INCR"[..]), Some(&b"n"[..])));
-        let expected = PreconditionRef { database: 1, key: b"watched", mark };
-        assert_eq!(reader.item().unwrap(), Item::Transaction { preconditions: vec![expected], commands: 1 });
-        assert_eq!(reader.command().unwrap().0, in_transaction);
-        assert!(reader.item().is_err());
-    }
-
-    #[test]
-    fn a_trailer_is_no_item_and_needs_format_4() {
-        for version in [3, 4] {
-            let (mut bytes, mut ranges, kind) = (Vec::new(), ArgumentRanges::default(), EntryKind::Commands);
-            begin(&mut bytes);
-            seal(&mut bytes, Header { version, kind, now_ms: 0, seed: 0, sequence: 0, items: 0, databases: 3 });
-            put_trailer(&mut bytes, b"inputs");
-            let read = Reader::open(&bytes, &mut ranges).map(|(_, reader)| (reader.rest().len(), reader.trailer));
-            assert_eq!(read.ok(), (version == 4).then_some((0, Some(&b"inputs"[..]))));
-            assert!(Reader::open(&bytes[..bytes.len() - 1], &mut ranges).is_err());
-        }
-    }
-
-    #[test]
-    fn every_cut_is_an_error() {
-        let mut bytes = Vec::new();
-        begin(&mut bytes);
-        put_command(&mut bytes, CommandHead::of(0), b"*1\r\n$4\r\nPING\r\n");
-        let kind = EntryKind::Commands;
-        seal(
-            &mut bytes,
-            Header { version: 1, kind, now_ms: 0, seed: 0, sequence: 0, items: 1, databases: ALL_DATABASES },
-        );
-        for cut in 0..bytes.len() {
-            let mut ranges = ArgumentRanges::default();
-            let read = Reader::open(&bytes[..cut], &mut ranges)
-                .and_then(|(_, mut reader)| reader.item().and_then(|_| reader.command().map(|_| ())));
-            assert!(read.is_err(), "cut at {cut}");
-        }
-    }
-}
+mod tests;

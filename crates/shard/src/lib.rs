@@ -12,6 +12,7 @@
 //! For a read, a connection takes the data's lock and reads directly. These modules do the remaining work:
 //!
 //! - `slot_migration` imports slots from another shard, or exports them to one. Commands on these slots wait meanwhile.
+//! - `exactly_once` stores the replies to proxy clients, so that a proxy can recover them after a failover.
 //! - `limits` tracks the memory limit, and chooses the keys that the leader evicts there.
 //! - `feed` produces the replication stream for Redis replicas. Every node retains its most recent bytes in a backlog.
 //! - `import` proposes data from Redis files or from a running server.
@@ -24,6 +25,7 @@ mod batch;
 mod blocked;
 mod changes;
 mod entry;
+mod exactly_once;
 mod feed;
 mod import;
 mod inbox;
@@ -44,9 +46,12 @@ pub use batch::Staged;
 pub use blocked::{CheckPermissions, DEMOTED, Revoked, UNBLOCKED, UnblockReason, is_unblock_reply};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, gate, missed_events};
 pub use entry::{
-    FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, SCRIPTS_FORMAT,
+    FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, REQUESTS_FORMAT, SCRIPTS_FORMAT,
     SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, Shortage, USERS_FORMAT, entry_time_ms,
 };
+pub use exactly_once::marker::Marker;
+pub use exactly_once::table::RequestState;
+pub use exactly_once::{RequestId, SessionId};
 pub use feed::Feed;
 pub use feed::backlog::{Backlog, BacklogState, CutOff, FeedConsumer};
 pub use import::importer::{ImportStopped, Importer};

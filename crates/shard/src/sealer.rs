@@ -55,7 +55,7 @@ pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, g
         disk::measure(&*node, &replica.shard, &group);
         let quiet = now_ns.saturating_sub(proposed_at_ns) >= TICK.as_nanos() as u64;
         let evicts = replica.leads() && replica.shard.memory.wants_eviction();
-        if propose_due(&*node, &replica, &group, evicts || tick && quiet && has_expired_key(&*node, &replica)) {
+        if propose_due(&*node, &replica, &group, evicts || tick && quiet && has_expired(&*node, &replica)) {
             proposed_at_ns = now_ns;
         }
     }
@@ -105,6 +105,9 @@ fn may_be_due(replica: &Replica) -> bool {
     !replica.shard.is_idle() || (replica.leads() && (has_ttls || evicts)) || lease::is_relied_on(replica)
 }
 
-fn has_expired_key(node: &impl ReplicaHost, replica: &Replica) -> bool {
-    replica.leads() && replica.shard.next_expiry_ms.load(Ordering::Relaxed) <= node.time_ms()
+/// Whether a key or a session of the reply table has expired, so that an entry must remove it.
+fn has_expired(node: &impl ReplicaHost, replica: &Replica) -> bool {
+    let shard = &replica.shard;
+    let next_ms = shard.next_expiry_ms.load(Ordering::Relaxed).min(shard.reply_table.lock().next_expiry_ms());
+    replica.leads() && next_ms <= node.time_ms()
 }

@@ -11,8 +11,10 @@
 //! ```
 //! - A batch is *refused* if it is held (waiting to be sealed again) for too long, or if another replica leads. It
 //!   never had an effect, and its clients get an error that says so.
-//! - A batch is *uncertain* if leadership is lost after it was sealed, or if its outcome stays unknown for too long.
-//!   Its clients get `-UNCERTAIN`, its entry may still be applied, and it is never sealed again.
+//! - If leadership is lost after a batch was sealed, the replica learns the outcome from the log of the next leader
+//!   (`shard/deposed.rs`).
+//! - A batch is *uncertain* if its outcome stays unknown for too long. Its clients get `-UNCERTAIN`, its entry may
+//!   still be applied, and it is never sealed again.
 //!
 //! **When a batch is sealed.** The rule is like Nagle's algorithm without its timer. A batch is sealed when all earlier
 //! batches are answered, or when it is large (see open.rs) and fewer than [`IN_FLIGHT_MAX`] entries are in flight. In
@@ -27,11 +29,12 @@
 //! # Locks
 //!
 //! One lock protects the open batch, and another the data. The two are never held together, and never across an await.
-//! Only apply writes the data. The locks of the blocked commands, the held slots, the backlog and each sealed batch are
-//! leaf locks: they may be taken under either main lock, and no other lock is taken under them.
+//! Only apply writes the data. The locks of the blocked commands, the held slots, the backlog, the reply table and each
+//! sealed batch are leaf locks: they may be taken under either main lock, and no other lock is taken under them.
 
 mod batch_owner;
 mod blocked;
+mod deposed;
 mod disk_space;
 mod fault_timer;
 mod formats;
@@ -43,6 +46,7 @@ mod outcomes;
 mod proposing;
 mod redirecting;
 pub(crate) mod refusals;
+mod requests;
 mod sealing;
 mod slot_migration;
 
@@ -60,11 +64,12 @@ use crate::batch::{Batch, Staged};
 use crate::blocked::BlockedCommands;
 use crate::changes::ObserverState;
 use crate::entry::ALL_DATABASES;
+use crate::exactly_once::table::ReplyTable;
 use crate::feed::backlog::Backlog;
 use crate::inbox::{Delivery, Inbox, Route};
 use crate::limits::disk::DiskGauge;
 use crate::limits::memory::MemoryGauge;
-use crate::shard::refusals::{UNCERTAIN, WriteRefusal};
+use crate::shard::refusals::WriteRefusal;
 use crate::slot_migration::held_slots::HeldSlots;
 use crate::state::data::Data;
 use crate::state::fence::Fence;
@@ -134,6 +139,9 @@ pub struct Shard {
     pub data: RwLock<Data>,
     /// The replication backlog: the recent bytes of the change feed, which consumers can still read.
     pub backlog: Arc<Backlog>,
+    /// The replies to the last requests of proxies. It is replicated state, but has its own lock, so that the Raft
+    /// thread can read it while a slow command holds the data.
+    pub(crate) reply_table: Mutex<ReplyTable>,
     blocked: Mutex<BlockedCommands>,
     /// How many commands are blocked. While it is 0, threads skip the lock of the blocked commands.
     blocked_count: AtomicUsize,
@@ -213,6 +221,15 @@ struct OutstandingBatch {
     bytes: usize,
     batch: Mutex<Option<Batch>>,
     sealed_ns: u64,
+    /// The term in which the batch was sealed.
+    term: u64,
+}
+
+impl OutstandingBatch {
+    /// Whether Raft still has the entry's [`BatchOwner`], or clients still wait for the batch.
+    fn is_pending(self: &Arc<Self>) -> bool {
+        Arc::strong_count(self) > 1 || self.batch.lock().is_some()
+    }
 }
 
 /// The result of adding a connection's staged commands to the open batch.
@@ -239,6 +256,7 @@ impl Shard {
             open: Mutex::default(),
             data: RwLock::new(Data::new(keyspace, fence)),
             backlog: Arc::default(),
+            reply_table: Mutex::default(),
             imported: ImportStatus::default(),
             blocked_count: AtomicUsize::new(0),
             popped_for_nobody: AtomicU64::new(0),
@@ -357,8 +375,8 @@ impl Shard {
         }
     }
 
-    /// Changes the serving state. If leadership ends, the clients of all sealed batches get `-UNCERTAIN`. Batches that
-    /// still wait to be proposed are refused only once another replica leads, because this replica may lead again.
+    /// Changes the serving state. If leadership ends, sealed batches wait for their outcome. Batches that still wait to
+    /// be proposed are refused only once another replica leads, because this replica may lead again.
     pub(crate) fn set_serving_state(&self, serving_state: ServingState) {
         if self.serving_state() == ServingState::Leading && serving_state != ServingState::Leading {
             // Set the flag BEFORE the serving state changes, so that every client that finds this replica a follower
@@ -374,7 +392,6 @@ impl Shard {
         }
         if before == ServingState::Leading as u8 && serving_state != ServingState::Leading {
             self.suspend_blocked();
-            self.abandon();
             self.report_all_changed();
             let mut open = self.open.lock();
             open.evictions = None;
@@ -456,6 +473,7 @@ impl Shard {
     pub fn close(&self) {
         self.closing.store(true, Ordering::Release);
         self.close_blocked(false);
+        self.abandon_orphans();
     }
 
     /// Like [`Self::close`], for a node that is stopping. As in Redis, blocked clients get no reply; their connections
@@ -463,6 +481,7 @@ impl Shard {
     pub fn close_with_node(&self) {
         self.closing.store(true, Ordering::Release);
         self.close_blocked(true);
+        self.abandon_orphans();
     }
 
     fn is_closing(&self) -> bool {

@@ -13,6 +13,7 @@
 //!                4 the RESP array of an import (import.rs)
 //!                10 (format >= 6) the newest entry format that the group has written, u8, if that is 4 or more
 //!                11 (format >= 6) the time and the subscribers that scripts see (scripts/inputs.rs)
+//!                12 (format >= 7) the reply table (exactly_once/table.rs)
 //!                20 the RESP array of the change feed (feed.rs)
 //! ```
 //!
@@ -35,7 +36,8 @@ use resp::ArgumentRanges;
 use slot::{Slot, SlotRange, SlotSet};
 use tokio::sync::mpsc;
 
-use crate::entry::{FIRST_ENTRY_FORMAT, NEWEST_ENTRY_FORMAT, SEMANTICS_FORMAT};
+use crate::entry::{FIRST_ENTRY_FORMAT, NEWEST_ENTRY_FORMAT, REQUESTS_FORMAT, SEMANTICS_FORMAT};
+use crate::exactly_once::table::ReplyTable;
 use crate::feed::Feed;
 use crate::import::Import;
 use crate::scripts::{ScriptTable, Scripts};
@@ -46,19 +48,22 @@ use crate::state::users::SharedUsers;
 use crate::state::{LastAccepted, ShardState};
 
 /// The newest format of snapshots that this version reads.
-pub const NEWEST_SNAPSHOT_FORMAT: u8 = 6;
+pub const NEWEST_SNAPSHOT_FORMAT: u8 = 7;
 const _: () = assert!(NEWEST_SNAPSHOT_FORMAT as u32 == rdb::FORMAT);
 
 /// The snapshot format that adds scripts. It has no tagged sections yet.
 const WITH_SCRIPTS: u32 = 4;
 /// The snapshot format that adds tagged sections, except the `ENTRY_FORMAT` section.
 const WITH_SECTIONS: u32 = 5;
+/// The snapshot format that adds the `ENTRY_FORMAT` and `SCRIPT_INPUTS` sections.
+const WITH_SEMANTICS: u32 = 6;
 const USERS: u8 = 1;
 const CALLERS: u8 = 2;
 const SLOT_MIGRATIONS: u8 = 3;
 const IMPORT: u8 = 4;
 const ENTRY_FORMAT: u8 = 10;
 const SCRIPT_INPUTS: u8 = 11;
+const REPLY_TABLE: u8 = 12;
 const FEED: u8 = 20;
 
 /// The size of one encoded chunk of a snapshot. Encoding one takes a few ms.
@@ -96,7 +101,8 @@ impl Encoder {
     ) -> FrozenState {
         let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD_MAX);
         let format = match (rest.sections().is_empty(), rest.scripts.is_new()) {
-            _ if rest.entry_format >= SEMANTICS_FORMAT => rdb::FORMAT,
+            _ if rest.entry_format >= REQUESTS_FORMAT => rdb::FORMAT,
+            _ if rest.entry_format >= SEMANTICS_FORMAT => WITH_SEMANTICS,
             (false, _) => WITH_SECTIONS,
             (true, false) => WITH_SCRIPTS,
             (true, true) => rdb::FIRST_FORMAT,
@@ -152,6 +158,8 @@ pub(crate) struct ShardMetadata<'a> {
     pub(crate) import: Option<&'a Import>,
     pub(crate) feed: Option<&'a Feed>,
     pub(crate) migrations: &'a SlotMigrations,
+    /// The encoded reply table.
+    pub(crate) reply_table: &'a [u8],
     /// The newest entry format that the group has written. A restart must not take the group back to older semantics.
     pub(crate) entry_format: u8,
 }
@@ -196,6 +204,9 @@ impl ShardMetadata<'_> {
         }
         if self.scripts.inputs.time_us > 0 {
             sections.push((SCRIPT_INPUTS, self.scripts.inputs.encode()));
+        }
+        if !self.reply_table.is_empty() {
+            sections.push((REPLY_TABLE, self.reply_table.to_vec()));
         }
         if let Some(feed) = self.feed {
             let mut words = Vec::new();
@@ -255,8 +266,19 @@ fn decode_metadata(rest: &mut &[u8], keyspace: Keyspace) -> Option<ShardState> {
     let scripts = if rest.is_empty() { Scripts::default() } else { Scripts::decode(rest)? };
     let last_accepted = LastAccepted { term, sequence };
     let (migrations, import, feed, entry_format) = (SlotMigrations::default(), None, None, FIRST_ENTRY_FORMAT);
-    let mut state =
-        ShardState { keyspace, fence, scripts, migrations, import, feed, settings, last_accepted, entry_format };
+    let reply_table = ReplyTable::default();
+    let mut state = ShardState {
+        keyspace,
+        fence,
+        scripts,
+        migrations,
+        import,
+        feed,
+        reply_table,
+        settings,
+        last_accepted,
+        entry_format,
+    };
     while !rest.is_empty() {
         decode_section(rest, &mut state)?;
     }
@@ -285,6 +307,7 @@ fn decode_section(rest: &mut &[u8], state: &mut ShardState) -> Option<()> {
             _ => return None,
         },
         SCRIPT_INPUTS => state.scripts.inputs.apply(content)?,
+        REPLY_TABLE => state.reply_table = ReplyTable::decode(content)?,
         FEED => {
             let mut ranges = ArgumentRanges::default();
             state.feed = Some(Feed::parse(resp::parse_stored(content, &mut ranges).ok()?)?);

@@ -7,6 +7,7 @@ pub(crate) mod users;
 
 use keyspace::Keyspace;
 
+use crate::exactly_once::table::ReplyTable;
 use crate::feed::Feed;
 use crate::import::Import;
 use crate::scripts::Scripts;
@@ -44,6 +45,7 @@ pub(crate) struct ShardState {
     pub(crate) import: Option<Import>,
     pub(crate) migrations: SlotMigrations,
     pub(crate) feed: Option<Feed>,
+    pub(crate) reply_table: ReplyTable,
     pub(crate) settings: ShardSettings,
     pub(crate) last_accepted: LastAccepted,
     /// An entry format that the group has written.

@@ -24,6 +24,7 @@ mod items;
 mod prefetch;
 mod reclaim;
 mod reporting;
+mod requests;
 mod rules;
 mod scripts;
 mod slot_migration;
@@ -220,6 +221,7 @@ impl<C: Clock> Apply<C> {
                     )
                 };
                 let saving = Arc::clone(&self.shard.saving);
+                let reply_table = self.shard.reply_table.lock().encode();
                 let rest = ShardMetadata {
                     settings: &self.settings,
                     last_accepted: self.last_accepted,
@@ -228,6 +230,7 @@ impl<C: Clock> Apply<C> {
                     import: import.as_ref(),
                     feed: feed.as_ref(),
                     migrations: &migrations,
+                    reply_table: &reply_table,
                     entry_format: self.shard.formats.written(),
                 };
                 let begun = self.encoder.begin(keyspace, &rest, saving).await;
@@ -267,7 +270,10 @@ impl<C: Clock> Apply<C> {
             }
         }
         self.shard.held_slots.follow(&state.migrations);
-        let ShardState { keyspace, fence, scripts, migrations, import, feed, .. } = state;
+        let ShardState { keyspace, fence, scripts, migrations, import, feed, reply_table, .. } = state;
+        *self.shard.reply_table.lock() = reply_table;
+        // The snapshot may or may not contain the entries of this replica's sealed batches.
+        self.shard.abandon();
         self.shard.backlog.restart(feed.as_ref());
         let data = Data { keyspace, fence, scripts, migrations, import, feed };
         let old = std::mem::replace(&mut *self.shard.data.write(), data);
@@ -284,7 +290,9 @@ impl<C: Clock> Apply<C> {
         }
     }
 
-    fn apply_entries(&mut self, entries: Vec<CommittedEntry<BatchOwner>>) {
+    fn apply_entries(&mut self, mut entries: Vec<CommittedEntry<BatchOwner>>) {
+        self.shard.adopt_orphans(&mut entries);
+        let last_term = entries.last().map_or(0, |entry| entry.id.term);
         let mut owners = Vec::with_capacity(entries.len());
         let shard = Arc::clone(&self.shard);
         let clock = self.clock.clone();
@@ -314,6 +322,7 @@ impl<C: Clock> Apply<C> {
         });
         shard.deliver(deliveries);
         owners.into_iter().for_each(BatchOwner::finish);
+        shard.settle_earlier_terms(last_term);
         self.evictor.choose(&self.shard, &self.settings, &self.clock);
     }
 
@@ -331,6 +340,7 @@ impl<C: Clock> Apply<C> {
         // During an import, keys do not expire here. Only the source server removes them.
         let expired_max = if turn.data.import.is_some() { 0 } else { EXPIRED_KEYS_PER_ENTRY };
         turn.data.remove_expired(header.now_ms, expired_max);
+        turn.shard.reply_table.lock().remove_expired(turn.data.clock_ms());
         let batch = owner.as_mut().and_then(BatchOwner::take);
         turn.handle_effects();
         turn.begin_feed_entry();

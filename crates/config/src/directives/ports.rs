@@ -9,8 +9,8 @@ pub(crate) const PROXY: Param = port(
     "proxy-port",
     |s| s.proxy_port.into(),
     |s, v| s.proxy_port = v as u16,
-    "TCP port of the proxy, through which clients without cluster support use a cluster (cluster-enabled) as one \
-     server; 0 for none.",
+    "TCP port of the proxy, through which any client uses a cluster or replicated servers as one server, and \
+     notices no failover; 0 for none.",
 );
 
 pub(crate) const HTTP: Param = port(

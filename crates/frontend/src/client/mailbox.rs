@@ -73,7 +73,7 @@ impl Mailbox {
 impl Mailboxes {
     /// Creates a mailbox for a connection. Returns the mailbox and the route by which shards address replies to it.
     pub(crate) fn register(&self, io: u16, client: Arc<Client>) -> (Route, Rc<Mailbox>) {
-        let client_id = client.id;
+        let (client_id, is_backend) = (client.id, client.is_backend());
         let mut table = self.table.borrow_mut();
         let mailbox = Rc::new(Mailbox {
             replies: RefCell::default(),
@@ -93,7 +93,7 @@ impl Mailboxes {
         });
         let (generation, held) = &mut table.list[place as usize];
         *held = Some(Rc::clone(&mailbox));
-        let route = Route { io, place, generation: *generation, client: client_id };
+        let route = Route { io, place, generation: *generation, client: client_id, is_backend };
         mailbox.client.route.set(route).expect("a client has one connection");
         (route, mailbox)
     }

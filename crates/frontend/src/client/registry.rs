@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use crate::invalidations::Invalidations;
 
-pub(crate) use backend_context::{BackendContext, ClientContext};
+pub(crate) use backend_context::{BackendContext, ClientContext, RequestContext};
 use limit::ClientMemoryLimit;
 pub(crate) use limit::limit_bytes;
 use usage::{RecentPeak, Traffic};
@@ -395,6 +395,11 @@ impl Client {
     /// Whether this is the client of a backend connection of the proxy.
     pub(crate) fn is_backend(&self) -> bool {
         self.backend_context.is_some()
+    }
+
+    /// The route of the client's connection. Only the client's own session may call this.
+    pub(crate) fn route(&self) -> Route {
+        *self.route.get().expect("a session has a connection")
     }
 
     /// Whether the client connects from this machine.

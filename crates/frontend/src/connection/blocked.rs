@@ -176,6 +176,11 @@ impl Connection {
     /// Runs WAIT or WAITAOF. `false`: the connection has to close.
     pub(super) async fn wait_for_copies(&mut self, call: WaitCall, stream: &mut DynStream) -> bool {
         let spec = commands::lookup(call.copies.command().as_bytes()).expect("it has a row");
+        if self.route.is_backend {
+            // The proxy client may have written through an earlier backend connection, or through an earlier leader.
+            let replica = &self.session.replica;
+            self.session.replication.record_written(replica, replica.shard.applied_index());
+        }
         let answer = match self.session.replication.copy_counter(&self.io.node, &self.session.replica, call) {
             Err(why) => Err(why),
             Ok(counter) => {
@@ -196,6 +201,7 @@ impl Connection {
         let mark = self.exchange.reply.mark();
         match answer {
             Ok(count) => write_count(call.copies, count, &mut self.exchange.reply),
+            Err(why) if !self.session.replica.leads() => self.route.write_not_run(why, &mut self.exchange.reply),
             Err(why) => self.exchange.reply.error(why),
         }
         self.session.audit_deferred_reply(self.exchange.reply.since(mark));

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use commands::Spec;
 use platform::DynStream;
@@ -11,13 +12,18 @@ use tokio::sync::watch;
 use super::Connection;
 use super::blocked::ShownAsBlocked;
 use crate::client::registry::WaitsOn;
+use crate::proxy::patience::Patience;
 
 impl Connection {
+    fn patience(&self) -> Patience {
+        Patience::new(Duration::from_millis(self.settings.proxy_timeout_ms))
+    }
+
     /// Forwards the queued commands to the leaders of their shards, and appends the replies.
     pub(super) async fn forward(&mut self) {
         let forward_queue = std::mem::take(&mut self.exchange.forward_queue);
         let mut forwarder = self.session.begin_forwarding(forward_queue, self.exchange.reply.protocol());
-        forwarder.run(&mut self.exchange.reply).await;
+        forwarder.run(&self.patience(), self.session.context.next_seed(), &mut self.exchange.reply).await;
         self.session.proxy.end_forwarding(forwarder);
     }
 
@@ -27,12 +33,13 @@ impl Connection {
         let protocol = self.exchange.reply.protocol();
         let mut forwarder = self.session.begin_forwarding(forward_queue, protocol);
         let (ending, ended) = watch::channel(None);
-        forwarder.set_unblock_receiver(ended);
+        forwarder.ending = Some(ended);
         let waits_on = WaitsOn::Copies(Arc::new(ending));
         let blocked = ShownAsBlocked::new(&self.session.client, &self.io.node.clients, waits_on, spec.name);
         let (mailbox, mut reply) = (Rc::clone(&self.mailbox), Reply::new(protocol));
         {
-            let running = forwarder.run(&mut reply);
+            let patience = self.patience();
+            let running = forwarder.run(&patience, 0, &mut reply);
             tokio::pin!(running);
             loop {
                 let input = mailbox.unless_closed(async {

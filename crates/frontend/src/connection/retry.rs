@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft::Clock;
 
 use super::{Connection, SHARD_TIMEOUT};
-use crate::proxy::not_run::MASTERDOWN;
+use crate::error_reply::MASTERDOWN;
 use crate::session::{BUSY, Barrier, is_busy_for_long};
 
 /// The pause before a leader retries a read barrier that has failed, perhaps because of a leader transfer.
@@ -66,6 +66,7 @@ impl Connection {
         match tokio::time::timeout(SHARD_TIMEOUT, confirming).await.unwrap_or(Confirmed::No) {
             Confirmed::Yes => self.exchange.barrier = Barrier::Confirmed,
             Confirmed::Elsewhere => (),
+            Confirmed::No if self.session.client.is_backend() => self.session.proxy.stop_request(),
             Confirmed::No => self.exchange.denied = Some(if may_reroute { adapters::DOWN } else { MASTERDOWN }),
         }
     }

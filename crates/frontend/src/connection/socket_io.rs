@@ -32,6 +32,7 @@ use super::blocked::ShownAsBlocked;
 use super::output_buffer::write_some;
 use super::{Connection, INPUT_BYTES_IDLE, INPUT_BYTES_READ, OUTPUT_BYTES_FLUSH};
 use crate::client::registry::{InputBufferSize, UnsentOutput};
+use crate::error_reply::first_unavailable;
 use crate::session::{publish_buffers, publish_input};
 
 /// The most input that is held for a client that has not authenticated. Together with the next read and the scratch
@@ -68,6 +69,9 @@ impl Connection {
     pub(super) async fn flush(&mut self, stream: &mut DynStream) -> io::Result<()> {
         self.session.publish_activity();
         self.exchange.drop_muted();
+        if self.settings.disconnect_when_unavailable && self.withhold_unavailable_error() {
+            return Err(io::Error::other("the shard is unavailable"));
+        }
         self.mailbox.take_messages(&mut self.exchange.reply);
         // Keep the returned guards until the invalidations are written: the replies to other clients wait for the
         // guards to be dropped.
@@ -108,6 +112,21 @@ impl Connection {
         self.update_soft_limit();
         self.report_memory();
         Ok(())
+    }
+
+    /// Looks for a reply which says that a shard is unavailable. If there is one, drops it and all later replies, and
+    /// leaves the earlier ones to be written before the connection closes.
+    #[cold]
+    fn withhold_unavailable_error(&mut self) -> bool {
+        // The proxy decides for its own client.
+        let found = first_unavailable(self.exchange.reply.as_bytes()).filter(|_| !self.session.client.is_backend());
+        let Some(offset) = found else { return false };
+        let mut replies = self.exchange.reply.take();
+        replies.truncate(offset);
+        if !replies.is_empty() {
+            self.outgoing.add(replies, 0);
+        }
+        true
     }
 
     /// Reads more input. `false`: the client has closed, or the node is stopping. Also fails if the client was idle for

@@ -6,6 +6,7 @@ use raft::Clock;
 use shard::{AddOutcome, DiskReservation, LARGE_BYTES, WriteRefusal};
 
 use super::{Connection, SHARD_TIMEOUT};
+use crate::session::Exchange;
 
 impl Connection {
     /// Submits what is staged, and waits for all outstanding replies.
@@ -23,7 +24,7 @@ impl Connection {
             Box::pin(self.forward()).await;
         }
         if self.session.client.is_backend() {
-            self.session.proxy.refuse_after_not_run(self.exchange.reply.since(mark));
+            self.session.proxy.stop_after_marker(self.exchange.reply.since(mark));
         }
         self.session.audit_staged_replies(self.exchange.reply.since(mark));
         self.session.limits.memory.release();
@@ -78,8 +79,8 @@ impl Connection {
             // The replies to earlier commands come first.
             self.mailbox.answered().await;
             self.take_replies();
-            let client = self.session.client.id;
-            self.exchange.staged.fail(|slot| shard.not_applied_error(why, slot, client), &mut self.exchange.reply);
+            let Exchange { staged, reply, .. } = &mut self.exchange;
+            staged.fail(|slot| shard.write_not_applied(why, slot, self.route, reply));
         }
     }
 }

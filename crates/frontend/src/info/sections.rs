@@ -22,7 +22,7 @@ use crate::service::Service;
 type Section = (&'static str, fn(&Service, &mut Lines));
 
 /// The sections, in the order in which they are shown.
-const SECTIONS: [Section; 14] = [
+const SECTIONS: [Section; 15] = [
     ("Server", server::server),
     ("TLS", server::tls),
     ("Clients", clients::clients),
@@ -35,6 +35,7 @@ const SECTIONS: [Section; 14] = [
     ("Errorstats", stats::error_stats),
     ("Latencystats", stats::latency_stats),
     ("Cluster", server::cluster),
+    ("Proxy", clients::proxy),
     ("Keyspace", stats::keyspace),
     ("Raft", replication::raft),
 ];

@@ -11,36 +11,40 @@
 //!                                        BackendPipe -> backend connection -> replica that leads
 //! ```
 //!
-//! The backend refuses a command if it does not lead the shard (not_run.rs). The proxy then sends the same command to
-//! the next leader. The backend also refuses all later commands of the same request, so that commands keep their order.
+//! The backend refuses a request if its node does not lead the shard. It also recovers the stored replies of a request
+//! whose outcome the proxy does not know (`backend/leader.rs`).
 //!
 //! The backend drops a connection if the proxy node ends it or stops waiting for the answer. A blocked command of a
 //! dropped connection no longer pops an element.
 
+mod leader;
 mod pipe;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use control::PendingAnswer;
+use control::{ControlPlane, PendingAnswer};
 use parking_lot::Mutex;
 use raft::NodeId;
 use shard::UnblockReason;
 use tokio::io::DuplexStream;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
+use topology::ShardId;
 
 use crate::client::registry::{Client, WaitsOn, end_once};
-pub(crate) use crate::proxy::message::{Progress, Request, Run};
+use crate::proxy::message::{Progress, Request, Run};
+use leader::Leader;
 use pipe::BackendPipe;
 
-/// A backend connection is dropped after this idle time. If its client watched keys on it, the client's next EXEC
-/// replies nil.
+/// A backend connection is dropped after this idle time.
 const IDLE_MAX: Duration = Duration::from_secs(300);
+/// A connection whose commands have not finished is dropped if its proxy does not ask for the replies within this time.
+const ABANDONED_AFTER: Duration = Duration::from_secs(5);
 /// How often the backend checks for idle connections.
-const POLL_EVERY: Duration = Duration::from_secs(10);
+const POLL_EVERY: Duration = Duration::from_secs(2);
 /// At the connection limit, connections that were idle for this long are dropped to admit new ones.
 const EVICTABLE_AFTER: Duration = Duration::from_secs(5);
 
@@ -52,6 +56,8 @@ type Opener = Box<dyn Fn(&Run) -> Option<(DuplexStream, Arc<Client>)> + Send + S
 #[derive(Default)]
 pub(crate) struct Backend {
     open: OnceLock<Opener>,
+    /// The node's control plane, which owns this backend.
+    control: OnceLock<Weak<ControlPlane>>,
     table: Mutex<BTreeMap<Key, BackendConnection>>,
     opened: Notify,
     /// The channel to the task that answers the admin API's questions.
@@ -100,11 +106,22 @@ impl control::Backend for Backend {
         }
         Box::pin(async move {
             match request {
-                Some(Request::Run(run)) => self.run(from, run).await,
+                Some(Request::Run(run)) => self.run(from, *run).await,
                 Some(Request::Continue { number, wait_ms }) => match self.take((from, number)) {
                     Some((backend_pipe, busy)) => backend_pipe.collect_replies(busy, wait_ms).await,
                     None => Progress::Closed.with(b""),
                 },
+                Some(Request::Recover { shard, id, wait_ms }) => {
+                    let Some(leader) = self.leader(shard) else { return Progress::Refused.with(b"") };
+                    let answer = leader.recover(id, Duration::from_millis(wait_ms.into())).await;
+                    answer.unwrap_or_else(|| Progress::Refused.with(b""))
+                }
+                Some(Request::Release { shard, ids }) => {
+                    if let Some(leader) = self.leader(shard) {
+                        leader.release(&ids).await;
+                    }
+                    Progress::Done.with(b"")
+                }
                 Some(Request::End { .. } | Request::Unblock { .. }) => Progress::Done.with(b""),
                 // The request is unknown, perhaps from a newer version.
                 None => Progress::Gone.with(b""),
@@ -128,16 +145,27 @@ impl Backend {
         questions
     }
 
-    /// Installs the function that opens backend connections. Call it once, before other nodes know this node.
-    pub(crate) fn set_opener(&self, open: Opener) {
-        assert!(self.open.set(open).is_ok(), "the frontend sets the opener once");
+    /// Connects the backend to its node. `open` opens backend connections. Call it once, before other nodes know this
+    /// node.
+    pub(crate) fn connect(&self, control: &Arc<ControlPlane>, open: Opener) {
+        let is_first = self.open.set(open).is_ok() && self.control.set(Arc::downgrade(control)).is_ok();
+        assert!(is_first, "the frontend connects the backend once");
+    }
+
+    fn leader(&self, shard: ShardId) -> Option<Leader> {
+        Leader::of(self.control.get()?.upgrade()?, shard)
     }
 
     async fn run(&self, from: NodeId, run: Run) -> Bytes {
-        let key = (from, run.number);
+        let (key, refused) = ((from, run.number), Progress::refused(run.client_context.request.wants_markers));
+        let Some(leader) = self.leader(run.client_context.shard) else { return refused.with(b"") };
+        if let Some(refusal) = leader.refusal(&run) {
+            return refusal;
+        }
+        drop(leader);
         let (mut backend_pipe, busy) = match self.take(key) {
             Some(taken) => taken,
-            None if run.must_exist => return Progress::Gone.with(b""),
+            None if run.must_exist => return refused.with(b""),
             None => match self.open(key, &run) {
                 Some(opened) => opened,
                 None => return Progress::Full.with(b""),
@@ -220,6 +248,7 @@ impl Backend {
 
     fn drop_unused(&self, idle_max: Duration) {
         let is_unused = |_: &Key, connection: &mut BackendConnection| match connection {
+            BackendConnection::Idle(pipe, since) if pipe.is_unfinished() => since.elapsed() >= ABANDONED_AFTER,
             BackendConnection::Idle(_, since) => since.elapsed() >= idle_max,
             BackendConnection::Busy { .. } => false,
         };

@@ -1,103 +1,47 @@
 //! Forwards the commands of a proxy client to the leaders of their shards, and waits for the replies.
 //!
 //! Forwarding works in rounds. Each round groups the unanswered command parts by shard, and sends one request to each
-//! leader, all at the same time. A part then has one of three outcomes:
+//! leader, all at the same time. When the requests have ended (`request.rs`), a part has one of three outcomes:
 //!
 //! - The part got a reply, which is stored.
-//! - The part was not run. It waits for the next round, which starts when the cluster has changed, or a moment later.
-//! - The outcome is unknown. A write then gets -UNCERTAIN and is never sent again. A read goes into the next round.
+//! - The part has not run. It waits for the next round, which starts when a leader changes, or a moment later.
+//! - Not even the shard's reply table has given the outcome. A write then gets -UNCERTAIN and is never sent again. A
+//!   read goes into the next round.
 //!
-//! At the end, the client gets the replies in the order of its commands. A command that has no reply after
-//! `FORWARD_TIMEOUT` gets an error.
+//! At the end, the client gets the replies in the order of its commands. If no round makes progress for
+//! `proxy-timeout`, the remaining commands get an error.
 //!
-//! The commands for one shard keep their order: once the backend has refused a command, it refuses all later commands
-//! of the request.
+//! The commands for one shard keep their order: once a command has not run, no later command of its request runs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use adapters::DOWN;
 use bytes::{Bytes, BytesMut};
-use commands::{Handler, SessionCommand, Spec};
+use commands::{Handler, SessionCommand};
 use platform::tasks::{self, LocalFuture};
-use resp::{ArgumentRanges, Protocol, Reply, ReplyEnds, parse_stored};
-use shard::{UNCERTAIN, UnblockReason};
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
-use topology::{Mark, NodeId, ShardId, View};
+use resp::Reply;
+use shard::{Marker, NOREPLICAS, UNCERTAIN};
+use tokio::time::Instant;
+use topology::{NodeId, ShardId};
 
-use super::backend::Run;
 use super::connections::BackendLinks;
-use super::merge::Merge;
-use super::not_run::{NotRun, was_not_run};
-use super::plan::{Destination, Part, Plan, plan};
-use super::request::{End, Outcome, ask};
+use super::message::{Run, decode_preconditions};
+use super::patience::Patience;
+use super::plan::Destination;
+use super::queue::{Effect, ForwardQueue, QueuedForward, error, null_array};
+use super::request::{End, Outcome, ShardCall, UnblockReceiver};
+use super::request_ids::Dialect;
+use super::watch::Watch;
 use crate::client::registry::{Client, ClientContext};
+use crate::error_reply::MASTERDOWN;
 use crate::service::Service;
 
-/// How long a command waits for a leader that runs it. An election takes less time.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(10);
-/// The first pause between two rounds of forwarding. It doubles each time, and ends early if the view of the cluster
-/// changes.
-const PAUSE_MIN: Duration = Duration::from_millis(2);
-const PAUSE_MAX: Duration = Duration::from_millis(50);
-/// If a round of a blocking command took this long, the command had reached a leader and blocked there.
-/// `FORWARD_TIMEOUT` then starts again.
-const BLOCKED_ROUND_MIN: Duration = Duration::from_secs(2);
-/// A backend answers within this time, even if only to say that more replies will come.
-const ANSWERS_WITHIN_MS: u32 = 2_000;
-/// The same limit as `ANSWERS_WITHIN_MS`, for a blocking command.
-const BLOCKED_ANSWERS_WITHIN_MS: u32 = 20_000;
-/// Once this many bytes are queued, they are forwarded before more commands are read.
-const BYTES_MAX: usize = 1 << 20;
+const SELECT_IN_TRANSACTION: &str =
+    "ERR SELECT inside a transaction on proxy-port needs a newer version on the master: upgrade all nodes first";
 
-/// A proxy client's commands that wait to be forwarded.
-#[derive(Default)]
-pub(crate) struct ForwardQueue {
-    items: Vec<QueuedForward>,
-    bytes: usize,
-}
-
-/// A queued command, with its plan and the replies so far.
-struct QueuedForward {
-    spec: &'static Spec,
-    plan: Plan,
-    /// For each [`Part`] of the plan, its reply once that has arrived.
-    replies: Vec<Option<Bytes>>,
-    /// Whether the command may have an effect, so that it must not be retried if its reply is lost.
-    writes: bool,
-    /// The command may run only on the backend connection that has the watched keys.
-    is_watched: bool,
-}
-
-impl ForwardQueue {
-    pub(crate) fn push(&mut self, spec: &'static Spec, plan: Plan, writes: bool) {
-        self.bytes += plan.parts.iter().map(|part| part.raw.len()).sum::<usize>();
-        let replies = vec![None; plan.parts.len()];
-        self.items.push(QueuedForward { spec, plan, replies, writes, is_watched: false });
-    }
-
-    /// Restricts the newest command to the backend connection that has the watched keys.
-    pub(crate) fn bind_to_watch(&mut self) {
-        self.items.last_mut().into_iter().for_each(|item| item.is_watched = true);
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.items.is_empty()
-    }
-
-    /// How many replies will come.
-    pub(crate) fn len(&self) -> usize {
-        self.items.len()
-    }
-
-    pub(crate) fn is_full(&self) -> bool {
-        self.bytes >= BYTES_MAX
-    }
-}
-
-/// Forwards one batch of a proxy client's commands, and retries those that were not run.
+/// Forwards one batch of a proxy client's commands, and retries those that have not run.
 pub(crate) struct Forwarder {
     pub(crate) node: Arc<Service>,
     pub(crate) client: Arc<Client>,
@@ -105,234 +49,224 @@ pub(crate) struct Forwarder {
     pub(crate) forward_queue: ForwardQueue,
     /// The client's user, database and protocol. Each request sets its own shard.
     pub(crate) client_context: ClientContext,
-    pub(crate) seed: u64,
     /// Set for a blocking command. Receives the reason if CLIENT UNBLOCK ends the wait.
-    pub(crate) ending: Option<watch::Receiver<Option<UnblockReason>>>,
+    pub(crate) ending: Option<UnblockReceiver>,
 }
 
-/// A request to the leader of a shard.
-struct ShardRequest {
+/// The command parts that go to one shard in a round.
+struct ShardParts {
     shard: ShardId,
     leader: NodeId,
-    /// The command parts in this request. Each pair holds the command's index in the `ForwardQueue`, and the part's
-    /// index in that command's plan.
+    /// Each pair holds the command's index in the `ForwardQueue`, and the part's index in that command's plan.
     parts: Vec<(usize, usize)>,
-    replies: u32,
-    commands: BytesMut,
-    is_watched: bool,
+}
+
+/// What a round has achieved.
+#[derive(Default)]
+struct Round {
+    /// A command got its reply, or is to be sent in another form.
+    has_progressed: bool,
+    /// A command has not run, and sending it again at once would not help.
+    must_wait: bool,
+    /// The error for such a command, if the backend has named a cause other than the lack of a leader.
+    cause: Option<Bytes>,
+}
+
+impl Round {
+    fn not_run(&mut self, cause: &[u8]) {
+        self.must_wait = true;
+        self.cause = self.cause.take().or_else(|| (!cause.is_empty()).then(|| error(cause)));
+    }
 }
 
 impl Forwarder {
-    /// Sets the channel through which CLIENT UNBLOCK ends a wait for a key.
-    pub(crate) fn set_unblock_receiver(&mut self, ending: watch::Receiver<Option<UnblockReason>>) {
-        self.ending = Some(ending);
-    }
-
-    /// Forwards all commands, and writes their replies.
-    pub(crate) async fn run(&mut self, reply: &mut Reply) {
-        let (mut refused_since, mut pause) = (Instant::now(), PAUSE_MIN);
+    /// Forwards all commands, and writes their replies. `seed` is for the choice of RANDOMKEY.
+    pub(crate) async fn run(&mut self, patience: &Patience, seed: u64, reply: &mut Reply) {
         loop {
             let begun = Instant::now();
-            let (calls, unrouted) = self.calls();
-            let Some(why) = self.send(calls).await.or(unrouted) else { break };
-            if self.ending.is_some() && begun.elapsed() >= BLOCKED_ROUND_MIN {
-                (refused_since, pause) = (Instant::now(), PAUSE_MIN);
-            }
-            if refused_since.elapsed() >= FORWARD_TIMEOUT {
-                self.give_up(&why);
+            let round = self.round(patience).await;
+            if self.forward_queue.is_answered() {
                 break;
             }
-            let changed = async {
-                match self.node.control.cluster() {
-                    Some(cluster) => drop(cluster.watch_routes().changed().await),
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                () = changed => (),
-                () = sleep(pause) => (),
+            if round.has_progressed {
+                patience.restart();
             }
-            pause = (pause * 2).min(PAUSE_MAX);
-            self.plan_again(begun.elapsed());
+            if patience.is_over() {
+                self.give_up(round.cause.as_ref());
+                break;
+            }
+            if round.must_wait || !round.has_progressed {
+                patience.pause(self.node.control.watch_leaders()).await;
+            }
+            if let Some(shard_map) = self.node.control.shard_map() {
+                let (passed, protocol) = (begun.elapsed(), self.client_context.protocol);
+                self.forward_queue.items.iter_mut().for_each(|item| item.plan_again(&shard_map, passed, protocol));
+            }
         }
         for item in std::mem::take(&mut self.forward_queue.items) {
             let replies: Vec<Bytes> = item.replies.into_iter().flatten().collect();
-            item.plan.merge.write(&replies, self.seed, reply);
+            item.plan.merge.write(&replies, seed, reply);
         }
     }
 
-    fn view(&self) -> Option<Arc<View>> {
-        self.node.routing_table.routing_snapshot().view().cloned()
-    }
-
-    /// Builds one request per shard from the command parts that have no reply yet. Also returns an error if the shard
-    /// of some part has no known leader.
-    fn calls(&mut self) -> (Vec<ShardRequest>, Option<String>) {
-        let down = || Some(DOWN.to_owned());
-        let routing_snapshot = self.node.routing_table.routing_snapshot();
-        let Some((view, me)) = routing_snapshot.view().zip(routing_snapshot.me()) else { return (Vec::new(), down()) };
-        let leader = |shard: ShardId| match routing_snapshot.replica(shard) {
-            Some(replica) if replica.leads() => Some(me),
-            _ => view
-                .leader(shard)
-                .map(|leader| leader.node)
-                .filter(|node| *node != me && view.node(*node).is_some_and(|node| node.mark != Mark::Failed)),
-        };
-        let (mut calls, mut unrouted) = (BTreeMap::<ShardId, ShardRequest>::new(), None);
-        for (position, item) in self.forward_queue.items.iter_mut().enumerate() {
-            for (at, part) in item.plan.parts.iter().enumerate() {
-                if item.replies[at].is_some() {
-                    continue;
-                }
-                let shard = match part.to {
-                    Destination::Slot(slot) => view.route(slot).map(|route| route.shard),
-                    Destination::Shard(shard) => Some(shard),
-                };
-                let Some((shard, leader)) = shard.and_then(|shard| Some((shard, leader(shard)?))) else {
-                    unrouted = down();
-                    continue;
-                };
-                let call = calls.entry(shard).or_insert_with(|| ShardRequest::new(shard, leader));
-                call.add(part, (position, at));
-                call.is_watched |= item.is_watched;
+    /// Sends the parts that have no reply yet, and stores the replies.
+    async fn round(&mut self, patience: &Patience) -> Round {
+        let (node, mut round) = (Arc::clone(&self.node), Round::default());
+        let mut running: Vec<LocalFuture<'_, (ShardParts, Outcome)>> = Vec::new();
+        for parts in self.parts_by_shard(&mut round) {
+            if let Some(call) = self.call(&node, &parts, patience) {
+                running.push(Box::pin(async move { (parts, call.run().await) }));
             }
-        }
-        (calls.into_values().collect(), unrouted)
-    }
-
-    /// Sends these requests and stores the replies. Returns why some commands were not run.
-    async fn send(&mut self, calls: Vec<ShardRequest>) -> Option<String> {
-        let mut running: Vec<LocalFuture<'_, (ShardRequest, Outcome)>> = Vec::with_capacity(calls.len());
-        let mut not_run = None;
-        for mut call in calls {
-            let link = self.links.link(call.shard, call.leader);
-            if call.is_watched && self.links.watch().is_none_or(|watch| watch.is_lost) {
-                self.store_replies(&call, &Outcome { replies: Bytes::new(), end: End::NotRun(DOWN.to_owned()) });
-                continue;
-            }
-            let wait_ms = if self.ending.is_some() { BLOCKED_ANSWERS_WITHIN_MS } else { ANSWERS_WITHIN_MS };
-            let run = Run {
-                number: link.number,
-                client_context: ClientContext { shard: call.shard, ..self.client_context.clone() },
-                must_exist: call.is_watched,
-                replies: call.replies,
-                wait_ms,
-                address: self.client.address.clone(),
-                commands: std::mem::take(&mut call.commands).freeze(),
-            };
-            let asking = ask(Arc::clone(&self.node), call.leader, run, self.ending.clone());
-            running.push(Box::pin(async move { (call, asking.await) }));
         }
         while !running.is_empty() {
-            let (call, outcome) = tasks::next(&mut running).await;
-            not_run = self.store_replies(&call, &outcome).or(not_run);
+            let (parts, outcome) = tasks::next(&mut running).await;
+            self.store_outcome(&parts, &outcome, &mut round);
         }
-        not_run
+        round
     }
 
-    /// Stores the replies to a request. Returns why some of its commands were not run.
-    fn store_replies(&mut self, call: &ShardRequest, outcome: &Outcome) -> Option<String> {
-        let (mut ends, mut start, mut why) = (ReplyEnds::default(), 0, None);
-        for &(position, at) in &call.parts {
+    /// Groups the parts that have no reply yet. A part whose shard has no known leader waits for the next round.
+    fn parts_by_shard(&self, round: &mut Round) -> Vec<ShardParts> {
+        let (control, mut groups) = (&self.node.control, BTreeMap::<ShardId, Option<ShardParts>>::new());
+        let shard_map = control.shard_map();
+        for (position, item) in self.forward_queue.items.iter().enumerate() {
+            for (at, part) in item.plan.parts.iter().enumerate().filter(|(at, _)| item.replies[*at].is_none()) {
+                let shard = match part.to {
+                    Destination::Slot(slot) => shard_map.as_ref().and_then(|map| map.shard_of(slot)),
+                    Destination::Shard(shard) => Some(shard),
+                };
+                let begin = |shard| control.leader_of(shard).map(|leader| ShardParts { shard, leader, parts: vec![] });
+                match shard.and_then(|shard| groups.entry(shard).or_insert_with(|| begin(shard)).as_mut()) {
+                    Some(group) => group.parts.push((position, at)),
+                    None => round.not_run(b""),
+                }
+            }
+        }
+        groups.into_values().flatten().collect()
+    }
+
+    /// Builds the request for these parts. Returns `None`, and stores the reply, for a transaction that cannot be sent.
+    fn call<'a>(&mut self, node: &'a Service, parts: &ShardParts, patience: &'a Patience) -> Option<ShardCall<'a>> {
+        let ShardParts { shard, leader, .. } = *parts;
+        let dialect = node.request_ids.dialect(shard, leader);
+        let mut client_context = ClientContext { shard, ..self.client_context.clone() };
+        let (mut must_exist, first) = (false, &mut self.forward_queue.items[parts.parts[0].0]);
+        if let Some(transaction) = &first.transaction {
+            let watch = transaction.watch.as_ref();
+            client_context.request.watched = watch.map(Watch::preconditions).unwrap_or_default();
+            must_exist = watch.is_some_and(|watch| watch.is_bound);
+            let is_older = dialect == Dialect::ErrorTexts;
+            let is_lost = must_exist && self.links.existing(shard, leader).is_none()
+                || is_older && !client_context.request.watched.is_empty();
+            if is_lost || is_older && transaction.selects {
+                let reply = if is_lost { null_array(client_context.protocol) } else { error(SELECT_IN_TRANSACTION) };
+                first.replies[0] = Some(reply);
+                watch.into_iter().for_each(|watch| self.links.unbind(watch));
+                return None;
+            }
+        }
+        let (mut commands, mut replies, mut effects) = (BytesMut::new(), 0, [false; 3]);
+        for &(position, at) in &parts.parts {
+            let QueuedForward { plan, effect, .. } = &self.forward_queue.items[position];
+            if *effect == Effect::Stored {
+                client_context.request.commands_before_last_write = replies;
+            }
+            effects[*effect as usize] = true;
+            replies += plan.parts[at].replies;
+            commands.extend_from_slice(&plan.parts[at].raw);
+        }
+        let (number, address) = (self.links.link(shard, leader).number, self.client.address.clone());
+        let run = Run { number, client_context, must_exist, replies, wait_ms: 0, address, commands: commands.freeze() };
+        let [_, writes, has_unstored_effect] = effects;
+        let ending = self.ending.clone();
+        Some(ShardCall { node, leader, dialect, run, writes, has_unstored_effect, patience, ending })
+    }
+
+    /// Stores the replies to a request.
+    fn store_outcome(&mut self, parts: &ShardParts, outcome: &Outcome, round: &mut Round) {
+        let (mut replies, mut has_stopped) = (outcome.each(), false);
+        for &(position, at) in &parts.parts {
             let item = &mut self.forward_queue.items[position];
-            let (mut end, mut refusal) = (start, None);
-            let is_complete = (0..item.plan.parts[at].replies).all(|_| {
-                let Some(next) = ends.next(&outcome.replies) else { return false };
-                let one = outcome.replies.slice(std::mem::replace(&mut end, next)..next);
-                refusal = refusal.take().or_else(|| was_not_run(&one).then_some(one));
-                true
-            });
-            let reply = match (is_complete, refusal, &outcome.end) {
-                (true, None, _) => Some(outcome.replies.slice(start..end)),
-                (true, Some(refusal), _) => {
-                    why = Some(client_error(&refusal));
-                    None
-                }
-                (false, _, End::NotRun(reason)) => {
-                    why = Some(reason.clone());
-                    None
-                }
-                (false, ..) if item.writes => Some(error(UNCERTAIN)),
-                (false, ..) => {
-                    why = Some(DOWN.to_owned());
-                    None
-                }
+            // The reply table has only the reply to EXEC.
+            let is_exec = item.transaction.is_some() && outcome.end == End::Recovered;
+            let reply = replies.take(if is_exec { 1 } else { item.plan.parts[at].replies });
+            let marker = match (&reply, &outcome.end) {
+                // A read must not overtake an earlier command that has not run.
+                _ if has_stopped && item.effect == Effect::None => Some(Marker::Resend(b"")),
+                (Some((_, marker)), _) => marker.as_deref().and_then(Marker::of),
+                (None, End::NotRun(cause)) => Some(Marker::NotRun(cause.as_bytes())),
+                (None, End::Resend) => Some(Marker::Resend(b"")),
+                (None, End::Recovered) if item.effect != Effect::Unstored => Some(Marker::Resend(b"")),
+                (None, _) => Some(Marker::Unknown),
             };
-            start = end;
-            if matches!(item.spec.handler, Handler::Session(SessionCommand::Watch))
-                && reply.as_ref().is_some_and(|reply| reply.starts_with(b"+"))
+            item.replies[at] = match marker {
+                None => reply.as_ref().map(|(reply, _)| reply.clone()),
+                // A read that the reply table has counted must not run again, because later writes have run.
+                Some(Marker::Unknown) if item.effect != Effect::None || outcome.end == End::Recovered => {
+                    self.node.request_ids.uncertain.fetch_add(1, Ordering::Relaxed);
+                    Some(error(UNCERTAIN))
+                }
+                Some(Marker::Unknown) => {
+                    round.not_run(b"");
+                    None
+                }
+                Some(Marker::NotRun(cause)) => {
+                    round.not_run(cause);
+                    None
+                }
+                Some(Marker::Resend(command)) => {
+                    if !command.is_empty() {
+                        (item.plan.parts[at].raw, round.has_progressed) = (command.to_vec(), true);
+                    }
+                    None
+                }
+                Some(Marker::Watched(keys)) => Some(add_watched(&mut self.links, parts.shard, keys)),
+            };
+            if let Some(watch) = item.transaction.as_ref().and_then(|transaction| transaction.watch.as_ref())
+                && watch.is_bound
+                && outcome.end != End::Resend
             {
-                self.links.confirm_watch(call.shard);
+                // The backend connection has forgotten the watched keys.
+                item.replies[at].get_or_insert_with(|| null_array(self.client_context.protocol));
             }
-            if item.is_watched {
-                self.links.end_watch();
+            let is_watch = matches!(item.spec.handler, Handler::Session(SessionCommand::Watch));
+            if is_watch && marker.is_none() && item.replies[at].as_ref().is_some_and(|reply| reply.starts_with(b"+")) {
+                confirmed_watch(&mut self.links, parts.shard).is_bound = true;
             }
-            // It is unknown whether the watched keys have changed, so EXEC replies as if they had.
-            item.replies[at] = reply.or_else(|| item.is_watched.then(|| null_array(self.client_context.protocol)));
+            has_stopped |= item.replies[at].is_none();
+            round.has_progressed |= item.replies[at].is_some() && marker != Some(Marker::Unknown);
         }
-        if !matches!(outcome.end, End::Done) {
-            self.links.end(call.shard);
+        if !matches!(outcome.end, End::Done | End::Resend) {
+            self.links.end(parts.shard);
         }
-        why.filter(|_| !call.is_watched)
     }
 
-    /// Makes new plans for the commands that were not run, because their slots may now be on different shards. `passed`
-    /// is how long the last attempt took; it is subtracted from the timeouts of blocking commands.
-    fn plan_again(&mut self, passed: Duration) {
-        let Some(view) = self.view() else { return };
+    /// Gives an error to all commands that have no reply. None of them has run.
+    fn give_up(&mut self, cause: Option<&Bytes>) {
+        let in_cluster = self.node.control.cluster().is_some();
         for item in &mut self.forward_queue.items {
-            let ([Part { raw, .. }], [None]) = (&item.plan.parts[..], &item.replies[..]) else { continue };
-            if matches!(item.plan.merge, Merge::Transaction | Merge::Least | Merge::Random | Merge::Info(_)) {
-                continue;
-            }
-            let mut ranges = ArgumentRanges::default();
-            let arguments = parse_stored(raw, &mut ranges).expect("it was written as a command");
-            let shortened = commands::shorten_wait(item.spec, arguments, passed);
-            let mut ranges = ArgumentRanges::default();
-            let arguments = match &shortened {
-                Some(raw) => parse_stored(raw, &mut ranges).expect("just written"),
-                None => arguments,
+            let usual = match item.effect {
+                _ if in_cluster => DOWN,
+                Effect::None => MASTERDOWN,
+                Effect::Stored | Effect::Unstored => NOREPLICAS,
             };
-            match plan(item.spec, arguments, &view) {
-                Ok(plan) => (item.replies, item.plan) = (vec![None; plan.parts.len()], plan),
-                Err(why) => item.replies = vec![Some(error(why))],
-            }
+            let missing = item.replies.iter_mut().filter(|reply| reply.is_none());
+            missing.for_each(|reply| *reply = cause.cloned().or_else(|| Some(error(usual))));
         }
     }
-
-    /// Gives an error to all commands that have no reply.
-    fn give_up(&mut self, why: &str) {
-        let missing =
-            self.forward_queue.items.iter_mut().flat_map(|item| &mut item.replies).filter(|reply| reply.is_none());
-        missing.for_each(|reply| *reply = Some(error(why)));
-    }
 }
 
-impl ShardRequest {
-    fn new(shard: ShardId, leader: NodeId) -> Self {
-        Self { shard, leader, parts: Vec::new(), replies: 0, commands: BytesMut::new(), is_watched: false }
-    }
-
-    fn add(&mut self, part: &Part, position: (usize, usize)) {
-        self.parts.push(position);
-        self.replies += part.replies;
-        self.commands.extend_from_slice(&part.raw);
-    }
+/// The client's WATCH, after a leader of `shard` has run the command.
+fn confirmed_watch(links: &mut BackendLinks, shard: ShardId) -> &mut Watch {
+    let watch = links.watch.get_or_insert_with(|| Watch::new(shard));
+    watch.confirm(shard);
+    watch
 }
 
-/// Converts a backend's refusal into the error that the client gets if the proxy gives up.
-fn client_error(refusal: &[u8]) -> String {
-    let line = String::from_utf8_lossy(refusal.strip_prefix(b"-").unwrap_or(refusal));
-    let line = line.trim_end();
-    if NotRun::of(refusal) == Some(NotRun::Elsewhere) { DOWN.to_owned() } else { line.to_owned() }
-}
-
-fn error(line: &str) -> Bytes {
-    Bytes::from(format!("-{line}\r\n"))
-}
-
-fn null_array(protocol: Protocol) -> Bytes {
-    let mut reply = Reply::new(protocol);
-    reply.null_array();
-    Bytes::from(reply.into_bytes())
+/// Records the state of the keys that a leader has reported, and returns the reply to WATCH.
+fn add_watched(links: &mut BackendLinks, shard: ShardId, encoded: &[u8]) -> Bytes {
+    let watch = confirmed_watch(links, shard);
+    let keys = decode_preconditions(&mut Bytes::copy_from_slice(encoded));
+    watch.is_lost |= keys.is_none();
+    watch.add(keys.unwrap_or_default()).map_or_else(error, |()| Bytes::from_static(b"+OK\r\n"))
 }

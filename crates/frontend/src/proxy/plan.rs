@@ -13,10 +13,11 @@
 use std::collections::BTreeMap;
 
 use commands::{Args, CROSS_SLOT, Spec};
+use control::ShardMap;
 use keyspace::{SCAN_DONE, scan_from, scan_slot};
 use resp::Arguments;
 use slot::Slot;
-use topology::{ShardId, View};
+use topology::ShardId;
 
 use super::merge::Merge;
 
@@ -51,22 +52,17 @@ impl Plan {
         Self { parts: vec![Part { raw: raw.to_vec(), to, replies: 1 }], merge: Merge::First }
     }
 
-    pub(crate) fn on_all(raw: &[u8], view: &View, merge: Merge) -> Self {
+    pub(crate) fn on_all(raw: &[u8], shard_map: &ShardMap, merge: Merge) -> Self {
         let part = |shard| Part { raw: raw.to_vec(), to: Destination::Shard(shard), replies: 1 };
-        Self { parts: shards(view).into_iter().map(part).collect(), merge }
+        Self { parts: shard_map.shards().into_iter().map(part).collect(), merge }
     }
-}
-
-/// The shards that have slots.
-pub(crate) fn shards(view: &View) -> Vec<ShardId> {
-    view.led().map(|led| led.shard).collect()
 }
 
 /// Plans a command about data.
 ///
 /// # Errors
 /// If the command's keys are on several shards, and the command cannot be split.
-pub(crate) fn plan(spec: &Spec, arguments: Arguments<'_>, view: &View) -> Result<Plan, &'static str> {
+pub(crate) fn plan(spec: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap) -> Result<Plan, &'static str> {
     // The command table has no key specs for DEBUG, so name its key arguments here.
     let inspected = match spec.name {
         "DEBUG|DIGEST-VALUE" => 2..arguments.len(),
@@ -76,11 +72,11 @@ pub(crate) fn plan(spec: &Spec, arguments: Arguments<'_>, view: &View) -> Result
     let keys = spec.keys(arguments).into_iter().flatten().chain(inspected);
     let slots: Vec<(usize, Slot)> =
         keys.filter_map(|position| Some((position, Slot::of_key(arguments.get(position)?)))).collect();
-    let Some(&(_, first)) = slots.first() else { return Ok(without_keys(spec, arguments, view)) };
+    let Some(&(_, first)) = slots.first() else { return Ok(without_keys(spec, arguments, shard_map)) };
     if slots.iter().all(|(_, slot)| *slot == first) {
         return Ok(Plan::whole(arguments.raw(), Destination::Slot(first)));
     }
-    let shard = |slot| view.route(slot).map(|route| route.shard);
+    let shard = |slot| shard_map.shard_of(slot);
     if slots.iter().all(|(_, slot)| shard(*slot) == shard(first)) {
         return Ok(Plan::whole(arguments.raw(), Destination::Slot(first)));
     }
@@ -113,41 +109,42 @@ fn split(spec: &Spec, arguments: Arguments<'_>, slots: &[(usize, Slot)]) -> Opti
     Some(Plan { parts, merge })
 }
 
-fn without_keys(spec: &Spec, arguments: Arguments<'_>, view: &View) -> Plan {
+fn without_keys(spec: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap) -> Plan {
     let raw = arguments.raw();
     match spec.name {
+        _ if matches!(shard_map, ShardMap::Single(_)) => Plan::whole(raw, anywhere(shard_map)),
         // No slot is assigned yet, so the command waits until a shard has slots.
-        _ if view.coverage().assigned == 0 => Plan::whole(raw, anywhere(view)),
-        "DBSIZE" => Plan::on_all(raw, view, Merge::Sum),
-        "KEYS" => Plan::on_all(raw, view, Merge::Join),
-        "FLUSHALL" | "FLUSHDB" | "SCRIPT|LOAD" | "SCRIPT|FLUSH" => Plan::on_all(raw, view, Merge::Last),
-        "SAVE" | "BGSAVE" => Plan::on_all(raw, view, Merge::Last),
-        "SCRIPT|EXISTS" | "LASTSAVE" => Plan::on_all(raw, view, Merge::Least),
-        "SCRIPT|SHOW" | "SCRIPT|KILL" | "FUNCTION|KILL" => Plan::on_all(raw, view, Merge::AnySuccess),
+        _ if shard_map.shards().is_empty() => Plan::whole(raw, anywhere(shard_map)),
+        "DBSIZE" => Plan::on_all(raw, shard_map, Merge::Sum),
+        "KEYS" => Plan::on_all(raw, shard_map, Merge::Join),
+        "FLUSHALL" | "FLUSHDB" | "SCRIPT|LOAD" | "SCRIPT|FLUSH" => Plan::on_all(raw, shard_map, Merge::Last),
+        "SAVE" | "BGSAVE" => Plan::on_all(raw, shard_map, Merge::Last),
+        "SCRIPT|EXISTS" | "LASTSAVE" => Plan::on_all(raw, shard_map, Merge::Least),
+        "SCRIPT|SHOW" | "SCRIPT|KILL" | "FUNCTION|KILL" => Plan::on_all(raw, shard_map, Merge::AnySuccess),
         "RANDOMKEY" => {
             let mut both = Vec::new();
             resp::write_command(&mut both, [&b"DBSIZE"[..]]);
             both.extend_from_slice(raw);
-            let mut plan = Plan::on_all(&both, view, Merge::Random);
+            let mut plan = Plan::on_all(&both, shard_map, Merge::Random);
             plan.parts.iter_mut().for_each(|part| part.replies = 2);
             plan
         }
-        "SCAN" => scan(arguments, view).unwrap_or_else(|| Plan::whole(raw, anywhere(view))),
-        _ => Plan::whole(raw, anywhere(view)),
+        "SCAN" => scan(arguments, shard_map).unwrap_or_else(|| Plan::whole(raw, anywhere(shard_map))),
+        _ => Plan::whole(raw, anywhere(shard_map)),
     }
 }
 
 /// Chooses the destination of a command that any shard can run. It is always the same shard, so that this shard has the
 /// cached scripts.
-pub(crate) fn anywhere(view: &View) -> Destination {
-    Destination::Slot(Slot::all().find(|slot| view.route(*slot).is_some()).unwrap_or_else(|| Slot::of_key(b"")))
+pub(crate) fn anywhere(shard_map: &ShardMap) -> Destination {
+    Destination::Slot(Slot::all().find(|slot| shard_map.shard_of(*slot).is_some()).unwrap_or_else(|| Slot::of_key(b"")))
 }
 
 /// Plans the next page of a SCAN. Returns `None` if the cursor is invalid, or if no slot is assigned to a shard.
-fn scan(arguments: Arguments<'_>, view: &View) -> Option<Plan> {
+fn scan(arguments: Arguments<'_>, shard_map: &ShardMap) -> Option<Plan> {
     let cursor = Args::new(arguments, 1).cursor().ok()?;
     let from = scan_slot(cursor);
-    let mut owned = Slot::all().skip(from.index()).filter_map(|slot| Some((slot, view.route(slot)?.shard)));
+    let mut owned = Slot::all().skip(from.index()).filter_map(|slot| Some((slot, shard_map.shard_of(slot)?)));
     let Some((first, shard)) = owned.next() else {
         // The cursor is past the last assigned slot, so no key is left.
         return (cursor != SCAN_DONE).then(|| Plan { parts: Vec::new(), merge: Merge::EndOfScan });
@@ -163,12 +160,12 @@ fn scan(arguments: Arguments<'_>, view: &View) -> Option<Plan> {
 #[cfg(test)]
 mod tests {
     use resp::{ArgumentRanges, parse_stored};
-    use topology::{Change, ClusterId, Endpoint, InitialNode, NodeId, Overlay, ReplicaId, Topology};
+    use topology::{Change, ClusterId, Endpoint, InitialNode, NodeId, Overlay, ReplicaId, Topology, View};
 
     use super::*;
 
     /// Builds a view of three masters with a third of the slots each.
-    fn view() -> View {
+    fn view() -> ShardMap {
         let single = |digit: u8| {
             let (cluster, shard) = (ClusterId(digit.into()), ShardId(digit.into()));
             let (meta_replica, replica) = (ReplicaId(u64::from(digit) * 10), ReplicaId(u64::from(digit) * 10 + 1));
@@ -185,7 +182,7 @@ mod tests {
             }
             cluster.apply(&Change::AddSlots { node: NodeId([digit; 20]), slots: slots.parse().unwrap() }).unwrap();
         }
-        View::new(&cluster, &Overlay::default())
+        ShardMap::Cluster(View::new(&cluster, &Overlay::default()).into())
     }
 
     /// Plans the command in `line`. Returns its parts, each with its shard, and how their replies are merged.
@@ -199,7 +196,7 @@ mod tests {
             let words = parse_stored(&part.raw, &mut ranges).unwrap();
             let words: Vec<_> = words.iter().map(String::from_utf8_lossy).collect();
             let shard = match part.to {
-                Destination::Slot(slot) => view.route(slot).unwrap().shard,
+                Destination::Slot(slot) => view.shard_of(slot).unwrap(),
                 Destination::Shard(shard) => shard,
             };
             format!("{}: {}", shard.0, words.join(" "))

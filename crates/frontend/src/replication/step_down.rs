@@ -74,9 +74,7 @@ impl Service {
         mailboxes.close_matching(|client: &Client| {
             // Calls of the admin API and the proxy's backend connections have no local address.
             let is_internal = client.local_address.is_empty();
-            let is_proxied = self.control.cluster().is_some()
-                && proxy_port != 0
-                && hostport::port(&client.local_address) == Some(proxy_port);
+            let is_proxied = proxy_port != 0 && hostport::port(&client.local_address) == Some(proxy_port);
             !is_internal && !is_proxied && !client.summary.lock().reads_feed
         });
     }

@@ -15,7 +15,6 @@ use topology::{Endpoint, Mark, NodeId, View, ViewNode};
 
 use crate::client::registry::{Client, Clients};
 use crate::notifier::Notifier;
-use crate::proxy::not_run::ELSEWHERE;
 
 /// An immutable snapshot of the routing table. A change of the view replaces it as a whole.
 #[derive(Default)]
@@ -128,9 +127,6 @@ impl TopologyObserver for RoutingTable {
 
     fn moved(&self, slot: Slot, client: u64) -> Option<String> {
         let client = self.clients.get(client);
-        if client.as_ref().is_some_and(|client| client.backend_context.is_some()) {
-            return Some(ELSEWHERE.to_owned());
-        }
         let transport = client.as_ref().map_or(Transport::Plain, |client| client.transport);
         let routing_snapshot = client.map_or_else(|| self.routing_snapshot(), |client| self.snapshot_for(&client));
         routing_snapshot.adapter.as_ref()?.moved_elsewhere(slot, transport)

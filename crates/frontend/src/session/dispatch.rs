@@ -27,9 +27,7 @@ impl Session {
     ) -> Next {
         let mark = exchange.reply.mark();
         let next = exchange.with_reply_mode(|exchange| self.run_steps(arguments, reading, exchange));
-        if self.client.is_backend() {
-            self.proxy.refuse_after_not_run(exchange.reply.since(mark));
-        }
+        let next = if self.client.is_backend() { self.end_backend_command(next, mark, exchange) } else { next };
         let next = self.login.delay_failure(next);
         if self.tracking.is_on() && !next.is_repeated() {
             self.tracking.forget_caching_choice(&self.multi, self.profile.last_command());
@@ -72,7 +70,7 @@ impl Session {
         next
     }
 
-    /// Routes a command in a cluster. `None`: the command continues on the current replica.
+    /// Routes a command in a cluster or through the proxy. `None`: the command continues on the current replica.
     fn route(
         &mut self,
         spec: &'static Spec,
@@ -80,8 +78,14 @@ impl Session {
         reading: &mut ReadAccess<'_>,
         exchange: &mut Exchange,
     ) -> Option<Next> {
-        self.node.control.cluster()?;
-        let next = self.route_command(spec, arguments, reading, exchange)?;
+        let next = if self.client.is_backend() {
+            self.route_backend(spec, exchange)?
+        } else if self.proxy.is_proxy_client() {
+            self.route_proxy(spec, arguments, exchange)?
+        } else {
+            self.node.control.cluster()?;
+            self.route_command(spec, arguments, reading, exchange)?
+        };
         if let Next::Deferred(_) = next {
             self.show(spec, arguments);
         }

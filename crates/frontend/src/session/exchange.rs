@@ -8,7 +8,7 @@ use shard::{IoCounters, Staged};
 
 use super::{Barrier, Next};
 use crate::client::mailbox::Mailbox;
-use crate::proxy::forward::ForwardQueue;
+use crate::proxy::queue::ForwardQueue;
 
 /// The largest capacity that the empty scratch buffer keeps.
 const SCRATCH_BYTES_RETAINED: usize = 64 * 1024;

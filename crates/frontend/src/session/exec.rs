@@ -13,7 +13,8 @@ use std::sync::Arc;
 use commands::{Handler, NOT_SERVED};
 use keyspace::Context;
 use resp::{ArgumentRanges, Reply};
-use shard::{COMMAND_BYTES_MAX, Fence, TOO_LARGE};
+use shard::{COMMAND_BYTES_MAX, Fence, Precondition, TOO_LARGE};
+use slot::Slot;
 
 use super::limits::shard::may_store;
 use super::pubsub::publish_all;
@@ -64,8 +65,11 @@ impl Session {
         {
             return Next::Formats;
         }
-        let writes = transaction.writes();
-        if let Some(why) = self.replica.shard.refusal().filter(|_| writes) {
+        let (writes, leads, refusal) = (transaction.writes(), self.replica.leads(), self.replica.shard.refusal());
+        if self.client.is_backend() && !(leads && self.replica.leads()) {
+            return Next::Leader;
+        }
+        if let Some(why) = refusal.filter(|_| writes) {
             if self.routing.may_reroute(&self.node, &self.client) && transaction.slot.is_some() {
                 return Next::Leader;
             }
@@ -82,7 +86,6 @@ impl Session {
             let (transaction, _) = self.multi.take_with_watches();
             return Next::Deferred(Deferred::Cluster(ClusterWork::Transaction(Box::new(transaction))));
         }
-        let leads = self.replica.leads();
         let may_store = transaction.any(|queued| queued.is_about_data() && may_store(&self.replica, queued.spec));
         let stores_result = may_store && self.replica.shard.refusal().is_none();
         let runs_scripts = transaction.runs_scripts();
@@ -131,7 +134,8 @@ impl Session {
             }
         });
         // Monitors are shown the commands once it is known that they have run.
-        match mixed || self.node.notifier.monitors.is_any() {
+        // The proxy merges the replies for its own client.
+        match !self.client.is_backend() && (mixed || self.node.notifier.monitors.is_any()) {
             true => Next::Deferred(Deferred::Transaction { transaction: Box::new(transaction), replies: None }),
             false => Next::Command,
         }
@@ -166,8 +170,8 @@ impl Session {
         reading.release();
         // Hold the read lock from the check of the watched keys until the last read.
         let keyspace = replica.shard.data.read();
-        if is_fenced_out(&self.client, &keyspace.fence, &transaction) {
-            exchange.reply.error(NOT_SERVED);
+        if is_fenced_out(&self.client, &keyspace.fence, &transaction, &watched) {
+            self.client.route().write_not_run(NOT_SERVED, &mut exchange.reply);
             return Next::Command;
         }
         let clock_ms = keyspace.clock_ms();
@@ -202,7 +206,8 @@ impl Session {
         drop(keyspace);
         self.node.notifier.send_misses(recorder.take_missed());
         let next = publish_all(&self.subscriptions, &published);
-        if transaction.data_count() == transaction.len() && !self.node.notifier.monitors.is_any() {
+        let is_complete = transaction.data_count() == transaction.len() && !self.node.notifier.monitors.is_any();
+        if is_complete || self.client.is_backend() {
             exchange.reply.raw(data.as_bytes());
             return next;
         }
@@ -211,10 +216,11 @@ impl Session {
 }
 
 /// Whether the shard's fence refuses the transaction, because the shard does not serve its slot.
-fn is_fenced_out(client: &Client, fence: &Fence, transaction: &Transaction) -> bool {
+fn is_fenced_out(client: &Client, fence: &Fence, transaction: &Transaction, watched: &[Precondition]) -> bool {
     let mut ranges = ArgumentRanges::default();
     // A transaction of a backend connection may have keys in several slots.
     transaction.slot.is_some_and(|slot| !fence.serves(slot))
         || client.is_backend()
-            && transaction.proposed().any(|(spec, raw)| !fence.admits(spec, stored(raw, &mut ranges)))
+            && (transaction.proposed().any(|(spec, raw)| !fence.admits(spec, stored(raw, &mut ranges)))
+                || watched.iter().any(|watched| !fence.serves(Slot::of_key(&watched.key))))
 }

@@ -1,5 +1,5 @@
-//! The session of a proxy client. Such a client connects to `proxy-port`, knows nothing of clusters, and uses the
-//! cluster like a single server.
+//! The session of a proxy client. Such a client connects to `proxy-port`, and uses a cluster or replicated servers like
+//! a single server.
 //!
 //! The session keeps the login, the name, the subscriptions and the queue of MULTI, like every session. It plans each
 //! command on data, and the connection forwards the command to the leaders of its shards, together with the commands
@@ -10,10 +10,11 @@
 //! - A command on data is planned and added to `Exchange::forward_queue`, which is sent as a batch.
 //! - A blocking command is forwarded alone. The connection watches its client meanwhile.
 //! - A command inside MULTI is queued here. EXEC sends the whole transaction.
-//! - WATCH is forwarded. The shard's backend connection must then stay the same until EXEC.
+//! - WATCH is forwarded. The proxy keeps the state of the keys until EXEC.
 //! - Other commands run here, and do not reveal the cluster.
 
 pub(crate) mod backend;
+mod transaction;
 
 use std::sync::Arc;
 
@@ -22,24 +23,25 @@ use commands::{
     CROSS_SLOT, FeedCommand, Flags, Handler, NodeCommand, PubSubCommand, ScriptCommand, SessionCommand, Spec,
     Subscribed,
 };
+use control::ShardMap;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply, parse_stored};
-use shard::{COMMAND_BYTES_MAX, TOO_LARGE};
 use slot::Slot;
-use topology::{ShardId, View};
+use topology::ShardId;
 
-use super::auth::login::Login;
 use super::command_kind::is_debug_digest;
 use super::context::CommandContext;
 use super::info::info;
 use super::routing::{Routing, cross_slot};
-use super::transaction::{MultiState, Transaction};
+use super::transaction::MultiState;
 use super::{BlockingCommand, Deferred, Exchange, Next, Session};
-use crate::client::registry::{Client, ClientContext};
+use crate::client::registry::{Client, ClientContext, RequestContext};
 use crate::proxy::connections::BackendLinks;
-use crate::proxy::forward::{ForwardQueue, Forwarder};
+use crate::proxy::forward::Forwarder;
 use crate::proxy::key_counts;
 use crate::proxy::merge::Merge;
 use crate::proxy::plan::{self, Destination, Part, Plan};
+use crate::proxy::queue::{Effect, ForwardQueue};
+use crate::proxy::watch::Watch;
 use crate::service::Service;
 use backend::BackendSession;
 
@@ -54,7 +56,6 @@ const NO_LOCAL_REPLICA: &str =
     "ERR this node has no replica of the channel's shard: use SUBSCRIBE and PUBLISH, which reach all nodes";
 const ALL_KEYS_IN_TRANSACTION: &str =
     "CROSSSLOT commands about all keys cannot be part of a transaction while there are several shards";
-const SELECT_IN_TRANSACTION: &str = "ERR SELECT cannot be part of a transaction with commands on data on proxy-port";
 
 /// A session's proxy state. The session belongs to a proxy client, to a backend connection, or to an ordinary client,
 /// for which both fields are `None`.
@@ -70,8 +71,7 @@ impl ProxyState {
         let port = hostport::port(&client.local_address);
         let proxy_port = node.config.current().proxy_port;
         let is_proxy_client = proxy_port != 0 && client.backend_context.is_none() && port == Some(proxy_port);
-        let links =
-            (is_proxy_client && node.control.cluster().is_some()).then(|| Box::new(BackendLinks::new(node, client.id)));
+        let links = (is_proxy_client && node.control.has_peers()).then(|| Box::new(BackendLinks::new(node, client.id)));
         Self { links, backend_session: None }
     }
 
@@ -95,7 +95,7 @@ impl ProxyState {
             .is_none_or(|topology| topology.shards().iter().any(|(id, shard)| !shard.is_vacant() && Some(*id) != local))
     }
 
-    /// Why a proxy client cannot use a command; `None` if it can.
+    /// Why a proxy client of a cluster cannot use a command; `None` if it can.
     pub(crate) fn refusal(
         &self,
         node: &Service,
@@ -105,6 +105,7 @@ impl ProxyState {
         spec: &Spec,
         arguments: Arguments<'_>,
     ) -> Option<&'static str> {
+        node.control.cluster()?;
         let is_on = |word: Option<&[u8]>| word.is_some_and(|word| word.eq_ignore_ascii_case(b"on"));
         match spec.handler {
             Handler::Session(SessionCommand::ClientTracking) if is_on(arguments.get(2)) => Some(NO_TRACKING),
@@ -116,7 +117,7 @@ impl ProxyState {
                 self.is_proxy_of_other_shards(node).then_some(ALL_KEYS_IN_TRANSACTION)
             }
             Handler::Read(_) if is_debug_digest(spec) => {
-                routing.snapshot().view().is_none_or(|view| plan::shards(view).len() > 1).then_some(NO_DIGEST)
+                node.control.shard_map().is_none_or(|shard_map| shard_map.shards().len() > 1).then_some(NO_DIGEST)
             }
             Handler::Session(SessionCommand::PubSub(PubSubCommand::Subscribe(Subscribed::ShardedChannel))) => {
                 let is_heard = |channel| routing.snapshot().shows(Slot::of_key(channel));
@@ -126,47 +127,17 @@ impl ProxyState {
         }
     }
 
-    /// Records the shard of the keys of a WATCH. Returns false if the client already watches keys on another shard.
-    fn begin_watch(&mut self, plan: &Plan, view: &View) -> bool {
-        let Some(links) = &mut self.links else { return true };
-        let shard = match plan.parts.first().map(|part| part.to) {
-            Some(Destination::Slot(slot)) => view.route(slot).map(|route| route.shard),
-            _ => None,
-        };
+    /// Records the slots of a WATCH's keys. Returns false if the client already watches keys on another shard.
+    fn begin_watch(&mut self, arguments: Arguments<'_>, shard_map: &ShardMap) -> bool {
+        let slots = || arguments.iter().skip(1).map(Slot::of_key);
         // If the slot has no shard yet, the forwarder waits until it has one.
-        shard.is_none_or(|shard| {
-            links.begin_watch(shard);
-            links.watch().is_none_or(|watch| watch.is_lost || watch.shard == shard)
-        })
-    }
-
-    /// Creates the forwarder that sends `forward_queue` for this client. The forwarder owns the client's
-    /// [`BackendLinks`] until [`ProxyState::end_forwarding`].
-    pub(crate) fn begin_forwarding(
-        &mut self,
-        node: &Arc<Service>,
-        client: &Arc<Client>,
-        context: &CommandContext,
-        login: &Login,
-        forward_queue: ForwardQueue,
-        protocol: Protocol,
-    ) -> Forwarder {
-        let client_context = ClientContext {
-            shard: ShardId(0),
-            user: login.user().name().to_vec(),
-            database: context.database_byte(),
-            protocol,
-            no_touch: context.is_no_touch(),
-        };
-        Forwarder {
-            node: Arc::clone(node),
-            client: Arc::clone(client),
-            links: self.links.take().expect("only sessions of proxy clients forward commands, one batch at a time"),
-            forward_queue,
-            client_context,
-            seed: node.control.random.next_u64(),
-            ending: None,
-        }
+        let shard = slots().next().and_then(|slot| shard_map.shard_of(slot));
+        let Some((links, shard)) = self.links.as_mut().zip(shard) else { return true };
+        let watch = links.watch.get_or_insert_with(|| Watch::new(shard));
+        watch.follow(shard_map);
+        let fits = watch.is_lost || watch.shard == shard;
+        watch.slots.extend(slots().filter(|_| fits));
+        fits
     }
 
     pub(crate) fn end_forwarding(&mut self, forwarder: Forwarder) {
@@ -204,11 +175,13 @@ impl Session {
             Handler::Node(NodeCommand::Save | NodeCommand::BackgroundSave | NodeCommand::LastSave) => {
                 self.proxy.is_proxy_of_other_shards(&self.node).then(|| self.forward_command(spec, arguments, exchange))
             }
-            Handler::Session(SessionCommand::Watch)
-            | Handler::Session(SessionCommand::PubSub(PubSubCommand::Publish { is_sharded: true }))
-            | Handler::Read(_)
-            | Handler::Write(_) => Some(self.forward_command(spec, arguments, exchange)),
-            Handler::Script(command) if runs_on_shards(command) => {
+            Handler::Session(SessionCommand::PubSub(PubSubCommand::Publish { is_sharded: true })) => {
+                self.node.control.cluster().is_some().then(|| self.forward_command(spec, arguments, exchange))
+            }
+            Handler::Session(SessionCommand::Watch) | Handler::Read(_) | Handler::Write(_) => {
+                Some(self.forward_command(spec, arguments, exchange))
+            }
+            Handler::Script(command) if runs_on_shards(command, self.node.control.cluster().is_some()) => {
                 Some(self.forward_command(spec, arguments, exchange))
             }
             _ => None,
@@ -228,26 +201,41 @@ impl Session {
         } else {
             arguments
         };
-        let Some(view) = self.routing.snapshot().view().cloned() else {
+        let Some(shard_map) = self.shard_map() else {
             return self.multi.refuse(DOWN.to_owned(), false, exchange);
         };
-        let plan = match plan::plan(spec, sent, &view) {
+        let plan = match plan::plan(spec, sent, &shard_map) {
             Ok(plan) => plan,
             Err(why) => return self.multi.refuse(why.to_owned(), false, exchange),
         };
         if let Handler::Session(SessionCommand::Watch) = spec.handler
-            && !self.proxy.begin_watch(&plan, &view)
+            && !self.proxy.begin_watch(arguments, &shard_map)
         {
             return self.multi.refuse(CROSS_SLOT.to_owned(), false, exchange);
         }
         exchange.commands += 1;
         self.profile.set_last_command(Some(spec));
-        exchange.forward_queue.push(spec, plan, may_change(spec));
+        exchange.forward_queue.push(spec, plan, effect_of(spec));
+        if self.tracking.tracks_reads() {
+            self.track_keys(spec, arguments);
+        }
         if may_block {
             return Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout: None, reads: None })));
         }
         self.show(spec, arguments);
         Next::Command
+    }
+
+    /// The shards as the session knows them.
+    fn shard_map(&self) -> Option<ShardMap> {
+        self.routing.snapshot().view().cloned().map(ShardMap::Cluster).or_else(|| self.node.control.shard_map())
+    }
+
+    /// For CLIENT TRACKING without a cluster: tracks the keys of a read on this node, whose replica sees every change.
+    /// Call it BEFORE the read is forwarded, so that no later change is missed.
+    fn track_keys(&self, spec: &Spec, arguments: Arguments<'_>) {
+        let positions = spec.keys(arguments).filter(|_| !spec.is_write()).into_iter().flatten();
+        self.node.notifier.tracking.remember(self.client.id, positions.filter_map(|position| arguments.get(position)));
     }
 
     /// Plans INFO for a proxy client: this node's own text, plus the key counts of all shards. Returns `None` if the
@@ -261,132 +249,77 @@ impl Session {
         let text = String::from_utf8(local.into_bytes()).ok()?;
         let (_, text) = text.trim_end().split_once("\r\n")?;
         let text = format!("{text}\r\n");
-        let view = self.routing.snapshot().view().filter(|_| key_counts::is_shown(&text)).cloned()?;
+        let shard_map = self.shard_map().filter(|_| key_counts::is_shown(&text))?;
         let mut raw = Vec::new();
         resp::write_command(&mut raw, [&b"INFO"[..], b"keyspace"]);
         exchange.commands += 1;
         self.profile.set_last_command(Some(spec));
-        exchange.forward_queue.push(spec, Plan::on_all(&raw, &view, Merge::Info(text)), false);
+        exchange.forward_queue.push(spec, Plan::on_all(&raw, &shard_map, Merge::Info(text)), Effect::None);
         self.show(spec, arguments);
         Some(Next::Command)
     }
 
-    /// WAIT and WAITAOF: asks all shards to which the client has a backend connection, because the client may have
+    /// WAIT and WAITAOF: asks all shards that the client has used, because the client may have
     /// written there. The reply has the lowest counts.
     fn forward_wait(&mut self, spec: &'static Spec, arguments: Arguments<'_>, exchange: &mut Exchange) -> Next {
         if exchange.must_wait() {
             return Next::Replies;
         }
-        let mut used: Vec<ShardId> = self.proxy.links.iter().flat_map(|links| links.shards()).collect();
+        let shards = self.shard_map().map(|shard_map| shard_map.shards()).unwrap_or_default();
+        let has_used = |shard: &ShardId| self.proxy.links.as_ref().is_some_and(|links| links.has_used(*shard));
+        let mut used: Vec<ShardId> = shards.iter().copied().filter(has_used).collect();
         if used.is_empty() {
-            used = self.routing.snapshot().view().map(|view| plan::shards(view)).unwrap_or_default();
-            used.truncate(1);
+            used.extend(shards.first());
         }
         let part = |shard| Part { raw: arguments.raw().to_vec(), to: Destination::Shard(shard), replies: 1 };
         let plan = Plan { parts: used.into_iter().map(part).collect(), merge: Merge::Least };
         exchange.commands += 1;
         self.profile.set_last_command(Some(spec));
-        exchange.forward_queue.push(spec, plan, false);
+        exchange.forward_queue.push(spec, plan, Effect::None);
         Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout: None, reads: None })))
-    }
-
-    /// EXEC: forwards the queued commands on data. The other commands run here, once the forwarded ones have their
-    /// replies.
-    fn forward_transaction(&mut self, exchange: &mut Exchange) -> Option<Next> {
-        if exchange.must_wait() {
-            return Some(Next::Replies);
-        }
-        self.check_queued();
-        let watch = self.proxy.links.as_ref().and_then(|links| links.watch());
-        let transaction = self.multi.queued()?;
-        if transaction.has_failed() || !transaction.is_about_data() && watch.is_none() {
-            self.proxy.forget_watch();
-            return None;
-        }
-        let view = self.routing.snapshot().view().cloned()?;
-        let to = match transaction_destination(&self.context, transaction, watch.map(|watch| watch.shard), &view) {
-            Ok(to) => to,
-            Err(why) => {
-                self.proxy.forget_watch();
-                return Some(self.multi.refuse(why.to_owned(), true, exchange));
-            }
-        };
-        let mut transaction = self.multi.take()?;
-        transaction.put_log_forms(&self.context.fieldsets);
-        if transaction.bytes() > COMMAND_BYTES_MAX {
-            self.proxy.forget_watch();
-            exchange.commands += 1;
-            exchange.reply.error(TOO_LARGE);
-            return Some(Next::Command);
-        }
-        let (mut raw, mut replies) = (Vec::with_capacity(transaction.bytes() + 32), 2);
-        resp::write_command(&mut raw, [&b"MULTI"[..]]);
-        for (_, command) in transaction.proposed() {
-            raw.extend_from_slice(command);
-            replies += 1;
-        }
-        resp::write_command(&mut raw, [&b"EXEC"[..]]);
-        let writes = transaction.proposed().any(|(spec, _)| may_change(spec));
-        exchange.commands += 1;
-        let plan = Plan { parts: vec![Part { raw, to, replies }], merge: Merge::Transaction };
-        let exec = commands::lookup(b"EXEC").expect("it has a row");
-        self.profile.set_last_command(Some(exec));
-        exchange.forward_queue.push(exec, plan, writes);
-        if watch.is_some() {
-            exchange.forward_queue.bind_to_watch();
-        }
-        Some(Next::Deferred(Deferred::Transaction { transaction: Box::new(transaction), replies: None }))
     }
 
     /// Creates the forwarder that sends `forward_queue` for this client. The forwarder owns the client's
     /// [`BackendLinks`] until [`ProxyState::end_forwarding`].
     pub(crate) fn begin_forwarding(&mut self, forward_queue: ForwardQueue, protocol: Protocol) -> Forwarder {
-        self.proxy.begin_forwarding(&self.node, &self.client, &self.context, &self.login, forward_queue, protocol)
-    }
-}
-
-/// Whether a command may have an effect, so that it must not be retried if its reply is lost.
-fn may_change(spec: &Spec) -> bool {
-    spec.changes_data()
-        || spec.may_write_by_script()
-        || matches!(spec.handler, Handler::Session(SessionCommand::PubSub(_)))
-}
-
-/// Whether a script or function command must be forwarded to the shards. The remaining ones manage functions, which
-/// each node knows.
-fn runs_on_shards(command: ScriptCommand) -> bool {
-    use ScriptCommand::{Exists, Flush, FunctionKill, Kill, Load, Run, Show};
-    matches!(command, Run(_) | Load | Flush | Exists | Show | Kill | FunctionKill)
-}
-
-/// Chooses the shard for a transaction. Fails unless all its keys and all watched keys are on one shard.
-fn transaction_destination(
-    context: &CommandContext,
-    transaction: &Transaction,
-    watched: Option<ShardId>,
-    view: &View,
-) -> Result<Destination, &'static str> {
-    if transaction.is_about_all_keys() && plan::shards(view).len() > 1 {
-        return Err(ALL_KEYS_IN_TRANSACTION);
-    }
-    if context.open_databases() > 1 && transaction.selects() && transaction.is_about_data() {
-        return Err(SELECT_IN_TRANSACTION);
-    }
-    let (mut first, mut ranges) = (None, ArgumentRanges::default());
-    for (spec, raw) in transaction.proposed() {
-        let arguments = parse_stored(raw, &mut ranges).expect("a queued command was decoded before");
-        let keys = spec.keys(arguments).into_iter().flatten().filter_map(|position| arguments.get(position));
-        for slot in keys.map(Slot::of_key) {
-            let shard = view.route(slot).map(|route| route.shard);
-            let (known, _) = *first.get_or_insert((shard, slot));
-            if known != shard || watched.is_some_and(|watched| shard != Some(watched)) {
-                return Err(CROSS_SLOT);
-            }
+        let client_context = ClientContext {
+            shard: ShardId(0),
+            user: self.login.user().name().to_vec(),
+            database: self.context.database_byte(),
+            protocol,
+            no_touch: self.context.is_no_touch(),
+            request: RequestContext::default(),
+        };
+        Forwarder {
+            node: Arc::clone(&self.node),
+            client: Arc::clone(&self.client),
+            links: self.proxy.links.take().expect("only proxy clients forward commands, one batch at a time"),
+            forward_queue,
+            client_context,
+            ending: None,
         }
     }
-    Ok(match (watched, first) {
-        (Some(shard), _) => Destination::Shard(shard),
-        (None, Some((_, slot))) => Destination::Slot(slot),
-        (None, None) => plan::anywhere(view),
-    })
+}
+
+/// What a forwarded command may do besides replying.
+fn effect_of(spec: &Spec) -> Effect {
+    use ScriptCommand::{FunctionDelete, FunctionFlush, FunctionLoad, FunctionRestore};
+    match spec.handler {
+        Handler::Script(FunctionLoad | FunctionDelete | FunctionFlush | FunctionRestore)
+        | Handler::Session(SessionCommand::PubSub(_)) => Effect::Unstored,
+        Handler::Script(ScriptCommand::Load | ScriptCommand::Flush) | Handler::Write(_) => Effect::Stored,
+        _ if spec.may_write_by_script() => Effect::Stored,
+        _ if spec.changes_data() => Effect::Unstored,
+        _ => Effect::None,
+    }
+}
+
+/// Whether a script or function command must be forwarded to the shards. In a cluster, each node knows the functions.
+fn runs_on_shards(command: ScriptCommand, in_cluster: bool) -> bool {
+    use ScriptCommand::{Debug, Exists, Flush, FunctionHelp, FunctionKill, Help, Kill, Load, Run, Show};
+    match command {
+        Run(_) | Load | Flush | Exists | Show | Kill | FunctionKill => true,
+        Debug | Help | FunctionHelp => false,
+        _ => !in_cluster,
+    }
 }

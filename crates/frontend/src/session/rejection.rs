@@ -20,8 +20,8 @@ const DEBUG_FORBIDDEN: &str = "ERR DEBUG command not allowed. If the enable-debu
 pub(super) const MODULES_FORBIDDEN: &str = "ERR MODULE command not allowed. If the enable-module-command option is set to \"local\", you can run it \
     from a local connection, otherwise you need to set this option in the configuration file, and then restart the server.";
 
-/// The `min-replicas-to-write` error for a proxy client. Its text differs from the usual NOREPLICAS error, because the
-/// proxy takes that one for a sign of an election and would retry for seconds.
+/// The `min-replicas-to-write` error for a proxy client. Its text differs from the usual NOREPLICAS error, because a
+/// proxy of Cairn 0.2 takes that one for a sign of an election and would retry for seconds.
 const NOREPLICAS_BY_PROXY: &str = "NOREPLICAS Not enough good replicas to write. See min-replicas-to-write.";
 
 /// The reply if the metadata group cannot decide on a change of the topology.
@@ -85,6 +85,11 @@ pub(crate) enum Denial {
 }
 
 impl Rejection {
+    /// Whether the cause is the state of this node, so that the command may succeed on the shard's next leader.
+    pub(super) fn is_of_this_node(&self) -> bool {
+        matches!(self, Self::CutOff | Self::Loading | Self::Quarantined | Self::NotApplied(_))
+    }
+
     pub(super) fn denial(&self) -> Option<Denial> {
         match self {
             Self::NotAuthenticated => Some(Denial::NotAuthenticated),

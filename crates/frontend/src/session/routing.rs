@@ -151,7 +151,8 @@ impl Routing {
     pub(super) fn waits_for_fence(&mut self, node: &Service, client: &Client) -> bool {
         let now_ns = node.clock.monotonic_ns();
         let since_ns = *self.fenced_since_ns.get_or_insert(now_ns);
-        let waits = self.may_reroute(node, client) && now_ns.saturating_sub(since_ns) < LEADER_TIMEOUT_NS;
+        let is_in_time = client.is_backend() || now_ns.saturating_sub(since_ns) < LEADER_TIMEOUT_NS;
+        let waits = self.may_reroute(node, client) && is_in_time;
         if !waits {
             self.fenced_since_ns = None;
         }
@@ -173,12 +174,14 @@ impl Routing {
         spec: &Spec,
         arguments: Arguments<'_>,
     ) -> bool {
-        !replica.leads() && self.may_reroute(node, client) && matches!(commands::slot_of(spec, arguments), Ok(Some(_)))
+        let has_route = || client.is_backend() || matches!(commands::slot_of(spec, arguments), Ok(Some(_)));
+        !replica.leads() && self.may_reroute(node, client) && has_route()
     }
 
-    /// Whether the next command may be routed again once the view changes.
+    /// Whether the next command may be routed again once the view changes. For a backend connection, the proxy does
+    /// that.
     pub(super) fn may_reroute(&self, node: &Service, client: &Client) -> bool {
-        node.control.cluster().is_some() && !self.has_timed_out && !client.is_backend()
+        client.is_backend() || node.control.cluster().is_some() && !self.has_timed_out
     }
 
     /// Routes a command without keys. A write waits while the node's only shard has no leader.
@@ -278,12 +281,6 @@ impl Session {
         reading: &mut ReadAccess<'_>,
         exchange: &mut Exchange,
     ) -> Option<Next> {
-        if self.client.is_backend() {
-            return self.proxy.route_backend(&self.replica, &self.routing, &mut self.multi, spec, exchange);
-        }
-        if self.proxy.is_proxy_client() {
-            return self.route_proxy(spec, arguments, exchange);
-        }
         let is_exec = command_kind::is_exec(spec);
         if let Some(why) = cross_slot::in_cluster(spec, arguments, self.context.open_databases()) {
             return Some(self.multi.refuse(why.to_owned(), is_exec, exchange));

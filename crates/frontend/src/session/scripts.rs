@@ -32,6 +32,7 @@ use super::auth::login::Login;
 use super::limits::memory::MemoryLimit;
 use super::limits::min_replicas::MinReplicas;
 use super::limits::shard::write_refusal;
+use super::proxy::backend::RESEND;
 use super::pubsub::publish_all;
 use super::read_access::ReadRight;
 use super::tracking::ClientTracking;
@@ -176,6 +177,12 @@ impl Session {
                 }
                 RunsIn::Here { refusal, remember } => (refusal, remember),
             };
+        // The script would see a refusal that only says that its keys are served elsewhere now.
+        let is_served =
+            || right == ReadRight::Linearizable && self.replica.leads() && data.fence.admits(spec, arguments);
+        if self.client.is_backend() && !is_served() {
+            return Next::Leader;
+        }
         // The script's flags declare that it may write.
         if let Some(why) = refusal.filter(|_| found.has_flags && !found.only_reads(run)) {
             return refuse(why, exchange);
@@ -202,18 +209,14 @@ impl Session {
         let shown = ScriptView { keyspace: &data.keyspace, fence: &data.fence, scripts: &data.scripts };
         let mark = exchange.reply.mark();
         match shard::run_as_read(&read_call, shown, &mut exchange.reply) {
-            Ok(_) if remember => {
-                exchange.reply.rollback(mark);
+            Ok(outcome) if !(remember || refusal.is_none() && must_run_once(&outcome, exchange)) => {
                 reading.release();
-                self.stage_script(spec, arguments, None, exchange)
-            }
-            Ok(ReadOutcome { published, calls }) => {
-                reading.release();
-                self.record_script_calls(&calls);
+                self.record_script_calls(&outcome.calls);
                 self.node.notifier.send_misses(recorder.take_missed());
-                publish_all(&self.subscriptions, &published)
+                publish_all(&self.subscriptions, &outcome.published)
             }
-            Err(Halt::Writes) => {
+            Ok(_) | Err(Halt::Writes) => {
+                exchange.reply.rollback(mark);
                 reading.release();
                 self.stage_script(spec, arguments, None, exchange)
             }
@@ -255,6 +258,9 @@ impl Session {
         known: Option<ScriptHash>,
         exchange: &mut Exchange,
     ) -> Next {
+        if exchange.staged.needs_new_request() {
+            return write_resend(exchange);
+        }
         let mut by_hash = Vec::new();
         if let Some(hash) = known {
             let hash = show_hash(&hash);
@@ -363,6 +369,21 @@ fn refuse(why: impl AsRef<[u8]>, exchange: &mut Exchange) -> Next {
         return Next::Replies;
     }
     exchange.reply.error(why);
+    Next::Command
+}
+
+/// Whether a script that has only read must run in an entry after all. A proxy repeats a read whose reply is lost, and
+/// the script's Pub/Sub messages would be sent twice.
+fn must_run_once(outcome: &ReadOutcome, exchange: &Exchange) -> bool {
+    !outcome.published.is_empty() && (exchange.staged.stores_replies() || exchange.staged.needs_new_request())
+}
+
+/// On a backend connection: asks the proxy to send the command in a new request.
+fn write_resend(exchange: &mut Exchange) -> Next {
+    if exchange.must_wait() {
+        return Next::Replies;
+    }
+    RESEND.write(&mut exchange.reply);
     Next::Command
 }
 

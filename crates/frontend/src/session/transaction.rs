@@ -81,6 +81,11 @@ impl MultiState {
         reply.ok();
     }
 
+    /// Adds keys that a proxy client has watched earlier, perhaps on another replica of the shard.
+    pub(super) fn add_watched(&mut self, watched: Vec<Precondition>) {
+        self.watches.extend(watched);
+    }
+
     pub(super) fn unwatch(&mut self) {
         self.watches.clear();
     }

@@ -10,8 +10,9 @@ use keyspace::ValueType;
 use resp::{ArgumentRanges, Arguments};
 
 use super::{BATCH_BYTES_MAX, Batch, Op, slot_of_item};
-use crate::blocked::{BlockedCommands, BlockedId};
-use crate::entry::{self, CommandHead, EntryKind, Item, Reader};
+use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId};
+use crate::entry::{self, CommandHead, EntryKind, Reader};
+use crate::exactly_once::RequestTag;
 
 /// The most blocked commands that are inserted after one command or transaction.
 const PLACED_MAX: usize = 1024;
@@ -86,10 +87,19 @@ impl Batch {
         self.ops.splice(at..at, placed.iter().map(|&id| Op::Blocked(id)));
         for &id in placed {
             let command = blocked.get(id).expect("it was launched under the same lock");
-            entry::put_command(&mut self.payload, CommandHead::of(command.database), &command.raw);
-            self.wants_v2 |= commands::depends_on_semantics(&command.raw);
-            self.items += 1;
+            self.put_blocked(command);
         }
+    }
+
+    /// Appends a blocked command to the entry.
+    fn put_blocked(&mut self, command: &BlockedCommand) {
+        if let Some(id) = command.request {
+            entry::put_tag(&mut self.payload, RequestTag::of_blocking(id, command.protocol));
+            self.has_requests = true;
+        }
+        entry::put_command(&mut self.payload, CommandHead::of(command.database), &command.raw);
+        self.wants_v2 |= commands::depends_on_semantics(&command.raw);
+        self.items += 1;
     }
 
     /// Re-encodes the batch with the blocked commands inserted at their positions.
@@ -109,11 +119,8 @@ impl Batch {
         let mut put_placed = |batch: &mut Self, count: usize| {
             while let Some((_, ids)) = placed.next_if(|(behind, _)| *behind == count) {
                 for &id in ids {
-                    let command = blocked.get(id).expect("it was launched under the same lock");
-                    entry::put_command(&mut batch.payload, CommandHead::of(command.database), &command.raw);
-                    batch.wants_v2 |= commands::depends_on_semantics(&command.raw);
+                    batch.put_blocked(blocked.get(id).expect("it was launched under the same lock"));
                     batch.ops.push(Op::Blocked(id));
-                    batch.items += 1;
                 }
             }
         };
@@ -202,11 +209,7 @@ fn fits(group: Group, wants: ValueType) -> bool {
 /// for.
 fn added_by_item(reader: &mut Reader<'_>, blocked: &BlockedCommands) -> Vec<AddedKey> {
     let mut added = Vec::new();
-    let commands = match reader.item().expect("it was just written") {
-        Item::Command => 1,
-        Item::Transaction { commands, .. } => commands,
-    };
-    for _ in 0..commands {
+    for _ in 0..reader.item().expect("it was just written").commands() {
         let (head, arguments) = reader.command().expect("it was just written");
         if let Ok(spec) = commands::resolve(arguments) {
             record_added(spec, arguments, head.database, blocked, &mut added);
@@ -256,11 +259,11 @@ fn record_added(
 mod tests {
     use super::*;
     use crate::batch::Staged;
-    use crate::blocked::BlockedCommand;
+    use crate::entry::Item;
     use crate::inbox::Route;
     use resp::Protocol;
 
-    const ROUTE: Route = Route { io: 0, place: 0, generation: 0, client: 99 };
+    const ROUTE: Route = Route { io: 0, place: 0, generation: 0, client: 99, is_backend: false };
 
     fn raw(line: &str) -> Vec<u8> {
         let mut raw = Vec::new();
@@ -329,7 +332,7 @@ mod tests {
         assert_eq!(commands_of(&mut batch), owned(&expected));
         assert_eq!(batch.blocked().collect::<Vec<_>>(), [1, 3, 4]);
         // Only the ordinary commands get errors here, not those of blocked clients.
-        assert_eq!(batch.failed(1, |_, _| "DOWN".to_owned())[0].bytes, b"-DOWN\r\n".repeat(4));
+        assert_eq!(batch.failed(1, |_, _, reply| reply.error("DOWN"))[0].bytes, b"-DOWN\r\n".repeat(4));
     }
 
     #[test]

@@ -4,7 +4,14 @@ fn command(client: u64, line: &str) -> BlockedCommand {
     let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
     resp::write_command(&mut raw, line.split(' ').collect::<Vec<_>>());
     let spec = commands::resolve(resp::parse_stored(&raw, &mut ranges).unwrap()).unwrap();
-    BlockedCommand::new(Route { io: 0, place: 0, generation: 0, client }, Protocol::Resp2, 0, &raw, spec, false)
+    BlockedCommand::new(
+        Route { io: 0, place: 0, generation: 0, client, is_backend: false },
+        Protocol::Resp2,
+        0,
+        &raw,
+        spec,
+        false,
+    )
 }
 
 fn waiting(lines: &[&str]) -> BlockedCommands {

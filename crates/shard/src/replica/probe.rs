@@ -19,10 +19,17 @@ pub struct Probe {
     pub clock_ms: u64,
     /// The fingerprint of everything that a snapshot contains.
     pub digest: u64,
+    /// The checksum of the reply table.
+    pub reply_table: u64,
     /// The topology version of the fence; `None` if there is no fence.
     pub fence: Option<u64>,
     /// The version of the function libraries; 0 if there never were any.
     pub functions: u64,
+}
+
+/// FNV-1a.
+fn checksum(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |sum, byte| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
 }
 
 impl Replica {
@@ -36,6 +43,7 @@ impl Replica {
             revision: data.revision(),
             clock_ms: data.clock_ms(),
             digest: data.digest(),
+            reply_table: checksum(&self.shard.reply_table.lock().encode()),
             fence: data.fence.version(),
             functions: data.functions_version(),
         }

@@ -9,20 +9,26 @@ use super::{OutstandingBatch, Shard, WriteRefusal};
 use crate::batch::Batch;
 
 /// The handle of a sealed batch, which accompanies the batch's entry through Raft to apply. If it is dropped before
-/// apply, the batch's clients get `-UNCERTAIN`.
+/// apply, the batch is an *orphan*: see `deposed.rs`.
 pub struct BatchOwner {
     shard: Arc<Shard>,
     ticket: Arc<OutstandingBatch>,
-    term: u64,
+    /// The handle was created for an orphan, whose first handle has already counted the entry as decided.
+    is_adopted: bool,
     in_flight: bool,
     /// Apply has taken the batch.
     is_taken: bool,
 }
 
 impl BatchOwner {
-    /// Creates the handle for a batch that was sealed in this term and is about to be proposed.
-    pub(super) fn new(shard: Arc<Shard>, ticket: Arc<OutstandingBatch>, term: u64) -> Self {
-        Self { shard, ticket, term, in_flight: true, is_taken: false }
+    /// Creates the handle for a batch that is about to be proposed.
+    pub(super) fn new(shard: Arc<Shard>, ticket: Arc<OutstandingBatch>) -> Self {
+        Self { shard, ticket, is_adopted: false, in_flight: true, is_taken: false }
+    }
+
+    /// Creates a handle for a batch whose entry was committed without its first handle.
+    pub(super) fn adopting(shard: Arc<Shard>, ticket: Arc<OutstandingBatch>) -> Self {
+        Self { shard, ticket, is_adopted: true, in_flight: false, is_taken: false }
     }
 
     /// Takes the batch, so that apply can run it and reply to its clients. Returns `None` if the clients already got an
@@ -46,17 +52,8 @@ impl BatchOwner {
         if self.is_taken {
             self.shard.count_answered();
         } else {
-            self.hold_batch();
+            self.shard.hold_again(&self.ticket);
         }
-    }
-
-    fn hold_batch(&self) {
-        let Some(batch) = self.ticket.batch.lock().take() else { return };
-        // An empty batch only advances the shard's clock. No client waits for it, so it is not proposed again.
-        if !batch.is_empty() {
-            self.shard.hold(batch);
-        }
-        self.shard.count_answered();
     }
 
     fn land(&mut self) {
@@ -74,7 +71,7 @@ impl ProposalOwner for BatchOwner {
     fn rejected(mut self, reason: Rejection) {
         self.shard.open.lock().is_rejected = true;
         match reason {
-            Rejection::NotLeader | Rejection::NoLease => self.hold_batch(),
+            Rejection::NotLeader | Rejection::NoLease => self.shard.hold_again(&self.ticket),
             Rejection::Stopping => {
                 let why = self.shard.refusal().unwrap_or(WriteRefusal::NoReplicas);
                 self.shard.answer(&self.ticket, |batch| self.shard.refuse(batch, why));
@@ -87,7 +84,11 @@ impl ProposalOwner for BatchOwner {
 impl Drop for BatchOwner {
     fn drop(&mut self) {
         self.land();
-        self.shard.uncertain(&self.ticket);
-        self.shard.count_decided(self.term);
+        if self.shard.is_closing() {
+            self.shard.uncertain(&self.ticket);
+        }
+        if !self.is_adopted {
+            self.shard.count_decided(self.ticket.term);
+        }
     }
 }

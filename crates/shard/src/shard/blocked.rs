@@ -7,7 +7,7 @@ use keyspace::{Context, Keyspace};
 use resp::ArgumentRanges;
 use slot::Slot;
 
-use super::{AWAIT_MAX_NS, Batch, HOLD_MAX_NS, ServingState, Shard, UNCERTAIN, WriteRefusal};
+use super::{AWAIT_MAX_NS, Batch, HOLD_MAX_NS, ServingState, Shard, WriteRefusal};
 use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId, DEMOTED, Denied, UnblockReason, Withdrawn};
 use crate::inbox::{Delivery, Route};
 use crate::state::data::Data;
@@ -88,9 +88,9 @@ impl Shard {
     /// redirect.
     fn dismissal(&self, command: &BlockedCommand) -> Vec<u8> {
         if self.in_cluster {
-            command.error(&self.not_applied_error(WriteRefusal::ReadOnly, command.slot(), command.route.client))
+            command.not_run(&self.not_applied_error(WriteRefusal::ReadOnly, command.slot(), command.route.client))
         } else {
-            command.error(DEMOTED)
+            command.not_run(DEMOTED)
         }
     }
 
@@ -142,12 +142,19 @@ impl Shard {
     /// Sends blocked clients an error, unless their command is in flight. In a cluster they stay blocked instead, until
     /// it is known where to redirect them. Called when this replica stops leading.
     pub(super) fn suspend_blocked(&self) {
-        let dismissed = self.with_blocked(|blocked| {
-            blocked.lead(false);
-            if self.in_cluster { Vec::new() } else { blocked.dismiss(|command| !command.stale) }
-        });
+        self.with_blocked(|blocked| blocked.lead(false));
         self.open.lock().due_blocked.clear();
-        self.deliver_each(dismissed.iter().map(|command| (command.route, command.error(DEMOTED))));
+        self.dismiss_blocked_unless_leading();
+    }
+
+    /// Without a cluster, while this replica does not lead: sends an error to the blocked clients whose command is not
+    /// in flight.
+    pub(super) fn dismiss_blocked_unless_leading(&self) {
+        if self.in_cluster || !self.has_blocked() {
+            return;
+        }
+        let dismissed = self.with_blocked(|blocked| blocked.dismiss_while_demoted());
+        self.deliver_each(dismissed.iter().map(|command| (command.route, command.not_run(DEMOTED))));
     }
 
     /// In a cluster, while this replica does not lead: redirects blocked clients if the new leader of their slot is
@@ -165,7 +172,7 @@ impl Shard {
         let told = |command: &BlockedCommand| {
             let slot = command.slot()?;
             let redirection = redirect(slot, command.route.client).or_else(|| redirections.get(&slot).cloned())?;
-            Some((command.route, command.error(&redirection)))
+            Some((command.route, command.not_run(&redirection)))
         };
         self.deliver_each(dismissed.iter().filter_map(told));
     }
@@ -179,7 +186,7 @@ impl Shard {
         self.redirect_blocked();
         let after_ns = if self.serving_state() == ServingState::Awaiting { AWAIT_MAX_NS } else { HOLD_MAX_NS };
         let dismissed = self.with_blocked(|blocked| blocked.dismiss_overdue(now_ns, after_ns));
-        self.deliver_each(dismissed.iter().map(|command| (command.route, command.error(commands::CLUSTER_DOWN))));
+        self.deliver_each(dismissed.iter().map(|command| (command.route, command.not_run(commands::CLUSTER_DOWN))));
     }
 
     /// Whether blocked clients wait to be redirected.
@@ -191,7 +198,7 @@ impl Shard {
     pub fn unblock_all(&self, why: &str) {
         if self.has_blocked() {
             let dismissed = self.with_blocked(|blocked| blocked.dismiss(|_| true));
-            self.deliver_each(dismissed.iter().map(|command| (command.route, command.error(why))));
+            self.deliver_each(dismissed.iter().map(|command| (command.route, command.not_run(why))));
         }
     }
 
@@ -218,7 +225,7 @@ impl Shard {
         };
         let dismissed = self.with_blocked(|blocked| blocked.dismiss(is_outside));
         let told = |command: &BlockedCommand| {
-            command.error(&self.not_applied_error(WriteRefusal::SlotNotServed, command.slot(), command.route.client))
+            command.not_run(&self.not_applied_error(WriteRefusal::SlotNotServed, command.slot(), command.route.client))
         };
         self.deliver_each(dismissed.iter().map(|command| (command.route, told(command))));
     }
@@ -238,7 +245,7 @@ impl Shard {
                 } else if self.in_cluster {
                     // The command stays at its old position until its client is redirected.
                 } else if let Some(command) = blocked.remove(id) {
-                    told.push((command.route, command.error(DEMOTED)));
+                    told.push((command.route, command.not_run(DEMOTED)));
                 }
             }
             told
@@ -259,7 +266,7 @@ impl Shard {
             lost
         });
         self.make_due(due);
-        self.deliver_each(lost.iter().map(|command: &BlockedCommand| (command.route, command.error(UNCERTAIN))));
+        self.deliver_each(lost.iter().map(|command: &BlockedCommand| (command.route, command.uncertain())));
     }
 
     /// Sends a buffer of replies to the inbox of this connection's I/O thread.

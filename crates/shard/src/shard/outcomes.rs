@@ -1,11 +1,11 @@
 //! Handles the batches that are not applied. Such a batch is held to be proposed again, refused with an error, or
 //! answered with `-UNCERTAIN`. Also counts the sealed batches whose outcome is not known yet.
 
-use std::sync::Arc;
+use resp::Reply;
 
 use super::{AWAIT_MAX_NS, HOLD_MAX_NS, OutstandingBatch, ServingState, Shard, UNCERTAIN_AFTER_NS};
 use crate::batch::Batch;
-use crate::shard::refusals::{UNCERTAIN, WriteRefusal};
+use crate::shard::refusals::WriteRefusal;
 
 /// The timeouts of a batch grow by this for each MiB in flight, to allow for a slow disk or network.
 pub(super) const TIMEOUT_PER_MIB_NS: u64 = 100_000_000;
@@ -20,7 +20,7 @@ impl Shard {
         let mut refused = Vec::new();
         {
             let open = &mut *self.open.lock();
-            open.tickets.retain(|ticket| Arc::strong_count(ticket) > 1);
+            open.tickets.retain(|ticket| ticket.is_pending());
             // Large entries need more time, and so do the entries after them.
             let in_flight_mib = open.tickets.iter().map(|ticket| ticket.bytes).sum::<usize>() as u64 >> 20;
             open.fault_timer.record(now_ns, may_commit, open.in_flight == 0, in_flight_mib * STALLED_PER_MIB_NS);
@@ -57,7 +57,8 @@ impl Shard {
         !self.open.lock().fault_timer.is_over(now_ns, 0, HOLD_MAX_NS)
     }
 
-    pub(super) fn abandon(&self) {
+    /// Answers all sealed batches with `-UNCERTAIN`, because this replica will not see their entries.
+    pub(crate) fn abandon(&self) {
         let tickets: Vec<_> = self.open.lock().tickets.drain(..).collect();
         for ticket in tickets {
             self.uncertain(&ticket);
@@ -77,7 +78,7 @@ impl Shard {
     pub(super) fn uncertain(&self, ticket: &OutstandingBatch) {
         self.answer(ticket, |batch| {
             self.lose_blocked(batch);
-            self.deliver(batch.failed(self.io_threads(), |_, _| UNCERTAIN.to_owned()));
+            self.deliver(batch.failed(self.io_threads(), |_, route, reply| route.write_uncertain(reply)));
         });
     }
 
@@ -92,7 +93,8 @@ impl Shard {
     /// Sends the error `why` to the clients of a batch that certainly had no effect.
     pub(super) fn refuse(&self, batch: &Batch, why: WriteRefusal) {
         self.put_back_blocked(batch);
-        self.deliver(batch.failed(self.io_threads(), |slot, client| self.not_applied_error(why, slot, client)));
+        let refuse = |slot, route, reply: &mut Reply| self.write_not_applied(why, slot, route, reply);
+        self.deliver(batch.failed(self.io_threads(), refuse));
     }
 
     /// Records that a sealed batch is no longer outstanding: it has its replies, or is held to be proposed again.
@@ -131,6 +133,16 @@ impl Shard {
         if due {
             self.due.notify_one();
         }
+    }
+
+    /// Holds a sealed batch whose entry certainly has no effect, so that it is proposed again or refused.
+    pub(super) fn hold_again(&self, ticket: &OutstandingBatch) {
+        let Some(batch) = ticket.batch.lock().take() else { return };
+        // An empty batch only advances the shard's clock. No client waits for it, so it is not proposed again.
+        if !batch.is_empty() {
+            self.hold(batch);
+        }
+        self.count_answered();
     }
 
     pub(super) fn hold(&self, batch: Batch) {

@@ -1,8 +1,11 @@
 //! Redirects the clients of a cluster when this replica does not run their commands.
 
+use resp::Reply;
 use slot::Slot;
 
 use super::{Redirect, Shard, WriteRefusal};
+use crate::exactly_once::marker::Marker;
+use crate::inbox::Route;
 
 impl Shard {
     /// Sets how clients of a cluster are redirected when another replica leads. Called once, before this replica leads.
@@ -23,6 +26,18 @@ impl Shard {
             // follower.
             None if self.in_cluster && why != WriteRefusal::ReadOnly => commands::CLUSTER_DOWN.to_owned(),
             _ => why.error().to_owned(),
+        }
+    }
+
+    /// Writes the reply to a command that was accepted here but certainly had no effect.
+    pub fn write_not_applied(&self, why: WriteRefusal, slot: Option<Slot>, route: Route, reply: &mut Reply) {
+        match why {
+            // Another attempt would not make the command shorter.
+            WriteRefusal::TooLongForDisk => reply.error(why.error()),
+            WriteRefusal::DiskFull | WriteRefusal::Stalled if route.is_backend => {
+                Marker::NotRun(why.error().as_bytes()).write(reply);
+            }
+            _ => route.write_not_run(&self.not_applied_error(why, slot, route.client), reply),
         }
     }
 

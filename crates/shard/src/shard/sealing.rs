@@ -91,6 +91,7 @@ impl Shard {
             bytes: payload.len(),
             batch: Mutex::new(Some(batch)),
             sealed_ns: context.now_ns,
+            term: context.term,
         });
         open.tickets.push_back(Arc::clone(&ticket));
         drop(open);
@@ -98,7 +99,7 @@ impl Shard {
         self.disk.record_batch(payload.len());
         self.entries.fetch_add(1, Ordering::Relaxed);
         self.commands.fetch_add(commands, Ordering::Relaxed);
-        let owner = BatchOwner::new(Arc::clone(self), ticket, context.term);
+        let owner = BatchOwner::new(Arc::clone(self), ticket);
         Some(Sealed { payload, owner, term: context.term })
     }
 

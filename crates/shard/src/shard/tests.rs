@@ -4,9 +4,9 @@ use super::open::LARGE_BATCH_COMMANDS;
 use super::outcomes::TIMEOUT_PER_MIB_NS;
 use super::sealing::Sealed;
 use super::*;
-use crate::shard::refusals::{NOREPLICAS, STALLED};
+use crate::shard::refusals::{NOREPLICAS, STALLED, UNCERTAIN};
 
-const ROUTE: Route = Route { io: 0, place: 0, generation: 0, client: 0 };
+const ROUTE: Route = Route { io: 0, place: 0, generation: 0, client: 0, is_backend: false };
 
 fn leading_shard() -> Arc<Shard> {
     let keyspace = Keyspace::new(keyspace::Settings::new([1, 2]));
@@ -262,6 +262,47 @@ fn what_is_large_and_what_is_behind_it_is_given_more_time_and_keeps_its_bytes() 
     assert_eq!(apply(&shard, behind, &mut last), Some(3));
 }
 
+/// Seals a write in term 1. Then another replica leads, and Raft drops the owner. Returns the entry.
+fn deposed_with_orphan(shard: &Arc<Shard>) -> bytes::Bytes {
+    add_write(shard);
+    let Sealed { payload, owner, .. } = shard.seal(context()).unwrap();
+    shard.set_serving_state(ServingState::Following);
+    drop(owner);
+    payload
+}
+
+#[test]
+fn a_deposed_leader_finds_its_batch_in_the_next_leaders_log() {
+    let shard = leading_shard();
+    let payload = deposed_with_orphan(&shard);
+    let entry = |term, payload: &[u8]| raft::CommittedEntry {
+        id: LogId { term, index: 1 },
+        payload: Some(bytes::Bytes::copy_from_slice(payload)),
+        owner: None,
+    };
+    let mut entries = [entry(1, b"another entry"), entry(1, &payload), entry(2, &payload)];
+    shard.adopt_orphans(&mut entries);
+    assert_eq!(entries.each_ref().map(|entry| entry.owner.is_some()), [false, true, false]);
+    let mut owner = entries[1].owner.take().unwrap();
+    assert!(owner.take().is_some(), "apply replies to the batch's clients");
+    owner.finish();
+    shard.settle_earlier_terms(2);
+    assert_eq!(shard.inboxes[0].take(), "");
+    assert!(shard.is_idle());
+}
+
+#[test]
+fn a_deposed_leader_redirects_once_a_later_term_has_replaced_its_entry() {
+    let (shard, is_known) = leading_shard_of_a_cluster();
+    is_known.store(true, Ordering::Relaxed);
+    deposed_with_orphan(&shard);
+    shard.settle_earlier_terms(1);
+    assert_eq!(shard.inboxes[0].take(), "");
+    shard.settle_earlier_terms(2);
+    assert_eq!(shard.inboxes[0].take(), "-MOVED 3432 there\r\n");
+    assert!(shard.is_idle());
+}
+
 /// Blocks a client that waits for `k`.
 fn block(shard: &Shard) {
     let (raw, mut ranges) = (b"*3\r\n$5\r\nBLPOP\r\n$1\r\nk\r\n$1\r\n0\r\n", resp::ArgumentRanges::default());
@@ -336,6 +377,8 @@ fn what_a_blocked_client_popped_in_a_lost_entry_is_uncertain() {
     let sealed = shard.seal(context()).unwrap();
     assert_eq!(shard.unblock(ROUTE.client, crate::blocked::UnblockReason::Error), UnblockOutcome::NotYet);
     drop(sealed.owner);
+    assert_eq!(shard.inboxes[0].take(), "", "the next leader's log may still have the entry");
+    shard.give_up_overdue(2 + UNCERTAIN_AFTER_NS, false);
     assert_eq!(shard.inboxes[0].take(), format!("-{UNCERTAIN}\r\n").repeat(2));
     assert!(!shard.has_blocked());
 }
@@ -353,6 +396,7 @@ fn a_blocked_command_whose_entry_is_rejected_keeps_its_position() {
     let again = shard.seal(context()).unwrap();
     assert_eq!(shard.unblock(ROUTE.client, crate::blocked::UnblockReason::Error), UnblockOutcome::NotYet);
     drop(again);
+    shard.close();
     assert!(shard.inboxes[0].take().starts_with("-UNCERTAIN"));
 }
 

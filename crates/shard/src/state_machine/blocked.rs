@@ -3,12 +3,12 @@
 
 use std::sync::atomic::Ordering;
 
-use commands::{NOT_SERVED, Spec};
+use commands::NOT_SERVED;
 use keyspace::{Context, Effects, ValueType};
 use raft::Clock;
-use resp::{ArgumentRanges, Arguments, Protocol, Reply};
+use resp::{ArgumentRanges, Protocol, Reply};
 
-use super::items::{run_command, run_item};
+use super::items::run_item;
 use super::{Applied, Apply, EntryPosition, Turn};
 use crate::batch::Run;
 use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId};
@@ -44,7 +44,7 @@ impl<C: Clock> Apply<C> {
         let fixed = if data.fence.admits(spec, arguments) {
             commands::read_or_wait(spec, &data, arguments, &context, &mut reply)
         } else {
-            reply.error(NOT_SERVED);
+            route.write_not_run(NOT_SERVED, &mut reply);
             None
         };
         let mut delivery = Delivery::default();
@@ -73,27 +73,25 @@ impl<C: Clock> Turn<'_, C> {
         run: &Run,
         reply: &mut Reply,
     ) -> Result<bool, EntryError> {
-        self.ahead.maybe_fetch(reader, &self.data);
-        let Item::Command = reader.item()? else { return Err(EntryError::Malformed("a transaction that blocks")) };
-        let (head, arguments) = reader.command()?;
-        let (context, mark) = (self.context(position, head.database), reply.mark());
+        let (mut ranges, mark) = (ArgumentRanges::default(), reply.mark());
+        let mut again = reader.fork(&mut ranges);
         self.may_block = true;
-        run_command(self, head, arguments, &context, reply);
+        run_item(self, reader, position, reply)?;
         self.may_block = false;
-        let is_blocked = match commands::resolve(arguments) {
-            Ok(spec) if commands::is_null(reply.since(mark)) => {
-                reply.rollback(mark);
-                self.block(run, head.database, spec, arguments, reply)
-            }
-            _ => false,
-        };
-        self.serve_blocked_reads();
-        self.let_readers_in();
-        Ok(is_blocked)
+        if !commands::is_null(reply.since(mark)) {
+            return Ok(false);
+        }
+        reply.rollback(mark);
+        let request = again.tag()?.map(|tag| tag.id);
+        let Item::Command = again.item()? else { return Err(EntryError::Malformed("a transaction that blocks")) };
+        let (head, arguments) = again.command()?;
+        let spec = commands::resolve(arguments).expect("it has just run");
+        let mut command = BlockedCommand::new(run.route, run.protocol, head.database, arguments.raw(), spec, false);
+        command.request = request;
+        Ok(self.block(command, reply))
     }
 
-    fn block(&mut self, run: &Run, database: u8, spec: &Spec, arguments: Arguments<'_>, reply: &mut Reply) -> bool {
-        let command = BlockedCommand::new(run.route, run.protocol, database, arguments.raw(), spec, false);
+    fn block(&mut self, command: BlockedCommand, reply: &mut Reply) -> bool {
         match self.shard.block(command) {
             Ok(()) => {
                 // Now that a client is blocked, the keyspace has to track changed keys.
@@ -114,14 +112,14 @@ impl<C: Clock> Turn<'_, C> {
         reader: &mut Reader<'_>,
         position: &mut EntryPosition,
     ) -> Applied {
-        let before = (self.client, self.no_touch);
-        let found =
-            self.shard.with_blocked(|blocked| blocked.get(id).map(|command| (command.protocol, command.route.client)));
-        let (protocol, client) = found.expect("a command in flight stays until its outcome is known");
+        let before = (self.client, self.no_touch, self.is_backend);
+        let found = self.shard.with_blocked(|blocked| blocked.get(id).map(|command| (command.protocol, command.route)));
+        let (protocol, route) = found.expect("a command in flight stays until its outcome is known");
         let mut reply = Reply::new(protocol);
-        (self.client, self.no_touch, self.may_block) = (Some(client), false, true);
+        (self.client, self.no_touch, self.is_backend) = (Some(route.client), false, route.is_backend);
+        self.may_block = true;
         run_item(self, reader, position, &mut reply)?;
-        ((self.client, self.no_touch), self.may_block) = (before, false);
+        ((self.client, self.no_touch, self.is_backend), self.may_block) = (before, false);
         if commands::is_null(reply.as_bytes()) || self.is_wrong_type_error(id, reply.as_bytes()) {
             let left = self.shard.with_blocked(|blocked| blocked.put_back(id));
             let last = left.and_then(|(command, reason)| Some((command.route, command.reply_when_unblocked(reason)?)));

@@ -1,15 +1,16 @@
 //! Runs the items of an entry, which are commands and transactions. The module documentation of state_machine.rs has a
 //! diagram of the cursors.
 
-use commands::{Handler, NOT_SERVED};
+use commands::{Handler, Spec};
 use keyspace::{Context, Keyspace};
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply};
+use slot::Slot;
 
 use super::turn::{EntryPosition, Turn};
-use super::{Applied, users};
+use super::{Applied, requests, users};
 use crate::batch::{Batch, Op};
-use crate::entry::{CommandHead, EntryError, Item, PreconditionRef, Reader};
+use crate::entry::{CommandHead, EntryError, Item, PreconditionRef, REQUESTS_FORMAT, Reader};
 use crate::inbox::Delivery;
 use crate::state::fence::Fence;
 
@@ -43,6 +44,7 @@ pub(super) fn run_with_replies<C: Clock>(
         let delivery = &mut deliveries[usize::from(run.route.io)];
         let mut reply = Reply::over(std::mem::take(&mut delivery.bytes), run.protocol);
         (turn.client, turn.no_touch, turn.is_tracked) = (Some(run.route.client), run.no_touch, run.is_tracked);
+        turn.is_backend = run.route.is_backend;
         let mut is_blocked = false;
         for _ in 0..run.ops {
             match *ops.next().expect("a run has as many ops as it says") {
@@ -64,7 +66,7 @@ pub(super) fn run_with_replies<C: Clock>(
             delivery.parts.push((run.route, delivery.bytes.len()));
         }
     }
-    (turn.client, turn.no_touch, turn.is_tracked) = (None, false, false);
+    (turn.client, turn.no_touch, turn.is_tracked, turn.is_backend) = (None, false, false, false);
     Ok(())
 }
 
@@ -89,31 +91,11 @@ pub(super) fn run_item<C: Clock>(
     reply: &mut Reply,
 ) -> Applied {
     turn.ahead.maybe_fetch(reader, &turn.data);
-    match reader.item()? {
-        Item::Command => {
-            let (head, arguments) = reader.command()?;
-            let context = turn.context(position, head.database);
-            run_command(turn, head, arguments, &context, reply);
-        }
-        Item::Transaction { preconditions, commands } => {
-            let served = turn.data.fence == Fence::All
-                || admits_all(&turn.data.fence, reader.fork(&mut ArgumentRanges::default()), commands)?;
-            let holds = served && preconditions.iter().all(|condition| holds(&turn.data, condition));
-            if holds {
-                reply.array(commands as usize);
-            } else if served {
-                reply.null_array();
-            } else {
-                reply.error(NOT_SERVED);
-            }
-            for _ in 0..commands {
-                let (head, arguments) = reader.command()?;
-                let context = turn.context(position, head.database);
-                if holds {
-                    run_command(turn, head, arguments, &context, reply);
-                }
-            }
-        }
+    match reader.tag()? {
+        None => run_untagged(turn, reader, position, reply)?,
+        Some(tag) => requests::run_once(turn, tag, reader, reply, |turn, reader, reply| {
+            run_untagged(turn, reader, position, reply)
+        })?,
     }
     if !turn.touched.is_empty() {
         turn.serve_blocked_reads();
@@ -123,6 +105,50 @@ pub(super) fn run_item<C: Clock>(
         turn.let_readers_in();
     }
     Ok(())
+}
+
+/// Runs the next item of an entry, after its tag.
+fn run_untagged<C: Clock>(
+    turn: &mut Turn<'_, C>,
+    reader: &mut Reader<'_>,
+    position: &mut EntryPosition,
+    reply: &mut Reply,
+) -> Applied {
+    match reader.item()? {
+        Item::Command => {
+            let (head, arguments) = reader.command()?;
+            let context = turn.context(position, head.database);
+            run_command(turn, head, arguments, &context, reply);
+        }
+        Item::Transaction { preconditions, commands } => {
+            let fence = &turn.data.fence;
+            let is_served = |watched: &PreconditionRef<'_>| fence.serves(Slot::of_key(watched.key));
+            let served = *fence == Fence::All
+                || admits_all(fence, reader.fork(&mut ArgumentRanges::default()), commands)?
+                    && (position.header.version < REQUESTS_FORMAT || preconditions.iter().all(is_served));
+            let holds = served && preconditions.iter().all(|condition| holds(&turn.data, condition));
+            if holds {
+                reply.array(commands as usize);
+            } else if served {
+                reply.null_array();
+            } else {
+                turn.write_not_served(None, reply);
+            }
+            for _ in 0..commands {
+                let (head, arguments) = reader.command()?;
+                let context = turn.context(position, head.database);
+                if holds {
+                    run_command(turn, head, arguments, &context, reply);
+                }
+            }
+        }
+        Item::Close(id) => turn.shard.reply_table.lock().close(id, turn.data.clock_ms()),
+    }
+    Ok(())
+}
+
+fn slot_of(spec: &Spec, arguments: Arguments<'_>) -> Option<Slot> {
+    commands::slot_of(spec, arguments).ok()?
 }
 
 /// Whether the shard serves the slots of all these commands. A transaction runs as a whole or not at all.
@@ -153,7 +179,9 @@ pub(super) fn run_command<C: Clock>(
         return users::run_with_rules(turn, head, arguments, context, reply);
     }
     match commands::resolve(arguments) {
-        Ok(spec) if !turn.data.fence.admits(spec, arguments) => return reply.error(turn.not_served(spec, arguments)),
+        Ok(spec) if !turn.data.fence.admits(spec, arguments) => {
+            return turn.write_not_served(slot_of(spec, arguments), reply);
+        }
         Ok(spec) if let Handler::Script(command) = spec.handler => {
             turn.count(spec, arguments, context, reply, |turn, reply| {
                 turn.script_command(command, head, arguments, context, reply);
@@ -187,7 +215,7 @@ fn run_read<C: Clock>(
     context.no_touch = turn.no_touch;
     let spec = commands::resolve(arguments).expect("a piggybacked read was resolved before");
     if !turn.data.fence.admits(spec, arguments) {
-        return reply.error(turn.not_served(spec, arguments));
+        return turn.write_not_served(slot_of(spec, arguments), reply);
     }
     turn.count(spec, arguments, &context, reply, |turn, reply| {
         commands::run_read(spec, &turn.data, arguments, &context, reply);

@@ -8,12 +8,14 @@ use keyspace::{Context, Keyspace, Semantics};
 use parking_lot::RwLockWriteGuard;
 use raft::Clock;
 use resp::{Arguments, Reply};
+use slot::Slot;
 
 use super::feed::Propagation;
 use super::prefetch::Prefetcher;
 use super::reclaim::Reclaim;
 use super::reporting::Reporting;
 use crate::entry::{ALL_DATABASES, Header};
+use crate::exactly_once::marker::Marker;
 use crate::inbox::Route;
 use crate::pubsub::message::PubSubMessage;
 use crate::scripts::Caller;
@@ -37,6 +39,8 @@ pub(super) struct Turn<'a, C> {
     since_ns: u64,
     /// The client of the running command, if it gets a reply.
     pub(super) client: Option<u64>,
+    /// The running command comes from a backend connection of the proxy.
+    pub(super) is_backend: bool,
     /// The running command does not count as an access of its keys.
     pub(super) no_touch: bool,
     /// The running command may block its client. It is not counted in statistics if it finds nothing.
@@ -72,6 +76,7 @@ impl<'a, C: Clock> Turn<'a, C> {
             commands: 0,
             since_ns,
             client: None,
+            is_backend: false,
             no_touch: false,
             may_block: false,
             touched: Vec::new(),
@@ -142,12 +147,14 @@ impl<'a, C: Clock> Turn<'a, C> {
         }
     }
 
-    /// The error for a command on a slot that this shard does not serve. It redirects the client if the slot's owner is
-    /// known.
-    pub(super) fn not_served(&self, spec: &Spec, arguments: Arguments<'_>) -> String {
-        let slot = self.client.and_then(|client| Some((commands::slot_of(spec, arguments).ok()??, client)));
-        let moved = slot.and_then(|(slot, client)| self.shard.redirection(slot, client));
-        moved.unwrap_or_else(|| NOT_SERVED.to_owned())
+    /// Refuses a command or transaction because this shard does not serve its slot. The error redirects the client if
+    /// `slot` and its owner are known.
+    pub(super) fn write_not_served(&self, slot: Option<Slot>, reply: &mut Reply) {
+        if self.is_backend {
+            return Marker::NotRun(b"").write(reply);
+        }
+        let moved = slot.zip(self.client).and_then(|(slot, client)| self.shard.redirection(slot, client));
+        reply.error(moved.as_deref().unwrap_or(NOT_SERVED));
     }
 
     /// Yields the data lock to waiting readers if enough commands have run or enough time has passed. Called between

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use resp::Protocol;
+use shard::{Precondition, RequestId};
 use topology::ShardId;
 
 use super::Client;
@@ -19,6 +20,22 @@ pub(crate) struct ClientContext {
     pub(crate) protocol: Protocol,
     /// The proxy client has turned on CLIENT NO-TOUCH.
     pub(crate) no_touch: bool,
+    pub(crate) request: RequestContext,
+}
+
+/// What a backend connection needs to know about one request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RequestContext {
+    /// The proxy understands markers. If not, the other fields are empty.
+    pub(crate) wants_markers: bool,
+    /// The id under which every replica stores the replies.
+    pub(crate) id: Option<RequestId>,
+    /// With an id: the time from sending the request to its deadline.
+    pub(crate) lifetime_ms: Option<u32>,
+    /// How many commands come before the last one that may write.
+    pub(crate) commands_before_last_write: u32,
+    /// For a transaction: the keys that the client watches.
+    pub(crate) watched: Vec<Precondition>,
 }
 
 /// Passes the client context from the backend to the session of a backend connection. The backend sets the context only

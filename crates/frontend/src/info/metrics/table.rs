@@ -15,6 +15,7 @@ use crate::service::Service;
 pub const METRICS: &[(&str, &[Metric])] = &[
     ("Server", SERVER),
     ("Clients", CLIENTS),
+    ("Proxy", PROXY),
     ("Memory", MEMORY),
     ("Commands", COMMANDS),
     ("Keys", KEYS),
@@ -58,6 +59,24 @@ const CLIENTS: &[Metric] = &[
         .also("redis_net_input_bytes_total"),
     counter("cairn_sent_bytes_total", "Bytes sent to clients.", Always(|node| node.stats.bytes_out() as f64))
         .also("redis_net_output_bytes_total"),
+];
+
+const PROXY: &[Metric] = &[
+    gauge(
+        "cairn_proxy_stored_reply_bytes",
+        "Bytes of replies that this node's replicas store for proxies.",
+        Always(|node| node.reply_table_usage().1 as f64),
+    ),
+    counter(
+        "cairn_proxy_recovered_requests_total",
+        "Requests of this node's proxy whose outcome it recovered after a failure.",
+        Always(|node| load(&node.request_ids.recovered)),
+    ),
+    counter(
+        "cairn_proxy_uncertain_replies_total",
+        "Commands that this node's proxy answered with UNCERTAIN.",
+        Always(|node| load(&node.request_ids.uncertain)),
+    ),
 ];
 
 const MEMORY: &[Metric] = &[

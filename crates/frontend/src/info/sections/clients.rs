@@ -38,3 +38,11 @@ pub(super) fn clients(node: &Service, lines: &mut Lines) {
     lines.add("paused_actions", actions);
     lines.add("paused_timeout_milliseconds", pause.map_or(0, |(left, _)| left.as_millis()));
 }
+
+pub(super) fn proxy(node: &Service, lines: &mut Lines) {
+    let (sessions, reply_bytes) = node.reply_table_usage();
+    lines.add("proxy_stored_sessions", sessions);
+    lines.add("proxy_stored_reply_bytes", reply_bytes);
+    lines.add("proxy_recovered_requests", node.request_ids.recovered.load(Ordering::Relaxed));
+    lines.add("proxy_uncertain_replies", node.request_ids.uncertain.load(Ordering::Relaxed));
+}

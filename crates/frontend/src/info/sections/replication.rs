@@ -14,7 +14,7 @@ use crate::service::Service;
 pub(super) fn replication(node: &Service, lines: &mut Lines) {
     let (home, consumers) = (node.control.home(), node.replication.consumers.shown(node.clock.wall_ms()));
     match &node.routing_table.routing_snapshot().adapter {
-        Some(_) if lines.asker.is_proxy_client => lines.text.push_str(&Replication::for_proxy_client(node).lines()),
+        _ if lines.asker.is_proxy_client => lines.text.push_str(&Replication::for_proxy_client(node).lines()),
         Some(adapter) => {
             let replication = adapter.replication_lines(lines.asker.transport, &Facts::of(&node.control));
             lines.text.push_str(&with_consumers(replication, &consumers));

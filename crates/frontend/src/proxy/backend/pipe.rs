@@ -10,9 +10,12 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use resp::ReplyEnds;
 use tokio::io::{AsyncReadExt, AsyncWrite, DuplexStream};
+use topology::ShardId;
 
-use super::{Busy, Progress, Run};
+use super::Busy;
 use crate::client::registry::Client;
+use crate::proxy::compat::without_markers;
+use crate::proxy::message::{Progress, Run};
 
 /// The most bytes of replies in one answer to the proxy.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
@@ -31,16 +34,34 @@ pub(super) struct BackendPipe {
     ends: ReplyEnds,
     /// How many replies are still to come.
     awaited: u32,
+    /// These fields are copies from the context of the current request.
+    shard: ShardId,
+    wants_markers: bool,
+    lifetime_ms: Option<u32>,
 }
 
 impl BackendPipe {
     pub(super) fn new(pipe: DuplexStream, client: Arc<Client>) -> Self {
         let (input, output, rest) = (Bytes::new(), Vec::new(), Bytes::new());
-        Self { client, pipe, input, output, rest, ends: ReplyEnds::default(), awaited: 0 }
+        let (ends, shard) = (ReplyEnds::default(), ShardId(0));
+        Self { client, pipe, input, output, rest, ends, awaited: 0, shard, wants_markers: false, lifetime_ms: None }
+    }
+
+    /// Whether the proxy lacks replies to the current request.
+    pub(super) fn is_unfinished(&self) -> bool {
+        self.awaited > 0 || !self.rest.is_empty()
+    }
+
+    /// Takes the replies that have arrived, in the form that the proxy understands.
+    fn take_output(&mut self) -> Vec<u8> {
+        let output = std::mem::take(&mut self.output);
+        if self.wants_markers { output } else { without_markers(&output) }
     }
 
     /// Gives the connection its next commands. Call it only when all earlier commands have their replies.
     pub(super) fn begin(&mut self, run: Run) {
+        let (shard, request) = (run.client_context.shard, &run.client_context.request);
+        (self.shard, self.wants_markers, self.lifetime_ms) = (shard, request.wants_markers, request.lifetime_ms);
         self.client.set_client_context(run.client_context);
         (self.input, self.awaited) = (run.commands, run.replies);
         (self.output, self.ends) = (Vec::new(), ReplyEnds::default());
@@ -57,15 +78,19 @@ impl BackendPipe {
         match moved {
             Ok(Ok(())) => (),
             // The connection closed before it saw the commands, perhaps because the node is stopping.
-            Ok(Err(_)) if !self.client.has_seen_client_context() => return Progress::Gone.with(b""),
-            Ok(Err(_)) => return Progress::Closed.with(&self.output),
+            Ok(Err(_)) if !self.client.has_seen_client_context() => {
+                return Progress::refused(self.wants_markers).with(b"");
+            }
+            Ok(Err(_)) => return Progress::Closed.with(&self.take_output()),
             Err(_) => {
+                let leader = busy.backend.leader(self.shard).filter(|_| self.wants_markers);
+                let working = leader.and_then(|leader| leader.working(self.client.id, self.lifetime_ms));
                 busy.backend.put_back(self, busy);
-                return Progress::More.with(b"");
+                return working.unwrap_or_else(|| Progress::More.with(b""));
             }
         }
         if !self.output.is_empty() {
-            self.rest = std::mem::take(&mut self.output).into();
+            self.rest = self.take_output().into();
         }
         let piece = self.rest.split_to(self.rest.len().min(ANSWER_BYTES_MAX));
         let answer = if self.rest.is_empty() { Progress::Done.with(&piece) } else { Progress::More.with(&piece) };

@@ -11,6 +11,7 @@ use crate::service::Service;
 use crate::session::auth::login::Login;
 use crate::session::auth::permissions::may_join_shard;
 use crate::session::command_kind::is_debug;
+use crate::session::proxy::backend::NOT_HERE;
 use crate::session::pubsub::subscriber_refusal;
 use crate::session::rejection::{Rejection, Stop};
 use crate::session::{Exchange, Next, ReadAccess, Session};
@@ -38,6 +39,9 @@ impl Session {
         subscriber_refusal(&self.subscriptions, spec, exchange.reply.protocol()).map_or(Ok(()), Err)?;
         if self.is_paused(spec, arguments, reading) {
             return Err(Stop::Wait(Next::PauseEnd));
+        }
+        if self.proxy.is_proxy_client() {
+            return Ok(());
         }
         self.routing.redirection(&self.node, &self.replica, spec).map_or(Ok(()), |redirect| Err(redirect.into()))
     }
@@ -104,10 +108,14 @@ impl Session {
             Stop::Reject(_) if exchange.must_wait() => return Next::Replies,
             Stop::Reject(rejection) => rejection,
         };
+        let is_exec = arguments.name().eq_ignore_ascii_case(b"exec");
+        if self.client.is_backend() && rejection.is_of_this_node() {
+            return self.reply_with_marker(NOT_HERE, is_exec, exchange);
+        }
         self.multi.fail();
         exchange.commands += 1;
         let (mark, error) = (exchange.reply.mark(), rejection.to_string());
-        if arguments.name().eq_ignore_ascii_case(b"exec") {
+        if is_exec {
             // redis: in server.c, rejectCommand ends the transaction when EXEC is refused.
             self.multi.end();
             exchange.reply.error(exec_abort(error.as_bytes()));

@@ -14,6 +14,7 @@
 use commands::{NOT_SERVED, Spec};
 use keyspace::Context;
 use resp::Arguments;
+use shard::Marker;
 
 use crate::session::context::CommandContext;
 use crate::session::limits::shard::{may_stage_as_write, may_store};
@@ -31,15 +32,7 @@ impl Session {
     ) -> Next {
         let wait = spec.waits.and_then(|_| commands::wait_of(spec, arguments));
         if exchange.must_wait() {
-            return match wait {
-                Some(_) => Next::Replies,
-                None if may_store(&self.replica, spec)
-                    && may_stage_as_write(&self.node, &self.replica, spec, arguments) =>
-                {
-                    stage_as_write(&self.context, &self.tracking, arguments, exchange)
-                }
-                None => stage_read(&self.context, &self.tracking, arguments, exchange),
-            };
+            return if wait.is_some() { Next::Replies } else { self.stage_behind_writes(spec, arguments, exchange) };
         }
         if let Some(why) = exchange.denied.take() {
             exchange.reply.error(why);
@@ -81,6 +74,12 @@ impl Session {
             && (context.expired_by_wall_clock.get() || commands::is_null(exchange.reply.since(mark)))
         {
             exchange.reply.rollback(mark);
+            if self.proxy.wants_markers()
+                && let Some(fixed) = commands::with_fixed_ids(keyspace, arguments, &context)
+            {
+                // The proxy must know what `$` means now. On the next leader it could mean a later entry.
+                return self.reply_with_marker(Marker::Resend(&fixed), false, exchange);
+            }
             self.tracking.record_read(&self.node, &self.client, spec, arguments, &context);
             return self.defer_read(spec, arguments, wait.timeout, right == ReadRight::Stale);
         }
@@ -104,6 +103,16 @@ impl Session {
         Next::Command
     }
 
+    /// Stages a read that follows staged writes of its connection.
+    fn stage_behind_writes(&self, spec: &Spec, arguments: Arguments<'_>, exchange: &mut Exchange) -> Next {
+        let stores = may_store(&self.replica, spec) && may_stage_as_write(&self.node, &self.replica, spec, arguments);
+        if stores || self.proxy.logs_read(exchange) {
+            stage_as_write(&self.context, &self.tracking, arguments, exchange)
+        } else {
+            stage_read(&self.context, &self.tracking, arguments, exchange)
+        }
+    }
+
     /// Runs WATCH: records the current state of the keys under the shard's read lock.
     pub(crate) fn watch(
         &mut self,
@@ -122,6 +131,7 @@ impl Session {
             return Next::Busy;
         }
         match self.multi.watch(arguments, &self.replica, &self.context, reading) {
+            Ok(()) if self.proxy.wants_markers() => self.reply_with_watched(exchange),
             Ok(()) => exchange.reply.ok(),
             Err(why) => exchange.reply.error(why),
         }
@@ -144,7 +154,7 @@ fn stage_read(
     Next::Command
 }
 
-/// Stages a read like a write, so that it goes into a log entry and every replica stores its side effect.
+/// Stages a read like a write, so that it goes into a log entry and every replica stores its side effect or its reply.
 fn stage_as_write(
     context: &CommandContext,
     tracking: &ClientTracking,
@@ -154,7 +164,7 @@ fn stage_as_write(
     if !exchange.staged.has_capacity(arguments.raw().len()) {
         return Next::Replies;
     }
-    exchange.staged.write(context.database_byte(), arguments.raw());
+    exchange.staged.logged_read(context.database_byte(), arguments.raw());
     exchange.staged.is_tracked |= tracking.tracks_reads();
     Next::Command
 }

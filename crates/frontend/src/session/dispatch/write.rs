@@ -76,9 +76,11 @@ impl Session {
             return Next::Replies;
         }
         exchange.commands += 1;
-        // In a cluster, check only the disk space: the command was already routed, and EXEC is routed again.
         let refusal = match spec.handler {
-            Handler::Write(_) if self.node.control.cluster().is_some() => {
+            // The leader checks the commands of a proxy client.
+            _ if self.proxy.is_proxy_client() => None,
+            // Check only the disk space: the command was already routed, and EXEC is routed again.
+            Handler::Write(_) if self.node.control.cluster().is_some() || self.client.is_backend() => {
                 disk_space_refusal(&self.replica, spec, arguments.raw().len())
             }
             Handler::Write(_) => write_refusal(&self.node, &self.replica, spec, arguments.raw().len()),

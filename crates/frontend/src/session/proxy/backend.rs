@@ -1,66 +1,70 @@
 //! The session of a backend connection. It runs the commands of a proxy client, whose own session is on the node that
 //! accepted the client. That session checks the commands, audits them and shows them to monitors.
+//!
+//! Where a normal session would wait for a leader or redirect its client, this one **stops** the request: it writes a
+//! [`Marker`] for the command, and for all later commands of the request.
 
 use std::sync::Arc;
 
-use commands::Spec;
+use commands::{Handler, Spec};
 use resp::ReplyEnds;
-use shard::Replica;
+use shard::{Marker, Replica};
 use topology::ShardId;
 
 use super::ProxyState;
 use crate::client::registry::Client;
-use crate::proxy::not_run::{ELSEWHERE, UNKNOWN_USER, was_not_run};
+use crate::proxy::message::encode_preconditions;
 use crate::service::Service;
-use crate::session::routing::{Routing, switch_unless_current};
-use crate::session::transaction::MultiState;
+use crate::session::routing::switch_unless_current;
 use crate::session::{Exchange, Next, Session, command_kind};
 
-/// The extra state of a backend connection's session.
+const UNKNOWN_USER: Marker<'static> = Marker::NotRun(b"NOPERM the master does not know the user yet");
+/// The marker for a command that has not run because this replica does not serve it now.
+pub(crate) const NOT_HERE: Marker<'static> = Marker::NotRun(b"");
+/// The marker for a command that has not run only because of an earlier command.
+pub(crate) const RESEND: Marker<'static> = Marker::Resend(b"");
+
+/// The state of a backend connection's session for the current request.
 pub(crate) struct BackendSession {
     /// The session's commands run on this shard or not at all.
     shard: ShardId,
-    /// The error for all commands until the next request sets a new client context. Once a command was not run, the
-    /// later commands must not run either.
-    refusal: Option<&'static str>,
+    /// The marker for the next command, once the request has stopped.
+    stop: Option<Marker<'static>>,
+    /// The proxy understands all markers.
+    wants_markers: bool,
+    /// How many commands will still come before the request's last write.
+    commands_before_last_write: u32,
 }
 
 impl ProxyState {
-    /// For a backend session: routes a command to the local replica of its shard if that replica leads, and otherwise
-    /// refuses the command.
-    pub(crate) fn route_backend(
-        &mut self,
-        current: &Arc<Replica>,
-        routing: &Routing,
-        multi: &mut MultiState,
-        spec: &Spec,
-        exchange: &mut Exchange,
-    ) -> Option<Next> {
-        let backend_session = self.backend_session.as_ref()?;
-        let refusal = match (backend_session.refusal, routing.snapshot().replica(backend_session.shard)) {
-            (None, Some(replica)) if replica.leads() => return switch_unless_current(current, Arc::clone(replica)),
-            (refusal, _) => refusal.unwrap_or(ELSEWHERE),
-        };
-        let is_exec = command_kind::is_exec(spec);
-        Some(multi.refuse(refusal.to_owned(), is_exec, exchange))
+    /// For a backend session: makes the next command and all later ones fail with a marker.
+    pub(crate) fn stop_request(&mut self) {
+        self.backend_session.iter_mut().for_each(|backend| backend.stop = backend.stop.or(Some(NOT_HERE)));
     }
 
-    /// For a backend session: checks whether one of these replies says that its command was not run. If so, all later
-    /// commands of the request are refused.
-    pub(crate) fn refuse_after_not_run(&mut self, replies: &[u8]) {
-        let Some(backend_session) =
-            self.backend_session.as_mut().filter(|backend_session| backend_session.refusal.is_none())
-        else {
-            return;
-        };
+    /// For a backend session: stops the request if one of these replies is a marker for a command without a result.
+    pub(crate) fn stop_after_marker(&mut self, replies: &[u8]) {
+        let Some(backend) = &mut self.backend_session else { return };
         let (mut ends, mut start) = (ReplyEnds::default(), 0);
         while let Some(end) = ends.next(replies) {
-            if was_not_run(&replies[start..end]) {
-                backend_session.refusal = Some(ELSEWHERE);
+            if !matches!(Marker::of(&replies[start..end]), None | Some(Marker::Watched(_))) {
+                backend.stop = Some(RESEND);
                 return;
             }
             start = end;
         }
+    }
+
+    /// Whether this is a backend session whose proxy understands all markers.
+    pub(crate) fn wants_markers(&self) -> bool {
+        self.backend_session.as_ref().is_some_and(|backend| backend.wants_markers)
+    }
+
+    /// Whether the next read must go into the log, because it lies between two writes of a request with an id. If its
+    /// reply were lost, it could not run again.
+    pub(crate) fn logs_read(&self, exchange: &Exchange) -> bool {
+        self.backend_session.as_ref().is_some_and(|backend| backend.commands_before_last_write > 0)
+            && exchange.staged.stores_replies()
     }
 }
 
@@ -72,12 +76,77 @@ impl Session {
         else {
             return;
         };
+        let request = client_context.request;
         self.context.set_database(usize::from(client_context.database));
         self.context.set_no_touch(client_context.no_touch);
         exchange.reply.set_protocol(client_context.protocol);
+        exchange.staged.begin_request(request.id, client_context.protocol);
+        self.multi.add_watched(request.watched);
         let is_known = self.login.become_named(&self.node, &self.client, &client_context.user);
-        self.proxy.backend_session =
-            Some(BackendSession { shard: client_context.shard, refusal: (!is_known).then_some(UNKNOWN_USER) });
+        self.proxy.backend_session = Some(BackendSession {
+            shard: client_context.shard,
+            stop: (!is_known).then_some(UNKNOWN_USER),
+            wants_markers: request.wants_markers,
+            commands_before_last_write: request.commands_before_last_write,
+        });
+    }
+
+    /// For a backend session: routes a command to the local replica of its shard if that replica leads, and otherwise
+    /// stops the request.
+    pub(crate) fn route_backend(&mut self, spec: &Spec, exchange: &mut Exchange) -> Option<Next> {
+        let backend = self.proxy.backend_session.as_ref()?;
+        let is_current = self.replica.group().is_some_and(|group| group.id().0 == backend.shard.0);
+        let is_exec = command_kind::is_exec(spec);
+        let is_write = is_exec || matches!(spec.handler, Handler::Write(_));
+        let marker = match backend.stop {
+            Some(marker) => marker,
+            None if is_write && exchange.staged.needs_new_request() => RESEND,
+            None if is_current && self.replica.leads() => return None,
+            None => match self.node.control.replica_of_shard(backend.shard).filter(|replica| replica.leads()) {
+                Some(replica) => return switch_unless_current(&self.replica, replica),
+                None => NOT_HERE,
+            },
+        };
+        Some(self.reply_with_marker(marker, is_exec, exchange))
+    }
+
+    /// For a backend session: answers a command with a marker instead of running it. That ends an open transaction.
+    pub(crate) fn reply_with_marker(&mut self, marker: Marker<'_>, is_exec: bool, exchange: &mut Exchange) -> Next {
+        if exchange.must_wait() {
+            return Next::Replies;
+        }
+        if is_exec || self.multi.is_open() {
+            self.multi.end();
+        }
+        marker.write(&mut exchange.reply);
+        Next::Command
+    }
+
+    /// For a backend session: hands the keys of a successful WATCH to the proxy, as the reply to the command.
+    pub(crate) fn reply_with_watched(&mut self, exchange: &mut Exchange) {
+        let mut encoded = Vec::new();
+        encode_preconditions(self.multi.watched(), &mut encoded);
+        self.multi.unwatch();
+        Marker::Watched(&encoded).write(&mut exchange.reply);
+    }
+
+    /// For a backend session: records what a command has led to. `mark` is where its reply begins, if it has one yet.
+    pub(crate) fn end_backend_command(&mut self, next: Next, mark: resp::Mark, exchange: &mut Exchange) -> Next {
+        let next = if let Next::Leader = next { self.reply_with_marker(NOT_HERE, false, exchange) } else { next };
+        if let Some(backend) = self.proxy.backend_session.as_mut().filter(|_| !next.is_repeated()) {
+            backend.commands_before_last_write = backend.commands_before_last_write.saturating_sub(1);
+        }
+        self.record_unlogged_replies(mark, exchange);
+        next
+    }
+
+    /// For a backend session: records that the replies since `mark` do not come from the log.
+    pub(crate) fn record_unlogged_replies(&mut self, mark: resp::Mark, exchange: &mut Exchange) {
+        self.proxy.stop_after_marker(exchange.reply.since(mark));
+        // The replies inside MULTI need not be stored, because the proxy needs only the reply to EXEC.
+        if !exchange.reply.since(mark).is_empty() && !self.multi.is_open() {
+            exchange.staged.record_unlogged_reply();
+        }
     }
 }
 

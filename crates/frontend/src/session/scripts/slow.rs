@@ -9,10 +9,12 @@ use keyspace::{Event, Keyspace};
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply};
 use shard::{
-    Caller, Data, Fence, Halt, NodeSubscribers, ReadCall, ReadOutcome, ResolvedScript, ScriptView, Scripts, show_hash,
+    Caller, Data, Fence, Halt, NodeSubscribers, ReadCall, ReadOutcome, ResolvedScript, ScriptView, Scripts,
+    WriteRefusal, show_hash,
 };
 use tokio::sync::oneshot;
 
+use super::must_run_once;
 use crate::notifier::only_misses;
 use crate::session::pubsub::publish_all;
 use crate::session::tracking::reads::ReadRecorder;
@@ -127,6 +129,7 @@ impl Session {
     pub(crate) async fn finish_script(&mut self, slow: SlowScript, exchange: &mut Exchange) {
         let mut ranges = ArgumentRanges::default();
         let (raw, remember, is_function) = (slow.raw.clone(), slow.remember, slow.run.by == ScriptName::Function);
+        let may_write = slow.refusal.is_none();
         let arguments = resp::parse_stored(&raw, &mut ranges).expect("it was a command that decoded");
         let name = match &slow.found.script {
             Some((hash, _)) => show_hash(hash),
@@ -152,7 +155,8 @@ impl Session {
         };
         self.node.scripts.running.end(self.client.id);
         match outcome {
-            Ok(Outcome { reply, effects: ReadOutcome { published, calls }, missed }) if !remember => {
+            Ok(Outcome { reply, effects, missed }) if !(remember || may_write && must_run_once(&effects, exchange)) => {
+                let ReadOutcome { published, calls } = effects;
                 self.record_script_calls(&calls);
                 // Send only the script's own commands: monitors have already got the command that runs the script.
                 self.node.notifier.monitors.send(&self.record.monitor.take_script_lines());
@@ -164,9 +168,11 @@ impl Session {
             }
             Ok(_) | Err(Halt::Writes) => {
                 let spec = commands::resolve(arguments).expect("it was resolved before");
-                // The result can be ignored: nothing is staged yet, so the script fits, and a refusal is written as the
-                // reply.
-                drop(self.stage_script(spec, arguments, None, exchange));
+                // Nothing is staged yet, so the script fits. But it cannot be routed again if another replica leads now.
+                if self.stage_script(spec, arguments, None, exchange).is_repeated() {
+                    let (slot, route) = (commands::slot_of(spec, arguments).ok().flatten(), self.client.route());
+                    self.replica.shard.write_not_applied(WriteRefusal::ReadOnly, slot, route, &mut exchange.reply);
+                }
             }
             Err(Halt::Killed) => {
                 let container = if is_function { "FUNCTION" } else { "SCRIPT" };

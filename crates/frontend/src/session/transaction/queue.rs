@@ -78,11 +78,6 @@ impl Transaction {
         self.any(|queued| matches!(queued.spec.handler, Handler::Session(SessionCommand::ClientCaching)))
     }
 
-    /// Whether SELECT is one of the commands.
-    pub(crate) fn selects(&self) -> bool {
-        self.any(|queued| matches!(queued.spec.handler, Handler::Session(SessionCommand::Select)))
-    }
-
     pub(crate) fn has_failed(&self) -> bool {
         self.failed
     }

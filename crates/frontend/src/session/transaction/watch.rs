@@ -6,12 +6,9 @@ use keyspace::{Context, Keyspace};
 use resp::Arguments;
 use shard::{Precondition, Replica};
 
+use crate::proxy::watch::{TOO_MANY_WATCHED, WATCHED_BYTES_MAX, WATCHED_MAX};
 use crate::session::ReadAccess;
 use crate::session::context::CommandContext;
-
-/// The limits on one session's watched keys: their number, and their total bytes.
-const WATCHED_MAX: usize = 65_535;
-const WATCHED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The keys that a session watches. EXEC makes them preconditions of its transaction.
 #[derive(Default)]
@@ -45,7 +42,7 @@ impl Watches {
                 continue;
             }
             if self.keys.len() == WATCHED_MAX || self.key_bytes + key.len() > WATCHED_BYTES_MAX {
-                return Err("ERR too many keys are watched by this client");
+                return Err(TOO_MANY_WATCHED);
             }
             let keyspace = reading.data();
             let read = Context::of_read(context.database(), keyspace.clock_ms(), wall_ms, 0);
@@ -54,6 +51,12 @@ impl Watches {
         }
         self.replica.get_or_insert_with(|| Arc::clone(replica));
         Ok(())
+    }
+
+    /// Adds keys whose state was recorded earlier.
+    pub(super) fn extend(&mut self, mut watched: Vec<Precondition>) {
+        self.key_bytes += watched.iter().map(|watched| watched.key.len()).sum::<usize>();
+        self.keys.append(&mut watched);
     }
 
     /// Whether the keys were watched on a replica other than `replica`.

@@ -39,7 +39,7 @@ struct Side {
 const MIGRATION: u64 = 12;
 const BEFORE: u64 = 9;
 const AFTER: u64 = 14;
-const ROUTE: Route = Route { io: 0, place: 0, generation: 0, client: 0 };
+const ROUTE: Route = Route { io: 0, place: 0, generation: 0, client: 0, is_backend: false };
 
 impl Side {
     fn new() -> (Self, impl Future<Output = ()>) {
