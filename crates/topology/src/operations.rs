@@ -33,6 +33,9 @@ use crate::{
 /// The pause before a failed migration of a drain is retried.
 const RETRY_AFTER_MS: u64 = 10_000;
 
+/// How long a drain waits for its node's shard to settle the last migration.
+const SETTLED_WITHIN_MS: u64 = 60_000;
+
 /// The most slots that a rebalance moves in one migration. A larger migration would show no progress for a long time.
 const SLOTS_AT_ONCE: usize = 512;
 
@@ -273,7 +276,7 @@ pub fn next_steps(topology: &Topology, now_ms: u64, draw: &mut dyn FnMut() -> Mi
 
 /// The change that ends a running operation, if the operation is done or has failed.
 fn ending(topology: &Topology, operation: &Operation, now_ms: u64) -> Option<Change> {
-    let is_done = topology.remaining_of(operation).is_nothing();
+    let is_done = topology.remaining_of(operation).is_nothing() && !awaits_source(topology, operation, now_ms);
     match operation.kind {
         OperationKind::Drain | OperationKind::Rebalance if is_done => {
             Some(operation.update(OperationState::Done, "", now_ms))
@@ -286,6 +289,16 @@ fn ending(topology: &Topology, operation: &Operation, now_ms: u64) -> Option<Cha
         }
         _ => None,
     }
+}
+
+/// Whether a drain has to wait until its node's shard has settled a recent migration. The shard does that once it
+/// stores no more replies, which proxies could not recover from a dissolved shard.
+fn awaits_source(topology: &Topology, operation: &Operation, now_ms: u64) -> bool {
+    let Some(home) = topology.node(operation.node).map(|node| node.home) else { return false };
+    let is_recent = |known: &SlotMigration| now_ms < known.changed_ms.saturating_add(SETTLED_WITHIN_MS);
+    let is_awaited =
+        |known: &SlotMigration| known.source.shard == home && known.is_unsettled_at(home) && is_recent(known);
+    operation.kind.drains() && topology.migrations_of(home).any(|known| is_awaited(known))
 }
 
 /// The migrations that a drain can begin now.

@@ -139,6 +139,14 @@ pub(super) async fn settle_migrations(reconciler: Reconciler, shard: ShardId, re
             continue;
         }
         tokio::time::sleep(SETTLE_AFTER).await;
+        // A drain ends when its last migration is settled, and the shard may then be dissolved. Until the replies in
+        // the shard's table are freed, a proxy may still need them.
+        let is_drained = |topology: &Arc<Topology>| {
+            topology.is_draining(cluster.me()) && topology.shard(shard).is_some_and(topology::Shard::is_vacant)
+        };
+        if topology.as_ref().is_some_and(is_drained) && replica.shard.reply_table_usage().1 > 0 {
+            continue;
+        }
         let version = replica.shard.try_read_data().and_then(|data| data.fence.version()).unwrap_or(0);
         let settled = unsettled.iter().filter(|known| known.phase_version <= version);
         let numbers: Vec<u64> = settled.map(|known| known.number).collect();

@@ -29,6 +29,9 @@ fn run_operations(world: &mut World) -> Vec<(ShardId, usize)> {
             given.push((new.target.shard, new.slots.len()));
             let number = world.topology.migrations().last().unwrap().number;
             world.apply(&Change::EndMigration { id: new.id, ending: MigrationResult::Moved(number), at_ms: 9 });
+            let operation = world.topology.operations().last().unwrap();
+            let waits = |now_ms| awaits_source(&world.topology, operation, now_ms);
+            assert_eq!((waits(9), waits(9 + SETTLED_WITHIN_MS)), (operation.kind.drains(), false));
             for shard in [new.source.shard, new.target.shard] {
                 world.apply(&Change::MigrationsSettled { shard, numbers: vec![number] });
             }
