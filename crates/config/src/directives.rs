@@ -18,4 +18,3 @@ pub(crate) mod refused;
 pub(crate) mod replication;
 pub(crate) mod sentinel;
 pub(crate) mod tls;
-pub(crate) mod unavailable;

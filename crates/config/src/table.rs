@@ -15,7 +15,7 @@ use super::{users, words};
 use crate::command_line::backups;
 use crate::directives::{
     allowed, audit, ciphers, data_files, encodings, eviction, feed, location, notifications, observability, ports,
-    replication, sentinel, tls, unavailable,
+    replication, sentinel, tls,
 };
 
 /// The largest C int, which is the maximum of many directives of Redis.
@@ -82,8 +82,8 @@ pub const PARAMS: &[Param] = &[
     )
     .fixed(),
     ports::PROXY,
-    unavailable::PROXY_TIMEOUT,
-    unavailable::DISCONNECT,
+    replication::PROXY_TIMEOUT,
+    replication::DISCONNECT,
     tls::PORT,
     tls::CERT_FILE,
     tls::KEY_FILE,

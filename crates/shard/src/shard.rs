@@ -226,9 +226,14 @@ struct OutstandingBatch {
 }
 
 impl OutstandingBatch {
+    /// Whether the entry's [`BatchOwner`] was dropped. Call it on the reference in the list of tickets.
+    fn is_orphan(self: &Arc<Self>) -> bool {
+        Arc::strong_count(self) == 1
+    }
+
     /// Whether Raft still has the entry's [`BatchOwner`], or clients still wait for the batch.
     fn is_pending(self: &Arc<Self>) -> bool {
-        Arc::strong_count(self) > 1 || self.batch.lock().is_some()
+        !self.is_orphan() || self.batch.lock().is_some()
     }
 }
 

@@ -1,5 +1,5 @@
-//! The directives about masters and replicas: how many replicas a master needs, whether a replica may be promoted, and
-//! how it is shown to clients.
+//! The directives about masters and replicas: how many replicas a master needs, whether a replica may be promoted, how
+//! it is shown to clients, and what clients get while there is no master.
 
 use crate::params::{DirectiveScope, Param, ParamKind, listed_address};
 use crate::table::{INT_MAX, integer};
@@ -54,6 +54,23 @@ pub(crate) const SOURCE_ADDRESS: Param = Param::new(
     ParamKind::Bytes { get: |s| &s.bind_source_addr, set: |s, v| s.bind_source_addr = v },
     "",
     "The IP address from which the node connects to other nodes and servers, usually one of bind; empty lets the system choose.",
+);
+
+pub(crate) const PROXY_TIMEOUT: Param = Param::new(
+    "proxy-timeout",
+    DirectiveScope::Node,
+    integer(100, 3_600_000, |s| s.proxy_timeout_ms as i64, |s, v| s.proxy_timeout_ms = v as u64),
+    "10000",
+    "How many milliseconds a client of proxy-port waits for a shard without a master before it gets an error.",
+);
+
+pub(crate) const DISCONNECT: Param = Param::new(
+    "disconnect-when-unavailable",
+    DirectiveScope::Node,
+    ParamKind::Flag { get: |s| s.disconnect_when_unavailable, set: |s, v| s.disconnect_when_unavailable = v },
+    "no",
+    "On any port, close a client's connection instead of replying UNCERTAIN, CLUSTERDOWN, NOREPLICAS or MASTERDOWN. \
+     Many frameworks survive a lost connection but not these errors.",
 );
 
 pub(crate) const MIN_REPLICAS: Param = Param::new(

@@ -46,7 +46,7 @@ impl Shard {
 
     /// Answers the orphans with `-UNCERTAIN`. Called when the replica closes.
     pub(super) fn abandon_orphans(&self) {
-        self.tickets_where(|ticket| Arc::strong_count(ticket) == 1).iter().for_each(|ticket| self.uncertain(ticket));
+        self.tickets_where(OutstandingBatch::is_orphan).iter().for_each(|ticket| self.uncertain(ticket));
     }
 
     fn tickets_where(&self, is_meant: impl Fn(&Arc<OutstandingBatch>) -> bool) -> Vec<Arc<OutstandingBatch>> {

@@ -1,6 +1,8 @@
 //! Handles the batches that are not applied. Such a batch is held to be proposed again, refused with an error, or
 //! answered with `-UNCERTAIN`. Also counts the sealed batches whose outcome is not known yet.
 
+use std::sync::Arc;
+
 use resp::Reply;
 
 use super::{AWAIT_MAX_NS, HOLD_MAX_NS, OutstandingBatch, ServingState, Shard, UNCERTAIN_AFTER_NS};
@@ -28,7 +30,12 @@ impl Shard {
             let longer_ns = in_flight_mib * TIMEOUT_PER_MIB_NS;
             let hold_max_ns = if self.serving_state() == ServingState::Awaiting { AWAIT_MAX_NS } else { HOLD_MAX_NS };
             let (uncertain_after_ns, hold_max_ns) = (UNCERTAIN_AFTER_NS + longer_ns, hold_max_ns + longer_ns);
-            overdue.extend(open.tickets.iter().filter(|t| too_old(t.sealed_ns, uncertain_after_ns)).cloned());
+            // The fault timer stands still on a working leader, where an orphan would otherwise wait forever.
+            let is_overdue = |ticket: &&Arc<OutstandingBatch>| match may_commit && ticket.is_orphan() {
+                true => now_ns.saturating_sub(ticket.sealed_ns) > uncertain_after_ns,
+                false => too_old(ticket.sealed_ns, uncertain_after_ns),
+            };
+            overdue.extend(open.tickets.iter().filter(is_overdue).cloned());
             while open.held.front().is_some_and(|batch| too_old(batch.first_sealed_ns, hold_max_ns)) {
                 refused.extend(open.held.pop_front());
             }

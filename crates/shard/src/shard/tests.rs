@@ -126,8 +126,10 @@ fn apply(shard: &Shard, sealed: Sealed, last: &mut u64) -> Option<u64> {
 /// A shard that has applied its first entry, so the next sequence number is known.
 fn shard_with_history() -> (Arc<Shard>, u64) {
     let shard = leading_shard();
-    shard.seal(SealContext { tick: true, ..context() }).unwrap();
+    let Sealed { mut owner, .. } = shard.seal(SealContext { tick: true, ..context() }).unwrap();
+    owner.take();
     shard.applied(1, 1, Some(0));
+    owner.finish();
     (shard, 0)
 }
 
@@ -301,6 +303,17 @@ fn a_deposed_leader_redirects_once_a_later_term_has_replaced_its_entry() {
     shard.settle_earlier_terms(2);
     assert_eq!(shard.inboxes[0].take(), "-MOVED 3432 there\r\n");
     assert!(shard.is_idle());
+}
+
+#[test]
+fn an_entry_that_a_working_leader_has_lost_does_not_stop_the_shard() {
+    let (shard, _) = shard_with_history();
+    add_write(&shard);
+    drop(shard.seal(context()).unwrap());
+    shard.give_up_overdue(2 + UNCERTAIN_AFTER_NS, true);
+    assert_eq!(shard.inboxes[0].take(), format!("-{UNCERTAIN}\r\n"));
+    add_write(&shard);
+    assert!(shard.seal(context()).is_some());
 }
 
 /// Blocks a client that waits for `k`.
