@@ -15,6 +15,7 @@ use crate::pubsub::{PubSub, Subscriptions};
 use crate::replication::step_down;
 use crate::service::Service;
 use crate::session::Session;
+use crate::wake_queue::WakeQueue;
 
 /// How many accepted connections may wait for one I/O thread.
 pub(crate) const ACCEPTED_MAX: usize = 1024;
@@ -74,24 +75,10 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
             tokio::join!(node.backend.close_idle_connections(), node.request_ids.release_idle_sessions());
         })
     });
-    while let Some(Accepted { socket, client }) = accepted.recv().await {
-        let (route, mailbox) = io.mailboxes.register(number, Arc::clone(&client));
-        let subscriptions = Subscriptions::new(&pubsub, &mailbox);
-        let session = Session::new(Arc::clone(&io.node), client, Arc::clone(&io.tally), subscriptions);
-        let connection = Connection::new(Rc::clone(&io), (route, Rc::clone(&mailbox)), session);
-        drop(tasks::spawn(async move {
-            match mailbox.unless_closed(socket.open()).await {
-                // Serve the connection in a new task. That task is smaller than one that also holds the state for
-                // opening the connection.
-                Some(Ok(stream)) => drop(tasks::spawn(connection.certified(&stream).serve(stream))),
-                // Dropping the connection removes it from the registry.
-                Some(Err(why)) => {
-                    tracing::debug!(%why, "an accepted connection could not be opened");
-                    connection.audit_failed_connect(&why);
-                }
-                None => (),
-            }
-        }));
+    let wake_queue = Arc::new(WakeQueue::default());
+    let waking = tasks::spawn(Arc::clone(&wake_queue).run());
+    while let Some(accepted) = accepted.recv().await {
+        open(&io, &pubsub, &wake_queue, accepted);
     }
     // The node is stopping: connections close by themselves once they are idle and have their replies. The task
     // `closing` is never aborted, so its result does not matter.
@@ -100,8 +87,37 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
     distributing.abort();
+    waking.abort();
     saving.iter().chain(&closing_idle).chain(&stepping_down).for_each(JoinHandle::abort);
     of_channels.iter().for_each(JoinHandle::abort);
+}
+
+/// Starts the task that opens an accepted connection and serves it.
+fn open(io: &Rc<Io>, pubsub: &Rc<PubSub>, wake_queue: &Arc<WakeQueue>, Accepted { socket, client }: Accepted) {
+    let (route, mailbox) = io.mailboxes.register(io.number, Arc::clone(&client));
+    let subscriptions = Subscriptions::new(pubsub, &mailbox);
+    let session = Session::new(Arc::clone(&io.node), client, Arc::clone(&io.tally), subscriptions);
+    let wake_queue = (route.is_backend || session.proxy.is_proxy_client()).then(|| Arc::clone(wake_queue));
+    let connection = Connection::new(Rc::clone(io), (route, Rc::clone(&mailbox)), session);
+    drop(tasks::spawn(async move {
+        match mailbox.unless_closed(socket.open()).await {
+            // Serve the connection in a new task. That task is smaller than one that also holds the state for opening
+            // the connection.
+            Some(Ok(stream)) => {
+                let serving = connection.certified(&stream).serve(stream);
+                match wake_queue {
+                    Some(wake_queue) => drop(tasks::spawn(wake_queue.batching(Box::pin(serving)))),
+                    None => drop(tasks::spawn(serving)),
+                }
+            }
+            // Dropping the connection removes it from the registry.
+            Some(Err(why)) => {
+                tracing::debug!(%why, "an accepted connection could not be opened");
+                connection.audit_failed_connect(&why);
+            }
+            None => (),
+        }
+    }));
 }
 
 /// Starts two tasks: one delivers messages to subscribers, and the other ends the subscriptions to sharded channels

@@ -51,6 +51,7 @@ mod session;
 mod shutdown;
 mod slow_scripts;
 mod tracking;
+mod wake_queue;
 
 pub use adapters::sentinel::SentinelState;
 pub use admin::jobs::{Job, JobSpec, Launcher};

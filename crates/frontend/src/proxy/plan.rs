@@ -63,6 +63,9 @@ impl Plan {
 /// # Errors
 /// If the command's keys are on several shards, and the command cannot be split.
 pub(crate) fn plan(spec: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap) -> Result<Plan, &'static str> {
+    if let ShardMap::Single(shard) = shard_map {
+        return Ok(Plan::whole(arguments.raw(), Destination::Shard(*shard)));
+    }
     // The command table has no key specs for DEBUG, so name its key arguments here.
     let inspected = match spec.name {
         "DEBUG|DIGEST-VALUE" => 2..arguments.len(),
@@ -112,7 +115,6 @@ fn split(spec: &Spec, arguments: Arguments<'_>, slots: &[(usize, Slot)]) -> Opti
 fn without_keys(spec: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap) -> Plan {
     let raw = arguments.raw();
     match spec.name {
-        _ if matches!(shard_map, ShardMap::Single(_)) => Plan::whole(raw, anywhere(shard_map)),
         // No slot is assigned yet, so the command waits until a shard has slots.
         _ if shard_map.shards().is_empty() => Plan::whole(raw, anywhere(shard_map)),
         "DBSIZE" => Plan::on_all(raw, shard_map, Merge::Sum),
