@@ -13,7 +13,6 @@
 //! interim_leader      a node that leads two shards
 //! meet_and_forget     nodes that leave, return, or meet in unusual ways
 //! partition           a master that its clients reach and its peers do not
-//! proxy               clients without cluster support, on proxy-port
 //! redis_cli           redis-cli --cluster and its subcommands succeed
 //! replies             the replies of nodes, the same on all of them; redirections and refusals
 //! rolling_upgrade     nodes of the previous release together with current ones
@@ -35,7 +34,6 @@ mod interim_leader;
 mod meet_and_forget;
 mod operation_status;
 mod partition;
-mod proxy;
 mod redis_cli;
 mod replies;
 mod rolling_upgrade;

@@ -7,12 +7,13 @@
 //! ```text
 //! backup        backup, restore, import, RDB and AOF files
 //! clients       redis-py, redis-rs, redis-cli, frameworks, notebooks
-//! cluster       cluster mode: failover, slot migration, the proxy, upgrades
+//! cluster       cluster mode: failover, slot migration, upgrades
 //! commands      blocking commands, Pub/Sub, tracking, eviction, MIGRATE
 //! compare       random commands, sent to Cairn and to Valkey or Redis
 //! deploy        the container image, the package and the manifests
 //! durability    kills, power cuts, full disks, copied directories
 //! operations    configuration, limits, INFO, metrics, cairn-admin
+//! proxy         proxy-port: standalone clients, and failovers that they do not notice
 //! released      the data and the interfaces of earlier releases
 //! replication   a shard of three, WAIT, REPLICAOF, the change feed
 //! scripts       Lua scripts and functions
@@ -37,6 +38,7 @@ mod compare;
 mod deploy;
 mod durability;
 mod operations;
+mod proxy;
 mod released;
 mod replication;
 mod scripts;

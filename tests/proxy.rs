@@ -1,0 +1,7 @@
+//! Standalone clients on `proxy-port`.
+//!
+//! ```text
+//! cluster   a cluster that looks like one server
+//! ```
+
+mod cluster;
