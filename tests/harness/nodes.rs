@@ -138,8 +138,7 @@ impl Nodes {
 
     /// The `proxy-port` of the node at this index.
     pub(crate) fn proxy_port(&self, at: usize) -> u16 {
-        let pair = self.client(at).run("CONFIG GET proxy-port").elements();
-        pair[1].text().parse().expect("a port")
+        self.list[at].proxy_port()
     }
 
     /// The cluster as the node at this index shows it.

@@ -172,6 +172,12 @@ impl Server {
         Client::connect(self.port)
     }
 
+    /// Its `proxy-port`.
+    pub(crate) fn proxy_port(&self) -> u16 {
+        let pair = self.client().run("CONFIG GET proxy-port").elements();
+        pair[1].text().parse().expect("a port")
+    }
+
     /// Its arguments, without port and directory.
     pub(crate) fn arguments(&self) -> &[String] {
         &self.arguments

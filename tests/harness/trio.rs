@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::nodes::FREE_PORT;
 use super::room::Room;
 use super::server::{CAIRN, answers, free_port};
 use super::{Client, Directory, Server, Value, wait_for, wire};
@@ -15,7 +16,7 @@ pub(crate) struct Trio {
 }
 
 impl Trio {
-    /// Starts three and waits until they agree on a leader.
+    /// Starts three and waits until they agree on a leader. An argument may be [`FREE_PORT`].
     pub(crate) fn start(arguments: &[&str]) -> Self {
         Self::start_program(CAIRN, arguments)
     }
@@ -28,8 +29,9 @@ impl Trio {
             all.push("--initial-members".into());
             all.extend(ports.iter().map(|port| format!("127.0.0.1:{port}")));
             let _room = Room::take(ports.len());
-            let nodes =
-                ports.iter().map(|&port| Server::launch(program, port, Directory::new(), all.clone())).collect();
+            let own = |word: &String| if word == FREE_PORT { free_port().to_string() } else { word.clone() };
+            let launch = |&port| Server::launch(program, port, Directory::new(), all.iter().map(own).collect());
+            let nodes = ports.iter().map(launch).collect();
             let mut trio = Self { nodes, _room };
             if trio.forms() {
                 return trio;
