@@ -1,7 +1,104 @@
-//! Standalone clients on `proxy-port`.
+//! Standalone clients on `proxy-port`. A command runs exactly once and gets its reply, whatever happens to the master.
 //!
 //! ```text
-//! cluster   a cluster that looks like one server
+//! cluster          a cluster that looks like one server
+//! deposed_leader   on the normal port: a master that is replaced while it has writes in flight
+//! failover         masters that are killed, paused or hand over, and slots that migrate, under load
+//! no_majority      proxy-timeout and disconnect-when-unavailable
+//! stored_replies   replies that are lost with their master; when they are freed; scripts that imitate errors
+//! three_servers    without a cluster, the proxy port of every node behaves like the master
+//!
+//! faults           what the tests do to the nodes
+//! workloads        clients that never retry, and check every reply
 //! ```
 
 mod cluster;
+mod deposed_leader;
+mod failover;
+mod faults;
+mod no_majority;
+mod stored_replies;
+mod three_servers;
+mod workloads;
+
+use crate::harness::nodes::FREE_PORT;
+use crate::harness::trio::Trio;
+use crate::harness::{Client, Server, Value, wait_for, wire};
+
+/// A `proxy-timeout` that no failover reaches, even on a busy machine.
+const PATIENT_MS: &str = "30000";
+
+/// Three voters without a cluster, each with a proxy port.
+fn trio() -> Trio {
+    let trio = Trio::start(&["--proxy-port", FREE_PORT, "--proxy-timeout", PATIENT_MS]);
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    trio
+}
+
+/// The indexes of the master and of its two replicas.
+fn roles(trio: &Trio) -> [usize; 3] {
+    let master = trio.leader();
+    [master, (master + 1) % 3, (master + 2) % 3]
+}
+
+/// A connection to the proxy port of a node.
+fn proxied(node: &Server) -> Client {
+    Client::connect(node.proxy_port())
+}
+
+/// A numeric field of INFO.
+fn counter(node: &Server, field: &str) -> u64 {
+    node.info(field).parse().expect("a number")
+}
+
+/// Sends a blocking command through the proxy port of `entry`, and waits until it blocks on `master`. No other
+/// client may be waiting for its key.
+fn block(entry: &Server, master: &Server, line: &str) -> Client {
+    let (before, mut client) = (counter(master, "total_blocking_keys"), proxied(entry));
+    send(&mut client, &[line]);
+    wait_for("a blocked client", || (counter(master, "total_blocking_keys") > before).then_some(()));
+    client
+}
+
+/// Sends commands as one pipeline. Spaces separate the words of a command, except between double quotes.
+fn send(client: &mut Client, lines: &[impl AsRef<str>]) {
+    let mut bytes = Vec::new();
+    for line in lines {
+        let mut words = Vec::new();
+        for (at, part) in line.as_ref().split('"').enumerate() {
+            if at % 2 == 0 {
+                words.extend(part.split_whitespace().map(str::as_bytes));
+            } else {
+                words.push(part.as_bytes());
+            }
+        }
+        bytes.extend(wire::encode(&words));
+    }
+    client.send(&bytes).expect("the server reads");
+}
+
+/// Reads a reply, as text: an array is `[a b]`, and an error begins with `-`.
+#[track_caller]
+fn receive(client: &mut Client) -> String {
+    fn show(value: &Value) -> String {
+        match value {
+            Value::Array(_) | Value::Set(_) | Value::Map(_) => {
+                format!("[{}]", value.elements().iter().map(show).collect::<Vec<_>>().join(" "))
+            }
+            Value::Error(text) => format!("-{text}"),
+            _ => value.text(),
+        }
+    }
+    show(&client.reply().expect("a reply"))
+}
+
+/// Runs a pipeline. Each step has the form `command => reply`, in the notation of [`send`] and [`receive`].
+#[track_caller]
+fn check(client: &mut Client, steps: &[impl AsRef<str>]) {
+    let (lines, replies): (Vec<&str>, Vec<&str>) =
+        steps.iter().map(|step| step.as_ref().split_once(" => ").expect("a command and its reply")).unzip();
+    send(client, &lines);
+    for (line, reply) in lines.into_iter().zip(replies) {
+        assert_eq!(receive(client), reply, "{line}");
+    }
+}

@@ -1,18 +1,18 @@
 //! Clients without cluster support, on `proxy-port`: redis-py, random commands compared with a real valkey-server, and
 //! writers that notice neither a slot migration nor a killed leader.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
+use super::{PATIENT_MS, faults};
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::server::{CAIRN, info};
 use crate::harness::tools::{Valkey, run_python};
 use crate::harness::{Client, Dice, Directory, Server, Value, wait_for, wire};
 
 fn cluster() -> Nodes {
-    Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}"), "enable-debug-command yes"])
+    let (port, timeout) = (format!("proxy-port {FREE_PORT}"), format!("proxy-timeout {PATIENT_MS}"));
+    Nodes::create_with(3, 0, &[&port, &timeout, "enable-debug-command yes"])
 }
 
 #[test]
@@ -23,7 +23,7 @@ fn a_plain_client_uses_a_cluster_as_one_server() {
     }
     replies_are_those_of_a_single_server(&nodes);
     copies_are_whole_or_refused(&nodes);
-    nothing_is_lost_while_the_cluster_changes(nodes);
+    no_client_notices_that_the_cluster_changes(nodes);
 }
 
 fn copies_are_whole_or_refused(nodes: &Nodes) {
@@ -142,89 +142,8 @@ fn replies_are_those_of_a_single_server(nodes: &Nodes) {
     }
 }
 
-/// Stops the writers, also when the test fails.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
-/// The values that a writer expects its counters to have.
-type Counters = BTreeMap<String, i64>;
-
-/// Increments keys in many slots until it is stopped. Every reply must be the next number, which shows that no write is
-/// lost or duplicated. The only allowed error is one that says that the outcome is unknown.
-fn count(port: u16, name: &str, over: &AtomicBool, done: &AtomicBool) -> Counters {
-    let mut client = Client::try_connect(wire::local(port), Duration::from_secs(30)).expect("a node that answers");
-    let mut counters = Counters::new();
-    for round in 0.. {
-        if over.load(Ordering::Relaxed) {
-            break;
-        }
-        let key = format!("{name}:{}", round % 50);
-        let known = counters.entry(key.clone()).or_default();
-        match client.call(&[b"INCR", key.as_bytes()]) {
-            Value::Integer(number) => {
-                assert_eq!(number, *known + 1, "{key} after {round} rounds");
-                *known = number;
-            }
-            unknown if unknown.is_error("UNCERTAIN") => {
-                let value = client.call(&[b"GET", key.as_bytes()]).text();
-                let now = value.parse().unwrap_or(0);
-                assert!([*known, *known + 1].contains(&now), "{key} is {now} after {known}");
-                *known = now;
-            }
-            other => panic!("{key}: {other:?}"),
-        }
-        if round == 200 {
-            done.store(true, Ordering::Relaxed);
-        }
-    }
-    counters
-}
-
-fn nothing_is_lost_while_the_cluster_changes(mut nodes: Nodes) {
-    let masters = nodes.masters(0);
-    let (from, to, witness) = (masters[0], masters[1], masters[2]);
-    let (port, over) = (nodes.proxy_port(witness), AtomicBool::new(false));
-    let begun: [AtomicBool; 3] = Default::default();
-    std::thread::scope(|scope| {
-        let (over, stop) = (&over, Stop(&over));
-        let writers: Vec<_> = begun
-            .iter()
-            .enumerate()
-            .map(|(number, done)| scope.spawn(move || count(port, &format!("writer{number}"), over, done)))
-            .collect();
-        wait_for("writers at work", || begun.iter().all(|done| done.load(Ordering::Relaxed)).then_some(()));
-        move_slots(&nodes, from, to);
-        nodes.list[from].kill();
-        wait_for("another leader for all slots", || {
-            let mut client = Client::try_connect(wire::local(port), Duration::from_secs(30)).ok()?;
-            matches!(client.run("DBSIZE"), Value::Integer(_)).then_some(())
-        });
-        drop(stop);
-        let mut client = Client::connect(port);
-        for writer in writers {
-            for (key, number) in writer.join().expect("a writer that found no fault") {
-                assert_eq!(client.call(&[b"GET", key.as_bytes()]).text(), number.to_string(), "{key}");
-            }
-        }
-    });
-}
-
-/// Migrates a tenth of a master's slots to another master.
-fn move_slots(nodes: &Nodes, from: usize, to: usize) {
-    let known = nodes.known(from);
-    let range = known.iter().find(|node| node.port == nodes.list[from].port).expect("itself").slots[0].clone();
-    let first: u16 = range.split('-').next().and_then(|first| first.parse().ok()).expect("a slot");
-    let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {first} {} NODE {}", first + 500, nodes.id(to));
-    assert_eq!(nodes.client(from).run(&order), Value::ok());
-    wait_for("moved slots", || {
-        let moves = nodes.client(from).run("CLUSTER GETSLOTMIGRATIONS").elements();
-        let fields: Vec<String> = moves.iter().flat_map(Value::elements).map(|field| field.text()).collect();
-        assert!(!fields.iter().any(|field| field == "failed"), "{fields:?}");
-        fields.iter().any(|field| field == "success").then_some(())
-    });
+fn no_client_notices_that_the_cluster_changes(mut nodes: Nodes) {
+    let target = nodes.master_of(0, "{b}");
+    faults::migrate(&nodes, target);
+    faults::kill(&mut nodes.list, target);
 }

@@ -1,0 +1,86 @@
+//! What a client gets when no majority returns in time: `proxy-timeout` and `disconnect-when-unavailable`.
+
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+
+use super::{PATIENT_MS, block, check, counter, proxied, receive, roles, send};
+use crate::harness::nodes::FREE_PORT;
+use crate::harness::trio::Trio;
+use crate::harness::{Client, Server, wait_for};
+
+const SHORT: Duration = Duration::from_secs(1);
+const DEFAULT: Duration = Duration::from_secs(10);
+
+/// The master is killed, and only one of the two other nodes runs at a time.
+#[test]
+fn without_a_majority_a_client_gets_an_honest_error_or_is_disconnected() {
+    let mut trio = Trio::start(&["--proxy-port", FREE_PORT]);
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    let [master, first, second] = roles(&trio);
+    let defaults = [
+        format!("CONFIG GET proxy-timeout => [proxy-timeout {}]", DEFAULT.as_millis()),
+        "CONFIG GET disconnect-when-unavailable => [disconnect-when-unavailable no]".to_owned(),
+    ];
+    check(&mut trio.nodes[first].client(), &defaults);
+    configure(&trio.nodes[second], "disconnect-when-unavailable", "yes");
+    let [mut told, mut disconnected] = [first, second].map(|at| {
+        configure(&trio.nodes[at], "proxy-timeout", &SHORT.as_millis().to_string());
+        block(&trio.nodes[at], &trio.nodes[master], &format!("BLPOP queue-{at} 0"))
+    });
+    trio.nodes[second].process().stop();
+    trio.nodes[master].kill();
+
+    // For all that this node knows, the two others have popped an element.
+    let reply = receive(&mut told);
+    assert!(reply.starts_with("-UNCERTAIN "), "{reply}");
+    a_write_that_reached_no_master_gets_a_definite_error(&trio.nodes[first], &mut told);
+    assert_eq!(counter(&trio.nodes[first], "proxy_uncertain_replies"), 1);
+    configure(&trio.nodes[first], "disconnect-when-unavailable", "yes");
+    it_is_closed_after_the_earlier_replies(proxied(&trio.nodes[first]));
+
+    trio.nodes[first].process().stop();
+    trio.nodes[second].process().signal(Signal::CONT);
+    assert_eq!(rest(&mut disconnected), "");
+
+    // The majority returns in time. The reply also shows that none of the refused writes has happened.
+    configure(&trio.nodes[second], "proxy-timeout", PATIENT_MS);
+    let mut waiting = proxied(&trio.nodes[second]);
+    send(&mut waiting, &["INCR counter"]);
+    trio.nodes[first].process().signal(Signal::CONT);
+    assert_eq!(receive(&mut waiting), "1");
+
+    // The normal port of a master that loses its majority.
+    let master = trio.leader();
+    trio.nodes[first + second - master].kill();
+    it_is_closed_after_the_earlier_replies(trio.nodes[master].client());
+}
+
+fn a_write_that_reached_no_master_gets_a_definite_error(node: &Server, client: &mut Client) {
+    wait_for("a node without a leader", || node.info("raft_leader").is_empty().then_some(()));
+    let start = Instant::now();
+    send(client, &["INCR counter", "GET counter", "PING"]);
+    for error in ["-NOREPLICAS ", "-MASTERDOWN "] {
+        let reply = receive(client);
+        assert!(reply.starts_with(error), "{reply}");
+    }
+    let waited = start.elapsed();
+    assert!((SHORT..DEFAULT).contains(&waited), "the errors came after {waited:?}");
+    assert_eq!(receive(client), "PONG");
+}
+
+#[track_caller]
+fn it_is_closed_after_the_earlier_replies(mut client: Client) {
+    send(&mut client, &["PING", "INCR", "INCR counter", "PING"]);
+    assert_eq!(rest(&mut client), "+PONG\r\n-ERR wrong number of arguments for 'incr' command\r\n");
+}
+
+fn configure(node: &Server, directive: &str, value: &str) {
+    check(&mut node.client(), &[format!("CONFIG SET {directive} {value} => OK")]);
+}
+
+/// What the server sends until it closes the connection.
+#[track_caller]
+fn rest(client: &mut Client) -> String {
+    String::from_utf8_lossy(&client.until_closed().expect("a closed connection")).into_owned()
+}

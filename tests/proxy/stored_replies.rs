@@ -1,0 +1,110 @@
+//! The replies that a shard stores for the proxy: they outlive the master, they are freed, and their text is never taken
+//! for a refusal.
+
+use std::time::Duration;
+
+use rustix::process::Signal;
+
+use super::{block, check, counter, proxied, roles, trio};
+use crate::harness::trio::Trio;
+use crate::harness::{Client, Server, Value, wait_for, wait_within};
+
+/// More than the sockets between two nodes can hold, and less than the limit of a request's stored replies.
+const LARGE_BYTES: usize = 12 << 20;
+
+/// Above that limit.
+const TOO_LARGE_BYTES: usize = 17 << 20;
+
+/// Errors with which a node refuses a command, or says that its outcome is unknown.
+const OWN_ERRORS: [&str; 10] = [
+    "READONLY You can't write against a read only replica.",
+    "NOREPLICAS Not enough good replicas to write.",
+    "CLUSTERDOWN The cluster is down",
+    "CLUSTERDOWN Hash slot not served",
+    "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
+    "MOVED to another leader",
+    "MOVED 15495 127.0.0.1:1",
+    "NOPERM the host does not know the user yet",
+    "LOADING Redis is loading the dataset in memory",
+    "UNCERTAIN the write may or may not have been applied",
+];
+
+/// A script that writes and then returns one of the server's own errors runs once, and its client gets that error.
+pub(super) fn a_script_cannot_imitate_a_refusal(node: &Server) {
+    let script = r#"EVAL "redis.call('incr', KEYS[1]) return {err = ARGV[1]}" 1 runs"#;
+    let mut client = proxied(node);
+    for error in OWN_ERRORS {
+        let call = format!(r#"{script} "{error}""#);
+        check(&mut client, &[format!("{call} => -{error}"), "INCR runs => 2".to_owned()]);
+        check(&mut client, &["MULTI => OK", &format!("{call} => QUEUED"), &format!("EXEC => [-{error}]")]);
+        check(&mut client, &["GETDEL runs => 3"]);
+    }
+    assert_eq!(counter(node, "proxy_uncertain_replies"), 0);
+}
+
+/// The master pops an element, and dies before the reply has reached the proxy. It stays down.
+pub(super) fn a_reply_outlives_its_master(trio: &mut Trio, master: usize, entry: usize) {
+    let recovered = counter(&trio.nodes[entry], "proxy_recovered_requests");
+    let element = vec![b'x'; LARGE_BYTES];
+    let mut client = lose_reply(trio, master, entry, &element);
+    let reply = client.reply().expect("a reply");
+    assert!(reply == Value::Array(vec![Value::bulk("large"), Value::Bulk(element)]), "{:.200}", reply.text());
+    check(&mut client, &["LPOP large 9 => [second]"]);
+    assert!(counter(&trio.nodes[entry], "proxy_recovered_requests") > recovered, "the reply was not lost");
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn a_reply_that_is_too_large_to_store_is_uncertain_only_if_it_is_lost() {
+    let mut trio = trio();
+    let [master, entry, _] = roles(&trio);
+    let (element, mut client) = (vec![b'x'; TOO_LARGE_BYTES], proxied(&trio.nodes[entry]));
+    assert_eq!(client.call(&[b"RPUSH", b"large", &element]), Value::Integer(1));
+    let reply = client.run("LPOP large");
+    assert!(reply == Value::Bulk(element.clone()), "{:.200}", reply.text());
+
+    let mut client = lose_reply(&mut trio, master, entry, &element);
+    let reply = client.reply().expect("a reply");
+    assert!(reply.is_error("UNCERTAIN "), "{:.200}", reply.text());
+    check(&mut client, &["LPOP large 9 => [second]"]);
+    assert_eq!(counter(&trio.nodes[entry], "proxy_uncertain_replies"), 1);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn replies_are_freed_when_their_clients_are_idle_or_gone() {
+    let trio = trio();
+    let [master, entry, _] = roles(&trio);
+    let on_all_nodes = |field: &str| [0, 1, 2].map(|at| counter(&trio.nodes[at], field));
+    check(&mut trio.nodes[master].client(), &["INCR normal => 1"]);
+    assert_eq!(on_all_nodes("proxy_stored_sessions"), [0; 3], "the normal port stores nothing");
+
+    let mut clients: Vec<Client> = (0..20).map(|_| proxied(&trio.nodes[entry])).collect();
+    wait_for("stored replies on all nodes", || {
+        clients.iter_mut().for_each(|client| check(client, &["SET key value => OK"]));
+        (!on_all_nodes("proxy_stored_reply_bytes").contains(&0)).then_some(())
+    });
+    assert!(!on_all_nodes("proxy_stored_sessions").contains(&0));
+    clients.truncate(10);
+    for (field, seconds) in [("proxy_stored_reply_bytes", 20), ("proxy_stored_sessions", 120)] {
+        let freed = wait_within(Duration::from_secs(seconds), || (on_all_nodes(field) == [0; 3]).then_some(()));
+        assert!(freed.is_some(), "{field} after {seconds} s: {:?}", on_all_nodes(field));
+    }
+    // The shard has forgotten the idle clients, and they can still write.
+    for (number, client) in (1..).zip(&mut clients) {
+        check(client, &[format!("INCR counter => {number}")]);
+    }
+}
+
+/// Returns a client whose BLPOP has taken `element` on a master that is now dead. The client's node was paused meanwhile,
+/// so it has received only a part of the reply.
+fn lose_reply(trio: &mut Trio, master: usize, entry: usize, element: &[u8]) -> Client {
+    let client = block(&trio.nodes[entry], &trio.nodes[master], "BLPOP large 0");
+    trio.nodes[entry].process().stop();
+    let mut direct = trio.nodes[master].client();
+    assert_eq!(direct.call(&[b"RPUSH", b"large", element, b"second"]), Value::Integer(2));
+    wait_for("the pop", || (direct.run("LLEN large") == Value::Integer(1)).then_some(()));
+    trio.nodes[master].kill();
+    trio.nodes[entry].process().signal(Signal::CONT);
+    client
+}
