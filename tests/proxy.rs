@@ -6,6 +6,7 @@
 //! failover         masters that are killed, paused or hand over, and slots that migrate, under load
 //! no_majority      proxy-timeout and disconnect-when-unavailable
 //! stored_replies   replies that are lost with their master; when they are freed; scripts that imitate errors
+//! task_queues      Celery, RQ and Dramatiq while masters are killed
 //! three_servers    without a cluster, the proxy port of every node behaves like the master
 //!
 //! faults           what the tests do to the nodes
@@ -18,6 +19,7 @@ mod failover;
 mod faults;
 mod no_majority;
 mod stored_replies;
+mod task_queues;
 mod three_servers;
 mod workloads;
 
