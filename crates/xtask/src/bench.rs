@@ -51,13 +51,14 @@ enum Benchmark {
     Pauses,
     Eviction,
     Tls,
+    Proxy,
     Log,
     /// A Python script in `benches/`.
     Python(&'static str),
 }
 
 /// The name of each task on the command line, and what it measures.
-const BENCHMARKS: [(&str, Benchmark, &str); 17] = [
+const BENCHMARKS: [(&str, Benchmark, &str); 18] = [
     ("standalone", Benchmark::Standalone, "GET and SET against Valkey and Redis"),
     ("shard", Benchmark::Shard, "SET and GET over three voters, CPU and commands for each log entry"),
     ("failover", Benchmark::Failover, "Gaps and losses when the leader is killed"),
@@ -74,12 +75,13 @@ const BENCHMARKS: [(&str, Benchmark, &str); 17] = [
     ("families", Benchmark::Python("families"), "Each family of commands, and scripts"),
     ("latency", Benchmark::Python("latency"), "20,000 writes a second on schedule, and one client of redis-py"),
     ("six_nodes", Benchmark::Python("six_nodes"), "redis-benchmark --cluster"),
+    ("proxy", Benchmark::Proxy, "proxy-port against the normal port; stored replies of ten thousand clients"),
     ("log", Benchmark::Log, "The store under the log: cargo bench -p storage"),
 ];
 
 /// The benchmarks that run by default. `pauses` is left out because it takes half an hour, and `log` because it
 /// measures no server.
-const ALL: [Benchmark; 15] = [
+const ALL: [Benchmark; 16] = [
     Benchmark::Standalone,
     Benchmark::Shard,
     Benchmark::Failover,
@@ -95,6 +97,7 @@ const ALL: [Benchmark; 15] = [
     Benchmark::Python("families"),
     Benchmark::Python("latency"),
     Benchmark::Python("six_nodes"),
+    Benchmark::Proxy,
 ];
 
 /// The parsed command line.
@@ -102,6 +105,7 @@ const ALL: [Benchmark; 15] = [
 struct Options {
     tasks: Vec<Benchmark>,
     binary: Option<PathBuf>,
+    baseline: Option<PathBuf>,
     pairs: u32,
     seconds: u32,
     keys: u32,
@@ -116,6 +120,8 @@ pub(crate) struct Setting<'a> {
     tree: &'a Tree,
     /// A release build of Cairn's server.
     binary: PathBuf,
+    /// Another build, whose normal port the proxy benchmark compares with that of `binary`.
+    baseline: Option<PathBuf>,
     /// The number of rounds. Each round measures every contender.
     pairs: u32,
     /// How long one measurement of throughput lasts.
@@ -136,6 +142,16 @@ impl Setting<'_> {
     /// A load that uses the loaded keys.
     fn load(&self, kind: Workload, clients: u32, pipeline: u32) -> Load {
         Load { kind, clients, pipeline, keys: self.keys, is_tls: false }
+    }
+
+    /// The command that runs a Python script of `benches/` on Cairn's server.
+    fn script(&self, name: &str) -> Outcome<Command> {
+        let missing = || Error::Failed("redis-py is missing: run `cargo xtask test` once, it sets it up".into());
+        let mut python = Command::new(setup::tools(self.tree).ok_or_else(missing)?.python);
+        python.arg("-B").arg(self.tree.root().join(format!("benches/{name}.py"))).arg(&self.binary);
+        // The data is on the same disk as that of the other tasks.
+        python.env("TMPDIR", self.tree.target());
+        Ok(python)
     }
 
     /// The binary of a real valkey-server, from the environment or from the set-up.
@@ -163,6 +179,7 @@ pub(crate) fn bench(tree: &Tree, matches: &ArgMatches) -> Outcome {
     let setting = Setting {
         tree,
         binary,
+        baseline: options.baseline,
         pairs: options.pairs,
         time: Duration::from_secs(options.seconds.into()),
         keys: options.keys.into(),
@@ -196,12 +213,14 @@ fn run(setting: &Setting<'_>, benchmark: Benchmark) -> Outcome {
         Benchmark::Pauses => pauses::pauses(setting),
         Benchmark::Eviction => eviction::eviction(setting),
         Benchmark::Tls => tls::tls(setting),
-        Benchmark::Python(name) => {
-            let missing = || Error::Failed("redis-py is missing: run `cargo xtask test` once, it sets it up".into());
-            let mut python = Command::new(setup::tools(setting.tree).ok_or_else(missing)?.python);
-            python.arg("-B").arg(setting.tree.root().join(format!("benches/{name}.py")));
-            // The data is on the same disk as that of the other tasks.
-            expect_success(python.arg(&setting.binary).arg(setting.valkey()?).env("TMPDIR", setting.tree.target()))
+        Benchmark::Python(name) => expect_success(setting.script(name)?.arg(setting.valkey()?)),
+        Benchmark::Proxy => {
+            let mut script = setting.script("proxy")?;
+            script.args([format!("--rounds={}", setting.pairs), format!("--seconds={}", setting.time.as_secs())]);
+            if let Some(baseline) = &setting.baseline {
+                script.arg("--baseline").arg(baseline);
+            }
+            expect_success(&mut script)
         }
         Benchmark::Log => {
             println!("### The log on disk\n\n```text");
@@ -222,6 +241,8 @@ pub(crate) fn command() -> clap_builder::Command {
         .args([
             arg!([what] "What to measure (default: all but pauses and log)").value_parser(names),
             binary("Measure this server (default: builds target/release/cairn-server)"),
+            arg!(--baseline <PATH> "For proxy: also compare the normal port with that of this server")
+                .value_parser(value_parser!(PathBuf)),
             count(arg!(--pairs <N> "Rounds"), "5"),
             count(arg!(--seconds <N> "The length of each measurement"), "5"),
             count(arg!(--keys <N> "Loaded keys"), "1000000"),
@@ -238,6 +259,7 @@ fn options(matches: &ArgMatches) -> Options {
     Options {
         tasks: benchmark.map_or_else(|| ALL.into(), |(_, benchmark, _)| vec![*benchmark]),
         binary: matches.get_one("binary").cloned(),
+        baseline: matches.get_one("baseline").cloned(),
         pairs: value(matches, "pairs"),
         seconds: value(matches, "seconds"),
         keys: value(matches, "keys"),
@@ -269,6 +291,7 @@ mod tests {
         assert_eq!(options.tasks, [Benchmark::Failover]);
         assert!(options.stop && options.kills == 3);
         assert_eq!(options.binary, Some("a/b".into()));
+        assert_eq!(read(&["proxy", "--baseline", "c"]).unwrap().baseline, Some("c".into()));
         assert_eq!(read(&["--pairs", "2"]).unwrap().pairs, 2);
         let options = read(&["pauses", "--elements", "7", "--type", "sorted-set"]).unwrap();
         assert_eq!((options.elements, options.types), (7, vec![Type::SortedSet]));
