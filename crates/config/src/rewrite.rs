@@ -98,8 +98,9 @@ fn written(original: &[u8], settings: &Settings, last: &TrailingDirectives) -> V
         }
     }
     let missing = params().filter(|param| !written.contains(param.name));
-    for param in missing.filter(|param| last.moved.contains(param.name) || param.text(settings) != param.default_text())
-    {
+    let defaults = Settings::defaults();
+    let is_needed = |param: &&Param| last.moved.contains(param.name) || param.value(settings) != param.value(&defaults);
+    for param in missing.filter(is_needed) {
         if !generated {
             out.push(GENERATED.to_owned());
             generated = true;
