@@ -35,7 +35,7 @@ const GREEDY: [&str; 6] = [
     "local s = 'x' while true do s = s .. s end",
     "local t = {} while true do t[#t + 1] = ('x'):rep(1000000) .. #t end",
     "local t = {} while true do t = {t, t} end",
-    "local t = {} for i = 1, 1000 do t[i] = ('x'):rep(10000000) end return table.concat(t)",
+    "local t, s = {}, ('x'):rep(10000000) for i = 1, 1000 do t[i] = s end return table.concat(t)",
     "return ('x'):rep(100000):gsub('x', ('y'):rep(1000000))",
 ];
 
