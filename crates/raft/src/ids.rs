@@ -24,7 +24,24 @@ pub struct LogId {
     pub index: u64,
 }
 
+/// The last bytes of the id of a proxy-only node.
+const PROXY_SUFFIX: [u8; 8] = *b"\0\0\0proxy";
+
 impl NodeId {
+    /// Builds the id of a proxy-only node from random numbers. Such a node draws a new id at each start.
+    pub fn of_proxy([first, second]: [u64; 2]) -> Self {
+        let mut id = [0; 20];
+        id[..8].copy_from_slice(&first.to_be_bytes());
+        id[8..12].copy_from_slice(&second.to_be_bytes()[..4]);
+        id[12..].copy_from_slice(&PROXY_SUFFIX);
+        Self(id)
+    }
+
+    /// Whether this is the id of a proxy-only node, which is a member of no group.
+    pub fn is_proxy_only(self) -> bool {
+        self.0.ends_with(&PROXY_SUFFIX)
+    }
+
     /// Parses 40 hex digits, upper or lower case; `None` for anything else.
     pub fn parse(text: &str) -> Option<Self> {
         if text.len() != 40 || !text.is_ascii() {

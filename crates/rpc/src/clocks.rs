@@ -45,8 +45,11 @@ impl Clocks {
     }
 
     /// Adds a sample: a message that this peer sent at `peer_ms` by its clock arrived at `local_ms` by this node's
-    /// clock.
+    /// clock. Ignores proxy-only nodes, whose clocks must not outvote those of the members.
     pub(crate) fn sample(&self, node: NodeId, peer_ms: u64, local_ms: u64) {
+        if node.is_proxy_only() {
+            return;
+        }
         let now = Instant::now();
         let offset_ms = i64::try_from(i128::from(peer_ms) - i128::from(local_ms)).unwrap_or(i64::MAX);
         let mut peers = self.peers.lock();

@@ -100,6 +100,9 @@ pub struct Limits {
     pub unauthenticated_max: usize,
     /// The most connections of authenticated peers. Further connections are refused.
     pub connections_max: usize,
+    /// The most connections of proxy-only nodes, each of which opens up to three. They do not count towards
+    /// `connections_max`, so they cannot lock members out.
+    pub proxy_connections_max: usize,
     /// The largest request or answer, in bytes. Must be less than 1 GiB and the same on all nodes. A larger request
     /// fails at once.
     pub message_bytes_max: usize,
@@ -138,6 +141,7 @@ impl Default for Limits {
             peers_max: 1024,
             unauthenticated_max: 256,
             connections_max: 4096,
+            proxy_connections_max: 4096,
             message_bytes_max: 64 * MIB,
             control: ClassLimits { requests_max: 4096, bytes_max: 8 * MIB },
             log: ClassLimits { requests_max: 4096, bytes_max: 32 * MIB },

@@ -258,7 +258,8 @@ impl Settings {
             return Err(format!("feature level {there} there, {here} here"));
         }
         let ((min, max), (local_min, local_max)) = (self.election_timeout_ms, config.election_timeout_ms);
-        if (min, max) != (local_min, local_max) {
+        // A proxy-only node takes no part in elections.
+        if (min, max) != (local_min, local_max) && !self.node.is_proxy_only() && !config.node().is_proxy_only() {
             return Err(format!(
                 "election-timeout-ms {min} {max} there, {local_min} {local_max} here: it must be the same on all nodes"
             ));

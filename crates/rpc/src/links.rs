@@ -164,7 +164,7 @@ impl Transport for PeerLinks {
             since_ms: *since_ms,
             queued_bytes: 0,
         };
-        all.extend(admitted.values().map(incoming));
+        all.extend(admitted.values().filter(|(node, _)| !node.is_proxy_only()).map(incoming));
         Some(all)
     }
 

@@ -5,7 +5,7 @@
 //! ```
 //! At most `unauthenticated_max` handshakes run at once, each for at most `handshake_timeout`. At that limit, a new
 //! connection aborts the oldest handshake. A peer that fails the handshake is told the reason. An authenticated
-//! connection holds one of `connections_max` permits.
+//! connection holds one of `connections_max` permits, or of `proxy_connections_max` for a proxy-only node.
 //!
 //! An unauthenticated connection costs only its handshake future (with one frame of at most 1 KiB), kernel memory and
 //! the TLS state. No code outside the handshake sees its bytes.
@@ -47,6 +47,13 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const TLS_HANDSHAKE: u8 = 22;
 /// How many authenticated connections may be queued until tonic accepts them.
 const ADMITTED_MAX: usize = 16;
+
+/// The permits for authenticated connections.
+#[derive(Clone)]
+struct Permits {
+    members: Arc<Semaphore>,
+    proxies: Arc<Semaphore>,
+}
 
 impl PeerLinks {
     /// Serves peers on this listener until `stop` is ready, then finishes the accepted requests within
@@ -101,7 +108,10 @@ impl PeerLinks {
     /// Accepts and authenticates connections forever. The handshakes run in this future, not in tasks of their own.
     async fn accept(&self, listener: TcpListener, admit: mpsc::Sender<AuthenticatedConnection>) {
         let limits = &self.context().config.limits;
-        let permits = Arc::new(Semaphore::new(limits.connections_max));
+        let permits = Permits {
+            members: Arc::new(Semaphore::new(limits.connections_max)),
+            proxies: Arc::new(Semaphore::new(limits.proxy_connections_max)),
+        };
         let mut handshakes = FuturesUnordered::new();
         let mut running: BTreeMap<u64, AbortHandle> = BTreeMap::new();
         for id in 0.. {
@@ -132,7 +142,7 @@ impl PeerLinks {
         &self,
         stream: TcpStream,
         from: SocketAddr,
-        permits: Arc<Semaphore>,
+        permits: Permits,
         admit: mpsc::Sender<AuthenticatedConnection>,
     ) {
         let (context, from) = (self.context(), from.ip());
@@ -145,6 +155,7 @@ impl PeerLinks {
                 Ok(Err(error)) => return context.notices.refused(from, &error.to_string()),
                 Err(_) => return context.notices.refused(from, "no handshake within its deadline"),
             };
+        let permits = if proved.node.is_proxy_only() { permits.proxies } else { permits.members };
         let Ok(permit) = permits.try_acquire_owned() else {
             return context.notices.refused(from, "too many peer connections");
         };

@@ -57,7 +57,7 @@ impl Echo {
 
 impl PeerService for Echo {
     async fn serve(&self, from: NodeId, class: Class, message: Bytes) -> Bytes {
-        assert_eq!(from, NodeId([1; 20]));
+        assert!(from == NodeId([1; 20]) || from.is_proxy_only());
         self.arrived.lock().entry(class).or_default().push(message.clone());
         if message.starts_with(b"hold") {
             self.serving.fetch_add(1, Ordering::SeqCst);
@@ -354,6 +354,21 @@ async fn clocks_are_compared_both_ways() {
     let seen = |links: &PeerLinks| links.clock_offsets().iter().map(|seen| (seen.node.0[0], seen.offset_ms)).collect();
     let (here, there): (Vec<_>, Vec<_>) = (seen(&links), seen(&listening.links));
     assert_eq!((here, there), (vec![(2, 700)], vec![(1, -700)]));
+}
+
+#[tokio::test]
+async fn proxy_only_nodes_have_their_own_limit_and_their_clocks_do_not_count() {
+    let mut member = config(2);
+    (member.limits.connections_max, member.limits.proxy_connections_max) = (1, 1);
+    let listening = Listening::start(member).await;
+    let proxy =
+        |id| PeerLinks::new(RpcConfig::new(NodeId::of_proxy([id, 0]), "s3cret".to_owned(), (7, 9), 1, Wall(60_000)));
+    let (first, second, other_member) = (proxy(1), proxy(2), PeerLinks::new(config(1)));
+    ask(&first, &listening.peer(), "with another election timeout").await.unwrap();
+    assert_eq!((listening.links.clock_offsets(), listening.links.links()), (Vec::new(), Some(Vec::new())));
+    assert_eq!(first.clock_offsets_ms(), [-60_000]);
+    assert!(ask(&second, &listening.peer(), "one too many").await.is_err());
+    ask(&other_member, &listening.peer(), "a member still fits").await.unwrap();
 }
 
 #[tokio::test]
