@@ -14,6 +14,7 @@ pub(crate) mod notifications;
 pub(crate) mod observability;
 pub(crate) mod percentiles;
 pub(crate) mod ports;
+pub(crate) mod proxy_only;
 pub(crate) mod refused;
 pub(crate) mod replication;
 pub(crate) mod sentinel;

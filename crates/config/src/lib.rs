@@ -221,6 +221,9 @@ impl Config {
         let mut plan = Plan::default();
         for (&(name, param), (_, value)) in rows.iter().zip(pairs) {
             let refused = |reason| ConfigError::Refused { name: name.to_owned(), reason };
+            if let Some(why) = directives::proxy_only::refusal(param.name).filter(|_| current.is_proxy_only()) {
+                return Err(refused(why));
+            }
             let (only, why) = param.live_only;
             if !why.is_empty() && !value.eq_ignore_ascii_case(only.as_bytes()) {
                 return Err(refused(why.to_owned()));
@@ -283,6 +286,23 @@ impl Config {
         if !self.current().cluster_enabled {
             self.adopt_users(0, shard.users.version, &shard.users.payload);
         }
+    }
+
+    /// The settings of the shard, as directives and values.
+    pub fn shard_settings(&self) -> Vec<(String, String)> {
+        let settings = self.current();
+        params::of_shard().map(|param| (param.name.to_owned(), param.text(&settings))).collect()
+    }
+
+    /// On a proxy-only node: takes over a member's number of databases and its [`Config::shard_settings`], so that
+    /// SELECT, CONFIG GET and INFO reply as on that member. Skips the settings that only a newer release knows.
+    pub fn adopt_member_settings(&self, database_count: u32, shard_settings: &[(String, String)]) {
+        self.change(|settings| {
+            settings.databases = database_count;
+            for (name, value) in shard_settings {
+                let _ = settings.shard.take_pairs([(name.as_str(), value.as_str())]);
+            }
+        });
     }
 
     fn change(&self, edit: impl FnOnce(&mut Settings)) {

@@ -29,7 +29,7 @@ use crate::command_line::backups;
 use crate::command_line::backups::BackupCommand;
 use crate::command_line::import::{self, Import};
 use crate::command_line::sentinel_file::{self, SentinelCommand, VoterCommand};
-use crate::directives::refused;
+use crate::directives::{proxy_only, refused};
 
 /// The maximum nesting of `include`. This limit also stops include cycles.
 const INCLUDE_DEPTH_MAX: usize = 16;
@@ -360,6 +360,7 @@ impl<'a> Loader<'a> {
         let sets_durability = self.decide_durability();
         let durability_notice = (self.settings.shard.appendfsync != asked).then_some(APPENDFSYNC_IGNORED);
         let sets_appendonly = self.given.contains_key("appendonly");
+        self.check_proxy_only()?;
         if let Err((name, reason)) = self.settings.check() {
             let default = || (Origin::Defaults, name.to_owned());
             let (origin, line) = self.given.get(name).cloned().unwrap_or_else(default);
@@ -374,6 +375,21 @@ impl<'a> Loader<'a> {
         notes.extend(without_effect.map(|param| format!("{} {}", param.name, param.no_effect)));
         notes.extend(self.settings.notes());
         Ok(Loaded { settings: self.settings, file, sets_durability, sets_appendonly, notes, durability_notice })
+    }
+
+    /// For a proxy-only node: refuses `user` lines, and other values than the default for directives that do not apply.
+    fn check_proxy_only(&mut self) -> Result<(), LoadError> {
+        if !self.settings.is_proxy_only() {
+            return Ok(());
+        }
+        let defaults = Settings::defaults();
+        let is_set =
+            |param: &Param| param.no_effect.is_empty() && param.value(&self.settings) != param.value(&defaults);
+        let set = self.given.iter().filter(|(name, _)| param(name).is_some_and(is_set));
+        let user = std::mem::take(&mut self.user_lines).first().map(|place| ("user", place));
+        let mut all = set.map(|(name, place)| (*name, place.clone())).chain(user);
+        let error = |(name, (origin, line))| Some(LoadError { origin, line, reason: proxy_only::refusal(name)? });
+        all.find_map(error).map_or(Ok(()), Err)
     }
 
     /// Builds the users from the `user` lines or from the aclfile.

@@ -59,6 +59,8 @@ pub struct Settings {
     pub proxy_timeout_ms: u64,
     /// Whether a connection is closed instead of getting an error that says that its shard is unavailable.
     pub disconnect_when_unavailable: bool,
+    /// The client addresses at which a proxy-only node looks for its cluster; empty: this node holds data.
+    pub proxy_for: Vec<Member>,
     /// TCP port for Sentinel clients; 0: none.
     pub sentinel_port: u16,
     /// The master's name for Sentinel clients, outside cluster mode.
@@ -400,6 +402,11 @@ impl Settings {
         if self.cluster_enabled { self.cluster_databases } else { self.databases }
     }
 
+    /// Whether this node is a proxy only, without data or a vote.
+    pub fn is_proxy_only(&self) -> bool {
+        !self.proxy_for.is_empty()
+    }
+
     /// Whether this node has peers.
     pub fn has_peers(&self) -> bool {
         !self.initial_members.is_empty() || self.cluster_enabled
@@ -447,6 +454,7 @@ impl Settings {
         listeners::check(self)?;
         tls::check(self)?;
         ports::check(self)?;
+        ports::check_proxy_for(self)?;
         audit::check(self)?;
         if self.cluster_replication_factor.is_multiple_of(2) {
             return Err(("cluster-replication-factor", "argument must be odd".to_owned()));

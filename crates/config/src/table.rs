@@ -84,6 +84,7 @@ pub const PARAMS: &[Param] = &[
     ports::PROXY,
     replication::PROXY_TIMEOUT,
     replication::DISCONNECT,
+    ports::PROXY_FOR,
     tls::PORT,
     tls::CERT_FILE,
     tls::KEY_FILE,

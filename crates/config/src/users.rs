@@ -240,6 +240,11 @@ impl Config {
         }
     }
 
+    /// On a proxy-only node: activates the users that apply on a member.
+    pub fn adopt_member_users(&self, users: Users) {
+        self.shared.users.rebuild(&self.current().requirepass, |present| present.shared = users);
+    }
+
     /// Logs the ACL rules in this node's files that have no effect. The rules of replicated users are logged when they
     /// arrive.
     pub fn warn_of_foreign_rules(&self) {

@@ -27,6 +27,8 @@ use crate::peer::addresses::{PeerTransport, peer};
 use crate::peer::network::{Backend, Network};
 use crate::propagation::state::PropagationState;
 use crate::propagation::user_warnings;
+use crate::proxy_only::downstream::Downstream;
+use crate::proxy_only::upstream::Upstream;
 use crate::pubsub::broadcast::{Broadcast, Subscribers};
 use crate::quarantine::acknowledged::Notes;
 use crate::quarantine::state::QuarantineState;
@@ -87,6 +89,10 @@ pub struct ControlPlane {
     /// What the node knows about its cluster; `None` outside of one.
     pub(crate) cluster: Option<Cluster>,
     pub(crate) single_shard: SingleShard,
+    /// On a proxy-only node: the cluster that it serves. The node's own replica then stays empty and is never opened.
+    pub(crate) upstream: Option<Arc<Upstream>>,
+    /// The proxy-only nodes that poll this node.
+    pub(crate) downstream: Downstream,
     pub(crate) network: Network,
     /// The format versions that this node and the other nodes can read.
     pub(crate) formats: FormatAgreement,
@@ -110,6 +116,8 @@ impl ControlPlane {
             local,
             process: LocalProcess::new(options.run, lease, options.member_index, options.local_ip),
             lifecycle: Lifecycle::default(),
+            upstream: config.current().is_proxy_only().then(Arc::default),
+            downstream: Downstream::new(&config, options.run),
             config,
             clock,
             clock_check: ClockCheck::default(),
@@ -134,6 +142,11 @@ impl ControlPlane {
     /// What the node knows about its cluster; `None` outside of one.
     pub fn cluster(&self) -> Option<&Cluster> {
         self.cluster.as_ref()
+    }
+
+    /// What a proxy-only node knows about the cluster that it serves; `None` on any other node.
+    pub fn upstream(&self) -> Option<&Upstream> {
+        self.upstream.as_deref()
     }
 
     /// Whether any replica on this node is quarantined. Such a replica may have lost acknowledged entries, and does not

@@ -12,6 +12,7 @@
 //! | `sole_voter` | supports a node whose data comes from a backup, or is the last copy of its shard |
 //! | `cluster` | holds the topology, the metadata group and the routes of a cluster |
 //! | `shard_map` | tells the proxy which shard has a slot, and which node leads that shard |
+//! | `proxy_only` | runs a node that is only a proxy, and serves such nodes on a member |
 //! | `reconciler` | brings a node of a cluster into the state that the topology specifies |
 //! | `migration` | handles clients' requests for slot migrations |
 //! | `failover` | handles the priorities of replicas, interim leaders and Sentinels |
@@ -40,6 +41,7 @@ mod not_done;
 mod peer;
 mod probe;
 mod propagation;
+mod proxy_only;
 mod pubsub;
 mod quarantine;
 mod reconciler;
@@ -61,6 +63,8 @@ pub use not_done::NotDone;
 pub use peer::network::{Backend, PendingAnswer};
 pub use peer::service::Peers;
 pub use probe::{ClusterProbe, KnownLeader, ReplicaProbe};
+pub use proxy_only::table::RouteTable;
+pub use proxy_only::upstream::Upstream;
 pub use pubsub::broadcast::{Broadcast, PendingDelivery, Subscribers};
 pub use pubsub::interest::SubscriberInterest;
 pub use pubsub::outbox::Outboxes;

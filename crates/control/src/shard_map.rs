@@ -9,6 +9,8 @@ use tokio::sync::watch;
 use topology::{Mark, NodeId, ShardId, View};
 
 use crate::control_plane::ControlPlane;
+use crate::proxy_only::table::RouteTable;
+use crate::proxy_only::upstream::Upstream;
 
 /// The assignment of slots to shards.
 #[derive(Clone)]
@@ -17,6 +19,8 @@ pub enum ShardMap {
     Cluster(Arc<View>),
     /// The only shard of servers without a cluster. It has all slots.
     Single(ShardId),
+    /// The shards of a cluster, as a proxy-only node knows them.
+    Reported(Arc<RouteTable>),
 }
 
 impl ShardMap {
@@ -25,6 +29,7 @@ impl ShardMap {
         match self {
             Self::Cluster(view) => view.route(slot).map(|route| route.shard),
             Self::Single(shard) => Some(*shard),
+            Self::Reported(table) => table.shard_of(slot),
         }
     }
 
@@ -33,6 +38,7 @@ impl ShardMap {
         match self {
             Self::Cluster(view) => view.led().map(|led| led.shard).collect(),
             Self::Single(shard) => vec![*shard],
+            Self::Reported(table) => table.shards(),
         }
     }
 }
@@ -40,6 +46,14 @@ impl ShardMap {
 impl ControlPlane {
     /// The current assignment of slots to shards; `None` while the node does not know its cluster or its shard.
     pub fn shard_map(&self) -> Option<ShardMap> {
+        if let Some(upstream) = &self.upstream {
+            let table = upstream.table()?;
+            return if table.is_cluster {
+                Some(ShardMap::Reported(table))
+            } else {
+                table.shard_of(Slot::FIRST).map(ShardMap::Single)
+            };
+        }
         match &self.cluster {
             Some(cluster) => cluster.routes().view().cloned().map(ShardMap::Cluster),
             None => self.single_shard.group.get().map(|group| ShardMap::Single(ShardId(group.0))),
@@ -48,6 +62,9 @@ impl ControlPlane {
 
     /// The node that leads a shard, which may be this node. `None` if no leader is known, or if the leader has failed.
     pub fn leader_of(&self, shard: ShardId) -> Option<NodeId> {
+        if let Some(upstream) = &self.upstream {
+            return upstream.table()?.leaders.get(&shard).map(|leader| leader.node);
+        }
         let Some(cluster) = &self.cluster else { return self.single_shard.leader().map(|node| NodeId(node.0)) };
         let routes = cluster.routes();
         let (view, me) = routes.view().zip(routes.me())?;
@@ -72,11 +89,17 @@ impl ControlPlane {
         self.cluster.is_some() || self.config.current().initial_members.len() > 1 || self.is_peered()
     }
 
+    /// Whether this node's clients use a cluster: the node is in one, or is a proxy-only node for one.
+    pub fn serves_cluster(&self) -> bool {
+        self.cluster.is_some() || self.upstream().and_then(Upstream::table).is_some_and(|table| table.is_cluster)
+    }
+
     /// Subscribes to changes of [`Self::shard_map`] and [`Self::leader_of`].
     pub fn watch_leaders(&self) -> watch::Receiver<u64> {
-        match &self.cluster {
-            Some(cluster) => cluster.watch_routes(),
-            None => self.single_shard.watch_leader(),
+        match (&self.upstream, &self.cluster) {
+            (Some(upstream), _) => upstream.watch_table(),
+            (None, Some(cluster)) => cluster.watch_routes(),
+            (None, None) => self.single_shard.watch_leader(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Runs a node: as a member of a cluster, or with a single replica.
+//! Runs a node: as a member of a cluster, with a single replica, or as a proxy only.
 
 use std::io;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use crate::identity::single_process;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::listener_addresses;
 use crate::propagation::users;
+use crate::proxy_only::{answer, follow};
 use crate::pubsub::streams;
 use crate::quarantine::witness;
 use crate::reconciler;
@@ -25,6 +26,10 @@ pub async fn run(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: Dy
     let addresses = node.cluster.as_ref().map(|cluster| Arc::clone(&cluster.addresses)).unwrap_or_default();
     let transport = PeerTransport::new(transport, addresses, Arc::clone(&node.formats.cut_off));
     node.network.set_transport(transport.clone());
+    if let Some(upstream) = &node.upstream {
+        follow::start(node, upstream, &transport);
+        return std::future::pending().await;
+    }
     tasks::spawn(poll_formats_and_users(Arc::clone(node), transport.clone()));
     tasks::spawn(profile_exchange::watch(Arc::clone(node), transport.clone()));
     if !node.config.current().listeners.is_empty() {
@@ -35,6 +40,7 @@ pub async fn run(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: Dy
     }
     tasks::spawn(witness::save_loop(Arc::clone(node)));
     tasks::spawn(streams::run(Arc::clone(node), transport.clone()));
+    answer::start_sweeping(node);
     if node.cluster.is_some() {
         reconciler::run(Arc::clone(node), log_store, transport).await
     } else {

@@ -31,6 +31,7 @@ mod info;
 mod limits;
 mod next;
 mod proxy;
+mod proxy_only;
 mod pubsub;
 mod read_access;
 mod record;

@@ -2,6 +2,7 @@
 //!
 //! - `serve` runs a server process, from the checked settings to its exit.
 //! - `platform` gives the node sled, gRPC, and the clocks, threads and sockets of the machine.
+//! - `no_disk` is the storage of a proxy-only node.
 //! - `process` handles signals, limits, the allocator, logging, systemd and restarts.
 //! - `net` opens sockets, and `tls` loads certificates.
 //! - `audit` writes the audit log.
@@ -23,6 +24,7 @@ mod audit;
 mod data_files;
 mod initial_members;
 mod net;
+mod no_disk;
 mod platform;
 mod process;
 mod sentinel_mode;

@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 
 use crate::data_files;
 use crate::net::{listen, stream};
+use crate::no_disk::{self, NoDisk};
 use crate::process::clock::SystemClock;
 use crate::tls::{self, Tls};
 
@@ -105,22 +106,44 @@ pub(crate) fn start(
     tls: &Tls,
     audit: Arc<AuditTrail>,
 ) -> anyhow::Result<(Node, Store)> {
+    let mut start = without_disk(config, identity.node(), tls, audit)?;
+    (start.member_index, start.peering, start.local_ip) = (member_index, peering, local_ip());
+    start.record = Box::new(NodeManifest(identity));
+    start.notes = Box::new(NodeNotes(store.notes()));
+    start.log_store = DynLogStore::new(store.clone());
+    start.system.create_file = data_files::creator(&config.current().dir, &store);
+    let asked = store.clone();
+    start.ask_disk_space = Box::new(move || {
+        let storage::FreeSpace { free_bytes, unfinished_bytes, is_full } = asked.free_space().ok()?;
+        Some(DiskSpace { free_bytes, unfinished_bytes, is_full })
+    });
+    Ok((Node::start(start).context("starting the node's threads")?, store))
+}
+
+/// Starts a proxy-only node. It has no data directory, and a new id at each start.
+pub(crate) fn start_proxy_only(config: &Config, tls: &Tls, audit: Arc<AuditTrail>) -> anyhow::Result<Node> {
+    let id = NodeId::of_proxy([(); 2].map(|()| node::Random::next_u64(&SystemRandom)));
+    Node::start(without_disk(config, id, tls, audit)?).context("starting the node's threads")
+}
+
+/// Gathers what every node gets from the machine. The result has no data directory.
+fn without_disk(config: &Config, id: NodeId, tls: &Tls, audit: Arc<AuditTrail>) -> anyhow::Result<Start> {
     let settings = config.current();
     let cores = thread::available_parallelism().map_or(2, usize::from);
     crate::net::source_address::follow(config);
-    let (network, open_port) = network(&settings, identity.node(), tls)?;
-    let start = Start {
+    let (network, open_port) = network(&settings, id, tls)?;
+    Ok(Start {
         config: config.clone(),
-        id: identity.node(),
-        member_index,
-        local_ip: local_ip(),
+        id,
+        member_index: None,
+        local_ip: None,
         network,
         open_port,
-        peering,
+        peering: None,
         formats: Formats::OWN,
-        record: Box::new(NodeManifest(identity)),
-        notes: Box::new(NodeNotes(store.notes())),
-        log_store: DynLogStore::new(store.clone()),
+        record: Box::new(NoDisk),
+        notes: Box::new(NoDisk),
+        log_store: DynLogStore::new(NoDisk),
         log_bounds: LogBounds::default(),
         clock: DynClock::new(SystemClock),
         random: Arc::new(SystemRandom),
@@ -128,20 +151,13 @@ pub(crate) fn start(
         memory: crate::process::allocator::PROBE,
         system: System {
             cpu_times,
-            create_file: data_files::creator(&settings.dir, &store),
+            create_file: Arc::new(|_: &str| no_disk::refuse()),
             connect: stream::connect,
             certificates: tls::facts,
         },
         audit,
-        ask_disk_space: {
-            let store = store.clone();
-            Box::new(move || {
-                let storage::FreeSpace { free_bytes, unfinished_bytes, is_full } = store.free_space().ok()?;
-                Some(DiskSpace { free_bytes, unfinished_bytes, is_full })
-            })
-        },
-    };
-    Ok((Node::start(start).context("starting the node's threads")?, store))
+        ask_disk_space: Box::new(|| None),
+    })
 }
 
 /// Lowers the priority of the threads that encode snapshots and files.

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context as _, bail};
 use node::Node;
 use node::config::{Config, Loaded, Settings};
+use storage::Store;
 
 use crate::admin_service::ports::OperatorPorts;
 use crate::audit::AuditLog;
@@ -92,13 +93,8 @@ fn run(
         let (unix, _unix_file) = unix_socket::open(&settings)?.unzip();
         let _pid_file = files::PidFile::write(&settings.pidfile);
         log_banner(&settings, &clients, notes);
-        crate::tools::backups::refuse_unfinished_restore(&settings.dir)?;
-        let opened = platform::open(&settings.dir, store_options)?;
-        let left_at = sole_voter::at_start(&settings, &opened).await?;
-        let (node, store) = platform::start(config, member_index, None, opened, &tls, audit.trail())?;
+        let Started { node, store, left_at } = start_node(config, member_index, store_options, &tls, &audit).await?;
         port::start(asked_as_sentinel, config, &node).context("starting the thread for Sentinel clients")?;
-        // Hold back clients until it is known whether there are RDB or AOF files to load.
-        node.loading().hold();
         operators.serve(config, &node).context("starting the thread for operators")?;
         let unix = unix.map(|listener| Ok::<_, anyhow::Error>((listener, files::absolute(&settings.unixsocket)?)));
         let mut acceptor = Acceptor::new(clients, unix.transpose()?)?;
@@ -108,7 +104,7 @@ fn run(
             signal = signals.stop() => (signal, None),
             () = node.asked_to_stop() => ("SHUTDOWN", None),
             // Poll the store's failure BEFORE the node's, because the node's failure may only be a consequence.
-            why = store.failure() => bail!(why),
+            Some(why) = async { Some(store.as_ref()?.failure().await) } => bail!(why),
             why = node.failure() => bail!(why),
             () = accept(&mut acceptor, &tls, &admission) => pending().await,
             () = tls.maintain() => pending().await,
@@ -128,11 +124,45 @@ fn run(
             } => (),
             signal = signals.stop() => bail!("{signal} again: stopping at once"),
         }
-        store.close();
+        store.iter().for_each(Store::close);
         audit.stop(reason);
         tracing::info!("stopped");
         failure.map_or(Ok(node.pending_restart().is_some()), Err)
     })
+}
+
+/// A node that has just started.
+struct Started {
+    node: Node,
+    /// `None` for a proxy-only node.
+    store: Option<Store>,
+    /// See [`Node::resume_following`].
+    left_at: Option<String>,
+}
+
+/// Opens the data directory, unless the node is a proxy only, and starts the node.
+async fn start_node(
+    config: &Config,
+    member_index: Option<usize>,
+    store_options: StoreOptions,
+    tls: &Tls,
+    audit: &AuditLog,
+) -> anyhow::Result<Started> {
+    let settings = config.current();
+    if settings.is_proxy_only() {
+        return Ok(Started {
+            node: platform::start_proxy_only(config, tls, audit.trail())?,
+            store: None,
+            left_at: None,
+        });
+    }
+    crate::tools::backups::refuse_unfinished_restore(&settings.dir)?;
+    let opened = platform::open(&settings.dir, store_options)?;
+    let left_at = sole_voter::at_start(&settings, &opened).await?;
+    let (node, store) = platform::start(config, member_index, None, opened, tls, audit.trail())?;
+    // Hold back clients until it is known whether there are RDB or AOF files to load.
+    node.loading().hold();
+    Ok(Started { node, store: Some(store), left_at })
 }
 
 /// Loads any Redis data files, and announces that the node is ready. Returns only if the files cannot be loaded.
@@ -146,14 +176,19 @@ async fn load_and_announce_ready(
         // The node has failed. Wait here, and let the failure branch of the `select!` in `run` end the process.
         return pending().await;
     }
-    if let Err(why) = data_files::load(node, &config.current(), sets_appendonly).await {
-        return why;
+    let has_data = !config.current().is_proxy_only();
+    if has_data {
+        if let Err(why) = data_files::load(node, &config.current(), sets_appendonly).await {
+            return why;
+        }
+        node.resume_following(left_at).await;
+        log_durability(config);
     }
-    node.resume_following(left_at).await;
-    log_durability(config);
     tracing::info!("Ready to accept connections");
     systemd::tell(config.current().supervised, "READY=1");
-    node.follow_while_leading().await;
+    if has_data {
+        node.follow_while_leading().await;
+    }
     pending().await
 }
 
@@ -182,16 +217,20 @@ fn log_banner(settings: &Settings, clients: &Ports, notes: &StartupMessages) {
     addresses.extend(Some(&settings.unixsocket).filter(|path| !path.is_empty()).cloned());
     let clients = if addresses.is_empty() { "none".to_owned() } else { addresses.join(" ") };
     let mode = match (settings.cluster_enabled, settings.initial_members.is_empty()) {
+        _ if settings.is_proxy_only() => "proxy-only",
         (true, _) => "cluster",
         (false, true) => "standalone",
         (false, false) => "replicated",
     };
     let peers = settings.peer_port().map_or_else(String::new, |port| format!(", peers on port {port}"));
+    let data = match settings.is_proxy_only() {
+        true => format!("for {}", settings.proxy_for.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")),
+        false => format!("dir {}", settings.dir),
+    };
     tracing::info!(
         target: BANNER,
-        "Cairn {} {mode}, clients on {clients}{peers}, dir {}, pid {}",
+        "Cairn {} {mode}, clients on {clients}{peers}, {data}, pid {}",
         env!("CARGO_PKG_VERSION"),
-        settings.dir,
         std::process::id()
     );
     for warning in &notes.warnings {

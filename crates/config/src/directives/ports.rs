@@ -1,9 +1,10 @@
 //! The proxy, HTTP, Sentinel and admin ports. Each is off by default, and has a directive that turns TLS on.
 
 use super::tls::flag;
-use crate::params::{DirectiveScope, Param};
+use crate::params::{DirectiveScope, Param, ParamKind};
 use crate::settings::{PEER_PORT_OFFSET, Settings};
 use crate::table::integer;
+use crate::words;
 
 pub(crate) const PROXY: Param = port(
     "proxy-port",
@@ -12,6 +13,20 @@ pub(crate) const PROXY: Param = port(
     "TCP port of the proxy, through which any client uses a cluster or replicated servers as one server, and \
      notices no failover; 0 for none.",
 );
+
+pub(crate) const PROXY_FOR: Param = Param::new(
+    "proxy-for",
+    DirectiveScope::Node,
+    ParamKind::Words {
+        usage: "host:port ...",
+        get: |s| vec![s.proxy_for.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")],
+        set: |s, w| words::members(w).map(|members| s.proxy_for = members),
+    },
+    "",
+    "Makes this node a proxy only, without data or a vote, for the cluster or replicated server that has a node at \
+     one of these client addresses. Empty for a node that holds data.",
+)
+.fixed();
 
 pub(crate) const HTTP: Param = port(
     "http-port",
@@ -49,6 +64,22 @@ pub(crate) const SENTINEL_TLS: Param =
 
 const fn port(name: &'static str, get: fn(&Settings) -> i64, set: fn(&mut Settings, i64), doc: &'static str) -> Param {
     Param::new(name, DirectiveScope::Node, integer(0, 65_535, get, set), "0", doc).fixed()
+}
+
+/// Checks that a proxy-only node can connect to the addresses of `proxy-for`.
+pub(crate) fn check_proxy_for(settings: &Settings) -> Result<(), (&'static str, String)> {
+    for member in &settings.proxy_for {
+        if member.port.checked_add(PEER_PORT_OFFSET).is_none() {
+            let reason = format!("{member} is no node's client address: peers use port + {PEER_PORT_OFFSET}");
+            return Err((PROXY_FOR.name, reason));
+        }
+        if settings.peer_secret().is_empty() && !settings.encrypts_peers() && !member.is_loopback() {
+            let reason =
+                format!("{member} is not on loopback: set the members' secret in cluster-secret, or tls-cluster");
+            return Err((PROXY_FOR.name, reason));
+        }
+    }
+    Ok(())
 }
 
 /// Checks that no two directives use the same port.

@@ -6,9 +6,11 @@ use crate::clock::skew::{SKEW_WARNING_MS, ahead_ms};
 use crate::control_plane::ControlPlane;
 
 impl ControlPlane {
-    /// The time by which keys expire: the wall clock, capped if it is far ahead of the other nodes' clocks.
+    /// The time by which keys expire: the wall clock, capped if it is far ahead of the other nodes' clocks. A
+    /// proxy-only node uses the time of the members.
     pub fn time_ms(&self) -> u64 {
-        self.clock_check.time_ms(&self.clock)
+        let time_ms = self.clock_check.time_ms(&self.clock);
+        self.upstream.as_ref().map_or(time_ms, |upstream| upstream.time_ms(time_ms))
     }
 
     /// How many ms this node's clock is ahead of the median of its peers' clocks; negative if it is behind. `None`

@@ -54,6 +54,11 @@ impl Addresses {
         self.replace(members.map(|member| (member.node, member.peer_address.clone())));
     }
 
+    /// On a proxy-only node: adopts the addresses that the members have reported.
+    pub(crate) fn follow_list(&self, members: &[PeerAddress]) {
+        self.replace(members.iter().map(|member| (member.node, member.address.clone())));
+    }
+
     fn replace(&self, addresses: impl Iterator<Item = (NodeId, String)>) {
         let addresses: BTreeMap<NodeId, String> = addresses.collect();
         let mut known = self.known.write();

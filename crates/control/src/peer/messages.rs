@@ -94,7 +94,7 @@ pub(crate) enum Request {
     CheckCapacity(GroupId, u64),
     /// The change feed of this group has a consumer on my node. If an id is given, restart the feed with that id.
     FeedConsumed(GroupId, Bytes),
-    /// Which version of the ACL users do you have?
+    /// Which version of the ACL users do you and your proxy-only nodes have?
     UsersVersion,
     /// You lead this shard. Propose these ACL users to it; see propagation/users.rs.
     Users(GroupId, Bytes),
@@ -106,6 +106,8 @@ pub(crate) enum Request {
     Promote(GroupId),
     /// A request that serves a call of the admin API. The frontend defines its content.
     Admin(Bytes),
+    /// The long poll of a proxy-only node; see proxy_only/messages.rs. Added in message format 4.
+    Watch(Bytes),
 }
 
 /// The nodes that have failed, according to the leader of the metadata group. All other nodes count as alive.
@@ -156,6 +158,8 @@ pub(crate) enum Answer {
     Profile(Profile),
     /// For [`Request::Admin`].
     Admin(Bytes),
+    /// For [`Request::Watch`].
+    Report(Bytes),
 }
 
 /// The state of a node's replica, as reported to a quarantined replica.

@@ -12,6 +12,7 @@ use crate::control_plane::ControlPlane;
 use crate::identity::single_process;
 use crate::peer::announced;
 use crate::peer::messages::{Answer, Identity, MARK, Request};
+use crate::proxy_only::answer;
 use crate::pubsub::broadcast;
 use crate::quarantine::{decision, witness};
 use crate::reconciler;
@@ -76,7 +77,9 @@ async fn store(node: &ControlPlane, group: GroupId, index: u64) -> Answer {
 impl PeerService for Peers {
     fn serve(&self, from: NodeId, class: Class, message: Bytes) -> impl Future<Output = Bytes> + Send {
         // Steps that must happen in arrival order happen here, before the first await.
-        let work = if class == Class::Publish {
+        let work = if class == Class::Publish && from.is_proxy_only() {
+            Work::Boxed(answer::pubsub(&self.node, from, message))
+        } else if class == Class::Publish {
             Work::Boxed(broadcast::serve(&self.node.network.broadcast, from, &message))
         } else if class == Class::Commands {
             Work::Boxed(Arc::clone(&self.node.network.backend).answer(from, message))
@@ -105,6 +108,7 @@ impl PeerService for Peers {
                     let answering = self.node.network.backend.answer_admin_request(question);
                     Work::Boxed(Box::pin(async { Answer::Admin(answering.await).encode() }))
                 }
+                Some(Request::Watch(poll)) => Work::Boxed(answer::watch(Arc::clone(&self.node), from, poll)),
                 Some(Request::Import(group, keys)) => Work::Import(Arc::clone(&self.node), group, keys),
                 Some(request @ (Request::SlotBytes(..) | Request::CheckCapacity(..))) => {
                     Work::MigrationCheck(Arc::clone(&self.node), request)
@@ -151,7 +155,7 @@ impl Peers {
             Request::FunctionsVersion(group) => {
                 self.node.functions_version(*group).map_or(Answer::NotNow, Answer::Index)
             }
-            _ => Answer::Index(self.node.config.shared_users_version()),
+            _ => Answer::Index(self.node.oldest_users_version()),
         }
     }
 
@@ -217,6 +221,7 @@ impl Peers {
                 | Request::SlotBytes(..)
                 | Request::CheckCapacity(..)
                 | Request::Admin(_)
+                | Request::Watch(_)
                 | Request::TransferLeader { .. },
             ) => unreachable!("`serve` answers these requests asynchronously"),
         }

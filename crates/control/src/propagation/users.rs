@@ -2,7 +2,7 @@
 //!
 //! 1. `replace_users` stores the new users in the topology.
 //! 2. Every node takes its users from the topology (`Cluster::renew`).
-//! 3. `users_are_everywhere` polls the other nodes until all of them have the new users.
+//! 3. `users_are_everywhere` polls the other nodes until they and their proxy-only nodes have the new users.
 //!
 //! A new cluster begins with the users in the files of the node that bootstraps it (`maybe_share`). Without a cluster,
 //! the users are stored in the log of the only shard, and that shard's leader changes them.
@@ -131,14 +131,15 @@ impl ControlPlane {
         let asking = async {
             loop {
                 missing = self.without_users(&missing, version).await;
-                if missing.iter().all(|node| self.has_failed(node.node)) {
+                let proxies_have_them = self.downstream.users_versions().iter().all(|known| *known >= version);
+                if proxies_have_them && missing.iter().all(|node| self.has_failed(node.node)) {
                     return;
                 }
                 tokio::time::sleep(ASK_AGAIN_AFTER).await;
             }
         };
         let is_done = tokio::time::timeout(EVERYWHERE_WITHIN, asking).await.is_ok();
-        if !is_done {
+        if !is_done && !missing.is_empty() {
             let nodes = missing.iter().map(|node| self.name_of(node.node)).collect::<Vec<_>>().join(" ");
             tracing::warn!(version, nodes, "these nodes could not be reached, and have the users from before");
         }
@@ -166,8 +167,11 @@ impl ControlPlane {
     }
 
     /// Whether this node belongs to a cluster and has no contact with the leader of the metadata group, so its topology
-    /// may be stale.
+    /// may be stale. A proxy-only node is cut off while no member answers it.
     pub fn is_cut_off(&self) -> bool {
+        if let Some(upstream) = &self.upstream {
+            return upstream.source_count() == 0;
+        }
         self.cluster.as_ref().is_some_and(|cluster| cluster.meta().is_none_or(|meta| meta.is_cut_off()))
     }
 }

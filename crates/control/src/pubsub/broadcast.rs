@@ -43,6 +43,11 @@ impl Broadcast {
     pub(crate) fn new(io_threads: usize, subscribers: Arc<dyn Subscribers>) -> Arc<Self> {
         Arc::new(Self { outboxes: Outboxes::new(io_threads), interest: SubscriberInterest::default(), subscribers })
     }
+
+    /// Passes messages from another node to this node's subscribers; see [`Subscribers::deliver_from_peer`].
+    pub(crate) fn deliver(&self, from: NodeId, messages: PackedMessages) -> PendingDelivery {
+        Arc::clone(&self.subscribers).deliver_from_peer(from, messages)
+    }
 }
 
 /// Answers a request of `Class::Publish`. The steps that must happen in arrival order are done before this returns the
@@ -54,8 +59,7 @@ pub(crate) fn serve(
 ) -> Pin<Box<dyn Future<Output = Bytes> + Send>> {
     match request[..] {
         [MESSAGES, ..] => {
-            let passing =
-                Arc::clone(&broadcast.subscribers).deliver_from_peer(from, PackedMessages(request.slice(1..)));
+            let passing = broadcast.deliver(from, PackedMessages(request.slice(1..)));
             Box::pin(async move {
                 passing.await;
                 Bytes::new()

@@ -120,6 +120,12 @@ impl SubscriberInterest {
         }
     }
 
+    /// Records that `from` is about to poll, so that SUBSCRIBE waits for it.
+    pub(crate) fn expect(&self, from: NodeId) {
+        let publisher = Publisher { sends_all: false, question: None, answered_at: Instant::now() };
+        self.state.lock().publishers.insert(from, publisher);
+    }
+
     /// Answers a long poll: returns whether `from` should send all Pub/Sub messages here. Waits until the answer
     /// differs from `sends_all`, or for [`ANSWERED_WITHIN`]. If the future is dropped earlier, `from` counts as
     /// disconnected.

@@ -7,6 +7,9 @@
 use bytes::Bytes;
 use shard::PubSubMessage;
 
+/// A batch takes no further messages once it has this size.
+pub(crate) const BATCH_BYTES: usize = 256 << 10;
+
 /// Pub/Sub messages from another node, in the order in which they were published. Iteration stops at malformed bytes.
 #[derive(Clone, Debug)]
 pub struct PackedMessages(pub(crate) Bytes);

@@ -1,7 +1,8 @@
 //! Sends the Pub/Sub messages of this node's clients to the other nodes.
 //!
 //! 1. PUBLISH puts a message into the outbox of its I/O thread.
-//! 2. `run` moves the message from the outbox to the streams. There is one stream for each other node.
+//! 2. `run` moves the message from the outbox to the streams. There is one stream for each other node. Proxy-only
+//!    nodes fetch their messages instead (proxy_only/feed.rs).
 //! 3. Each stream sends one batch at a time (`send`). Messages that are published meanwhile go into the next batch.
 //!    Batches travel as `Class::Publish`, separate from all Raft traffic.
 //! 4. On the other node, `broadcast::serve` passes the messages to the I/O threads, which have the subscribers.
@@ -32,14 +33,12 @@ use crate::control_plane::ControlPlane;
 use crate::peer::addresses::PeerTransport;
 use crate::pubsub::broadcast::{Broadcast, INTEREST_POLL, MESSAGES};
 use crate::pubsub::interest::ANSWERED_WITHIN;
-use crate::pubsub::outbox::Outboxes;
-use crate::pubsub::packed::PackedMessages;
+use crate::pubsub::outbox::{Outboxes, Outgoing};
+use crate::pubsub::packed::{BATCH_BYTES, PackedMessages};
 
 /// The first version of the peer message format that has Pub/Sub requests.
 pub(crate) const PUBLISH_FORMAT: u8 = 2;
 
-/// A batch takes no further messages once it has this size.
-const BATCH_BYTES: usize = 256 << 10;
 /// The most bytes that may be queued for a node. Beyond that, the whole queue is dropped.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
 /// How long the other node may take to deliver a batch.
@@ -112,7 +111,7 @@ pub(crate) async fn run(node: Arc<ControlPlane>, transport: PeerTransport) {
     let mut route_changes = node.cluster.as_ref().map(Cluster::watch_routes);
     let mut members = Members::of(&node.home());
     loop {
-        if streams.is_empty() && outboxes.is_wanted() {
+        if streams.is_empty() && outboxes.is_wanted_by_members() {
             outboxes.filled().await;
         } else {
             let other_nodes = async {
@@ -128,13 +127,14 @@ pub(crate) async fn run(node: Arc<ControlPlane>, transport: PeerTransport) {
         }
         streams.retain(|_, owned| !owned.stream.has_ended.get());
         let published = outboxes.take();
+        node.downstream.publish(&published);
         if published.is_empty() && streams.is_empty() {
             // The next message opens new streams.
             outboxes.set_wanted(true);
             continue;
         }
         follow_nodes(&node, &transport, &mut streams);
-        for message in &published {
+        for Outgoing { message, .. } in &published {
             let shard = message.is_sharded.then(|| Slot::of_key(message.channel()));
             for owned in streams.values() {
                 owned.stream.last_used.set(Instant::now());

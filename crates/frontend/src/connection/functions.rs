@@ -64,6 +64,7 @@ impl Connection {
     fn is_made_by_other_node(&self, change: &FunctionChange, current: &Functions) -> bool {
         self.io.node.control.cluster().is_some()
             && !self.session.proxy.is_proxy_client()
+            && !self.session.client.is_backend()
             && change.is_made(&current.libraries)
             && self.io.node.scripts.function_changes.acknowledge(&change.names(current), &current.changed_in)
     }

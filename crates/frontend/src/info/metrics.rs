@@ -23,7 +23,8 @@ use crate::service::Service;
 /// Renders all metrics of a node in Prometheus's text format.
 pub(crate) fn metrics(node: &Service) -> String {
     let mut page = Page::default();
-    for metric in METRICS.iter().flat_map(|(_, metrics)| *metrics) {
+    let is_shown = |heading: &str| node.control.upstream().is_none() || !table::ABOUT_DATA.contains(&heading);
+    for metric in METRICS.iter().filter(|(heading, _)| is_shown(heading)).flat_map(|(_, metrics)| *metrics) {
         page.add(metric, &metric.samples(node));
     }
     page.text()

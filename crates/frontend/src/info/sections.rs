@@ -1,4 +1,5 @@
-//! INFO: sections of `name:value` lines in the format of Redis 7.2, and a section `# Raft`.
+//! INFO: sections of `name:value` lines in the format of Redis 7.2, and a section `# Raft` on every node
+//! that has a replica.
 //!
 //! A field is shown only if Cairn has a real value for it. Redis's fields about things that Cairn does not have (forks,
 //! defragmentation) are left out, except those that tools are known to read.
@@ -58,7 +59,8 @@ pub(crate) fn info(node: &Service, asker: Asker, arguments: Arguments<'_>, reply
     };
     let mut lines = Lines { text: String::new(), asker };
     for (name, section) in SECTIONS {
-        if is_requested(name) {
+        let is_absent = name == "Raft" && node.control.upstream().is_some();
+        if is_requested(name) && !is_absent {
             if !lines.text.is_empty() {
                 lines.text.push_str("\r\n");
             }

@@ -243,7 +243,7 @@ impl Forwarder {
 
     /// Gives an error to all commands that have no reply. None of them has run.
     fn give_up(&mut self, cause: Option<&Bytes>) {
-        let in_cluster = self.node.control.cluster().is_some();
+        let in_cluster = self.node.control.serves_cluster();
         for item in &mut self.forward_queue.items {
             let usual = match item.effect {
                 _ if in_cluster => DOWN,

@@ -41,6 +41,10 @@ impl CommandContext {
         self.open_databases
     }
 
+    pub(super) fn set_open_databases(&mut self, open_databases: u32) {
+        self.open_databases = open_databases;
+    }
+
     pub(crate) fn is_no_touch(&self) -> bool {
         self.no_touch
     }
@@ -66,7 +70,7 @@ impl CommandContext {
         let index = arguments.get(1).unwrap_or_default();
         let databases = node.config.current().database_count();
         match selected(arguments, databases) {
-            None if databases == 1 && selected(arguments, u32::MAX).is_some() && node.control.cluster().is_some() => {
+            None if databases == 1 && selected(arguments, u32::MAX).is_some() && node.control.serves_cluster() => {
                 reply.error("ERR SELECT is not allowed in cluster mode");
             }
             Some(database) => {

@@ -31,6 +31,7 @@ use topology::ShardId;
 use super::command_kind::is_debug_digest;
 use super::context::CommandContext;
 use super::info::info;
+use super::proxy_only;
 use super::routing::{Routing, cross_slot};
 use super::transaction::MultiState;
 use super::{BlockingCommand, Deferred, Exchange, Next, Session};
@@ -63,7 +64,7 @@ pub(crate) struct ProxyState {
     /// For a proxy client: its backend connections to the leaders.
     links: Option<Box<BackendLinks>>,
     /// For a backend connection, once it has a client context.
-    backend_session: Option<BackendSession>,
+    pub(super) backend_session: Option<BackendSession>,
 }
 
 impl ProxyState {
@@ -71,7 +72,8 @@ impl ProxyState {
         let port = hostport::port(&client.local_address);
         let proxy_port = node.config.current().proxy_port;
         let is_proxy_client = proxy_port != 0 && client.backend_context.is_none() && port == Some(proxy_port);
-        let links = (is_proxy_client && node.control.has_peers()).then(|| Box::new(BackendLinks::new(node, client.id)));
+        let links = (is_proxy_client && node.control.has_peers() || node.control.upstream().is_some())
+            .then(|| Box::new(BackendLinks::new(node, client.id)));
         Self { links, backend_session: None }
     }
 
@@ -105,7 +107,7 @@ impl ProxyState {
         spec: &Spec,
         arguments: Arguments<'_>,
     ) -> Option<&'static str> {
-        node.control.cluster()?;
+        node.control.serves_cluster().then_some(())?;
         let is_on = |word: Option<&[u8]>| word.is_some_and(|word| word.eq_ignore_ascii_case(b"on"));
         match spec.handler {
             Handler::Session(SessionCommand::ClientTracking) if is_on(arguments.get(2)) => Some(NO_TRACKING),
@@ -176,7 +178,7 @@ impl Session {
                 self.proxy.is_proxy_of_other_shards(&self.node).then(|| self.forward_command(spec, arguments, exchange))
             }
             Handler::Session(SessionCommand::PubSub(PubSubCommand::Publish { is_sharded: true })) => {
-                self.node.control.cluster().is_some().then(|| self.forward_command(spec, arguments, exchange))
+                self.node.control.serves_cluster().then(|| self.forward_command(spec, arguments, exchange))
             }
             Handler::Session(SessionCommand::Watch) | Handler::Read(_) | Handler::Write(_) => {
                 Some(self.forward_command(spec, arguments, exchange))
@@ -184,7 +186,7 @@ impl Session {
             Handler::Script(command) if runs_on_shards(command, self.node.control.cluster().is_some()) => {
                 Some(self.forward_command(spec, arguments, exchange))
             }
-            _ => None,
+            _ => proxy_only::forwards(&self.node, spec).then(|| self.forward_command(spec, arguments, exchange)),
         }
     }
 
@@ -306,6 +308,7 @@ fn effect_of(spec: &Spec) -> Effect {
     use ScriptCommand::{FunctionDelete, FunctionFlush, FunctionLoad, FunctionRestore};
     match spec.handler {
         Handler::Script(FunctionLoad | FunctionDelete | FunctionFlush | FunctionRestore)
+        | Handler::Node(NodeCommand::Acl(_))
         | Handler::Session(SessionCommand::PubSub(_)) => Effect::Unstored,
         Handler::Script(ScriptCommand::Load | ScriptCommand::Flush) | Handler::Write(_) => Effect::Stored,
         _ if spec.may_write_by_script() => Effect::Stored,

@@ -57,6 +57,8 @@ pub(crate) enum Rejection {
     /// A monitor has sent a command on keys. Valkey treats a monitor as a kind of replica.
     MonitorUsesKeys,
     Loading,
+    /// A proxy-only node cannot run the command, or not yet. Holds the error.
+    ProxyOnly(String),
     /// The replica is quarantined: it loads no data until the other nodes have decided whether it may participate.
     Quarantined,
     /// The user's rules forbid the command. Holds the NOPERM error.
@@ -122,7 +124,7 @@ impl fmt::Display for Rejection {
             Self::Quarantined => {
                 "LOADING this node may have forgotten what it acknowledged, and waits for the others (see INFO raft)"
             }
-            Self::NoPermission(line) | Self::Moved(line) | Self::NotApplied(line) => line,
+            Self::NoPermission(line) | Self::Moved(line) | Self::NotApplied(line) | Self::ProxyOnly(line) => line,
             Self::SortPattern(line) => line,
             Self::SubscriberMode(spec) => {
                 let name = spec.name.to_ascii_lowercase();

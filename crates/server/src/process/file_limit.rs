@@ -7,6 +7,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// How many file descriptors are reserved for other purposes: the store, snapshots, peer connections, listeners and the
 /// log.
 const RESERVED: u64 = 96;
+/// How many further file descriptors the process asks for, for the connections of proxy-only nodes. `maxclients` does
+/// not depend on getting them.
+const FOR_PROXIES: u64 = 4096;
 
 /// Raises the process's limit of open files so that `maxclients` connections fit, or lowers `maxclients` to the number
 /// that fits. Returns a message for the operator.
@@ -14,6 +17,7 @@ pub(crate) fn fit_clients(settings: &mut Settings) -> anyhow::Result<Option<Stri
     let wanted = u64::from(settings.maxclients) + RESERVED;
     let before = getrlimit(Resource::Nofile);
     let limit = if below(before.current, wanted) { raise(before, wanted) } else { before.current };
+    make_room_for_proxies(wanted + FOR_PROXIES);
     let Some(clients) = clients_of(limit, settings.maxclients) else {
         bail!(
             "the limit of open files is {}, too low to serve anyone: raise it to at least {wanted} (ulimit -n)",
@@ -43,6 +47,16 @@ fn raise(before: Rlimit, wanted: u64) -> Option<u64> {
         }
     }
     getrlimit(Resource::Nofile).current
+}
+
+/// Raises the soft limit of open files towards `wanted`, but not above the hard limit.
+fn make_room_for_proxies(wanted: u64) {
+    let limit = getrlimit(Resource::Nofile);
+    if below(limit.current, wanted) {
+        let current = Some(limit.maximum.map_or(wanted, |maximum| maximum.min(wanted)));
+        // With the old limit, proxies and clients share the same descriptors.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current, ..limit });
+    }
 }
 
 /// Whether a limit is below a number. `None` means unlimited.

@@ -46,6 +46,7 @@ impl Request {
             Self::Running(node) => out.about_node(17, *node),
             Self::Store { group, index } => out.about_number(18, *group, *index),
             Self::Admin(question) => out.with_bytes(80, question),
+            Self::Watch(poll) => out.with_bytes(90, poll),
             Self::Formats => out.u8(20),
             Self::Process => out.u8(21),
             Self::Listeners => out.u8(25),
@@ -114,6 +115,7 @@ impl Request {
             26 => Self::FunctionsVersion(read.group()?),
             40 => Self::Settings(read.group()?, read.rest()),
             80 => Self::Admin(read.rest()),
+            90 => Self::Watch(read.rest()),
             50 => Self::Import(read.group()?, read.rest()),
             51 => Self::SlotBytes(read.group()?, read.text()?),
             52 => Self::CheckCapacity(read.group()?, read.u64()?),
@@ -153,6 +155,7 @@ impl Answer {
             }
             Self::AskAt(address) => out.with_text(2, address),
             Self::Admin(answer) => out.with_bytes(12, answer),
+            Self::Report(report) => out.with_bytes(20, report),
             Self::Profile(profile) => out.profile(profile),
             Self::NotNow => out.with_text(2, ""),
             Self::Refused(why) => out.with_text(3, why),
@@ -244,6 +247,7 @@ impl Answer {
                 Self::Listeners((0..count).map(|_| Some((read.text()?, address(&mut read)?))).collect::<Option<_>>()?)
             }
             12 => Self::Admin(read.rest()),
+            20 => Self::Report(read.rest()),
             14 => Self::Profile(read.profile()?),
             10 => Self::Acknowledged(if read.flag()? { Some(read.log_id()?) } else { None }),
             _ => return None,

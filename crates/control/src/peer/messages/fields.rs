@@ -27,7 +27,7 @@ impl Writer {
     }
 
     /// Writes raw bytes, without a length prefix.
-    pub(super) fn bytes(&mut self, bytes: &[u8]) {
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
     }
 
@@ -52,6 +52,14 @@ impl Writer {
         let length = u16::try_from(prefix.len()).expect("it was cut");
         self.0.extend_from_slice(&length.to_be_bytes());
         self.0.extend_from_slice(prefix);
+    }
+
+    /// Writes a flag, and then the value if there is one.
+    pub(crate) fn optional<T>(&mut self, value: Option<T>, write: impl FnOnce(&mut Self, T)) {
+        self.u8(u8::from(value.is_some()));
+        if let Some(value) = value {
+            write(self, value);
+        }
     }
 
     pub(crate) fn member(&mut self, member: &Member) {
@@ -96,7 +104,7 @@ impl<'a> Reader<'a> {
         self.array().map(u16::from_be_bytes)
     }
 
-    pub(super) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (head, rest) = self.0.split_first_chunk()?;
         self.0 = rest;
         Some(*head)
@@ -119,6 +127,17 @@ impl<'a> Reader<'a> {
         let (text, rest) = self.0.split_at_checked(length)?;
         self.0 = rest;
         String::from_utf8(text.to_vec()).ok()
+    }
+
+    /// Reads what [`Writer::optional`] has written.
+    #[expect(clippy::option_option, reason = "the outer one is the failure of every method here")]
+    pub(crate) fn optional<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {
+        if self.flag()? { read(self).map(Some) } else { Some(None) }
+    }
+
+    /// Reads a u16 count, and then that many items.
+    pub(crate) fn list<T, C: FromIterator<T>>(&mut self, mut read: impl FnMut(&mut Self) -> Option<T>) -> Option<C> {
+        (0..self.u16()?).map(|_| read(self)).collect()
     }
 
     pub(crate) fn member(&mut self) -> Option<Member> {
@@ -144,7 +163,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads all remaining bytes.
-    pub(super) fn rest(&mut self) -> Bytes {
+    pub(crate) fn rest(&mut self) -> Bytes {
         Bytes::copy_from_slice(std::mem::take(&mut self.0))
     }
 

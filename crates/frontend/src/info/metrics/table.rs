@@ -23,6 +23,9 @@ pub const METRICS: &[(&str, &[Metric])] = &[
     ("Replication", REPLICATION),
 ];
 
+/// The headings of the metrics about data, which a proxy-only node leaves out.
+pub(super) const ABOUT_DATA: [&str; 2] = ["Keys", "Replication"];
+
 const SERVER: &[Metric] = &[
     gauge(
         "cairn_build_info",
@@ -62,6 +65,16 @@ const CLIENTS: &[Metric] = &[
 ];
 
 const PROXY: &[Metric] = &[
+    gauge(
+        "cairn_proxy_sources",
+        "Members that report routes and users to the node, at most 3. Only on a proxy-only node.",
+        Optional(|node| Some(node.control.upstream()?.source_count() as f64)),
+    ),
+    gauge(
+        "cairn_proxy_only_nodes",
+        "Proxy-only nodes that get their routes and users from the node. Only on a member.",
+        Optional(|node| node.control.upstream().is_none().then(|| node.control.proxy_only_count() as f64)),
+    ),
     gauge(
         "cairn_proxy_stored_reply_bytes",
         "Bytes of replies that this node's replicas store for proxies.",

@@ -45,4 +45,11 @@ pub(super) fn proxy(node: &Service, lines: &mut Lines) {
     lines.add("proxy_stored_reply_bytes", reply_bytes);
     lines.add("proxy_recovered_requests", node.request_ids.recovered.load(Ordering::Relaxed));
     lines.add("proxy_uncertain_replies", node.request_ids.uncertain.load(Ordering::Relaxed));
+    let Some(upstream) = node.control.upstream() else {
+        return lines.add("proxy_only_nodes", node.control.proxy_only_count());
+    };
+    lines.add("proxy_members", upstream.member_count());
+    lines.add("proxy_sources", upstream.source_count());
+    // Replace `=`, because clients parse a value with `=` as a list of fields.
+    lines.add("proxy_error", upstream.problem().unwrap_or_default().replace('=', "_"));
 }

@@ -24,6 +24,7 @@ pub(super) fn server(node: &Service, lines: &mut Lines) {
     lines.add("run_id", &node.process.run_id);
     // This id is the same on all nodes of a cluster, or of a replicated server.
     let meta = node.control.cluster().and_then(|cluster| cluster.meta()).map(|meta| meta.id());
+    let meta = meta.or_else(|| node.control.upstream()?.cluster());
     if let Some(id) = meta.or_else(|| node.control.home().group().map(|group| group.id())) {
         lines.add("cairn_cluster_id", id);
     }

@@ -171,7 +171,7 @@ pub(super) fn made_by_other_node(
     change: &UserChange,
     users: &Users,
 ) -> Option<(Users, Done)> {
-    node.control.cluster().filter(|_| !proxy.is_proxy_client())?;
+    node.control.cluster().filter(|_| !proxy.is_proxy_client() && proxy.backend_session.is_none())?;
     let before = node.auth.user_changes.before_unacknowledged()?;
     change.apply(&before, &node.config.current()).ok().filter(|(after, _)| after == users)
 }

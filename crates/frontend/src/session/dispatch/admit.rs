@@ -12,6 +12,7 @@ use crate::session::auth::login::Login;
 use crate::session::auth::permissions::may_join_shard;
 use crate::session::command_kind::is_debug;
 use crate::session::proxy::backend::NOT_HERE;
+use crate::session::proxy_only;
 use crate::session::pubsub::subscriber_refusal;
 use crate::session::rejection::{Rejection, Stop};
 use crate::session::{Exchange, Next, ReadAccess, Session};
@@ -30,11 +31,23 @@ impl Session {
         {
             return Err(Stop::Wait(Next::Start));
         }
+        let is_proxy_only = self.node.control.upstream().is_some();
+        if is_proxy_only && self.routing.began_before_loaded() {
+            proxy_only::check_connected(&self.node, spec)?;
+            // The users and the number of databases may have arrived since the connection last looked.
+            self.context.set_open_databases(self.node.config.current().database_count());
+            if !self.renew_user() {
+                return Err(Stop::Wait(Next::Abort));
+            }
+        }
         check_authenticated(&self.login, spec)?;
         self.check_enabled(spec)?;
         self.check_loaded(spec, arguments)?;
         if !may_join_shard(&self.login, spec, arguments) {
             self.user_refusal(spec, arguments, exchange.must_wait()).map_or(Ok(()), Err)?;
+        }
+        if is_proxy_only {
+            proxy_only::check_available(spec, arguments, self.multi.is_open())?;
         }
         subscriber_refusal(&self.subscriptions, spec, exchange.reply.protocol()).map_or(Ok(()), Err)?;
         if self.is_paused(spec, arguments, reading) {

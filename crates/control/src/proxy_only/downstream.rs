@@ -1,0 +1,105 @@
+//! What a member knows about the proxy-only nodes that poll it. All of this is in memory, and expires when the polls
+//! stop.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::Config;
+use parking_lot::Mutex;
+use raft::NodeId;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::proxy_only::feed::{Feed, PROXIES_MAX};
+use crate::proxy_only::table::RouteTable;
+use crate::pubsub::outbox::Outgoing;
+
+/// How long a proxy may take to poll again. After that it counts as gone.
+const POLLS_AGAIN_WITHIN: Duration = Duration::from_millis(500);
+
+/// A member's state for its proxy-only nodes.
+pub(crate) struct Downstream {
+    /// The proxies that poll for routes and users.
+    watchers: Mutex<BTreeMap<NodeId, Watcher>>,
+    /// Notified when the users or the settings change.
+    pub(super) access_changes: watch::Sender<()>,
+    /// The last route table with its stamp, so that one change builds one table for all proxies.
+    pub(super) table: Mutex<Option<(u64, Arc<RouteTable>)>>,
+    pub(super) feed: Mutex<Feed>,
+    /// Notified when the feed has new messages.
+    pub(super) feed_changes: watch::Sender<()>,
+}
+
+struct Watcher {
+    users_version: u64,
+    open_polls: usize,
+    answered_at: Instant,
+}
+
+impl Watcher {
+    fn is_present(&self, now: Instant) -> bool {
+        self.open_polls > 0 || now < self.answered_at + POLLS_AGAIN_WITHIN
+    }
+}
+
+/// A guard that counts a proxy as present while its poll is open.
+pub(super) struct OpenPoll<'a> {
+    downstream: &'a Downstream,
+    proxy: NodeId,
+}
+
+impl Drop for OpenPoll<'_> {
+    fn drop(&mut self) {
+        if let Some(watcher) = self.downstream.watchers.lock().get_mut(&self.proxy) {
+            (watcher.open_polls, watcher.answered_at) = (watcher.open_polls - 1, Instant::now());
+        }
+    }
+}
+
+impl Downstream {
+    /// Creates the state. `run` is the random number of this process.
+    pub(crate) fn new(config: &Config, run: u64) -> Self {
+        let access_changes = watch::Sender::new(());
+        let (of_settings, of_users) = (access_changes.clone(), access_changes.clone());
+        config.watch(move |_| of_settings.send_replace(()));
+        config.watch_users(move |_| of_users.send_replace(()));
+        Self {
+            watchers: Mutex::default(),
+            access_changes,
+            table: Mutex::default(),
+            feed: Mutex::new(Feed::new(run)),
+            feed_changes: watch::Sender::new(()),
+        }
+    }
+
+    /// Records the poll of a proxy that has this version of the users. `None` if there are too many proxies.
+    pub(super) fn open_poll(&self, proxy: NodeId, users_version: u64) -> Option<OpenPoll<'_>> {
+        let (mut watchers, now) = (self.watchers.lock(), Instant::now());
+        if !watchers.contains_key(&proxy) {
+            watchers.retain(|_, watcher| watcher.is_present(now));
+            if watchers.len() >= PROXIES_MAX {
+                return None;
+            }
+        }
+        let watcher = watchers.entry(proxy).or_insert(Watcher { users_version, open_polls: 0, answered_at: now });
+        (watcher.users_version, watcher.open_polls) = (users_version, watcher.open_polls + 1);
+        Some(OpenPoll { downstream: self, proxy })
+    }
+
+    /// The version of the users on each proxy that polls this member.
+    pub(crate) fn users_versions(&self) -> Vec<u64> {
+        let (watchers, now) = (self.watchers.lock(), Instant::now());
+        watchers.values().filter(|watcher| watcher.is_present(now)).map(|watcher| watcher.users_version).collect()
+    }
+
+    /// Passes the messages that were published on this member to the proxies.
+    pub(crate) fn publish(&self, published: &[Outgoing]) {
+        let mut feed = self.feed.lock();
+        if feed.has_readers() && !published.is_empty() {
+            published.iter().for_each(|outgoing| feed.add(outgoing));
+            drop(feed);
+            self.feed_changes.send_replace(());
+        }
+    }
+}
