@@ -26,10 +26,11 @@ fn the_template_starts_a_server() {
 fn the_manifests_fit_the_api_of_kubernetes() {
     let listed = include_str!("../../deploy/kubernetes/kustomization.yaml")
         .split_whitespace()
-        .filter(|word| word.ends_with(".yaml"));
+        .filter(|word| word.ends_with(".yaml"))
+        .chain(["sidecar.yaml"]);
     let mut command = Command::new(python().with_file_name("kubernetes-validate"));
     command.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/kubernetes")).arg("--strict").args(listed);
     let output = command.output().expect("`cargo xtask test` installs it");
     let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && said.matches(" passed ").count() == 4, "{output:?}");
+    assert!(output.status.success() && said.matches(" passed ").count() == 5, "{output:?}");
 }

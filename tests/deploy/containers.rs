@@ -51,12 +51,12 @@ fn docker(arguments: &[&str]) -> String {
     run(Command::new("docker").args(arguments))
 }
 
-/// Containers of a Compose file. They are removed when it is dropped, with their volumes.
-struct Compose(&'static str);
+/// Containers of these Compose files. They are removed when it is dropped, with their volumes.
+struct Compose(&'static [&'static str]);
 
 impl Compose {
-    fn up(file: &'static str) -> Self {
-        let compose = Self(file);
+    fn up(files: &'static [&'static str]) -> Self {
+        let compose = Self(files);
         compose.call(&["up", "-d"]);
         compose
     }
@@ -68,7 +68,8 @@ impl Compose {
     fn command(&self) -> Command {
         let is_old = Command::new("docker-compose").arg("version").output().is_ok();
         let mut command = Command::new(if is_old { "docker-compose" } else { "docker" });
-        command.args(if is_old { &[][..] } else { &["compose"] }).args(["-p", PROJECT, "-f", self.0]);
+        command.args(if is_old { &[][..] } else { &["compose"] }).args(["-p", PROJECT]);
+        command.args(self.0.iter().flat_map(|file| ["-f", file]));
         command
     }
 
@@ -153,7 +154,7 @@ fn a_cluster_in_containers_keeps_what_it_acknowledged() {
         return;
     }
     let _room = Room::take_all();
-    let cluster = Compose::up(CLUSTER);
+    let cluster = Compose::up(&[CLUSTER]);
     await_whole();
     for port in PLAIN_PORTS.map(|port| port.to_string()) {
         assert_eq!(
@@ -199,6 +200,28 @@ fn a_cluster_in_containers_keeps_what_it_acknowledged() {
         run(backup.arg("backup").arg(directory.path()).args(["--from", &format!("127.0.0.1:{}", PORTS[0])]));
     let from_inside = docker(&["exec", &cluster.container("node-0"), "cairn-admin", "backup", "/data/backups"]);
     assert!([from_outside, from_inside].iter().all(|said| said.contains("3 shards") && said.contains("slots: all")));
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn an_application_with_a_sidecar_counts_on_when_the_master_is_killed() {
+    if !make_image_or_skip() {
+        return;
+    }
+    let _room = Room::take_all();
+    let compose = Compose::up(&["deploy/replicated.yml", "deploy/sidecar.yml"]);
+    let app = compose.container("app");
+    let await_lines = |count: usize| {
+        let lines = || docker(&["logs", &app]).lines().map(str::to_owned).collect::<Vec<_>>();
+        wait_within(WHOLE_WITHIN, || Some(lines()).filter(|lines| lines.len() >= count)).expect("it counts")
+    };
+    let before = await_lines(1).len();
+    let is_master =
+        |at: &u16| run(Command::new("redis-cli").args(["-p", &(6379 + at).to_string(), "ROLE"])).starts_with("master");
+    let master = (0..3).find(is_master).expect("a write was acknowledged");
+    docker(&["kill", &compose.container(&format!("voter-{master}"))]);
+    let lines = await_lines(before + 5);
+    assert_eq!(lines, (1..=lines.len()).map(|count| count.to_string()).collect::<Vec<_>>());
 }
 
 /// The last output line of a container that fails to start.
