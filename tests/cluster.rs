@@ -13,6 +13,7 @@
 //! interim_leader      a node that leads two shards
 //! meet_and_forget     nodes that leave, return, or meet in unusual ways
 //! partition           a master that its clients reach and its peers do not
+//! proxy_only          nodes without data or a vote, in front of a cluster or of three servers
 //! redis_cli           redis-cli --cluster and its subcommands succeed
 //! replies             the replies of nodes, the same on all of them; redirections and refusals
 //! rolling_upgrade     nodes of the previous release together with current ones
@@ -34,6 +35,7 @@ mod interim_leader;
 mod meet_and_forget;
 mod operation_status;
 mod partition;
+mod proxy_only;
 mod redis_cli;
 mod replies;
 mod rolling_upgrade;

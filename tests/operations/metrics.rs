@@ -20,7 +20,8 @@ pub(crate) fn ask(port: u16, request: &str) -> (String, String) {
     (head.to_owned(), content.to_owned())
 }
 
-fn page(port: u16, path: &str) -> (String, String) {
+/// The status line and the body of a page.
+pub(crate) fn page(port: u16, path: &str) -> (String, String) {
     let (head, content) = ask(port, &format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n"));
     (head.lines().next().unwrap().to_owned(), content)
 }
