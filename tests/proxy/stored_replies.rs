@@ -30,14 +30,18 @@ const OWN_ERRORS: [&str; 10] = [
 ];
 
 /// A script that writes and then returns one of the server's own errors runs once, and its client gets that error.
-pub(super) fn a_script_cannot_imitate_a_refusal(node: &Server) {
+/// The error does not close the connection either, because the client would send the script again.
+pub(super) fn a_script_cannot_imitate_a_refusal(node: &Server, master: &Server) {
     let script = r#"EVAL "redis.call('incr', KEYS[1]) return {err = ARGV[1]}" 1 runs"#;
-    let mut client = proxied(node);
-    for error in OWN_ERRORS {
-        let call = format!(r#"{script} "{error}""#);
-        check(&mut client, &[format!("{call} => -{error}"), "INCR runs => 2".to_owned()]);
-        check(&mut client, &["MULTI => OK", &format!("{call} => QUEUED"), &format!("EXEC => [-{error}]")]);
-        check(&mut client, &["GETDEL runs => 3"]);
+    for (server, mut client) in [(node, proxied(node)), (master, master.client())] {
+        check(&mut server.client(), &["CONFIG SET disconnect-when-unavailable yes => OK"]);
+        for error in OWN_ERRORS {
+            let call = format!(r#"{script} "{error}""#);
+            check(&mut client, &[format!("{call} => -{error}"), "INCR runs => 2".to_owned()]);
+            check(&mut client, &["MULTI => OK", &format!("{call} => QUEUED"), &format!("EXEC => [-{error}]")]);
+            check(&mut client, &["GETDEL runs => 3"]);
+        }
+        check(&mut server.client(), &["CONFIG SET disconnect-when-unavailable no => OK"]);
     }
     assert_eq!(counter(node, "proxy_uncertain_replies"), 0);
 }

@@ -21,7 +21,7 @@ fn every_proxy_port_of_three_servers_acts_as_the_master() {
         scripts_and_functions_run(&mut client, &mut proxied(other));
         tracked_keys_are_invalidated(entry, &mut proxied(other));
         messages_and_keyspace_events_arrive(&trio, entry, &mut proxied(other));
-        stored_replies::a_script_cannot_imitate_a_refusal(entry);
+        stored_replies::a_script_cannot_imitate_a_refusal(entry, &trio.nodes[master]);
     }
     a_stream_read_misses_nothing(&mut trio);
     connections_keep_their_state_when_the_master_dies(&mut trio);

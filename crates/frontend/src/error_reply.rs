@@ -1,6 +1,8 @@
 //! Reads the errors that reach a session only as text: replies from apply or from another node.
 //! Other code asks here, and does not compare the text of an error.
 
+use std::ops::Range;
+
 use adapters::DOWN;
 use resp::ReplyEnds;
 use shard::{DEMOTED, FUNCTIONS_CHANGED, NOREPLICAS, UNCERTAIN};
@@ -49,12 +51,14 @@ pub(crate) fn error_code(reply: &[u8]) -> Option<&[u8]> {
     reply.strip_prefix(b"-")?.split(u8::is_ascii_whitespace).next()
 }
 
-/// Finds the first of these replies which says that a shard is unavailable, and returns its offset.
-pub(crate) fn first_unavailable(replies: &[u8]) -> Option<usize> {
+/// Finds the first of these replies which says that a shard is unavailable, and returns its offset. Skips the
+/// replies in the ranges `results`.
+pub(crate) fn first_unavailable(replies: &[u8], results: &[Range<usize>]) -> Option<usize> {
     let (mut ends, mut start) = (ReplyEnds::default(), 0);
     while let Some(end) = ends.next(replies) {
         if let Some(line) = replies[start..end - 2].strip_prefix(b"-")
             && UNAVAILABLE.iter().any(|error| error.as_bytes() == line)
+            && !results.iter().any(|range| range.contains(&start))
         {
             return Some(start);
         }
@@ -75,8 +79,10 @@ mod tests {
     #[test]
     fn only_a_whole_reply_says_that_a_shard_is_unavailable() {
         let harmless = format!("+OK\r\n${}\r\n-{DOWN}\r\n-CLUSTERDOWN Hash slot not served\r\n", DOWN.len() + 1);
-        assert_eq!(first_unavailable(harmless.as_bytes()), None);
-        assert_eq!(first_unavailable(format!("{harmless}-{UNCERTAIN}\r\n:1\r\n").as_bytes()), Some(harmless.len()));
+        assert_eq!(first_unavailable(harmless.as_bytes(), &[]), None);
+        let replies = format!("{harmless}-{UNCERTAIN}\r\n:1\r\n");
+        assert_eq!(first_unavailable(replies.as_bytes(), &[]), Some(harmless.len()));
+        assert_eq!(first_unavailable(replies.as_bytes(), &[0..5, harmless.len()..replies.len()]), None);
     }
 
     #[test]

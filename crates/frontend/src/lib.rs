@@ -5,6 +5,7 @@
 //! | `handle` | starts the I/O threads, and passes accepted connections to them |
 //! | `shutdown` | stops the I/O threads |
 //! | `io_thread` | runs connections |
+//! | `wake_queue` | batches the wake-ups that other threads cause on an I/O thread |
 //! | `connection` | reads a client's bytes, runs its commands and writes the replies |
 //! | `session` | holds the state of one client, and decides what happens with each command |
 //! | `service` | holds what all I/O threads share, with one field for each topic |

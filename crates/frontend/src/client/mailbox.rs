@@ -39,6 +39,8 @@ pub(crate) struct Mailbox {
     outstanding: Cell<usize>,
     /// The log index of the newest reply in `replies`.
     index: Cell<u64>,
+    /// A reply in `replies` does not come from an applied entry.
+    has_failure: Cell<bool>,
     /// The connection's last command is blocked, so its reply may never come.
     blocked: Cell<bool>,
     waker: Cell<Option<Waker>>,
@@ -79,6 +81,7 @@ impl Mailboxes {
             replies: RefCell::default(),
             outstanding: Cell::default(),
             index: Cell::default(),
+            has_failure: Cell::default(),
             blocked: Cell::default(),
             waker: Cell::default(),
             is_closed: Cell::new(table.are_closed),
@@ -151,6 +154,7 @@ impl Mailboxes {
         for &(route, end) in &delivery.parts {
             if let Some(mailbox) = table.mailbox(route) {
                 mailbox.index.set(mailbox.index.get().max(delivery.index));
+                mailbox.has_failure.set(mailbox.has_failure.get() || delivery.index == 0);
                 mailbox.put(&delivery.bytes[start..end]);
             }
             start = end;
@@ -267,6 +271,11 @@ impl Mailbox {
     /// The shard's applied index for the replies that have arrived since the last call; 0 if none have arrived.
     pub(crate) fn take_index(&self) -> u64 {
         self.index.take()
+    }
+
+    /// Whether one of the replies that have arrived since the last call does not come from an applied entry.
+    pub(crate) fn take_failure(&self) -> bool {
+        self.has_failure.take()
     }
 
     /// Whether the buffered replies satisfy the predicate `is_so`.

@@ -23,7 +23,11 @@ impl Connection {
     pub(super) async fn forward(&mut self) {
         let forward_queue = std::mem::take(&mut self.exchange.forward_queue);
         let mut forwarder = self.session.begin_forwarding(forward_queue, self.exchange.reply.protocol());
+        let start = self.exchange.reply.len();
         forwarder.run(&self.patience(), self.session.context.next_seed(), &mut self.exchange.reply).await;
+        if !forwarder.has_failed {
+            self.record_results(start);
+        }
         self.session.proxy.end_forwarding(forwarder);
     }
 

@@ -72,6 +72,7 @@ impl Connection {
         if self.settings.disconnect_when_unavailable && self.withhold_unavailable_error() {
             return Err(io::Error::other("the shard is unavailable"));
         }
+        self.exchange.results.clear();
         self.mailbox.take_messages(&mut self.exchange.reply);
         // Keep the returned guards until the invalidations are written: the replies to other clients wait for the
         // guards to be dropped.
@@ -114,13 +115,20 @@ impl Connection {
         Ok(())
     }
 
+    /// Records that the replies from offset `start` on are the results of commands that have run.
+    pub(super) fn record_results(&mut self, start: usize) {
+        if self.settings.disconnect_when_unavailable {
+            self.exchange.results.push(start..self.exchange.reply.len());
+        }
+    }
+
     /// Looks for a reply which says that a shard is unavailable. If there is one, drops it and all later replies, and
     /// leaves the earlier ones to be written before the connection closes.
     #[cold]
     fn withhold_unavailable_error(&mut self) -> bool {
         // The proxy decides for its own client.
-        let found = first_unavailable(self.exchange.reply.as_bytes()).filter(|_| !self.session.client.is_backend());
-        let Some(offset) = found else { return false };
+        let found = first_unavailable(self.exchange.reply.as_bytes(), &self.exchange.results);
+        let Some(offset) = found.filter(|_| !self.session.client.is_backend()) else { return false };
         let mut replies = self.exchange.reply.take();
         replies.truncate(offset);
         if !replies.is_empty() {

@@ -32,7 +32,11 @@ impl Connection {
 
     /// Appends the replies that have arrived, and records their log index for WAIT.
     pub(super) fn take_replies(&mut self) {
+        let start = self.exchange.reply.len();
         self.exchange.take_replies(&self.mailbox);
+        if !self.mailbox.take_failure() {
+            self.record_results(start);
+        }
         self.session.replication.record_written(&self.session.replica, self.mailbox.take_index());
     }
 

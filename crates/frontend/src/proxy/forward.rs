@@ -51,6 +51,8 @@ pub(crate) struct Forwarder {
     pub(crate) client_context: ClientContext,
     /// Set for a blocking command. Receives the reason if CLIENT UNBLOCK ends the wait.
     pub(crate) ending: Option<UnblockReceiver>,
+    /// A command has got an error of the proxy, and not the reply of a leader.
+    pub(crate) has_failed: bool,
 }
 
 /// The command parts that go to one shard in a round.
@@ -204,6 +206,7 @@ impl Forwarder {
                 // A read that the reply table has counted must not run again, because later writes have run.
                 Some(Marker::Unknown) if item.effect != Effect::None || outcome.end == End::Recovered => {
                     self.node.request_ids.uncertain.fetch_add(1, Ordering::Relaxed);
+                    self.has_failed = true;
                     Some(error(UNCERTAIN))
                 }
                 Some(Marker::Unknown) => {
@@ -243,6 +246,7 @@ impl Forwarder {
 
     /// Gives an error to all commands that have no reply. None of them has run.
     fn give_up(&mut self, cause: Option<&Bytes>) {
+        self.has_failed = true;
         let in_cluster = self.node.control.serves_cluster();
         for item in &mut self.forward_queue.items {
             let usual = match item.effect {

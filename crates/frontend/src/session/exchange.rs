@@ -1,5 +1,6 @@
 //! The buffers that a connection and its session share: the replies, and the commands that have no reply yet.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use keyspace::Context;
@@ -17,6 +18,9 @@ const SCRATCH_BYTES_RETAINED: usize = 64 * 1024;
 pub(crate) struct Exchange {
     /// The replies so far.
     pub(crate) reply: Reply,
+    /// The parts of `reply` that hold the results of commands that have run. An error in there may be a script's,
+    /// whatever its text. Recorded only with `disconnect-when-unavailable`.
+    pub(crate) results: Vec<Range<usize>>,
     /// Commands that the connection submits to the shard.
     pub(crate) staged: Staged,
     /// Commands of a proxy client that the connection forwards to the leaders of their shards.
@@ -53,6 +57,7 @@ impl Default for Exchange {
     fn default() -> Self {
         Self {
             reply: Reply::new(Protocol::Resp2),
+            results: Vec::new(),
             staged: Staged::default(),
             forward_queue: ForwardQueue::default(),
             barrier: Barrier::Pending,

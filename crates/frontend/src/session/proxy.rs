@@ -299,6 +299,7 @@ impl Session {
             forward_queue,
             client_context,
             ending: None,
+            has_failed: false,
         }
     }
 }
