@@ -10,6 +10,7 @@ mod invariants;
 mod migrations;
 mod operator;
 mod plan;
+mod proxied;
 mod run;
 #[cfg(test)]
 mod tests;

@@ -83,6 +83,16 @@ struct RunningNode {
     failure: Rc<RefCell<Option<String>>>,
 }
 
+impl NodeConfig {
+    /// Turns the proxy port on, if `is_on`.
+    pub(crate) fn with_proxy_port(mut self, is_on: bool) -> Self {
+        if is_on {
+            self.flags.extend(["--proxy-port".to_owned(), PROXY_PORT.to_string()]);
+        }
+        self
+    }
+}
+
 /// The IP address of a host.
 pub(crate) fn ip(host: usize) -> String {
     format!("127.0.0.{}", host + 1)
@@ -90,6 +100,8 @@ pub(crate) fn ip(host: usize) -> String {
 
 /// The port for clients, the same on all hosts.
 pub(crate) const CLIENT_PORT: u16 = 7000;
+/// `proxy-port`, in the runs that have one.
+const PROXY_PORT: u16 = 6379;
 
 /// The address of a host for clients.
 pub(crate) fn client_address(host: usize) -> String {
@@ -278,10 +290,19 @@ impl Host {
 
     /// Connects a client, if the node runs and accepts it.
     pub(crate) fn connect(&self, client: usize) -> Option<DuplexStream> {
+        self.accept(client, client_address(self.number))
+    }
+
+    /// Connects a client to the proxy port, if the node runs and accepts it.
+    pub(crate) fn connect_to_proxy(&self, client: usize) -> Option<DuplexStream> {
+        self.accept(client, format!("{}:{PROXY_PORT}", ip(self.number)))
+    }
+
+    fn accept(&self, client: usize, local_address: String) -> Option<DuplexStream> {
         let node = self.node()?;
         let (ours, theirs) = tokio::io::duplex(SOCKET_BYTES);
         let address = format!("127.0.0.1:{}", 10_000 + client);
-        node.connect(theirs, address, client_address(self.number)).ok()?;
+        node.connect(theirs, address, local_address).ok()?;
         Some(ours)
     }
 }

@@ -8,6 +8,7 @@ use tokio::time;
 
 use crate::disk::Pace;
 use crate::hosts::SharedHosts;
+use crate::net::ProxyFault;
 use crate::tasks;
 use crate::trace::Topic;
 
@@ -39,6 +40,8 @@ pub(crate) enum HostFault<W> {
     ClockJump(W, i64),
     /// A host's monotonic clock jumps ahead of its timers by this time, as after a suspension.
     Suspend(W, u64),
+    /// For this time, the fault hits the proxy's messages from and to a host. Raft's messages still arrive.
+    ProxyLink(W, ProxyFault, u64),
 }
 
 impl<W> HostFault<W> {
@@ -57,6 +60,7 @@ impl<W> HostFault<W> {
             Self::SlowDisk(at, sync_ms_max, ms) => HostFault::SlowDisk(whom(at), sync_ms_max, ms),
             Self::ClockJump(at, ms) => HostFault::ClockJump(whom(at), ms),
             Self::Suspend(at, ms) => HostFault::Suspend(whom(at), ms),
+            Self::ProxyLink(at, fault, ms) => HostFault::ProxyLink(whom(at), fault, ms),
         }
     }
 }
@@ -102,6 +106,9 @@ impl Injector {
             HostFault::ClockJump(host, ms) => self.hosts.borrow().all[host].clock.jump(ms),
             HostFault::Suspend(host, ms) => {
                 self.hosts.borrow().all[host].clock.suspend(Duration::from_millis(ms));
+            }
+            HostFault::ProxyLink(host, fault, ms) => {
+                self.hosts.borrow().net.disturb_proxy(host, fault, Duration::from_millis(ms));
             }
         }
     }

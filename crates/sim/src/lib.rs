@@ -16,7 +16,7 @@
 //! Most modes (see [`Mode`]) simulate one shard, which is formed from a list of its members (`shard`). The others
 //! simulate a cluster (`cluster`): an operator forms it with the commands of `redis-cli --cluster`, adds and removes
 //! nodes and migrates slots, and clients follow redirections. Cluster runs also check the state of the nodes, for
-//! example that no slot is served by two shards.
+//! example that no slot is served by two shards. In either kind of run, the clients may use the proxy port (`proxy`).
 //!
 //! Limits: there is only one thread, so races inside a node are not found. Sockets, sled, gRPC and the operating system
 //! are tested elsewhere. README.md says more.
@@ -32,6 +32,7 @@ mod hosts;
 mod net;
 mod oracle;
 mod platform;
+mod proxy;
 mod response;
 mod router;
 mod run;

@@ -5,7 +5,7 @@
 //! cargo run -p sim -- [MODE] --seeds N [--from S]
 //! ```
 //!
-//! MODE is `--cluster`, `--moves`, `--relaxed`, `--waiting`, `--scripts` or `--memory`.
+//! MODE is `--cluster`, `--moves`, `--relaxed`, `--waiting`, `--scripts`, `--memory` or `--proxy`.
 
 #![expect(clippy::print_stdout, reason = "a command line talks on standard output")]
 
@@ -36,6 +36,9 @@ struct Options {
     /// Mode: the memory limit
     #[arg(long, group = "mode")]
     memory: bool,
+    /// Mode: clients of the proxy port
+    #[arg(long, group = "mode")]
+    proxy: bool,
     /// Run this seed, and print every event
     #[arg(long, value_name = "S", group = "which")]
     seed: Option<u64>,
@@ -56,6 +59,7 @@ impl Options {
             (self.waiting, Mode::Waiting),
             (self.scripts, Mode::Scripts),
             (self.memory, Mode::Memory),
+            (self.proxy, Mode::Proxy),
         ];
         flags.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Shard)
     }

@@ -5,7 +5,7 @@
 //!
 //! Messages of one class from one host to another arrive in the order in which they were sent, or not at all. A message
 //! still arrives if its sender loses power after sending it. A restarted host receives no answers to the requests of
-//! its previous incarnation.
+//! its previous incarnation. The one exception to the order is [`ProxyFault::DelayRequests`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -41,6 +41,17 @@ pub(crate) struct Links {
     pub(crate) lost_ppm: u32,
 }
 
+/// A fault that hits only the messages between proxies and their backends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProxyFault {
+    LoseRequests,
+    /// Requests arrive and run, but their answers are lost.
+    LoseAnswers,
+    /// The sender sees its connection break, but the request still arrives this many ms later. Requests on a new
+    /// connection overtake it.
+    DelayRequests(u64),
+}
+
 /// The simulated network of one run. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Net(Arc<Shared>);
@@ -60,6 +71,10 @@ struct Inner {
     cut: BTreeSet<(usize, usize)>,
     /// Raft groups whose messages are dropped: only those to the given host, or all of them for `None`.
     silenced: Vec<(GroupId, Option<usize>)>,
+    /// The faults of the proxy's messages: the host that sends or receives them, the fault, and when it ends.
+    proxy_faults: Vec<(usize, ProxyFault, Instant)>,
+    /// For each host, how many of the proxy's messages from or to it were lost or delayed.
+    lost_proxy_messages: Vec<u64>,
     /// The clock of each host that was ever on.
     clocks: BTreeMap<usize, SimClock>,
     /// The inbox of each host; `None` while the host is off.
@@ -73,7 +88,7 @@ struct Inner {
 
 enum Message {
     Request { from: usize, to: usize, arrived: ArrivedRequest },
-    Answer { from: usize, to: usize, answer: Bytes, reply_to: oneshot::Sender<Bytes> },
+    Answer { from: usize, to: usize, class: Class, answer: Bytes, reply_to: oneshot::Sender<Bytes> },
 }
 
 /// A request that has arrived.
@@ -106,6 +121,8 @@ impl Net {
             addresses: (0..hosts).map(peer_address).collect(),
             cut: BTreeSet::new(),
             silenced: Vec::new(),
+            proxy_faults: Vec::new(),
+            lost_proxy_messages: vec![0; hosts],
             clocks: BTreeMap::new(),
             inboxes: vec![None; hosts],
             incarnations: vec![0; hosts],
@@ -158,10 +175,26 @@ impl Net {
         self.0.inner.lock().silenced.clear();
     }
 
+    /// Lets a fault hit the proxy's messages from and to a host, for this time.
+    pub(crate) fn disturb_proxy(&self, host: usize, fault: ProxyFault, length: Duration) {
+        self.0.inner.lock().proxy_faults.push((host, fault, Instant::now() + length));
+    }
+
+    /// Whether a fault hits the proxy's messages from and to this host.
+    pub(crate) fn disturbs_proxy(&self, host: usize) -> bool {
+        self.0.inner.lock().proxy_faults.iter().any(|&(at, _, end)| at == host && Instant::now() < end)
+    }
+
+    /// How many of the proxy's messages from or to this host were lost or delayed so far.
+    pub(crate) fn lost_proxy_messages(&self, host: usize) -> u64 {
+        self.0.inner.lock().lost_proxy_messages[host]
+    }
+
     /// Repairs all cuts, and delivers the messages of all Raft groups again.
     pub(crate) fn heal(&self) {
         let mut inner = self.0.inner.lock();
         inner.cut.clear();
+        inner.proxy_faults.clear();
         inner.silenced.clear();
     }
 
@@ -190,9 +223,8 @@ impl Net {
     fn arrive(&self) {
         let mut inner = self.0.inner.lock();
         let Some((_, message)) = inner.in_flight.pop_first() else { return };
-        let (from, to) = match message {
-            Message::Request { from, to, .. } | Message::Answer { from, to, .. } => (from, to),
-        };
+        let (from, to, class) = message.route();
+        let proxy_fault = inner.proxy_fault(&message);
         let lost_ppm = inner.links.lost_ppm;
         let is_silenced = match &message {
             Message::Request { arrived, .. } => {
@@ -204,7 +236,15 @@ impl Net {
             Message::Answer { .. } => false,
         };
         let is_cut = inner.cut.contains(&(from, to)) || is_silenced;
-        let lost = is_cut || inner.random.random_range(0..1_000_000) < lost_ppm;
+        let lost = is_cut || proxy_fault.is_some() || inner.random.random_range(0..1_000_000) < lost_ppm;
+        if class == Class::Commands && (lost || inner.inboxes[to].is_none()) {
+            [from, to].into_iter().for_each(|host| inner.lost_proxy_messages[host] += 1);
+        }
+        if let (Some(ProxyFault::DelayRequests(ms)), Message::Request { arrived, .. }) = (proxy_fault, &message) {
+            // Nobody waits for the answer to the late copy.
+            let late = ArrivedRequest { message: arrived.message.clone(), reply_to: oneshot::channel().0, ..*arrived };
+            inner.enqueue(Instant::now() + Duration::from_millis(ms), Message::Request { from, to, arrived: late });
+        }
         let inbox = inner.inboxes[to].clone();
         drop(inner);
         let fate = if lost { "lost" } else { "arrived" };
@@ -237,11 +277,36 @@ impl Net {
             at = at.max(*last);
             *last = at;
         }
-        inner.sent += 1;
-        let number = inner.sent;
-        inner.in_flight.insert((at, number), message);
+        inner.enqueue(at, message);
         drop(inner);
         self.0.queued.notify_one();
+    }
+}
+
+impl Inner {
+    fn enqueue(&mut self, at: Instant, message: Message) {
+        self.sent += 1;
+        self.in_flight.insert((at, self.sent), message);
+    }
+
+    /// The fault of the proxy's links that hits this message now, if any.
+    fn proxy_fault(&self, message: &Message) -> Option<ProxyFault> {
+        let (from, to, class) = message.route();
+        let is_answer = matches!(message, Message::Answer { .. });
+        let hits = |&&(host, fault, end): &&(usize, ProxyFault, Instant)| {
+            (host == from || host == to) && Instant::now() < end && is_answer == (fault == ProxyFault::LoseAnswers)
+        };
+        self.proxy_faults.iter().find(hits).filter(|_| class == Class::Commands).map(|&(_, fault, _)| fault)
+    }
+}
+
+impl Message {
+    /// The sender, the receiver and the class.
+    fn route(&self) -> (usize, usize, Class) {
+        match *self {
+            Self::Request { from, to, arrived: ArrivedRequest { class, .. } }
+            | Self::Answer { from, to, class, .. } => (from, to, class),
+        }
     }
 }
 
@@ -262,7 +327,7 @@ impl Inbox {
                 tasks::spawn(async move {
                     let answer = peers.serve(node, class, message).await;
                     if net.0.inner.lock().incarnations[host] == incarnation {
-                        net.send(host, from, None, Message::Answer { from: host, to: from, answer, reply_to });
+                        net.send(host, from, None, Message::Answer { from: host, to: from, class, answer, reply_to });
                     }
                 });
             }

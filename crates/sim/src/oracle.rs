@@ -6,6 +6,7 @@
 
 mod bank;
 mod copies;
+mod counters;
 mod lists;
 mod registers;
 mod sets;
@@ -13,6 +14,7 @@ mod unseen;
 
 pub(crate) use bank::{ACCOUNTS, BALANCE_FIRST, Bank};
 pub(crate) use copies::{ReplicaCount, WaitChecker};
+pub(crate) use counters::Counters;
 pub(crate) use lists::Lists;
 pub(crate) use registers::Registers;
 pub(crate) use sets::Sets;
@@ -47,6 +49,11 @@ pub(crate) struct Oracle {
     pub(crate) bank: Bank,
     pub(crate) sets: Sets,
     pub(crate) copies: WaitChecker,
+    pub(crate) counters: Counters,
+    /// The entries of a stream, each of which its consumer group must get once.
+    pub(crate) deliveries: Sets,
+    /// The first violation that a client has found by itself.
+    violation: Option<String>,
     /// How many commands failed because no node could serve them, or because their outcome is unknown.
     pub(crate) unavailable: usize,
 }
@@ -58,18 +65,31 @@ impl Oracle {
         self.events
     }
 
+    /// Records a violation that a client has found by itself.
+    pub(crate) fn fail(&mut self, why: String) {
+        self.violation.get_or_insert(why);
+    }
+
+    /// Fails if a client has found a violation.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        self.violation.clone().map_or(Ok(()), Err)
+    }
+
     /// How many operations got a reply that can be checked.
     pub(crate) fn completed_count(&self) -> usize {
         let of_keys = self.registers.completed_count() + self.lists.completed_count();
-        of_keys + self.bank.completed_count() + self.sets.completed_count() + self.copies.completed_count()
+        let of_proxy = self.counters.completed_count() + self.deliveries.completed_count();
+        of_keys + of_proxy + self.bank.completed_count() + self.sets.completed_count() + self.copies.completed_count()
     }
 
     /// Checks the whole history.
     pub(crate) fn verify(&self) -> Result<(), String> {
+        self.check()?;
         self.registers.verify()?;
         self.lists.verify()?;
         self.bank.verify()?;
         self.sets.verify()?;
+        self.deliveries.verify().map_err(|why| format!("the consumer group: {why}"))?;
         self.copies.verify()
     }
 }

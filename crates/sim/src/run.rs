@@ -45,6 +45,9 @@ pub enum Mode {
     Memory,
     /// A cluster in which the slots of all keys migrate repeatedly.
     Moves,
+    /// Clients of the proxy port, which never retry. Even seeds have three voters without a cluster, and odd seeds a
+    /// cluster whose slots migrate repeatedly.
+    Proxy,
 }
 
 /// The result of a run.
@@ -130,22 +133,22 @@ type RunStarter = Box<dyn FnOnce(Trace) -> Pin<Box<dyn Future<Output = RunOutcom
 /// Runs one seed. `show` gets every event as a line.
 pub fn run(mode: Mode, seed: u64, show: Option<Show>) -> Report {
     let root = Seed::new(seed);
-    let (plan, ready): (String, RunStarter) = match mode {
-        Mode::Shard | Mode::Relaxed | Mode::Waiting | Mode::Scripts | Mode::Memory => {
-            let plan = match mode {
-                Mode::Relaxed => shard::Plan::draw_relaxed(root),
-                Mode::Waiting => shard::Plan::draw_waiting(root),
-                Mode::Scripts => shard::Plan::draw_scripts(root),
-                Mode::Memory => shard::Plan::draw_memory(root),
-                _ => shard::Plan::draw(root),
-            };
-            (plan.to_string(), Box::new(move |trace| Box::pin(shard::Run::new(root, plan, trace).all())))
-        }
-        Mode::Cluster | Mode::Moves => {
-            let plan =
-                if mode == Mode::Moves { cluster::Plan::draw_migrations(root) } else { cluster::Plan::draw(root) };
-            (plan.to_string(), Box::new(move |trace| Box::pin(cluster::Run::new(root, plan, trace).all())))
-        }
+    let of_shard = |plan: shard::Plan| -> (String, RunStarter) {
+        (plan.to_string(), Box::new(move |trace| Box::pin(shard::Run::new(root, plan, trace).all())))
+    };
+    let of_cluster = |plan: cluster::Plan| -> (String, RunStarter) {
+        (plan.to_string(), Box::new(move |trace| Box::pin(cluster::Run::new(root, plan, trace).all())))
+    };
+    let (plan, ready) = match mode {
+        Mode::Shard => of_shard(shard::Plan::draw(root)),
+        Mode::Relaxed => of_shard(shard::Plan::draw_relaxed(root)),
+        Mode::Waiting => of_shard(shard::Plan::draw_waiting(root)),
+        Mode::Scripts => of_shard(shard::Plan::draw_scripts(root)),
+        Mode::Memory => of_shard(shard::Plan::draw_memory(root)),
+        Mode::Cluster => of_cluster(cluster::Plan::draw(root)),
+        Mode::Moves => of_cluster(cluster::Plan::draw_migrations(root)),
+        Mode::Proxy if seed.is_multiple_of(2) => of_shard(shard::Plan::draw_proxied(root)),
+        Mode::Proxy => of_cluster(cluster::Plan::draw_proxied(root)),
     };
     let mut report = Report { seed, plan, completed_count: 0, trace: 0, failure: None };
     let ran = catch_unwind(AssertUnwindSafe(|| simulate(root, show, ready, &mut report)));

@@ -2,6 +2,7 @@
 
 mod lost_pop;
 mod plan;
+mod proxied;
 mod run;
 mod scripts;
 mod shard_client;

@@ -500,7 +500,7 @@ impl<R: Router> Client<R> {
             return (command(["SPOP", pool]), Duration::ZERO);
         }
         match self.number % 3 {
-            0 => (command(["BLPOP", "nothing", pool, "0.4"]), Duration::from_millis(400)),
+            0 => (command(["BLPOP", &self.tags.fixed(1, "nothing"), pool, "0.4"]), Duration::from_millis(400)),
             1 => (command(["BRPOP", pool, "0.05"]), Duration::from_millis(50)),
             _ => (command(["BLPOP", pool, "1"]), Duration::from_secs(1)),
         }

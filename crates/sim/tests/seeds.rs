@@ -85,6 +85,12 @@ fn slot_migrations_hold() {
     hold(Mode::Moves, 4);
 }
 
+/// Through the proxy port every command runs once, and a failover or a slot migration causes no error.
+#[test]
+fn proxy_clients_notice_no_failover() {
+    hold(Mode::Proxy, 4);
+}
+
 #[test]
 fn a_cluster_holds() {
     hold_within(Mode::Cluster, 2, 0..100);

@@ -78,6 +78,8 @@ pub(crate) enum RunKind {
     Silence { shard: usize },
     /// The slots that clients use migrate all the time, and faults hit the participating leaders.
     Moves,
+    /// The clients use the proxy port. Slots migrate all the time, during all kinds of faults.
+    Proxied,
 }
 
 /// How long the host is away in [`RunKind::Absence`].
@@ -210,11 +212,11 @@ impl Plan {
         self.events.iter().any(|(_, event)| matches!(event, Event::Job(Job::Move { .. }) | Event::Mislead { .. }))
     }
 
-    fn length_ms(&self) -> u64 {
+    pub(super) fn length_ms(&self) -> u64 {
         u64::try_from(self.length.as_millis()).expect("a run is short")
     }
 
-    fn draw_events(&mut self, random: &mut SmallRng) {
+    pub(super) fn draw_events(&mut self, random: &mut SmallRng) {
         let pause_ms = [300, 600, 1500, 3000][random.random_range(0..4)];
         let mut at_ms: u64 = random.random_range(0..2 * pause_ms);
         while at_ms < self.length_ms() {

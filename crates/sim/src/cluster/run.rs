@@ -25,11 +25,13 @@ use super::invariants::{self, Converged, HEARD_WITHIN, InvariantChecker, Probes,
 use super::migrations::{Party, PlannedMove};
 use super::operator::Operator;
 use super::plan::{ABSENCE_MS, Event, FaultTarget, Job, Plan, RunKind, SILENCE_MS};
+use super::proxied::TAGS;
 use super::{HOSTS, MEMBERS, MIGRATING, SHARDS, STEADY, VOTER_REPLACE_AFTER_MS, steady_slot};
 use crate::durability::DurabilityTracker;
 use crate::host::{CLIENT_PORT, NodeConfig, ip};
 use crate::host_fault::{HostFault, Injector};
 use crate::hosts::HostsConfig;
+use crate::proxy::ProxyClients;
 use crate::run::{CHECK_EVERY, Harness, LIVE_WITHIN, Scenario};
 use crate::seed::Seed;
 use crate::tasks;
@@ -69,7 +71,8 @@ pub(crate) struct Run {
 
 impl Run {
     pub(crate) fn new(seed: Seed, plan: Plan, trace: Trace) -> Self {
-        let node_configs = (0..HOSTS).map(node_config).collect();
+        let node_configs =
+            (0..HOSTS).map(|host| node_config(host).with_proxy_port(plan.kind == RunKind::Proxied)).collect();
         let hosts_config = HostsConfig {
             links: plan.links,
             pace: plan.pace,
@@ -146,6 +149,7 @@ impl Run {
 
     fn check_invariants(&self) -> Result<Probes, String> {
         self.operator.check()?;
+        self.harness.oracle.borrow().check()?;
         self.watch.borrow_mut().check_invariants(&mut self.harness.hosts.borrow_mut())
     }
 
@@ -328,7 +332,7 @@ impl Run {
     }
 
     /// Waits until the cluster is healthy and all jobs are done.
-    async fn live(&self, clients: Vec<JoinHandle<()>>) -> Result<(), String> {
+    async fn live(&self, clients: Vec<JoinHandle<()>>, proxied: Option<ProxyClients>) -> Result<(), String> {
         let operator = self.operator.clone();
         let done = async {
             while !operator.is_idle() {
@@ -338,7 +342,10 @@ impl Run {
             for client in clients {
                 client.await.map_err(|why| format!("a client: {why}"))?;
             }
-            self.client(self.plan.clients, false).read_everything().await;
+            match proxied {
+                Some(proxied) => proxied.finish().await?,
+                None => self.client(self.plan.clients, false).read_everything().await,
+            }
             let members = self.operator.members();
             loop {
                 self.wait_until_healthy(&members, Converged::Yes).await?;
@@ -383,11 +390,17 @@ impl Scenario for Run {
         if self.plan.kind != RunKind::Early {
             self.form().await?;
         }
+        let mut proxied = None;
         match self.plan.kind {
             RunKind::Calm => self.run_for(self.plan.length).await?,
             RunKind::Early | RunKind::Ordinary { stable: false } => self.follow_plan().await?,
             RunKind::Ordinary { stable: true } => {
                 self.wait_until_stable().await?;
+                self.follow_plan().await?;
+            }
+            RunKind::Proxied => {
+                self.wait_until_stable().await?;
+                proxied = Some(ProxyClients::start(&self.harness, MEMBERS, &TAGS));
                 self.follow_plan().await?;
             }
             RunKind::Moves => self.moves().await?,
@@ -406,7 +419,7 @@ impl Scenario for Run {
             }
         }
         self.is_over.set(true);
-        self.live(clients).await
+        self.live(clients, proxied).await
     }
 
     fn describe(&self) -> String {

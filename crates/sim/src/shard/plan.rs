@@ -63,6 +63,9 @@ pub(crate) struct Plan {
     pub(crate) scripts: bool,
     /// The clients write more keys with a TTL than fit into the shard, so such keys are evicted.
     pub(crate) fills: bool,
+    /// The clients use the proxy port (`proxy.rs`).
+    pub(crate) proxied: bool,
+    /// How many clients use the normal port.
     pub(crate) clients: usize,
     /// How long clients work and faults are injected.
     pub(crate) length: Duration,
@@ -149,7 +152,7 @@ impl Plan {
     /// Adds faults in which the leader first stops receiving and later stops sending too. Its last entries are
     /// replicated, but it does not learn that. So it cannot know the outcome of those commands when another leader is
     /// elected.
-    fn draw_lost_leaders(&mut self, random: &mut SmallRng) {
+    pub(super) fn draw_lost_leaders(&mut self, random: &mut SmallRng) {
         for _ in 0..random.random_range(1..=3) {
             let (at_ms, ms) = (random.random_range(0..self.length_ms()), random.random_range(1000..2500));
             let faults = [
@@ -162,7 +165,7 @@ impl Plan {
         self.faults.sort_by_key(|(at, _)| *at);
     }
 
-    fn draw_for(voters: usize, mut random: SmallRng) -> Self {
+    pub(super) fn draw_for(voters: usize, mut random: SmallRng) -> Self {
         let length_ms: u64 = random.random_range(6000..12_000);
         let links = Links {
             latency_ms_max: [1, 2, 5, 15][random.random_range(0..4)],
@@ -175,6 +178,7 @@ impl Plan {
             waiting: false,
             scripts: false,
             fills: false,
+            proxied: false,
             clients: random.random_range(3..=6),
             length: Duration::from_millis(length_ms),
             links,
@@ -215,7 +219,7 @@ impl Plan {
         plan
     }
 
-    fn length_ms(&self) -> u64 {
+    pub(super) fn length_ms(&self) -> u64 {
         u64::try_from(self.length.as_millis()).expect("a run is short")
     }
 
@@ -232,7 +236,7 @@ impl Plan {
         self.faults.iter().any(|(_, fault)| matches!(fault, Fault::Host(HostFault::ClockJump(..))))
     }
 
-    fn draw_whom(&self, random: &mut SmallRng) -> FaultTarget {
+    pub(super) fn draw_whom(&self, random: &mut SmallRng) -> FaultTarget {
         match random.random_range(0..4) {
             0 | 1 => FaultTarget::Leader,
             2 => FaultTarget::Follower,
@@ -276,6 +280,7 @@ impl fmt::Display for Plan {
                 (true, ..) => " that wait",
                 (_, true, _) => " that use scripts",
                 (.., true) => " that fill the memory",
+                _ if self.proxied => " besides those of the proxy port",
                 _ => "",
             },
             self.length.as_millis(),

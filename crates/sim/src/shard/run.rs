@@ -23,12 +23,14 @@ use tokio::task::JoinHandle;
 use tokio::time::{self, Instant};
 
 use super::plan::{Fault, FaultTarget, Plan, STABLE_AFTER};
+use super::proxied::TAGS;
 use super::shard_client::ShardClient;
 use super::stale_restore::PendingRestore;
 use crate::durability::DurabilityTracker;
 use crate::host::{Host, NodeConfig, client_address};
 use crate::host_fault::{HostFault, Injector};
 use crate::hosts::HostsConfig;
+use crate::proxy::ProxyClients;
 use crate::run::{CHECK_EVERY, Harness, LIVE_WITHIN, Scenario};
 use crate::seed::Seed;
 use crate::tasks;
@@ -108,6 +110,7 @@ impl Run {
     }
 
     pub(super) fn check_invariants(&self) -> Result<(), String> {
+        self.harness.oracle.borrow().check()?;
         let probes: Vec<_> =
             self.harness.hosts.borrow().all.iter().map(|host| host.node().map(|node| node.probe())).collect();
         let mut hosts = self.harness.hosts.borrow_mut();
@@ -253,11 +256,14 @@ impl Run {
         }
     }
 
-    async fn live(&self, clients: Vec<JoinHandle<()>>) -> Result<(), String> {
+    async fn live(&self, clients: Vec<JoinHandle<()>>, proxied: Option<ProxyClients>) -> Result<(), String> {
         for client in clients {
             client.await.map_err(|why| format!("a client: {why}"))?;
         }
-        self.client(self.plan.clients).read_everything().await;
+        match proxied {
+            Some(proxied) => proxied.finish().await?,
+            None => self.client(self.plan.clients).read_everything().await,
+        }
         loop {
             self.check_invariants()?;
             if self.is_converged() {
@@ -315,10 +321,11 @@ impl Scenario for Run {
             tasks::spawn(client.work(move || Instant::now() < *end.get_or_insert_with(|| Instant::now() + length)))
         };
         let clients = (0..self.plan.clients).map(begin).collect();
+        let proxied = self.plan.proxied.then(|| ProxyClients::start(&self.harness, self.plan.voters, &TAGS));
         self.follow_plan().await?;
         self.injector.repair();
         self.injector.returning().all_on().await?;
-        let live = time::timeout(LIVE_WITHIN, self.live(clients)).await;
+        let live = time::timeout(LIVE_WITHIN, self.live(clients, proxied)).await;
         let not_well = |_| format!("all was mended, and not all was well {} s later", LIVE_WITHIN.as_secs());
         live.map_err(not_well)??;
         if self.restores_in_the_end() {
@@ -368,5 +375,5 @@ fn node_config(number: usize, plan: &Plan) -> NodeConfig {
         flags.push("--initial-members".into());
         flags.extend((0..plan.voters).map(client_address));
     }
-    NodeConfig { flags, member_index: (plan.voters > 1).then_some(number) }
+    NodeConfig { flags, member_index: (plan.voters > 1).then_some(number) }.with_proxy_port(plan.proxied)
 }

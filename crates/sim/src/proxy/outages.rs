@@ -1,0 +1,77 @@
+//! Records when each host could reach a majority of every Raft group. Only the state of the hosts and links counts, not
+//! what the nodes say, so a node cannot excuse its own error.
+//!
+//! A host is *connected* while at most one other host is off or isolated, and all links between the rest work. Every
+//! group has at least three voters, so each then has a majority.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::time::{self, Instant};
+
+use crate::hosts::{Hosts, SharedHosts};
+use crate::run::CHECK_EVERY;
+use crate::tasks;
+
+/// For each host, the periods in which it was connected.
+pub(super) struct Outages {
+    connected: Vec<Vec<(Instant, Instant)>>,
+}
+
+impl Outages {
+    /// Samples the first `host_count` hosts until the run ends.
+    pub(super) fn watch(hosts: SharedHosts, host_count: usize) -> Rc<RefCell<Self>> {
+        let outages = Rc::new(RefCell::new(Self { connected: vec![Vec::new(); host_count] }));
+        let sampled = Rc::clone(&outages);
+        drop(tasks::spawn(async move {
+            loop {
+                let before = Instant::now();
+                time::sleep(CHECK_EVERY).await;
+                for host in connected_hosts(&hosts.borrow(), host_count) {
+                    sampled.borrow_mut().extend(host, before, Instant::now());
+                }
+            }
+        }));
+        outages
+    }
+
+    fn extend(&mut self, host: usize, from: Instant, to: Instant) {
+        match self.connected[host].last_mut() {
+            Some((_, end)) if *end == from => *end = to,
+            _ => self.connected[host].push((from, to)),
+        }
+    }
+
+    /// The longest time between `from` and `to` for which `host` was connected without interruption.
+    pub(super) fn longest_connected(&self, host: usize, from: Instant, to: Instant) -> Duration {
+        let overlap = |&(start, end): &(Instant, Instant)| end.min(to).saturating_duration_since(start.max(from));
+        self.connected[host].iter().map(overlap).max().unwrap_or_default()
+    }
+}
+
+fn connected_hosts(hosts: &Hosts, host_count: usize) -> Vec<usize> {
+    let net = &hosts.net;
+    let is_isolated =
+        |host| (0..host_count).all(|other| other == host || net.is_cut(host, other) && net.is_cut(other, host));
+    let is_present = |host: &usize| hosts.all[*host].node().is_some() && !is_isolated(*host);
+    let present: Vec<usize> = (0..host_count).filter(is_present).collect();
+    let reaches_all = |&from: &usize| !net.disturbs_proxy(from) && present.iter().all(|&to| !net.is_cut(from, to));
+    if present.len() + 1 >= host_count && present.iter().all(reaches_all) { present } else { Vec::new() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interruption_ends_a_period() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut outages = Outages { connected: vec![Vec::new()] };
+        [(0, 2), (2, 5), (6, 10)].into_iter().for_each(|(from, to)| outages.extend(0, at(from), at(to)));
+        assert_eq!(outages.longest_connected(0, at(0), at(10)), Duration::from_secs(5));
+        assert_eq!(outages.longest_connected(0, at(3), at(9)), Duration::from_secs(3));
+        assert_eq!(outages.longest_connected(0, at(11), at(12)), Duration::ZERO);
+    }
+}
