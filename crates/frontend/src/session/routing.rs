@@ -45,6 +45,8 @@ pub(crate) struct Routing {
     accepts_redirects: bool,
     /// The client connected while the node was starting.
     began_before_loaded: bool,
+    /// When a command of a proxy client first waited for the node to start, by the monotonic clock.
+    start_awaited_since_ns: Option<u64>,
     /// The client has sent ASKING, which applies to the next command or transaction.
     is_asking: bool,
     /// When the next command began to wait for a leader, by the monotonic clock.
@@ -66,6 +68,11 @@ impl Routing {
 
     pub(super) fn began_before_loaded(&self) -> bool {
         self.began_before_loaded
+    }
+
+    /// How long the client has waited for the node to start. The first call begins the wait.
+    pub(super) fn waited_for_start(&mut self, now_ns: u64) -> Duration {
+        Duration::from_nanos(now_ns.saturating_sub(*self.start_awaited_since_ns.get_or_insert(now_ns)))
     }
 
     pub(super) fn is_read_only(&self) -> bool {

@@ -27,7 +27,7 @@ impl Session {
         exchange: &Exchange,
     ) -> Result<(), Stop> {
         if self.routing.began_before_loaded()
-            && waits_for_start(&self.node, &self.client, &self.routing, &self.proxy, spec, arguments)
+            && waits_for_start(&self.node, &self.client, &mut self.routing, &self.proxy, spec, arguments)
         {
             return Err(Stop::Wait(Next::Start));
         }

@@ -1,7 +1,10 @@
-//! Commands that reach a node of a cluster while it starts.
+//! Commands that reach a node while it starts.
 //!
 //! After a restart, clients still believe that the node is the master of its slots, and most clients report `-LOADING`
 //! as a failure. So the node holds their commands until it knows the cluster, and then redirects them to the master.
+//! The commands of a proxy client wait too, with or without a cluster, and are then forwarded.
+
+use std::time::Duration;
 
 use commands::{ClusterCommand, Handler, Spec};
 use raft::Clock;
@@ -19,12 +22,18 @@ const HELD_WITHIN_MS: u64 = 5000;
 pub(crate) fn waits_for_start(
     node: &Service,
     client: &Client,
-    routing: &Routing,
+    routing: &mut Routing,
     proxy: &ProxyState,
     spec: &Spec,
     arguments: Arguments<'_>,
 ) -> bool {
     let control = &node.control;
+    if proxy.is_proxy_client() {
+        let timeout = Duration::from_millis(node.config.current().proxy_timeout_ms);
+        return !control.is_loaded()
+            && (spec.has_keys() || spec.uses_data())
+            && routing.waited_for_start(node.clock.monotonic_ns()) < timeout;
+    }
     if control.cluster().is_none() || client.is_backend() {
         return false;
     }
