@@ -4,7 +4,7 @@
 //! - `client` is the connection to the proxy port. It checks that each error was justified.
 //! - `outages` records when a majority was within reach, which decides whether an error was justified.
 //! - `counters` and `streams` are workloads. The usual workload (`workload.rs`) runs through the proxy too.
-//! - `faults` draws the faults that only these runs have.
+//! - `warm_up` prepares the shards, and `faults` draws the faults that only these runs have.
 //!
 //! The phases of a run are those of `shard/run.rs` or `cluster/run.rs`.
 
@@ -13,6 +13,7 @@ mod counters;
 pub(crate) mod faults;
 mod outages;
 mod streams;
+mod warm_up;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -68,7 +69,11 @@ pub(crate) struct ProxyClients {
 
 impl ProxyClients {
     /// Starts the clients. They connect to the first `host_count` hosts, and use keys with these hash tags.
-    pub(crate) fn start(harness: &Harness, host_count: usize, tags: &[Tag]) -> Self {
+    ///
+    /// # Errors
+    /// If some shard does not store replies.
+    pub(crate) async fn start(harness: &Harness, host_count: usize, tags: &[Tag]) -> Result<Self, String> {
+        warm_up::warm_up(&harness.hosts, host_count, FIRST_CLIENT).await?;
         let shared = Shared {
             seed: harness.seed,
             hosts: Rc::clone(&harness.hosts),
@@ -93,7 +98,7 @@ impl ProxyClients {
             let is_over = Rc::clone(&shared.is_over);
             working.push(tasks::spawn(shared.usual_client(number).work(move || !is_over.get())));
         }
-        Self { shared, working }
+        Ok(Self { shared, working })
     }
 
     /// Lets the clients finish, and then reads everything that they wrote. Call it after all faults are repaired.

@@ -118,10 +118,11 @@ impl ProxyClient {
             let sent = commands.iter().map(|command| command.join(&b' ')).collect::<Vec<_>>().join(&b',');
             self.shared.fail(format!("client {number} sent {} to proxy {host} at {at:?}: {why}", BytesPreview(&sent)));
         }
-        let is_uncertain = replies.iter().filter_map(Value::as_error).any(|line| line.starts_with(b"UNCERTAIN"));
-        self.open = outcome.is_ok().then_some(open);
+        let has_error = |code: &[u8]| replies.iter().filter_map(Value::as_error).any(|line| line.starts_with(code));
+        // A node that is still starting lets each connection wait only once.
+        self.open = (outcome.is_ok() && !has_error(b"LOADING")).then_some(open);
         // After a command with an unknown outcome, the leader may still be working on it.
-        let gave_up = outcome.is_err() || is_uncertain;
+        let gave_up = outcome.is_err() || has_error(b"UNCERTAIN");
         Response { replies, span: Span { start, end }, by_leader: Some(true), host, gave_up }
     }
 
@@ -150,7 +151,8 @@ impl ProxyClient {
             // The proxy's timer starts again at each sign of progress, so only the end of the wait counts.
             let (from, to) = (sent_at + waited.saturating_sub(PROXY_TIMEOUT), sent_at + waited);
             let connected = self.shared.outages.borrow().longest_connected(open.host, from, to);
-            if !is_unavailable(reply) || waited < PROXY_TIMEOUT || connected >= RECOVERS_WITHIN {
+            let is_expected = is_unavailable(reply) || line.starts_with(b"LOADING");
+            if !is_expected || waited < PROXY_TIMEOUT || connected >= RECOVERS_WITHIN {
                 let error = line.escape_ascii();
                 return Err(format!("-{error} after {waited:?}, with a majority within reach for {connected:?}"));
             }

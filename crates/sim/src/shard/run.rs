@@ -321,7 +321,10 @@ impl Scenario for Run {
             tasks::spawn(client.work(move || Instant::now() < *end.get_or_insert_with(|| Instant::now() + length)))
         };
         let clients = (0..self.plan.clients).map(begin).collect();
-        let proxied = self.plan.proxied.then(|| ProxyClients::start(&self.harness, self.plan.voters, &TAGS));
+        let proxied = match self.plan.proxied {
+            true => Some(ProxyClients::start(&self.harness, self.plan.voters, &TAGS).await?),
+            false => None,
+        };
         self.follow_plan().await?;
         self.injector.repair();
         self.injector.returning().all_on().await?;
