@@ -111,7 +111,7 @@ impl Run {
 
     /// Whether this run also restores older copies at its end.
     pub(super) fn restores_in_the_end(&self) -> bool {
-        let is_plain = !self.plan.relaxed && !self.plan.waiting && !self.plan.is_calm();
+        let is_plain = !self.plan.relaxed && !self.plan.waiting && !self.plan.proxied && !self.plan.is_calm();
         is_plain && self.plan.voters > 1 && self.harness.seed.of("older copies in the end", 0).is_multiple_of(3)
     }
 
