@@ -8,6 +8,8 @@
 //! 3. Starting just before the push, the leader receives nothing from its peers. Soon it cannot send either, and
 //!    another leader is elected.
 //! 4. The marker key shows whether the entry took effect, and the list shows whether the pop did.
+//!
+//! If the cut is short, the old leader learns the outcome from the next one, so the push must get a definite reply.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -28,8 +30,8 @@ use crate::router::Router;
 use crate::run::CHECK_EVERY;
 use crate::tasks;
 
-/// How many times the scenario is repeated, each time cutting off the current leader.
-const ROUNDS: usize = 2;
+/// For each round of the scenario, whether the leader is back while it still waits for the outcome of its entries.
+const ROUNDS: [bool; 2] = [true, false];
 /// The timeout of the clients, longer than any of these commands takes.
 const TIMEOUT: Duration = Duration::from_secs(12);
 
@@ -41,14 +43,15 @@ impl Run {
     /// If a reply was wrong; the text says which one.
     pub(super) async fn lose_pops(&mut self) -> Result<(), String> {
         let mut random = SmallRng::seed_from_u64(self.harness.seed.of("lost pops", 0));
-        for round in 0..ROUNDS {
+        for (round, is_short) in ROUNDS.into_iter().enumerate() {
             let (list, mark) = (format!("lost{round}"), format!("lost{round}:mark"));
             let leader = self.stable_leader().await?;
             let waits = self.call(leader, 1, vec![command(["BLPOP", &list, "0"])]);
             while !self.somebody_waits_at(leader).await && !waits.is_finished() {
                 time::sleep(CHECK_EVERY).await;
             }
-            let (lost_ms, mute_ms) = (random.random_range(1000..2000), random.random_range(30..200));
+            let lost_ms = if is_short { 1000..2000 } else { 6000..7000 };
+            let (lost_ms, mute_ms) = (random.random_range(lost_ms), random.random_range(30..200));
             self.injector.inject(HostFault::Deafen(leader, lost_ms));
             let push =
                 [command(["MULTI"]), command(["RPUSH", &list, "1"]), command(["SET", &mark, "1"]), command(["EXEC"])];
@@ -57,6 +60,12 @@ impl Run {
             self.injector.inject(HostFault::Mute(leader, lost_ms - mute_ms));
             let or_fail = |response: Result<Response, _>| response.map_err(|why| format!("a client: {why}"));
             let (pushed, popped) = (or_fail(pushes.await)?, or_fail(waits.await)?);
+            if is_short && pushed.outcome(3) == Outcome::Unknown {
+                return Err(format!(
+                    "{list}: the leader was back after {lost_ms} ms, and replied {:?}",
+                    pushed.replies
+                ));
+            }
             let mut client = self.client(self.plan.clients + 3);
             let (is_marked, is_there) = (client.finds(&mark).await, client.finds(&list).await);
             verify(&pushed, &popped, is_marked, is_there).map_err(|why| format!("{list}: {why}"))?;
