@@ -29,7 +29,10 @@ impl Plan {
             }
         }
         let random = &mut SmallRng::seed_from_u64(seed.of("faults of the proxy", 0));
-        plan.draw_lost_leaders(random);
+        match random.random_range(0..2) {
+            0 => plan.draw_lost_leaders(random),
+            _ => plan.draw_late_requests(random),
+        }
         for _ in 0..random.random_range(1..=4) {
             let (at_ms, whom) = (random.random_range(0..plan.length_ms()), plan.draw_whom(random));
             plan.add(at_ms, Fault::Host(draw_link_fault(random, whom)));
@@ -45,6 +48,15 @@ impl Plan {
         }
         plan.faults.sort_by_key(|(at, _)| *at);
         plan
+    }
+
+    /// Delays requests until just after their proxies have repeated them, so that they often reach the same leader.
+    fn draw_late_requests(&mut self, random: &mut SmallRng) {
+        for _ in 0..4 {
+            let (at_ms, late_ms) = (random.random_range(0..self.length_ms()), random.random_range(1100..1500));
+            let fault = HostFault::ProxyLink(FaultTarget::Leader, ProxyFault::DelayRequests(late_ms), 100);
+            self.add(at_ms, Fault::Host(fault));
+        }
     }
 
     /// While one proxy gets no answers, another host falls behind, catches up from a snapshot, and may then lead. The
