@@ -151,7 +151,8 @@ impl ProxyClient {
             // The proxy's timer starts again at each sign of progress, so only the end of the wait counts.
             let (from, to) = (sent_at + waited.saturating_sub(PROXY_TIMEOUT), sent_at + waited);
             let connected = self.shared.outages.borrow().longest_connected(open.host, from, to);
-            let is_expected = is_unavailable(reply) || line.starts_with(b"LOADING");
+            // A transaction is aborted if one of its commands got -LOADING.
+            let is_expected = is_unavailable(reply) || line.starts_with(b"LOADING") || line.starts_with(b"EXECABORT");
             if !is_expected || waited < PROXY_TIMEOUT || connected >= RECOVERS_WITHIN {
                 let error = line.escape_ascii();
                 return Err(format!("-{error} after {waited:?}, with a majority within reach for {connected:?}"));

@@ -1,15 +1,18 @@
-//! Records when each host could reach a majority of every Raft group. Only the state of the hosts and links counts, not
-//! what the nodes say, so a node cannot excuse its own error.
+//! Records when each host could reach a majority of every Raft group. The state of the hosts and links decides that, and
+//! not whether the nodes have found a leader.
 //!
-//! A host is *connected* while at most one other host is off or isolated, and all links between the rest work. Every
-//! group has at least three voters, so each then has a majority.
+//! A host is *connected* while at most one other host is away, and all links between the rest work. Every group has
+//! at least three voters, so each then has a majority. A host is away if it is off or isolated, or if its disk was
+//! wiped and it is not a voter again yet.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use raft::NodeId;
 use tokio::time::{self, Instant};
 
+use crate::host::Host;
 use crate::hosts::{Hosts, SharedHosts};
 use crate::run::CHECK_EVERY;
 use crate::tasks;
@@ -23,12 +26,13 @@ impl Outages {
     /// Samples the first `host_count` hosts until the run ends.
     pub(super) fn watch(hosts: SharedHosts, host_count: usize) -> Rc<RefCell<Self>> {
         let outages = Rc::new(RefCell::new(Self { connected: vec![Vec::new(); host_count] }));
+        let first_ids: Vec<NodeId> = hosts.borrow().all[..host_count].iter().map(Host::id).collect();
         let sampled = Rc::clone(&outages);
         drop(tasks::spawn(async move {
             loop {
                 let before = Instant::now();
                 time::sleep(CHECK_EVERY).await;
-                for host in connected_hosts(&hosts.borrow(), host_count) {
+                for host in connected_hosts(&hosts.borrow(), &first_ids) {
                     sampled.borrow_mut().extend(host, before, Instant::now());
                 }
             }
@@ -50,11 +54,16 @@ impl Outages {
     }
 }
 
-fn connected_hosts(hosts: &Hosts, host_count: usize) -> Vec<usize> {
-    let net = &hosts.net;
+/// `first_ids` has the id that each host's node had before any disk was wiped.
+fn connected_hosts(hosts: &Hosts, first_ids: &[NodeId]) -> Vec<usize> {
+    let (net, host_count) = (&hosts.net, first_ids.len());
+    let can_vote = |host: usize| {
+        let (id, node) = (hosts.all[host].id(), hosts.all[host].node());
+        node.is_some_and(|node| id == first_ids[host] || node.status().voters.values().any(|voter| voter.node == id))
+    };
     let is_isolated =
         |host| (0..host_count).all(|other| other == host || net.is_cut(host, other) && net.is_cut(other, host));
-    let is_present = |host: &usize| hosts.all[*host].node().is_some() && !is_isolated(*host);
+    let is_present = |host: &usize| can_vote(*host) && !is_isolated(*host);
     let present: Vec<usize> = (0..host_count).filter(is_present).collect();
     let reaches_all = |&from: &usize| !net.disturbs_proxy(from) && present.iter().all(|&to| !net.is_cut(from, to));
     if present.len() + 1 >= host_count && present.iter().all(reaches_all) { present } else { Vec::new() }
