@@ -22,7 +22,6 @@ use tokio::task::JoinHandle;
 
 use crate::hosts::SharedHosts;
 use crate::oracle::Oracle;
-use crate::run::Harness;
 use crate::seed::Seed;
 use crate::tasks;
 use crate::workload::{Client, Tags};
@@ -72,13 +71,19 @@ impl ProxyClients {
     ///
     /// # Errors
     /// If some shard does not store replies.
-    pub(crate) async fn start(harness: &Harness, host_count: usize, tags: &[Tag]) -> Result<Self, String> {
-        warm_up::warm_up(&harness.hosts, host_count, FIRST_CLIENT).await?;
+    pub(crate) async fn start(
+        seed: Seed,
+        hosts: &SharedHosts,
+        oracle: &Rc<RefCell<Oracle>>,
+        host_count: usize,
+        tags: &[Tag],
+    ) -> Result<Self, String> {
+        warm_up::warm_up(hosts, host_count, FIRST_CLIENT).await?;
         let shared = Shared {
-            seed: harness.seed,
-            hosts: Rc::clone(&harness.hosts),
-            oracle: Rc::clone(&harness.oracle),
-            outages: Outages::watch(Rc::clone(&harness.hosts), host_count),
+            seed,
+            hosts: Rc::clone(hosts),
+            oracle: Rc::clone(oracle),
+            outages: Outages::watch(Rc::clone(hosts), host_count),
             host_count,
             tags: tags.into(),
             is_over: Rc::default(),

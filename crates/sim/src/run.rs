@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use crate::host::Host;
 use crate::hosts::{Hosts, HostsConfig, SharedHosts};
 use crate::oracle::{Oracle, WaitChecker};
+use crate::proxy::{ProxyClients, Tag};
 use crate::seed::Seed;
 use crate::trace::{Show, Trace};
 use crate::{cluster, shard, tasks};
@@ -91,6 +92,11 @@ impl Harness {
             oracle.sets.clocks_jump();
         }
         Self { seed, hosts, oracle: Rc::new(RefCell::new(oracle)) }
+    }
+
+    /// Starts the clients of the proxy port, as [`ProxyClients::start`] describes.
+    pub(crate) async fn start_proxy_clients(&self, host_count: usize, tags: &[Tag]) -> Result<ProxyClients, String> {
+        ProxyClients::start(self.seed, &self.hosts, &self.oracle, host_count, tags).await
     }
 
     /// Starts the network and every host.

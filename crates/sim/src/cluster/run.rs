@@ -400,7 +400,7 @@ impl Scenario for Run {
             }
             RunKind::Proxied => {
                 self.wait_until_stable().await?;
-                proxied = Some(ProxyClients::start(&self.harness, MEMBERS, &TAGS).await?);
+                proxied = Some(self.harness.start_proxy_clients(MEMBERS, &TAGS).await?);
                 self.follow_plan().await?;
             }
             RunKind::Moves => self.moves().await?,

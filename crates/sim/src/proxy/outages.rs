@@ -14,8 +14,10 @@ use tokio::time::{self, Instant};
 
 use crate::host::Host;
 use crate::hosts::{Hosts, SharedHosts};
-use crate::run::CHECK_EVERY;
 use crate::tasks;
+
+/// How often the hosts and links are sampled.
+const SAMPLE_EVERY: Duration = Duration::from_millis(20);
 
 /// For each host, the periods in which it was connected.
 pub(super) struct Outages {
@@ -31,7 +33,7 @@ impl Outages {
         drop(tasks::spawn(async move {
             loop {
                 let before = Instant::now();
-                time::sleep(CHECK_EVERY).await;
+                time::sleep(SAMPLE_EVERY).await;
                 for host in connected_hosts(&hosts.borrow(), &first_ids) {
                     sampled.borrow_mut().extend(host, before, Instant::now());
                 }

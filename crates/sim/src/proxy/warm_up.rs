@@ -10,8 +10,9 @@ use tokio::time::{self, Instant};
 
 use crate::client::{Connection, command};
 use crate::hosts::SharedHosts;
-use crate::run::LIVE_WITHIN;
 
+/// The shards must store replies within this time.
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two rounds of writes.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Each shard has the slot of one of these keys.
@@ -27,13 +28,13 @@ pub(super) async fn warm_up(hosts: &SharedHosts, host_count: usize, client: usiz
     };
     let (empty, start) = (tables(), Instant::now());
     while tables().iter().any(|table| empty.contains(table)) {
-        if start.elapsed() > LIVE_WITHIN {
+        if start.elapsed() > TIMEOUT {
             return Err("nothing went wrong, and yet some replica stores no replies".to_owned());
         }
         let stream = hosts.borrow().all[0].connect_to_proxy(client).ok_or("the proxy accepts no client")?;
         let writes = KEYS.map(|key| command(["SET", key, "1"]));
         // The reply tables show whether the writes have succeeded.
-        let _ = Connection::new(stream).call(&writes, LIVE_WITHIN, &mut Vec::new()).await;
+        let _ = Connection::new(stream).call(&writes, TIMEOUT, &mut Vec::new()).await;
         time::sleep(PAUSE).await;
     }
     Ok(())

@@ -322,7 +322,7 @@ impl Scenario for Run {
         };
         let clients = (0..self.plan.clients).map(begin).collect();
         let proxied = match self.plan.proxied {
-            true => Some(ProxyClients::start(&self.harness, self.plan.voters, &TAGS).await?),
+            true => Some(self.harness.start_proxy_clients(self.plan.voters, &TAGS).await?),
             false => None,
         };
         self.follow_plan().await?;
