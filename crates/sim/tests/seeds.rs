@@ -10,7 +10,7 @@ use sim::Mode;
 /// The run of a seed changes when the simulator or Cairn changes. So a seed is replaced when another seed is known to
 /// find its bug in the current code. Each patch in `mutants/` names, in its header, the seed that finds its seeded bug;
 /// `cargo xtask sim --mutants` runs that seed with and without the bug.
-const FOUND: [(Mode, u64, &str); 19] = [
+const FOUND: [(Mode, u64, &str); 20] = [
     (Mode::Shard, 1, "a leader that had lost its majority proposed a refused batch again without a pause"),
     (Mode::Shard, 55, "a change of voters stayed half done when the leader lost power"),
     (Mode::Shard, 108, "an older snapshot that was finished later replaced a newer one"),
@@ -22,6 +22,7 @@ const FOUND: [(Mode, u64, &str); 19] = [
     (Mode::Moves, 27, "a late announcement opened a slot again after SETSLOT STABLE"),
     (Mode::Moves, 124, "CLUSTER NODES did not show an open slot while the meta group had no leader"),
     (Mode::Proxy, 90, "a proxy client got -LOADING from a node that had just restarted"),
+    (Mode::Proxy, 177, "a blocking command timed out in the proxy although a new leader had just accepted it"),
     (Mode::Cluster, 0, "a node that lost power while it joined a cluster did not continue"),
     (Mode::Cluster, 10, "followers of a hidden leader sent clients to it"),
     (Mode::Cluster, 57, "two of six nodes that met one at once stayed alone"),

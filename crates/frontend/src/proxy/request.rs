@@ -122,7 +122,9 @@ impl ShardCall<'_> {
         let request = &mut self.run.client_context.request;
         request.wants_markers = self.dialect >= Dialect::Markers;
         (request.id, request.lifetime_ms) = lease.as_ref().map(|lease| (lease.id, lease.lifetime_ms)).unzip();
-        self.run.wait_ms = millis(self.usual_wait());
+        // A leader that was found late must be able to report a blocked command before the client's patience ends.
+        let time_left = self.patience.until().saturating_duration_since(Instant::now());
+        self.run.wait_ms = millis(self.usual_wait().min(time_left / 2));
         let outcome = self.attempt(lease.as_mut().map(|lease| &mut lease.id)).await;
         match lease.as_ref().filter(|_| outcome.is_in_doubt()) {
             Some(lease) => Box::pin(self.recover(lease.id)).await.unwrap_or(outcome),
