@@ -22,7 +22,7 @@ const FOUND: [(Mode, u64, &str); 20] = [
     (Mode::Moves, 27, "a late announcement opened a slot again after SETSLOT STABLE"),
     (Mode::Moves, 124, "CLUSTER NODES did not show an open slot while the meta group had no leader"),
     (Mode::Proxy, 90, "a proxy client got -LOADING from a node that had just restarted"),
-    (Mode::Proxy, 177, "a blocking command timed out in the proxy although a new leader had just accepted it"),
+    (Mode::Proxy, 177, "a former leader asked for no votes, because it had once cut off the other members"),
     (Mode::Cluster, 0, "a node that lost power while it joined a cluster did not continue"),
     (Mode::Cluster, 10, "followers of a hidden leader sent clients to it"),
     (Mode::Cluster, 57, "two of six nodes that met one at once stayed alone"),

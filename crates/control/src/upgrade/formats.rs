@@ -167,8 +167,12 @@ pub(crate) struct CutOff {
 impl CutOff {
     /// Whether this message must be withheld from the node `to`. Only Raft messages are ever withheld.
     pub(crate) fn stops(&self, message: &bytes::Bytes, to: NodeId) -> bool {
-        self.is_any.load(Ordering::Acquire)
-            && raft::group_of(message).is_some_and(|group| self.members.lock().contains(&(group, to)))
+        self.is_any.load(Ordering::Acquire) && raft::group_of(message).is_some_and(|group| self.contains(group, to))
+    }
+
+    /// Whether a node is cut off from this group.
+    pub(crate) fn contains(&self, group: GroupId, node: NodeId) -> bool {
+        self.members.lock().contains(&(group, node))
     }
 
     /// Replaces the nodes that are cut off from this group. Returns those that were not cut off before.

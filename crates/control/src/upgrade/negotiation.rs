@@ -147,9 +147,8 @@ fn agree(node: &ControlPlane, replica: &Replica) -> bool {
     let counted = others.iter().copied().filter(|other| !is_failed_and_being_removed(node, *other));
     let common = node.formats.common(counted, node.config.current().hold_formats);
     let written = replica.shard.formats.allow(common.entry);
-    if replica.leads() || node.is_interim_leader(group) {
-        cut_off(node, group, others, written, |reads| reads.entry);
-    }
+    let leads = replica.leads() || node.is_interim_leader(group);
+    cut_off(node, group, to_check(node, group, others, leads), written, |reads| reads.entry);
     true
 }
 
@@ -163,10 +162,17 @@ fn is_failed_and_being_removed(node: &ControlPlane, other: NodeId) -> bool {
 /// On the leader of the metadata group: stops sending to the members that cannot read the format of the current
 /// topology.
 fn agree_on_topology(node: &ControlPlane) {
-    let Some(meta) = node.cluster.as_ref().and_then(Cluster::meta).filter(|meta| meta.leads()) else { return };
+    let Some(meta) = node.cluster.as_ref().and_then(Cluster::meta) else { return };
     let Some(topology) = meta.topology() else { return };
-    let others = other_members(node, &meta.status());
+    let others = to_check(node, meta.identity.group, other_members(node, &meta.status()), meta.leads());
     cut_off(node, meta.identity.group, others, topology.format(), |reads| reads.topology);
+}
+
+/// The members that may have to be cut off. A former leader still checks those that it has cut off, because they would
+/// otherwise never get its requests for votes.
+fn to_check(node: &ControlPlane, group: GroupId, mut others: BTreeSet<NodeId>, leads: bool) -> BTreeSet<NodeId> {
+    others.retain(|other| leads || node.formats.cut_off.contains(group, *other));
+    others
 }
 
 fn other_members(node: &ControlPlane, status: &Status) -> BTreeSet<NodeId> {
