@@ -15,7 +15,7 @@ pub struct Cluster {
     /// By the clock of the node that answers, in ms since 1970, as all times here.
     #[prost(uint64, tag = "2")]
     pub time_ms: u64,
-    /// The address of that node.
+    /// The address of the node that answered.
     #[prost(string, tag = "3")]
     pub answered_by: ::prost::alloc::string::String,
     /// Sorted by address.
