@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use super::{PATIENT_MS, faults};
+use super::workloads::TAG;
+use super::{PATIENT_MS, block, faults};
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::server::{CAIRN, info};
 use crate::harness::tools::{Valkey, run_python};
@@ -144,6 +145,17 @@ fn replies_are_those_of_a_single_server(nodes: &Nodes) {
 
 fn no_client_notices_that_the_cluster_changes(mut nodes: Nodes) {
     let target = nodes.master_of(0, "{b}");
+    let mut popper = block_on_keys_that_the_migration_separates(&nodes);
     faults::migrate(&nodes, target);
+    assert!(popper.reply().expect("a reply").is_error("CROSSSLOT "));
     faults::kill(&mut nodes.list, target);
+}
+
+/// Blocks a client on two keys of one shard. Only the second key is among the slots that migrate.
+fn block_on_keys_that_the_migration_separates(nodes: &Nodes) -> Client {
+    let (source, mut client) = (nodes.master_of(0, TAG), nodes.client(0));
+    let mut slot = |key: &str| client.run(&format!("CLUSTER KEYSLOT {key}")).text().parse::<u16>().expect("a slot");
+    let stays = |key: &String| nodes.master_of(0, key) == source && slot(key).abs_diff(slot(TAG)) > faults::RADIUS;
+    let key = (0..100).map(|number| format!("stays{number}")).find(stays).expect("a key");
+    block(&nodes.list[0], &nodes.list[source], &format!("BLPOP {key} {TAG}moves 0"))
 }

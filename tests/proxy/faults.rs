@@ -8,6 +8,9 @@ use crate::harness::nodes::Nodes;
 use crate::harness::trio::Trio;
 use crate::harness::{Server, Value, wait_for};
 
+/// How many slots on each side of the workloads' slot migrate with it.
+pub(super) const RADIUS: u16 = 250;
+
 /// Kills the master as `kill -9` does, and leaves it down. The clients are on the other nodes.
 pub(super) fn kill(nodes: &mut [Server], master: usize) {
     let workloads = Workloads::start(&ports_except(nodes, master));
@@ -73,7 +76,7 @@ pub(super) fn recovered_count(nodes: &[Server]) -> u64 {
 fn start_migration(nodes: &Nodes, target: usize) {
     let mut source = nodes.client(nodes.master_of(target, TAG));
     let slot: u16 = source.run(&format!("CLUSTER KEYSLOT {TAG}")).text().parse().expect("a slot");
-    let range = format!("SLOTSRANGE {} {}", slot - 250, slot + 250);
+    let range = format!("SLOTSRANGE {} {}", slot - RADIUS, slot + RADIUS);
     check(&mut source, &[format!("CLUSTER MIGRATESLOTS {range} NODE {} => OK", nodes.id(target))]);
 }
 

@@ -149,11 +149,16 @@ impl BlockedCommand {
         (commands::resolve(arguments).expect("it was resolved before"), arguments)
     }
 
-    /// The slot of the command's keys.
-    pub(crate) fn slot(&self) -> Option<Slot> {
+    /// The slots of the command's keys. Only the command of a proxy client can have keys in different slots.
+    pub(crate) fn slots(&self) -> Vec<Slot> {
         let mut ranges = ArgumentRanges::default();
         let (spec, arguments) = self.parsed(&mut ranges);
-        commands::slot_of(spec, arguments).ok().flatten()
+        spec.keys(arguments).into_iter().flatten().filter_map(|index| arguments.get(index)).map(Slot::of_key).collect()
+    }
+
+    /// The slot of the command's first key.
+    pub(crate) fn slot(&self) -> Option<Slot> {
+        self.slots().first().copied()
     }
 
     /// Builds the reply for a client that is unblocked for this reason; `None` if the client has disconnected.

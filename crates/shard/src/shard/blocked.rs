@@ -221,7 +221,7 @@ impl Shard {
             return;
         }
         let is_outside = |command: &BlockedCommand| {
-            command.slot().is_some_and(|slot| !data.serves(slot) && !data.migrations.is_closed(slot))
+            command.slots().into_iter().any(|slot| !data.serves(slot) && !data.migrations.is_closed(slot))
         };
         let dismissed = self.with_blocked(|blocked| blocked.dismiss(is_outside));
         let told = |command: &BlockedCommand| {
