@@ -17,6 +17,7 @@ fn every_proxy_port_of_three_servers_acts_as_the_master() {
         let mut client = proxied(entry);
         check(&mut client, &["FLUSHALL => OK", "FUNCTION FLUSH => OK"]);
         it_reports_a_master(&mut client);
+        a_transaction_asks_the_master_about_keys_and_replicas(&mut client);
         databases_are_selected_and_swapped(&mut client, &mut proxied(other));
         scripts_and_functions_run(&mut client, &mut proxied(other));
         tracked_keys_are_invalidated(entry, &mut proxied(other));
@@ -35,6 +36,15 @@ fn it_reports_a_master(client: &mut Client) {
     send(client, &["HELLO 2"]);
     let hello = receive(client);
     assert!(hello.contains("mode standalone role master"), "{hello}");
+}
+
+fn a_transaction_asks_the_master_about_keys_and_replicas(client: &mut Client) {
+    check(client, &["SET counted 1 => OK", "WAIT 2 0 => 2"]);
+    check(client, &["MULTI => OK", "WAIT 9 0 => QUEUED", "EXEC => [2]"]);
+    check(client, &["MULTI => OK", "GET counted => QUEUED", "INFO keyspace => QUEUED"]);
+    let info = client.run("EXEC").elements()[1].text();
+    assert!(info.contains("db0:keys=1,"), "{info}");
+    check(client, &["DEL counted => 1"]);
 }
 
 fn databases_are_selected_and_swapped(client: &mut Client, other: &mut Client) {

@@ -73,6 +73,8 @@ pub(crate) struct Connection {
     consumed: usize,
     /// How many more bytes the incomplete command needs, as far as is known.
     missing_bytes: usize,
+    /// A reply that was awaited may say that its shard is unavailable, and `disconnect-when-unavailable` is set.
+    may_disconnect: bool,
     /// The last read filled the buffer.
     filled: bool,
     exchange: Exchange,
@@ -119,6 +121,7 @@ impl Connection {
             input: Vec::with_capacity(INPUT_BYTES_IDLE),
             consumed: 0,
             missing_bytes: 0,
+            may_disconnect: false,
             filled: false,
             exchange: Exchange::default(),
             output: Vec::new(),
@@ -157,7 +160,9 @@ impl Connection {
             if self.has_backlog() && Box::pin(self.throttle(stream)).await.is_err() {
                 break;
             }
-            match self.advance() {
+            // Flush BEFORE the next command runs: the commands behind an unavailable one must not run.
+            let next = if self.may_disconnect { Next::Flush } else { self.advance() };
+            match next {
                 Next::Command => unreachable!("`advance` continues with the next command by itself"),
                 Next::Input => {
                     self.await_replies().await;

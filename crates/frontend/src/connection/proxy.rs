@@ -2,7 +2,6 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use commands::Spec;
 use platform::DynStream;
@@ -12,22 +11,23 @@ use tokio::sync::watch;
 use super::Connection;
 use super::blocked::ShownAsBlocked;
 use crate::client::registry::WaitsOn;
-use crate::proxy::patience::Patience;
+use crate::proxy::forward::Forwarder;
 
 impl Connection {
-    fn patience(&self) -> Patience {
-        Patience::new(Duration::from_millis(self.settings.proxy_timeout_ms))
-    }
-
     /// Forwards the queued commands to the leaders of their shards, and appends the replies.
     pub(super) async fn forward(&mut self) {
         let forward_queue = std::mem::take(&mut self.exchange.forward_queue);
         let mut forwarder = self.session.begin_forwarding(forward_queue, self.exchange.reply.protocol());
         let start = self.exchange.reply.len();
-        forwarder.run(&self.patience(), self.session.context.next_seed(), &mut self.exchange.reply).await;
-        if !forwarder.has_failed {
-            self.record_results(start);
-        }
+        forwarder.run(self.session.context.next_seed(), &mut self.exchange.reply).await;
+        self.end_forwarding(forwarder, start);
+    }
+
+    /// Takes the client's state back from a forwarder, whose replies begin at offset `start`.
+    fn end_forwarding(&mut self, forwarder: Forwarder, start: usize) {
+        self.record_outcome(start, forwarder.has_failed);
+        let has_more_input = self.consumed < self.input.len() || self.filled;
+        self.session.proxy.has_waited = forwarder.has_failed && has_more_input;
         self.session.proxy.end_forwarding(forwarder);
     }
 
@@ -42,8 +42,7 @@ impl Connection {
         let blocked = ShownAsBlocked::new(&self.session.client, &self.io.node.clients, waits_on, spec.name);
         let (mailbox, mut reply) = (Rc::clone(&self.mailbox), Reply::new(protocol));
         {
-            let patience = self.patience();
-            let running = forwarder.run(&patience, 0, &mut reply);
+            let running = forwarder.run(0, &mut reply);
             tokio::pin!(running);
             loop {
                 let input = mailbox.unless_closed(async {
@@ -62,9 +61,10 @@ impl Connection {
             }
         }
         drop(blocked);
-        self.session.proxy.end_forwarding(forwarder);
         self.session.audit_deferred_reply(reply.as_bytes());
+        let start = self.exchange.reply.len();
         self.exchange.reply.raw(reply.as_bytes());
+        self.end_forwarding(forwarder, start);
         true
     }
 }

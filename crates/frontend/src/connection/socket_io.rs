@@ -73,6 +73,7 @@ impl Connection {
             return Err(io::Error::other("the shard is unavailable"));
         }
         self.exchange.results.clear();
+        self.may_disconnect = false;
         self.mailbox.take_messages(&mut self.exchange.reply);
         // Keep the returned guards until the invalidations are written: the replies to other clients wait for the
         // guards to be dropped.
@@ -115,10 +116,13 @@ impl Connection {
         Ok(())
     }
 
-    /// Records that the replies from offset `start` on are the results of commands that have run.
-    pub(super) fn record_results(&mut self, start: usize) {
-        if self.settings.disconnect_when_unavailable {
-            self.exchange.results.push(start..self.exchange.reply.len());
+    /// For `disconnect-when-unavailable`: records whether the replies from offset `start` on are all results of commands
+    /// that have run.
+    pub(super) fn record_outcome(&mut self, start: usize, has_failed: bool) {
+        match (self.settings.disconnect_when_unavailable, has_failed) {
+            (false, _) => (),
+            (true, false) => self.exchange.results.push(start..self.exchange.reply.len()),
+            (true, true) => self.may_disconnect = true,
         }
     }
 

@@ -34,9 +34,7 @@ impl Connection {
     pub(super) fn take_replies(&mut self) {
         let start = self.exchange.reply.len();
         self.exchange.take_replies(&self.mailbox);
-        if !self.mailbox.take_failure() {
-            self.record_results(start);
-        }
+        self.record_outcome(start, self.mailbox.take_failure());
         self.session.replication.record_written(&self.session.replica, self.mailbox.take_index());
     }
 
@@ -83,6 +81,7 @@ impl Connection {
             // The replies to earlier commands come first.
             self.mailbox.answered().await;
             self.take_replies();
+            self.record_outcome(self.exchange.reply.len(), true);
             let Exchange { staged, reply, .. } = &mut self.exchange;
             staged.fail(|slot| shard.write_not_applied(why, slot, self.route, reply));
         }

@@ -16,6 +16,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use adapters::DOWN;
 use bytes::{Bytes, BytesMut};
@@ -41,6 +42,9 @@ use crate::service::Service;
 const SELECT_IN_TRANSACTION: &str =
     "ERR SELECT inside a transaction on proxy-port needs a newer version on the master: upgrade all nodes first";
 
+/// How long INFO waits for the key counts of the shards, if the client has also asked for other sections.
+const INFO_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Forwards one batch of a proxy client's commands, and retries those that have not run.
 pub(crate) struct Forwarder {
     pub(crate) node: Arc<Service>,
@@ -51,6 +55,10 @@ pub(crate) struct Forwarder {
     pub(crate) client_context: ClientContext,
     /// Set for a blocking command. Receives the reason if CLIENT UNBLOCK ends the wait.
     pub(crate) ending: Option<UnblockReceiver>,
+    /// The value of `proxy-timeout`.
+    pub(crate) timeout: Duration,
+    /// See [`ProxyState::has_waited`](crate::session::proxy::ProxyState::has_waited).
+    pub(crate) has_waited: bool,
     /// A command has got an error of the proxy, and not the reply of a leader.
     pub(crate) has_failed: bool,
 }
@@ -83,7 +91,9 @@ impl Round {
 
 impl Forwarder {
     /// Forwards all commands, and writes their replies. `seed` is for the choice of RANDOMKEY.
-    pub(crate) async fn run(&mut self, patience: &Patience, seed: u64, reply: &mut Reply) {
+    pub(crate) async fn run(&mut self, seed: u64, reply: &mut Reply) {
+        let needs_shards = self.forward_queue.items.iter().any(|item| !item.works_without_shards());
+        let patience = &Patience::new(if needs_shards { self.timeout } else { self.timeout.min(INFO_TIMEOUT) });
         loop {
             let begun = Instant::now();
             let round = self.round(patience).await;
@@ -93,7 +103,7 @@ impl Forwarder {
             if round.has_progressed {
                 patience.restart();
             }
-            if patience.is_over() {
+            if patience.is_over() || self.has_waited && round.must_wait && !round.has_progressed {
                 self.give_up(round.cause.as_ref());
                 break;
             }
@@ -246,9 +256,13 @@ impl Forwarder {
 
     /// Gives an error to all commands that have no reply. None of them has run.
     fn give_up(&mut self, cause: Option<&Bytes>) {
-        self.has_failed = true;
         let in_cluster = self.node.control.serves_cluster();
         for item in &mut self.forward_queue.items {
+            if item.works_without_shards() && item.replies.contains(&None) {
+                item.replies.clear();
+                continue;
+            }
+            self.has_failed |= item.replies.contains(&None);
             let usual = match item.effect {
                 _ if in_cluster => DOWN,
                 Effect::None => MASTERDOWN,

@@ -20,6 +20,16 @@ pub(crate) fn is_shown(info: &str) -> bool {
     info.contains(HEADER)
 }
 
+/// Whether the text of INFO contains a section other than Keyspace.
+pub(crate) fn has_other_sections(info: &str) -> bool {
+    info.lines().filter(|line| line.starts_with("# ")).count() > 1
+}
+
+/// Replaces the section Keyspace of the INFO text `info`. An empty section would say that there are no keys.
+pub(crate) fn unavailable(info: &str) -> String {
+    info.replacen(HEADER, "# Unavailable\r\nunavailable_sections:keyspace\r\n", 1)
+}
+
 /// Sums the shards' replies to INFO KEYSPACE, and inserts the totals into the INFO text `info`.
 pub(crate) fn filled(info: &str, shards: &[&[u8]]) -> String {
     let mut databases = BTreeMap::<u64, Counts>::new();

@@ -37,7 +37,8 @@ pub(crate) enum Merge {
     EndOfScan,
     /// The reply to EXEC, taken from the replies to MULTI, the queued commands and EXEC.
     Transaction,
-    /// The proxy node's own INFO text, completed with the key counts of all shards.
+    /// The proxy node's own INFO text, completed with the key counts of all shards. Without replies, the text says
+    /// that the counts are unknown.
     Info(String),
 }
 
@@ -65,6 +66,7 @@ impl Merge {
             (Self::Least, None) => write_least(replies, reply),
             (Self::Random, None) => write_random(replies, seed, reply),
             (Self::Page { bound }, None) => replies.iter().for_each(|one| write_page(one, *bound, reply)),
+            (Self::Info(text), None) if replies.is_empty() => reply.verbatim(b"txt", key_counts::unavailable(text)),
             (Self::Info(text), None) => {
                 let shards: Vec<&[u8]> = replies.iter().map(|one| &one[..]).collect();
                 reply.verbatim(b"txt", key_counts::filled(text, &shards));

@@ -9,17 +9,24 @@ use tokio::time::{Instant, sleep_until};
 /// The first pause between two attempts. It doubles each time.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(50);
+/// A waiting request checks the timer at least this often.
+pub(crate) const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// A longer time between two checks means that the proxy itself was paused.
+const CHECK_GAP_MAX: Duration = Duration::from_secs(1);
 
-/// The timer of `proxy-timeout` for one batch of commands. It starts again at each sign of a working leader.
+/// The timer of `proxy-timeout` for one batch of commands. It starts again at each sign of a working leader, and does
+/// not count the time for which the proxy itself was paused.
 pub(crate) struct Patience {
     timeout: Duration,
     until: Cell<Instant>,
+    checked: Cell<Instant>,
     pause: Cell<Duration>,
 }
 
 impl Patience {
     pub(crate) fn new(timeout: Duration) -> Self {
-        Self { timeout, until: Cell::new(Instant::now() + timeout), pause: Cell::new(PAUSE_MIN) }
+        let now = Instant::now();
+        Self { timeout, until: Cell::new(now + timeout), checked: Cell::new(now), pause: Cell::new(PAUSE_MIN) }
     }
 
     pub(crate) fn timeout(&self) -> Duration {
@@ -28,16 +35,23 @@ impl Patience {
 
     /// When the client gets an error, unless the timer starts again.
     pub(crate) fn until(&self) -> Instant {
+        let now = Instant::now();
+        let gap = now - self.checked.replace(now);
+        if gap > CHECK_GAP_MAX {
+            self.until.set(self.until.get() + gap);
+        }
         self.until.get()
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        Instant::now() >= self.until.get()
+        self.until() <= self.checked.get()
     }
 
     /// Starts the timer again.
     pub(crate) fn restart(&self) {
-        self.until.set(self.until.get().max(Instant::now() + self.timeout));
+        let now = Instant::now();
+        self.until.set(now + self.timeout);
+        self.checked.set(now);
         self.pause.set(PAUSE_MIN);
     }
 

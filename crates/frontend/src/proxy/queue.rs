@@ -8,6 +8,7 @@ use control::ShardMap;
 use resp::{ArgumentRanges, Protocol, Reply, parse_stored};
 use slot::Slot;
 
+use super::key_counts;
 use super::merge::Merge;
 use super::plan::{Part, Plan, plan};
 use super::watch::Watch;
@@ -94,6 +95,11 @@ impl ForwardQueue {
 }
 
 impl QueuedForward {
+    /// Whether the command has a reply even if a shard is unavailable: INFO with other sections than Keyspace.
+    pub(super) fn works_without_shards(&self) -> bool {
+        matches!(&self.plan.merge, Merge::Info(text) if key_counts::has_other_sections(text))
+    }
+
     /// Makes a new plan if the command has not run, because its slots may now be on different shards. `passed` is how
     /// long the last attempt took; it is subtracted from the timeout of a blocking command.
     pub(super) fn plan_again(&mut self, shard_map: &ShardMap, passed: Duration, protocol: Protocol) {

@@ -14,7 +14,7 @@ use topology::NodeId;
 
 use super::compat;
 use super::message::{Progress, Request, Run};
-use super::patience::Patience;
+use super::patience::{CHECK_EVERY, Patience};
 use super::request_ids::Dialect;
 use crate::service::Service;
 
@@ -239,9 +239,11 @@ impl ShardCall<'_> {
             if is_replaced || until.is_some_and(|until| Instant::now() >= until) {
                 return;
             }
+            let now = Instant::now();
+            let check_at = until.map_or(now + BLOCKED_ANSWERS_WITHIN, |until| until.min(now + CHECK_EVERY));
             tokio::select! {
                 Ok(()) = leaders.changed() => (),
-                () = sleep_until(until.unwrap_or_else(|| Instant::now() + BLOCKED_ANSWERS_WITHIN)) => (),
+                () = sleep_until(check_at) => (),
             }
         }
     }

@@ -17,6 +17,7 @@ pub(crate) mod backend;
 mod transaction;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use adapters::DOWN;
 use commands::{
@@ -59,10 +60,13 @@ const ALL_KEYS_IN_TRANSACTION: &str =
     "CROSSSLOT commands about all keys cannot be part of a transaction while there are several shards";
 
 /// A session's proxy state. The session belongs to a proxy client, to a backend connection, or to an ordinary client,
-/// for which both fields are `None`.
+/// which needs none of it.
 pub(crate) struct ProxyState {
     /// For a proxy client: its backend connections to the leaders.
     links: Option<Box<BackendLinks>>,
+    /// An earlier part of the client's current pipeline has waited for `proxy-timeout` in vain. The rest does not wait
+    /// again for a shard without a leader.
+    pub(crate) has_waited: bool,
     /// For a backend connection, once it has a client context.
     pub(super) backend_session: Option<BackendSession>,
 }
@@ -74,7 +78,7 @@ impl ProxyState {
         let is_proxy_client = proxy_port != 0 && client.backend_context.is_none() && port == Some(proxy_port);
         let links = (is_proxy_client && node.control.has_peers() || node.control.upstream().is_some())
             .then(|| Box::new(BackendLinks::new(node, client.id)));
-        Self { links, backend_session: None }
+        Self { links, has_waited: false, backend_session: None }
     }
 
     fn forget_watch(&mut self) {
@@ -240,12 +244,22 @@ impl Session {
         self.node.notifier.tracking.remember(self.client.id, positions.filter_map(|position| arguments.get(position)));
     }
 
-    /// Plans INFO for a proxy client: this node's own text, plus the key counts of all shards. Returns `None` if the
-    /// client has not asked for the section Keyspace.
+    /// Queues INFO. Returns `None` if the command needs no shard.
     fn forward_info(&mut self, spec: &'static Spec, arguments: Arguments<'_>, exchange: &mut Exchange) -> Option<Next> {
         if exchange.must_wait() {
             return Some(Next::Replies);
         }
+        let plan = self.plan_info(arguments)?;
+        exchange.commands += 1;
+        self.profile.set_last_command(Some(spec));
+        exchange.forward_queue.push(spec, plan, Effect::None);
+        self.show(spec, arguments);
+        Some(Next::Command)
+    }
+
+    /// Plans INFO for a proxy client: this node's own text, plus the key counts of all shards. Returns `None` if the
+    /// client has not asked for the section Keyspace.
+    fn plan_info(&self, arguments: Arguments<'_>) -> Option<Plan> {
         let mut local = Reply::new(Protocol::Resp2);
         info(&self.node, &self.client, &self.replica, self.proxy.is_proxy_client(), arguments, &mut local);
         let text = String::from_utf8(local.into_bytes()).ok()?;
@@ -254,31 +268,31 @@ impl Session {
         let shard_map = self.shard_map().filter(|_| key_counts::is_shown(&text))?;
         let mut raw = Vec::new();
         resp::write_command(&mut raw, [&b"INFO"[..], b"keyspace"]);
-        exchange.commands += 1;
-        self.profile.set_last_command(Some(spec));
-        exchange.forward_queue.push(spec, Plan::on_all(&raw, &shard_map, Merge::Info(text)), Effect::None);
-        self.show(spec, arguments);
-        Some(Next::Command)
+        Some(Plan::on_all(&raw, &shard_map, Merge::Info(text)))
     }
 
-    /// WAIT and WAITAOF: asks all shards that the client has used, because the client may have
-    /// written there. The reply has the lowest counts.
+    /// Queues WAIT or WAITAOF.
     fn forward_wait(&mut self, spec: &'static Spec, arguments: Arguments<'_>, exchange: &mut Exchange) -> Next {
         if exchange.must_wait() {
             return Next::Replies;
         }
+        exchange.commands += 1;
+        self.profile.set_last_command(Some(spec));
+        exchange.forward_queue.push(spec, self.plan_wait(arguments.raw()), Effect::None);
+        Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout: None, reads: None })))
+    }
+
+    /// Plans WAIT or WAITAOF: asks all shards that the client has used, because the client may have written there. The
+    /// reply has the lowest counts.
+    fn plan_wait(&self, raw: &[u8]) -> Plan {
         let shards = self.shard_map().map(|shard_map| shard_map.shards()).unwrap_or_default();
         let has_used = |shard: &ShardId| self.proxy.links.as_ref().is_some_and(|links| links.has_used(*shard));
         let mut used: Vec<ShardId> = shards.iter().copied().filter(has_used).collect();
         if used.is_empty() {
             used.extend(shards.first());
         }
-        let part = |shard| Part { raw: arguments.raw().to_vec(), to: Destination::Shard(shard), replies: 1 };
-        let plan = Plan { parts: used.into_iter().map(part).collect(), merge: Merge::Least };
-        exchange.commands += 1;
-        self.profile.set_last_command(Some(spec));
-        exchange.forward_queue.push(spec, plan, Effect::None);
-        Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout: None, reads: None })))
+        let part = |shard| Part { raw: raw.to_vec(), to: Destination::Shard(shard), replies: 1 };
+        Plan { parts: used.into_iter().map(part).collect(), merge: Merge::Least }
     }
 
     /// Creates the forwarder that sends `forward_queue` for this client. The forwarder owns the client's
@@ -299,6 +313,8 @@ impl Session {
             forward_queue,
             client_context,
             ending: None,
+            timeout: Duration::from_millis(self.node.config.current().proxy_timeout_ms),
+            has_waited: self.proxy.has_waited,
             has_failed: false,
         }
     }

@@ -123,6 +123,9 @@ impl Session {
     }
 
     async fn answer_queued(&mut self, spec: &'static Spec, arguments: Arguments<'_>, exchange: &mut Exchange) {
+        if self.proxy.is_proxy_client() && Box::pin(self.forward_queued(spec, arguments, &mut exchange.reply)).await {
+            return;
+        }
         let next = match &spec.handler {
             Handler::Session(command) => self.session_command_queued(*command, arguments, &mut exchange.reply),
             Handler::Node(command) => self.node_command(*command, arguments, &mut exchange.reply),

@@ -1,14 +1,15 @@
 //! EXEC of a proxy client: forwards the queued commands on data as one transaction. The other commands run on this
 //! node, once the forwarded ones have their replies.
 
+use commands::{Handler, NodeCommand, Spec};
 use control::ShardMap;
-use resp::ArgumentRanges;
+use resp::{ArgumentRanges, Arguments, Reply};
 use shard::{COMMAND_BYTES_MAX, TOO_LARGE};
 use slot::Slot;
 
 use super::{ALL_KEYS_IN_TRANSACTION, effect_of};
 use crate::proxy::plan::{self, Destination, Part};
-use crate::proxy::queue::{Effect, QueuedTransaction};
+use crate::proxy::queue::{Effect, ForwardQueue, QueuedTransaction};
 use crate::session::transaction::Transaction;
 use crate::session::transaction::queue::stored;
 use crate::session::{Deferred, Exchange, Next, Session};
@@ -54,6 +55,30 @@ impl Session {
         Some(Next::Deferred(Deferred::Transaction { transaction: Box::new(transaction), replies: None }))
     }
 
+    /// Answers a queued INFO, WAIT or WAITAOF of a proxy client by asking the leaders. `false`: the command needs no
+    /// leader, and has no reply yet.
+    pub(crate) async fn forward_queued(
+        &mut self,
+        spec: &'static Spec,
+        arguments: Arguments<'_>,
+        reply: &mut Reply,
+    ) -> bool {
+        let plan = match spec.handler {
+            Handler::Node(NodeCommand::Info) => self.plan_info(arguments),
+            Handler::Node(NodeCommand::Wait | NodeCommand::WaitAof) => {
+                Some(self.plan_wait(&without_waiting(arguments)))
+            }
+            _ => None,
+        };
+        let Some(plan) = plan else { return false };
+        let mut queue = ForwardQueue::default();
+        queue.push(spec, plan, Effect::None);
+        let mut forwarder = self.begin_forwarding(queue, reply.protocol());
+        forwarder.run(0, reply).await;
+        self.proxy.end_forwarding(forwarder);
+        true
+    }
+
     /// Builds the commands from MULTI to EXEC. The backend's reply to EXEC has no element for a SELECT among them.
     fn transaction_part(
         &self,
@@ -80,6 +105,19 @@ impl Session {
         };
         Part { raw, to, replies }
     }
+}
+
+/// Rewrites WAIT or WAITAOF to ask for no replicas. As in Redis, they do not wait inside a transaction.
+fn without_waiting(arguments: Arguments<'_>) -> Vec<u8> {
+    let mut words: Vec<&[u8]> = arguments.iter().collect();
+    if let [.., replicas, _timeout] = &mut words[..]
+        && keyspace::parse_integer(replicas).is_some_and(|count| count > 0)
+    {
+        *replicas = b"0";
+    }
+    let mut raw = Vec::new();
+    resp::write_command(&mut raw, words);
+    raw
 }
 
 /// Why a transaction cannot be forwarded, whatever its keys are.
