@@ -40,8 +40,8 @@ use crate::upgrade::formats::{FormatAgreement, Formats};
 pub struct ControlPlaneOptions {
     /// The node's id, for the life of its `dir`.
     pub id: NodeId,
-    /// A random number that identifies this process. Another process with the same node id runs on a copy of the node's
-    /// `dir`.
+    /// A random number that identifies this process. It is used to detect a second process with the same node id,
+    /// started from a copy of the node's `dir`.
     pub run: u64,
     /// The index of this node in `initial-members`; `None` without that directive.
     pub member_index: Option<usize>,

@@ -23,8 +23,8 @@ pub(super) fn assigned_slot(arguments: Arguments<'_>, place: usize) -> Result<Sl
     integer(arguments, place).ok().and_then(slot).ok_or(Refused::InvalidSlot)
 }
 
-/// Parses all arguments starting at index `place` as slots. A duplicate slot is an error. In that case, an error that
-/// `is_wrong` finds for any slot before the duplicate is reported instead.
+/// Parses the arguments from index `place` on as slots, and fails if a slot is repeated. Only then is `is_wrong`
+/// called: if it rejects a slot before the repetition, that error is returned instead.
 pub(super) fn slots(
     arguments: Arguments<'_>,
     place: usize,

@@ -51,8 +51,8 @@ impl FeedEncoder {
     }
 }
 
-/// Rewrites complete feed commands for a consumer that is not Redis 8.8: PINGs replace the commands that only 8.8
-/// understands. The result has the same length.
+/// Rewrites part of the replication stream for a receiver other than Redis 8.8: PINGs replace the commands that only
+/// 8.8 understands. The length stays the same, so replication offsets do not change. The commands must be complete.
 pub fn without_stream_state(mut commands: &[u8]) -> Vec<u8> {
     let (mut out, mut ranges) = (Vec::with_capacity(commands.len()), ArgumentRanges::default());
     while !commands.is_empty() {

@@ -9,8 +9,8 @@ use crate::identity::process_lease::ProcessLease;
 
 /// What identifies this process, and where other nodes reach it.
 pub(crate) struct LocalProcess {
-    /// A random number that identifies this process. Another process with the same node id runs on a copy of the node's
-    /// `dir`.
+    /// A random number that identifies this process. It is used to detect a second process with the same node id,
+    /// started from a copy of the node's `dir`.
     pub(crate) run: u64,
     /// Whether this process may act as its node.
     pub(crate) lease: Arc<ProcessLease>,

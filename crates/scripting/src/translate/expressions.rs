@@ -46,7 +46,8 @@ pub(super) struct Suffixed<'a> {
     pub(super) end: usize,
     /// The variable that the expression begins with.
     pub(super) root: Option<&'a [u8]>,
-    /// Whether only fields with simple keys follow the `root` variable.
+    /// Whether the expression is a variable followed only by field accesses, such as `a.b[1][k]`. Each index must be
+    /// a number literal, a string literal or another such path.
     pub(super) is_path: bool,
     pub(super) last: Last<'a>,
     kind: Kind,

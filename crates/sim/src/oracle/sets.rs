@@ -59,8 +59,8 @@ impl Sets {
         self.added.insert(member, AddedElement { span, outcome, ms });
     }
 
-    /// Records the elements that were found in the list `marks`. Each was pushed there by the transaction that added
-    /// it, so that transaction took effect.
+    /// Records the elements found in the list `marks`. One transaction both adds an element to the collection and
+    /// pushes it to `marks`, so an element in `marks` proves that the add took effect.
     pub(crate) fn marked(&mut self, members: impl Iterator<Item = u64>) {
         self.marked.extend(members);
     }
