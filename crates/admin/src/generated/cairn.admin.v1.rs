@@ -10,7 +10,7 @@ pub mod admin_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// See the head of the file.
+    /// The admin API of a cluster, a replicated server or a single server.
     #[derive(Debug, Clone)]
     pub struct AdminClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -80,7 +80,7 @@ pub mod admin_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Nodes, shards, slots, operations, and what is wrong.
+        /// Returns the nodes, shards, slots, operations and problems.
         pub async fn status(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::Empty>,
@@ -102,7 +102,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Status"));
             self.inner.unary(req, path, codec).await
         }
-        /// What is wrong now, and then each change that the node sees. It looks twice a second.
+        /// Streams the current problems, and then each change that the node sees. The node checks twice a second.
         pub async fn events(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::Empty>,
@@ -127,7 +127,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Events"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Slow commands and refusals of all nodes.
+        /// Returns the slow commands and ACL denials of all nodes.
         pub async fn activity(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::Empty>,
@@ -152,7 +152,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Activity"));
             self.inner.unary(req, path, codec).await
         }
-        /// Watches all nodes for some seconds, and returns the keys that took most time.
+        /// Samples all nodes for some seconds, and returns the keys that took the most time.
         pub async fn hot_keys(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::KeysRequest>,
@@ -174,7 +174,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "HotKeys"));
             self.inner.unary(req, path, codec).await
         }
-        /// Goes over the keys of all shards, and returns those that take most memory.
+        /// Scans the keys of all shards, and returns those that use the most memory.
         pub async fn big_keys(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::KeysRequest>,
@@ -217,7 +217,7 @@ pub mod admin_client {
             req.extensions_mut().insert(GrpcMethod::new("cairn.admin.v1.Admin", "Join"));
             self.inner.unary(req, path, codec).await
         }
-        /// Has a node give its slots, leaderships and votes away.
+        /// Moves a node's slots, leaderships and votes to other nodes.
         pub async fn drain(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::NodeRequest>,
@@ -239,7 +239,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Drain"));
             self.inner.unary(req, path, codec).await
         }
-        /// Drains a node, and then has the cluster forget it.
+        /// Drains a node, and then removes it from the cluster.
         pub async fn remove(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::NodeRequest>,
@@ -261,7 +261,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Remove"));
             self.inner.unary(req, path, codec).await
         }
-        /// Puts a new node in the place of another one, which may be dead.
+        /// Replaces a node, which may be dead, with a new one.
         pub async fn replace(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::ReplaceRequest>,
@@ -283,7 +283,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Replace"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes this replica the master; or, for a master, one of its replicas.
+        /// Promotes this replica to master. For a master, promotes one of its replicas.
         pub async fn failover(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::NodeRequest>,
@@ -305,7 +305,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Failover"));
             self.inner.unary(req, path, codec).await
         }
-        /// Has a node hand over, stop, and start the program that is installed now.
+        /// Makes a node transfer its leaderships, stop, and start the installed binary.
         pub async fn restart(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::NodeRequest>,
@@ -327,7 +327,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Restart"));
             self.inner.unary(req, path, codec).await
         }
-        /// Has this node of a replicated server go on alone, because the majority is lost for good. Needs `force`.
+        /// Makes this node of a replicated server continue alone, after the permanent loss of its majority. Needs `force`.
         pub async fn recover(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::NodeRequest>,
@@ -415,7 +415,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Backup"));
             self.inner.unary(req, path, codec).await
         }
-        /// Copies the keys of a running server or cluster, until nothing changes there.
+        /// Copies the keys of a running server or cluster, until the source has no more changes.
         pub async fn import(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::ImportRequest>,
@@ -437,7 +437,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Import"));
             self.inner.unary(req, path, codec).await
         }
-        /// Ends an operation. What it has done stays.
+        /// Cancels an operation. Its completed steps are not undone.
         pub async fn cancel(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::CancelRequest>,
@@ -459,7 +459,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Cancel"));
             self.inner.unary(req, path, codec).await
         }
-        /// All users.
+        /// Returns all users.
         pub async fn users(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::Empty>,
@@ -525,7 +525,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "DeleteUser"));
             self.inner.unary(req, path, codec).await
         }
-        /// The values of directives on all nodes.
+        /// Returns the values of directives on all nodes.
         pub async fn settings(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::SettingsRequest>,
@@ -584,7 +584,7 @@ pub mod admin_server {
     /// Generated trait containing gRPC methods that should be implemented for use with AdminServer.
     #[async_trait]
     pub trait Admin: std::marker::Send + std::marker::Sync + 'static {
-        /// Nodes, shards, slots, operations, and what is wrong.
+        /// Returns the nodes, shards, slots, operations and problems.
         async fn status(
             &self,
             request: tonic::Request<::admin_api::Empty>,
@@ -595,12 +595,12 @@ pub mod admin_server {
             >
             + std::marker::Send
             + 'static;
-        /// What is wrong now, and then each change that the node sees. It looks twice a second.
+        /// Streams the current problems, and then each change that the node sees. The node checks twice a second.
         async fn events(
             &self,
             request: tonic::Request<::admin_api::Empty>,
         ) -> std::result::Result<tonic::Response<Self::EventsStream>, tonic::Status>;
-        /// Slow commands and refusals of all nodes.
+        /// Returns the slow commands and ACL denials of all nodes.
         async fn activity(
             &self,
             request: tonic::Request<::admin_api::Empty>,
@@ -608,12 +608,12 @@ pub mod admin_server {
             tonic::Response<::admin_api::RecentActivity>,
             tonic::Status,
         >;
-        /// Watches all nodes for some seconds, and returns the keys that took most time.
+        /// Samples all nodes for some seconds, and returns the keys that took the most time.
         async fn hot_keys(
             &self,
             request: tonic::Request<::admin_api::KeysRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Keys>, tonic::Status>;
-        /// Goes over the keys of all shards, and returns those that take most memory.
+        /// Scans the keys of all shards, and returns those that use the most memory.
         async fn big_keys(
             &self,
             request: tonic::Request<::admin_api::KeysRequest>,
@@ -623,32 +623,32 @@ pub mod admin_server {
             &self,
             request: tonic::Request<::admin_api::JoinRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
-        /// Has a node give its slots, leaderships and votes away.
+        /// Moves a node's slots, leaderships and votes to other nodes.
         async fn drain(
             &self,
             request: tonic::Request<::admin_api::NodeRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
-        /// Drains a node, and then has the cluster forget it.
+        /// Drains a node, and then removes it from the cluster.
         async fn remove(
             &self,
             request: tonic::Request<::admin_api::NodeRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
-        /// Puts a new node in the place of another one, which may be dead.
+        /// Replaces a node, which may be dead, with a new one.
         async fn replace(
             &self,
             request: tonic::Request<::admin_api::ReplaceRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
-        /// Makes this replica the master; or, for a master, one of its replicas.
+        /// Promotes this replica to master. For a master, promotes one of its replicas.
         async fn failover(
             &self,
             request: tonic::Request<::admin_api::NodeRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
-        /// Has a node hand over, stop, and start the program that is installed now.
+        /// Makes a node transfer its leaderships, stop, and start the installed binary.
         async fn restart(
             &self,
             request: tonic::Request<::admin_api::NodeRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
-        /// Has this node of a replicated server go on alone, because the majority is lost for good. Needs `force`.
+        /// Makes this node of a replicated server continue alone, after the permanent loss of its majority. Needs `force`.
         async fn recover(
             &self,
             request: tonic::Request<::admin_api::NodeRequest>,
@@ -668,17 +668,17 @@ pub mod admin_server {
             &self,
             request: tonic::Request<::admin_api::ClusterRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
-        /// Copies the keys of a running server or cluster, until nothing changes there.
+        /// Copies the keys of a running server or cluster, until the source has no more changes.
         async fn import(
             &self,
             request: tonic::Request<::admin_api::ImportRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
-        /// Ends an operation. What it has done stays.
+        /// Cancels an operation. Its completed steps are not undone.
         async fn cancel(
             &self,
             request: tonic::Request<::admin_api::CancelRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
-        /// All users.
+        /// Returns all users.
         async fn users(
             &self,
             request: tonic::Request<::admin_api::Empty>,
@@ -693,7 +693,7 @@ pub mod admin_server {
             &self,
             request: tonic::Request<::admin_api::UserRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
-        /// The values of directives on all nodes.
+        /// Returns the values of directives on all nodes.
         async fn settings(
             &self,
             request: tonic::Request<::admin_api::SettingsRequest>,
@@ -707,7 +707,7 @@ pub mod admin_server {
             request: tonic::Request<::admin_api::SetRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
     }
-    /// See the head of the file.
+    /// The admin API of a cluster, a replicated server or a single server.
     #[derive(Debug)]
     pub struct AdminServer<T> {
         inner: Arc<T>,

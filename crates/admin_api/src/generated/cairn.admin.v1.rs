@@ -12,7 +12,7 @@ pub struct Cluster {
     /// "cluster", "replicated" or "standalone".
     #[prost(string, tag = "1")]
     pub mode: ::prost::alloc::string::String,
-    /// By the clock of the node that answers, in ms since 1970, as all times here.
+    /// The time by the clock of the node that answers. All times in this API are in ms since 1970.
     #[prost(uint64, tag = "2")]
     pub time_ms: u64,
     /// The address of the node that answered.
@@ -21,13 +21,13 @@ pub struct Cluster {
     /// Sorted by address.
     #[prost(message, repeated, tag = "4")]
     pub nodes: ::prost::alloc::vec::Vec<Node>,
-    /// Those that have slots or get some, by their first slot.
+    /// The shards that own or import slots, sorted by their first slot.
     #[prost(message, repeated, tag = "5")]
     pub shards: ::prost::alloc::vec::Vec<Shard>,
-    /// Those that run, and the last ones that are over; the oldest first.
+    /// The running operations and the last finished ones, oldest first.
     #[prost(message, repeated, tag = "6")]
     pub operations: ::prost::alloc::vec::Vec<Operation>,
-    /// The worst first. Without any, all is well.
+    /// The most severe problem comes first. Empty if the cluster is healthy.
     #[prost(message, repeated, tag = "7")]
     pub problems: ::prost::alloc::vec::Vec<Problem>,
     /// Slots without an owner.
@@ -36,17 +36,17 @@ pub struct Cluster {
     /// How many voters each shard should have.
     #[prost(uint32, tag = "9")]
     pub wanted_voters: u32,
-    /// The node does not reach a majority for the cluster's own state.
+    /// The node cannot reach a majority of the group that stores the topology.
     #[prost(bool, tag = "10")]
     pub is_cut_off: bool,
     /// The calls that this user may make, in lower case.
     #[prost(string, repeated, tag = "11")]
     pub allowed_calls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The warnings of all nodes, each once. Unlike problems, they hold up no restart or upgrade.
+    /// The warnings of all nodes, without duplicates. Unlike problems, they do not block a restart or an upgrade.
     #[prost(message, repeated, tag = "12")]
     pub warnings: ::prost::alloc::vec::Vec<Warning>,
 }
-/// One process.
+/// A node.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -54,7 +54,7 @@ pub struct Node {
     /// 40 hex digits.
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// Where clients reach it.
+    /// The address at which clients reach the node.
     #[prost(string, tag = "2")]
     pub address: ::prost::alloc::string::String,
     /// `cluster-announce-human-nodename`.
@@ -66,16 +66,16 @@ pub struct Node {
     /// "master", "replica", or "voter" for the vote of a Sentinel.
     #[prost(string, tag = "5")]
     pub role: ::prost::alloc::string::String,
-    /// The id of the shard that it shows to clients.
+    /// The id of the shard that the node reports to clients.
     #[prost(string, tag = "6")]
     pub shard: ::prost::alloc::string::String,
-    /// Whether it gets no new copies or votes.
+    /// The node is drained: it gets no new replicas or votes.
     #[prost(bool, tag = "7")]
     pub is_draining: bool,
-    /// Whether it has answered just now.
+    /// Whether the node answered this status request.
     #[prost(bool, tag = "8")]
     pub answers: bool,
-    /// Missing if it does not answer, or if its version is too old to tell.
+    /// Missing if the node does not answer, or runs a version that does not report it.
     #[prost(message, optional, tag = "9")]
     pub process: ::core::option::Option<Process>,
 }
@@ -84,16 +84,16 @@ pub struct Node {
 #[serde(default)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Process {
-    /// That of Cairn.
+    /// The version of Cairn.
     #[prost(string, tag = "1")]
     pub version: ::prost::alloc::string::String,
     /// Changes with each start.
     #[prost(string, tag = "2")]
     pub run_id: ::prost::alloc::string::String,
-    /// Since the start.
+    /// The time since the start.
     #[prost(uint64, tag = "3")]
     pub uptime_seconds: u64,
-    /// Another program has been installed since the start.
+    /// The binary has been replaced since the start.
     #[prost(bool, tag = "4")]
     pub needs_restart: bool,
     /// Clients get -LOADING.
@@ -102,32 +102,32 @@ pub struct Process {
     /// As `used_memory` of INFO.
     #[prost(uint64, tag = "6")]
     pub memory_bytes: u64,
-    /// Those that are connected.
+    /// The number of connected clients.
     #[prost(uint64, tag = "7")]
     pub clients: u64,
-    /// How many have run.
+    /// The number of commands that have run.
     #[prost(uint64, tag = "8")]
     pub commands: u64,
-    /// How long they have run in all, without the time in which they waited for disks and other nodes.
+    /// The total run time of commands, without waits for disks and other nodes.
     #[prost(uint64, tag = "9")]
     pub command_microseconds: u64,
-    /// What data may still take on the disk.
+    /// The disk space that is left for data.
     #[prost(uint64, tag = "10")]
     pub disk_free_bytes: u64,
-    /// Writes are refused for want of space on the disk.
+    /// Writes are refused because the disk is full.
     #[prost(bool, tag = "11")]
     pub is_disk_full: bool,
-    /// Copies that may have lost writes, and wait to be replaced.
+    /// Replicas that may have lost writes, and wait to be replaced.
     #[prost(uint32, tag = "12")]
     pub damaged_replicas: u32,
     /// Writes are refused because of `min-replicas-to-write`.
     #[prost(bool, tag = "13")]
     pub has_too_few_replicas: bool,
-    /// About its configuration.
+    /// Warnings about the node's configuration.
     #[prost(message, repeated, tag = "14")]
     pub warnings: ::prost::alloc::vec::Vec<Warning>,
 }
-/// Slots, and the copies of their keys.
+/// A shard: its slots and its replicas.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -138,7 +138,7 @@ pub struct Shard {
     /// As "0-99 200".
     #[prost(string, tag = "2")]
     pub slots: ::prost::alloc::string::String,
-    /// How many these are.
+    /// The number of slots.
     #[prost(uint32, tag = "3")]
     pub slot_count: u32,
     /// The address of the node that takes writes; empty if none does.
@@ -147,14 +147,14 @@ pub struct Shard {
     /// Rises with each election.
     #[prost(uint64, tag = "5")]
     pub term: u64,
-    /// In all databases.
+    /// The number of keys in all databases.
     #[prost(uint64, tag = "6")]
     pub keys: u64,
     /// Sorted by address.
     #[prost(message, repeated, tag = "7")]
     pub replicas: ::prost::alloc::vec::Vec<Replica>,
 }
-/// The copy of a shard on a node.
+/// A replica of a shard.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -162,26 +162,26 @@ pub struct Replica {
     /// The id of the node.
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
-    /// That of the node.
+    /// The address of the node.
     #[prost(string, tag = "2")]
     pub address: ::prost::alloc::string::String,
-    /// Whether it counts for the majority.
+    /// Whether the replica counts for the majority.
     #[prost(bool, tag = "3")]
     pub votes: bool,
-    /// Clients are not shown it.
+    /// The replica is hidden from clients.
     #[prost(bool, tag = "4")]
     pub is_hidden: bool,
-    /// Its node answers, and it hears the leader; the leader: a majority.
+    /// The node answers, and the replica is in contact with the leader; for the leader, with a majority.
     #[prost(bool, tag = "5")]
     pub is_in_touch: bool,
-    /// The last entry of the log that is in its data.
+    /// The index of the last applied log entry.
     #[prost(uint64, tag = "6")]
     pub applied_index: u64,
-    /// How far that is behind the most advanced copy.
+    /// How many entries the replica is behind the most advanced replica.
     #[prost(uint64, tag = "7")]
     pub lag_entries: u64,
 }
-/// Something that is wrong.
+/// A problem that needs attention.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -189,17 +189,17 @@ pub struct Problem {
     /// "leader", "member", "move", "damage" or "disk".
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    /// Whether clients get errors because of it.
+    /// Whether the problem causes errors for clients.
     #[prost(bool, tag = "2")]
     pub is_outage: bool,
-    /// What it is.
+    /// The description.
     #[prost(string, tag = "3")]
     pub text: ::prost::alloc::string::String,
-    /// What to do.
+    /// The remedy.
     #[prost(string, tag = "4")]
     pub advice: ::prost::alloc::string::String,
 }
-/// A setting that gives the operator less than they may expect.
+/// A setting that guarantees less than the operator may expect.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -207,32 +207,32 @@ pub struct Warning {
     /// The name of the directive.
     #[prost(string, tag = "1")]
     pub directive: ::prost::alloc::string::String,
-    /// What is wrong.
+    /// The description.
     #[prost(string, tag = "2")]
     pub text: ::prost::alloc::string::String,
-    /// What to do.
+    /// The remedy.
     #[prost(string, tag = "3")]
     pub advice: ::prost::alloc::string::String,
     /// The addresses of the nodes that have the setting; empty if all have it, and in a Process.
     #[prost(string, repeated, tag = "4")]
     pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// A change.
+/// A change in the cluster.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Event {
-    /// When it was seen.
+    /// When the node saw the change.
     #[prost(uint64, tag = "1")]
     pub time_ms: u64,
-    /// As for a problem, or "operation".
+    /// The kind of a problem, or "operation".
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
     /// What has happened.
     #[prost(string, tag = "3")]
     pub text: ::prost::alloc::string::String,
 }
-/// Work that takes longer than a call.
+/// A background operation.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -243,34 +243,34 @@ pub struct Operation {
     /// "drain", "remove", "replace", "rebalance", "move", "backup" or "import".
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
-    /// The node or the slots that it is about.
+    /// The node or the slots that the operation affects.
     #[prost(string, tag = "3")]
     pub subject: ::prost::alloc::string::String,
     /// "running", "done", "failed" or "cancelled".
     #[prost(string, tag = "4")]
     pub state: ::prost::alloc::string::String,
-    /// What it waits for, what it has done, or why it has failed.
+    /// What the operation waits for, what it has done, or why it has failed.
     #[prost(string, tag = "5")]
     pub note: ::prost::alloc::string::String,
-    /// How many slots and votes have changed hands.
+    /// How many slots and votes have moved.
     #[prost(uint64, tag = "6")]
     pub done: u64,
-    /// How many have to; 0 if that is not how its progress is measured.
+    /// How many slots and votes have to move; 0 if the operation does not measure its progress that way.
     #[prost(uint64, tag = "7")]
     pub total: u64,
-    /// When it began.
+    /// When the operation began.
     #[prost(uint64, tag = "8")]
     pub began_ms: u64,
 }
-/// What a call that changes something returns.
+/// The result of a call that changes something.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Outcome {
-    /// What it does, in words.
+    /// A description of the change.
     #[prost(string, repeated, tag = "1")]
     pub steps: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The ids of the operations that it has begun. Status and Events show how they go on.
+    /// The ids of the operations that the call has started. Status and Events show their progress.
     #[prost(string, repeated, tag = "2")]
     pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -280,7 +280,7 @@ pub struct Outcome {
 #[serde(deny_unknown_fields)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterRequest {
-    /// See the head of the file.
+    /// Checks and describes the call, and changes nothing.
     #[prost(bool, tag = "1")]
     pub dry_run: bool,
 }
@@ -290,13 +290,13 @@ pub struct ClusterRequest {
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeRequest {
-    /// See the head of the file.
+    /// Checks and describes the call, and changes nothing.
     #[prost(bool, tag = "1")]
     pub dry_run: bool,
-    /// Which one.
+    /// The node's address, its name, or a prefix of its id.
     #[prost(string, tag = "2")]
     pub node: ::prost::alloc::string::String,
-    /// Do it although that is a risk for the data, or for clients.
+    /// Proceed despite a risk for the data or for clients.
     #[prost(bool, tag = "3")]
     pub force: bool,
 }
@@ -306,13 +306,13 @@ pub struct NodeRequest {
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinRequest {
-    /// See the head of the file.
+    /// Checks and describes the call, and changes nothing.
     #[prost(bool, tag = "1")]
     pub dry_run: bool,
     /// `host:port` of the new node, as it announces itself to clients.
     #[prost(string, tag = "2")]
     pub address: ::prost::alloc::string::String,
-    /// Its master. Without one it is a master without slots.
+    /// The master of the new node. If empty, the node becomes a master without slots.
     #[prost(string, tag = "3")]
     pub replica_of: ::prost::alloc::string::String,
 }
@@ -322,7 +322,7 @@ pub struct JoinRequest {
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplaceRequest {
-    /// See the head of the file.
+    /// Checks and describes the call, and changes nothing.
     #[prost(bool, tag = "1")]
     pub dry_run: bool,
     /// The node that leaves.
@@ -338,13 +338,13 @@ pub struct ReplaceRequest {
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveSlotsRequest {
-    /// See the head of the file.
+    /// Checks and describes the call, and changes nothing.
     #[prost(bool, tag = "1")]
     pub dry_run: bool,
     /// As "0-99,200".
     #[prost(string, tag = "2")]
     pub slots: ::prost::alloc::string::String,
-    /// A node of the shard that gets them.
+    /// A node of the target shard.
     #[prost(string, tag = "3")]
     pub to: ::prost::alloc::string::String,
 }
@@ -354,13 +354,13 @@ pub struct MoveSlotsRequest {
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ImportRequest {
-    /// See the head of the file.
+    /// Checks and describes the call, and changes nothing.
     #[prost(bool, tag = "1")]
     pub dry_run: bool,
     /// `redis://user:password@host:port`.
     #[prost(string, tag = "2")]
     pub source: ::prost::alloc::string::String,
-    /// Whether keys that are here already are replaced.
+    /// Whether existing keys are replaced.
     #[prost(bool, tag = "3")]
     pub replace: bool,
 }
@@ -370,10 +370,10 @@ pub struct ImportRequest {
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelRequest {
-    /// See the head of the file.
+    /// Checks and describes the call, and changes nothing.
     #[prost(bool, tag = "1")]
     pub dry_run: bool,
-    /// The beginning of its id.
+    /// A prefix of the operation's id.
     #[prost(string, tag = "2")]
     pub operation: ::prost::alloc::string::String,
 }
@@ -383,13 +383,13 @@ pub struct CancelRequest {
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UserRequest {
-    /// See the head of the file.
+    /// Checks and describes the call, and changes nothing.
     #[prost(bool, tag = "1")]
     pub dry_run: bool,
-    /// That of the user.
+    /// The name of the user.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// For SetUser: as for ACL SETUSER.
+    /// For SetUser: the rules, as for ACL SETUSER.
     #[prost(string, repeated, tag = "3")]
     pub rules: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -398,7 +398,7 @@ pub struct UserRequest {
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UserList {
-    /// As ACL LIST has them.
+    /// The users, as ACL LIST shows them.
     #[prost(string, repeated, tag = "1")]
     pub users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -408,7 +408,7 @@ pub struct UserList {
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SettingsRequest {
-    /// As for CONFIG GET.
+    /// A pattern, as for CONFIG GET.
     #[prost(string, tag = "1")]
     pub pattern: ::prost::alloc::string::String,
 }
@@ -418,13 +418,13 @@ pub struct SettingsRequest {
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetRequest {
-    /// See the head of the file.
+    /// Checks and describes the call, and changes nothing.
     #[prost(bool, tag = "1")]
     pub dry_run: bool,
-    /// That of the directive.
+    /// The name of the directive.
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// As for CONFIG SET.
+    /// The value, as for CONFIG SET.
     #[prost(string, tag = "3")]
     pub value: ::prost::alloc::string::String,
     /// Whether the nodes also rewrite their configuration files.
@@ -436,7 +436,7 @@ pub struct SetRequest {
 #[serde(default)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettingList {
-    /// A directive stands once for each value that it has somewhere.
+    /// One entry for each value that a directive has on some node.
     #[prost(message, repeated, tag = "1")]
     pub settings: ::prost::alloc::vec::Vec<Setting>,
 }
@@ -445,7 +445,7 @@ pub struct SettingList {
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Setting {
-    /// That of the directive.
+    /// The name of the directive.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// Secrets are not shown.
@@ -464,7 +464,7 @@ pub struct KeysRequest {
     /// How many to return: 10 by default, at most 64.
     #[prost(uint32, tag = "1")]
     pub count: u32,
-    /// How long to search at most: by default 3 for hot keys and 60 for big ones, at most 600.
+    /// The time limit in seconds: by default 3 for hot keys and 60 for big keys, at most 600.
     #[prost(uint32, tag = "2")]
     pub seconds: u32,
 }
@@ -476,16 +476,16 @@ pub struct Keys {
     /// The greatest amount first.
     #[prost(message, repeated, tag = "1")]
     pub keys: ::prost::alloc::vec::Vec<Key>,
-    /// Why some keys were not looked at.
+    /// Why some keys were not examined.
     #[prost(string, repeated, tag = "2")]
     pub gaps: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// A key that costs much.
+/// A hot key or a big key.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Key {
-    /// Its first 256 bytes. Control characters, backslashes, and bytes that are not UTF-8 are escaped.
+    /// The first 256 bytes of the name. Control characters, backslashes, and bytes that are not UTF-8 are escaped.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// Microseconds for a hot key, bytes for a big one.
@@ -494,7 +494,7 @@ pub struct Key {
     /// The address of the node.
     #[prost(string, tag = "3")]
     pub node: ::prost::alloc::string::String,
-    /// For a big key: as TYPE says it.
+    /// For a big key: the type, as TYPE reports it.
     #[prost(string, tag = "4")]
     pub kind: ::prost::alloc::string::String,
     /// For a big key.
@@ -509,16 +509,16 @@ pub struct RecentActivity {
     /// From SLOWLOG; the amount is in microseconds.
     #[prost(message, repeated, tag = "1")]
     pub slow_commands: ::prost::alloc::vec::Vec<Incident>,
-    /// From ACL LOG; the amount is how often it has happened.
+    /// From ACL LOG; the amount is the number of occurrences.
     #[prost(message, repeated, tag = "2")]
     pub refusals: ::prost::alloc::vec::Vec<Incident>,
 }
-/// A slow command or a refusal.
+/// A slow command or an ACL denial.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Incident {
-    /// When it has happened last.
+    /// The time of the last occurrence.
     #[prost(uint64, tag = "1")]
     pub time_ms: u64,
     /// The address of the node.
@@ -527,7 +527,7 @@ pub struct Incident {
     /// The client, or the user.
     #[prost(string, tag = "3")]
     pub who: ::prost::alloc::string::String,
-    /// The command, or what was refused; escaped as the name of a key is.
+    /// The command, or the object that was denied; escaped like the name of a key.
     #[prost(string, tag = "4")]
     pub what: ::prost::alloc::string::String,
     /// See RecentActivity.
