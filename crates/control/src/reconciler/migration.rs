@@ -10,7 +10,8 @@
 //!
 //! All durable state of a migration is in the logs and the topology. A new leader of the source starts the copy again.
 //! If the slots are already closed, the new leader first has them reopened: it reports the migration as interrupted,
-//! and the migration restarts. The topology decides which outcome applies.
+//! and the migration restarts. The topology decides which outcome applies. A new leader also copies nothing if the
+//! source's log already has the outcome, even if its own topology still shows the migration as running.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -283,7 +284,9 @@ impl MigrationDriver {
     /// slots to the target.
     async fn migrate(&self) -> Result<(), StopReason> {
         let (shard, number, slots) = (&self.replica.shard, self.known.number, &self.known.slots);
-        if shard.try_read_data().is_some_and(|data| data.migrations.has_closed(number)) {
+        // This node's topology may be stale, so the shard's log decides. If the migration has already ended, the
+        // topology ignores the interruption.
+        if !self.may_begin_copy().await {
             return Err(StopReason::Interrupted);
         }
         self.until_replicated().await;
@@ -310,6 +313,16 @@ impl MigrationDriver {
         drop(closing);
         closed.map_err(|_| StopReason::Interrupted)?;
         self.send_round(&mut copy, true, CLOSED_MAX).await.map_err(|_| StopReason::Interrupted)
+    }
+
+    /// Whether the shard's log allows a new copy of the keys. Waits while a slow script holds the data lock.
+    async fn may_begin_copy(&self) -> bool {
+        loop {
+            match self.replica.shard.try_read_data().map(|data| data.may_begin_copy(self.known.number)) {
+                Some(may_begin) => return may_begin,
+                None => tokio::time::sleep(AGAIN_AFTER).await,
+            }
+        }
     }
 
     /// If the target has no slots yet, waits until the target has its voters.

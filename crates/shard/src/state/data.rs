@@ -69,6 +69,16 @@ impl Data {
         self.keyspace.count_of(slots)
     }
 
+    /// Whether this shard, as the source, may begin to copy the keys of a migration: its log has neither closed the
+    /// slots nor applied the outcome.
+    ///
+    /// A new copy replaces the keys that the target has imported. Once the slots are closed, those keys may be
+    /// complete, and the topology may have given the slots to the target. After that outcome the source has no keys.
+    pub fn may_begin_copy(&self, number: u64) -> bool {
+        let is_undecided = self.fence.version().is_some_and(|version| self.migrations.accepts(number, version));
+        is_undecided && !self.migrations.has_closed(number)
+    }
+
     /// A low estimate of the memory that the keys of these slots use. Some keys are measured, and every other key is
     /// assumed to be as small as the smallest of those.
     pub fn least_bytes_of(&self, slots: &SlotSet) -> u64 {

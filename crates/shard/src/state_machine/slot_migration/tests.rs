@@ -11,7 +11,7 @@ use crate::inbox::{Inbox, Route};
 use crate::shard::{KeysImport, Shard};
 use crate::slot_migration::export::{Export, FrozenKeys};
 use crate::slot_migration::{ImportHead, MigrationOutcome, SlotAssignment, close_words};
-use crate::state::fence::Fence;
+use crate::state::fence::{Fence, FencedSlots};
 use crate::state_machine::StateMachine;
 
 #[derive(Clone)]
@@ -192,6 +192,38 @@ fn whoever_gets_the_slots_has_all_keys() {
                 () = of_source => panic!("a machine stopped"),
                 () = of_target => panic!("a machine stopped"),
             }
+        }
+    });
+}
+
+/// The source's leader changes after the last chunk. The new leader has a stale topology, in which the migration still
+/// runs, and the target has not applied the outcome yet.
+async fn change_leader_after_last_chunk(source: &mut Side, target: &mut Side) {
+    let (all, none) = (SlotSet::all(), SlotSet::new());
+    let may_begin_copy = |side: &Side, number| side.shard.data.read().may_begin_copy(number);
+    source.apply(Batch::of_fence(&FencedSlots { version: BEFORE, slots: all.clone() }, 0)).await;
+    assert!(may_begin_copy(source, MIGRATION), "the migration is newer than the fence");
+    source.take_slots(MIGRATION + 1, &all, MigrationOutcome::Runs).await;
+    assert!(may_begin_copy(source, MIGRATION), "the log lists the migration as running");
+    source.change(&mut Random::new(0), 50).await;
+    source.apply(Batch::of_step(&[], &close_words(MIGRATION, &all), 0, 0)).await;
+    assert!(!may_begin_copy(source, MIGRATION), "the slots are closed");
+    copy((source, target), &all, &mut None, &mut 0, true).await;
+    source.take_slots(AFTER, &none, MigrationOutcome::Moved).await;
+    assert!(source.seen(&all).is_empty() && target.shard.data.read().importing_count() > 0);
+    assert!(!may_begin_copy(source, MIGRATION), "an empty copy would replace the only keys that are left");
+    assert!(may_begin_copy(source, AFTER + 1), "a later migration is not affected");
+}
+
+#[test]
+fn a_source_begins_no_copy_once_it_has_closed_or_dropped_the_slots() {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime starts");
+    runtime.block_on(async {
+        let ((mut source, of_source), (mut target, of_target)) = (Side::new(), Side::new());
+        tokio::select! {
+            () = change_leader_after_last_chunk(&mut source, &mut target) => (),
+            () = of_source => panic!("a machine stopped"),
+            () = of_target => panic!("a machine stopped"),
         }
     });
 }
