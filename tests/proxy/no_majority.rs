@@ -37,6 +37,8 @@ fn without_a_majority_a_client_gets_an_honest_error_or_is_disconnected() {
     let reply = receive(&mut told);
     assert!(reply.starts_with("-UNCERTAIN "), "{reply}");
     a_write_that_reached_no_master_gets_a_definite_error(&trio.nodes[first], &mut told);
+    // The client's next pipeline waits again.
+    a_write_that_reached_no_master_gets_a_definite_error(&trio.nodes[first], &mut told);
     info_works_without_the_key_counts(&mut told);
     assert_eq!(counter(&trio.nodes[first], "proxy_uncertain_replies"), 1);
     configure(&trio.nodes[first], "disconnect-when-unavailable", "yes");

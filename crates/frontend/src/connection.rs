@@ -166,6 +166,8 @@ impl Connection {
                 Next::Command => unreachable!("`advance` continues with the next command by itself"),
                 Next::Input => {
                     self.await_replies().await;
+                    // The pipeline ends here, unless more of it waits in the socket.
+                    self.session.proxy.has_waited &= self.filled;
                     stays_open = self.flush(stream).await.is_ok() && matches!(self.read(stream).await, Ok(true));
                 }
                 Next::Replies => self.await_replies().await,

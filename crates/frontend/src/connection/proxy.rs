@@ -26,8 +26,7 @@ impl Connection {
     /// Takes the client's state back from a forwarder, whose replies begin at offset `start`.
     fn end_forwarding(&mut self, forwarder: Forwarder, start: usize) {
         self.record_outcome(start, forwarder.has_failed);
-        let has_more_input = self.consumed < self.input.len() || self.filled;
-        self.session.proxy.has_waited = forwarder.has_failed && has_more_input;
+        self.session.proxy.has_waited = forwarder.has_failed;
         self.session.proxy.end_forwarding(forwarder);
     }
 
