@@ -5,7 +5,7 @@
 //! replication, [`User::line`] writes a user as an ACL line, and [`User::stored`] parses that line.
 //!
 //! The rules, their errors, the order in which they are printed and the access decisions are those of Valkey 9.1;
-//! `tests/valkey/` compares them with a real server. A user has one or more [selectors](selector). A call is allowed if
+//! `tests/valkey/` compares them with a real server. A user has one or more selectors. A call is allowed if
 //! a single selector allows everything that the call uses. A selector has a bitmap of commands, patterns of keys and
 //! channels, and databases.
 //!

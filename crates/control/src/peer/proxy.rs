@@ -49,7 +49,7 @@ impl ControlPlane {
         }
     }
 
-    /// Sends a request to the [`Backend`] of a node, which may be this one. The request is sent when this returns, even
+    /// Sends a request to the `Backend` of a node, which may be this one. The request is sent when this returns, even
     /// if the caller does not await the answer.
     pub fn send_to_backend(
         &self,

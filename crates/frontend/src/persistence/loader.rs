@@ -11,7 +11,7 @@ use shard::{Functions, ImportStopped, Importer, Libraries, ReplicaHost as _, Res
 
 const OLD_SEMANTICS: &str = "ERR XDELEX, XACKDEL and XIDMPRECORD of Redis 8 need a newer version on some node of the shard, or hold-formats is set";
 
-/// Runs the commands that create the data. Clients do not see the data before [`Self::finish`] or [`Self::follow`].
+/// Runs the commands that create the data. Clients do not see the data before [`Self::finish`] or `follow`.
 pub struct Loader {
     control: Arc<ControlPlane>,
     importer: Importer<DynClock>,
