@@ -73,7 +73,7 @@ pub(crate) struct Connection {
     consumed: usize,
     /// How many more bytes the incomplete command needs, as far as is known.
     missing_bytes: usize,
-    /// A reply that was awaited may say that its shard is unavailable, and `disconnect-when-unavailable` is set.
+    /// With `disconnect-when-unavailable`: a command has failed, and the next flush may close the connection.
     may_disconnect: bool,
     /// The last read filled the buffer.
     filled: bool,

@@ -116,8 +116,8 @@ impl Connection {
         Ok(())
     }
 
-    /// For `disconnect-when-unavailable`: records whether the replies from offset `start` on are all results of commands
-    /// that have run.
+    /// For `disconnect-when-unavailable`: records the replies after offset `start` as results of commands that have
+    /// run. If a command has failed, requests a flush instead.
     pub(super) fn record_outcome(&mut self, start: usize, has_failed: bool) {
         match (self.settings.disconnect_when_unavailable, has_failed) {
             (false, _) => (),
