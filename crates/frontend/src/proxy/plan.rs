@@ -10,11 +10,12 @@
 //! The slots of one part may have migrated to different shards meanwhile. The backend then does not run the part, and
 //! the proxy plans it again.
 
+mod scan;
+
 use std::collections::BTreeMap;
 
-use commands::{Args, CROSS_SLOT, Spec};
+use commands::{CROSS_SLOT, Spec};
 use control::ShardMap;
-use keyspace::{SCAN_DONE, scan_from, scan_slot};
 use resp::Arguments;
 use slot::Slot;
 use topology::ShardId;
@@ -131,7 +132,7 @@ fn without_keys(spec: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap) -> 
             plan.parts.iter_mut().for_each(|part| part.replies = 2);
             plan
         }
-        "SCAN" => scan(arguments, shard_map).unwrap_or_else(|| Plan::whole(raw, anywhere(shard_map))),
+        "SCAN" => scan::plan(arguments, shard_map).unwrap_or_else(|| Plan::whole(raw, anywhere(shard_map))),
         _ => Plan::whole(raw, anywhere(shard_map)),
     }
 }
@@ -142,25 +143,9 @@ pub(crate) fn anywhere(shard_map: &ShardMap) -> Destination {
     Destination::Slot(Slot::all().find(|slot| shard_map.shard_of(*slot).is_some()).unwrap_or_else(|| Slot::of_key(b"")))
 }
 
-/// Plans the next page of a SCAN. Returns `None` if the cursor is invalid, or if no slot is assigned to a shard.
-fn scan(arguments: Arguments<'_>, shard_map: &ShardMap) -> Option<Plan> {
-    let cursor = Args::new(arguments, 1).cursor().ok()?;
-    let from = scan_slot(cursor);
-    let mut owned = Slot::all().skip(from.index()).filter_map(|slot| Some((slot, shard_map.shard_of(slot)?)));
-    let Some((first, shard)) = owned.next() else {
-        // The cursor is past the last assigned slot, so no key is left.
-        return (cursor != SCAN_DONE).then(|| Plan { parts: Vec::new(), merge: Merge::EndOfScan });
-    };
-    let bound = owned.find(|(_, other)| *other != shard).map(|(slot, _)| slot);
-    let start = if first == from { cursor } else { scan_from(first) }.to_string();
-    let words = arguments.iter().enumerate().map(|(at, word)| if at == 1 { start.as_bytes() } else { word });
-    let mut raw = Vec::new();
-    resp::write_command(&mut raw, words);
-    Some(Plan { parts: vec![Part { raw, to: Destination::Slot(first), replies: 1 }], merge: Merge::Page { bound } })
-}
-
 #[cfg(test)]
 mod tests {
+    use keyspace::scan_from;
     use resp::{ArgumentRanges, parse_stored};
     use topology::{Change, ClusterId, Endpoint, InitialNode, NodeId, Overlay, ReplicaId, Topology, View};
 
