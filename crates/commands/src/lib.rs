@@ -59,6 +59,7 @@ mod data;
 mod describe;
 mod error;
 mod feed;
+mod key_scope;
 mod node;
 mod run;
 mod secrets;
@@ -81,6 +82,7 @@ pub use error::{
     StringError, TimeoutError,
 };
 pub use feed::{Change, FeedEncoder, FeedMark, StreamState, without_stream_state};
+pub use key_scope::{key_of_pattern, sort_patterns, uses_all_keys, uses_unnamed_keys};
 pub use keyspace::Context;
 pub use node::acl::AclCommand;
 pub use node::admin::AdminCommand;

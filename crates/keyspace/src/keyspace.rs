@@ -17,6 +17,7 @@ use crate::layout::part::{Partition, hash_of};
 use crate::layout::record::Body;
 use crate::layout::records::StoredRecord;
 use crate::removal::access::Accesses;
+use crate::removal::pinned::PinnedKeys;
 use crate::settings::Settings;
 use crate::values::collection::{Collection, CollectionValue, StoredOutOfLine, Value};
 use crate::values::hash::{HashValue, HashView};
@@ -38,6 +39,7 @@ pub struct Keyspace {
     pub(crate) tracks_changes: bool,
     pub(crate) reported: EventClasses,
     pub(crate) expires_actively: bool,
+    pub(crate) pinned: PinnedKeys,
     scratch: Vec<u8>,
 }
 
@@ -101,6 +103,7 @@ impl Keyspace {
             tracks_changes: false,
             reported: EventClasses::NONE,
             expires_actively: true,
+            pinned: PinnedKeys::default(),
             scratch: Vec::new(),
         }
     }

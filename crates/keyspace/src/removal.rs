@@ -3,4 +3,5 @@
 pub(crate) mod access;
 pub(crate) mod eviction;
 pub(crate) mod expiry;
+pub(crate) mod pinned;
 pub(crate) mod sample;

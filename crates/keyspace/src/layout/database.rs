@@ -35,7 +35,7 @@ impl Database {
         }
     }
 
-    /// Returns a read-only copy that shares all slot spans. Of the expiry indexes it has only the totals.
+    /// Returns a private copy that shares all slot spans. Of the expiry indexes it has only the totals.
     pub(crate) fn copy_to_read(&self) -> Self {
         Self {
             spans: self.spans.clone(),

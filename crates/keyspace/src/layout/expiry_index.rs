@@ -13,6 +13,8 @@ pub(crate) struct ExpiryIndex {
     positions: BTreeMap<ExpiryKey, u16>,
     count: usize,
     sum_ms: u128,
+    /// The index belongs to a private copy of the keyspace, and has only the totals.
+    has_only_totals: bool,
 }
 
 /// The sort key of an index entry. The fields are big-endian bytes, which sort like the numbers and need no padding.
@@ -38,14 +40,14 @@ impl ExpiryIndex {
     /// The memory for one index entry. On average the nodes of the B-tree are three fifths full.
     pub(crate) const EXPIRY_BYTES: usize = size_of::<(ExpiryKey, u16)>() * 5 / 3;
 
-    /// Returns a copy without entries that still knows their count and mean, for a read-only copy of the keyspace.
+    /// Returns a copy without entries that still knows their count and mean, for a private copy of the keyspace.
     pub(crate) fn totals(&self) -> Self {
-        Self { positions: BTreeMap::new(), count: self.count, sum_ms: self.sum_ms }
+        Self { positions: BTreeMap::new(), count: self.count, sum_ms: self.sum_ms, has_only_totals: true }
     }
 
-    /// Changes the expiry time of a key; `None` means that the key has no TTL.
+    /// Changes the expiry time of a key; `None` means that the key has no TTL. An index with only the totals ignores this.
     pub(crate) fn change(&mut self, before_ms: Option<u64>, after_ms: Option<u64>, slot: u16, hash: u64) {
-        if before_ms != after_ms {
+        if before_ms != after_ms && !self.has_only_totals {
             before_ms.inspect(|&expires_at_ms| self.remove(expires_at_ms, slot, hash));
             after_ms.inspect(|&expires_at_ms| self.insert(expires_at_ms, slot, hash));
         }

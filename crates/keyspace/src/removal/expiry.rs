@@ -68,8 +68,8 @@ impl Keyspace {
         }
     }
 
-    /// The earliest expiry time of any key or field, in ms since 1970. `None` if nothing has a TTL, or if active expiry
-    /// is off.
+    /// The earliest expiry time of any key or field that is not pinned, in ms since 1970. `None` if nothing has a TTL,
+    /// or if active expiry is off.
     pub fn next_expiry_ms(&self) -> Option<u64> {
         if !self.expires_actively() {
             return None;
@@ -82,7 +82,7 @@ impl Keyspace {
     fn next_expiring(&self, expiries: impl Fn(&Database) -> &ExpiryIndex) -> Option<NextExpiry> {
         let databases = self.databases.iter().enumerate();
         let firsts = databases.filter_map(|(database, found)| {
-            let (expires_at_ms, slot, hash) = expiries(found.as_ref()?).first()?;
+            let (expires_at_ms, slot, hash) = self.pinned.first_unpinned(expiries(found.as_ref()?))?;
             let slot = Slot::new(slot).expect("the expiry index has only valid slots");
             Some((expires_at_ms, KeyLocation { database, slot, hash }))
         });

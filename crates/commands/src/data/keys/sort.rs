@@ -20,6 +20,7 @@ use resp::{Arguments, Reply};
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult, KeyError};
+use crate::key_scope::key_of_pattern;
 use crate::spec::KeyPositions;
 
 type Text<'a> = Cow<'a, [u8]>;
@@ -140,15 +141,11 @@ fn outputs<'a>(
 
 /// Substitutes the element into a BY or GET pattern, and looks up the string or hash field that results.
 fn look_up<'a>(keyspace: &'a Keyspace, context: &Context, pattern: &[u8], element: &[u8]) -> Option<Text<'a>> {
-    let star = pattern.iter().position(|&byte| byte == b'*')?;
-    let (before, after) = (&pattern[..star], &pattern[star + 1..]);
-    let arrow = after.windows(2).position(|two| two == b"->").filter(|arrow| arrow + 2 < after.len());
-    let key = [before, element, &after[..arrow.unwrap_or(after.len())]].concat();
-    match arrow {
-        None => keyspace.string(context, &key).ok().flatten().map(StringRef::to_bytes),
-        Some(arrow) => {
+    match key_of_pattern(pattern, element)? {
+        (key, None) => keyspace.string(context, &key).ok().flatten().map(StringRef::to_bytes),
+        (key, Some(field)) => {
             let hash = keyspace.read_hash(context, &key).ok().flatten()?;
-            hash.get(&after[arrow + 2..]).map(|value| Cow::Owned(value.to_vec()))
+            hash.get(field).map(|value| Cow::Owned(value.to_vec()))
         }
     }
 }
