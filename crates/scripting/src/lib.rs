@@ -16,6 +16,7 @@
 mod bits;
 mod calls;
 mod compile;
+mod coroutine;
 mod engine;
 mod errors;
 mod header;
@@ -36,6 +37,7 @@ mod translate;
 mod vararg;
 mod vm;
 
+pub use coroutine::{Coroutine, Requester, Suspension};
 pub use engine::Engine;
 pub use header::{Header, ScriptFlags};
 pub use libraries::{Function, Libraries, Library, RestorePolicy};

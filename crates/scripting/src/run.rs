@@ -69,6 +69,8 @@ pub enum Halt {
     Killed,
     /// A script that runs as a read has used up its time slice, so it must run elsewhere.
     Slow,
+    /// The script needs a key that is locked, or on another shard. Only the [`Host`] raises this.
+    KeyUnavailable,
 }
 
 /// Runs the commands that a script calls.
@@ -112,6 +114,7 @@ impl fmt::Display for Halt {
             Self::OutOfMemory => "the script is out of memory",
             Self::Killed => "the script was killed",
             Self::Slow => "the script is too slow to run here",
+            Self::KeyUnavailable => "a key of the script is not available",
         })
     }
 }

@@ -77,7 +77,7 @@ const ROWS: &[Row] = &[
         libraries: &["chrono", "sha2", "object_store", "reqwest", "futures-util", "tokio"],
         pure: false,
     },
-    Row { name: "scripting", uses: &["resp"], tests_use: &[], libraries: &["mlua", "sha1"], pure: false },
+    Row { name: "scripting", uses: &["resp"], tests_use: &[], libraries: &["mlua", "corosensei", "sha1"], pure: false },
     Row { name: "topology", uses: &["slot"], tests_use: &[], libraries: &[], pure: true },
     Row {
         name: "adapters",
