@@ -57,6 +57,8 @@ pub struct Settings {
     pub proxy_port: u16,
     /// How long a proxy client waits for a shard without a leader.
     pub proxy_timeout_ms: u64,
+    /// Whether the proxy runs MGET, MSET and the like on each shard separately, and not as transactions.
+    pub proxy_split_commands: bool,
     /// Whether a connection is closed instead of getting an error that says that its shard is unavailable.
     pub disconnect_when_unavailable: bool,
     /// The client addresses at which a proxy-only node looks for its cluster; empty: this node holds data.

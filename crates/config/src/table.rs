@@ -83,6 +83,7 @@ pub const PARAMS: &[Param] = &[
     .fixed(),
     ports::PROXY,
     replication::PROXY_TIMEOUT,
+    replication::PROXY_SPLIT_COMMANDS,
     replication::DISCONNECT,
     ports::PROXY_FOR,
     tls::PORT,

@@ -11,9 +11,11 @@ mod blocked;
 mod deferred;
 mod feed;
 mod functions;
+mod locks;
 mod migrate;
 mod monitor;
 mod output_buffer;
+mod participant;
 mod proxy;
 mod retry;
 mod socket_io;
@@ -27,13 +29,14 @@ use std::time::Duration;
 use config::Settings;
 use platform::DynStream;
 use resp::{Decoded, Limits, RequestDecoder};
-use shard::{IoCounters, Replica, Route, TOO_LARGE, Tally};
+use shard::{Claim, IoCounters, Replica, Route, TOO_LARGE, Tally};
 use tokio::time::Instant;
 
 use crate::client::mailbox::{Mailbox, Mailboxes};
 use crate::service::Service;
 use crate::session::{Barrier, Deferred, Exchange, Next, ReadAccess, Session, audit_failed_connect, publish_timeout};
 use output_buffer::OutputBuffer;
+use participant::Participation;
 
 /// The first capacity of a connection's input buffer.
 const INPUT_BYTES_IDLE: usize = 1024;
@@ -94,6 +97,10 @@ pub(crate) struct Connection {
     input_ended: bool,
     /// The memory held for this client, as last reported to the node.
     reported_bytes: usize,
+    /// The place of the next command in the shard's lock queue.
+    claim: Option<Claim>,
+    /// On a backend connection: its part in a transaction across shards.
+    participation: Option<Box<Participation>>,
     limits: Limits,
     /// The settings as of `settings_version`. A lock or a reference count that all I/O threads share would cost more
     /// than a command's own work. So the connection caches its own reference to the settings, and likewise to
@@ -132,6 +139,8 @@ impl Connection {
             is_not_reading: false,
             input_ended: false,
             reported_bytes: 0,
+            claim: None,
+            participation: None,
             limits: Limits::default(),
             settings,
             settings_version: u64::MAX,
@@ -186,6 +195,7 @@ impl Connection {
                 }
                 Next::Start | Next::GoodReplicas => tokio::time::sleep(START_POLL_EVERY).await,
                 Next::Busy => self.wait_for_script().await,
+                Next::Locked(keys) => Box::pin(self.wait_to_read(*keys)).await,
                 Next::Formats => self.wait_for_formats().await,
                 Next::Memory(bytes) => Box::pin(self.session.wait_for_memory(bytes)).await,
                 Next::Replica(replica) => {
@@ -199,6 +209,7 @@ impl Connection {
                 Next::Deferred(Deferred::Blocking(command)) => stays_open = self.run_blocking(*command, stream).await,
                 Next::Deferred(Deferred::Wait(call)) => stays_open = self.wait_for_copies(call, stream).await,
                 Next::Deferred(Deferred::Feed(call)) => stays_open = Box::pin(self.feed(&call, stream)).await,
+                Next::Deferred(Deferred::Step(step)) => stays_open = Box::pin(self.run_step(*step, stream)).await,
                 Next::Deferred(deferred) => {
                     let mark = self.exchange.reply.mark();
                     self.finish(deferred).await;
@@ -270,6 +281,7 @@ impl Connection {
             }
         };
         drop(reading);
+        self.claim.take_if(|_| !matches!(next, Next::Locked(_) | Next::ReadBarrier));
         if self.limits.authenticated != self.session.login.is_authenticated() {
             // Refresh the limits now: otherwise a client that has just logged in would count as unauthenticated until
             // its next command.
@@ -322,7 +334,12 @@ impl Connection {
         let version = self.io.node.config.version();
         if version != self.settings_version || self.limits.authenticated != self.session.login.is_authenticated() {
             self.settings = self.io.node.config.current();
-            self.limits.bulk_max_bytes = usize::try_from(self.settings.proto_max_bulk_len_bytes).unwrap_or(usize::MAX);
+            self.limits.bulk_max_bytes = match self.route.is_backend {
+                // The proxy has checked its client's commands, and one argument of a step holds many of them.
+                true => ARGUMENTS_BYTES_MAX,
+                false => usize::try_from(self.settings.proto_max_bulk_len_bytes).unwrap_or(usize::MAX),
+            };
+            self.session.proxy.splits = self.settings.proxy_split_commands;
             self.limits.authenticated = self.session.login.is_authenticated();
             self.update_login_state();
             let usual = Limits::default().inline_max_bytes;

@@ -36,6 +36,7 @@ use crate::persistence::state::PersistenceState;
 use crate::proxy::backend::Backend;
 use crate::proxy::message::Run;
 use crate::proxy::request_ids::RequestIds;
+use crate::proxy::transaction::state::TransactionState;
 use crate::pubsub::SubscriberIndex;
 use crate::replication::state::ReplicationState;
 use crate::routing::table::RoutingTable;
@@ -211,6 +212,7 @@ impl Frontend {
             pause: Pause::default(),
             clock: control.clock().clone(),
             request_ids: RequestIds::new(&control),
+            transactions: TransactionState::default(),
             control,
             config,
             stats,

@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 use crate::client::mailbox::Mailboxes;
 use crate::client::registry::Client;
 use crate::connection::{Connection, Io};
+use crate::proxy::transaction::recovery::recover_transactions;
 use crate::pubsub::{PubSub, Subscriptions};
 use crate::replication::step_down;
 use crate::service::Service;
@@ -38,7 +39,7 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
                 for pubsub_message in &delivery.published {
                     pubsub.publish(pubsub_message.channel(), pubsub_message.message(), pubsub_message.is_sharded);
                 }
-                io.mailboxes.deliver(&delivery);
+                io.mailboxes.deliver(delivery);
             };
             io.node.inboxes[usize::from(number)].distribute(hand_out).await
         })
@@ -72,7 +73,11 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
     let closing_idle = (number == 0).then(|| {
         let node = Arc::clone(&io.node);
         tasks::spawn(async move {
-            tokio::join!(node.backend.close_idle_connections(), node.request_ids.release_idle_sessions());
+            tokio::join!(
+                node.backend.close_idle_connections(),
+                node.request_ids.release_idle_sessions(),
+                recover_transactions(&node)
+            );
         })
     });
     let wake_queue = Arc::new(WakeQueue::default());

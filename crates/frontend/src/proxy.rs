@@ -15,6 +15,8 @@
 //!    shard's next leader. [`forward`] sends the parts that have not run again, within the client's [`patience`].
 //! 6. [`merge`] makes one reply from the replies of all parts.
 //!
+//! A command whose keys are on several shards runs as a [`transaction`] instead.
+//!
 //! `exactly_once.rs` in the `shard` crate explains why each write runs exactly once.
 
 pub(crate) mod backend;
@@ -29,4 +31,6 @@ pub(crate) mod plan;
 pub(crate) mod queue;
 pub(crate) mod request;
 pub(crate) mod request_ids;
+pub(crate) mod spanning_scripts;
+pub(crate) mod transaction;
 pub(crate) mod watch;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use config::{Config, Plan};
 use control::ControlPlane;
@@ -17,6 +18,7 @@ use crate::notifier::Notifier;
 use crate::persistence::state::PersistenceState;
 use crate::proxy::backend::Backend;
 use crate::proxy::request_ids::RequestIds;
+use crate::proxy::transaction::state::TransactionState;
 use crate::replication::state::ReplicationState;
 use crate::routing::table::RoutingTable;
 use crate::scripts::NodeScripts;
@@ -40,6 +42,7 @@ pub(crate) struct Service {
     pub(crate) backend: Arc<Backend>,
     /// The ids of the requests that this node's proxy sends.
     pub(crate) request_ids: RequestIds,
+    pub(crate) transactions: TransactionState,
     /// Notifies subscribers, tracking clients and monitors of changes.
     pub(crate) notifier: Arc<Notifier>,
     pub(crate) auth: AuthState,
@@ -106,6 +109,12 @@ impl Service {
         usage.fold((0, 0), |(sessions, bytes), (more_sessions, more_bytes)| {
             (sessions + more_sessions, bytes + more_bytes)
         })
+    }
+
+    /// How many transactions across shards hold locks on this node's replicas, and the age of the oldest lock.
+    pub(crate) fn transaction_locks(&self) -> (usize, Duration) {
+        let locks = self.control.replicas().into_iter().map(|replica| replica.shard.lock_queue.lock_count_and_age());
+        locks.fold((0, Duration::ZERO), |(count, oldest), (more, age)| (count + more, oldest.max(age)))
     }
 
     /// Measures the memory usage of the process and of its data.

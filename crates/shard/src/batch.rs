@@ -29,7 +29,7 @@ use slot::Slot;
 use crate::blocked::BlockedId;
 use crate::entry::{
     self, EntryKind, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, Item, REQUESTS_FORMAT, SCRIPTS_FORMAT,
-    SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, USERS_FORMAT,
+    SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, TRANSACTIONS_FORMAT, USERS_FORMAT,
 };
 use crate::import::Import;
 use crate::inbox::{Delivery, Route};
@@ -98,7 +98,7 @@ fn slot_of_item(reader: &mut entry::Reader<'_>) -> Option<Slot> {
             }
             slot
         }
-        Item::Close(_) => None,
+        Item::Close(_) | Item::Step(_) => None,
     }
 }
 
@@ -156,6 +156,9 @@ pub(crate) struct Batch {
     has_users: bool,
     wants_v2: bool,
     has_requests: bool,
+    has_steps: bool,
+    /// Whether the scripts of proxies may run across shards. Set when the batch is sealed.
+    pub(crate) allows_transactions: bool,
     /// Whether the Raft group may write entries in [`SEMANTICS_FORMAT`]. Set when the batch is sealed.
     pub(crate) allows_v2: bool,
     /// How many databases the batch's scripts may use. Set at sealing.
@@ -308,6 +311,7 @@ impl Batch {
         self.has_users |= staged.has_users;
         self.wants_v2 |= staged.wants_v2;
         self.has_requests |= staged.has_requests;
+        self.has_steps |= staged.has_steps;
         let base = offset(self.reads.len());
         self.reads.extend_from_slice(&staged.reads);
         self.ops.extend(staged.ops.iter().map(|op| match *op {
@@ -349,6 +353,9 @@ impl Batch {
     /// The oldest entry format that can express everything in this batch.
     pub(crate) const fn format(&self) -> u8 {
         match self.kind {
+            _ if self.has_steps || self.has_requests && self.has_scripts && self.allows_transactions => {
+                TRANSACTIONS_FORMAT
+            }
             _ if self.has_requests => REQUESTS_FORMAT,
             EntryKind::Import | EntryKind::SlotMigrations | EntryKind::Functions if self.allows_v2 => SEMANTICS_FORMAT,
             EntryKind::Commands if self.wants_v2 && self.allows_v2 => SEMANTICS_FORMAT,
@@ -359,6 +366,14 @@ impl Batch {
             _ if self.has_scripts => SCRIPTS_FORMAT,
             _ => FIRST_ENTRY_FORMAT,
         }
+    }
+
+    /// Creates the staging area for commands of this batch that apply returns to their connection.
+    pub(crate) fn staging_for(&self, run: &Run) -> Staged {
+        let mut staged = Staged::default();
+        (staged.has_scripts, staged.has_users, staged.wants_v2) = (self.has_scripts, self.has_users, self.wants_v2);
+        staged.is_tracked = run.is_tracked;
+        staged
     }
 
     /// The blocked commands in this batch.

@@ -21,6 +21,7 @@
 //!                         then each precondition: u8 database, u8 1 if present, u64 revision, u32 length, key,
 //!                         then each command: u8 head, RESP array
 //!   u8 5  version >= 5, closes a request of a proxy (exactly_once.rs): its id
+//!   u8 6  version >= 6, a step of a transaction across shards (transaction/step.rs): u32 length, the step
 //!   tag: in version >= 5, a command or a transaction of a request follows one of these
 //!         u8 2 | request id | u8 1 for RESP3 | u32 index in the request
 //!         u8 3: the command that follows the last one with tag 2 or 3 in its request
@@ -44,6 +45,9 @@
 //!
 //! Version 5 adds the requests of proxies. Its transactions also need the slots of their watched keys to be served.
 //!
+//! Version 6 adds transactions across shards. In a cluster, its scripts with a tag may use all slots of the shard and all
+//! databases, and are undone if they need another shard.
+//!
 //! The deletions of evicted keys form an entry of their own. Deletions need no randomness, so the seed
 //! [`EVICTION_SEED`] marks such an entry. Each item is a transaction of one DEL, with the key's revision as the
 //! precondition. So Cairn 0.1.0 can read these entries too.
@@ -62,7 +66,7 @@ pub(crate) const HEADER_BYTES: usize = 32;
 /// The first entry format, which Cairn 0.1.0 reads.
 pub const FIRST_ENTRY_FORMAT: u8 = 1;
 /// The newest entry format that this version reads.
-pub const NEWEST_ENTRY_FORMAT: u8 = 5;
+pub const NEWEST_ENTRY_FORMAT: u8 = 6;
 /// The first entry format with commands that run scripts.
 pub const SCRIPTS_FORMAT: u8 = 2;
 /// The first entry format that can hold imported data.
@@ -77,6 +81,8 @@ pub const USERS_FORMAT: u8 = 3;
 pub const SEMANTICS_FORMAT: u8 = 4;
 /// The first entry format with the request ids of proxies.
 pub const REQUESTS_FORMAT: u8 = 5;
+/// The first entry format with transactions across shards.
+pub const TRANSACTIONS_FORMAT: u8 = 6;
 
 /// The number of databases of a keyspace.
 pub(crate) const ALL_DATABASES: u8 = DATABASE_COUNT as u8;
@@ -93,6 +99,7 @@ const TAG_REQUEST: u8 = 2;
 const TAG_NEXT: u8 = 3;
 const TAG_BLOCKING: u8 = 4;
 const ITEM_CLOSE: u8 = 5;
+const ITEM_STEP: u8 = 6;
 
 /// The byte that precedes a command: its database and flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -306,6 +313,13 @@ pub(crate) fn put_close(bytes: &mut Vec<u8>, id: RequestId) {
     bytes.extend_from_slice(&id.to_bytes());
 }
 
+/// Appends an encoded step of a transaction across shards.
+pub(crate) fn put_step(bytes: &mut Vec<u8>, step: &[u8]) {
+    bytes.push(ITEM_STEP);
+    bytes.extend_from_slice(&u32::try_from(step.len()).expect("a transaction is bounded").to_le_bytes());
+    bytes.extend_from_slice(step);
+}
+
 /// A condition of a transaction: the key has not changed since it was watched.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Precondition {
@@ -358,6 +372,8 @@ pub(crate) enum Item<'a> {
     Transaction { preconditions: Vec<PreconditionRef<'a>>, commands: u32 },
     /// Closes this request. No command follows.
     Close(RequestId),
+    /// An encoded step of a transaction across shards. No command follows.
+    Step(&'a [u8]),
 }
 
 impl Item<'_> {
@@ -366,7 +382,7 @@ impl Item<'_> {
         match self {
             Self::Command => 1,
             Self::Transaction { commands, .. } => *commands,
-            Self::Close(_) => 0,
+            Self::Close(_) | Self::Step(_) => 0,
         }
     }
 }
@@ -437,6 +453,7 @@ impl<'a> Reader<'a> {
         self.at += self.tag_bytes();
         match self.take::<1>()?[0] {
             ITEM_CLOSE => Ok(Item::Close(RequestId::from_bytes(self.take()?))),
+            ITEM_STEP => Ok(Item::Step(self.take_counted()?)),
             ITEM_COMMAND => Ok(Item::Command),
             ITEM_TRANSACTION => {
                 let conditions = u16::from_le_bytes(self.take()?);
@@ -470,7 +487,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The bytes that were not read yet.
-    pub(crate) fn rest(&self) -> &[u8] {
+    pub(crate) fn rest(&self) -> &'a [u8] {
         self.bytes.get(self.at..).unwrap_or_default()
     }
 
@@ -502,10 +519,15 @@ impl<'a> Reader<'a> {
     fn precondition(&mut self) -> Result<PreconditionRef<'a>, EntryError> {
         let [database, present] = self.take::<2>()?;
         let revision = u64::from_le_bytes(self.take()?);
+        Ok(PreconditionRef { database, key: self.take_counted()?, mark: WatchMark { present: present == 1, revision } })
+    }
+
+    /// Reads a length, and that many bytes.
+    fn take_counted(&mut self) -> Result<&'a [u8], EntryError> {
         let length = u32::from_le_bytes(self.take()?) as usize;
-        let key = self.bytes.get(self.at..self.at + length).ok_or(EntryError::Malformed("a cut-off key"))?;
+        let bytes = self.bytes.get(self.at..self.at + length).ok_or(EntryError::Malformed("it is cut off"))?;
         self.at += length;
-        Ok(PreconditionRef { database, key, mark: WatchMark { present: present == 1, revision } })
+        Ok(bytes)
     }
 
     fn take<const N: usize>(&mut self) -> Result<[u8; N], EntryError> {

@@ -35,7 +35,7 @@ pub struct SessionId {
 }
 
 /// Identifies a request of a proxy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId {
     /// The session that sends the request.
     pub session: SessionId,

@@ -8,10 +8,12 @@ use parking_lot::Mutex;
 use resp::Reply;
 use tokio::sync::Notify;
 
+use crate::batch::Staged;
 use crate::changes::Gate;
 use crate::exactly_once::marker::Marker;
 use crate::pubsub::message::PubSubMessage;
 use crate::shard::refusals::UNCERTAIN;
+use crate::transaction::KeySet;
 
 /// Identifies a connection within the node, so that replies can be routed to it. A position in the connection table is
 /// reused after its connection has closed, but with another generation.
@@ -54,6 +56,8 @@ pub struct Delivery {
     pub parts: Vec<(Route, usize)>,
     /// Connections whose client is blocked now. Their replies come later.
     pub blocked: Vec<Route>,
+    /// The commands that have not run because a key was locked. They follow the replies of their connection.
+    pub returned: Vec<(Route, Box<Returned>)>,
     /// The Pub/Sub messages that scripts of these connections have published, in order. They are sent before the
     /// replies.
     pub published: Vec<PubSubMessage>,
@@ -61,6 +65,14 @@ pub struct Delivery {
     pub index: u64,
     /// Delays the replies until the messages that their commands caused, such as cache invalidations, are written.
     pub(crate) gate: Option<Gate>,
+}
+
+/// Commands that apply returns to their connection, which must submit them again.
+pub struct Returned {
+    /// The commands, in their order.
+    pub staged: Staged,
+    /// The keys that the first command waits for, if it has found one of them locked.
+    pub locked: Option<KeySet>,
 }
 
 impl Delivery {

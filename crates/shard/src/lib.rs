@@ -13,6 +13,7 @@
 //!
 //! - `slot_migration` imports slots from another shard, or exports them to one. Commands on these slots wait meanwhile.
 //! - `exactly_once` stores the replies to proxy clients, so that a proxy can recover them after a failover.
+//! - `transaction` runs this shard's part of transactions across shards, and locks their keys.
 //! - `limits` tracks the memory limit, and chooses the keys that the leader evicts there.
 //! - `feed` produces the replication stream for Redis replicas. Every node retains its most recent bytes in a backlog.
 //! - `import` proposes data from Redis files or from a running server.
@@ -41,13 +42,14 @@ mod snapshot;
 mod state;
 mod state_machine;
 mod stats;
+mod transaction;
 
 pub use batch::Staged;
 pub use blocked::{CheckPermissions, DEMOTED, Revoked, UNBLOCKED, UnblockReason, is_unblock_reply};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, gate, missed_events};
 pub use entry::{
     FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, REQUESTS_FORMAT, SCRIPTS_FORMAT,
-    SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, Shortage, USERS_FORMAT, entry_time_ms,
+    SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, Shortage, TRANSACTIONS_FORMAT, USERS_FORMAT, entry_time_ms,
 };
 pub use exactly_once::marker::Marker;
 pub use exactly_once::table::RequestState;
@@ -56,7 +58,7 @@ pub use feed::Feed;
 pub use feed::backlog::{Backlog, BacklogState, CutOff, FeedConsumer};
 pub use import::importer::{ImportStopped, Importer};
 pub use import::{Import, Stage, one_line};
-pub use inbox::{Delivery, Inbox, Route};
+pub use inbox::{Delivery, Inbox, Returned, Route};
 pub use limits::memory::{Admission, MemoryGauge};
 pub use pubsub::message::PubSubMessage;
 pub use pubsub::subscribers::NodeSubscribers;
@@ -65,12 +67,13 @@ pub use replica::Replica;
 pub use replica::contact::is_in_touch;
 pub use replica::host::ReplicaHost;
 pub use replica::probe::Probe;
-pub use scripting::{Halt, Libraries, Library, RestorePolicy};
+pub use scripting::{Halt, Libraries, Library, RestorePolicy, Suspension};
 pub use scripts::call_log::{CallLog, LoggedCall};
+pub use scripts::suspended::{ProxiedCall, ScriptRequest, ScriptResult, SuspendedScript};
 pub use scripts::{
     Caller, CallerRules, DeniedCallback, FUNCTIONS_CHANGED, Functions, NO_SCRIPT, ReadCall, ReadCallback, ReadOutcome,
-    ResolvedScript, ScriptHash, ScriptTable, ScriptView, Scripts, check_script, load_library, parse_hash,
-    restore_libraries, restore_library, run_as_read, show_hash,
+    ReadStop, ResolvedScript, ScriptHash, ScriptScope, ScriptTable, ScriptView, Scripts, check_script, load_library,
+    parse_hash, restore_libraries, restore_library, run_as_read, show_hash,
 };
 pub use sealer::seal_batches;
 pub use shard::refusals::{MISCONF, NO_SWAPDB, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN, WriteRefusal};
@@ -91,3 +94,12 @@ pub use stats::{
     CommandLog, ExecutedCommand, HotKeysOptions, HotKeysReport, IoCounters, ScriptDeniedHook, Stats, StatsHooks, Tally,
     Totals, vm_bytes,
 };
+pub use transaction::codec::{Field, take_database, take_field};
+pub use transaction::history::{TransactionEvent, TransactionHistory, TransactionStep};
+pub use transaction::key_waiters::PlaceInLine;
+pub use transaction::part::{EventOverride, Operation, Part};
+pub use transaction::queue::{Claim, ClaimState, LockQueue};
+pub use transaction::step::LogStep;
+pub use transaction::table::{Commit, TransactionTable};
+pub use transaction::workspace::{KeyRefusal, Workspace};
+pub use transaction::{KeySet, LOCKED, Obstacle, TransactionId};

@@ -19,11 +19,16 @@ use raft::{Clock, CommittedEntry, LogId, SnapshotReader, StateMachine as _};
 use rdb::{FieldTtls, FileContents, FileOptions, FileWriter};
 use slot::SlotSet;
 
+use crate::entry::{self, ALL_DATABASES, EntryKind, Header, TRANSACTIONS_FORMAT};
 use crate::inbox::Inbox;
 use crate::replica::Replica;
 use crate::state::data::Data;
 use crate::state::fence::Fence;
 use crate::state::settings::ShardSettings;
+use crate::transaction::TransactionId;
+use crate::transaction::codec::Field;
+use crate::transaction::history::TransactionHistory;
+use crate::transaction::step::LogStep;
 
 /// How many bytes of the RDB file are encoded at once.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -91,6 +96,7 @@ impl Replay {
         let on_settings = Box::new(move |settings: &ShardSettings| *newest.lock() = settings.users.payload.clone());
         let replica = Replica::new(fence, inboxes, clock, on_settings, Arc::default(), &workers)?;
         replica.begin(hash_key);
+        replica.shard.transaction_history.get_or_init(Mutex::default);
         Ok(Self { replica, users })
     }
 
@@ -99,7 +105,10 @@ impl Replay {
     /// # Errors
     /// If the snapshot cannot be read.
     pub async fn install<R: SnapshotReader>(&mut self, last: LogId, chunks: R) -> io::Result<()> {
-        self.replica.machine.install(last, chunks).await
+        self.replica.machine.install(last, chunks).await?;
+        let history = self.with_data(|data| TransactionHistory::of_snapshot(&data.transactions, data.clock_ms()));
+        *self.replica.shard.transaction_history.get_or_init(Mutex::default).lock() = history;
+        Ok(())
     }
 
     /// Applies the next entries. Raft's internal entries are empty.
@@ -118,6 +127,42 @@ impl Replay {
             return Ok(());
         }
         Err(io::Error::new(io::ErrorKind::InvalidData, format!("the entries up to {last} could not be run")))
+    }
+
+    /// Takes the steps of transactions across shards that have taken effect so far.
+    pub fn take_transaction_history(&self) -> TransactionHistory {
+        std::mem::take(&mut *self.replica.shard.transaction_history.get_or_init(Mutex::default).lock())
+    }
+
+    /// Finishes the transactions that are still prepared. Call it after the last entry.
+    ///
+    /// # Errors
+    /// As [`Self::apply`].
+    pub async fn finish_transactions(&mut self, is_committed: impl Fn(TransactionId) -> bool) -> io::Result<()> {
+        let (open, now_ms): (Vec<_>, _) =
+            self.with_data(|data| (data.transactions.prepared().collect(), data.clock_ms()));
+        if open.is_empty() {
+            return Ok(());
+        }
+        let mut payload = Vec::new();
+        entry::begin(&mut payload);
+        for &(id, _) in &open {
+            entry::put_step(&mut payload, &LogStep::Finish { id, is_committed: is_committed(id) }.encode());
+        }
+        let (items, kind) = (u32::try_from(open.len()).expect("locks are bounded"), EntryKind::Commands);
+        let header = Header {
+            version: TRANSACTIONS_FORMAT,
+            kind,
+            now_ms,
+            seed: 0,
+            sequence: 0,
+            items,
+            databases: ALL_DATABASES,
+        };
+        entry::seal(&mut payload, header);
+        // In a term of its own, the entry is next in sequence.
+        let id = LogId { term: u64::MAX, index: self.replica.shard.applied_index() + 1 };
+        self.apply(vec![(id, payload.into())]).await
     }
 
     /// Calls `read` with the state of the shard.

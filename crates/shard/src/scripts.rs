@@ -12,6 +12,8 @@ mod engine;
 mod inputs;
 mod read;
 mod rules;
+mod scope;
+pub(crate) mod suspended;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,9 +30,10 @@ pub use engine::{check_script, load_library, restore_libraries, restore_library}
 pub(crate) use engine::{renew_engine, with_engine};
 pub(crate) use inputs::ScriptInputs;
 pub(crate) use read::log;
-pub use read::{ReadCall, ReadCallback, ReadOutcome, ScriptView, run_as_read};
+pub use read::{ReadCall, ReadCallback, ReadOutcome, ReadStop, ScriptView, run_as_read};
 pub use rules::{NO_SCRIPT, ResolvedScript, parse_hash, show_hash};
-pub(crate) use rules::{ScriptRules, code_of};
+pub(crate) use rules::{NOT_LOCAL, ScriptRules, code_of};
+pub use scope::ScriptScope;
 pub(crate) use table::TooManyScripts;
 pub use table::{ScriptHash, ScriptTable};
 

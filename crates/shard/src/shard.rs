@@ -29,8 +29,8 @@
 //! # Locks
 //!
 //! One lock protects the open batch, and another the data. The two are never held together, and never across an await.
-//! Only apply writes the data. The locks of the blocked commands, the held slots, the backlog, the reply table and each
-//! sealed batch are leaf locks: they may be taken under either main lock, and no other lock is taken under them.
+//! Only apply writes the data. The locks of the blocked commands, the held slots, the backlog, the reply table, the
+//! lock queue, the key waiters and each sealed batch are leaf locks: they may be taken under either main lock, and no other lock is taken under them.
 
 mod batch_owner;
 mod blocked;
@@ -49,6 +49,7 @@ pub(crate) mod refusals;
 mod requests;
 mod sealing;
 mod slot_migration;
+mod transactions;
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -74,6 +75,10 @@ use crate::slot_migration::held_slots::HeldSlots;
 use crate::state::data::Data;
 use crate::state::fence::Fence;
 use crate::stats::{Stats, Tally};
+use crate::transaction::KeySet;
+use crate::transaction::history::TransactionHistory;
+use crate::transaction::key_waiters::KeyWaiters;
+use crate::transaction::queue::LockQueue;
 pub use batch_owner::BatchOwner;
 pub use blocked::UnblockOutcome;
 pub use disk_space::DiskReservation;
@@ -142,6 +147,14 @@ pub struct Shard {
     /// The replies to the last requests of proxies. It is replicated state, but has its own lock, so that the Raft
     /// thread can read it while a slow command holds the data.
     pub(crate) reply_table: Mutex<ReplyTable>,
+    /// Who holds or waits for the keys of transactions across shards.
+    pub lock_queue: Arc<LockQueue>,
+    /// Set only in the replay of a backup: the steps of transactions that have taken effect.
+    pub(crate) transaction_history: OnceLock<Mutex<TransactionHistory>>,
+    /// The blocking commands that also wait on other shards.
+    pub(crate) key_waiters: KeyWaiters,
+    /// A blocked command was not retried, because one of its keys was locked.
+    pub(crate) has_skipped_blocked: AtomicBool,
     blocked: Mutex<BlockedCommands>,
     /// How many commands are blocked. While it is 0, threads skip the lock of the blocked commands.
     blocked_count: AtomicUsize,
@@ -238,13 +251,15 @@ impl OutstandingBatch {
 }
 
 /// The result of adding a connection's staged commands to the open batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AddOutcome {
     /// The commands are in the open batch. Their replies come through the I/O thread's inbox.
     Accepted,
     /// The open batch is full, or commands on one of the slots must wait for a slot migration. Wait for
     /// [`Shard::capacity_freed`] and try again.
     Full,
+    /// A transaction across shards holds one of these keys. Wait in [`Shard::lock_queue`] and try again.
+    Locked(KeySet),
     /// The commands will not be executed. Holds the error reply.
     Refused(WriteRefusal),
 }
@@ -262,6 +277,10 @@ impl Shard {
             data: RwLock::new(Data::new(keyspace, fence)),
             backlog: Arc::default(),
             reply_table: Mutex::default(),
+            lock_queue: Arc::default(),
+            transaction_history: OnceLock::new(),
+            key_waiters: KeyWaiters::default(),
+            has_skipped_blocked: AtomicBool::new(false),
             imported: ImportStatus::default(),
             blocked_count: AtomicUsize::new(0),
             popped_for_nobody: AtomicU64::new(0),
@@ -346,6 +365,9 @@ impl Shard {
         if !open.batch.has_capacity(staged) || is_held() {
             return AddOutcome::Full;
         }
+        if let Some(keys) = self.held_keys(staged) {
+            return AddOutcome::Locked(keys);
+        }
         // While nothing is in flight, the sealer rarely wakes up by itself. So wake it for the first command of a
         // batch, even while sealing is paused, because it must be able to time the command out.
         let is_news = open.batch.is_empty() && open.unanswered == 0;
@@ -414,7 +436,9 @@ impl Shard {
     /// Records the applied log index, and the term and sequence number of the last entry that apply accepted as in
     /// sequence. Apply calls this when the effects of the entries are visible.
     pub(crate) fn applied(&self, index: u64, term: u64, sequence: Option<u64>) {
-        self.open.lock().applied = (term, sequence);
+        let mut open = self.open.lock();
+        (open.applied, open.applied_ordinal) = ((term, sequence), self.took_effect.load(Ordering::Relaxed));
+        drop(open);
         self.applied_index.store(index, Ordering::Release);
         self.advanced.notify_waiters();
         if self.serving_state() == ServingState::Leading

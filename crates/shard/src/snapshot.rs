@@ -14,6 +14,7 @@
 //!                10 (format >= 6) the newest entry format that the group has written, u8, if that is 4 or more
 //!                11 (format >= 6) the time and the subscribers that scripts see (scripts/inputs.rs)
 //!                12 (format >= 7) the reply table (exactly_once/table.rs)
+//!                13 (format >= 8) the transaction table (transaction/table.rs)
 //!                20 the RESP array of the change feed (feed.rs)
 //! ```
 //!
@@ -36,7 +37,7 @@ use resp::ArgumentRanges;
 use slot::{Slot, SlotRange, SlotSet};
 use tokio::sync::mpsc;
 
-use crate::entry::{FIRST_ENTRY_FORMAT, NEWEST_ENTRY_FORMAT, REQUESTS_FORMAT, SEMANTICS_FORMAT};
+use crate::entry::{FIRST_ENTRY_FORMAT, NEWEST_ENTRY_FORMAT, REQUESTS_FORMAT, SEMANTICS_FORMAT, TRANSACTIONS_FORMAT};
 use crate::exactly_once::table::ReplyTable;
 use crate::feed::Feed;
 use crate::import::Import;
@@ -46,9 +47,10 @@ use crate::state::fence::{Fence, FencedSlots};
 use crate::state::settings::ShardSettings;
 use crate::state::users::SharedUsers;
 use crate::state::{LastAccepted, ShardState};
+use crate::transaction::table::TransactionTable;
 
 /// The newest format of snapshots that this version reads.
-pub const NEWEST_SNAPSHOT_FORMAT: u8 = 7;
+pub const NEWEST_SNAPSHOT_FORMAT: u8 = 8;
 const _: () = assert!(NEWEST_SNAPSHOT_FORMAT as u32 == rdb::FORMAT);
 
 /// The snapshot format that adds scripts. It has no tagged sections yet.
@@ -57,6 +59,8 @@ const WITH_SCRIPTS: u32 = 4;
 const WITH_SECTIONS: u32 = 5;
 /// The snapshot format that adds the `ENTRY_FORMAT` and `SCRIPT_INPUTS` sections.
 const WITH_SEMANTICS: u32 = 6;
+/// The snapshot format that adds the `REPLY_TABLE` section.
+const WITH_REQUESTS: u32 = 7;
 const USERS: u8 = 1;
 const CALLERS: u8 = 2;
 const SLOT_MIGRATIONS: u8 = 3;
@@ -64,6 +68,7 @@ const IMPORT: u8 = 4;
 const ENTRY_FORMAT: u8 = 10;
 const SCRIPT_INPUTS: u8 = 11;
 const REPLY_TABLE: u8 = 12;
+const TRANSACTIONS: u8 = 13;
 const FEED: u8 = 20;
 
 /// The size of one encoded chunk of a snapshot. Encoding one takes a few ms.
@@ -101,7 +106,8 @@ impl Encoder {
     ) -> FrozenState {
         let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD_MAX);
         let format = match (rest.sections().is_empty(), rest.scripts.is_new()) {
-            _ if rest.entry_format >= REQUESTS_FORMAT => rdb::FORMAT,
+            _ if rest.entry_format >= TRANSACTIONS_FORMAT => rdb::FORMAT,
+            _ if rest.entry_format >= REQUESTS_FORMAT => WITH_REQUESTS,
             _ if rest.entry_format >= SEMANTICS_FORMAT => WITH_SEMANTICS,
             (false, _) => WITH_SECTIONS,
             (true, false) => WITH_SCRIPTS,
@@ -160,6 +166,8 @@ pub(crate) struct ShardMetadata<'a> {
     pub(crate) migrations: &'a SlotMigrations,
     /// The encoded reply table.
     pub(crate) reply_table: &'a [u8],
+    /// The encoded transaction table.
+    pub(crate) transactions: &'a [u8],
     /// The newest entry format that the group has written. A restart must not take the group back to older semantics.
     pub(crate) entry_format: u8,
 }
@@ -207,6 +215,9 @@ impl ShardMetadata<'_> {
         }
         if !self.reply_table.is_empty() {
             sections.push((REPLY_TABLE, self.reply_table.to_vec()));
+        }
+        if !self.transactions.is_empty() {
+            sections.push((TRANSACTIONS, self.transactions.to_vec()));
         }
         if let Some(feed) = self.feed {
             let mut words = Vec::new();
@@ -275,6 +286,7 @@ fn decode_metadata(rest: &mut &[u8], keyspace: Keyspace) -> Option<ShardState> {
         import,
         feed,
         reply_table,
+        transactions: TransactionTable::default(),
         settings,
         last_accepted,
         entry_format,
@@ -308,6 +320,7 @@ fn decode_section(rest: &mut &[u8], state: &mut ShardState) -> Option<()> {
         },
         SCRIPT_INPUTS => state.scripts.inputs.apply(content)?,
         REPLY_TABLE => state.reply_table = ReplyTable::decode(content)?,
+        TRANSACTIONS => state.transactions = TransactionTable::decode(content, &mut state.keyspace)?,
         FEED => {
             let mut ranges = ArgumentRanges::default();
             state.feed = Some(Feed::parse(resp::parse_stored(content, &mut ranges).ok()?)?);

@@ -14,6 +14,7 @@ use crate::scripts::Scripts;
 use crate::slot_migration::SlotMigrations;
 use crate::state::fence::Fence;
 use crate::state::settings::ShardSettings;
+use crate::transaction::table::TransactionTable;
 
 /// The term and sequence number of the last entry that apply accepted. Apply ignores an entry that is not the next in
 /// sequence.
@@ -46,6 +47,7 @@ pub(crate) struct ShardState {
     pub(crate) migrations: SlotMigrations,
     pub(crate) feed: Option<Feed>,
     pub(crate) reply_table: ReplyTable,
+    pub(crate) transactions: TransactionTable,
     pub(crate) settings: ShardSettings,
     pub(crate) last_accepted: LastAccepted,
     /// An entry format that the group has written.

@@ -17,6 +17,7 @@
 //! next items into the CPU cache before they run.
 
 mod blocked;
+mod conflicts;
 mod eviction;
 mod feed;
 mod import;
@@ -28,6 +29,7 @@ mod requests;
 mod rules;
 mod scripts;
 mod slot_migration;
+mod transactions;
 mod turn;
 mod users;
 
@@ -222,6 +224,7 @@ impl<C: Clock> Apply<C> {
                 };
                 let saving = Arc::clone(&self.shard.saving);
                 let reply_table = self.shard.reply_table.lock().encode();
+                let transactions = self.shard.data.read().transactions.encode();
                 let rest = ShardMetadata {
                     settings: &self.settings,
                     last_accepted: self.last_accepted,
@@ -231,6 +234,7 @@ impl<C: Clock> Apply<C> {
                     feed: feed.as_ref(),
                     migrations: &migrations,
                     reply_table: &reply_table,
+                    transactions: &transactions,
                     entry_format: self.shard.formats.written(),
                 };
                 let begun = self.encoder.begin(keyspace, &rest, saving).await;
@@ -270,12 +274,13 @@ impl<C: Clock> Apply<C> {
             }
         }
         self.shard.held_slots.follow(&state.migrations);
-        let ShardState { keyspace, fence, scripts, migrations, import, feed, reply_table, .. } = state;
+        let ShardState { keyspace, fence, scripts, migrations, import, feed, reply_table, transactions, .. } = state;
+        self.shard.lock_queue.replace_locks(transactions.locks());
         *self.shard.reply_table.lock() = reply_table;
         // The snapshot may or may not contain the entries of this replica's sealed batches.
         self.shard.abandon();
         self.shard.backlog.restart(feed.as_ref());
-        let data = Data { keyspace, fence, scripts, migrations, import, feed };
+        let data = Data { keyspace, fence, scripts, migrations, import, feed, transactions };
         let old = std::mem::replace(&mut *self.shard.data.write(), data);
         self.shard.renew_interest();
         self.shard.report_all_changed();
@@ -347,6 +352,7 @@ impl<C: Clock> Apply<C> {
         turn.serve_blocked_reads();
         let mut position = EntryPosition { header, number: 0, is_import: false };
         turn.ahead.begin(header.items);
+        (turn.index, turn.conflicts.is_entry_stopped) = (entry.id.index, false);
         turn.begin_scripts(&header, reader.trailer).unwrap_or_else(|why| panic!("entry {}: {why}", entry.id));
         let result = match (header.kind, &batch) {
             (EntryKind::Settings, _) => {

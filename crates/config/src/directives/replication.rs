@@ -64,6 +64,14 @@ pub(crate) const PROXY_TIMEOUT: Param = Param::new(
     "How many milliseconds a client of proxy-port waits for a shard without a master before it gets an error.",
 );
 
+pub(crate) const PROXY_SPLIT_COMMANDS: Param = Param::new(
+    "proxy-split-commands",
+    DirectiveScope::Node,
+    ParamKind::Flag { get: |s| s.proxy_split_commands, set: |s, v| s.proxy_split_commands = v },
+    "no",
+    "On proxy-port, run MGET, MSET, DEL, UNLINK, EXISTS, TOUCH, DBSIZE and KEYS on each shard separately. That is faster, but not atomic.",
+);
+
 pub(crate) const DISCONNECT: Param = Param::new(
     "disconnect-when-unavailable",
     DirectiveScope::Node,

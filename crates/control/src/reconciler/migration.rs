@@ -308,8 +308,8 @@ impl MigrationDriver {
         while self.reconciler.cluster().meta().is_none_or(|meta| meta.is_cut_off()) {
             tokio::time::sleep(AGAIN_AFTER).await;
         }
-        let closing = shard.close_slots(number, slots, self.reconciler.node.clock.monotonic_ns());
-        let closed = tokio::time::timeout(CLOSED_MAX, shard.until(|data| data.migrations.has_closed(number))).await;
+        let closing = shard.begin_closing(slots);
+        let closed = tokio::time::timeout(CLOSED_MAX, closing.close(number, &self.reconciler.node.clock)).await;
         drop(closing);
         closed.map_err(|_| StopReason::Interrupted)?;
         self.send_round(&mut copy, true, CLOSED_MAX).await.map_err(|_| StopReason::Interrupted)

@@ -49,7 +49,7 @@ impl Formats {
         entry: NEWEST_ENTRY_FORMAT,
         topology: topology::NEWEST_FORMAT,
         snapshot: NEWEST_SNAPSHOT_FORMAT,
-        message: 4,
+        message: 5,
     };
 
     /// Returns the versions as an array, in the order that messages use. The inverse of [`Self::of`].

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use resp::{Protocol, Reply};
-use shard::{Delivery, Route};
+use shard::{Delivery, Returned, Route};
 
 use crate::client::registry::Client;
 
@@ -37,6 +37,8 @@ struct Table {
 pub(crate) struct Mailbox {
     replies: RefCell<Vec<u8>>,
     outstanding: Cell<usize>,
+    /// The commands after `replies` that have not run because of a lock.
+    returned: Cell<Option<Box<Returned>>>,
     /// The log index of the newest reply in `replies`.
     index: Cell<u64>,
     /// A reply in `replies` does not come from an applied entry.
@@ -80,6 +82,7 @@ impl Mailboxes {
         let mailbox = Rc::new(Mailbox {
             replies: RefCell::default(),
             outstanding: Cell::default(),
+            returned: Cell::default(),
             index: Cell::default(),
             has_failure: Cell::default(),
             blocked: Cell::default(),
@@ -145,8 +148,13 @@ impl Mailboxes {
     }
 
     /// Puts the replies to each connection into its mailbox.
-    pub(crate) fn deliver(&self, delivery: &Delivery) {
+    pub(crate) fn deliver(&self, delivery: Delivery) {
         let table = self.table.borrow();
+        for (route, returned) in delivery.returned {
+            if let Some(mailbox) = table.mailbox(route) {
+                mailbox.returned.set(Some(returned));
+            }
+        }
         // Mark the blocked connections BEFORE delivering the replies: a reply may belong to a command that was blocked
         // only for a moment.
         delivery.blocked.iter().filter_map(|route| table.mailbox(*route)).for_each(|mailbox| mailbox.block());
@@ -194,6 +202,11 @@ impl Mailbox {
         } else {
             output.append(&mut replies);
         }
+    }
+
+    /// Takes the commands that apply has returned.
+    pub(crate) fn take_returned(&self) -> Option<Box<Returned>> {
+        self.returned.take()
     }
 
     /// The id of the client.

@@ -90,7 +90,13 @@ impl Connection {
                 self.session.replica.machine.read_or_block(reading).await;
             }
         }
-        if self.mailbox.is_blocked().await {
+        let mut is_blocked = self.mailbox.is_blocked().await;
+        while let Some(returned) = self.mailbox.take_returned() {
+            Box::pin(self.submit_again(*returned)).await;
+            is_blocked = self.mailbox.is_blocked().await;
+        }
+        self.claim = None;
+        if is_blocked {
             let waits_on = WaitsOn::Key(Arc::clone(&shard));
             let _blocked = ShownAsBlocked::new(&self.session.client, &self.io.node.clients, waits_on, spec.name);
             if !self.while_blocked(&shard, timeout, stream).await {

@@ -20,7 +20,9 @@ impl Connection {
         let mut forwarder = self.session.begin_forwarding(forward_queue, self.exchange.reply.protocol());
         let start = self.exchange.reply.len();
         forwarder.run(self.session.context.next_seed(), &mut self.exchange.reply).await;
+        let published = std::mem::take(&mut forwarder.published);
         self.end_forwarding(forwarder, start);
+        self.session.publish_for_scripts(&published).await;
     }
 
     /// Takes the client's state back from a forwarder, whose replies begin at offset `start`.

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use raft::Clock;
-use shard::{AddOutcome, DiskReservation, LARGE_BYTES, WriteRefusal};
+use shard::{AddOutcome, DiskReservation, LARGE_BYTES, Replica, Returned, WriteRefusal};
 
+use super::locks::wait_for_turn;
 use super::{Connection, SHARD_TIMEOUT};
 use crate::session::Exchange;
 
@@ -16,10 +17,14 @@ impl Connection {
         if !self.exchange.staged.is_empty() {
             self.submit().await;
         }
-        if self.mailbox.is_waiting() {
+        while self.mailbox.is_waiting() {
             self.mailbox.answered().await;
             self.take_replies();
+            if let Some(returned) = self.mailbox.take_returned() {
+                Box::pin(self.submit_again(*returned)).await;
+            }
         }
+        self.claim = None;
         if !self.exchange.forward_queue.is_empty() {
             Box::pin(self.forward()).await;
         }
@@ -38,52 +43,79 @@ impl Connection {
         self.session.replication.record_written(&self.session.replica, self.mailbox.take_index());
     }
 
+    /// Submits the commands that apply has returned because of a lock. The connection keeps its place in the lock queue
+    /// until they are applied, because the keys that a script waits for may be undeclared.
+    pub(super) async fn submit_again(&mut self, Returned { staged, locked }: Returned) {
+        self.exchange.staged.take_back(staged);
+        let replica = Arc::clone(&self.session.replica);
+        let earlier = self.claim.take();
+        if let Some(keys) = locked {
+            let queue = &replica.shard.lock_queue;
+            let claim = earlier.filter(|claim| claim.is_on(queue, &keys)).unwrap_or_else(|| queue.queue_write(keys));
+            if !wait_for_turn(&self.io.node, &replica, &claim).await {
+                return self.fail_staged(WriteRefusal::Locked).await;
+            }
+            self.claim = Some(claim);
+        }
+        self.submit().await;
+    }
+
     /// Adds the staged commands to the shard's open batch. While the batch is full, waits as long as the log makes
     /// progress.
     pub(super) async fn submit(&mut self) {
-        let replica = Arc::clone(&self.session.replica);
-        let shard = Arc::clone(&replica.shard);
-        let is_large = self.exchange.staged.item_bytes() >= LARGE_BYTES;
+        let (replica, mut claim) = (Arc::clone(&self.session.replica), None);
         self.exchange.staged.no_touch = self.session.context.is_no_touch();
-        let refused = {
-            let adding = async {
-                loop {
-                    if is_large {
-                        replica.wait_for_large_capacity().await;
-                    }
-                    let capacity_freed = shard.capacity_freed.notified();
-                    tokio::pin!(capacity_freed);
-                    capacity_freed.as_mut().enable();
-                    let protocol = self.exchange.reply.protocol();
-                    match shard.add(&mut self.exchange.staged, self.route, protocol) {
-                        AddOutcome::Accepted => {
-                            self.mailbox.expect_one();
-                            return None;
-                        }
-                        AddOutcome::Full => capacity_freed.await,
-                        AddOutcome::Refused(why) => return Some(why),
-                    }
-                }
+        loop {
+            let keys = match self.add_staged(&replica).await {
+                AddOutcome::Accepted => return self.mailbox.expect_one(),
+                AddOutcome::Full => return self.fail_staged(WriteRefusal::NoReplicas).await,
+                AddOutcome::Refused(why) => return self.fail_staged(why).await,
+                AddOutcome::Locked(keys) => keys,
             };
-            tokio::pin!(adding);
+            let claim = claim.get_or_insert_with(|| replica.shard.lock_queue.queue_write(keys));
+            if !Box::pin(wait_for_turn(&self.io.node, &replica, claim)).await {
+                return self.fail_staged(WriteRefusal::Locked).await;
+            }
+        }
+    }
+
+    /// Tries to add the staged commands. Returns [`AddOutcome::Full`] only if the log makes no progress.
+    async fn add_staged(&mut self, replica: &Replica) -> AddOutcome {
+        let (shard, is_large) = (&replica.shard, self.exchange.staged.item_bytes() >= LARGE_BYTES);
+        let adding = async {
             loop {
-                match tokio::time::timeout(SHARD_TIMEOUT, &mut adding).await {
-                    Ok(refused) => break refused,
-                    // The log makes slow progress, so the batch will have space again.
-                    Err(_)
-                        if shard.may_free_capacity(self.io.node.clock.monotonic_ns()) && !shard.held_slots.is_any() => {
-                    }
-                    Err(_) => break Some(WriteRefusal::NoReplicas),
+                if is_large {
+                    replica.wait_for_large_capacity().await;
+                }
+                let capacity_freed = shard.capacity_freed.notified();
+                tokio::pin!(capacity_freed);
+                capacity_freed.as_mut().enable();
+                match shard.add(&mut self.exchange.staged, self.route, self.exchange.reply.protocol()) {
+                    AddOutcome::Full => capacity_freed.await,
+                    outcome => return outcome,
                 }
             }
         };
-        if let Some(why) = refused {
-            // The replies to earlier commands come first.
-            self.mailbox.answered().await;
-            self.take_replies();
-            self.record_outcome(self.exchange.reply.len(), true);
-            let Exchange { staged, reply, .. } = &mut self.exchange;
-            staged.fail(|slot| shard.write_not_applied(why, slot, self.route, reply));
+        tokio::pin!(adding);
+        loop {
+            match tokio::time::timeout(SHARD_TIMEOUT, &mut adding).await {
+                Ok(outcome) => return outcome,
+                // The log makes slow progress, so the batch will have space again.
+                Err(_) if shard.may_free_capacity(self.io.node.clock.monotonic_ns()) && !shard.held_slots.is_any() => {
+                    ()
+                }
+                Err(_) => return AddOutcome::Full,
+            }
         }
+    }
+
+    /// Replies to the staged commands that they have not run.
+    async fn fail_staged(&mut self, why: WriteRefusal) {
+        // The replies to earlier commands come first.
+        self.mailbox.answered().await;
+        self.take_replies();
+        self.record_outcome(self.exchange.reply.len(), true);
+        let Exchange { staged, reply, .. } = &mut self.exchange;
+        staged.fail(|slot| self.session.replica.shard.write_not_applied(why, slot, self.route, reply));
     }
 }

@@ -3,9 +3,10 @@
 
 use adapters::{DOWN, NOT_SERVED};
 use bytes::Bytes;
-use resp::{Protocol, Reply, ReplyEnds};
+use resp::{Protocol, Reply};
 use shard::{Marker, NOREPLICAS, READONLY, UNCERTAIN};
 
+use super::merge::each;
 use crate::error_reply::MASTERDOWN;
 
 /// The error that such a backend replies instead of a redirection.
@@ -28,12 +29,11 @@ pub(crate) fn with_marker(reply: Bytes) -> Bytes {
 
 /// Converts the replies for an older proxy: markers become errors. An incomplete last reply is dropped.
 pub(crate) fn without_markers(replies: &[u8]) -> Vec<u8> {
-    let (mut converted, mut ends, mut start) = (Reply::new(Protocol::Resp2), ReplyEnds::default(), 0);
-    while let Some(end) = ends.next(replies) {
-        let reply = &replies[std::mem::replace(&mut start, end)..end];
+    let mut converted = Reply::new(Protocol::Resp2);
+    for reply in each(replies) {
         match Marker::of(reply) {
             None => converted.raw(reply),
-            Some(Marker::NotRun(_) | Marker::Resend(_)) => converted.error(ELSEWHERE),
+            Some(Marker::NotRun(_) | Marker::Resend(_) | Marker::Coordinate) => converted.error(ELSEWHERE),
             Some(Marker::Unknown | Marker::Watched(_)) => converted.error(UNCERTAIN),
         }
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use topology::{NodeId, ShardId};
 
 use super::message::Request;
+use super::spanning_scripts::SpanningScripts;
 use super::watch::Watch;
 use crate::service::Service;
 
@@ -22,6 +23,7 @@ pub(crate) struct BackendLinks {
     /// The shards that the client has used, each with its connection unless that has ended.
     used: BTreeMap<ShardId, Option<BackendLink>>,
     pub(crate) watch: Option<Watch>,
+    pub(crate) spanning_scripts: SpanningScripts,
 }
 
 /// The proxy's handle of a backend connection.
@@ -34,7 +36,13 @@ pub(crate) struct BackendLink {
 
 impl BackendLinks {
     pub(crate) fn new(node: &Arc<Service>, client: u64) -> Self {
-        Self { node: Arc::clone(node), client, used: BTreeMap::new(), watch: None }
+        let (used, spanning_scripts) = (BTreeMap::new(), SpanningScripts::default());
+        Self { node: Arc::clone(node), client, used, watch: None, spanning_scripts }
+    }
+
+    /// Creates a second set of connections for the same client.
+    pub(crate) fn sibling(&self) -> Self {
+        Self::new(&self.node, self.client)
     }
 
     /// The backend connection for `shard`, if there is one on `node`.
@@ -66,8 +74,8 @@ impl BackendLinks {
     pub(crate) fn end(&mut self, shard: ShardId) {
         if let Some(BackendLink { node, number }) = self.used.get_mut(&shard).and_then(Option::take) {
             drop(self.node.control.send_to_backend(node, Request::End { number }.encode(), END_WITHIN));
-            if let Some(watch) = self.watch.as_mut().filter(|watch| watch.shard == shard) {
-                watch.is_lost |= watch.is_bound;
+            if let Some(watch) = self.watch.as_mut().filter(|watch| watch.bound == Some(shard)) {
+                watch.is_lost = true;
             }
         }
     }
@@ -81,9 +89,7 @@ impl BackendLinks {
 
     /// Ends the backend connection that keeps the keys of a WATCH, if there is one.
     pub(crate) fn unbind(&mut self, watch: &Watch) {
-        if watch.is_bound {
-            self.end(watch.shard);
-        }
+        watch.bound.into_iter().for_each(|shard| self.end(shard));
     }
 }
 

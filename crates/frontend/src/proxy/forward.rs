@@ -11,7 +11,9 @@
 //! At the end, the client gets the replies in the order of its commands. If no round makes progress for
 //! `proxy-timeout`, the remaining commands get an error.
 //!
-//! The commands for one shard keep their order: once a command has not run, no later command of its request runs.
+//! The commands for one shard keep their order: once a command has not run, no later command of its request runs. A
+//! transaction across shards is a round of its own, after all earlier commands. A script may turn out to be one, so the
+//! later commands for other shards wait for it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,18 +25,18 @@ use bytes::{Bytes, BytesMut};
 use commands::{Handler, SessionCommand};
 use platform::tasks::{self, LocalFuture};
 use resp::Reply;
-use shard::{Marker, NOREPLICAS, UNCERTAIN};
+use shard::{Caller, Marker, NOREPLICAS, PubSubMessage, UNCERTAIN};
 use tokio::time::Instant;
 use topology::{NodeId, ShardId};
 
 use super::connections::BackendLinks;
 use super::message::{Run, decode_preconditions};
 use super::patience::Patience;
-use super::plan::Destination;
+use super::plan::{Destination, Part};
 use super::queue::{Effect, ForwardQueue, QueuedForward, error, null_array};
 use super::request::{End, Outcome, ShardCall, UnblockReceiver};
 use super::request_ids::Dialect;
-use super::watch::Watch;
+use super::transaction::coordinator::{Coordinated, Work};
 use crate::client::registry::{Client, ClientContext};
 use crate::error_reply::MASTERDOWN;
 use crate::service::Service;
@@ -61,6 +63,12 @@ pub(crate) struct Forwarder {
     pub(crate) has_waited: bool,
     /// A command has got an error of the proxy, and not the reply of a leader.
     pub(crate) has_failed: bool,
+    /// The value of `proxy-split-commands`.
+    pub(crate) splits: bool,
+    /// The user of the client's scripts, if that user is restricted.
+    pub(crate) caller: Option<Caller>,
+    /// The Pub/Sub messages of the scripts that have run across shards.
+    pub(crate) published: Vec<PubSubMessage>,
 }
 
 /// The command parts that go to one shard in a round.
@@ -78,6 +86,8 @@ struct Round {
     has_progressed: bool,
     /// A command has not run, and sending it again at once would not help.
     must_wait: bool,
+    /// A script needs several shards. The later commands of its request have not run only for that reason.
+    has_found_transaction: bool,
     /// The error for such a command, if the backend has named a cause other than the lack of a leader.
     cause: Option<Bytes>,
 }
@@ -96,7 +106,12 @@ impl Forwarder {
         let patience = &Patience::new(if needs_shards { self.timeout } else { self.timeout.min(INFO_TIMEOUT) });
         loop {
             let begun = Instant::now();
-            let round = self.round(patience).await;
+            let round = match self.forward_queue.items.iter().position(|item| !item.is_answered()) {
+                Some(next) if self.forward_queue.items[next].awaits_coordinator() => {
+                    Box::pin(self.transact(next)).await
+                }
+                _ => self.round(patience).await,
+            };
             if self.forward_queue.is_answered() {
                 break;
             }
@@ -107,18 +122,45 @@ impl Forwarder {
                 self.give_up(round.cause.as_ref());
                 break;
             }
-            if round.must_wait || !round.has_progressed {
+            if round.must_wait && !round.has_found_transaction || !round.has_progressed {
                 patience.pause(self.node.control.watch_leaders()).await;
             }
             if let Some(shard_map) = self.node.control.shard_map() {
                 let (passed, protocol) = (begun.elapsed(), self.client_context.protocol);
-                self.forward_queue.items.iter_mut().for_each(|item| item.plan_again(&shard_map, passed, protocol));
+                self.forward_queue
+                    .items
+                    .iter_mut()
+                    .for_each(|item| item.plan_again(&shard_map, passed, protocol, self.splits));
             }
         }
         for item in std::mem::take(&mut self.forward_queue.items) {
             let replies: Vec<Bytes> = item.replies.into_iter().flatten().collect();
             item.plan.merge.write(&replies, seed, reply);
         }
+    }
+
+    /// Runs the command at `position` as a transaction across shards.
+    async fn transact(&mut self, position: usize) -> Round {
+        let item = &mut self.forward_queue.items[position];
+        let (raw, mut transaction) = (Bytes::copy_from_slice(&item.plan.parts[0].raw), item.transaction.take());
+        let coordinated = match &mut transaction {
+            Some(transaction) => self.coordinate(Work::Multi(raw, transaction.watch.as_mut())).await,
+            None => self.coordinate(Work::Command(raw)).await,
+        };
+        let item = &mut self.forward_queue.items[position];
+        item.transaction = transaction;
+        match coordinated {
+            Coordinated::Reply(reply) => item.replies[0] = Some(reply),
+            Coordinated::Failed(reply) => {
+                (item.replies[0], self.has_failed, self.has_waited) = (Some(reply), true, true)
+            }
+            Coordinated::Unsupported => {
+                item.plan_without_transaction(self.node.control.shard_map().as_ref());
+                // The round follows at once, before the command is planned as a transaction again.
+                return self.round(&Patience::new(self.timeout)).await;
+            }
+        }
+        Round { has_progressed: true, ..Round::default() }
     }
 
     /// Sends the parts that have no reply yet, and stores the replies.
@@ -141,12 +183,22 @@ impl Forwarder {
     fn parts_by_shard(&self, round: &mut Round) -> Vec<ShardParts> {
         let (control, mut groups) = (&self.node.control, BTreeMap::<ShardId, Option<ShardParts>>::new());
         let shard_map = control.shard_map();
-        for (position, item) in self.forward_queue.items.iter().enumerate() {
+        let shard_of = |part: &Part| match part.to {
+            Destination::Slot(slot) => shard_map.as_ref().and_then(|map| map.shard_of(slot)),
+            Destination::Shard(shard) => Some(shard),
+            Destination::Coordinator => None,
+        };
+        let mut script_shard = None;
+        for (position, item) in self.forward_queue.items.iter().enumerate().filter(|(_, item)| !item.is_answered()) {
+            let leaves_script = |shard| item.plan.parts.iter().any(|part| shard_of(part) != shard);
+            if item.awaits_coordinator() || script_shard.is_some_and(leaves_script) {
+                break;
+            }
+            if item.runs_script() {
+                script_shard = item.plan.parts.first().map(shard_of);
+            }
             for (at, part) in item.plan.parts.iter().enumerate().filter(|(at, _)| item.replies[*at].is_none()) {
-                let shard = match part.to {
-                    Destination::Slot(slot) => shard_map.as_ref().and_then(|map| map.shard_of(slot)),
-                    Destination::Shard(shard) => Some(shard),
-                };
+                let shard = shard_of(part);
                 let begin = |shard| control.leader_of(shard).map(|leader| ShardParts { shard, leader, parts: vec![] });
                 match shard.and_then(|shard| groups.entry(shard).or_insert_with(|| begin(shard)).as_mut()) {
                     Some(group) => group.parts.push((position, at)),
@@ -165,8 +217,9 @@ impl Forwarder {
         let (mut must_exist, first) = (false, &mut self.forward_queue.items[parts.parts[0].0]);
         if let Some(transaction) = &first.transaction {
             let watch = transaction.watch.as_ref();
-            client_context.request.watched = watch.map(Watch::preconditions).unwrap_or_default();
-            must_exist = watch.is_some_and(|watch| watch.is_bound);
+            client_context.request.watched =
+                watch.and_then(|watch| watch.by_shard().remove(&shard)).unwrap_or_default();
+            must_exist = watch.is_some_and(|watch| watch.bound.is_some());
             let is_older = dialect == Dialect::ErrorTexts;
             let is_lost = must_exist && self.links.existing(shard, leader).is_none()
                 || is_older && !client_context.request.watched.is_empty();
@@ -233,10 +286,17 @@ impl Forwarder {
                     }
                     None
                 }
+                Some(Marker::Coordinate) => {
+                    item.plan.parts[at].to = Destination::Coordinator;
+                    item.transaction.iter_mut().for_each(|transaction| transaction.needs_coordinator = true);
+                    self.links.spanning_scripts.insert(&item.plan.parts[at].raw);
+                    (round.has_progressed, round.has_found_transaction) = (true, true);
+                    None
+                }
                 Some(Marker::Watched(keys)) => Some(add_watched(&mut self.links, parts.shard, keys)),
             };
             if let Some(watch) = item.transaction.as_ref().and_then(|transaction| transaction.watch.as_ref())
-                && watch.is_bound
+                && watch.bound.is_some()
                 && outcome.end != End::Resend
             {
                 // The backend connection has forgotten the watched keys.
@@ -244,10 +304,13 @@ impl Forwarder {
             }
             let is_watch = matches!(item.spec.handler, Handler::Session(SessionCommand::Watch));
             if is_watch && marker.is_none() && item.replies[at].as_ref().is_some_and(|reply| reply.starts_with(b"+")) {
-                confirmed_watch(&mut self.links, parts.shard).is_bound = true;
+                self.links.watch.get_or_insert_default().bind(parts.shard);
             }
             has_stopped |= item.replies[at].is_none();
             round.has_progressed |= item.replies[at].is_some() && marker != Some(Marker::Unknown);
+        }
+        if round.has_found_transaction {
+            self.forward_queue.coordinate_scripts(&self.links.spanning_scripts);
         }
         if !matches!(outcome.end, End::Done | End::Resend) {
             self.links.end(parts.shard);
@@ -274,17 +337,10 @@ impl Forwarder {
     }
 }
 
-/// The client's WATCH, after a leader of `shard` has run the command.
-fn confirmed_watch(links: &mut BackendLinks, shard: ShardId) -> &mut Watch {
-    let watch = links.watch.get_or_insert_with(|| Watch::new(shard));
-    watch.confirm(shard);
-    watch
-}
-
 /// Records the state of the keys that a leader has reported, and returns the reply to WATCH.
 fn add_watched(links: &mut BackendLinks, shard: ShardId, encoded: &[u8]) -> Bytes {
-    let watch = confirmed_watch(links, shard);
+    let watch = links.watch.get_or_insert_default();
     let keys = decode_preconditions(&mut Bytes::copy_from_slice(encoded));
     watch.is_lost |= keys.is_none();
-    watch.add(keys.unwrap_or_default()).map_or_else(error, |()| Bytes::from_static(b"+OK\r\n"))
+    watch.add(shard, keys.unwrap_or_default()).map_or_else(error, |()| Bytes::from_static(b"+OK\r\n"))
 }

@@ -26,6 +26,8 @@ pub(crate) enum Merge {
     Positions(Vec<Vec<usize>>),
     /// The minimum of the parts' integer replies; for array replies, the minimum at each position.
     Least,
+    /// As [`Self::Least`], with the maximum.
+    Greatest,
     /// The first reply that is not an error.
     AnySuccess,
     /// RANDOMKEY: each part replies its key count and one random key. One of these keys is chosen, weighted by the
@@ -63,7 +65,8 @@ impl Merge {
                 parts.iter().for_each(|(_, elements)| reply.raw(elements));
             }
             (Self::Positions(positions), None) => write_positions(positions, replies, reply),
-            (Self::Least, None) => write_least(replies, reply),
+            (Self::Least, None) => write_reduced(replies, i64::min, reply),
+            (Self::Greatest, None) => write_reduced(replies, i64::max, reply),
             (Self::Random, None) => write_random(replies, seed, reply),
             (Self::Page { bound }, None) => replies.iter().for_each(|one| write_page(one, *bound, reply)),
             (Self::Info(text), None) if replies.is_empty() => reply.verbatim(b"txt", key_counts::unavailable(text)),
@@ -81,7 +84,7 @@ impl Merge {
 }
 
 /// Splits consecutive encoded replies.
-fn each(replies: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn each(replies: &[u8]) -> impl Iterator<Item = &[u8]> {
     let (mut ends, mut start) = (ReplyEnds::default(), 0);
     std::iter::from_fn(move || {
         let end = ends.next(replies)?;
@@ -117,22 +120,22 @@ fn number(reply: &[u8]) -> Option<i64> {
     line(reply, b':').map(|(number, _)| number)
 }
 
-fn write_least(replies: &[Bytes], reply: &mut Reply) {
+fn write_reduced(replies: &[Bytes], reduce: fn(i64, i64) -> i64, reply: &mut Reply) {
     let numbers = |one: &Bytes| -> Vec<i64> {
         match line(one, b'*') {
             Some((_, all)) => each(all).filter_map(number).collect(),
             None => number(one).into_iter().collect(),
         }
     };
-    let least = replies
+    let reduced = replies
         .iter()
         .map(numbers)
-        .reduce(|least, next| least.iter().zip(next).map(|(one, other)| other.min(*one)).collect());
-    let least = least.unwrap_or_default();
+        .reduce(|reduced, next| reduced.iter().zip(next).map(|(one, other)| reduce(*one, other)).collect());
+    let reduced = reduced.unwrap_or_default();
     if replies.first().is_some_and(|one| one.starts_with(b"*")) {
-        reply.array(least.len());
+        reply.array(reduced.len());
     }
-    least.iter().for_each(|number| reply.integer(*number));
+    reduced.iter().for_each(|number| reply.integer(*number));
 }
 
 fn write_random(replies: &[Bytes], seed: u64, reply: &mut Reply) {

@@ -3,8 +3,10 @@
 //! A *part* is the share of a command that runs on one shard.
 //!
 //! - A command whose keys are all on one shard, such as GET, has one part, which runs on that shard.
-//! - MGET, MSET, DEL and the like have one part for each slot, if their keys are on several shards.
-//! - DBSIZE, KEYS and FLUSHALL have one part for each shard.
+//! - A command whose keys are on several shards has one part, which the coordinator runs as a transaction. So do
+//!   DBSIZE, KEYS and FLUSHALL.
+//! - If commands are *split*, MGET, MSET, DEL and the like have one part for each slot instead, and DBSIZE and KEYS one
+//!   for each shard. WATCH is always split.
 //! - SCAN has one part. The part goes through the slots in order, and ends where the slots of another shard begin.
 //!
 //! The slots of one part may have migrated to different shards meanwhile. The backend then does not run the part, and
@@ -14,13 +16,14 @@ mod scan;
 
 use std::collections::BTreeMap;
 
-use commands::{CROSS_SLOT, Spec};
+use commands::{Handler, Spec};
 use control::ShardMap;
 use resp::Arguments;
 use slot::Slot;
 use topology::ShardId;
 
 use super::merge::Merge;
+use crate::session::sorts_by_keys_elsewhere;
 
 /// The share of a client's command that runs on one shard, such as an MGET of the keys in one slot.
 #[derive(Debug, PartialEq, Eq)]
@@ -38,6 +41,8 @@ pub(crate) enum Destination {
     /// The shard that owns this slot.
     Slot(Slot),
     Shard(ShardId),
+    /// Any number of shards, in a transaction that this node coordinates.
+    Coordinator,
 }
 
 /// The parts of one command, and how their replies are merged.
@@ -59,14 +64,30 @@ impl Plan {
     }
 }
 
-/// Plans a command about data.
-///
-/// # Errors
-/// If the command's keys are on several shards, and the command cannot be split.
-pub(crate) fn plan(spec: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap) -> Result<Plan, &'static str> {
+/// Plans a command about data. With `splits`, a command that can be split is not a transaction.
+pub(crate) fn plan(spec: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap, splits: bool) -> Plan {
     if let ShardMap::Single(shard) = shard_map {
-        return Ok(Plan::whole(arguments.raw(), Destination::Shard(*shard)));
+        return Plan::whole(arguments.raw(), Destination::Shard(*shard));
     }
+    let is_coordinated = match spec.name {
+        "FLUSHALL" | "FLUSHDB" | "SWAPDB" => true,
+        "DBSIZE" | "KEYS" => !splits,
+        "SORT" | "SORT_RO" => sorts_by_keys_elsewhere(arguments).is_some(),
+        _ => false,
+    };
+    // WATCH and DEBUG have no form as a transaction.
+    let splits = splits || matches!(spec.handler, Handler::Session(_)) || spec.container_name() == Some("DEBUG");
+    let planned = (!is_coordinated).then(|| plan_on_shards(spec, arguments, shard_map, splits)).flatten();
+    planned.unwrap_or_else(|| Plan::whole(arguments.raw(), Destination::Coordinator))
+}
+
+/// Plans a command without a transaction; `None` if that is not possible.
+pub(crate) fn plan_on_shards(
+    spec: &Spec,
+    arguments: Arguments<'_>,
+    shard_map: &ShardMap,
+    splits: bool,
+) -> Option<Plan> {
     // The command table has no key specs for DEBUG, so name its key arguments here.
     let inspected = match spec.name {
         "DEBUG|DIGEST-VALUE" => 2..arguments.len(),
@@ -76,15 +97,15 @@ pub(crate) fn plan(spec: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap) 
     let keys = spec.keys(arguments).into_iter().flatten().chain(inspected);
     let slots: Vec<(usize, Slot)> =
         keys.filter_map(|position| Some((position, Slot::of_key(arguments.get(position)?)))).collect();
-    let Some(&(_, first)) = slots.first() else { return Ok(without_keys(spec, arguments, shard_map)) };
+    let Some(&(_, first)) = slots.first() else { return Some(without_keys(spec, arguments, shard_map)) };
     if slots.iter().all(|(_, slot)| *slot == first) {
-        return Ok(Plan::whole(arguments.raw(), Destination::Slot(first)));
+        return Some(Plan::whole(arguments.raw(), Destination::Slot(first)));
     }
     let shard = |slot| shard_map.shard_of(slot);
     if slots.iter().all(|(_, slot)| shard(*slot) == shard(first)) {
-        return Ok(Plan::whole(arguments.raw(), Destination::Slot(first)));
+        return Some(Plan::whole(arguments.raw(), Destination::Slot(first)));
     }
-    split(spec, arguments, &slots).ok_or(CROSS_SLOT)
+    splits.then(|| split(spec, arguments, &slots)).flatten()
 }
 
 /// Splits a multi-key command into one part for each slot. Returns `None` if the command cannot be split.
@@ -92,6 +113,7 @@ fn split(spec: &Spec, arguments: Arguments<'_>, slots: &[(usize, Slot)]) -> Opti
     let (step, mut merge) = match spec.name {
         "DEL" | "UNLINK" | "EXISTS" | "TOUCH" => (1, Merge::Sum),
         "MGET" | "DEBUG|DIGEST-VALUE" => (1, Merge::Positions(Vec::new())),
+        "WATCH" => (1, Merge::Last),
         // Do not split an MSET whose keys and values do not pair up.
         "MSET" if !arguments.len().is_multiple_of(2) => (2, Merge::Last),
         _ => return None,
@@ -113,16 +135,19 @@ fn split(spec: &Spec, arguments: Arguments<'_>, slots: &[(usize, Slot)]) -> Opti
     Some(Plan { parts, merge })
 }
 
-fn without_keys(spec: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap) -> Plan {
+/// Plans a command that has no keys among its arguments.
+pub(crate) fn without_keys(spec: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap) -> Plan {
     let raw = arguments.raw();
     match spec.name {
         // No slot is assigned yet, so the command waits until a shard has slots.
         _ if shard_map.shards().is_empty() => Plan::whole(raw, anywhere(shard_map)),
         "DBSIZE" => Plan::on_all(raw, shard_map, Merge::Sum),
         "KEYS" => Plan::on_all(raw, shard_map, Merge::Join),
-        "FLUSHALL" | "FLUSHDB" | "SCRIPT|LOAD" | "SCRIPT|FLUSH" => Plan::on_all(raw, shard_map, Merge::Last),
+        "FLUSHALL" | "FLUSHDB" | "SWAPDB" | "SCRIPT|LOAD" | "SCRIPT|FLUSH" => Plan::on_all(raw, shard_map, Merge::Last),
         "SAVE" | "BGSAVE" => Plan::on_all(raw, shard_map, Merge::Last),
-        "SCRIPT|EXISTS" | "LASTSAVE" => Plan::on_all(raw, shard_map, Merge::Least),
+        // EVALSHA finds a script that any shard has cached.
+        "SCRIPT|EXISTS" => Plan::on_all(raw, shard_map, Merge::Greatest),
+        "LASTSAVE" => Plan::on_all(raw, shard_map, Merge::Least),
         "SCRIPT|SHOW" | "SCRIPT|KILL" | "FUNCTION|KILL" => Plan::on_all(raw, shard_map, Merge::AnySuccess),
         "RANDOMKEY" => {
             let mut both = Vec::new();
@@ -140,7 +165,12 @@ fn without_keys(spec: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap) -> 
 /// Chooses the destination of a command that any shard can run. It is always the same shard, so that this shard has the
 /// cached scripts.
 pub(crate) fn anywhere(shard_map: &ShardMap) -> Destination {
-    Destination::Slot(Slot::all().find(|slot| shard_map.shard_of(*slot).is_some()).unwrap_or_else(|| Slot::of_key(b"")))
+    Destination::Slot(any_slot(shard_map))
+}
+
+/// The slot of [`anywhere`].
+pub(crate) fn any_slot(shard_map: &ShardMap) -> Slot {
+    Slot::all().find(|slot| shard_map.shard_of(*slot).is_some()).unwrap_or_else(|| Slot::of_key(b""))
 }
 
 #[cfg(test)]
@@ -173,11 +203,11 @@ mod tests {
     }
 
     /// Plans the command in `line`. Returns its parts, each with its shard, and how their replies are merged.
-    fn planned(line: &str) -> Result<(Vec<String>, Merge), &'static str> {
+    fn planned(line: &str, splits: bool) -> (Vec<String>, Merge) {
         let (mut raw, mut ranges, view) = (Vec::new(), ArgumentRanges::default(), view());
         resp::write_command(&mut raw, line.split(' ').collect::<Vec<_>>());
         let arguments = parse_stored(&raw, &mut ranges).unwrap();
-        let Plan { parts, merge } = plan(commands::resolve(arguments).unwrap(), arguments, &view)?;
+        let Plan { parts, merge } = plan(commands::resolve(arguments).unwrap(), arguments, &view, splits);
         let show = |part: &Part| {
             let mut ranges = ArgumentRanges::default();
             let words = parse_stored(&part.raw, &mut ranges).unwrap();
@@ -185,29 +215,38 @@ mod tests {
             let shard = match part.to {
                 Destination::Slot(slot) => view.shard_of(slot).unwrap(),
                 Destination::Shard(shard) => shard,
+                Destination::Coordinator => return format!("all: {}", words.join(" ")),
             };
             format!("{}: {}", shard.0, words.join(" "))
         };
-        Ok((parts.iter().map(show).collect(), merge))
+        (parts.iter().map(show).collect(), merge)
     }
 
     // foo is in slot 12182, bar in 5061, hello in 866.
     #[test]
     fn commands_go_to_the_shards_of_their_keys() {
         let whole =
-            |line: &str, expected: &str| assert_eq!(planned(line), Ok((vec![expected.to_owned()], Merge::First)));
+            |line: &str, expected: &str| assert_eq!(planned(line, false), (vec![expected.to_owned()], Merge::First));
         whole("GET foo", "3: GET foo");
         whole("SINTER bar hello", "1: SINTER bar hello");
         whole("MSETNX bar 1 hello 2", "1: MSETNX bar 1 hello 2");
         whole("EVAL return 0", "1: EVAL return 0");
-        for line in ["SINTER foo bar", "RENAME foo bar", "MSETNX foo 1 bar 2", "EVAL x 2 foo bar"] {
-            assert_eq!(planned(line), Err(CROSS_SLOT), "{line}");
+        for line in [
+            "SINTER foo bar",
+            "RENAME foo bar",
+            "MSETNX foo 1 bar 2",
+            "EVAL x 2 foo bar",
+            "MGET foo bar",
+            "DBSIZE",
+            "SORT foo BY w_*",
+        ] {
+            whole(line, &format!("all: {line}"));
         }
     }
 
     #[test]
     fn some_commands_are_split() {
-        let parts = |line: &str| planned(line).unwrap();
+        let parts = |line: &str| planned(line, true);
         let positions = Merge::Positions(vec![vec![2], vec![1], vec![0, 3]]);
         let split = ["1: MGET hello", "1: MGET bar", "3: MGET foo foo"].map(str::to_owned).to_vec();
         assert_eq!(parts("MGET foo bar hello foo"), (split, positions));
@@ -219,11 +258,11 @@ mod tests {
     #[test]
     fn a_scan_ends_at_the_slots_of_the_next_shard() {
         let bound = |slot| Merge::Page { bound: Slot::new(slot) };
-        assert_eq!(planned("SCAN 0 COUNT 5"), Ok((vec!["1: SCAN 0 COUNT 5".to_owned()], bound(5461))));
+        assert_eq!(planned("SCAN 0 COUNT 5", false), (vec!["1: SCAN 0 COUNT 5".to_owned()], bound(5461)));
         let next = scan_from(Slot::new(10923).unwrap());
         assert_eq!(
-            planned(&format!("SCAN {next}")),
-            Ok((vec![format!("3: SCAN {next}")], Merge::Page { bound: None }))
+            planned(&format!("SCAN {next}"), false),
+            (vec![format!("3: SCAN {next}")], Merge::Page { bound: None })
         );
     }
 }

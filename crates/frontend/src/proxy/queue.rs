@@ -3,19 +3,23 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use commands::{CROSS_SLOT, Spec};
+use commands::{Handler, Spec};
 use control::ShardMap;
 use resp::{ArgumentRanges, Protocol, Reply, parse_stored};
 use slot::Slot;
 
 use super::key_counts;
 use super::merge::Merge;
-use super::plan::{Part, Plan, plan};
+use super::plan::{Destination, Part, Plan, any_slot, plan, plan_on_shards};
+use super::spanning_scripts::SpanningScripts;
 use super::watch::Watch;
 
 /// Once this many bytes or commands are queued, they are forwarded before more commands are read.
 const BYTES_MAX: usize = 1 << 20;
 const COMMANDS_MAX: usize = 1024;
+
+const NO_TRANSACTIONS: &str = "CROSSSLOT Keys on several shards need a newer version on some node of the cluster, or \
+    hold-formats is set";
 
 /// What a command may do besides replying. That decides what the proxy does if the reply is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +37,8 @@ pub(crate) enum Effect {
 pub(crate) struct ForwardQueue {
     pub(super) items: Vec<QueuedForward>,
     bytes: usize,
+    /// The client tracks the keys that one of the commands reads.
+    pub(crate) tracks_reads: bool,
 }
 
 /// A queued command, with its plan and the replies so far.
@@ -53,6 +59,8 @@ pub(crate) struct QueuedTransaction {
     pub(crate) watch: Option<Watch>,
     /// The transaction contains SELECT.
     pub(crate) selects: bool,
+    /// The transaction runs across shards whatever its slots are.
+    pub(crate) needs_coordinator: bool,
 }
 
 impl ForwardQueue {
@@ -88,9 +96,16 @@ impl ForwardQueue {
         self.bytes >= BYTES_MAX || self.items.len() >= COMMANDS_MAX
     }
 
+    /// Sends the queued calls of these scripts to the coordinator, unless they have their replies.
+    pub(super) fn coordinate_scripts(&mut self, scripts: &SpanningScripts) {
+        let calls = self.items.iter_mut().filter(|item| item.runs_script() && !item.is_answered());
+        let spanning = calls.flat_map(|item| &mut item.plan.parts).filter(|part| scripts.contains(&part.raw));
+        spanning.for_each(|part| part.to = Destination::Coordinator);
+    }
+
     /// Whether all commands have their replies.
     pub(super) fn is_answered(&self) -> bool {
-        self.items.iter().flat_map(|item| &item.replies).all(Option::is_some)
+        self.items.iter().all(QueuedForward::is_answered)
     }
 }
 
@@ -100,15 +115,46 @@ impl QueuedForward {
         matches!(&self.plan.merge, Merge::Info(text) if key_counts::has_other_sections(text))
     }
 
+    pub(super) fn is_answered(&self) -> bool {
+        self.replies.iter().all(Option::is_some)
+    }
+
+    /// Whether the command waits to run as a transaction across shards.
+    pub(super) fn awaits_coordinator(&self) -> bool {
+        matches!((&self.plan.parts[..], &self.replies[..]), ([Part { to: Destination::Coordinator, .. }], [None]))
+    }
+
+    /// Whether the command runs a script, which may turn out to use any shard.
+    pub(super) fn runs_script(&self) -> bool {
+        matches!(self.spec.handler, Handler::Script(command) if command.is_run())
+    }
+
+    /// Makes a plan without a transaction, because a shard knows none. Refuses the command if there is no such plan.
+    pub(super) fn plan_without_transaction(&mut self, shard_map: Option<&ShardMap>) {
+        let (raw, mut ranges) = (&self.plan.parts[0].raw, ArgumentRanges::default());
+        let arguments = parse_stored(raw, &mut ranges).expect("it was written as a command");
+        let can_be_split = self.transaction.is_none()
+            && !self.runs_script()
+            && !matches!(self.spec.name, "SWAPDB" | "SORT" | "SORT_RO");
+        match shard_map.filter(|_| can_be_split).and_then(|map| plan_on_shards(self.spec, arguments, map, true)) {
+            Some(plan) => (self.replies, self.plan) = (vec![None; plan.parts.len()], plan),
+            None => self.replies = vec![Some(error(NO_TRANSACTIONS))],
+        }
+    }
+
     /// Makes a new plan if the command has not run, because its slots may now be on different shards. `passed` is how
     /// long the last attempt took; it is subtracted from the timeout of a blocking command.
-    pub(super) fn plan_again(&mut self, shard_map: &ShardMap, passed: Duration, protocol: Protocol) {
-        let ([Part { raw, .. }], [None]) = (&self.plan.parts[..], &self.replies[..]) else { return };
+    pub(super) fn plan_again(&mut self, shard_map: &ShardMap, passed: Duration, protocol: Protocol, splits: bool) {
+        let ([Part { raw, to, .. }], [None]) = (&mut self.plan.parts[..], &self.replies[..]) else { return };
         if let Some(transaction) = &mut self.transaction {
-            self.replies[0] = transaction.obstacle(shard_map, protocol);
+            match transaction.destination(shard_map, protocol) {
+                Ok(destination) => *to = destination,
+                Err(reply) => self.replies[0] = Some(reply),
+            }
             return;
         }
-        if matches!(self.plan.merge, Merge::Least | Merge::Random | Merge::Info(_)) {
+        let is_on_all = matches!(self.plan.merge, Merge::Least | Merge::Greatest | Merge::Random | Merge::Info(_));
+        if is_on_all || *to == Destination::Coordinator {
             return;
         }
         let mut ranges = ArgumentRanges::default();
@@ -119,26 +165,30 @@ impl QueuedForward {
             Some(raw) => parse_stored(raw, &mut ranges).expect("just written"),
             None => arguments,
         };
-        match plan(self.spec, arguments, shard_map) {
-            Ok(plan) => (self.replies, self.plan) = (vec![None; plan.parts.len()], plan),
-            Err(why) => self.replies = vec![Some(error(why))],
-        }
+        let plan = plan(self.spec, arguments, shard_map, splits);
+        (self.replies, self.plan) = (vec![None; plan.parts.len()], plan);
     }
 }
 
 impl QueuedTransaction {
-    /// The reply to EXEC if the transaction can no longer run, because slots have migrated.
-    pub(crate) fn obstacle(&mut self, shard_map: &ShardMap, protocol: Protocol) -> Option<Bytes> {
-        if let Some(watch) = &mut self.watch {
-            watch.follow(shard_map);
-            if watch.is_lost {
-                return Some(null_array(protocol));
-            }
+    /// Where the transaction runs, given the slots' current shards.
+    ///
+    /// # Errors
+    /// The reply to EXEC, if the transaction cannot run.
+    pub(crate) fn destination(&mut self, shard_map: &ShardMap, protocol: Protocol) -> Result<Destination, Bytes> {
+        self.watch.iter_mut().for_each(|watch| watch.follow(shard_map));
+        let watch = self.watch.as_ref();
+        let mut slots = watch.into_iter().flat_map(|watch| &watch.slots).chain(&self.slots).copied();
+        let first = slots.next();
+        let spans = first.is_some_and(|first| slots.any(|slot| shard_map.shard_of(slot) != shard_map.shard_of(first)));
+        match watch {
+            Some(watch) if watch.bound.is_some() && (spans || self.needs_coordinator) => Err(error(NO_TRANSACTIONS)),
+            Some(watch) if watch.is_lost => Err(null_array(protocol)),
+            _ if spans || self.needs_coordinator => Ok(Destination::Coordinator),
+            // The state of a watched key means nothing on another shard, so do not follow the slot.
+            Some(watch) if let Some(shard) = watch.any_shard() => Ok(Destination::Shard(shard)),
+            _ => Ok(Destination::Slot(first.unwrap_or_else(|| any_slot(shard_map)))),
         }
-        let of_keys = self.slots.iter().filter_map(|slot| shard_map.shard_of(*slot));
-        let mut shards = self.watch.iter().map(|watch| watch.shard).chain(of_keys);
-        let first = shards.next();
-        shards.any(|shard| Some(shard) != first).then(|| error(CROSS_SLOT))
     }
 }
 

@@ -13,9 +13,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 use topology::NodeId;
 
 use super::compat;
+use super::merge::each;
 use super::message::{Progress, Request, Run};
 use super::patience::{CHECK_EVERY, Patience};
-use super::request_ids::Dialect;
+use super::request_ids::{Dialect, Lease};
 use crate::service::Service;
 
 /// A backend answers within this time, even if only to say that more replies will come.
@@ -68,9 +69,7 @@ impl Outcome {
 
     /// Whether any command may or may not have run.
     fn is_in_doubt(&self) -> bool {
-        let (replies, mut ends, mut start) = (&self.replies, ReplyEnds::default(), 0);
-        let mut each = std::iter::from_fn(|| ends.next(replies).map(|end| std::mem::replace(&mut start, end)..end));
-        self.end == End::Unknown || each.any(|reply| Marker::of(&replies[reply]) == Some(Marker::Unknown))
+        self.end == End::Unknown || each(&self.replies).any(|reply| Marker::of(reply) == Some(Marker::Unknown))
     }
 }
 
@@ -115,10 +114,15 @@ pub(crate) struct ShardCall<'a> {
 
 impl ShardCall<'_> {
     /// Sends the request, and waits until its outcome is known or the client's patience ends.
-    pub(crate) async fn run(mut self) -> Outcome {
+    pub(crate) async fn run(self) -> Outcome {
         let (shard, ids) = (self.run.client_context.shard, &self.node.request_ids);
         let has_id = self.writes && self.dialect == Dialect::RequestIds;
         let mut lease = has_id.then(|| ids.lease(shard, self.patience.timeout()));
+        self.run_as(lease.as_mut()).await
+    }
+
+    /// Like [`Self::run`], with the id of this lease.
+    pub(crate) async fn run_as(mut self, mut lease: Option<&mut Lease<'_>>) -> Outcome {
         let request = &mut self.run.client_context.request;
         request.wants_markers = self.dialect >= Dialect::Markers;
         (request.id, request.lifetime_ms) = lease.as_ref().map(|lease| (lease.id, lease.lifetime_ms)).unzip();

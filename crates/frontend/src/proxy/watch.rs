@@ -15,37 +15,30 @@ pub(crate) const WATCHED_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub(crate) const TOO_MANY_WATCHED: &str = "ERR too many keys are watched by this client";
 
 /// The state of a WATCH, until EXEC or UNWATCH.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Watch {
-    /// The shard of the watched keys.
-    pub(crate) shard: ShardId,
     pub(crate) slots: BTreeSet<Slot>,
-    /// The state of each key, by database and key.
-    keys: BTreeMap<(u8, Vec<u8>), WatchMark>,
+    /// The state of each key and the shard that has reported it, by database and key.
+    keys: BTreeMap<(u8, Vec<u8>), (ShardId, WatchMark)>,
     key_bytes: usize,
-    /// A leader that runs Cairn 0.2 keeps watched keys in the backend connection. EXEC must run on that connection.
-    pub(crate) is_bound: bool,
+    /// A leader that runs Cairn 0.2 keeps watched keys in the backend connection. EXEC must run on the connection to
+    /// this shard.
+    pub(crate) bound: Option<ShardId>,
     /// It is unknown whether the watched keys have changed, so EXEC replies as if they had.
     pub(crate) is_lost: bool,
 }
 
 impl Watch {
-    pub(crate) fn new(shard: ShardId) -> Self {
-        let (slots, keys) = (BTreeSet::new(), BTreeMap::new());
-        Self { shard, slots, keys, key_bytes: 0, is_bound: false, is_lost: false }
-    }
-
-    /// Records that a WATCH has run on `shard`, which may differ from the planned shard after a slot migration.
-    pub(crate) fn confirm(&mut self, shard: ShardId) {
-        self.is_lost |= self.shard != shard && (self.is_bound || !self.keys.is_empty());
-        self.shard = shard;
+    /// Records that a leader of `shard` keeps watched keys in its backend connection.
+    pub(crate) fn bind(&mut self, shard: ShardId) {
+        self.is_lost |= self.bound.replace(shard).is_some_and(|earlier| earlier != shard);
     }
 
     /// Adds keys with their state. A key that is already watched keeps its first state.
     ///
     /// # Errors
     /// If the client watches too many keys.
-    pub(crate) fn add(&mut self, watched: Vec<Precondition>) -> Result<(), &'static str> {
+    pub(crate) fn add(&mut self, shard: ShardId, watched: Vec<Precondition>) -> Result<(), &'static str> {
         for Precondition { database, key, mark } in watched {
             let key = (database, key);
             if self.keys.contains_key(&key) {
@@ -55,23 +48,37 @@ impl Watch {
                 return Err(TOO_MANY_WATCHED);
             }
             self.key_bytes += key.1.len();
-            self.keys.insert(key, mark);
+            self.keys.insert(key, (shard, mark));
         }
         Ok(())
     }
 
     /// Marks the WATCH as lost if a watched slot is no longer on its shard: a key's state means nothing on another one.
     pub(crate) fn follow(&mut self, shard_map: &ShardMap) {
-        self.is_lost |= self.slots.iter().any(|slot| shard_map.shard_of(*slot).is_some_and(|now| now != self.shard));
+        let has_left = |slot, shard| shard_map.shard_of(slot).is_some_and(|now| now != shard);
+        self.is_lost |= self.keys.iter().any(|((_, key), (shard, _))| has_left(Slot::of_key(key), *shard))
+            || self.bound.is_some_and(|shard| self.slots.iter().all(|slot| has_left(*slot, shard)));
     }
 
-    /// The preconditions for EXEC.
-    pub(crate) fn preconditions(&self) -> Vec<Precondition> {
-        let precondition = |((database, key), mark): (&(u8, Vec<u8>), &WatchMark)| Precondition {
-            database: *database,
-            key: key.clone(),
-            mark: *mark,
-        };
-        self.keys.iter().map(precondition).collect()
+    /// A shard on which keys are watched, if there is one.
+    pub(crate) fn any_shard(&self) -> Option<ShardId> {
+        self.bound.or_else(|| self.keys.values().next().map(|(shard, _)| *shard))
+    }
+
+    pub(crate) fn key_names(&self) -> impl Iterator<Item = &[u8]> {
+        self.keys.keys().map(|(_, key)| &key[..])
+    }
+
+    /// The preconditions for EXEC, by shard.
+    pub(crate) fn by_shard(&self) -> BTreeMap<ShardId, Vec<Precondition>> {
+        let mut by_shard = BTreeMap::<_, Vec<_>>::new();
+        for ((database, key), (shard, mark)) in &self.keys {
+            by_shard.entry(*shard).or_default().push(Precondition {
+                database: *database,
+                key: key.clone(),
+                mark: *mark,
+            });
+        }
+        by_shard
     }
 }

@@ -45,6 +45,7 @@ impl Session {
             | Deferred::FanOut(_)
             | Deferred::Migrate(_)
             | Deferred::Feed(_)
+            | Deferred::Step(_)
             | Deferred::Functions(_)
             | Deferred::Blocking(_)
             | Deferred::FailedLogin(_)

@@ -15,6 +15,7 @@ use resp::Arguments;
 
 use super::{Exchange, Next, ReadAccess, Session};
 use crate::client::registry::Client;
+use crate::proxy::transaction::step::STEP_COMMAND;
 use crate::service::Service;
 
 impl Session {
@@ -39,6 +40,9 @@ impl Session {
         let mut renamed = Renamed::default();
         let (sent, spec) = match resolve(&self.node, &self.client, sent, &mut renamed) {
             (sent, Ok(spec)) => (sent, spec),
+            (sent, Err(_)) if self.client.is_backend() && sent.name() == STEP_COMMAND => {
+                return self.begin_step(sent, exchange);
+            }
             (sent, Err(error)) => return self.reject_invalid(error, sent, exchange),
         };
         if let Err(stop) = self.admit(spec, sent, reading, exchange) {

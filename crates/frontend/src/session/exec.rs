@@ -13,13 +13,13 @@ use std::sync::Arc;
 use commands::{Handler, NOT_SERVED};
 use keyspace::Context;
 use resp::{ArgumentRanges, Reply};
-use shard::{COMMAND_BYTES_MAX, Fence, Precondition, TOO_LARGE};
+use shard::{COMMAND_BYTES_MAX, Data, Fence, Marker, Obstacle, Precondition, PubSubMessage, ScriptScope, TOO_LARGE};
 use slot::Slot;
 
 use super::limits::shard::may_store;
 use super::pubsub::publish_all;
 use super::read_access::ReadRight;
-use super::tracking::reads::read_recorder;
+use super::tracking::reads::{ReadRecorder, read_recorder};
 use super::transaction::Transaction;
 use super::transaction::queue::stored;
 use super::transaction::watch::is_unchanged;
@@ -164,12 +164,16 @@ impl Session {
             return Next::Leader;
         }
         self.routing.record_admitted();
-        let (transaction, watched) = self.multi.take_with_watches();
-        let recorder = read_recorder(&self.node, &self.client, self.tracking.tracks_reads_of(&transaction));
         let (wall_ms, seed) = (reading.wall_ms, reading.seed());
         reading.release();
         // Hold the read lock from the check of the watched keys until the last read.
         let keyspace = replica.shard.data.read();
+        let scope = self.script_scope(&keyspace, right);
+        if let Some(keys) = scope.transactions.and_then(|locks| self.multi.blocked_by(locks)) {
+            return Next::Locked(Box::new(keys));
+        }
+        let (transaction, watched) = self.multi.take_with_watches();
+        let recorder = read_recorder(&self.node, &self.client, self.tracking.tracks_reads_of(&transaction));
         if is_fenced_out(&self.client, &keyspace.fence, &transaction, &watched) {
             self.client.route().write_not_run(NOT_SERVED, &mut exchange.reply);
             return Next::Command;
@@ -180,30 +184,13 @@ impl Session {
             exchange.reply.null_array();
             return Next::Command;
         }
-        let mut data = Reply::new(exchange.reply.protocol());
-        data.array(transaction.data_count());
-        let (mut ranges, mut number, mut published) = (ArgumentRanges::default(), 0, Vec::new());
-        let databases = self.node.config.current().database_count();
-        transaction.each_about_data(self.context.database(), databases, |queued, database| {
-            number += 1;
-            let context = Context::of_read(database, now_ms, wall_ms, seed ^ number);
-            let arguments = stored(transaction.raw(queued), &mut ranges);
-            let mark = data.mark();
-            match queued.spec.handler {
-                Handler::Script(_) => {
-                    let called = (queued.spec, arguments, recorder.on_read.clone());
-                    published.extend(self.read_queued_script(called, &keyspace, &context, &mut data));
-                }
-                _ => {
-                    commands::run_read(queued.spec, &keyspace, arguments, &context, &mut data);
-                    recorder.on_read.iter().for_each(|on_read| on_read(queued.spec, arguments, &context));
-                }
-            }
-            exchange.count_keys(&context);
-            self.record.stats.count(&self.node, queued.spec, arguments, None, data.since(mark));
-            self.audit_queued_command(queued.spec, arguments, data.since(mark));
-        });
+        let clocks = Context::of_read(0, now_ms, wall_ms, seed);
+        let outcome = self.read_queued(&transaction, (&keyspace, scope), &clocks, &recorder, exchange);
         drop(keyspace);
+        let (data, published) = match outcome {
+            Ok(outcome) => outcome,
+            Err(obstacle) => return self.repeat_transaction(obstacle, (transaction, watched), exchange),
+        };
         self.node.notifier.send_misses(recorder.take_missed());
         let next = publish_all(&self.subscriptions, &published);
         let is_complete = transaction.data_count() == transaction.len() && !self.node.notifier.monitors.is_any();
@@ -212,6 +199,60 @@ impl Session {
             return next;
         }
         Next::Deferred(Deferred::Transaction { transaction: Box::new(transaction), replies: Some(data.into_bytes()) })
+    }
+
+    /// Runs the commands of a read-only transaction, with the times and the seed of `first`. Returns the array of their
+    /// replies, and the messages that scripts have published.
+    fn read_queued(
+        &self,
+        transaction: &Transaction,
+        (keyspace, scope): (&Data, ScriptScope<'_>),
+        first: &Context,
+        recorder: &ReadRecorder,
+        exchange: &mut Exchange,
+    ) -> Result<(Reply, Vec<PubSubMessage>), Obstacle> {
+        let mut data = Reply::new(exchange.reply.protocol());
+        data.array(transaction.data_count());
+        let (mut ranges, mut number, mut published) = (ArgumentRanges::default(), 0, Vec::new());
+        let mut obstacle = None;
+        transaction.each_about_data(self.context.database(), self.context.open_databases(), |queued, database| {
+            number += 1;
+            let context = Context::of_read(database, first.now_ms, first.wall_ms, first.seed ^ number);
+            let arguments = stored(transaction.raw(queued), &mut ranges);
+            let mark = data.mark();
+            match queued.spec.handler {
+                Handler::Script(_) => {
+                    let called = (queued.spec, arguments, recorder.on_read.clone());
+                    match self.read_queued_script(called, (keyspace, scope), &context, &mut data) {
+                        Ok(messages) => published.extend(messages),
+                        Err(found) => obstacle = Some(found),
+                    }
+                }
+                _ => {
+                    commands::run_read(queued.spec, keyspace, arguments, &context, &mut data);
+                    recorder.on_read.iter().for_each(|on_read| on_read(queued.spec, arguments, &context));
+                }
+            }
+            exchange.count_keys(&context);
+            self.record.stats.count(&self.node, queued.spec, arguments, None, data.since(mark));
+            self.audit_queued_command(queued.spec, arguments, data.since(mark));
+        });
+        obstacle.map_or(Ok((data, published)), Err)
+    }
+
+    /// Handles a read-only transaction whose script has met an obstacle. Its replies are dropped.
+    fn repeat_transaction(
+        &mut self,
+        obstacle: Obstacle,
+        (transaction, watched): (Transaction, Vec<Precondition>),
+        exchange: &mut Exchange,
+    ) -> Next {
+        let Obstacle::Locked(keys) = obstacle else {
+            return self.reply_with_marker(Marker::Coordinate, true, exchange);
+        };
+        self.multi.put_back(transaction);
+        self.multi.add_watched(watched);
+        Next::Locked(Box::new(keys))
     }
 }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use commands::{AdminCommand, MigrateArgs, ShardCopyCommand};
 use config::Member;
-use shard::Replica;
+use shard::{KeySet, Replica};
 use slot::Slot;
 
 use super::auth::users::UserChange;
@@ -24,6 +24,7 @@ use super::scripts::slow::SlowScript;
 use super::transaction::Transaction;
 use super::{BlockingCommand, ClusterWork, FunctionChange, SyncRequest};
 use crate::persistence::save_status::RunningSave;
+use crate::proxy::transaction::step::Step;
 use crate::replication::wait::WaitCall;
 use crate::routing::fan_out::FanOut;
 
@@ -51,6 +52,8 @@ pub(crate) enum Next {
     Start,
     /// Wait for the end of the slow script that holds the shard's data lock; then dispatch the command again.
     Busy,
+    /// Wait until no transaction across shards has locked one of these keys; then dispatch the command again.
+    Locked(Box<KeySet>),
     /// Wait until the shard knows whether all its members can read entries with scripts; then dispatch the command again.
     Formats,
     /// Wait until keys were evicted for a command of this length; then dispatch the command again.
@@ -78,6 +81,7 @@ impl Next {
                 | Self::PauseEnd
                 | Self::Start
                 | Self::Busy
+                | Self::Locked(_)
                 | Self::Formats
                 | Self::Memory(_)
                 | Self::GoodReplicas
@@ -135,4 +139,6 @@ pub(crate) enum Deferred {
     ShardCopy(ShardCopyCommand, Vec<Vec<u8>>),
     /// MIGRATE: reads the keys, sends them to the other server and removes them here.
     Migrate(Box<MigrateArgs>),
+    /// On a backend connection: a step of a transaction across shards.
+    Step(Box<Step>),
 }

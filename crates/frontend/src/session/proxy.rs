@@ -21,14 +21,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use adapters::DOWN;
-use commands::{CROSS_SLOT, Flags, Handler, NodeCommand, PubSubCommand, ScriptCommand, SessionCommand, Spec};
+use commands::{Flags, Handler, NodeCommand, PubSubCommand, ScriptCommand, SessionCommand, Spec};
 use control::ShardMap;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply, parse_stored};
+use shard::PubSubMessage;
 use slot::Slot;
 use topology::ShardId;
 
 use super::info::info;
 use super::proxy_only;
+use super::pubsub::publish_all;
 use super::{BlockingCommand, Deferred, Exchange, Next, Session};
 use crate::client::registry::{Client, ClientContext, RequestContext};
 use crate::proxy::connections::BackendLinks;
@@ -37,12 +39,11 @@ use crate::proxy::key_counts;
 use crate::proxy::merge::Merge;
 use crate::proxy::plan::{self, Destination, Part, Plan};
 use crate::proxy::queue::{Effect, ForwardQueue};
-use crate::proxy::watch::Watch;
 use crate::service::Service;
 use backend::BackendSession;
 
 const ALL_KEYS_IN_TRANSACTION: &str =
-    "CROSSSLOT commands about all keys cannot be part of a transaction while there are several shards";
+    "CROSSSLOT SAVE and BGSAVE cannot be part of a transaction while there are several shards";
 
 /// A session's proxy state. The session belongs to a proxy client, to a backend connection, or to an ordinary client,
 /// which needs none of it.
@@ -52,6 +53,8 @@ pub(crate) struct ProxyState {
     /// An earlier part of the client's current pipeline has waited for `proxy-timeout` in vain. The rest does not wait
     /// again for a shard without a leader.
     pub(crate) has_waited: bool,
+    /// The value of `proxy-split-commands`.
+    pub(crate) splits: bool,
     /// For a backend connection, once it has a client context.
     pub(super) backend_session: Option<BackendSession>,
 }
@@ -63,7 +66,7 @@ impl ProxyState {
         let is_proxy_client = proxy_port != 0 && client.backend_context.is_none() && port == Some(proxy_port);
         let links = (is_proxy_client && node.control.has_peers() || node.control.upstream().is_some())
             .then(|| Box::new(BackendLinks::new(node, client.id)));
-        Self { links, has_waited: false, backend_session: None }
+        Self { links, has_waited: false, splits: false, backend_session: None }
     }
 
     fn forget_watch(&mut self) {
@@ -86,17 +89,10 @@ impl ProxyState {
             .is_none_or(|topology| topology.shards().iter().any(|(id, shard)| !shard.is_vacant() && Some(*id) != local))
     }
 
-    /// Records the slots of a WATCH's keys. Returns false if the client already watches keys on another shard.
-    fn begin_watch(&mut self, arguments: Arguments<'_>, shard_map: &ShardMap) -> bool {
-        let slots = || arguments.iter().skip(1).map(Slot::of_key);
-        // If the slot has no shard yet, the forwarder waits until it has one.
-        let shard = slots().next().and_then(|slot| shard_map.shard_of(slot));
-        let Some((links, shard)) = self.links.as_mut().zip(shard) else { return true };
-        let watch = links.watch.get_or_insert_with(|| Watch::new(shard));
-        watch.follow(shard_map);
-        let fits = watch.is_lost || watch.shard == shard;
-        watch.slots.extend(slots().filter(|_| fits));
-        fits
+    /// Records the slots of a WATCH's keys.
+    fn begin_watch(&mut self, arguments: Arguments<'_>) {
+        let Some(links) = &mut self.links else { return };
+        links.watch.get_or_insert_default().slots.extend(arguments.iter().skip(1).map(Slot::of_key));
     }
 
     pub(crate) fn end_forwarding(&mut self, forwarder: Forwarder) {
@@ -163,19 +159,18 @@ impl Session {
         let Some(shard_map) = self.shard_map() else {
             return self.multi.refuse(DOWN.to_owned(), false, exchange);
         };
-        let plan = match plan::plan(spec, sent, &shard_map) {
-            Ok(plan) => plan,
-            Err(why) => return self.multi.refuse(why.to_owned(), false, exchange),
+        let plan = match self.runs_script_on_proxy(spec, sent.raw()) {
+            true => Plan::whole(sent.raw(), Destination::Coordinator),
+            false => plan::plan(spec, sent, &shard_map, self.proxy.splits),
         };
-        if let Handler::Session(SessionCommand::Watch) = spec.handler
-            && !self.proxy.begin_watch(arguments, &shard_map)
-        {
-            return self.multi.refuse(CROSS_SLOT.to_owned(), false, exchange);
+        if let Handler::Session(SessionCommand::Watch) = spec.handler {
+            self.proxy.begin_watch(arguments);
         }
         exchange.commands += 1;
         self.profile.set_last_command(Some(spec));
         exchange.forward_queue.push(spec, plan, effect_of(spec));
         if self.tracking.tracks_reads() {
+            exchange.forward_queue.tracks_reads = true;
             self.track_keys(spec, arguments);
         }
         if may_block {
@@ -183,6 +178,14 @@ impl Session {
         }
         self.show(spec, arguments);
         Next::Command
+    }
+
+    /// Whether a command runs a script that goes to the coordinator whatever its declared keys are. Only the coordinator
+    /// sees the undeclared keys that a tracking client reads.
+    fn runs_script_on_proxy(&self, spec: &Spec, raw: &[u8]) -> bool {
+        let has_spanned = || self.proxy.links.as_ref().is_some_and(|links| links.spanning_scripts.contains(raw));
+        matches!(spec.handler, Handler::Script(ScriptCommand::Run(_)))
+            && (self.tracking.tracks_reads() && self.node.control.serves_cluster() || has_spanned())
     }
 
     /// The shards as the session knows them.
@@ -248,6 +251,13 @@ impl Session {
         Plan { parts: used.into_iter().map(part).collect(), merge: Merge::Least }
     }
 
+    /// Publishes the messages of scripts that have run across shards.
+    pub(crate) async fn publish_for_scripts(&self, messages: &[PubSubMessage]) {
+        if !matches!(publish_all(&self.subscriptions, messages), Next::Command) {
+            self.node.notifier.subscriber_index.wait_for_capacity().await;
+        }
+    }
+
     /// Creates the forwarder that sends `forward_queue` for this client. The forwarder owns the client's
     /// [`BackendLinks`] until [`ProxyState::end_forwarding`].
     pub(crate) fn begin_forwarding(&mut self, forward_queue: ForwardQueue, protocol: Protocol) -> Forwarder {
@@ -269,6 +279,9 @@ impl Session {
             timeout: Duration::from_millis(self.node.config.current().proxy_timeout_ms),
             has_waited: self.proxy.has_waited,
             has_failed: false,
+            splits: self.proxy.splits,
+            caller: self.login.caller(&self.node, &self.client, true),
+            published: Vec::new(),
         }
     }
 }

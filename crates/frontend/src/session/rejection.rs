@@ -143,6 +143,6 @@ impl fmt::Display for Rejection {
 }
 
 /// The error for a write that `min-replicas-to-write` forbids.
-pub(super) fn too_few_replicas(is_backend: bool) -> &'static str {
+pub(crate) fn too_few_replicas(is_backend: bool) -> &'static str {
     if is_backend { NOREPLICAS_BY_PROXY } else { NOREPLICAS }
 }

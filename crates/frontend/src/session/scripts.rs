@@ -24,8 +24,8 @@ use keyspace::Context;
 use raft::Clock;
 use resp::{Arguments, ErrorLine, Reply};
 use shard::{
-    CallLog, Data, Halt, OOM, PubSubMessage, ReadCall, ReadCallback, ReadOutcome, Replica, ResolvedScript, ScriptHash,
-    ScriptView, Shortage, show_hash,
+    CallLog, Data, Halt, Marker, OOM, Obstacle, PubSubMessage, ReadCall, ReadCallback, ReadOutcome, ReadStop, Replica,
+    ResolvedScript, ScriptHash, ScriptScope, ScriptView, Shortage, show_hash,
 };
 
 use super::auth::login::Login;
@@ -161,8 +161,10 @@ impl Session {
         };
         let (seed, wall_ms) = (reading.seed(), reading.wall_ms);
         let data = reading.data();
+        let scope = self.script_scope(data, right);
         let found = match find_script(&self.node, &self.client, &self.replica, run, call, &data.scripts) {
             Ok(found) => found,
+            Err(_) if may_be_cached_elsewhere(run, scope) => return stop_at(Obstacle::OtherShard, exchange),
             Err(why) => return refuse(why, exchange),
         };
         if lacks_memory_for(&self.replica, &self.limits.memory, &found, run) {
@@ -194,7 +196,7 @@ impl Session {
             run,
             found: &found,
             database: self.context.database_byte(),
-            databases: databases_of_scripts(&self.replica),
+            databases: databases_of_scripts(&self.replica, scope),
             times_ms: (now_ms, wall_ms),
             wall_us: self.node.clock.wall_us(),
             monotonic_ns: &|| self.node.clock.monotonic_ns(),
@@ -206,8 +208,7 @@ impl Session {
             watch: halt_after(&self.node, SLICE_NS),
             on_read: recorder.on_read.clone(),
         };
-        let shown = ScriptView { keyspace: &data.keyspace, fence: &data.fence, scripts: &data.scripts };
-        let mark = exchange.reply.mark();
+        let (shown, mark) = (ScriptView { keyspace: data, scope, scripts: &data.scripts }, exchange.reply.mark());
         match shard::run_as_read(&read_call, shown, &mut exchange.reply) {
             Ok(outcome) if !(remember || refusal.is_none() && must_run_once(&outcome, exchange)) => {
                 reading.release();
@@ -215,16 +216,23 @@ impl Session {
                 self.node.notifier.send_misses(recorder.take_missed());
                 publish_all(&self.subscriptions, &outcome.published)
             }
-            Ok(_) | Err(Halt::Writes) => {
+            Err(ReadStop::Obstacle(obstacle)) => stop_at(obstacle, exchange),
+            Ok(_) | Err(ReadStop::Halted(Halt::Writes)) => {
                 exchange.reply.rollback(mark);
                 reading.release();
                 self.stage_script(spec, arguments, None, exchange)
             }
             Err(_) => {
-                let slow = SlowScript::new(arguments, &read_call, data, exchange.reply.protocol(), remember);
+                let slow = SlowScript::new(arguments, &read_call, shown, exchange.reply.protocol(), remember);
                 run_on_copy(&self.node, &self.client, &self.tracking, slow, call)
             }
         }
+    }
+
+    /// The keys that a read of this session can use. A stale read ignores locks.
+    pub(super) fn script_scope<'a>(&self, data: &'a Data, right: ReadRight) -> ScriptScope<'a> {
+        let transactions = (right == ReadRight::Linearizable).then_some(&data.transactions);
+        ScriptScope { fence: &data.fence, transactions, is_proxied: self.proxy.may_coordinate(&self.node) }
     }
 
     fn choose_where_to_run(
@@ -305,13 +313,13 @@ impl Session {
     pub(super) fn read_queued_script(
         &self,
         (spec, arguments, on_read): (&'static Spec, Arguments<'_>, Option<ReadCallback>),
-        data: &Data,
+        (data, scope): (&Data, ScriptScope<'_>),
         context: &Context,
         reply: &mut Reply,
-    ) -> Vec<PubSubMessage> {
+    ) -> Result<Vec<PubSubMessage>, Obstacle> {
         let Handler::Script(ScriptCommand::Run(run)) = spec.handler else {
             reply.error(shard::READONLY);
-            return Vec::new();
+            return Ok(Vec::new());
         };
         let call = ScriptCall::parse(arguments).map_err(ErrorLine::from);
         let found = call.and_then(|call| {
@@ -319,9 +327,10 @@ impl Session {
         });
         let (call, found) = match found {
             Ok(found) => found,
+            Err(_) if may_be_cached_elsewhere(run, scope) => return Err(Obstacle::OtherShard),
             Err(why) => {
                 reply.error(why);
-                return Vec::new();
+                return Ok(Vec::new());
             }
         };
         let read_call = ReadCall {
@@ -329,7 +338,7 @@ impl Session {
             run,
             found: &found,
             database: u8::try_from(context.database).expect("there are 16 databases"),
-            databases: databases_of_scripts(&self.replica),
+            databases: databases_of_scripts(&self.replica, scope),
             times_ms: (context.now_ms, context.wall_ms),
             wall_us: self.node.clock.wall_us(),
             monotonic_ns: &|| self.node.clock.monotonic_ns(),
@@ -344,13 +353,17 @@ impl Session {
             watch: halt_after(&self.node, QUEUED_NS),
             on_read,
         };
-        let shown = ScriptView { keyspace: &data.keyspace, fence: &data.fence, scripts: &data.scripts };
-        let ReadOutcome { published, calls } = shard::run_as_read(&read_call, shown, reply).unwrap_or_else(|why| {
-            reply.error(format!("ERR {why}"));
-            ReadOutcome::default()
-        });
+        let shown = ScriptView { keyspace: &data.keyspace, scope, scripts: &data.scripts };
+        let ReadOutcome { published, calls } = match shard::run_as_read(&read_call, shown, reply) {
+            Ok(outcome) => outcome,
+            Err(ReadStop::Obstacle(obstacle)) => return Err(obstacle),
+            Err(ReadStop::Halted(why)) => {
+                reply.error(format!("ERR {why}"));
+                ReadOutcome::default()
+            }
+        };
         self.record_script_calls(&calls);
-        published
+        Ok(published)
     }
 
     /// Counts the commands of a script that ran as a read, and shows them to monitors.
@@ -369,6 +382,20 @@ fn refuse(why: impl AsRef<[u8]>, exchange: &mut Exchange) -> Next {
         return Next::Replies;
     }
     exchange.reply.error(why);
+    Next::Command
+}
+
+/// Whether another shard may know a script that this shard does not know.
+fn may_be_cached_elsewhere(run: ScriptRun, scope: ScriptScope<'_>) -> bool {
+    run.by == ScriptName::Hash && scope.has_other_shards()
+}
+
+/// Makes a script wait for a lock, or passes it back to the proxy.
+fn stop_at(obstacle: Obstacle, exchange: &mut Exchange) -> Next {
+    match obstacle {
+        Obstacle::Locked(keys) => return Next::Locked(Box::new(keys)),
+        Obstacle::OtherShard => Marker::Coordinate.write(&mut exchange.reply),
+    }
     Next::Command
 }
 
@@ -464,8 +491,8 @@ fn script_write_refusal(
 }
 
 /// How many databases a script may use when it runs as a read.
-fn databases_of_scripts(replica: &Replica) -> u8 {
-    replica.shard.open_databases.load(Ordering::Relaxed)
+fn databases_of_scripts(replica: &Replica, scope: ScriptScope<'_>) -> u8 {
+    if scope.is_proxied { keyspace::DATABASE_COUNT as u8 } else { replica.shard.open_databases.load(Ordering::Relaxed) }
 }
 
 /// Returns a callback that halts a read-only script once `nanoseconds` have passed.

@@ -7,8 +7,8 @@ pub(super) mod watch;
 use std::sync::Arc;
 
 use commands::{Flags, Handler, SessionCommand, Spec};
-use resp::{Arguments, Reply};
-use shard::{Precondition, Replica};
+use resp::{ArgumentRanges, Arguments, Reply};
+use shard::{KeySet, Precondition, Replica, TransactionTable};
 use slot::Slot;
 
 use super::command_kind::runs_at_once;
@@ -49,6 +49,15 @@ impl MultiState {
 
     pub(super) fn watched(&self) -> &[Precondition] {
         self.watches.keys()
+    }
+
+    /// Keys of the queued commands or of WATCH, if one of them is locked by a transaction across shards.
+    pub(super) fn blocked_by(&self, locks: &TransactionTable) -> Option<KeySet> {
+        let (transaction, mut ranges) = (self.queued().filter(|_| locks.has_locks())?, ArgumentRanges::default());
+        let mut keys = KeySet::default();
+        self.watched().iter().for_each(|watched| keys.insert(Some(&watched.key)));
+        transaction.proposed().for_each(|(spec, raw)| keys.insert_keys_of(spec, queue::stored(raw, &mut ranges)));
+        locks.locks_any(&keys).then_some(keys)
     }
 
     /// The number and the bytes of the commands that are queued or running.

@@ -6,6 +6,7 @@ use slot::Slot;
 use super::{BATCH_BYTES_MAX, Op, RUN_OPS_MAX, Slots, offset};
 use crate::entry::{self, CommandHead, EntryKind, Shortage};
 use crate::exactly_once::{RequestId, RequestTag};
+use crate::transaction::{visit_item_keys, visit_keys};
 
 /// The commands that a connection collects from one socket read, so that it takes the shard's lock only once.
 #[derive(Default)]
@@ -24,6 +25,8 @@ pub struct Staged {
     pub(super) wants_v2: bool,
     /// Whether any item belongs to a request of a proxy.
     pub(super) has_requests: bool,
+    /// Whether any item is a step of a transaction across shards.
+    pub(super) has_steps: bool,
     /// On a backend connection: the request with an id whose commands are being run.
     request: Option<StagedRequest>,
     /// CLIENT NO-TOUCH: the commands do not count as accesses of their keys on this node.
@@ -81,6 +84,49 @@ impl Staged {
         self.has_requests = true;
         self.item_count += 1;
         self.ops.push(Op::Item);
+    }
+
+    /// Stages an encoded step of a transaction across shards.
+    pub(crate) fn step(&mut self, step: &[u8]) {
+        self.put_tag(false);
+        entry::put_step(self.items(), step);
+        self.has_steps = true;
+        self.item_count += 1;
+        self.ops.push(Op::Item);
+    }
+
+    /// Stages an item that apply has deferred. `op` is what the item was in its batch.
+    pub(crate) fn deferred_item(&mut self, op: Op, tag: Option<RequestTag>, item: &[u8]) {
+        tag.into_iter().for_each(|tag| entry::put_tag(self.items(), tag));
+        self.items().extend_from_slice(item);
+        self.has_requests |= tag.is_some();
+        self.item_count += 1;
+        self.ops.push(op);
+    }
+
+    /// Takes back the commands that apply has returned, to submit them again.
+    pub fn take_back(&mut self, returned: Self) {
+        assert!(self.is_empty(), "a connection stages nothing while replies are outstanding");
+        *self = Self { request: self.request.take(), ..returned };
+    }
+
+    /// Calls `visit` for each key that the commands declare, and with `None` for a command that may use any key.
+    pub(crate) fn visit_keys(&self, visit: &mut impl FnMut(Option<&[u8]>)) {
+        if self.kind != EntryKind::Commands {
+            return;
+        }
+        let items = self.items.get(entry::HEADER_BYTES..).unwrap_or_default();
+        let (mut ranges, mut read_ranges) = (ArgumentRanges::default(), ArgumentRanges::default());
+        let mut reader = entry::Reader::of_items(items, &mut ranges);
+        for op in &self.ops {
+            let Op::Read { start, end, .. } = *op else {
+                visit_item_keys(&mut reader, visit).expect("it was just written");
+                continue;
+            };
+            let read = resp::parse_stored(&self.reads[start as usize..end as usize], &mut read_ranges);
+            let read = read.expect("it was just written");
+            commands::resolve(read).into_iter().for_each(|spec| visit_keys(spec, read, visit));
+        }
     }
 
     /// Whether nothing is staged.
@@ -246,7 +292,7 @@ impl Staged {
         self.reads.clear();
         self.ops.clear();
         self.item_count = 0;
-        (self.kind, self.is_tracked) = (EntryKind::Commands, false);
+        (self.kind, self.is_tracked, self.has_steps) = (EntryKind::Commands, false, false);
         (self.has_scripts, self.has_users, self.wants_v2, self.has_requests) = (false, false, false, false);
         // Shrink the buffers, so that one huge command does not pin memory for the life of the connection.
         self.items.shrink_to(BATCH_BYTES_MAX);

@@ -21,12 +21,16 @@ pub enum Marker<'a> {
     Resend(&'a [u8]),
     /// WATCH has succeeded. Holds the state of the keys, which the proxy sends with EXEC.
     Watched(&'a [u8]),
+    /// The command has not run, because its script needs another shard. The proxy must run it as a transaction across
+    /// shards.
+    Coordinate,
 }
 
 const NOT_RUN: u8 = b'n';
 const UNKNOWN: u8 = b'u';
 const RESEND: u8 = b'r';
 const WATCHED: u8 = b'w';
+const COORDINATE: u8 = b'c';
 
 impl<'a> Marker<'a> {
     /// Parses one complete reply; `None` if it is an ordinary reply.
@@ -37,6 +41,7 @@ impl<'a> Marker<'a> {
             (&NOT_RUN, error) => Self::NotRun(error),
             (&RESEND, command) => Self::Resend(command),
             (&WATCHED, keys) => Self::Watched(keys),
+            (&COORDINATE, _) => Self::Coordinate,
             _ => Self::Unknown,
         })
     }
@@ -48,6 +53,7 @@ impl<'a> Marker<'a> {
             Self::Unknown => (UNKNOWN, &[][..]),
             Self::Resend(command) => (RESEND, command),
             Self::Watched(keys) => (WATCHED, keys),
+            Self::Coordinate => (COORDINATE, &[][..]),
         };
         reply.raw(format!("!{}\r\n", content.len() + 1).as_bytes());
         [&[kind][..], content, b"\r\n"].into_iter().for_each(|piece| reply.raw(piece));

@@ -21,6 +21,14 @@ pub struct Probe {
     pub digest: u64,
     /// The checksum of the reply table.
     pub reply_table: u64,
+    /// The checksum of the transaction table.
+    pub transaction_table: u64,
+    /// The number of prepared transactions.
+    pub prepared: usize,
+    /// The number of locks in the lock queue, which mirrors the prepared transactions.
+    pub queued_locks: usize,
+    /// The number of commits that are not forgotten yet.
+    pub commits: usize,
     /// The topology version of the fence; `None` if there is no fence.
     pub fence: Option<u64>,
     /// The version of the function libraries; 0 if there never were any.
@@ -44,6 +52,10 @@ impl Replica {
             clock_ms: data.clock_ms(),
             digest: data.digest(),
             reply_table: checksum(&self.shard.reply_table.lock().encode()),
+            transaction_table: checksum(&data.transactions.encode()),
+            prepared: data.transactions.prepared().count(),
+            queued_locks: self.shard.lock_queue.lock_count_and_age().0,
+            commits: data.transactions.commits().len(),
             fence: data.fence.version(),
             functions: data.functions_version(),
         }

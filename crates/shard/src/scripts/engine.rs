@@ -7,7 +7,7 @@ use resp::ErrorLine;
 use scripting::{Engine, Library};
 
 /// How much memory a script may use.
-const MEMORY_BYTES_MAX: usize = 1 << 30;
+pub(super) const MEMORY_BYTES_MAX: usize = 1 << 30;
 
 thread_local! {
     // A VM cannot leave its thread.

@@ -10,19 +10,19 @@ use scripting::{Dialect, Halt, Host, LogLevel, Run};
 
 use super::callers::Caller;
 use super::rules::{ResolvedScript, ScriptRules, code_of, show_hash};
-use super::{Scripts, with_engine};
+use super::{ScriptScope, Scripts, with_engine};
 use crate::pubsub::message::PubSubMessage;
 use crate::pubsub::subscribers::NodeSubscribers;
 use crate::scripts::call_log::{CallLog, LoggedCall};
-use crate::state::fence::Fence;
+use crate::transaction::Obstacle;
 
 /// The state that a read-only script can see.
 #[derive(Clone, Copy)]
 pub struct ScriptView<'a> {
     /// The data.
     pub keyspace: &'a Keyspace,
-    /// The slots that the shard serves.
-    pub fence: &'a Fence,
+    /// The keys that the script can use.
+    pub scope: ScriptScope<'a>,
     /// The script cache and the function libraries.
     pub scripts: &'a Scripts,
 }
@@ -75,12 +75,21 @@ pub struct ReadOutcome {
     pub calls: CallLog,
 }
 
+/// Why a script that ran as a read was aborted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReadStop {
+    /// The script writes, is slow, or has exceeded a limit.
+    Halted(Halt),
+    /// The script needs a key that is not available.
+    Obstacle(Obstacle),
+}
+
 /// Runs the script and writes its reply.
 ///
 /// # Errors
 /// If the script was aborted. It has then written neither data nor a reply.
-pub fn run_as_read(asked: &ReadCall<'_>, shown: ScriptView<'_>, reply: &mut Reply) -> Result<ReadOutcome, Halt> {
-    let rules = match ScriptRules::new(asked.run, asked.found, shown.fence, asked.call, asked.database) {
+pub fn run_as_read(asked: &ReadCall<'_>, shown: ScriptView<'_>, reply: &mut Reply) -> Result<ReadOutcome, ReadStop> {
+    let rules = match ScriptRules::new(asked.run, asked.found, shown.scope.rules_fence(), asked.call, asked.database) {
         Ok(rules) => rules.limited_to(asked.databases).of_caller(asked.caller.clone()),
         Err(why) => {
             reply.error(why);
@@ -99,8 +108,9 @@ pub fn run_as_read(asked: &ReadCall<'_>, shown: ScriptView<'_>, reply: &mut Repl
         steps_max: u64::MAX,
         watch: Some(Rc::clone(&asked.watch)),
     };
-    let mut host = ReadHost { asked, shown, rules, calls: 0, log: CallLog::default() };
-    with_engine(|engine| engine.run(&run, &mut host, reply))?;
+    let mut host = ReadHost { asked, shown, rules, calls: 0, log: CallLog::default(), obstacle: None };
+    let outcome = with_engine(|engine| engine.run(&run, &mut host, reply));
+    outcome.map_err(|halt| host.obstacle.take().map_or(ReadStop::Halted(halt), ReadStop::Obstacle))?;
     host.rules.report_denied();
     Ok(ReadOutcome { published: host.rules.take_published(), calls: host.log })
 }
@@ -111,6 +121,7 @@ struct ReadHost<'a> {
     rules: ScriptRules,
     calls: u64,
     log: CallLog,
+    obstacle: Option<Obstacle>,
 }
 
 impl ReadHost<'_> {
@@ -137,13 +148,17 @@ impl ReadHost<'_> {
 
 impl Host for ReadHost<'_> {
     fn call(&mut self, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
-        let spec = match self.rules.check(self.shown.fence, command) {
+        let spec = match self.rules.check(self.shown.scope.rules_fence(), command) {
             Ok(spec) => spec,
             Err(why) => {
                 reply.error(why);
                 return Ok(());
             }
         };
+        self.obstacle = self.shown.scope.obstacle(spec, command);
+        if self.obstacle.is_some() {
+            return Err(Halt::KeyUnavailable);
+        }
         if spec.changes_data() {
             reply.error(self.asked.refusal.ok_or(Halt::Writes)?);
             return Ok(());

@@ -20,6 +20,7 @@ use crate::state::fence::Fence;
 
 /// The reply if the script is not in the cache.
 pub const NO_SCRIPT: &str = "NOSCRIPT No matching script.";
+pub(crate) const NOT_LOCAL: &str = "ERR Attempted to access a non local key in a cluster node";
 const NO_FUNCTION: &str = "ERR Function not found";
 const NO_SUCH_DATABASE: &str = "ERR DB index is out of range";
 const NOT_FROM_SCRIPTS: &str = "ERR This Valkey command is not allowed from script";
@@ -50,7 +51,7 @@ impl ResolvedScript {
     /// If the script is unknown, or its first line is invalid.
     pub fn of_call(run: ScriptRun, call: ScriptCall<'_>, scripts: &Scripts) -> Result<Self, ErrorLine> {
         let (hash, known) = match run.by {
-            ScriptName::Function => return Self::function(scripts, call.name),
+            ScriptName::Function => return Self::function(&scripts.functions.libraries, call.name),
             ScriptName::Body => {
                 let hash = commands::script_hash(call.name);
                 let known = scripts.table.get(&hash).cloned();
@@ -68,7 +69,7 @@ impl ResolvedScript {
     ///
     /// # Errors
     /// If the first line of the script is invalid.
-    pub(crate) fn script(hash: ScriptHash, body: Bytes) -> Result<Self, ErrorLine> {
+    pub fn script(hash: ScriptHash, body: Bytes) -> Result<Self, ErrorLine> {
         let header = Header::parse(&body)?;
         Ok(Self { script: Some((hash, body)), flags: header.flags, has_flags: header.has_shebang })
     }
@@ -77,8 +78,8 @@ impl ResolvedScript {
     ///
     /// # Errors
     /// If there is no function with this name.
-    pub(crate) fn function(scripts: &Scripts, name: &[u8]) -> Result<Self, ErrorLine> {
-        let (_, function) = scripts.functions.libraries.function(name).ok_or(NO_FUNCTION)?;
+    pub fn function(libraries: &Libraries, name: &[u8]) -> Result<Self, ErrorLine> {
+        let (_, function) = libraries.function(name).ok_or(NO_FUNCTION)?;
         Ok(Self { script: None, flags: function.flags, has_flags: true })
     }
 
@@ -272,7 +273,7 @@ impl ScriptRules {
         };
         let Some(slot) = commands::slot_of(spec, command).map_err(crosses)? else { return Ok(()) };
         if !fence.serves(slot) {
-            return Err("ERR Attempted to access a non local key in a cluster node".into());
+            return Err(NOT_LOCAL.into());
         }
         if *self.slot.get_or_insert(slot) != slot && !self.crosses_slots {
             return Err("ERR Script attempted to access keys that do not hash to the same slot".into());

@@ -44,6 +44,8 @@ pub(super) struct PendingBatches {
     pub(super) next_sequence: u64,
     /// The term and the sequence number of the last entry that apply accepted.
     pub(super) applied: (u64, Option<u64>),
+    /// The ordinal of the last batch whose effects are visible.
+    pub(super) applied_ordinal: u64,
     pub(super) last_now_ms: u64,
     /// The version of the node's subscriber counts that the replicated state will have once all sealed entries are
     /// applied; `None` if that is not certain.

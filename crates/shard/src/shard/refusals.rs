@@ -34,6 +34,8 @@ pub enum WriteRefusal {
     TooLongForDisk,
     /// The shard does not serve the command's slot.
     SlotNotServed,
+    /// A key is locked by a transaction across shards, whose outcome stays unknown.
+    Locked,
 }
 
 impl WriteRefusal {
@@ -50,6 +52,7 @@ impl WriteRefusal {
                 "MISCONF The disk that holds the data directory has too little free space for a command of this length."
             }
             Self::SlotNotServed => commands::NOT_SERVED,
+            Self::Locked => crate::LOCKED,
         }
     }
 }

@@ -30,6 +30,7 @@ impl Shard {
             match self.add(&mut staged, Route::NOBODY, Protocol::Resp2) {
                 AddOutcome::Accepted => (),
                 AddOutcome::Full => capacity_freed.await,
+                AddOutcome::Locked(_) => unreachable!("closing a request uses no key"),
                 AddOutcome::Refused(_) => return false,
             }
         }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::open::PendingBatches;
 use super::{BatchOwner, OutstandingBatch, ServingState, Shard};
-use crate::entry::{EVICTION_SEED, SEMANTICS_FORMAT};
+use crate::entry::{EVICTION_SEED, SEMANTICS_FORMAT, TRANSACTIONS_FORMAT};
 use crate::scripts::ScriptInputs;
 
 /// A sealed batch, ready to be proposed.
@@ -35,7 +35,7 @@ pub(crate) struct SealContext {
 
 impl Shard {
     /// Seals the next batch if one is ready.
-    pub(crate) fn seal(self: &Arc<Self>, context: SealContext) -> Option<Sealed> {
+    pub(crate) fn seal(self: &Arc<Self>, mut context: SealContext) -> Option<Sealed> {
         if self.serving_state() != ServingState::Leading {
             return None;
         }
@@ -48,6 +48,10 @@ impl Shard {
             open.next_sequence = 0;
             open.undecided = 0;
             open.subscribers_version = None;
+        }
+        if self.lock_queue.is_all_reserved() {
+            // The clock stands still: see `Shard::stop_clock`.
+            (context.wall_ms, context.is_expiry_behind) = (open.last_now_ms, self.is_removal_behind(open.last_now_ms));
         }
         let mut batch = open.next_batch(context)?;
         if batch.is_fresh() && !batch.evicts() {
@@ -72,6 +76,7 @@ impl Shard {
         open.last_now_ms = open.last_now_ms.max(context.wall_ms);
         batch.databases = self.open_databases.load(Ordering::Relaxed);
         batch.allows_v2 = self.formats.allows(SEMANTICS_FORMAT);
+        batch.allows_transactions = self.in_cluster && self.formats.allows(TRANSACTIONS_FORMAT);
         let seed = if batch.evicts() { EVICTION_SEED } else { context.seed };
         let trailer = batch.needs_trailer().then(|| self.script_inputs(&mut open, context.wall_us));
         let payload = batch.seal(open.last_now_ms, seed, open.next_sequence, trailer.as_deref());
@@ -113,8 +118,7 @@ impl Shard {
         trailer
     }
 
-    /// Ensures that new entries get a timestamp of at least `log_clock_ms`, the log's current time. Called when
-    /// leadership begins.
+    /// Ensures that new entries get a timestamp of at least `log_clock_ms`.
     pub(crate) fn raise_clock(&self, log_clock_ms: u64) {
         let mut open = self.open.lock();
         open.last_now_ms = open.last_now_ms.max(log_clock_ms);

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use raft::Clock;
 use resp::ArgumentRanges;
 use slot::SlotSet;
 
@@ -16,6 +18,9 @@ use crate::state::data::Data;
 /// never many.
 const STEPS_MAX: usize = 256;
 
+/// A step that has not closed its slots after this time is proposed again.
+const CLOSE_AGAIN_AFTER: Duration = Duration::from_millis(100);
+
 const OVER_MAXMEMORY: &str = "they do not fit into its maxmemory";
 const DISK_FULL: &str = "its disk is nearly full";
 
@@ -24,6 +29,24 @@ const DISK_FULL: &str = "its disk is nearly full";
 pub struct ClosingSlots {
     shard: Arc<Shard>,
     slots: SlotSet,
+}
+
+impl ClosingSlots {
+    /// Stops serving the slots for a migration, after all commands that were already accepted. Waits until no
+    /// transaction across shards has a lock on them. The caller needs a timeout.
+    pub async fn close(&self, number: u64, clock: &impl Clock) {
+        let (shard, words) = (&self.shard, slot_migration::close_words(number, &self.slots));
+        loop {
+            shard.until(|data| data.may_close(&self.slots)).await;
+            shard.open.lock().steps.push_back((Batch::of_step(&[], &words, 0, clock.monotonic_ns()), true));
+            shard.due.notify_one();
+            // Apply ignores the step if a transaction was prepared in front of it.
+            let closed = shard.until(|data| data.migrations.has_closed(number));
+            if tokio::time::timeout(CLOSE_AGAIN_AFTER, closed).await.is_ok() {
+                return;
+            }
+        }
+    }
 }
 
 impl Drop for ClosingSlots {
@@ -40,16 +63,11 @@ impl Shard {
         self.propose_step(Batch::of_step(&[], &next.to_words(), 0, now_ns))
     }
 
-    /// Proposes to stop serving slots for a migration, after all commands that were already accepted. Later commands on
-    /// these slots wait until the returned guard is dropped.
-    pub fn close_slots(self: &Arc<Self>, number: u64, slots: &SlotSet, now_ns: u64) -> ClosingSlots {
-        let step = Batch::of_step(&[], &slot_migration::close_words(number, slots), 0, now_ns);
-        let mut open = self.open.lock();
+    /// Makes later commands on these slots wait until the returned guard is dropped.
+    pub fn begin_closing(self: &Arc<Self>, slots: &SlotSet) -> ClosingSlots {
         // Do this under the open batch's lock, so that every command that is added later sees that it must wait.
+        let _open = self.open.lock();
         self.held_slots.begin_closing(slots);
-        open.steps.push_back((step, true));
-        drop(open);
-        self.due.notify_one();
         ClosingSlots { shard: Arc::clone(self), slots: slots.clone() }
     }
 

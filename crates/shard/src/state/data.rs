@@ -13,6 +13,7 @@ use crate::import::Import;
 use crate::scripts::Scripts;
 use crate::slot_migration::SlotMigrations;
 use crate::state::fence::{Fence, FencedSlots};
+use crate::transaction::table::TransactionTable;
 
 /// How many keys [`Data::least_bytes_of`] measures.
 const MEASURED_KEYS_MAX: usize = 500;
@@ -31,13 +32,23 @@ pub struct Data {
     pub migrations: SlotMigrations,
     /// The change feed, while it has consumers.
     pub feed: Option<Feed>,
+    /// The locks and the decisions of transactions across shards.
+    pub transactions: TransactionTable,
 }
 
 impl Data {
     /// The data of a new shard.
     pub(crate) fn new(keyspace: Keyspace, fence: Fence) -> Self {
         let (scripts, migrations) = (Scripts::default(), SlotMigrations::default());
-        Self { keyspace, fence, scripts, import: None, migrations, feed: None }
+        Self {
+            keyspace,
+            fence,
+            scripts,
+            import: None,
+            migrations,
+            feed: None,
+            transactions: TransactionTable::default(),
+        }
     }
 
     /// The version of the libraries of functions; 0 if there never were any.
@@ -77,6 +88,11 @@ impl Data {
     pub fn may_begin_copy(&self, number: u64) -> bool {
         let is_undecided = self.fence.version().is_some_and(|version| self.migrations.accepts(number, version));
         is_undecided && !self.migrations.has_closed(number)
+    }
+
+    /// Whether transactions across shards allow these slots to be closed for a migration.
+    pub(crate) fn may_close(&self, slots: &SlotSet) -> bool {
+        self.transactions.may_close(slots, &self.open_slots())
     }
 
     /// A low estimate of the memory that the keys of these slots use. Some keys are measured, and every other key is

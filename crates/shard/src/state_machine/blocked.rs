@@ -8,6 +8,7 @@ use keyspace::{Context, Effects, ValueType};
 use raft::Clock;
 use resp::{ArgumentRanges, Protocol, Reply};
 
+use super::conflicts::DeferredItem;
 use super::items::run_item;
 use super::{Applied, Apply, EntryPosition, Turn};
 use crate::batch::Run;
@@ -41,7 +42,11 @@ impl<C: Clock> Apply<C> {
         let clock_ms = data.clock_ms();
         let now_ms = if stale { clock_ms.max(self.clock.wall_ms()) } else { clock_ms };
         let context = Context::of_entry(usize::from(database), now_ms, 0);
-        let fixed = if data.fence.admits(spec, arguments) {
+        let fixed = if !stale && data.transactions.blocks(spec, arguments).is_some() {
+            // The read runs when the lock is released.
+            self.shard.has_skipped_blocked.store(true, Ordering::Relaxed);
+            Some(commands::with_fixed_ids(&data, arguments, &context).unwrap_or_else(|| raw.clone()))
+        } else if data.fence.admits(spec, arguments) {
             commands::read_or_wait(spec, &data, arguments, &context, &mut reply)
         } else {
             route.write_not_run(NOT_SERVED, &mut reply);
@@ -64,22 +69,23 @@ impl<C: Clock> Apply<C> {
 }
 
 impl<C: Clock> Turn<'_, C> {
-    /// Runs a blocking command of an entry, and blocks its client if it finds nothing. Returns whether the client is
-    /// blocked.
-    pub(super) fn run_or_block(
+    /// Runs a blocking command of an entry, and blocks its client if it finds nothing. Returns the command instead, if it is
+    /// deferred.
+    pub(super) fn run_or_block<'a>(
         &mut self,
-        reader: &mut Reader<'_>,
+        reader: &mut Reader<'a>,
         position: &mut EntryPosition,
         run: &Run,
         reply: &mut Reply,
-    ) -> Result<bool, EntryError> {
+        is_blocked: &mut bool,
+    ) -> Result<Option<DeferredItem<'a>>, EntryError> {
         let (mut ranges, mark) = (ArgumentRanges::default(), reply.mark());
         let mut again = reader.fork(&mut ranges);
         self.may_block = true;
-        run_item(self, reader, position, reply)?;
+        let deferred = run_item(self, reader, position, reply)?;
         self.may_block = false;
         if !commands::is_null(reply.since(mark)) {
-            return Ok(false);
+            return Ok(deferred);
         }
         reply.rollback(mark);
         let request = again.tag()?.map(|tag| tag.id);
@@ -88,7 +94,8 @@ impl<C: Clock> Turn<'_, C> {
         let spec = commands::resolve(arguments).expect("it has just run");
         let mut command = BlockedCommand::new(run.route, run.protocol, head.database, arguments.raw(), spec, false);
         command.request = request;
-        Ok(self.block(command, reply))
+        *is_blocked = self.block(command, reply);
+        Ok(None)
     }
 
     fn block(&mut self, command: BlockedCommand, reply: &mut Reply) -> bool {
@@ -118,9 +125,17 @@ impl<C: Clock> Turn<'_, C> {
         let mut reply = Reply::new(protocol);
         (self.client, self.no_touch, self.is_backend) = (Some(route.client), false, route.is_backend);
         self.may_block = true;
-        run_item(self, reader, position, &mut reply)?;
+        let deferred = run_item(self, reader, position, &mut reply)?;
         ((self.client, self.no_touch, self.is_backend), self.may_block) = (before, false);
-        if commands::is_null(reply.as_bytes()) || self.is_wrong_type_error(id, reply.as_bytes()) {
+        match deferred.as_ref().map(|deferred| &deferred.locked) {
+            Some(Some(_)) => self.skip_blocked(),
+            Some(None) => {
+                let keys = self.shard.with_blocked(|blocked| blocked.get(id).map(BlockedCommands::keys_of));
+                self.ready.extend(keys.into_iter().flatten());
+            }
+            None => (),
+        }
+        if deferred.is_some() || commands::is_null(reply.as_bytes()) || self.is_wrong_type_error(id, reply.as_bytes()) {
             let left = self.shard.with_blocked(|blocked| blocked.put_back(id));
             let last = left.and_then(|(command, reason)| Some((command.route, command.reply_when_unblocked(reason)?)));
             self.answers.extend(last);
@@ -184,6 +199,10 @@ impl<C: Clock> Turn<'_, C> {
         let mut answered = Vec::new();
         for (id, command) in blocked.on(database, key).filter(|(_, command)| !command.writes) {
             let (spec, arguments) = command.parsed(&mut ranges);
+            if !command.stale && self.data.transactions.blocks(spec, arguments).is_some() {
+                self.skip_blocked();
+                continue;
+            }
             let mut reply = Reply::new(command.protocol);
             commands::run_read(spec, &self.data, arguments, context, &mut reply);
             if !commands::is_null(reply.as_bytes()) {

@@ -25,7 +25,8 @@ pub(super) fn evict<C: Clock>(
         let key = command.get(1).ok_or(EntryError::Malformed("an eviction without a key"))?;
         let context = turn.context(position, head.database);
         let is_served = turn.data.fence.serves(Slot::of_key(key));
-        if is_served && preconditions.iter().all(|condition| holds(&turn.data, condition)) {
+        let is_locked = turn.data.transactions.is_locked(Some(key));
+        if is_served && !is_locked && preconditions.iter().all(|condition| holds(&turn.data, condition)) {
             turn.data.keyspace.begin_command();
             let is_evicted = turn.data.keyspace.evict(&context, key);
             if is_local && is_evicted {

@@ -25,12 +25,15 @@ pub(super) fn import<C: Clock>(
         return Ok(());
     }
     begin_stage(turn, &next);
-    let run = if next.stage == Stage::AsyncLoading { run_on_importing_keys } else { run_item };
     position.is_import = true;
     let (mut reply, mut failure) = (Reply::new(Protocol::Resp2), None);
     // The commands after a failed one run too, because entries of earlier releases must replay to the same data.
     for index in 0..position.header.items {
-        run(turn, reader, position, &mut reply)?;
+        match next.stage {
+            Stage::AsyncLoading => run_on_importing_keys(turn, reader, position, &mut reply)?,
+            // The commands of an import are never deferred.
+            _ => drop(run_item(turn, reader, position, &mut reply)?),
+        }
         if let (None, Some(error)) = (&failure, reply.as_bytes().strip_prefix(b"-")) {
             let error = String::from_utf8_lossy(error).trim_end().to_owned();
             failure = Some(Failure { entry: (next.id, next.number), index, error });

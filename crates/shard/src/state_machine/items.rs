@@ -7,12 +7,15 @@ use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply};
 use slot::Slot;
 
+use super::conflicts::{DeferredItem, ScriptUndo};
 use super::turn::{EntryPosition, Turn};
-use super::{Applied, requests, users};
+use super::{Applied, requests, transactions, users};
 use crate::batch::{Batch, Op};
-use crate::entry::{CommandHead, EntryError, Item, PreconditionRef, REQUESTS_FORMAT, Reader};
-use crate::inbox::Delivery;
+use crate::entry::{CommandHead, EntryError, Item, PreconditionRef, REQUESTS_FORMAT, Reader, TRANSACTIONS_FORMAT};
+use crate::exactly_once::marker::Marker;
+use crate::inbox::{Delivery, Returned};
 use crate::state::fence::Fence;
+use crate::transaction::{LOCKED, Obstacle};
 
 /// Runs the commands and transactions of an entry whose clients are not on this node.
 pub(super) fn run_without_replies<C: Clock>(
@@ -45,19 +48,30 @@ pub(super) fn run_with_replies<C: Clock>(
         let mut reply = Reply::over(std::mem::take(&mut delivery.bytes), run.protocol);
         (turn.client, turn.no_touch, turn.is_tracked) = (Some(run.route.client), run.no_touch, run.is_tracked);
         turn.is_backend = run.route.is_backend;
-        let mut is_blocked = false;
+        let (mut is_blocked, mut returned) = (false, None::<Box<Returned>>);
         for _ in 0..run.ops {
-            match *ops.next().expect("a run has as many ops as it says") {
+            let op = *ops.next().expect("a run has as many ops as it says");
+            let deferred = match op {
                 Op::Item => run_item(turn, reader, position, &mut reply)?,
-                Op::MayBlock => is_blocked = turn.run_or_block(reader, position, run, &mut reply)?,
+                Op::MayBlock => turn.run_or_block(reader, position, run, &mut reply, &mut is_blocked)?,
                 Op::Blocked(_) => unreachable!("they are taken with the op in front of them"),
                 Op::Read { database, start, end } => {
                     let raw = &batch.reads[start as usize..end as usize];
-                    run_read(turn, read_ranges, raw, database, position.header.seed, &mut reply);
+                    match &mut returned {
+                        Some(returned) => returned.staged.read(database, raw),
+                        None => run_read(turn, read_ranges, raw, database, position.header.seed, &mut reply),
+                    }
+                    None
                 }
+            };
+            if let Some(DeferredItem { tag, item, locked }) = deferred {
+                let returned =
+                    returned.get_or_insert_with(|| Box::new(Returned { staged: batch.staging_for(run), locked }));
+                returned.staged.deferred_item(op, tag, item);
             }
             run_launched(turn, reader, position, &mut ops)?;
         }
+        delivery.returned.extend(returned.map(|returned| (run.route, returned)));
         delivery.bytes = reply.into_bytes();
         delivery.published.append(&mut turn.published);
         if is_blocked {
@@ -83,19 +97,27 @@ fn run_launched<'o, C: Clock>(
     Ok(())
 }
 
-/// Runs the next command or transaction of an entry.
-pub(super) fn run_item<C: Clock>(
+/// Runs the next command or transaction of an entry. Returns the item instead, if it is deferred because of a lock.
+pub(super) fn run_item<'a, C: Clock>(
     turn: &mut Turn<'_, C>,
-    reader: &mut Reader<'_>,
+    reader: &mut Reader<'a>,
     position: &mut EntryPosition,
     reply: &mut Reply,
-) -> Applied {
+) -> Result<Option<DeferredItem<'a>>, EntryError> {
     turn.ahead.maybe_fetch(reader, &turn.data);
-    match reader.tag()? {
+    let (tag, start) = (reader.tag()?, reader.rest());
+    let mut deferral = if turn.may_defer() && !position.is_import { turn.must_defer(reader)? } else { None };
+    turn.conflicts.is_proxied =
+        tag.is_some() && position.header.version >= TRANSACTIONS_FORMAT && turn.data.fence != Fence::All;
+    match tag {
+        _ if deferral.is_some() => reader.skip_item()?,
         None => run_untagged(turn, reader, position, reply)?,
         Some(tag) => requests::run_once(turn, tag, reader, reply, |turn, reader, reply| {
             run_untagged(turn, reader, position, reply)
         })?,
+    }
+    if let Some(Obstacle::Locked(keys)) = turn.conflicts.obstacle.take() {
+        deferral = Some(Some(keys));
     }
     if !turn.touched.is_empty() {
         turn.serve_blocked_reads();
@@ -104,7 +126,8 @@ pub(super) fn run_item<C: Clock>(
     if !position.is_import {
         turn.let_readers_in();
     }
-    Ok(())
+    turn.conflicts.is_entry_stopped |= deferral.is_some();
+    Ok(deferral.map(|locked| DeferredItem { tag, item: &start[..start.len() - reader.rest().len()], locked }))
 }
 
 /// Runs the next item of an entry, after its tag.
@@ -114,36 +137,90 @@ fn run_untagged<C: Clock>(
     position: &mut EntryPosition,
     reply: &mut Reply,
 ) -> Applied {
+    let mark = reply.mark();
     match reader.item()? {
-        Item::Command => {
-            let (head, arguments) = reader.command()?;
-            let context = turn.context(position, head.database);
-            run_command(turn, head, arguments, &context, reply);
-        }
+        Item::Command => run_commands(turn, reader, position, 1, reply)?,
         Item::Transaction { preconditions, commands } => {
             let fence = &turn.data.fence;
             let is_served = |watched: &PreconditionRef<'_>| fence.serves(Slot::of_key(watched.key));
             let served = *fence == Fence::All
                 || admits_all(fence, reader.fork(&mut ArgumentRanges::default()), commands)?
                     && (position.header.version < REQUESTS_FORMAT || preconditions.iter().all(is_served));
-            let holds = served && preconditions.iter().all(|condition| holds(&turn.data, condition));
-            if holds {
+            if served && preconditions.iter().all(|condition| holds(&turn.data, condition)) {
                 reply.array(commands as usize);
-            } else if served {
-                reply.null_array();
+                run_transaction(turn, reader, position, commands, reply)?;
             } else {
-                turn.write_not_served(None, reply);
-            }
-            for _ in 0..commands {
-                let (head, arguments) = reader.command()?;
-                let context = turn.context(position, head.database);
-                if holds {
-                    run_command(turn, head, arguments, &context, reply);
+                if served {
+                    reply.null_array()
+                } else {
+                    turn.write_not_served(None, reply)
                 }
+                position.number += u64::from(commands);
+                (0..commands).try_for_each(|_| reader.command().map(drop))?;
             }
         }
         Item::Close(id) => turn.shard.reply_table.lock().close(id, turn.data.clock_ms()),
+        Item::Step(step) => transactions::apply_step(turn, step, reply)?,
     }
+    if turn.conflicts.obstacle.is_some() {
+        reply.rollback(mark);
+        if turn.conflicts.obstacle.take_if(|obstacle| *obstacle == Obstacle::OtherShard).is_some() {
+            Marker::Coordinate.write(reply);
+        }
+    }
+    Ok(())
+}
+
+/// Runs the next `count` commands. Skips those that follow a script which has ended the item.
+fn run_commands<C: Clock>(
+    turn: &mut Turn<'_, C>,
+    reader: &mut Reader<'_>,
+    position: &mut EntryPosition,
+    count: u32,
+    reply: &mut Reply,
+) -> Applied {
+    for _ in 0..count {
+        let (head, arguments) = reader.command()?;
+        let context = turn.context(position, head.database);
+        if turn.conflicts.obstacle.is_none() && turn.conflicts.script_undo != ScriptUndo::SharedAndHalted {
+            run_command(turn, head, arguments, &context, reply);
+        }
+    }
+    Ok(())
+}
+
+/// Runs the commands of a transaction. If one of its scripts meets an obstacle, the whole transaction is undone.
+fn run_transaction<C: Clock>(
+    turn: &mut Turn<'_, C>,
+    reader: &mut Reader<'_>,
+    position: &mut EntryPosition,
+    count: u32,
+    reply: &mut Reply,
+) -> Applied {
+    let mut ranges = ArgumentRanges::default();
+    // Only an entry with scripts has a trailer.
+    let may_meet_obstacle =
+        reader.trailer.is_some() && (turn.conflicts.is_proxied || turn.data.transactions.has_locks());
+    if !may_meet_obstacle {
+        return run_commands(turn, reader, position, count, reply);
+    }
+    let (mut again, first_number, mark, undo) =
+        (reader.fork(&mut ranges), position.number, reply.mark(), turn.begin_undo());
+    turn.conflicts.script_undo = ScriptUndo::Shared;
+    run_commands(turn, reader, position, count, reply)?;
+    if turn.conflicts.script_undo == ScriptUndo::SharedAndHalted {
+        // A script that exceeds a limit is undone alone. Undo logs do not nest, so run the transaction again.
+        turn.undo(undo);
+        reply.rollback(mark);
+        (position.number, turn.conflicts.script_undo) = (first_number, ScriptUndo::OwnInTransaction);
+        run_commands(turn, &mut again, position, count, reply)?;
+    } else if turn.conflicts.obstacle.is_some() {
+        turn.undo(undo);
+    } else {
+        turn.data.keyspace.keep_changes();
+        turn.handle_effects();
+    }
+    turn.conflicts.script_undo = ScriptUndo::Own;
     Ok(())
 }
 
@@ -216,6 +293,10 @@ fn run_read<C: Clock>(
     let spec = commands::resolve(arguments).expect("a piggybacked read was resolved before");
     if !turn.data.fence.admits(spec, arguments) {
         return turn.write_not_served(slot_of(spec, arguments), reply);
+    }
+    if turn.data.transactions.blocks(spec, arguments).is_some() {
+        // The other replicas do not know this read, so it cannot defer the writes behind it.
+        return if turn.is_backend { Marker::NotRun(LOCKED.as_bytes()).write(reply) } else { reply.error(LOCKED) };
     }
     turn.count(spec, arguments, &context, reply, |turn, reply| {
         commands::run_read(spec, &turn.data, arguments, &context, reply);

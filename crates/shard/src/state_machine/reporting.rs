@@ -99,6 +99,11 @@ impl Reporting {
         self.report.script_calls.truncate(mark.script_calls);
     }
 
+    /// Drops the events of the generic class, such as `del`, that were collected since `mark`.
+    pub(super) fn drop_generic_events(&mut self, mark: ReportMark) {
+        self.report.events.extract_if(mark.events.., |event| event.class == EventClass::Generic).for_each(drop);
+    }
+
     /// Takes the collected report.
     pub(super) fn finish(&mut self) -> Report {
         self.events_bytes = 0;
@@ -113,7 +118,7 @@ impl<C: Clock> Turn<'_, C> {
         self.reporting.interest = self.shard.interest();
         let Interest { events, keys, .. } = self.reporting.interest;
         let has_feed = self.data.feed.is_some();
-        self.data.track_changes(keys || has_feed || self.shard.has_blocked());
+        self.data.track_changes(keys || has_feed || self.shard.has_blocked() || self.shard.key_waiters.is_any());
         self.data.report_events(events);
     }
 

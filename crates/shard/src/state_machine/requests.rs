@@ -28,6 +28,8 @@ pub(super) fn run_once<'a, C: Clock>(
     run(turn, reader, reply)?;
     turn.is_backend = was_backend;
     match reply.since(mark) {
+        // The command is deferred, and will come again with the same index.
+        _ if turn.conflicts.obstacle.is_some() => (),
         refusal if Marker::of(refusal).is_some() => table.lock().close(tag.id, now_ms),
         // The command has had no effect, and its client may continue to wait.
         nothing if tag.may_block && (commands::is_null(nothing) || nothing.starts_with(b"-")) => (),

@@ -13,9 +13,11 @@ use raft::Clock;
 use resp::{Arguments, ErrorLine, Reply};
 use scripting::{Dialect, Halt, Host, LogLevel, Run};
 
+use super::conflicts::ScriptUndo;
 use super::{Applied, Turn};
-use crate::entry::{CommandHead, EntryError, Header, Shortage};
-use crate::scripts::{self, ResolvedScript, ScriptRules};
+use crate::entry::{ALL_DATABASES, CommandHead, EntryError, Header, Shortage};
+use crate::scripts::{self, ResolvedScript, ScriptRules, ScriptScope};
+use crate::transaction::{LOCKED, Obstacle};
 
 /// How many VM steps a script may take in a log entry: more than half a minute's work.
 const STEPS_MAX: u64 = 3_000_000_000;
@@ -84,24 +86,48 @@ impl<C: Clock> Turn<'_, C> {
         reply: &mut Reply,
     ) -> Result<(), ErrorLine> {
         let call = ScriptCall::parse(arguments)?;
-        let found = self.find_script(run, head, call)?;
-        let rules = ScriptRules::new(run, &found, &self.data.fence, call, head.database)?.limited_to(self.databases);
+        let found = match self.find_script(run, head, call) {
+            // Another shard may know the script.
+            Err(_) if run.by == ScriptName::Hash && self.scope().has_other_shards() && self.may_undo_item() => {
+                self.conflicts.obstacle = Some(Obstacle::OtherShard);
+                return Ok(());
+            }
+            found => found?,
+        };
+        let databases = if self.conflicts.is_proxied { ALL_DATABASES } else { self.databases };
+        let rules =
+            ScriptRules::new(run, &found, self.scope().rules_fence(), call, head.database)?.limited_to(databases);
         let rules = rules.of_caller(self.caller.clone());
         if context.semantics == Semantics::V2 {
             self.data.scripts.inputs.advance_time(context.wall_ms);
         }
         let outcome = match self.try_script(&found, call, rules.clone(), head, context, reply) {
             // The memory that a VM needs depends on what ran in it before, so only a failure in a fresh VM is final.
-            Err(Halt::OutOfMemory) if scripts::renew_engine() => {
+            Err(Halt::OutOfMemory) if self.conflicts.script_undo != ScriptUndo::Shared && scripts::renew_engine() => {
                 self.try_script(&found, call, rules, head, context, reply)
             }
             outcome => outcome,
         };
         match outcome {
-            Ok(()) => Ok(()),
+            Ok(()) | Err(Halt::KeyUnavailable) => Ok(()),
+            Err(_) if self.conflicts.script_undo == ScriptUndo::Shared => {
+                self.conflicts.script_undo = ScriptUndo::SharedAndHalted;
+                Ok(())
+            }
             Err(Halt::OutOfMemory) => Err(OUT_OF_MEMORY.into()),
             Err(_) => Err(OVER_BUDGET.into()),
         }
+    }
+
+    /// The keys that the running script may use.
+    fn scope(&self) -> ScriptScope<'_> {
+        let (fence, transactions) = (&self.data.fence, Some(&self.data.transactions));
+        ScriptScope { fence, transactions, is_proxied: self.conflicts.is_proxied }
+    }
+
+    /// Whether the item of the running script can be undone as a whole.
+    fn may_undo_item(&self) -> bool {
+        self.conflicts.script_undo != ScriptUndo::OwnInTransaction
     }
 
     /// Finds the script that a call names, and updates its LRU position in the script cache.
@@ -114,7 +140,7 @@ impl<C: Clock> Turn<'_, C> {
         let table = &mut self.data.scripts.table;
         let parsed = || scripts::parse_hash(call.name).ok_or(scripts::NO_SCRIPT);
         let (hash, body) = match run.by {
-            ScriptName::Function => return ResolvedScript::function(&self.data.scripts, call.name),
+            ScriptName::Function => return ResolvedScript::function(&self.data.scripts.functions.libraries, call.name),
             ScriptName::Body if head.by_hash => {
                 let hash = parsed()?;
                 (hash, table.recall(&hash).ok_or(scripts::NO_SCRIPT)?)
@@ -157,8 +183,8 @@ impl<C: Clock> Turn<'_, C> {
             steps_max: STEPS_MAX,
             watch: Some(self.watch_script()),
         };
-        let (revision, mark, told) = (self.data.revision(), self.reporting.mark(), self.propagation.mark());
-        self.data.keyspace.begin_undo();
+        let revision = self.data.revision();
+        let undo = (self.conflicts.script_undo != ScriptUndo::Shared).then(|| self.begin_undo());
         // `allow-oom` overrides only a memory shortage.
         let shortage = head.shortage;
         let refusal = shortage.refusal().filter(|_| shortage != Shortage::Memory || !found.flags.allow_oom);
@@ -188,20 +214,14 @@ impl<C: Clock> Turn<'_, C> {
         if self.shard.slow_script_since_ns.swap(0, Ordering::AcqRel) > 0 {
             self.renew_interest();
         }
-        match outcome {
-            Ok(()) => {
-                self.data.keyspace.keep_changes();
-                // Only the node that proposed the entry sends the script's Pub/Sub messages.
-                if self.client.is_some() {
-                    self.published.extend(published);
-                }
-            }
-            Err(_) => {
-                self.data.keyspace.undo_changes();
-                self.handle_effects();
-                self.reporting.roll_back(mark);
-                self.propagation.roll_back(told);
-            }
+        match undo {
+            Some(_) if outcome.is_ok() => self.data.keyspace.keep_changes(),
+            Some(undo) => self.undo(undo),
+            None => (),
+        }
+        // Only the node that proposed the entry sends the script's Pub/Sub messages.
+        if outcome.is_ok() && self.client.is_some() {
+            self.published.extend(published);
         }
         // Record scripts that write, so that they skip the trial run as a read. Random scripts count too, because the
         // trial and the logged run have different seeds: a script that writes with probability p would write with
@@ -278,13 +298,25 @@ impl<C: Clock> ApplyHost<'_, '_, C> {
 
 impl<C: Clock> Host for ApplyHost<'_, '_, C> {
     fn call(&mut self, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
-        let spec = match self.rules.check(&self.turn.data.fence, command) {
+        let spec = match self.rules.check(self.turn.scope().rules_fence(), command) {
             Ok(spec) => spec,
             Err(why) => {
                 reply.error(why);
                 return Ok(());
             }
         };
+        match self.turn.scope().obstacle(spec, command) {
+            None => (),
+            // After a replica-local read, the replicas may disagree on whether the script gets here.
+            Some(obstacle) if self.turn.may_undo_item() && !self.has_read_locally => {
+                self.turn.conflicts.obstacle = Some(obstacle);
+                return Err(Halt::KeyUnavailable);
+            }
+            Some(obstacle) => {
+                reply.error(if obstacle == Obstacle::OtherShard { scripts::NOT_LOCAL } else { LOCKED });
+                return Ok(());
+            }
+        }
         match spec.handler {
             Handler::Write(_) if self.has_read_locally => {
                 reply.error(WRITE_AFTER_LOCAL_READ);

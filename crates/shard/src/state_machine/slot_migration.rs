@@ -84,7 +84,8 @@ fn end_migration(data: &mut Data, number: u64, is_moved: bool) {
 
 fn close(data: &mut Data, words: Arguments<'_>) -> Applied {
     let (number, slots) = slot_migration::parse_close(words).ok_or(UNKNOWN)?;
-    if let Fence::Slots(fenced) = &mut data.fence
+    if data.may_close(&slots)
+        && let Fence::Slots(fenced) = &mut data.fence
         && data.migrations.accepts(number, fenced.version)
         && fenced.slots.contains_all(&slots)
     {

@@ -3,17 +3,18 @@
 
 use std::sync::atomic::Ordering;
 
-use commands::{Handler, NOT_SERVED, Spec};
+use commands::{FeedMark, Handler, NOT_SERVED, Spec};
 use keyspace::{Context, Keyspace, Semantics};
 use parking_lot::RwLockWriteGuard;
 use raft::Clock;
 use resp::{Arguments, Reply};
 use slot::Slot;
 
+use super::conflicts::Conflicts;
 use super::feed::Propagation;
 use super::prefetch::Prefetcher;
 use super::reclaim::Reclaim;
-use super::reporting::Reporting;
+use super::reporting::{ReportMark, Reporting};
 use crate::entry::{ALL_DATABASES, Header};
 use crate::exactly_once::marker::Marker;
 use crate::inbox::Route;
@@ -35,6 +36,8 @@ pub(super) struct Turn<'a, C> {
     pub(super) data: RwLockWriteGuard<'a, Data>,
     pub(super) clock: &'a C,
     pub(super) reclaim: &'a Reclaim,
+    /// The log index of the running entry.
+    pub(super) index: u64,
     commands: u32,
     since_ns: u64,
     /// The client of the running command, if it gets a reply.
@@ -60,6 +63,7 @@ pub(super) struct Turn<'a, C> {
     pub(super) is_tracked: bool,
     /// The restricted user who runs the script.
     pub(super) caller: Option<Caller>,
+    pub(super) conflicts: Conflicts,
     pub(super) reporting: Reporting,
     pub(super) propagation: Propagation,
     pub(super) ahead: Prefetcher,
@@ -73,6 +77,7 @@ impl<'a, C: Clock> Turn<'a, C> {
             data,
             clock,
             reclaim,
+            index: 0,
             commands: 0,
             since_ns,
             client: None,
@@ -86,6 +91,7 @@ impl<'a, C: Clock> Turn<'a, C> {
             databases: ALL_DATABASES,
             is_tracked: false,
             caller: None,
+            conflicts: Conflicts::default(),
             reporting: Reporting::default(),
             propagation: Propagation::default(),
             ahead: Prefetcher::default(),
@@ -113,12 +119,30 @@ impl<'a, C: Clock> Turn<'a, C> {
         self.record_for_feed(&effects);
         self.reporting.take(&mut effects, self.client);
         if effects.changed {
+            if self.shard.key_waiters.is_any() {
+                self.shard.key_waiters.wake(&effects.touched);
+            }
             self.record_touched(&mut effects);
         }
         if !effects.discarded.is_empty() || !effects.flushed.is_empty() {
             let flushed: usize = effects.flushed.iter().map(|database| database.key_count()).sum();
             self.reclaim.free(effects.discarded.len() + flushed, (effects.discarded, effects.flushed));
         }
+    }
+
+    /// Starts the undo log. [`Keyspace::keep_changes`] or [`Self::undo`] must follow.
+    pub(super) fn begin_undo(&mut self) -> UndoMark {
+        self.data.keyspace.begin_undo();
+        UndoMark { report: self.reporting.mark(), feed: self.propagation.mark(), published: self.published.len() }
+    }
+
+    /// Undoes the changes since [`Self::begin_undo`], with all that they would report, propagate and publish.
+    pub(super) fn undo(&mut self, mark: UndoMark) {
+        self.data.keyspace.undo_changes();
+        self.handle_effects();
+        self.reporting.roll_back(mark.report);
+        self.propagation.roll_back(mark.feed);
+        self.published.truncate(mark.published);
     }
 
     /// Runs a command, and counts it in statistics if a client gets the reply.
@@ -173,6 +197,14 @@ impl<'a, C: Clock> Turn<'a, C> {
             self.since_ns = self.clock.monotonic_ns();
         }
     }
+}
+
+/// The state to which [`Turn::undo`] returns.
+#[derive(Clone, Copy)]
+pub(super) struct UndoMark {
+    report: ReportMark,
+    feed: FeedMark,
+    published: usize,
 }
 
 /// The position of a command in its entry, from which the command's `Context` and random seed are derived.

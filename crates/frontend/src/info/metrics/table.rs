@@ -86,6 +86,31 @@ const PROXY: &[Metric] = &[
         Always(|node| load(&node.request_ids.recovered)),
     ),
     counter(
+        "cairn_proxy_transactions_total",
+        "Transactions across shards that this node's proxy has completed.",
+        Always(|node| load(&node.transactions.completed)),
+    ),
+    counter(
+        "cairn_proxy_transaction_conflicts_total",
+        "Attempts of such transactions that met a conflict and were repeated.",
+        Always(|node| load(&node.transactions.conflicts)),
+    ),
+    counter(
+        "cairn_proxy_recovered_transactions_total",
+        "Transactions that this node has finished without their proxy.",
+        Always(|node| load(&node.transactions.recovered)),
+    ),
+    gauge(
+        "cairn_proxy_prepared_transactions",
+        "Transactions across shards that hold locks on this node's replicas.",
+        Always(|node| node.transaction_locks().0 as f64),
+    ),
+    gauge(
+        "cairn_proxy_oldest_lock_seconds",
+        "Age of the oldest of these locks; 0 without any.",
+        Always(|node| node.transaction_locks().1.as_secs_f64()),
+    ),
+    counter(
         "cairn_proxy_uncertain_replies_total",
         "Commands that this node's proxy answered with UNCERTAIN.",
         Always(|node| load(&node.request_ids.uncertain)),

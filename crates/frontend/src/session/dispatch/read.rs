@@ -56,6 +56,9 @@ impl Session {
             return Next::Command;
         }
         self.routing.record_admitted();
+        if let Some(keys) = keyspace.transactions.blocks(spec, arguments).filter(|_| right == ReadRight::Linearizable) {
+            return Next::Locked(Box::new(keys));
+        }
         let clock_ms = keyspace.clock_ms();
         let now_ms = if right == ReadRight::Stale { clock_ms.max(wall_ms) } else { clock_ms };
         let mut context = Context::of_read(self.context.database(), now_ms, wall_ms, seed);
@@ -124,11 +127,19 @@ impl Session {
             exchange.reply.error(why);
             return Next::Command;
         }
-        if reading.right(|| self.node.control.holds_lease(&self.replica)) == ReadRight::Unconfirmed {
+        let right = reading.right(|| self.node.control.holds_lease(&self.replica));
+        if right == ReadRight::Unconfirmed {
             return Next::ReadBarrier;
         }
         if reading.is_busy() {
             return Next::Busy;
+        }
+        // The client may have seen the transaction's result on another shard, so its writes here must not fail the EXEC.
+        let spec = commands::lookup(b"WATCH").expect("it has a row");
+        if let Some(keys) =
+            reading.data().transactions.blocks(spec, arguments).filter(|_| right == ReadRight::Linearizable)
+        {
+            return Next::Locked(Box::new(keys));
         }
         match self.multi.watch(arguments, &self.replica, &self.context, reading) {
             Ok(()) if self.proxy.wants_markers() => self.reply_with_watched(exchange),

@@ -6,17 +6,19 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use commands::{Handler, Spec};
-use resp::ReplyEnds;
-use shard::{Marker, Replica};
+use resp::{Arguments, ReplyEnds};
+use shard::{Field, Marker, Replica};
 use topology::ShardId;
 
 use super::ProxyState;
 use crate::client::registry::Client;
 use crate::proxy::message::encode_preconditions;
+use crate::proxy::transaction::step::{Step, UNSUPPORTED};
 use crate::service::Service;
 use crate::session::routing::switch_unless_current;
-use crate::session::{Exchange, Next, Session, command_kind};
+use crate::session::{Deferred, Exchange, Next, Session, command_kind};
 
 const UNKNOWN_USER: Marker<'static> = Marker::NotRun(b"NOPERM the master does not know the user yet");
 /// The marker for a command that has not run because this replica does not serve it now.
@@ -58,6 +60,11 @@ impl ProxyState {
     /// Whether this is a backend session whose proxy understands all markers.
     pub(crate) fn wants_markers(&self) -> bool {
         self.backend_session.as_ref().is_some_and(|backend| backend.wants_markers)
+    }
+
+    /// Whether this is a backend session whose proxy runs a script across shards if it needs another shard.
+    pub(crate) fn may_coordinate(&self, node: &Service) -> bool {
+        self.wants_markers() && node.control.cluster().is_some()
     }
 
     /// Whether the next read must go into the log, because it lies between two writes of a request with an id. If its
@@ -108,6 +115,23 @@ impl Session {
             },
         };
         Some(self.reply_with_marker(marker, is_exec, exchange))
+    }
+
+    /// For a backend session: accepts a step of a transaction across shards.
+    pub(crate) fn begin_step(&mut self, arguments: Arguments<'_>, exchange: &mut Exchange) -> Next {
+        if exchange.must_wait() {
+            return Next::Replies;
+        }
+        if let Some(next) = self.route_backend(commands::lookup(b"PING").expect("it has a row"), exchange) {
+            return next;
+        }
+        match arguments.get(1).and_then(|encoded| Step::decode(Bytes::copy_from_slice(encoded))) {
+            _ if !self.node.is_serving_from(&self.replica) => NOT_HERE.write(&mut exchange.reply),
+            Some(step) if self.node.pause.holds(|| step.begins_to_write()) => return Next::PauseEnd,
+            Some(step) => return Next::Deferred(Deferred::Step(Box::new(step))),
+            None => exchange.reply.simple(UNSUPPORTED),
+        }
+        Next::Command
     }
 
     /// For a backend session: answers a command with a marker instead of running it. That ends an open transaction.

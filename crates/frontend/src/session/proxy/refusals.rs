@@ -50,6 +50,8 @@ impl ProxyState {
                 let is_heard = |channel| routing.snapshot().shows(Slot::of_key(channel));
                 (!arguments.iter().skip(1).all(is_heard)).then_some(NO_LOCAL_REPLICA)
             }
+            // These run as transactions across shards.
+            _ if commands::uses_unnamed_keys(spec, arguments) => None,
             _ => cross_slot::in_cluster(spec, arguments, context.open_databases()),
         }
     }

@@ -7,12 +7,12 @@ use resp::{ArgumentRanges, Arguments, Reply};
 use shard::{COMMAND_BYTES_MAX, TOO_LARGE};
 use slot::Slot;
 
-use super::{ALL_KEYS_IN_TRANSACTION, effect_of};
-use crate::proxy::plan::{self, Destination, Part};
+use super::effect_of;
+use crate::proxy::plan::{Destination, Part};
 use crate::proxy::queue::{Effect, ForwardQueue, QueuedTransaction};
 use crate::session::transaction::Transaction;
 use crate::session::transaction::queue::stored;
-use crate::session::{Deferred, Exchange, Next, Session};
+use crate::session::{Deferred, Exchange, Next, Session, sorts_by_keys_elsewhere};
 
 impl Session {
     /// Runs EXEC. `None`: the transaction has nothing to forward, and runs here.
@@ -33,22 +33,28 @@ impl Session {
         exchange.commands += 1;
         let exec = commands::lookup(b"EXEC").expect("it has a row");
         self.profile.set_last_command(Some(exec));
-        if let Some(why) = refusal(&transaction, &shard_map) {
+        if transaction.bytes() > COMMAND_BYTES_MAX {
             self.proxy.forget_watch();
-            exchange.reply.error(why);
+            exchange.reply.error(TOO_LARGE);
             return Some(Next::Command);
         }
+        let needs_coordinator = !matches!(shard_map, ShardMap::Single(_)) && self.needs_coordinator(&transaction);
         let links = self.proxy.links.as_mut()?;
-        let mut queued = QueuedTransaction { slots: slots_of(&transaction), watch: links.watch.take(), selects: false };
-        if let Some(reply) = queued.obstacle(&shard_map, exchange.reply.protocol()) {
-            queued.watch.iter().for_each(|watch| links.unbind(watch));
-            exchange.reply.raw(&reply);
-            return Some(Next::Command);
-        }
-        let part = self.transaction_part(&transaction, &mut queued, &shard_map);
+        let (slots, watch) = (slots_of(&transaction), links.watch.take());
+        let mut queued = QueuedTransaction { slots, watch, selects: false, needs_coordinator };
+        let to = match queued.destination(&shard_map, exchange.reply.protocol()) {
+            Ok(to) => to,
+            Err(reply) => {
+                queued.watch.iter().for_each(|watch| links.unbind(watch));
+                exchange.reply.raw(&reply);
+                return Some(Next::Command);
+            }
+        };
+        let part = self.transaction_part(&transaction, &mut queued, to);
         let writes = transaction.proposed().any(|(spec, _)| effect_of(spec) != Effect::None);
         exchange.forward_queue.push_transaction(exec, part, if writes { Effect::Stored } else { Effect::None }, queued);
         if self.tracking.tracks_reads_of(&transaction) {
+            exchange.forward_queue.tracks_reads = true;
             let mut ranges = ArgumentRanges::default();
             transaction.proposed().for_each(|(spec, raw)| self.track_keys(spec, stored(raw, &mut ranges)));
         }
@@ -79,13 +85,19 @@ impl Session {
         true
     }
 
+    /// Whether a transaction of a cluster runs across shards even if its keys are on one.
+    fn needs_coordinator(&self, transaction: &Transaction) -> bool {
+        let (mut ranges, tracks_reads) = (ArgumentRanges::default(), self.tracking.tracks_reads_of(transaction));
+        transaction.is_about_all_keys()
+            || transaction.proposed().any(|(spec, raw)| match spec.name {
+                "SWAPDB" => true,
+                "SORT" | "SORT_RO" => sorts_by_keys_elsewhere(stored(raw, &mut ranges)).is_some(),
+                _ => tracks_reads && matches!(spec.handler, Handler::Script(_)),
+            })
+    }
+
     /// Builds the commands from MULTI to EXEC. The backend's reply to EXEC has no element for a SELECT among them.
-    fn transaction_part(
-        &self,
-        transaction: &Transaction,
-        queued: &mut QueuedTransaction,
-        shard_map: &ShardMap,
-    ) -> Part {
+    fn transaction_part(&self, transaction: &Transaction, queued: &mut QueuedTransaction, to: Destination) -> Part {
         let (mut raw, mut replies) = (Vec::with_capacity(transaction.bytes() + 32), 2);
         resp::write_command(&mut raw, [&b"MULTI"[..]]);
         let (mut selected, databases) = (self.context.database(), self.node.config.current().database_count());
@@ -98,11 +110,6 @@ impl Session {
             replies += 1;
         });
         resp::write_command(&mut raw, [&b"EXEC"[..]]);
-        let to = match (&queued.watch, queued.slots.first()) {
-            (Some(watch), _) => Destination::Shard(watch.shard),
-            (None, Some(slot)) => Destination::Slot(*slot),
-            (None, None) => plan::anywhere(shard_map),
-        };
         Part { raw, to, replies }
     }
 }
@@ -118,14 +125,6 @@ fn without_waiting(arguments: Arguments<'_>) -> Vec<u8> {
     let mut raw = Vec::new();
     resp::write_command(&mut raw, words);
     raw
-}
-
-/// Why a transaction cannot be forwarded, whatever its keys are.
-fn refusal(transaction: &Transaction, shard_map: &ShardMap) -> Option<&'static str> {
-    if transaction.is_about_all_keys() && shard_map.shards().len() > 1 {
-        return Some(ALL_KEYS_IN_TRANSACTION);
-    }
-    (transaction.bytes() > COMMAND_BYTES_MAX).then_some(TOO_LARGE)
 }
 
 /// The slots of a transaction's keys.

@@ -28,7 +28,7 @@ fn copies_to_another_database(arguments: Arguments<'_>) -> bool {
 }
 
 /// Returns an error if a BY or GET pattern of SORT can form keys outside the slot of the sorted key.
-fn sorts_by_keys_elsewhere(arguments: Arguments<'_>) -> Option<&'static str> {
+pub(crate) fn sorts_by_keys_elsewhere(arguments: Arguments<'_>) -> Option<&'static str> {
     let key = Slot::of_key(arguments.get(1)?);
     let words: Vec<&[u8]> = arguments.iter().skip(2).collect();
     words.windows(2).find_map(|pair| {

@@ -9,8 +9,8 @@ use keyspace::{Event, Keyspace};
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply};
 use shard::{
-    Caller, Data, Fence, Halt, NodeSubscribers, ReadCall, ReadOutcome, ResolvedScript, ScriptView, Scripts,
-    WriteRefusal, show_hash,
+    Caller, Fence, Halt, LOCKED, Marker, NodeSubscribers, Obstacle, ReadCall, ReadOutcome, ReadStop, ResolvedScript,
+    ScriptScope, ScriptView, Scripts, TransactionTable, WriteRefusal, show_hash,
 };
 use tokio::sync::oneshot;
 
@@ -39,6 +39,8 @@ pub(crate) struct SlowScript {
     protocol: Protocol,
     keyspace: Keyspace,
     fence: Fence,
+    transactions: Option<TransactionTable>,
+    is_proxied: bool,
     scripts: Scripts,
     remember: bool,
     /// Whether the script's key misses are sent to subscribers.
@@ -56,7 +58,7 @@ impl SlowScript {
     pub(super) fn new(
         arguments: Arguments<'_>,
         read_call: &ReadCall<'_>,
-        data: &Data,
+        data: ScriptView<'_>,
         protocol: Protocol,
         remember: bool,
     ) -> Self {
@@ -74,7 +76,9 @@ impl SlowScript {
             no_touch: read_call.no_touch,
             protocol,
             keyspace: data.keyspace.copy_to_read(),
-            fence: data.fence.clone(),
+            fence: data.scope.fence.clone(),
+            transactions: data.scope.transactions.cloned(),
+            is_proxied: data.scope.is_proxied,
             scripts: data.scripts.clone(),
             remember,
             wants_misses: false,
@@ -93,7 +97,7 @@ impl SlowScript {
         running: &Arc<RunningScript>,
         clock: &impl Clock,
         subscribers: &NodeSubscribers,
-    ) -> Result<Outcome, Halt> {
+    ) -> Result<Outcome, ReadStop> {
         let mut ranges = ArgumentRanges::default();
         let arguments = resp::parse_stored(&self.raw, &mut ranges).expect("it was a command that decoded");
         let running = Arc::clone(running);
@@ -116,7 +120,9 @@ impl SlowScript {
             watch: Rc::new(move || running.is_killed().then_some(Halt::Killed)),
             on_read: recorder.on_read.clone(),
         };
-        let shown = ScriptView { keyspace: &self.keyspace, fence: &self.fence, scripts: &self.scripts };
+        let scope =
+            ScriptScope { fence: &self.fence, transactions: self.transactions.as_ref(), is_proxied: self.is_proxied };
+        let shown = ScriptView { keyspace: &self.keyspace, scope, scripts: &self.scripts };
         let mut reply = Reply::new(self.protocol);
         let effects = shard::run_as_read(&read_call, shown, &mut reply)?;
         Ok(Outcome { reply: reply.into_bytes(), effects, missed: recorder.take_missed() })
@@ -150,10 +156,19 @@ impl Session {
             })
         }));
         let outcome = match started {
-            Ok(()) => ended.await.unwrap_or(Err(Halt::Killed)),
-            Err(_) => Err(Halt::Slow),
+            Ok(()) => ended.await.unwrap_or(Err(ReadStop::Halted(Halt::Killed))),
+            Err(_) => Err(ReadStop::Halted(Halt::Slow)),
         };
         self.node.scripts.running.end(self.client.id);
+        let outcome = match outcome {
+            Err(ReadStop::Obstacle(Obstacle::OtherShard)) => return Marker::Coordinate.write(&mut exchange.reply),
+            // In an entry, the script waits for the lock.
+            Err(ReadStop::Obstacle(Obstacle::Locked(_))) => {
+                Err(if may_write { Halt::Writes } else { Halt::KeyUnavailable })
+            }
+            Err(ReadStop::Halted(halt)) => Err(halt),
+            Ok(outcome) => Ok(outcome),
+        };
         match outcome {
             Ok(Outcome { reply, effects, missed }) if !(remember || may_write && must_run_once(&effects, exchange)) => {
                 let ReadOutcome { published, calls } = effects;
@@ -178,6 +193,7 @@ impl Session {
                 let container = if is_function { "FUNCTION" } else { "SCRIPT" };
                 exchange.reply.error(format!("ERR Script killed by user with {container} KILL."));
             }
+            Err(Halt::KeyUnavailable) => exchange.reply.error(LOCKED),
             Err(Halt::OutOfMemory) => exchange.reply.error(OUT_OF_MEMORY),
             Err(Halt::Slow | Halt::OverBudget) => exchange.reply.error(BUSY),
         }

@@ -1,0 +1,347 @@
+//! Runs the steps of transactions across shards (`proxy/transaction/step.rs`) on a backend connection. The connection
+//! keeps the reservation and the workspace of one attempt at a time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use platform::DynStream;
+use platform::tasks::{self, LocalFuture};
+use resp::{ArgumentRanges, Reply};
+use shard::{
+    Admission, Claim, ClaimState, Data, KeyRefusal, KeySet, LOCKED, LogStep, MISCONF, Marker, MemoryReservation, OOM,
+    Part, PlaceInLine, Replica, RequestState, Shard, TRANSACTIONS_FORMAT, TransactionId, Workspace,
+};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+
+use super::{Connection, SHARD_TIMEOUT};
+use crate::proxy::transaction::step::{AttemptId, RunReply, RunStep, Step, UNSUPPORTED, WATCH_FAILED};
+use crate::proxy::transaction::{BYTES_MAX, TOO_MANY_BYTES};
+use crate::replication::good_replicas::GoodReplicas;
+use crate::service::Service;
+use crate::session::too_few_replicas;
+
+/// A reservation that is not granted within this time is answered, so that the coordinator shows that it still lives.
+const RESERVE_FOR: Duration = Duration::from_millis(400);
+/// A shard accepts the time that a coordinator proposes, if its own clock is at most this far ahead.
+const TIME_BEHIND_MAX_MS: u64 = 25;
+/// How long a woken client stays first in its line, unless its transaction ends sooner.
+const FIRST_IN_LINE_FOR: Duration = Duration::from_millis(250);
+
+/// What a backend connection holds for a transaction.
+#[derive(Default)]
+pub(super) struct Participation {
+    attempt: u64,
+    reservation: Option<Claim>,
+    /// With a reservation of all keys: the time at which the log clock stands.
+    stopped_clock_ms: Option<u64>,
+    workspace: Option<Workspace>,
+    /// Dropping this gives up the place of a woken client in its line.
+    first_in_line: Option<oneshot::Sender<()>>,
+}
+
+/// Why a step has failed.
+enum Failure {
+    Conflict,
+    /// This replica does not serve the keys now.
+    NotHere,
+    /// A status for the coordinator.
+    Status(&'static str),
+    /// An error for the client.
+    Error(&'static str),
+}
+
+impl From<KeyRefusal> for Failure {
+    fn from(refusal: KeyRefusal) -> Self {
+        if refusal == KeyRefusal::Conflict { Self::Conflict } else { Self::NotHere }
+    }
+}
+
+type Outcome = Result<(), Failure>;
+
+impl Connection {
+    /// Runs a step, and writes its reply. `false`: the connection has to close.
+    pub(super) async fn run_step(&mut self, step: Step, stream: &mut DynStream) -> bool {
+        let (node, replica) = (Arc::clone(&self.io.node), Arc::clone(&self.session.replica));
+        let outcome = match step {
+            Step::Reserve(attempt, keys) => self.reserve(attempt, keys, &replica.shard).await,
+            Step::Run(attempt, run) => self.run_in_workspace(attempt, &run, &replica.shard),
+            Step::Validate { attempt, is_last } => self.validate(attempt, is_last, &replica).await,
+            Step::Prepare { attempt, id, checks_memory } => {
+                let step = |part| LogStep::Prepare { id, timeout_ms: attempt.lease_ms, part };
+                self.log_workspace(attempt, checks_memory, 0, step).await
+            }
+            Step::Commit { attempt, id, checks_memory, decision } => {
+                let (after_ms, participants, finished) = (decision.after_ms, decision.participants, decision.finished);
+                let step = |part| LogStep::Commit { id, participants, finished, part };
+                self.log_workspace(attempt, checks_memory, after_ms, step).await
+            }
+            Step::End => {
+                self.participation = None;
+                self.exchange.reply.integer(0);
+                Ok(())
+            }
+            Step::Finish { id, is_committed, after_ms } => {
+                self.log(&LogStep::Finish { id, is_committed }, after_ms).await
+            }
+            Step::Forget { id, after_ms } => self.log(&LogStep::Forget(vec![id]), after_ms).await,
+            Step::Decide(id) => decide(&node, &replica, id, &mut self.exchange.reply).await,
+            Step::CacheScript(body) => self.log(&LogStep::CacheScript(body), 0).await,
+            Step::FindScript { hash, wants_body } => {
+                find_script(&replica.shard, &hash, wants_body, &mut self.exchange.reply)
+            }
+            Step::Functions(known_version) => write_functions(&replica.shard, known_version, &mut self.exchange.reply),
+            Step::Await { database, keys, raw } => return self.await_keys(database, keys, &raw, stream).await,
+        };
+        if let Err(failure) = outcome {
+            let reply = &mut self.exchange.reply;
+            match failure {
+                Failure::Conflict => reply.null(),
+                Failure::NotHere => Marker::NotRun(b"").write(reply),
+                Failure::Status(status) => reply.simple(status),
+                Failure::Error(why) => reply.error(why),
+            }
+            self.participation = None;
+        }
+        true
+    }
+
+    /// The state of an attempt, whose lease starts again. The state of any other attempt is dropped.
+    fn participation(&mut self, attempt: AttemptId) -> &mut Participation {
+        self.participation.take_if(|known| known.attempt != attempt.number);
+        let new = || Box::new(Participation { attempt: attempt.number, ..Participation::default() });
+        let known = self.participation.get_or_insert_with(new);
+        known.reservation.iter().for_each(|claim| claim.renew(Duration::from_millis(attempt.lease_ms)));
+        known
+    }
+
+    async fn reserve(&mut self, attempt: AttemptId, keys: KeySet, shard: &Shard) -> Outcome {
+        let (node, is_all, until) = (Arc::clone(&self.io.node), keys == KeySet::All, Instant::now() + RESERVE_FOR);
+        let (lease, known) = (Duration::from_millis(attempt.lease_ms), self.participation(attempt));
+        let claim = known.reservation.get_or_insert_with(|| shard.lock_queue.queue_reservation(keys, lease));
+        let is_granted = loop {
+            match claim.wait().await {
+                ClaimState::Granted => break true,
+                ClaimState::Waiting(lock_age) if is_in_doubt(&node, lock_age) => return Err(Failure::Error(LOCKED)),
+                ClaimState::Waiting(_) if Instant::now() >= until => break false,
+                ClaimState::Waiting(_) => (),
+            }
+        };
+        if is_granted {
+            shard.drain_writes().await;
+            known.stopped_clock_ms = is_all.then(|| shard.stop_clock(node.control.time_ms()));
+        }
+        self.exchange.reply.integer(i64::from(is_granted));
+        Ok(())
+    }
+
+    fn run_in_workspace(&mut self, attempt: AttemptId, run: &RunStep, shard: &Shard) -> Outcome {
+        let (control, touches) = (Arc::clone(&self.io.node.control), !self.session.context.is_no_touch());
+        let (known, mut ranges) = (self.participation(attempt), ArgumentRanges::default());
+        let data = shard.try_read_data().ok_or(Failure::NotHere)?;
+        if let Some(proposed_ms) = run.begin_ms {
+            let now_ms = control.time_ms();
+            let time_ms = proposed_ms.clamp(now_ms.saturating_sub(TIME_BEHIND_MAX_MS), now_ms);
+            let (time_ms, seed) = (known.stopped_clock_ms.unwrap_or(time_ms), control.random.next_u64());
+            known.workspace = Some(match run.has_all_keys {
+                true => Workspace::with_all_keys(&data, time_ms, seed)?,
+                false => Workspace::new(&data, time_ms, seed),
+            });
+        }
+        // Without a workspace, the earlier steps have run on another leader or connection.
+        let workspace = known.workspace.as_mut().ok_or(Failure::NotHere)?;
+        open_keys(workspace, &data, run, touches)?;
+        // Release the lock BEFORE the commands run: they may take long, and use only the copies.
+        drop(data);
+        let mut replies = Reply::new(resp::Protocol::Resp2);
+        for operation in &run.operations {
+            let (spec, arguments) = operation.parse(&mut ranges).ok_or(Failure::Status(UNSUPPORTED))?;
+            let is_too_large = |key| workspace.key_bytes(operation.database, key) > BYTES_MAX;
+            if spec.name == "DUMP" && arguments.get(1).is_some_and(is_too_large) {
+                return Err(Failure::Error(TOO_MANY_BYTES));
+            }
+            workspace.run(operation, (spec, arguments), &mut replies);
+        }
+        let (time_ms, needs_entry) = (workspace.time_ms(), workspace.needs_entry());
+        let state =
+            RunReply { time_ms, needs_entry, write_bytes: workspace.write_bytes(), slot_count: workspace.slot_count() };
+        state.write(run.operations.len(), replies.as_bytes(), &mut self.exchange.reply);
+        Ok(())
+    }
+
+    async fn validate(&mut self, attempt: AttemptId, is_last: bool, replica: &Replica) -> Outcome {
+        // Confirm the leadership BEFORE the keys are checked: another leader may have changed them.
+        let control = &self.io.node.control;
+        let barrier = || replica.confirm_reading(async |leader, group| control.read_index(leader, group).await);
+        if !control.holds_lease(replica) && timeout(SHARD_TIMEOUT, barrier()).await != Ok(true) {
+            return Err(Failure::NotHere);
+        }
+        let workspace = self.participation(attempt).workspace.as_ref().ok_or(Failure::NotHere)?;
+        if !workspace.part().is_valid(&*replica.shard.try_read_data().ok_or(Failure::NotHere)?) {
+            return Err(Failure::Conflict);
+        }
+        self.participation.take_if(|_| is_last);
+        self.exchange.reply.integer(replica.shard.log_clock_ms().cast_signed());
+        Ok(())
+    }
+
+    /// Logs the attempt's workspace as PREPARE or COMMIT.
+    async fn log_workspace(
+        &mut self,
+        attempt: AttemptId,
+        checks_memory: bool,
+        after_ms: u64,
+        step: impl FnOnce(Part) -> LogStep,
+    ) -> Outcome {
+        let (node, replica) = (Arc::clone(&self.io.node), Arc::clone(&self.session.replica));
+        let Participation { reservation, workspace, .. } = std::mem::take(self.participation(attempt));
+        self.participation = None;
+        let workspace = workspace.ok_or(Failure::NotHere)?;
+        let (bytes, part, shard) = (workspace.write_bytes(), workspace.into_part(), &replica.shard);
+        let _memory = admit(&node, &replica, &part, bytes, checks_memory).await?;
+        if shard.held_slots.is_any() && part.uses_slot(|slot| shard.held_slots.holds(slot)) {
+            return Err(Failure::NotHere);
+        }
+        // Reserve the keys until apply has locked them, so that no command is sealed behind the step.
+        let lease = Duration::from_millis(attempt.lease_ms);
+        let _reserved =
+            shard.lock_queue.try_reserve(part.keys(), lease, reservation.as_ref()).ok_or(Failure::Conflict)?;
+        self.log(&step(part), after_ms).await
+    }
+
+    /// Proposes a step, and waits for its reply.
+    async fn log(&mut self, step: &LogStep, after_ms: u64) -> Outcome {
+        let replica = Arc::clone(&self.session.replica);
+        check_format(&self.io.node, &replica).await?;
+        replica.shard.stage_step(step, after_ms, &mut self.exchange.staged);
+        self.await_replies().await;
+        Ok(())
+    }
+
+    /// Waits until a blocking command could get a reply from one of its keys. `false`: the coordinator has stopped
+    /// waiting.
+    async fn await_keys(&mut self, database: u8, keys: Vec<Bytes>, raw: &[u8], stream: &mut DynStream) -> bool {
+        let (shard, mailbox) = (Arc::clone(&self.session.replica.shard), std::rc::Rc::clone(&self.mailbox));
+        let mut ranges = ArgumentRanges::default();
+        let Ok(arguments) = resp::parse_stored(raw, &mut ranges) else { return false };
+        let Some(spec) = commands::resolve(arguments).ok().filter(|spec| spec.waits.is_some()) else { return false };
+        let wait =
+            |key| -> LocalFuture<'_, PlaceInLine> { Box::pin(shard.until_servable(database, key, (spec, arguments))) };
+        let mut waits: Vec<_> = keys.into_iter().map(wait).collect();
+        let woken = mailbox.unless_closed(async {
+            tokio::select! {
+                biased;
+                place = tasks::next(&mut waits) => Some(place),
+                _ = self.read_some(stream) => None,
+            }
+        });
+        let Some(Some(place)) = woken.await else { return false };
+        let (first_in_line, ended) = oneshot::channel::<()>();
+        drop(tasks::spawn(async move {
+            drop(timeout(FIRST_IN_LINE_FOR, ended).await);
+            drop(place);
+        }));
+        self.participation.get_or_insert_default().first_in_line = Some(first_in_line);
+        self.exchange.reply.integer(0);
+        true
+    }
+}
+
+/// Whether a lock of this age has waited for its decision as long as a client waits for a shard.
+pub(super) fn is_in_doubt(node: &Service, lock_age: Duration) -> bool {
+    !lock_age.is_zero() && lock_age > Duration::from_millis(node.config.current().proxy_timeout_ms).max(SHARD_TIMEOUT)
+}
+
+/// Checks the watched keys of a step, and copies them and the keys of its commands into the workspace.
+fn open_keys(workspace: &mut Workspace, data: &Data, run: &RunStep, touches: bool) -> Outcome {
+    for watched in &run.watched {
+        workspace.open_key(data, watched.database, &watched.key)?;
+        if !workspace.is_unchanged(data, watched) {
+            return Err(Failure::Status(WATCH_FAILED));
+        }
+    }
+    let mut ranges = ArgumentRanges::default();
+    for operation in &run.operations {
+        let command = operation.parse(&mut ranges).ok_or(Failure::Status(UNSUPPORTED))?;
+        workspace.open_keys_of(data, operation.database, command, touches)?;
+    }
+    Ok(())
+}
+
+/// Checks that the shard's group may write the steps of transactions.
+async fn check_format(node: &Service, replica: &Replica) -> Outcome {
+    let is_allowed = || replica.shard.formats.allows(TRANSACTIONS_FORMAT);
+    if !is_allowed() {
+        node.control.agree_on_formats(replica).await;
+    }
+    if is_allowed() { Ok(()) } else { Err(Failure::Status(UNSUPPORTED)) }
+}
+
+/// Checks the writes of a part against `min-replicas-to-write`, the disk and `maxmemory`, and reserves their memory.
+async fn admit(
+    node: &Service,
+    replica: &Arc<Replica>,
+    part: &Part,
+    bytes: usize,
+    checks_memory: bool,
+) -> Result<MemoryReservation, Failure> {
+    let (shard, mut reserved) = (&replica.shard, MemoryReservation::default());
+    match node.good_replicas(replica) {
+        GoodReplicas::TooFew if bytes > 0 => return Err(Failure::Error(too_few_replicas(true))),
+        GoodReplicas::Undecided if bytes > 0 => return Err(Failure::NotHere),
+        _ => (),
+    }
+    let (lacks_disk, is_limited) = (!shard.disk.has_space(bytes), shard.memory.is_limited());
+    if !(checks_memory && (lacks_disk || is_limited) && part.adds_data()) {
+        return Ok(reserved);
+    }
+    if lacks_disk {
+        return Err(Failure::Error(MISCONF));
+    }
+    let admission = match reserved.ask(shard, bytes) {
+        Admission::Soon => {
+            reserved.wait(shard, bytes, &node.clock, || node.control.holds_lease(replica), || false).await
+        }
+        admission => Ok(admission),
+    };
+    match admission {
+        Ok(Admission::Yes) => Ok(reserved),
+        Ok(Admission::No) => Err(Failure::Error(OOM)),
+        Ok(Admission::Soon) | Err(_) => Err(Failure::NotHere),
+    }
+}
+
+/// Closes the request that would commit a transaction, and writes the time of the commit, or 0 if there is none.
+async fn decide(node: &Service, replica: &Replica, id: TransactionId, reply: &mut Reply) -> Outcome {
+    check_format(node, replica).await?;
+    match timeout(SHARD_TIMEOUT, replica.shard.close_request(id.request)).await {
+        Ok(RequestState::Closed(_) | RequestState::Forgotten) => (),
+        Ok(RequestState::Open) | Err(_) => return Err(Failure::NotHere),
+    }
+    let data = replica.shard.try_read_data().ok_or(Failure::NotHere)?;
+    reply.integer(data.transactions.commits().get(&id).map_or(0, |commit| commit.time_ms.max(1).cast_signed()));
+    Ok(())
+}
+
+fn find_script(shard: &Shard, hash: &[u8], wants_body: bool, reply: &mut Reply) -> Outcome {
+    let data = shard.try_read_data().ok_or(Failure::NotHere)?;
+    match shard::parse_hash(hash).and_then(|hash| data.scripts.table.get(&hash)) {
+        Some(body) => reply.bulk(if wants_body { &body[..] } else { b"" }),
+        None => reply.integer(0),
+    }
+    Ok(())
+}
+
+fn write_functions(shard: &Shard, known_version: Option<u64>, reply: &mut Reply) -> Outcome {
+    let data = shard.try_read_data().ok_or(Failure::NotHere)?;
+    let functions = &data.scripts.functions;
+    if known_version == Some(functions.version) {
+        reply.integer(0);
+    } else {
+        reply.array(2);
+        reply.bulk_integer(functions.version.cast_signed());
+        reply.bulk(&functions.payload);
+    }
+    Ok(())
+}

@@ -1,0 +1,232 @@
+//! Runs a script or a function on the proxy, as a part of an attempt. Each of its commands goes to the shard of its keys.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use commands::{Flags, Handler, ScriptCall, ScriptName, ScriptRun};
+use raft::Clock;
+use resp::{ArgumentRanges, Arguments, ErrorLine, parse_stored};
+use shard::{
+    Caller, Functions, Halt, Libraries, NO_SCRIPT, Operation, ProxiedCall, ResolvedScript, ScriptHash, ScriptRequest,
+    SuspendedScript, Suspension, show_hash,
+};
+use tokio::time::Instant;
+use topology::ShardId;
+
+use super::Stop;
+use super::attempt::Attempt;
+use super::execute::{Command, Executor, encode, execute_on_data};
+use super::moves::bulks_of;
+use super::sender::bulk_of;
+use super::step::Step;
+use crate::proxy::plan::any_slot;
+use crate::proxy::queue::error;
+
+/// How long a script may compute between two commands. The other clients of its I/O thread wait meanwhile.
+const COMPUTE_MAX_NS: u64 = 5_000_000_000;
+/// A script may see keys of different moments, and loop for that reason. So its attempt is validated this often.
+const VALIDATE_EVERY: Duration = Duration::from_millis(500);
+
+const COMPUTES_TOO_LONG: &str =
+    "ERR a script across shards may compute for 5 seconds between two commands at most: nothing was changed";
+const OUT_OF_MEMORY: &str = "ERR the script was undone: it needs more memory than a script may use";
+
+/// What the attempts of a transaction know about its scripts.
+pub(super) struct Scripts {
+    /// The user who runs the scripts, if that user is restricted.
+    caller: Option<Caller>,
+    /// The bodies that a shard has cached.
+    bodies: BTreeMap<ScriptHash, Bytes>,
+    /// The functions, once a shard has confirmed their version.
+    functions: Option<Functions>,
+}
+
+/// A script with the libraries that it may need, or the error reply.
+type Found = Result<(ResolvedScript, Libraries), ErrorLine>;
+
+impl Scripts {
+    pub(super) fn new(caller: Option<Caller>) -> Self {
+        Self { caller, bodies: BTreeMap::new(), functions: None }
+    }
+
+    /// Runs SCRIPT LOAD or SCRIPT FLUSH on all shards. The script cache is not a part of the transaction.
+    pub(super) async fn manage(&mut self, attempt: &mut Attempt<'_, '_>, operation: &Operation) -> Result<Bytes, Stop> {
+        self.bodies.clear();
+        let commands = attempt.shard_map.shards().into_iter().map(|shard| (shard, operation.raw.clone())).collect();
+        let mut reply = Bytes::new();
+        for (_, answer) in attempt.sender.send_commands(commands).await {
+            reply = match answer {
+                Err(Stop::Refused(error)) => return Ok(error),
+                answer => answer?,
+            };
+        }
+        Ok(reply)
+    }
+
+    async fn find(
+        &mut self,
+        attempt: &mut Attempt<'_, '_>,
+        run: ScriptRun,
+        call: ScriptCall<'_>,
+    ) -> Result<Found, Stop> {
+        let home = match call.keys().next() {
+            Some(key) => attempt.shard_of(key)?,
+            None => attempt.shard_map.shard_of(any_slot(&attempt.shard_map)).ok_or(Stop::Unavailable(None))?,
+        };
+        let (hash, sent) = match run.by {
+            ScriptName::Function => return self.find_function(attempt, home, call.name).await,
+            ScriptName::Body => (Some(commands::script_hash(call.name)), Some(call.name)),
+            ScriptName::Hash => (shard::parse_hash(call.name), None),
+        };
+        let Some(hash) = hash else { return Ok(Err(NO_SCRIPT.into())) };
+        let body = match self.bodies.get(&hash) {
+            Some(body) => Ok(body.clone()),
+            None => find_body(attempt, home, hash, sent).await?,
+        };
+        self.bodies.extend(body.iter().map(|body| (hash, body.clone())));
+        Ok(body.and_then(|body| ResolvedScript::script(hash, body)).map(|found| (found, Libraries::default())))
+    }
+
+    async fn find_function(
+        &mut self,
+        attempt: &mut Attempt<'_, '_>,
+        home: ShardId,
+        name: &[u8],
+    ) -> Result<Found, Stop> {
+        if self.functions.is_none() {
+            let cache = &attempt.sender.node.transactions.functions;
+            let mut known = cache.lock().clone();
+            let reply = attempt.sender.send(home, Step::Functions(known.as_ref().map(|known| known.version))).await?;
+            if let [version, payload] = &bulks_of(&reply)[..] {
+                let version = keyspace::parse_integer(version).unwrap_or_default().cast_unsigned();
+                known = Some(Functions::load(version, payload.clone()).map_err(|why| Stop::Refused(error(why)))?);
+                cache.lock().clone_from(&known);
+            }
+            self.functions = known;
+        }
+        let libraries = &self.functions.as_ref().ok_or(Stop::Unavailable(None))?.libraries;
+        Ok(ResolvedScript::function(libraries, name).map(|found| (found, libraries.clone())))
+    }
+}
+
+/// Finds the body of a script, and makes sure that the shard `home` has cached it. `sent` is the body of an EVAL.
+async fn find_body(
+    attempt: &mut Attempt<'_, '_>,
+    home: ShardId,
+    hash: ScriptHash,
+    sent: Option<&[u8]>,
+) -> Result<Result<Bytes, ErrorLine>, Stop> {
+    let lookup = Step::FindScript { hash: show_hash(&hash).into(), wants_body: sent.is_none() };
+    let sent = sent.map(Bytes::copy_from_slice);
+    if let Some(cached) = bulk_of(&attempt.sender.send(home, lookup.clone()).await?) {
+        return Ok(Ok(sent.unwrap_or(cached)));
+    }
+    let body = match sent {
+        Some(body) => shard::check_script(&body).map(|()| body),
+        None => {
+            let others = attempt.shard_map.shards().into_iter().filter(|shard| *shard != home);
+            let answers = attempt.sender.send_all(others.map(|shard| (shard, lookup.clone()))).await;
+            // If a shard does not answer, NOSCRIPT still helps: the client then sends the body.
+            answers.iter().find_map(|(_, answer)| bulk_of(answer.as_ref().ok()?)).ok_or_else(|| NO_SCRIPT.into())
+        }
+    };
+    if let Ok(body) = &body {
+        attempt.sender.send(home, Step::CacheScript(body.clone())).await?;
+    }
+    Ok(body)
+}
+
+/// Runs EVAL, EVALSHA, FCALL or one of their read-only forms.
+pub(super) async fn run(
+    executor: &mut Executor<'_, '_>,
+    run: ScriptRun,
+    operation: &Operation,
+    arguments: Arguments<'_>,
+) -> Result<Bytes, Stop> {
+    let (Executor { attempt, scripts, results }, call) = (executor, ScriptCall::parse(arguments));
+    let call = match call {
+        Ok(call) => call,
+        Err(why) => return Ok(error(why.to_string())),
+    };
+    call.keys().try_for_each(|key| attempt.record_key(key))?;
+    let (found, libraries) = match scripts.find(attempt, run, call).await? {
+        Ok(found) => found,
+        Err(why) => return Ok(error(why)),
+    };
+    let node = attempt.sender.node;
+    let _permit = node.transactions.scripts.acquire().await.expect("the semaphore is never closed");
+    attempt.checks_memory &= !found.flags.allow_oom;
+    let mut running =
+        RunningScript { call, has_written: found.has_flags, has_opened_keys: false, validated: Instant::now() };
+    let (clock, until_ns) = (node.clock.clone(), Rc::new(Cell::new(0)));
+    let deadline_ns = Rc::clone(&until_ns);
+    let script = SuspendedScript::new(ProxiedCall {
+        raw: operation.raw.clone(),
+        run,
+        found,
+        libraries,
+        database: operation.database,
+        databases: u8::try_from(node.config.current().databases).unwrap_or(u8::MAX).min(keyspace::DATABASE_COUNT as u8),
+        protocol: operation.protocol,
+        now_ms: node.control.time_ms(),
+        seed: node.control.random.next_u64(),
+        caller: scripts.caller.clone(),
+        subscribers: Arc::clone(&node.notifier.subscriber_index.for_scripts),
+        watch: Rc::new(move || (clock.monotonic_ns() > deadline_ns.get()).then_some(Halt::Slow)),
+    });
+    let (mut script, mut reply) = (script.map_err(|_| Stop::refused(OUT_OF_MEMORY))?, None);
+    loop {
+        until_ns.set(node.clock.monotonic_ns() + COMPUTE_MAX_NS);
+        match script.resume(reply) {
+            Suspension::Request(request) => reply = Some(running.answer(attempt, request).await?),
+            Suspension::Done(Ok(mut result)) => {
+                let reply = std::mem::take(&mut result.reply);
+                results.push(result);
+                return Ok(reply.into());
+            }
+            Suspension::Done(Err(halt)) => {
+                attempt.validate(false).await?;
+                return Err(Stop::refused(if halt == Halt::OutOfMemory { OUT_OF_MEMORY } else { COMPUTES_TOO_LONG }));
+            }
+        }
+    }
+}
+
+/// The state of a script that answers its commands.
+struct RunningScript<'a> {
+    call: ScriptCall<'a>,
+    /// As in Redis, a script without flags may add data at the memory limit, if its first write adds none.
+    has_written: bool,
+    has_opened_keys: bool,
+    validated: Instant,
+}
+
+impl RunningScript<'_> {
+    async fn answer(&mut self, attempt: &mut Attempt<'_, '_>, request: ScriptRequest) -> Result<Bytes, Stop> {
+        if self.validated.elapsed() >= VALIDATE_EVERY {
+            attempt.validate(false).await?;
+            self.validated = Instant::now();
+        }
+        let (ScriptRequest { spec, raw, database, protocol }, mut ranges) = (request, ArgumentRanges::default());
+        let operation = &Operation { database, protocol, is_in_script: true, is_trial: false, event: None, raw };
+        let arguments = parse_stored(&operation.raw, &mut ranges).expect("the VM wrote the command");
+        let command = Command { operation, spec, arguments };
+        if spec.is_write() && !std::mem::replace(&mut self.has_written, true) {
+            attempt.checks_memory &= spec.flags.contains(Flags::DENYOOM);
+        }
+        if !matches!(spec.handler, Handler::Node(_)) {
+            return execute_on_data(attempt, command).await;
+        }
+        // Read the declared keys BEFORE the clock, so that TIME is not before a time that another script has stored.
+        if !std::mem::replace(&mut self.has_opened_keys, true) {
+            let open = |key| Ok((attempt.shard_of(key)?, command.derive([b"EXISTS", key])));
+            attempt.run(self.call.keys().map(open).collect::<Result<_, Stop>>()?).await?;
+        }
+        let time_us = attempt.sender.node.clock.wall_us().max(attempt.latest_time_ms() * 1000);
+        Ok(encode(operation, |reply| commands::write_time(time_us, reply)))
+    }
+}

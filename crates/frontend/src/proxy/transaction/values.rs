@@ -1,0 +1,137 @@
+//! The commands that need whole values from several shards: RENAME, COPY, SORT, the set algebra and the like.
+//!
+//! The proxy fetches the values with DUMP, runs the command on its own copies, and writes the changed keys back with
+//! RESTORE and DEL. Of a key that the command only overwrites, it fetches only whether it exists.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use commands::KeySpecFlags;
+use keyspace::{Context, Effects, EventClasses, Keyspace, TouchedKey, Value};
+use resp::ArgumentRanges;
+use shard::{EventOverride, Operation};
+
+use super::attempt::Attempt;
+use super::execute::{Command, is_error, scratch_keyspace};
+use super::moves::bulks_of;
+use super::sender::{bulk_of, count_of};
+use super::{BYTES_MAX, KEYS_MAX, Stop, TOO_MANY_BYTES, TOO_MANY_KEYS};
+
+/// The copies run at time 0, so that nothing expires that has not expired on its own shard.
+const NOW_MS: u64 = 0;
+
+/// The database and the name of a key.
+type Key = (u8, Vec<u8>);
+
+/// The proxy's copies of the keys of one command.
+struct Copies<'a> {
+    command: Command<'a>,
+    keyspace: Keyspace,
+    fetched_bytes: usize,
+}
+
+/// Runs a command on copies of its keys.
+pub(super) async fn run_on_copies(attempt: &mut Attempt<'_, '_>, command: Command<'_>) -> Result<Bytes, Stop> {
+    let (Command { spec, arguments, operation }, mut needs_value) = (command, BTreeMap::<Key, bool>::new());
+    for (number, (_, key)) in command.keys().enumerate() {
+        let is_overwritten = spec.key_use(number, arguments).contains(KeySpecFlags::OW);
+        let database = commands::target_database(spec, arguments).filter(|_| is_overwritten);
+        *needs_value.entry((database.unwrap_or(operation.database), key.to_vec())).or_default() |= !is_overwritten;
+    }
+    let mut copies = Copies { command, keyspace: scratch_keyspace(attempt), fetched_bytes: 0 };
+    copies.fetch(attempt, needs_value).await?;
+    let of_patterns = copies.keys_of_patterns()?;
+    copies.fetch(attempt, of_patterns.into_iter().map(|key| (key, true)).collect()).await?;
+
+    copies.keyspace.track_changes(true);
+    copies.keyspace.report_events(EventClasses::parse(b"AE").expect("these are letters of the directive"));
+    let reply = command.run_on(&mut copies.keyspace, NOW_MS);
+    if spec.is_write() {
+        copies.write_back(attempt).await?;
+    }
+    Ok(reply)
+}
+
+impl Copies<'_> {
+    /// Builds a command for a key's database.
+    fn on<'w>(&self, database: u8, words: impl IntoIterator<Item = &'w [u8]>) -> Operation {
+        Operation { database, ..self.command.derive(words) }
+    }
+
+    fn run_here(&mut self, operation: &Operation) -> Bytes {
+        let mut ranges = ArgumentRanges::default();
+        let (spec, arguments) = operation.parse(&mut ranges).expect("the proxy wrote the command");
+        Command { operation, spec, arguments }.run_on(&mut self.keyspace, NOW_MS)
+    }
+
+    /// Copies keys from their shards. A key whose value is not needed gets an empty string.
+    async fn fetch(&mut self, attempt: &mut Attempt<'_, '_>, keys: BTreeMap<Key, bool>) -> Result<(), Stop> {
+        let mut reads = Vec::new();
+        for ((database, key), needs_value) in &keys {
+            let shard = attempt.shard_of(key)?;
+            reads.push((shard, self.on(*database, [if *needs_value { &b"DUMP"[..] } else { b"EXISTS" }, key])));
+            reads.push((shard, self.on(*database, [&b"PEXPIRETIME"[..], key])));
+        }
+        let replies = attempt.run(reads).await?;
+        self.fetched_bytes += replies.iter().map(Bytes::len).sum::<usize>();
+        if self.fetched_bytes > BYTES_MAX {
+            return Err(Stop::refused(TOO_MANY_BYTES));
+        }
+        for ((database, key), [value, expiry]) in keys.keys().zip(replies.as_chunks().0) {
+            if let Some(payload) = bulk_of(value) {
+                let expires_at_ms = count_of(expiry).unwrap_or_default().to_string();
+                let restore = self
+                    .on(*database, [&b"RESTORE"[..], key, expires_at_ms.as_bytes(), &payload, b"ABSTTL", b"REPLACE"]);
+                check(self.run_here(&restore))?;
+            } else if count_of(value) == Some(1) {
+                let context = Context::of_entry(usize::from(*database), NOW_MS, 0);
+                self.keyspace.put(&context, key, Value::String(Vec::new(), false), None);
+            }
+        }
+        Ok(())
+    }
+
+    /// The keys that the patterns of SORT form from its elements.
+    fn keys_of_patterns(&mut self) -> Result<BTreeSet<Key>, Stop> {
+        let (command, mut keys) = (self.command, BTreeSet::new());
+        let patterns = commands::sort_patterns(command.spec, command.arguments);
+        if patterns.is_empty() {
+            return Ok(keys);
+        }
+        for element in bulks_of(&self.run_here(&command.derive([b"SORT_RO", command.word(1), b"BY", b"nosort"]))) {
+            let formed = patterns.iter().filter_map(|pattern| commands::key_of_pattern(pattern, &element));
+            keys.extend(formed.map(|(key, _)| (command.operation.database, key)));
+            if keys.len() > KEYS_MAX {
+                return Err(Stop::refused(TOO_MANY_KEYS));
+            }
+        }
+        Ok(keys)
+    }
+
+    /// Writes the keys that the command has changed to their shards, with the command's keyspace events.
+    async fn write_back(&mut self, attempt: &mut Attempt<'_, '_>) -> Result<(), Stop> {
+        let Effects { mut touched, events, .. } = self.keyspace.take_effects();
+        touched.dedup();
+        let mut writes = Vec::new();
+        for TouchedKey { database, key } in &touched {
+            let expiry = self.keyspace.expires_at_ms(&Context::of_entry(*database, NOW_MS, 0), key);
+            let expires_at_ms = expiry.flatten().unwrap_or_default().to_string();
+            let database = u8::try_from(*database).expect("there are 16 databases");
+            let write = match bulk_of(&self.run_here(&self.on(database, [&b"DUMP"[..], key]))) {
+                Some(payload) => {
+                    self.on(database, [&b"RESTORE"[..], key, expires_at_ms.as_bytes(), &payload, b"ABSTTL", b"REPLACE"])
+                }
+                None => self.on(database, [&b"DEL"[..], key]),
+            };
+            let mut of_key = events.iter().filter(|event| event.database == database && event.key == *key);
+            let event = of_key.find_map(|event| EventOverride::named(event.name));
+            writes.push((attempt.shard_of(key)?, Operation { event, ..write }));
+        }
+        attempt.run(writes).await?.into_iter().try_for_each(check)
+    }
+}
+
+/// Ends the transaction if a value was not accepted.
+fn check(reply: Bytes) -> Result<(), Stop> {
+    if is_error(&reply) { Err(Stop::Refused(reply)) } else { Ok(()) }
+}

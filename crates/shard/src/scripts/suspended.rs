@@ -1,0 +1,160 @@
+//! Runs a script on a proxy, for a transaction across shards. The script is suspended at each command on data, until
+//! the shard of the command's keys has replied.
+
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use commands::{Handler, NodeCommand, ScriptCall, ScriptRun, Spec};
+use resp::{ArgumentRanges, Arguments, Protocol, Reply};
+use scripting::{Coroutine, Dialect, Engine, Halt, Host, Libraries, LogLevel, Requester, Run, Suspension};
+
+use super::callers::Caller;
+use super::engine::MEMORY_BYTES_MAX;
+use super::read::log;
+use super::rules::{ResolvedScript, ScriptRules, code_of, show_hash};
+use crate::pubsub::message::PubSubMessage;
+use crate::pubsub::subscribers::NodeSubscribers;
+use crate::state::fence::Fence;
+
+/// The parameters of a script that runs on a proxy.
+pub struct ProxiedCall {
+    /// The RESP array of the command that runs the script.
+    pub raw: Bytes,
+    /// The kind of that command.
+    pub run: ScriptRun,
+    /// The script.
+    pub found: ResolvedScript,
+    /// The libraries, for a function.
+    pub libraries: Libraries,
+    /// The selected database.
+    pub database: u8,
+    /// How many databases the script may use.
+    pub databases: u8,
+    /// The protocol of the script's reply.
+    pub protocol: Protocol,
+    /// The time in ms since 1970.
+    pub now_ms: u64,
+    /// The seed for the script's random choices.
+    pub seed: u64,
+    /// The user who runs the script, if that user is restricted.
+    pub caller: Option<Caller>,
+    /// The Pub/Sub subscriber counts.
+    pub subscribers: Arc<NodeSubscribers>,
+    /// Polled periodically to learn whether the script has to stop.
+    pub watch: Rc<dyn Fn() -> Option<Halt>>,
+}
+
+/// A command of a script that needs a shard: a command on data, or TIME.
+pub struct ScriptRequest {
+    /// The command's row.
+    pub spec: &'static Spec,
+    /// The RESP array of the command.
+    pub raw: Bytes,
+    /// The database that the script has selected.
+    pub database: u8,
+    /// The protocol in which the script wants the reply.
+    pub protocol: Protocol,
+}
+
+/// A script that has run to its end.
+pub struct ScriptResult {
+    /// The script's reply.
+    pub reply: Vec<u8>,
+    /// The Pub/Sub messages that the script has published.
+    pub published: Vec<PubSubMessage>,
+    rules: Option<ScriptRules>,
+}
+
+impl ScriptResult {
+    /// Reports the user's ACL refusals. Call it once the result is final.
+    pub fn report_denied(&mut self) {
+        self.rules.iter_mut().for_each(ScriptRules::report_denied);
+    }
+}
+
+/// A script that is running on a proxy.
+pub struct SuspendedScript(Coroutine<ScriptRequest, Bytes, Result<ScriptResult, Halt>>);
+
+impl SuspendedScript {
+    /// Prepares a script. It begins at the first [`Self::resume`].
+    ///
+    /// # Errors
+    /// If there is no memory for its stack.
+    pub fn new(call: ProxiedCall) -> io::Result<Self> {
+        Coroutine::new(MEMORY_BYTES_MAX, move |engine, requester| run(&call, engine, requester)).map(Self)
+    }
+
+    /// Runs the script until its next request, or its end. `reply` answers the last request.
+    pub fn resume(&mut self, reply: Option<Bytes>) -> Suspension<ScriptRequest, Result<ScriptResult, Halt>> {
+        self.0.resume(reply)
+    }
+}
+
+fn run(
+    asked: &ProxiedCall,
+    engine: &mut Engine,
+    requester: &Requester<'_, ScriptRequest, Bytes>,
+) -> Result<ScriptResult, Halt> {
+    let (mut ranges, mut reply) = (ArgumentRanges::default(), Reply::new(asked.protocol));
+    let arguments = resp::parse_stored(&asked.raw, &mut ranges).expect("it was a command that decoded");
+    let call = ScriptCall::parse(arguments).expect("it was parsed to find the script");
+    let rules = match ScriptRules::new(asked.run, &asked.found, &Fence::All, call, asked.database) {
+        Ok(rules) => rules.limited_to(asked.databases).of_caller(asked.caller.clone()),
+        Err(why) => {
+            reply.error(why);
+            return Ok(ScriptResult { reply: reply.into_bytes(), published: Vec::new(), rules: None });
+        }
+    };
+    let hash = asked.found.script.as_ref().map(|(hash, _)| show_hash(hash)).unwrap_or_default();
+    let (keys, values): (Vec<_>, Vec<_>) = (call.keys().collect(), call.values().collect());
+    let run = Run {
+        code: code_of(&asked.found, &hash, &asked.libraries, call),
+        keys: &keys,
+        arguments: &values,
+        now_ms: asked.now_ms,
+        dialect: Dialect::V2,
+        seed: asked.seed,
+        steps_max: u64::MAX,
+        watch: Some(Rc::clone(&asked.watch)),
+    };
+    let mut host = ProxyHost { requester, subscribers: &asked.subscribers, rules };
+    let outcome = engine.run(&run, &mut host, &mut reply);
+    if outcome == Err(Halt::OutOfMemory) {
+        *engine = Engine::new(MEMORY_BYTES_MAX);
+    }
+    outcome?;
+    Ok(ScriptResult { reply: reply.into_bytes(), published: host.rules.take_published(), rules: Some(host.rules) })
+}
+
+struct ProxyHost<'a> {
+    requester: &'a Requester<'a, ScriptRequest, Bytes>,
+    subscribers: &'a NodeSubscribers,
+    rules: ScriptRules,
+}
+
+impl Host for ProxyHost<'_> {
+    fn call(&mut self, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
+        match self.rules.check(&Fence::All, command) {
+            Err(why) => reply.error(why),
+            Ok(spec) if let Handler::Read(_) | Handler::Write(_) | Handler::Node(NodeCommand::Time) = spec.handler => {
+                let (raw, database) = (Bytes::copy_from_slice(command.raw()), self.rules.database);
+                let request = ScriptRequest { spec, raw, database, protocol: reply.protocol() };
+                reply.raw(&self.requester.ask(request).ok_or(Halt::Killed)?);
+            }
+            Ok(spec) => {
+                self.subscribers.read(|counts| self.rules.run_node_command(spec, command, 0, Some(counts), reply))
+            }
+        }
+        Ok(())
+    }
+
+    fn may_run(&mut self, command: Arguments<'_>) -> Option<bool> {
+        self.rules.may_run(command)
+    }
+
+    fn log(&mut self, level: LogLevel, message: &[u8]) {
+        log(level, message);
+    }
+}

@@ -1,0 +1,63 @@
+//! What a backend asks of the shard for transactions across shards. [`crate::transaction`] has the rules.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::Shard;
+use crate::batch::Staged;
+use crate::transaction::KeySet;
+use crate::transaction::codec::Field;
+use crate::transaction::step::LogStep;
+
+/// How long a reservation waits for the writes that were accepted before it.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
+
+impl Shard {
+    /// Stages a step, and ensures that the time of its entry is not before `after_ms`.
+    pub fn stage_step(&self, step: &LogStep, after_ms: u64, staged: &mut Staged) {
+        let of_part = match step {
+            LogStep::Prepare { part, .. } | LogStep::Commit { part, .. } => part.time_ms,
+            LogStep::Finish { .. } | LogStep::Forget(_) | LogStep::CacheScript(_) => 0,
+        };
+        self.raise_clock(after_ms.max(of_part));
+        staged.step(&step.encode());
+    }
+
+    /// Waits until the writes that were accepted so far are applied. A new reservation calls this, because those writes
+    /// would invalidate its keys. After a timeout it gives up, and validation decides.
+    pub async fn drain_writes(&self) {
+        let last = {
+            let open = self.open.lock();
+            open.sealed + u64::from(!open.batch.is_empty())
+        };
+        let drained = async {
+            loop {
+                let advanced = self.advanced.notified();
+                if self.open.lock().applied_ordinal >= last || self.is_idle() {
+                    return;
+                }
+                advanced.await;
+            }
+        };
+        drop(tokio::time::timeout(DRAIN_TIMEOUT, drained).await);
+    }
+
+    /// Returns the time at which the log clock stands while a reservation holds all keys. No key expires meanwhile, so
+    /// the keyspace stays as the transaction has read it. Call this when the reservation is granted.
+    pub fn stop_clock(&self, wall_ms: u64) -> u64 {
+        let before_expiry_ms = self.next_expiry_ms.load(Ordering::Relaxed).saturating_sub(1);
+        self.raise_clock(wall_ms.min(before_expiry_ms));
+        self.open.lock().last_now_ms
+    }
+
+    /// The keys of staged commands, if a lock or a reservation holds one of them.
+    #[inline]
+    pub(super) fn held_keys(&self, staged: &Staged) -> Option<KeySet> {
+        let is_held = self.lock_queue.is_any() && self.lock_queue.holds_any(|mut visit| staged.visit_keys(&mut visit));
+        is_held.then(|| {
+            let mut keys = KeySet::default();
+            staged.visit_keys(&mut |key| keys.insert(key));
+            keys
+        })
+    }
+}

@@ -1,0 +1,104 @@
+//! Applies the steps of transactions across shards. [`crate::transaction`] has the rules.
+
+use bytes::Bytes;
+use keyspace::Settings;
+use raft::Clock;
+use resp::{ArgumentRanges, Reply};
+
+use super::{Applied, Turn};
+use crate::entry::EntryError;
+use crate::transaction::TransactionId;
+use crate::transaction::codec::Field;
+use crate::transaction::history::{TransactionEvent, TransactionStep};
+use crate::transaction::part::Part;
+use crate::transaction::step::LogStep;
+use crate::transaction::table::Commit;
+
+const UNKNOWN: EntryError = EntryError::Malformed("a step of a transaction that this version does not know");
+
+/// Applies an encoded [`LogStep`], and writes its reply.
+pub(super) fn apply_step<C: Clock>(turn: &mut Turn<'_, C>, encoded: &[u8], reply: &mut Reply) -> Applied {
+    let is_done = match LogStep::decode(Bytes::copy_from_slice(encoded)).ok_or(UNKNOWN)? {
+        LogStep::Prepare { id, timeout_ms, part } => {
+            let data = &mut *turn.data;
+            let is_valid = part.is_valid(data) && data.transactions.has_capacity_to_prepare(id, encoded.len());
+            if is_valid {
+                turn.shard.lock_queue.lock(id, part.keys());
+                data.transactions.prepare(id, timeout_ms, part, &mut data.keyspace);
+                record(turn, id, || TransactionStep::Prepared);
+            }
+            is_valid
+        }
+        LogStep::Commit { id, participants, finished, part } => {
+            turn.data.transactions.forget(&finished);
+            let is_valid = part.is_valid(&turn.data) && turn.data.transactions.has_capacity_to_commit();
+            if is_valid {
+                let time_ms = turn.data.clock_ms();
+                record(turn, id, || TransactionStep::Committed(participants.clone()));
+                turn.data.transactions.commit(id, Commit { time_ms, participants });
+                run_writes(turn, &part)?;
+            }
+            is_valid
+        }
+        LogStep::Finish { id, is_committed } => {
+            finish(turn, id, is_committed)?;
+            true
+        }
+        LogStep::Forget(finished) => {
+            turn.data.transactions.forget(&finished);
+            true
+        }
+        LogStep::CacheScript(body) => {
+            turn.data.scripts.table.use_new(commands::script_hash(&body), &body);
+            true
+        }
+    };
+    match is_done {
+        true => reply.integer(turn.data.clock_ms().cast_signed()),
+        false => reply.null(),
+    }
+    Ok(())
+}
+
+fn finish<C: Clock>(turn: &mut Turn<'_, C>, id: TransactionId, is_committed: bool) -> Applied {
+    let data = &mut *turn.data;
+    let Some(part) = data.transactions.finish(id, &mut data.keyspace) else { return Ok(()) };
+    if is_committed {
+        record(turn, id, || TransactionStep::Finished);
+        run_writes(turn, &part)?;
+    }
+    turn.shard.lock_queue.unlock(id);
+    turn.retry_skipped_blocked();
+    Ok(())
+}
+
+/// Adds a step to the history, if the shard keeps one.
+fn record<C: Clock>(turn: &Turn<'_, C>, id: TransactionId, step: impl FnOnce() -> TransactionStep) {
+    if let Some(history) = turn.shard.transaction_history.get() {
+        let (index, time_ms) = (turn.index, turn.data.clock_ms());
+        history.lock().events.push(TransactionEvent { index, time_ms, id, step: step() });
+    }
+}
+
+/// Runs the writes of a committed part, as they ran in its workspace.
+fn run_writes<C: Clock>(turn: &mut Turn<'_, C>, part: &Part) -> Applied {
+    let (settings, mut ranges, mut reply) = (*turn.data.settings(), ArgumentRanges::default(), turn.unread_reply());
+    turn.data.set_settings(Settings { hash_key: settings.hash_key, ..part.settings });
+    for (seed, write) in &part.writes {
+        let (spec, arguments) = write.parse(&mut ranges).ok_or(UNKNOWN)?;
+        let (context, mark) = (write.context(part.time_ms, *seed), turn.reporting.mark());
+        turn.count(spec, arguments, &context, &mut reply, |turn, reply| {
+            turn.run_write(spec, arguments, &context, reply)
+        });
+        turn.handle_effects();
+        turn.record_uses(spec, arguments, &context);
+        if let Some(((class, name), key)) = write.event.map(|event| event.class_and_name()).zip(arguments.get(1)) {
+            turn.reporting.drop_generic_events(mark);
+            turn.data.notify(&context, class, name, key);
+            turn.handle_effects();
+        }
+        reply.clear();
+    }
+    turn.data.set_settings(settings);
+    Ok(())
+}

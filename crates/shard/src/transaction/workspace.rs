@@ -1,0 +1,178 @@
+//! The workspace of a transaction on a shard's leader: private copies of the keys that the transaction has used, with
+//! its changes. A copy shares its value with the keyspace, so the cost follows what the commands change.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use commands::{KeySpecFlags, Spec};
+use keyspace::{Context, Keyspace};
+use resp::{Arguments, Reply};
+use slot::{Slot, SlotSet};
+
+use super::part::{Operation, Part, ReadSet};
+use crate::entry::Precondition;
+use crate::state::data::Data;
+
+/// Why a transaction cannot use a key now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyRefusal {
+    /// The shard does not serve the key's slot.
+    NotServed,
+    /// Another transaction has locked the key.
+    Conflict,
+}
+
+/// The state of one transaction on one shard, before the transaction is prepared.
+pub struct Workspace {
+    keyspace: Keyspace,
+    part: Part,
+    /// The keys that were copied, by database and name.
+    copied: BTreeSet<(u8, Bytes)>,
+    /// For a workspace with all keys: the slots that the shard served.
+    slots: Option<SlotSet>,
+    seed: u64,
+    write_bytes: usize,
+    has_seen_expiry: bool,
+}
+
+impl Workspace {
+    /// Creates a workspace without keys, whose commands run at `time_ms`. That time is not before the log clock.
+    pub fn new(data: &Data, time_ms: u64, seed: u64) -> Self {
+        let (time_ms, settings) = (time_ms.max(data.clock_ms()), *data.settings());
+        let part = Part { time_ms, reads: ReadSet::Keys(Vec::new()), settings, writes: Vec::new() };
+        let (keyspace, copied) = (data.empty_copy(), BTreeSet::new());
+        Self { keyspace, part, copied, slots: None, seed, write_bytes: 0, has_seen_expiry: false }
+    }
+
+    /// Creates a workspace with all keys of the shard.
+    ///
+    /// # Errors
+    /// If a key is locked or migrating, or has expired by `time_ms` but not by the log clock.
+    pub fn with_all_keys(data: &Data, time_ms: u64, seed: u64) -> Result<Self, KeyRefusal> {
+        if !data.migrations.closed.is_empty() {
+            return Err(KeyRefusal::NotServed);
+        }
+        let is_expiry_due = time_ms > data.clock_ms() && data.next_expiry_ms().is_some_and(|at_ms| at_ms <= time_ms);
+        if is_expiry_due || data.transactions.has_locks() {
+            return Err(KeyRefusal::Conflict);
+        }
+        let mut workspace = Self::new(data, time_ms, seed);
+        (workspace.keyspace, workspace.slots) = (data.copy_to_read(), Some(data.open_slots()));
+        workspace.keyspace.report_events(keyspace::EventClasses::NONE);
+        workspace.part.reads = ReadSet::All(data.revision());
+        Ok(workspace)
+    }
+
+    /// Copies a key into the workspace, unless it is there.
+    ///
+    /// # Errors
+    /// If the key is locked, or on another shard.
+    pub fn open_key(&mut self, data: &Data, database: u8, key: &[u8]) -> Result<(), KeyRefusal> {
+        if !self
+            .slots
+            .as_ref()
+            .map_or_else(|| data.serves(Slot::of_key(key)), |slots| slots.contains(Slot::of_key(key)))
+        {
+            return Err(KeyRefusal::NotServed);
+        }
+        let ReadSet::Keys(reads) = &mut self.part.reads else { return Ok(()) };
+        if !self.copied.insert((database, Bytes::copy_from_slice(key))) {
+            return Ok(());
+        }
+        let context = Context::of_entry(usize::from(database), self.part.time_ms, 0);
+        reads.push(Precondition { database, key: key.to_vec(), mark: data.watch_mark(&context, key) });
+        self.has_seen_expiry |= data.expires_between(context.database, key, data.clock_ms(), context.now_ms);
+        self.keyspace.copy_key_from(data, context.database, key);
+        if data.transactions.is_locked(Some(key)) { Err(KeyRefusal::Conflict) } else { Ok(()) }
+    }
+
+    /// Copies the keys of a command. With `touches`, the keys whose values it reads count as accessed.
+    ///
+    /// # Errors
+    /// As [`Self::open_key`].
+    pub fn open_keys_of(
+        &mut self,
+        data: &Data,
+        database: u8,
+        (spec, arguments): (&Spec, Arguments<'_>),
+        touches: bool,
+    ) -> Result<(), KeyRefusal> {
+        let positions = spec.keys(arguments).filter(|_| spec.has_keys()).into_iter().flatten();
+        for (number, key) in positions.filter_map(|position| arguments.get(position)).enumerate() {
+            self.open_key(data, database, key)?;
+            if let Some(target) = commands::target_database(spec, arguments) {
+                self.open_key(data, target, key)?;
+            }
+            if touches && spec.key_use(number, arguments).contains(KeySpecFlags::READ) || spec.name == "TOUCH" {
+                data.touch(&Context::of_entry(usize::from(database), self.part.time_ms, self.seed), key);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a watched key is as it was at WATCH.
+    pub fn is_unchanged(&self, data: &Data, watched: &Precondition) -> bool {
+        let context = Context::of_read(usize::from(watched.database), data.clock_ms(), self.part.time_ms, 0);
+        data.is_unchanged(&context, &watched.key, watched.mark)
+    }
+
+    /// Runs a command whose keys were copied, and keeps it as a write if it has changed anything.
+    pub fn run(&mut self, operation: &Operation, (spec, arguments): (&Spec, Arguments<'_>), reply: &mut Reply) {
+        self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let context = operation.context(self.part.time_ms, self.seed);
+        reply.set_protocol(operation.protocol);
+        if !spec.is_write() {
+            return commands::run_read(spec, &self.keyspace, arguments, &context, reply);
+        }
+        if operation.is_trial {
+            self.keyspace.begin_undo();
+        }
+        commands::run_write(spec, &mut self.keyspace, arguments, &context, reply);
+        if operation.is_trial {
+            self.keyspace.undo_changes();
+        }
+        // Flushing an empty database changes no key, but tracking clients and the change feed must see it.
+        let has_changed = self.keyspace.take_effects().changed || commands::uses_all_keys(spec);
+        if has_changed && !operation.is_trial {
+            self.write_bytes += operation.raw.len();
+            self.part.writes.push((self.seed, operation.clone()));
+        }
+    }
+
+    /// The memory that a copied key uses.
+    pub fn key_bytes(&self, database: u8, key: &[u8]) -> usize {
+        self.keyspace
+            .key_bytes(&Context::of_entry(usize::from(database), self.part.time_ms, 0), key)
+            .unwrap_or_default()
+    }
+
+    /// The time at which the commands run, in ms since 1970.
+    pub fn time_ms(&self) -> u64 {
+        self.part.time_ms
+    }
+
+    /// The total length of the writes.
+    pub fn write_bytes(&self) -> usize {
+        self.write_bytes
+    }
+
+    /// For a workspace with all keys: how many slots the shard serves. Otherwise 0.
+    pub fn slot_count(&self) -> usize {
+        self.slots.as_ref().map_or(0, SlotSet::len)
+    }
+
+    /// Whether the transaction needs an entry: it has written, or has seen a key expire ahead of the log clock.
+    pub fn needs_entry(&self) -> bool {
+        !self.part.writes.is_empty() || self.has_seen_expiry
+    }
+
+    /// What the transaction has done so far.
+    pub fn part(&self) -> &Part {
+        &self.part
+    }
+
+    /// Frees the copies, and returns what the transaction has done.
+    pub fn into_part(self) -> Part {
+        self.part
+    }
+}
