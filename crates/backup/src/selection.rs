@@ -85,6 +85,11 @@ impl<'a> Selection<'a> {
         lines
     }
 
+    /// Whether all shards were copied from a running cluster in one round, so that their logs end at about one moment.
+    pub fn is_of_one_moment(&self) -> bool {
+        matches!(self.backups()[..], [only] if only.cluster_id().is_none())
+    }
+
     /// The backups that the selection uses.
     pub fn backups(&self) -> Vec<&'a Backup> {
         let mut backups: Vec<&Backup> = self.shards.iter().map(|taken| taken.backup).chain([self.newest]).collect();

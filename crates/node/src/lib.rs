@@ -28,4 +28,7 @@ pub use platform::{
     CreateFile, DiskSpace, DynClock, DynLogStore, DynStream, DynTransport, LogBounds, NewFile, NoFile, NodeThread,
     Opening, Random, Socket, Stream, ThreadMain, Threads,
 };
-pub use shard::{FileServer, ImportStopped, Probe, Replay, SlotOwnership, entry_time_ms};
+pub use shard::{
+    FileServer, ImportStopped, Probe, Replay, RequestId, SlotOwnership, TransactionEvent, TransactionHistory,
+    TransactionId, TransactionStep, entry_time_ms,
+};

@@ -19,6 +19,7 @@
 //! writes RDB files, and imports them.
 
 mod bootstrap;
+mod consistent_cut;
 mod fill;
 mod rebuild;
 mod recover;

@@ -3,7 +3,7 @@
 //!
 //! The logs say which slots each shard had, so missing slots are detected here. A slot that was migrating appears in
 //! two shards, and `SlotOwnership::resolve` decides between them. If both served the slot, the shard whose log ends
-//! later gets it.
+//! later gets it. A transaction across shards is restored whole or not at all: see `consistent_cut.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
@@ -16,10 +16,11 @@ use anyhow::{Context as _, bail};
 use backup::{KeyCounts, Record, Selected, Selection, format_timestamp};
 use bytes::Bytes;
 use import::Report;
-use node::{FileServer, OsThreads, Replay, SlotOwnership, Threads};
+use node::{FileServer, OsThreads, Replay, SlotOwnership, Threads, TransactionHistory};
 use raft::LogId;
 use slot::SlotSet;
 
+use super::consistent_cut::Cut;
 use super::{runtime, short_id, show_coverage};
 use crate::process::clock::SystemClock;
 use crate::tools::terminal::Terminal;
@@ -54,6 +55,8 @@ pub(super) struct Rebuilt {
     pub(super) scripts: BTreeSet<Bytes>,
     /// The users in the log of a server without a cluster, in their stored form.
     pub(super) stored_users: Bytes,
+    /// How many steps of transactions across shards are restored without the step before them.
+    incomplete_steps: usize,
 }
 
 /// One rebuilt shard.
@@ -62,6 +65,9 @@ pub(super) struct RebuiltShard {
     pub(super) file: Option<(PathBuf, u64)>,
     keys: BTreeMap<u8, u64>,
     owned: SlotOwnership,
+    history: TransactionHistory,
+    /// The log ends while a transaction across shards is prepared.
+    has_locks: bool,
     /// The timestamp of the shard's last log entry.
     clock_ms: u64,
     /// A line that says which backup the shard comes from, and how it compares with the server's key count.
@@ -82,7 +88,13 @@ impl Rebuilt {
     /// Formats the report: one line for each shard, and one for the slot coverage.
     pub(super) fn lines(&self) -> Vec<String> {
         let line = |shard: &RebuiltShard| format!("{}; keys: {}", shard.origin, Report::show_keys(shard.keys.clone()));
-        self.shards.iter().map(line).chain([show_coverage(&self.missing)]).collect()
+        let incomplete = (self.incomplete_steps > 0).then(|| {
+            let count = self.incomplete_steps;
+            format!(
+                "up to {count} transactions across shards are restored ONLY IN PART: some copies are older than others"
+            )
+        });
+        self.shards.iter().map(line).chain(incomplete).chain([show_coverage(&self.missing)]).collect()
     }
 }
 
@@ -101,9 +113,11 @@ impl Rebuild<'_> {
     fn rebuild_all(self) -> anyhow::Result<Rebuilt> {
         let mut rebuilt = Rebuilt { missing: SlotSet::all(), ..Rebuilt::default() };
         for number in 0..self.selection.shards.len() {
-            let shard = self.rebuild_shard(number, None, &mut rebuilt)?;
+            let shard = self.rebuild_shard(number, None, &Cut::new([]), &mut rebuilt)?;
             rebuilt.shards.push(shard);
         }
+        let histories: Vec<_> = rebuilt.shards.iter_mut().map(|shard| std::mem::take(&mut shard.history)).collect();
+        let cut = self.cut_transactions(&histories, &mut rebuilt)?;
         let owned: Vec<SlotOwnership> = rebuilt.shards.iter().map(|shard| shard.owned.clone()).collect();
         let mut newest_first: Vec<usize> = (0..owned.len()).collect();
         newest_first.sort_by_key(|number| std::cmp::Reverse(rebuilt.shards[*number].clock_ms));
@@ -117,21 +131,53 @@ impl Rebuild<'_> {
             slots.intersect_with(&rebuilt.missing);
             rebuilt.missing.subtract(&slots);
             if slots != own.open || !own.closed.is_empty() || !own.arrived.is_empty() {
-                rebuilt.shards[number] = self.rebuild_shard(number, Some(&slots), &mut rebuilt)?;
+                rebuilt.shards[number] = self.rebuild_shard(number, Some(&slots), &cut, &mut rebuilt)?;
             }
         }
         Ok(rebuilt)
     }
 
+    /// Decides which transactions across shards are restored, and rebuilds the shards that this changes.
+    fn cut_transactions<'h>(
+        self,
+        histories: &'h [TransactionHistory],
+        rebuilt: &mut Rebuilt,
+    ) -> anyhow::Result<Cut<'h>> {
+        let ids: Vec<u128> = self.selection.shards.iter().map(group_id).collect();
+        // If a shard has several copies, the first is the best.
+        let mut cut = Cut::new(ids.iter().copied().zip(histories).rev());
+        // The copies of stopped nodes may be far apart. Cutting them would drop acknowledged writes.
+        if self.selection.is_of_one_moment() {
+            cut.make_consistent();
+        }
+        rebuilt.incomplete_steps = cut.incomplete().count();
+        for (number, id) in ids.into_iter().enumerate() {
+            if rebuilt.shards[number].has_locks || cut.end_of(id) != u64::MAX {
+                rebuilt.shards[number] = self.rebuild_shard(number, None, &cut, rebuilt)?;
+            }
+        }
+        Ok(cut)
+    }
+
     /// Rebuilds one shard, with only the keys of `slots` if that is given. Adds its functions, scripts and users to `all`.
-    fn rebuild_shard(self, number: usize, slots: Option<&SlotSet>, all: &mut Rebuilt) -> anyhow::Result<RebuiltShard> {
+    fn rebuild_shard(
+        self,
+        number: usize,
+        slots: Option<&SlotSet>,
+        cut: &Cut<'_>,
+        all: &mut Rebuilt,
+    ) -> anyhow::Result<RebuiltShard> {
         let selected @ Selected { backup, shard } = self.selection.shards[number];
         let name = format!("shard {} of {}", short_id(&shard.id), backup.path.display());
         let threads: Arc<dyn Threads> = Arc::new(OsThreads::new(1, |_| ()));
         let mut replay = Replay::begin(shard.hash_key, backup.manifest.is_cluster, SystemClock, &threads)?;
         let stage = format!("rebuilding shard {} of {}", number + 1, self.selection.shards.len());
+        let (runtime, end) = (runtime()?, cut.end_of(group_id(&selected)));
         let comparison =
-            runtime()?.block_on(self.replay(selected, &mut replay, &stage)).with_context(|| name.clone())?;
+            runtime.block_on(self.replay(selected, end, &mut replay, &stage)).with_context(|| name.clone())?;
+        let (history, has_locks) =
+            (replay.take_transaction_history(), replay.with_data(|data| data.transactions.has_locks()));
+        runtime.block_on(replay.finish_transactions(|id| cut.is_committed(id))).with_context(|| name.clone())?;
         let owned = replay.owned();
         slots.inspect(|slots| replay.keep(slots));
         let (keys, clock_ms, is_incomplete) = replay.with_data(|data| {
@@ -157,12 +203,18 @@ impl Rebuild<'_> {
         let loss = loss.unwrap_or_default();
         let origin =
             format!("{name}: {} slots, last write {}{comparison}{loss}", slots.len(), format_timestamp(clock_ms));
-        Ok(RebuiltShard { file, keys, owned, clock_ms, origin })
+        Ok(RebuiltShard { file, keys, owned, history, has_locks, clock_ms, origin })
     }
 
-    /// Replays a shard's snapshot and log. At some point during the replay, the key counts must match those that the
+    /// Replays a shard's snapshot, and its log before index `end`. At some point the key counts must match those that the
     /// server reported for the backup. Returns the result of that comparison as text for the operator.
-    async fn replay(self, selected: Selected<'_>, replay: &mut Replay, stage: &str) -> anyhow::Result<String> {
+    async fn replay(
+        self,
+        selected: Selected<'_>,
+        end: u64,
+        replay: &mut Replay,
+        stage: &str,
+    ) -> anyhow::Result<String> {
         let Selected { backup, shard } = selected;
         let (counted, mut is_confirmed) = (KeyCounts::read(backup, shard)?, false);
         let is_due = |next: u64| counted.as_ref().is_some_and(|counted| next > counted.after);
@@ -176,7 +228,7 @@ impl Rebuild<'_> {
         }
         let (mut entries, mut batch, mut bytes, mut next) =
             (Entries::open(selected, self.to_ms)?, Vec::new(), 0, shard.first());
-        while let Some((id, payload)) = entries.next()? {
+        while let Some((id, payload)) = entries.next()?.filter(|(id, _)| id.index < end) {
             (bytes, next) = (bytes + payload.len(), id.index + 1);
             batch.push((id, payload));
             let compares = !is_confirmed && is_due(next);
@@ -202,6 +254,11 @@ impl Rebuild<'_> {
             _ => Ok(String::new()),
         }
     }
+}
+
+/// The id by which transactions name a shard.
+fn group_id(selected: &Selected<'_>) -> u128 {
+    u128::from_str_radix(&selected.shard.id, 16).unwrap_or_default()
 }
 
 /// Writes the data as an RDB file that only its owner can read. Returns the path, the number of keys in the file, and a
