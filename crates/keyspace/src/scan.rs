@@ -10,6 +10,17 @@
 //!
 //! Cursors are below 2^53: many clients keep them in a double or in a signed 64-bit integer.
 //!
+//! Each shard has its own hash key, so a position within a slot means nothing after the slot has migrated. A scan
+//! through the proxy therefore uses **tagged cursors**, which also name the order that they belong to:
+//!
+//! ```text
+//! cursor: [ slot 14 bits | bucket - 1, 14 bits | tag 17 bits | MARK 8 bits ]
+//! ```
+//!
+//! A bucket is the upper 14 bits of a hash, and the keys of a bucket come in one page. The tag is derived from
+//! [`Keyspace::order_id`], and is never 0. A shard with another tag starts the slot again. Read as an ordinary cursor, a
+//! tagged one points into the bucket before its own, so an earlier version repeats keys and skips none.
+//!
 //! Earlier versions returned `[ slot 14 bits | upper 50 bits of a hash ]`. Such a cursor still works. It is recognized
 //! by its size or, in the first eight slots, because its lowest bits are not `MARK`. One in 256 old cursors in those
 //! slots ends in `MARK` by chance, and continues at a wrong position.
@@ -34,6 +45,9 @@ const MARK_BITS: u32 = 8;
 /// The lowest bits of every cursor except 0. They distinguish it from a cursor of an earlier version.
 const MARK: u64 = 0b1010_0101;
 const CURSOR_BITS: u32 = 14 + HASH_BITS + MARK_BITS;
+/// How many of a hash's upper bits a tagged cursor contains.
+const BUCKET_BITS: u32 = 14;
+const TAG_BITS: u32 = HASH_BITS - BUCKET_BITS;
 /// How many bits of a hash a cursor of an earlier version has.
 const OLD_HASH_BITS: u32 = 50;
 
@@ -62,6 +76,22 @@ fn position_of(cursor: u64) -> (Slot, u64) {
     (slot.expect("both have 14 bits for it"), place << (u64::BITS - hash_bits))
 }
 
+/// The tagged cursor that continues with the bucket of this hash.
+const fn tagged_cursor_at(slot: Slot, hash: u64, tag: u64) -> u64 {
+    match hash >> (u64::BITS - BUCKET_BITS) {
+        0 => scan_from(slot),
+        bucket => cursor_at(slot, ((bucket - 1) << TAG_BITS | tag) << (u64::BITS - HASH_BITS)),
+    }
+}
+
+/// Decodes a tagged cursor like [`position_of`]. A cursor without this tag points to the start of its slot.
+fn tagged_position_of(cursor: u64, tag: u64) -> (Slot, u64) {
+    let (slot, hash) = position_of(cursor);
+    let fields = hash >> (u64::BITS - HASH_BITS);
+    let bucket = if fields & ((1 << TAG_BITS) - 1) == tag { (fields >> TAG_BITS) + 1 } else { 0 };
+    (slot, bucket << (u64::BITS - BUCKET_BITS))
+}
+
 /// One step of SCAN.
 pub struct ScanPage<'a> {
     /// Where the next step begins; [`SCAN_DONE`] after the last one.
@@ -82,6 +112,9 @@ pub struct ScannedKey<'a> {
 impl Keyspace {
     /// Runs one step of SCAN: returns the next keys that pass the filter, starting at `cursor`. Visits about `count`
     /// keys, or a few more if several share a cursor position.
+    ///
+    /// With [`Context::last_slot`], this is a step of a scan through the proxy. It uses tagged cursors, and ends after
+    /// that slot with the cursor of the next slot.
     pub fn scan<'a>(
         &'a self,
         context: &Context,
@@ -89,7 +122,16 @@ impl Keyspace {
         count: usize,
         is_wanted: impl Fn(ScannedKey<'a>) -> bool,
     ) -> ScanPage<'a> {
-        self.scan_until(context, cursor, Slot::LAST, count, is_wanted)
+        let Some(last_slot) = context.last_slot else {
+            return self.scan_until(context, cursor, Slot::LAST, count, is_wanted);
+        };
+        let tag = u64::from(self.order_id()) % ((1 << TAG_BITS) - 1) + 1;
+        let cursor_at = |slot, hash| tagged_cursor_at(slot, hash, tag);
+        let mut page = self.page(context, tagged_position_of(cursor, tag), last_slot, count, cursor_at, is_wanted);
+        if page.cursor == SCAN_DONE {
+            page.cursor = Slot::new(last_slot.number() + 1).map_or(SCAN_DONE, scan_from);
+        }
+        page
     }
 
     /// Identifies the order of the keys within a slot. Cursors are valid across keyspaces with the same id.
@@ -101,7 +143,7 @@ impl Keyspace {
         u32::try_from(hasher.finish() >> 32).expect("half of the bits")
     }
 
-    /// Like [`Self::scan`], but ends after `last_slot`.
+    /// Like [`Self::scan`] with ordinary cursors, but ends after `last_slot`.
     pub fn scan_until<'a>(
         &'a self,
         context: &Context,
@@ -110,10 +152,22 @@ impl Keyspace {
         count: usize,
         is_wanted: impl Fn(ScannedKey<'a>) -> bool,
     ) -> ScanPage<'a> {
+        self.page(context, position_of(cursor), last_slot, count, cursor_at, is_wanted)
+    }
+
+    /// Collects the keys from a slot and a hash on. Keys for which `cursor_at` is the same come in one page.
+    fn page<'a>(
+        &'a self,
+        context: &Context,
+        (slot, hash): (Slot, u64),
+        last_slot: Slot,
+        count: usize,
+        cursor_at: impl Fn(Slot, u64) -> u64,
+        is_wanted: impl Fn(ScannedKey<'a>) -> bool,
+    ) -> ScanPage<'a> {
         let mut page = ScanPage { cursor: SCAN_DONE, keys: Vec::new() };
         let Some(database) = &self.databases[context.database] else { return page };
         let hash_key = self.settings().hash_key;
-        let (slot, hash) = position_of(cursor);
         let (mut seen, mut last) = (0, None);
         for HashedRecord { slot, hash, record } in
             database.iter_from(hash_key, slot, hash).take_while(|key| key.slot <= last_slot)
@@ -180,6 +234,18 @@ mod tests {
             }
         }
         assert_eq!(position_of(SCAN_DONE), (Slot::FIRST, 0));
+    }
+
+    #[test]
+    fn a_tagged_cursor_continues_only_in_its_own_order() {
+        let slot = Slot::LAST;
+        for (hash, tag) in [(0, 1), (1 << 50, 1), (1 << 63, 77), (u64::MAX, (1 << TAG_BITS) - 1)] {
+            let cursor = tagged_cursor_at(slot, hash, tag);
+            assert!((scan_from(slot)..=EXACT_MAX).contains(&cursor));
+            assert_eq!(tagged_position_of(cursor, tag), (slot, hash >> 50 << 50));
+            assert_eq!(tagged_position_of(cursor, 2), (slot, 0));
+            assert!(position_of(cursor) <= (slot, hash >> 50 << 50), "an earlier version skips keys");
+        }
     }
 
     #[test]

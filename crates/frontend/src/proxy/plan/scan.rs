@@ -1,4 +1,8 @@
 //! Plans SCAN for a proxy client. The iteration goes through the slots in order, so each page comes from one shard.
+//!
+//! The shard map may be stale, so the shard has the last word. It answers only if it serves the cursor's slot, and ends
+//! the page where its own slots end. If the slot has migrated since the previous page, the shard sees that by the
+//! cursor's tag, and starts the slot again (`scan.rs` in the `keyspace` crate).
 
 use commands::Args;
 use control::ShardMap;
