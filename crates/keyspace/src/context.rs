@@ -55,7 +55,8 @@ pub struct Context {
     pub(crate) marked: Cell<Option<u64>>,
     /// Whether reads leave the LRU/LFU data unchanged: CLIENT NO-TOUCH.
     pub no_touch: bool,
-    /// For CLUSTERSCAN: the end of the consecutive range of slots that this shard serves. `None`: not known.
+    /// For CLUSTERSCAN and a proxy client's SCAN: the end of the consecutive range of slots that this shard serves.
+    /// `None`: not known.
     pub last_slot: Option<Slot>,
     /// The version of the command's behaviour.
     pub semantics: Semantics,

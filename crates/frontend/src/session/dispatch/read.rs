@@ -31,8 +31,13 @@ impl Session {
         exchange: &mut Exchange,
     ) -> Next {
         let wait = spec.waits.and_then(|_| commands::wait_of(spec, arguments));
+        let scanned = self.proxy.scanned_slot(&self.node, spec, arguments);
         if exchange.must_wait() {
-            return if wait.is_some() { Next::Replies } else { self.stage_behind_writes(spec, arguments, exchange) };
+            return if wait.is_some() || scanned.is_some() {
+                Next::Replies
+            } else {
+                self.stage_behind_writes(spec, arguments, exchange)
+            };
         }
         if let Some(why) = exchange.denied.take() {
             exchange.reply.error(why);
@@ -48,7 +53,7 @@ impl Session {
         let seed = reading.seed();
         let wall_ms = reading.wall_ms;
         let keyspace = reading.data();
-        if !keyspace.fence.admits(spec, arguments) {
+        if !keyspace.fence.admits(spec, arguments) || scanned.is_some_and(|slot| !keyspace.fence.serves(slot)) {
             if self.routing.waits_for_fence(&self.node, &self.client) {
                 return Next::Leader;
             }
@@ -63,13 +68,11 @@ impl Session {
         let now_ms = if right == ReadRight::Stale { clock_ms.max(wall_ms) } else { clock_ms };
         let mut context = Context::of_read(self.context.database(), now_ms, wall_ms, seed);
         context.no_touch = self.context.is_no_touch();
-        if spec.scans_cluster() {
-            let slot = commands::slot_of(spec, arguments).ok().flatten();
-            context.last_slot = slot.and_then(|slot| keyspace.fence.range_end(slot));
-            if context.last_slot.is_none() {
-                exchange.reply.error("ERR This instance has cluster support disabled");
-                return Next::Command;
-            }
+        let of_cursor = || spec.scans_cluster().then(|| commands::slot_of(spec, arguments).ok()?)?;
+        context.last_slot = scanned.or_else(of_cursor).and_then(|slot| keyspace.fence.range_end(slot));
+        if context.last_slot.is_none() && spec.scans_cluster() {
+            exchange.reply.error("ERR This instance has cluster support disabled");
+            return Next::Command;
         }
         let mark = exchange.reply.mark();
         commands::run_read(spec, keyspace, arguments, &context, &mut exchange.reply);
@@ -95,7 +98,7 @@ impl Session {
             exchange.reply.rollback(mark);
             return stage_as_write(&self.context, &self.tracking, arguments, exchange);
         }
-        if context.expired_by_wall_clock.get() && right == ReadRight::Linearizable {
+        if context.expired_by_wall_clock.get() && right == ReadRight::Linearizable && scanned.is_none() {
             // The key has expired by the wall clock, but not yet by the log's clock. The next entry removes it on every
             // replica.
             exchange.reply.rollback(mark);

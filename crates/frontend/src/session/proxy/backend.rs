@@ -7,9 +7,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use commands::{Handler, Spec};
+use commands::{Args, Handler, Spec};
 use resp::{Arguments, ReplyEnds};
 use shard::{Field, Marker, Replica};
+use slot::Slot;
 use topology::ShardId;
 
 use super::ProxyState;
@@ -65,6 +66,13 @@ impl ProxyState {
     /// Whether this is a backend session whose proxy runs a script across shards if it needs another shard.
     pub(crate) fn may_coordinate(&self, node: &Service) -> bool {
         self.wants_markers() && node.control.cluster().is_some()
+    }
+
+    /// For a SCAN of a backend session in a cluster: the slot of its cursor. Such a SCAN is never staged, because apply
+    /// does not check that the shard serves this slot.
+    pub(crate) fn scanned_slot(&self, node: &Service, spec: &Spec, arguments: Arguments<'_>) -> Option<Slot> {
+        self.backend_session.as_ref().filter(|_| spec.name == "SCAN" && node.control.cluster().is_some())?;
+        Args::new(arguments, 1).cursor().ok().map(keyspace::scan_slot)
     }
 
     /// Whether the next read must go into the log, because it lies between two writes of a request with an id. If its
