@@ -34,7 +34,7 @@ impl Session {
             return;
         }
         let Some(mut transaction) = self.multi.take() else { return };
-        let databases = self.node.config.current().database_count();
+        let databases = self.context.open_databases();
         transaction.check(self.context.database(), databases, |spec, arguments, database| {
             self.exec_refusal(spec, arguments, database)
         });
@@ -120,7 +120,7 @@ impl Session {
         exchange.staged.is_tracked |= self.tracking.tracks_reads_of(&transaction);
         self.record.audit.defer_transaction(&self.node, &transaction, exchange.staged.len());
         exchange.staged.transaction(&watched, count);
-        let databases = self.node.config.current().database_count();
+        let databases = self.context.open_databases();
         transaction.each_about_data(self.context.database(), databases, |queued, database| {
             let database = u8::try_from(database).expect("there are 16 databases");
             let raw = transaction.raw(queued);

@@ -1,5 +1,5 @@
-//! Limits the databases that clients may use to the number in the directive `databases`, or `cluster-databases` in a
-//! cluster.
+//! Limits the databases that clients may use to the number in the directive `databases`, or `cluster-databases` on the
+//! normal port of a cluster.
 //!
 //! The keyspace always has 16 databases, whatever the directives say, because all replicas must apply an entry in the
 //! same way. If a command names a database beyond the configured number, the log gets the command with the number 16

@@ -100,7 +100,7 @@ impl Session {
     fn transaction_part(&self, transaction: &Transaction, queued: &mut QueuedTransaction, to: Destination) -> Part {
         let (mut raw, mut replies) = (Vec::with_capacity(transaction.bytes() + 32), 2);
         resp::write_command(&mut raw, [&b"MULTI"[..]]);
-        let (mut selected, databases) = (self.context.database(), self.node.config.current().database_count());
+        let (mut selected, databases) = (self.context.database(), self.context.open_databases());
         transaction.each_about_data(selected, databases, |command, database| {
             if std::mem::replace(&mut selected, database) != database {
                 resp::write_command(&mut raw, [&b"SELECT"[..], database.to_string().as_bytes()]);
