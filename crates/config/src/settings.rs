@@ -399,7 +399,7 @@ impl Settings {
         std::str::from_utf8(&self.bind_source_addr).ok()?.parse().ok()
     }
 
-    /// How many databases clients may use, numbered from 0.
+    /// How many databases the clients of the normal port may use, numbered from 0.
     pub fn database_count(&self) -> u32 {
         if self.cluster_enabled { self.cluster_databases } else { self.databases }
     }

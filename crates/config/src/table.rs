@@ -136,7 +136,7 @@ pub const PARAMS: &[Param] = &[
         DirectiveScope::Node,
         integer(1, DATABASES_MAX, |s| s.databases.into(), |s, v| s.databases = v as u32),
         "16",
-        "Number of databases that clients can SELECT.",
+        "Number of databases that clients can SELECT. In a cluster it applies to proxy-port.",
     )
     .fixed(),
     Param::new(
@@ -442,7 +442,7 @@ pub const PARAMS: &[Param] = &[
         DirectiveScope::Cluster,
         integer(1, DATABASES_MAX, |s| s.cluster_databases.into(), |s, v| s.cluster_databases = v as u32),
         "1",
-        "Number of databases that clients can SELECT in cluster mode. Use the same value on all nodes.",
+        "Number of databases that clients can SELECT on the normal port of a cluster. Use the same value on all nodes.",
     )
     .fixed(),
     text(

@@ -110,10 +110,11 @@ impl Session {
         let began_before_loaded = !node.control.is_loaded();
         let login = Login::new(&node.config.users(), version, began_before_loaded);
         let seed = node.control.random.next_u64();
+        let proxy = ProxyState::new(&node, &client);
         Self {
             replica: node.control.home(),
-            proxy: ProxyState::new(&node, &client),
-            context: CommandContext::new(node.config.current().database_count(), seed),
+            context: CommandContext::new(context::database_count(&node, &client, proxy.is_proxy_client()), seed),
+            proxy,
             profile: Profile::default(),
             login,
             routing: Routing::new(began_before_loaded),

@@ -90,7 +90,7 @@ impl Session {
                 return Next::Close;
             }
             SessionCommand::Reset => self.reset(reply),
-            SessionCommand::Select => self.context.select(&self.node, arguments, reply),
+            SessionCommand::Select => self.context.select(&self.node, self.proxy.is_proxy_client(), arguments, reply),
             SessionCommand::Hello => self.hello(arguments, reply),
             SessionCommand::Auth => self.auth(arguments, reply),
             SessionCommand::ClientId => reply.integer(i64::try_from(self.client.id).expect("ids count up from 1")),
@@ -112,12 +112,7 @@ impl Session {
                 client_switch(&self.client, arguments, reply, |summary, on| summary.no_touch = on);
                 self.context.set_no_touch(self.client.summary.lock().no_touch);
             }
-            SessionCommand::ClientCapa => {
-                if arguments.iter().skip(2).any(|word| word.eq_ignore_ascii_case(b"redirect")) {
-                    self.routing.enable_redirects(&self.client);
-                }
-                reply.ok();
-            }
+            SessionCommand::ClientCapa => self.client_capa(arguments, reply),
             SessionCommand::ClientImportSource => match arguments.get(2) {
                 Some(word) if word.eq_ignore_ascii_case(b"off") => reply.ok(),
                 _ => reply.error("ERR Server is not in import mode"),
@@ -150,6 +145,18 @@ impl Session {
             }
         }
         Next::Command
+    }
+
+    fn client_capa(&mut self, arguments: Arguments<'_>, reply: &mut Reply) {
+        let has = |capability: &[u8]| arguments.iter().skip(2).any(|word| word.eq_ignore_ascii_case(capability));
+        if has(b"redirect") {
+            self.routing.enable_redirects(&self.client);
+        }
+        // An import or a restore must reach the databases of proxy clients on the normal port.
+        if has(b"proxy-databases") {
+            self.context.set_open_databases(self.context.open_databases().max(self.node.config.current().databases));
+        }
+        reply.ok();
     }
 
     fn reset(&mut self, reply: &mut Reply) {

@@ -2,8 +2,10 @@
 //! of HIMPORT and the random seed.
 
 use commands::Fieldsets;
+use keyspace::DATABASE_COUNT;
 use resp::{Arguments, Reply};
 
+use crate::client::registry::Client;
 use crate::service::Service;
 
 /// The settings of a session that its commands on data depend on.
@@ -66,11 +68,18 @@ impl CommandContext {
         (self.database, self.no_touch) = (0, false);
     }
 
-    pub(crate) fn select(&mut self, node: &Service, arguments: Arguments<'_>, reply: &mut Reply) {
+    pub(crate) fn select(
+        &mut self,
+        node: &Service,
+        is_proxy_client: bool,
+        arguments: Arguments<'_>,
+        reply: &mut Reply,
+    ) {
+        let is_cluster_client = node.control.cluster().is_some() && !is_proxy_client;
         let index = arguments.get(1).unwrap_or_default();
-        let databases = node.config.current().database_count();
+        let databases = self.open_databases;
         match selected(arguments, databases) {
-            None if databases == 1 && selected(arguments, u32::MAX).is_some() && node.control.serves_cluster() => {
+            None if databases == 1 && selected(arguments, u32::MAX).is_some() && is_cluster_client => {
                 reply.error("ERR SELECT is not allowed in cluster mode");
             }
             Some(database) => {
@@ -86,8 +95,18 @@ impl CommandContext {
     }
 }
 
+/// How many databases a new client may use.
+pub(super) fn database_count(node: &Service, client: &Client, is_proxy_client: bool) -> u32 {
+    match node.config.current() {
+        // The node of the proxy client has applied its own limit.
+        _ if client.is_backend() => u32::try_from(DATABASE_COUNT).expect("there are 16 databases"),
+        settings if is_proxy_client => settings.databases,
+        settings => settings.database_count(),
+    }
+}
+
 /// The database that SELECT asks for, if it exists.
 pub(super) fn selected(arguments: Arguments<'_>, databases: u32) -> Option<usize> {
     let index = keyspace::parse_integer(arguments.get(1)?)?;
-    usize::try_from(index).ok().filter(|&index| index < keyspace::DATABASE_COUNT.min(databases as usize))
+    usize::try_from(index).ok().filter(|&index| index < DATABASE_COUNT.min(databases as usize))
 }

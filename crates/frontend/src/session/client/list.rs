@@ -12,7 +12,7 @@ use crate::session::{Next, Session};
 impl Session {
     pub(crate) fn client_list(&self, arguments: Arguments<'_>, reply: &mut Reply) {
         self.publish_summary();
-        let filter = match client_filter(&self.node, arguments) {
+        let filter = match client_filter(&self.node, self.context.open_databases(), arguments) {
             Ok(filter) => filter,
             Err(error) => return reply.error(error),
         };
@@ -33,7 +33,7 @@ impl Session {
         let alone = arguments.get(2).filter(|_| arguments.len() == 3);
         let filter = match alone {
             Some(address) => ClientFilter::of_address(address),
-            None => match client_filter(&self.node, arguments) {
+            None => match client_filter(&self.node, self.context.open_databases(), arguments) {
                 Ok(filter) => filter.without_me(),
                 Err(error) => {
                     reply.error(error);
@@ -63,8 +63,8 @@ impl Session {
     }
 }
 
-fn client_filter(node: &Service, arguments: Arguments<'_>) -> Result<ClientFilter, ErrorLine> {
-    let filter = ClientFilter::parse(arguments, node.config.current().database_count())?;
+fn client_filter(node: &Service, databases: u32, arguments: Arguments<'_>) -> Result<ClientFilter, ErrorLine> {
+    let filter = ClientFilter::parse(arguments, databases)?;
     let users = node.config.users();
     if let Some(name) = filter.users().find(|name| users.find(name).is_none()) {
         return Err(ErrorLine::err(format!("No such user '{}'", String::from_utf8_lossy(name))));
