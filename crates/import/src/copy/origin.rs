@@ -37,9 +37,15 @@ pub(super) type OnPage<'a, 'o> = dyn FnMut(&mut Origin<'o>, usize, u8, &[Vec<u8>
 impl<'o> Origin<'o> {
     /// Connects to the server, or to all masters of its cluster.
     pub(super) fn open(endpoint: &'o Endpoint) -> Result<Self, String> {
-        let open = |address: &String| endpoint.open(address).map_err(|why| why.to_string());
         let layout = endpoint.layout()?;
-        let masters = layout.masters.iter().map(open).collect::<Result<_, _>>()?;
+        let open = |address: &String| {
+            let mut link = endpoint.open(address).map_err(|why| why.to_string())?;
+            if layout.is_cluster {
+                link.open_proxy_databases()?;
+            }
+            Ok(link)
+        };
+        let masters = layout.masters.iter().map(open).collect::<Result<_, String>>()?;
         let mut origin = Self { endpoint, layout, masters, has_exact_expiry: true };
         origin.check_whole()?;
         Ok(origin)

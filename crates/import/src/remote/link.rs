@@ -109,6 +109,23 @@ impl Link {
         Ok(())
     }
 
+    /// Asks a node of a Cairn cluster for the databases that its proxy clients have. Other servers ignore or refuse that.
+    pub(crate) fn open_proxy_databases(&mut self) -> Result<(), String> {
+        match self.call(&[b"CLIENT", b"CAPA", b"proxy-databases"]) {
+            Ok(_) | Err(Failure::Refused(_)) => Ok(()),
+            Err(Failure::Lost(why)) => Err(why),
+        }
+    }
+
+    /// Whether the server is a Cairn node with a `proxy-port`. False if it does not tell.
+    pub(crate) fn has_proxy_port(&mut self) -> Result<bool, String> {
+        match self.call(&[b"CONFIG", b"GET", b"proxy-port"]) {
+            Ok(reply) => Ok(self.texts(&reply).is_ok_and(|texts| texts.get(1).is_some_and(|port| port != b"0"))),
+            Err(Failure::Refused(_)) => Ok(false),
+            Err(Failure::Lost(why)) => Err(why),
+        }
+    }
+
     /// Sends a command for each key in one pipeline, and returns the replies, error replies included.
     pub(crate) fn ask_for_each(&mut self, command: &[u8], keys: &[Vec<u8>]) -> Result<Vec<Value>, String> {
         keys.iter().for_each(|key| resp::write_command(&mut self.out, [command, key]));

@@ -36,6 +36,8 @@ pub(crate) struct Target<'a> {
     pub(crate) layout: Layout,
     /// The open connections, by the master's index in `layout`.
     links: BTreeMap<usize, Link>,
+    /// The target is a cluster with a proxy port, whose clients reach more databases than those of the normal port.
+    has_proxy_port: bool,
 }
 
 impl<'a> Target<'a> {
@@ -50,12 +52,17 @@ impl<'a> Target<'a> {
             true => Layout::single(&endpoint.address),
             false => endpoint.layout()?,
         };
-        Ok(Self { endpoint, environment, layout, links: BTreeMap::new() })
+        let has_proxy_port =
+            layout.is_cluster && endpoint.open(&endpoint.address).map_err(|why| why.to_string())?.has_proxy_port()?;
+        Ok(Self { endpoint, environment, layout, links: BTreeMap::new(), has_proxy_port })
     }
 
     fn link(&mut self, master: usize) -> Result<&mut Link, String> {
         if !self.links.contains_key(&master) {
-            let link = self.endpoint.open(&self.layout.masters[master]).map_err(|why| why.to_string())?;
+            let mut link = self.endpoint.open(&self.layout.masters[master]).map_err(|why| why.to_string())?;
+            if self.has_proxy_port {
+                link.open_proxy_databases()?;
+            }
             self.links.insert(master, link);
         }
         Ok(self.links.get_mut(&master).expect("just opened"))
@@ -109,7 +116,7 @@ impl<'a> Target<'a> {
             let link = self.link(master)?;
             link.select(database).map_err(|why| {
                 format!(
-                    "the source has keys in database {database}, but {why}. A cluster needs cluster-databases {}",
+                    "the source has keys in database {database}, but {why}. A cluster needs cluster-databases {}, or a proxy-port",
                     database + 1
                 )
             })?;

@@ -294,7 +294,7 @@ impl Restore<'_> {
                 "it has the slots {}-{}: start cairn-server with this dir and cluster-enabled yes{}, and let the masters meet with CLUSTER MEET",
                 slots.start(),
                 slots.end(),
-                last_database.map_or_else(String::new, |last| format!(" and cluster-databases {}", last + 1))
+                last_database.map_or_else(String::new, |last| format!(" and cluster-databases {} or a proxy-port", last + 1))
             ),
         });
         Ok(lines)
