@@ -163,6 +163,8 @@ pub(crate) struct Batch {
     pub(crate) allows_v2: bool,
     /// How many databases the batch's scripts may use. Set at sealing.
     pub(crate) databases: u8,
+    /// The commands belong to no run, so apply runs them as on a follower.
+    pub(crate) has_no_clients: bool,
     pub(crate) runs: Vec<Run>,
     pub(crate) ops: Vec<Op>,
     pub(crate) reads: Vec<u8>,
@@ -216,6 +218,11 @@ impl Batch {
         let mut staged = Staged::default();
         staged.users(version, payload);
         Self::of_staged(staged, now_ns)
+    }
+
+    /// Builds a batch of commands that no connection has staged.
+    pub(crate) fn without_clients(staged: Staged, now_ns: u64) -> Self {
+        Self { has_no_clients: true, wants_v2: staged.wants_v2, ..Self::of_staged(staged, now_ns) }
     }
 
     fn of_staged(staged: Staged, now_ns: u64) -> Self {

@@ -387,8 +387,7 @@ impl<C: Clock> Apply<C> {
             (EntryKind::Commands, own) if header.is_eviction() => {
                 eviction::evict(turn, &mut reader, &mut position, own.is_some())
             }
-            (EntryKind::Commands, None) => items::run_without_replies(turn, &mut reader, &mut position),
-            (EntryKind::Commands, Some(batch)) => items::run_with_replies(
+            (EntryKind::Commands, Some(batch)) if !batch.has_no_clients => items::run_with_replies(
                 turn,
                 &mut reader,
                 &mut position,
@@ -396,6 +395,7 @@ impl<C: Clock> Apply<C> {
                 &mut self.read_ranges,
                 &mut self.deliveries,
             ),
+            (EntryKind::Commands, _) => items::run_without_replies(turn, &mut reader, &mut position),
         };
         result.unwrap_or_else(|why| panic!("entry {}: {why}", entry.id));
         owner

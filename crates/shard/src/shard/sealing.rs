@@ -54,7 +54,7 @@ impl Shard {
             (context.wall_ms, context.is_expiry_behind) = (open.last_now_ms, self.is_removal_behind(open.last_now_ms));
         }
         let mut batch = open.next_batch(context)?;
-        if batch.is_fresh() && !batch.evicts() {
+        if batch.is_fresh() && !batch.evicts() && !batch.has_no_clients {
             let due = std::mem::take(&mut open.due_blocked);
             if self.has_blocked() {
                 open.due_blocked = self.place_blocked(&mut batch, due, context.wall_ms);

@@ -9,7 +9,8 @@ use resp::ArgumentRanges;
 use slot::SlotSet;
 
 use super::Shard;
-use crate::batch::Batch;
+use crate::batch::{Batch, Staged};
+use crate::entry::Shortage;
 use crate::slot_migration::export::{Chunk, FrozenKeys};
 use crate::slot_migration::{self, ImportHead, SlotAssignment};
 use crate::state::data::Data;
@@ -93,6 +94,18 @@ impl Shard {
     /// Proposes a chunk of importing keys. Returns false if too many migration steps already wait to be sealed.
     pub fn propose_import(&self, import: &KeysImport, now_ns: u64) -> bool {
         self.propose_step(import.to_batch(now_ns))
+    }
+
+    /// Proposes a SCRIPT LOAD for each script of a migration's source. Returns false if too many migration steps already
+    /// wait to be sealed.
+    pub fn propose_scripts<'a>(&self, scripts: impl Iterator<Item = &'a [u8]>, now_ns: u64) -> bool {
+        let (mut staged, mut raw) = (Staged::default(), Vec::new());
+        for script in scripts {
+            raw.clear();
+            resp::write_command(&mut raw, [&b"SCRIPT"[..], b"LOAD", script]);
+            staged.write_script(0, &raw, false, false, Shortage::None);
+        }
+        self.propose_step(Batch::without_clients(staged, now_ns))
     }
 
     fn propose_step(&self, step: Batch) -> bool {
