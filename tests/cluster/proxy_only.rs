@@ -98,7 +98,8 @@ fn looks_like_one_server(proxy: &Server, http_port: u16) {
     let fields = ["role", "cluster_enabled", "proxy_members", "maxmemory_policy"];
     assert_eq!(fields.map(|field| info(&mut client, field)), ["master", "0", "3", "allkeys-lru"]);
     assert!(info(&mut client, "db0").starts_with("keys=3,"));
-    assert!(client.run("SELECT 1").is_error("ERR"), "a cluster has one database");
+    assert_eq!((client.run("SELECT 15"), client.run("DBSIZE")), (Value::ok(), Value::Integer(0)));
+    assert_error(&client.run("SELECT 16"), "DB index is out of range");
     assert_eq!(page(http_port, "/readyz").0, "HTTP/1.1 200 OK");
     wait_for("three sources", || page(http_port, "/metrics").1.contains("\ncairn_proxy_sources 3\n").then_some(()));
     assert!(!page(http_port, "/metrics").1.contains("cairn_in_touch"), "an alert would fire");
@@ -123,10 +124,10 @@ fn refuses_what_needs_a_member(proxy: &Server) {
         assert_error(&reply, name);
         assert_error(&reply, "not available on a proxy-only node");
     }
-    for setting in ["maxmemory 0", "requirepass x", "notify-keyspace-events KEA"] {
+    for setting in ["requirepass x", "replica-priority 1", "cluster-announce-port 7"] {
         assert_error(&client.run(&format!("CONFIG SET {setting}")), "does not apply to a proxy-only node");
     }
-    assert_eq!(client.run("CONFIG SET timeout 600"), Value::ok());
+    assert_eq!(client.run("CONFIG SET timeout 600 maxmemory 0 notify-keyspace-events KEA"), Value::ok());
     assert_eq!(client.run("MULTI"), Value::ok());
     assert_error(&client.run("FUNCTION FLUSH"), "FUNCTION FLUSH inside MULTI");
     assert!(client.run("EXEC").is_error("EXECABORT"));

@@ -18,4 +18,5 @@ pub(crate) mod proxy_only;
 pub(crate) mod refused;
 pub(crate) mod replication;
 pub(crate) mod sentinel;
+pub(crate) mod shared;
 pub(crate) mod tls;

@@ -20,6 +20,7 @@ mod directives;
 mod files;
 mod load;
 mod params;
+mod proxy_port;
 mod renames;
 mod rewrite;
 mod settings;
@@ -56,6 +57,7 @@ pub use directives::tls::{CertificateUser, ClientCertificate, Tls};
 pub use files::{Disk, Files};
 pub use load::{Invocation, LoadError, Loaded, load, load_with};
 pub use params::{DirectiveScope, Form, Mutable, Param, ParamKind, is_secret, param, params};
+pub use proxy_port::ProxyPlan;
 pub use renames::{Renamed, Renames};
 pub use rewrite::{replace, rewrite};
 pub use settings::{
@@ -81,6 +83,8 @@ struct Shared {
     watchers: Mutex<Vec<Watcher>>,
     guards: Mutex<Vec<Guard>>,
     users: UserList,
+    /// On a proxy-only node: the values of a member, for CONFIG GET.
+    member_settings: Mutex<Vec<(String, String)>>,
 }
 
 type Watcher = Box<dyn Fn(&Settings) + Send>;
@@ -96,6 +100,7 @@ pub struct Plan {
     node: Vec<(&'static str, Vec<u8>)>,
     shard: Vec<(&'static str, String)>,
     named_of_shard: Vec<(&'static str, String)>,
+    values: Vec<(&'static str, String)>,
 }
 
 /// Why CONFIG SET or CONFIG REWRITE did nothing. Its text is the error reply.
@@ -138,7 +143,19 @@ impl Config {
         let users = UserList::new(&settings);
         let current = RwLock::new(Arc::new(settings));
         let (version, watchers, guards) = (AtomicU64::new(1), Mutex::default(), Mutex::default());
-        Self { shared: Arc::new(Shared { file, sets_durability, current, version, watchers, guards, users }) }
+        let member_settings = Mutex::default();
+        Self {
+            shared: Arc::new(Shared {
+                file,
+                sets_durability,
+                current,
+                version,
+                watchers,
+                guards,
+                users,
+                member_settings,
+            }),
+        }
     }
 
     /// Creates a configuration with all defaults and no configuration file.
@@ -255,6 +272,7 @@ impl Config {
         plan.shard.extend(changed.map(|param| (param.name, param.text(&next))));
         let named = params::of_shard().filter(|param| rows.iter().any(|(_, row)| row.name == param.name));
         plan.named_of_shard.extend(named.map(|param| (param.name, param.text(&next))));
+        plan.values.extend(rows.iter().map(|(_, param)| (param.name, param.text(&next))));
         Ok(plan)
     }
 
@@ -286,23 +304,6 @@ impl Config {
         if !self.current().cluster_enabled {
             self.adopt_users(0, shard.users.version, &shard.users.payload);
         }
-    }
-
-    /// The settings of the shard, as directives and values.
-    pub fn shard_settings(&self) -> Vec<(String, String)> {
-        let settings = self.current();
-        params::of_shard().map(|param| (param.name.to_owned(), param.text(&settings))).collect()
-    }
-
-    /// On a proxy-only node: takes over a member's number of databases and its [`Config::shard_settings`], so that
-    /// SELECT, CONFIG GET and INFO reply as on that member. Skips the settings that only a newer release knows.
-    pub fn adopt_member_settings(&self, database_count: u32, shard_settings: &[(String, String)]) {
-        self.change(|settings| {
-            settings.databases = database_count;
-            for (name, value) in shard_settings {
-                let _ = settings.shard.take_pairs([(name.as_str(), value.as_str())]);
-            }
-        });
     }
 
     fn change(&self, edit: impl FnOnce(&mut Settings)) {
@@ -341,6 +342,11 @@ impl Plan {
     /// values, so it cannot tell what has changed.
     pub fn named_of_shard(&self) -> &[(&'static str, String)] {
         &self.named_of_shard
+    }
+
+    /// Every directive that the client has named, with its new value as CONFIG GET shows it.
+    pub fn values(&self) -> &[(&'static str, String)] {
+        &self.values
     }
 }
 

@@ -110,7 +110,8 @@ impl ControlPlane {
         let local = Arc::new(LocalNode::new(options.id, options.record));
         let cluster = config.current().cluster_enabled.then(|| Cluster::new(Arc::clone(&local), &config, observer));
         let fence = if cluster.is_some() { Fence::closed() } else { Fence::All };
-        let home = resources.new_replica(fence, &config, &clock, log_store, Arc::clone(&single_shard.group))?;
+        let (propagation, group) = (PropagationState::default(), Arc::clone(&single_shard.group));
+        let home = resources.new_replica(fence, &config, &clock, log_store, group, &propagation.applied_settings)?;
         let lease = ProcessLease::new(clock.clone());
         Ok(Self {
             local,
@@ -129,7 +130,7 @@ impl ControlPlane {
             single_shard,
             formats: FormatAgreement::new(options.formats),
             failover: FailoverState::default(),
-            propagation: PropagationState::default(),
+            propagation,
             quarantine: QuarantineState::new(options.notes),
         })
     }

@@ -63,6 +63,7 @@ pub use not_done::NotDone;
 pub use peer::network::{Backend, PendingAnswer};
 pub use peer::service::Peers;
 pub use probe::{ClusterProbe, KnownLeader, ReplicaProbe};
+pub use propagation::shared_settings::messages::ConfigCommand;
 pub use proxy_only::table::RouteTable;
 pub use proxy_only::upstream::Upstream;
 pub use pubsub::broadcast::{Broadcast, PendingDelivery, Subscribers};

@@ -23,3 +23,4 @@ pub(crate) mod manual;
 pub(crate) mod open_slots;
 pub(crate) mod precheck;
 pub(crate) mod requests;
+pub(crate) mod scripts;

@@ -5,6 +5,7 @@ pub(crate) mod feed;
 pub(crate) mod functions;
 pub(crate) mod read_barrier;
 pub(crate) mod settings;
+pub(crate) mod shared_settings;
 pub(crate) mod state;
 pub(crate) mod topology_changes;
 pub(crate) mod user_warnings;

@@ -12,7 +12,7 @@ use crate::failover::{profile_exchange, promotion, sentinels};
 use crate::identity::single_process;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::listener_addresses;
-use crate::propagation::users;
+use crate::propagation::{shared_settings, users};
 use crate::proxy_only::{answer, follow};
 use crate::pubsub::streams;
 use crate::quarantine::witness;
@@ -40,6 +40,7 @@ pub async fn run(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: Dy
     }
     tasks::spawn(witness::save_loop(Arc::clone(node)));
     tasks::spawn(streams::run(Arc::clone(node), transport.clone()));
+    tasks::spawn(shared_settings::member::keep_sending(Arc::clone(node), transport.clone()));
     answer::start_sweeping(node);
     if node.cluster.is_some() {
         reconciler::run(Arc::clone(node), log_store, transport).await

@@ -55,8 +55,10 @@ pub(crate) struct Service {
 
 impl Service {
     /// Registers a callback for changes of directives. The callback refreshes the routing table, and wakes the commands
-    /// that wait for `appendonly`.
+    /// that wait for `appendonly`. Also registers the callback for a CONFIG RESETSTAT that comes from another node.
     pub(crate) fn follow_settings(self: &Arc<Self>) {
+        let weak = Arc::downgrade(self);
+        self.control.on_reset_stats(move || weak.upgrade().iter().for_each(|service| service.reset_stats()));
         let weak = Arc::downgrade(self);
         self.config.watch(move |settings| {
             if let Some(service) = weak.upgrade() {
@@ -94,6 +96,13 @@ impl Service {
         self.config.commit(plan);
         // `notify-keyspace-events` may have changed.
         self.control.replicas().iter().for_each(|replica| replica.shard.renew_interest());
+    }
+
+    /// Runs CONFIG RESETSTAT on this node.
+    pub(crate) fn reset_stats(&self) {
+        self.stats.reset();
+        self.clients.reset_stats();
+        self.control.replicas().iter().for_each(|replica| replica.shard.reset_stats());
     }
 
     /// Kills a client: its connection closes the next time that it waits for anything.

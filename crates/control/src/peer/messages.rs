@@ -108,6 +108,10 @@ pub(crate) enum Request {
     Admin(Bytes),
     /// The long poll of a proxy-only node; see proxy_only/messages.rs. Added in message format 4.
     Watch(Bytes),
+    /// A step of a CONFIG command for all nodes; see propagation/shared_settings.rs. Added in message format 5.
+    Configure(Bytes),
+    /// You lead this shard. Load these scripts into it; see migration/scripts.rs. Added in message format 5.
+    LoadScripts(GroupId, Bytes),
 }
 
 /// The nodes that have failed, according to the leader of the metadata group. All other nodes count as alive.
@@ -160,6 +164,8 @@ pub(crate) enum Answer {
     Admin(Bytes),
     /// For [`Request::Watch`].
     Report(Bytes),
+    /// For [`Request::Configure`].
+    Configured(Bytes),
 }
 
 /// The state of a node's replica, as reported to a quarantined replica.

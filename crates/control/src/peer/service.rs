@@ -12,6 +12,7 @@ use crate::control_plane::ControlPlane;
 use crate::identity::single_process;
 use crate::peer::announced;
 use crate::peer::messages::{Answer, Identity, MARK, Request};
+use crate::propagation::shared_settings::coordinator;
 use crate::proxy_only::answer;
 use crate::pubsub::broadcast;
 use crate::quarantine::{decision, witness};
@@ -43,6 +44,7 @@ enum Work<F, M> {
     Joiner(Arc<ControlPlane>, Request),
     TransferLeader(Arc<ControlPlane>, GroupId, ReplicaId),
     Import(Arc<ControlPlane>, GroupId, Bytes),
+    LoadScripts(Arc<ControlPlane>, GroupId, Bytes),
     MigrationCheck(Arc<ControlPlane>, Request),
     Address(Arc<ControlPlane>, Request),
 }
@@ -109,6 +111,8 @@ impl PeerService for Peers {
                     Work::Boxed(Box::pin(async { Answer::Admin(answering.await).encode() }))
                 }
                 Some(Request::Watch(poll)) => Work::Boxed(answer::watch(Arc::clone(&self.node), from, poll)),
+                Some(Request::Configure(call)) => Work::Boxed(coordinator::answer(Arc::clone(&self.node), call)),
+                Some(Request::LoadScripts(group, chunk)) => Work::LoadScripts(Arc::clone(&self.node), group, chunk),
                 Some(Request::Import(group, keys)) => Work::Import(Arc::clone(&self.node), group, keys),
                 Some(request @ (Request::SlotBytes(..) | Request::CheckCapacity(..))) => {
                     Work::MigrationCheck(Arc::clone(&self.node), request)
@@ -130,6 +134,7 @@ impl PeerService for Peers {
                 Work::Meta(serving) => serving.await,
                 Work::TransferLeader(node, group, to) => reconciler::answer_transfer(node, group, to).await.encode(),
                 Work::Import(node, group, keys) => node.import(group, &keys).await.encode(),
+                Work::LoadScripts(node, group, chunk) => node.load_scripts(group, chunk).await.encode(),
                 Work::MigrationCheck(node, request) => node.answer_migration_check(&request).await.encode(),
                 Work::Address(node, request) => single_process::answer(node, request).await.encode(),
                 Work::Joiner(node, request) => reconciler::answer_joiner(node, request).await.encode(),
@@ -218,6 +223,8 @@ impl Peers {
                 | Request::NodeAddress(..)
                 | Request::AddressOf(..)
                 | Request::Import(..)
+                | Request::LoadScripts(..)
+                | Request::Configure(_)
                 | Request::SlotBytes(..)
                 | Request::CheckCapacity(..)
                 | Request::Admin(_)

@@ -1,16 +1,20 @@
-//! What a node remembers about changes that have not finished propagating: new ACL users, and the restart of a change
-//! feed.
+//! What a node remembers about changes that have not finished propagating: new ACL users, shared settings, and the
+//! restart of a change feed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
 use raft::{GroupId, NodeId};
 
+use crate::propagation::shared_settings::state::{AppliedSettings, SharedSettings};
+
 /// The node's propagation state, which the modules in `propagation/` maintain.
 #[derive(Default)]
 pub(crate) struct PropagationState {
     pub(super) outdated_users: OutdatedUsers,
     pub(crate) feed_restarts: FeedRestarts,
+    pub(crate) shared_settings: SharedSettings,
+    pub(crate) applied_settings: AppliedSettings,
 }
 
 /// The version of the last change of ACL users that this node made, and the nodes that may still have older users.

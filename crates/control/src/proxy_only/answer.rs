@@ -57,7 +57,7 @@ async fn report(node: &ControlPlane, proxy: NodeId, watch: Watch) -> Result<Repo
     if watch.cluster.is_none() && !confirm_state(node).await {
         return Err(NO_MAJORITY.into());
     }
-    let _poll = node.downstream.open_poll(proxy, watch.users_version).ok_or(TOO_MANY)?;
+    let _poll = node.downstream.open_poll(proxy, &watch).ok_or(TOO_MANY)?;
     let (mut routes, mut access) = (node.watch_leaders(), node.downstream.access_changes.subscribe());
     if watch.seen == Some(stamp(node)) {
         tokio::select! {
@@ -83,12 +83,15 @@ async fn report(node: &ControlPlane, proxy: NodeId, watch: Watch) -> Result<Repo
         is_in_touch: if table.is_cluster { !node.is_cut_off() } else { node.home().is_in_touch() },
         stamp,
         table: watch.seen.is_none_or(|seen| seen.routes != stamp.routes).then_some(table),
-        access: watch.seen.is_none_or(|seen| seen.access != stamp.access).then(|| Arc::new(local_access(node))),
+        access: watch
+            .seen
+            .is_none_or(|seen| seen.access != stamp.access)
+            .then(|| Arc::new(local_access(node, cluster))),
     })
 }
 
 /// Returns the id of this node's cluster, if the node can serve a proxy that expects this one.
-fn check_cluster(node: &ControlPlane, expected: Option<GroupId>) -> Result<GroupId, NotDone> {
+pub(crate) fn check_cluster(node: &ControlPlane, expected: Option<GroupId>) -> Result<GroupId, NotDone> {
     let own = match &node.cluster {
         Some(cluster) => cluster.routes().view().map(|view| GroupId(view.cluster().0)),
         None if node.home().group().is_some_and(|group| !node.is_shown(group.me())) => return Err(VOTE_ONLY.into()),
@@ -106,7 +109,7 @@ fn check_cluster(node: &ControlPlane, expected: Option<GroupId>) -> Result<Group
 
 /// Waits until this node has all changes that were acknowledged so far. A node that is still catching up may not know
 /// that there are users at all.
-async fn confirm_state(node: &ControlPlane) -> bool {
+pub(crate) async fn confirm_state(node: &ControlPlane) -> bool {
     if node.cluster.is_some() {
         return node.topology_read_barrier(POLL_WAIT).await;
     }
@@ -116,7 +119,7 @@ async fn confirm_state(node: &ControlPlane) -> bool {
 }
 
 /// Each number is a sum of counters that only rise. The random number of the process makes it differ after a restart.
-fn stamp(node: &ControlPlane) -> Stamp {
+pub(crate) fn stamp(node: &ControlPlane) -> Stamp {
     let membership = if node.cluster.is_some() { 0 } else { node.home().status().membership_index };
     let routes = *node.watch_leaders().borrow() + membership;
     let access = node.config.version() + node.config.users_version() + node.config.shared_users_version();
@@ -158,14 +161,15 @@ fn local_table(node: &ControlPlane) -> Option<RouteTable> {
     })
 }
 
-fn local_access(node: &ControlPlane) -> Access {
+fn local_access(node: &ControlPlane, cluster: GroupId) -> Access {
     // Read the version BEFORE the users, so that the users have at least this version.
     let (users_version, settings) = (node.config.shared_users_version(), node.config.current());
     Access {
         users_version,
         users: config::Users::clone(&node.config.users()),
-        database_count: u16::try_from(settings.database_count()).expect("there are 16 databases"),
-        shard_settings: node.config.shard_settings(),
+        database_count: u16::try_from(settings.databases).expect("there are 16 databases"),
+        member_settings: node.config.member_settings(),
+        shared_values: node.propagation.shared_settings.values(cluster),
     }
 }
 

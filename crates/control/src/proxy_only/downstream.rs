@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::proxy_only::feed::{Feed, PROXIES_MAX};
+use crate::proxy_only::messages::Watch;
 use crate::proxy_only::table::RouteTable;
 use crate::pubsub::outbox::Outgoing;
 
@@ -33,6 +34,8 @@ pub(crate) struct Downstream {
 
 struct Watcher {
     users_version: u64,
+    /// The stamp of the users and settings in the last report that the proxy has applied.
+    access: Option<u64>,
     open_polls: usize,
     answered_at: Instant,
 }
@@ -73,8 +76,9 @@ impl Downstream {
         }
     }
 
-    /// Records the poll of a proxy that has this version of the users. `None` if there are too many proxies.
-    pub(super) fn open_poll(&self, proxy: NodeId, users_version: u64) -> Option<OpenPoll<'_>> {
+    /// Records the poll of a proxy. `None` if there are too many proxies.
+    pub(super) fn open_poll(&self, proxy: NodeId, watch: &Watch) -> Option<OpenPoll<'_>> {
+        let (users_version, access) = (watch.users_version, watch.seen.map(|seen| seen.access));
         let (mut watchers, now) = (self.watchers.lock(), Instant::now());
         if !watchers.contains_key(&proxy) {
             watchers.retain(|_, watcher| watcher.is_present(now));
@@ -82,8 +86,9 @@ impl Downstream {
                 return None;
             }
         }
-        let watcher = watchers.entry(proxy).or_insert(Watcher { users_version, open_polls: 0, answered_at: now });
-        (watcher.users_version, watcher.open_polls) = (users_version, watcher.open_polls + 1);
+        let watcher =
+            watchers.entry(proxy).or_insert(Watcher { users_version, access, open_polls: 0, answered_at: now });
+        (watcher.users_version, watcher.access, watcher.open_polls) = (users_version, access, watcher.open_polls + 1);
         Some(OpenPoll { downstream: self, proxy })
     }
 
@@ -91,6 +96,14 @@ impl Downstream {
     pub(crate) fn users_versions(&self) -> Vec<u64> {
         let (watchers, now) = (self.watchers.lock(), Instant::now());
         watchers.values().filter(|watcher| watcher.is_present(now)).map(|watcher| watcher.users_version).collect()
+    }
+
+    /// Whether each proxy that polls this member has applied the settings with this stamp, or later ones.
+    pub(crate) fn have_all_seen(&self, access: u64) -> bool {
+        let (watchers, now) = (self.watchers.lock(), Instant::now());
+        // Stamps start at a random number, and wrap around.
+        let has_seen = |watcher: &Watcher| watcher.access.is_some_and(|seen| seen.wrapping_sub(access) < 1 << 32);
+        watchers.values().filter(|watcher| watcher.is_present(now)).all(has_seen)
     }
 
     /// Passes the messages that were published on this member to the proxies.

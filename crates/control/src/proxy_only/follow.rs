@@ -120,6 +120,7 @@ impl Follower {
             self.upstream.set_clock_ahead(self.node.clock_ahead_ms().unwrap_or(0));
             if has_news {
                 self.logged.borrow_mut().remove(&to.address);
+                self.node.propagation.shared_settings.adopt(&self.node.config, report.cluster, &access.shared_values);
                 self.update(poller, Some(Source { node: report.node, table, access }));
             }
             let Some(known) = self.upstream.table() else { continue };
@@ -172,7 +173,7 @@ impl Follower {
         let mut sources = self.sources.borrow_mut();
         sources.set(poller, source);
         if let Some(access) = sources.adopt_access() {
-            self.node.config.adopt_member_settings(access.database_count.into(), &access.shard_settings);
+            self.node.config.adopt_member_settings(access.database_count.into(), &access.member_settings);
             self.node.config.adopt_member_users(access.users.clone());
         }
         let (count, cluster) = (sources.count(), self.upstream.cluster());

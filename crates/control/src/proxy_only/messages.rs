@@ -6,7 +6,7 @@
 //!   answer    u8 0 | text reason                                                      declined
 //!             u8 1 | node | cluster | u8 in touch | stamp | optional table | optional access
 //!   stamp     u64 routes | u64 access
-//!   access    u64 users version | u16 databases | u16 count, texts name and value | users
+//!   access    u64 users version | u16 databases | u16 count, texts name and value | shared values | users
 //!
 //! Class::Publish:
 //!   fetch     u8 2 | cluster | optional u64 position            answer: u64 position | packed messages
@@ -23,6 +23,7 @@ use config::Users;
 use raft::{GroupId, NodeId};
 
 use crate::peer::messages::{Reader, Writer};
+use crate::propagation::shared_settings::messages::{SharedValue, read_values, write_values};
 use crate::proxy_only::table::RouteTable;
 use crate::pubsub::packed::PackedMessages;
 
@@ -81,8 +82,10 @@ pub(crate) struct Access {
     /// The users, with the member's `requirepass` as a password hash of `default`.
     pub(crate) users: Users,
     pub(crate) database_count: u16,
-    /// The settings of the member's home shard, as directives and values.
-    pub(crate) shard_settings: Vec<(String, String)>,
+    /// The member's values of the directives that do not apply to a proxy, such as the settings of its shard.
+    pub(crate) member_settings: Vec<(String, String)>,
+    /// The values that proxy clients have set for all nodes.
+    pub(crate) shared_values: Vec<SharedValue>,
 }
 
 impl Watch {
@@ -143,20 +146,22 @@ impl Access {
     fn write(&self, out: &mut Writer) {
         out.u64(self.users_version);
         out.u16(self.database_count);
-        out.u16(u16::try_from(self.shard_settings.len()).expect("a shard has few settings"));
-        for (name, value) in &self.shard_settings {
+        out.u16(u16::try_from(self.member_settings.len()).expect("there are few directives"));
+        for (name, value) in &self.member_settings {
             out.text(name);
             out.text(value);
         }
+        write_values(out, &self.shared_values);
         out.bytes(&self.users.file());
     }
 
     fn read(read: &mut Reader<'_>) -> Option<Self> {
         let (users_version, database_count) = (read.u64()?, read.u16()?);
-        let shard_settings = read.list(|read| Some((read.text()?, read.text()?)))?;
+        let member_settings = read.list(|read| Some((read.text()?, read.text()?)))?;
+        let shared_values = read_values(read)?;
         // A member always lists `default`. Without that line, `Users` would assume a `default` without a password.
         let users = Some(read.rest()).filter(|users| !users.is_empty())?;
-        Some(Self { users_version, users: Users::stored(&users).ok()?, database_count, shard_settings })
+        Some(Self { users_version, users: Users::stored(&users).ok()?, database_count, member_settings, shared_values })
     }
 }
 
@@ -250,8 +255,15 @@ mod tests {
     #[test]
     fn requirepass_travels_as_a_hash() {
         let users = Users::default().with_requirepass(b"sesame");
-        let shard_settings = vec![("maxmemory".to_owned(), "7".to_owned())];
-        let bytes = report(Some(Access { users_version: 0, users, database_count: 16, shard_settings })).encode();
+        let member_settings = vec![("maxmemory".to_owned(), "7".to_owned())];
+        let bytes = report(Some(Access {
+            users_version: 0,
+            users,
+            database_count: 16,
+            member_settings,
+            shared_values: Vec::new(),
+        }))
+        .encode();
         assert!(!bytes.windows(6).any(|window| window == b"sesame"));
         let Some(Watched::Report(Report { access: Some(access), .. })) = Watched::decode(&bytes) else { panic!() };
         // The proxy's own `requirepass` is empty, and must not remove the password.

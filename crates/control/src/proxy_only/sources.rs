@@ -108,7 +108,8 @@ mod tests {
 
     fn source(node: u8, users_version: u64, password: &str) -> Source {
         let users = Users::default().with_requirepass(password.as_bytes());
-        let access = Access { users_version, users, database_count: 1, shard_settings: Vec::new() };
+        let access =
+            Access { users_version, users, database_count: 1, member_settings: Vec::new(), shared_values: Vec::new() };
         Source { node: NodeId([node; 20]), table: Arc::new(table(1, 0, 1, 1)), access: Arc::new(access) }
     }
 

@@ -72,8 +72,14 @@ pub(super) async fn open_replica(reconciler: &Reconciler, identity: Identity) ->
     let node = &reconciler.node;
     let (shard, group_id) = (ShardId(identity.group.0), identity.group);
     let known = Arc::new(OnceLock::from(group_id));
-    let replica =
-        node.resources.new_replica(Fence::closed(), &node.config, &node.clock, &reconciler.log_store, known)?;
+    let replica = node.resources.new_replica(
+        Fence::closed(),
+        &node.config,
+        &node.clock,
+        &reconciler.log_store,
+        known,
+        &node.propagation.applied_settings,
+    )?;
     replica.shard.formats.read(node.formats.local().entry);
     let replica = Arc::new(replica);
     let weak = Arc::downgrade(node);

@@ -4,7 +4,7 @@
 //! The source's leader takes three steps:
 //!
 //! 1. It freezes the data and sends the keys of the slots. Then it freezes the data again and sends what has changed,
-//!    and repeats this until few changes are left.
+//!    and repeats this until few changes are left. It also sends the scripts that clients have loaded.
 //! 2. It closes the slots with an entry in the source's log. Commands on these slots now wait.
 //! 3. It sends the last changes. The topology then assigns the slots to the target.
 //!
@@ -33,6 +33,7 @@ use topology::{Change, MigrationPhase, MigrationResult, ShardId, SlotMigration, 
 
 use super::throttle::CopyThrottle;
 use super::{POLL_EVERY, Reconciler, report_changes};
+use crate::migration::scripts;
 use crate::peer::addresses::peer;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::extra_time_for;
@@ -205,6 +206,8 @@ struct CopyProgress {
     /// The frozen keys of the previous copy round. The next round sends only what has changed since.
     earlier: Option<FrozenKeys>,
     pace: CopyThrottle,
+    /// The loaded scripts of the previous copy round.
+    scripts: BTreeSet<Bytes>,
 }
 
 impl MigrationDriver {
@@ -294,11 +297,13 @@ impl MigrationDriver {
             return Err(StopReason::Undone("not all nodes run a version that can move slots".to_owned()));
         }
         let pace = CopyThrottle::new(Instant::now(), self.reconciler.node.resources.stats.commands());
-        let mut copy = CopyProgress { next_chunk: 0, earlier: None, pace };
+        let mut copy = CopyProgress { next_chunk: 0, earlier: None, pace, scripts: BTreeSet::new() };
         // Run at least one round: slots must not be closed for a target that is gone or lacks capacity.
         for _ in 0..ROUNDS_MAX {
             let began = Instant::now();
             self.send_round(&mut copy, false, SILENT_MAX).await?;
+            // Do this after every round: SCRIPT LOAD on the proxy port does not reach a shard without slots.
+            self.send_scripts(&mut copy.scripts).await;
             if began.elapsed() < SHORT_ROUND || self.key_count() <= FEW_KEYS {
                 break;
             }
@@ -423,8 +428,9 @@ impl MigrationDriver {
         let (chunk, group) = (import.head.chunk, GroupId(self.known.target.shard.0));
         let bytes = Bytes::from(import.encode());
         let until = Instant::now() + silent_max + extra_time_for(bytes.len());
+        let request = Request::Import(group, bytes);
         loop {
-            match self.ask_target(group, &bytes).await {
+            match self.ask_target(&request).await {
                 Some(Answer::Index(next)) if next > chunk => return Ok(()),
                 Some(Answer::Refused(why)) => {
                     return Err(StopReason::Undone(format!("the new master refuses the keys: {why}")));
@@ -437,14 +443,40 @@ impl MigrationDriver {
         }
     }
 
-    async fn ask_target(&self, group: GroupId, bytes: &Bytes) -> Option<Answer> {
+    /// Sends the scripts of SCRIPT LOAD to the target, except those in `earlier`, and updates `earlier`. Gives up at the
+    /// first chunk that the target does not take.
+    async fn send_scripts(&self, earlier: &mut BTreeSet<Bytes>) {
+        let loaded = self.replica.shard.try_read_data().map(|data| data.scripts.table.loaded().cloned().collect());
+        let loaded: BTreeSet<Bytes> = loaded.unwrap_or_default();
+        let (mut left, group) = (loaded.difference(earlier).cloned().collect(), GroupId(self.known.target.shard.0));
+        *earlier = loaded;
+        while let Some(chunk) = scripts::next_chunk(&mut left) {
+            let (request, until) = (Request::LoadScripts(group, chunk), Instant::now() + ANSWER_WITHIN);
+            loop {
+                match self.ask_target(&request).await {
+                    Some(Answer::Accepted(_)) => break,
+                    Some(Answer::NotNow) | None if Instant::now() < until => tokio::time::sleep(AGAIN_AFTER).await,
+                    answer => return tracing::warn!(?answer, "the new master of the slots lacks loaded scripts"),
+                }
+            }
+        }
+    }
+
+    /// Sends keys or scripts to the leader of the target, which may be this node.
+    async fn ask_target(&self, request: &Request) -> Option<Answer> {
         let cluster = self.reconciler.cluster();
         let leader = cluster.routes().view()?.leader(self.known.target.shard)?.node;
         if leader == cluster.me() {
-            return Some(self.reconciler.node.import(group, bytes).await);
+            return match request {
+                Request::Import(group, keys) => Some(self.reconciler.node.import(*group, keys).await),
+                Request::LoadScripts(group, chunk) => {
+                    Some(self.reconciler.node.load_scripts(*group, chunk.clone()).await)
+                }
+                _ => unreachable!("a migration sends only keys and scripts"),
+            };
         }
         let to = peer(leader, &cluster.topology()?.node(leader)?.endpoint);
-        let message = Request::Import(group, bytes.clone()).encode();
+        let message = request.encode();
         let within = ANSWER_WITHIN + extra_time_for(message.len());
         let answer = self.reconciler.transport.request(&to, Class::Log, message.into(), within).await.ok()?;
         Answer::decode(&answer)

@@ -15,7 +15,7 @@ use crate::peer::messages::Request;
 impl ControlPlane {
     /// Proposes the shard settings from the configuration file, after this replica has become the leader. A standalone
     /// node does so at every start, other nodes only for a new shard. `appendfsync` is proposed only if the file sets
-    /// it, so omitting that line changes nothing.
+    /// it, so omitting that line changes nothing. Values that were set on the proxy port replace those of the file.
     fn propose_configured_settings(&self, replica: &Replica) {
         let is_standalone = self.process.member_index.is_none() && !self.is_peered() || self.cluster.is_some();
         let is_new = replica.shard.revision.load(Ordering::Relaxed) == 0;
@@ -30,7 +30,7 @@ impl ControlPlane {
             let is_meant = pair.0 != "appendfsync" || self.config.sets_durability();
             is_meant && [&defaults, &present].into_iter().flatten().any(|known| !known.contains(pair))
         };
-        let pairs: Vec<_> = self.resources.configured_settings.to_pairs().into_iter().filter(differs).collect();
+        let pairs: Vec<_> = self.configured_shard_settings().into_iter().filter(differs).collect();
         if !pairs.is_empty() {
             replica.shard.propose_settings(&pairs, self.clock.monotonic_ns());
         }

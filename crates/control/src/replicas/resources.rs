@@ -11,6 +11,8 @@ use raft::{GroupId, LogStore};
 use shard::{Fence, Inbox, OnSettings, Replica, Stats};
 use tokio::time::Instant;
 
+use crate::propagation::shared_settings::state::{AppliedCopy, AppliedSettings};
+
 /// The threads, the limits and the callbacks that the replicas of a node use.
 pub struct ReplicaResources {
     /// The threads that all replicas share.
@@ -32,8 +34,8 @@ pub struct ReplicaResources {
 }
 
 impl ReplicaResources {
-    /// Creates an empty replica whose group is not open yet. Changes of its shard's settings are applied to `config`
-    /// and, once `group` is known, to the durability of its log.
+    /// Creates an empty replica whose group is not open yet. Changes of its shard's settings are applied to `config`,
+    /// to `applied` and, once `group` is known, to the durability of its log.
     pub(crate) fn new_replica(
         &self,
         fence: Fence,
@@ -41,21 +43,25 @@ impl ReplicaResources {
         clock: &DynClock,
         log_store: &DynLogStore,
         group: Arc<OnceLock<GroupId>>,
+        applied: &AppliedSettings,
     ) -> io::Result<Replica> {
-        let on_settings = follow_settings(config.clone(), log_store.clone(), group);
+        let copy = AppliedCopy::default();
+        let on_settings = follow_settings(config.clone(), log_store.clone(), group, Arc::clone(&copy));
         let (inboxes, stats) = (Arc::clone(&self.inboxes), Arc::clone(&self.stats));
         let replica = Replica::new(fence, inboxes, clock.clone(), on_settings, stats, &self.workers)?;
         let database_count = u8::try_from(config.current().database_count()).expect("there are 16 databases");
         replica.shard.open_databases.store(database_count, Ordering::Relaxed);
+        applied.track(&replica, copy);
         Ok(replica)
     }
 }
 
-fn follow_settings(config: Config, store: DynLogStore, group: Arc<OnceLock<GroupId>>) -> OnSettings {
+fn follow_settings(config: Config, store: DynLogStore, group: Arc<OnceLock<GroupId>>, copy: AppliedCopy) -> OnSettings {
     Box::new(move |settings| {
         config.adopt_shard(settings);
         if let Some(group) = group.get() {
             store.set_durability(*group, settings.appendfsync.into());
         }
+        copy.lock().clone_from(settings);
     })
 }

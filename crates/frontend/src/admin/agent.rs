@@ -107,6 +107,7 @@ async fn set(node: &Service, request: SetRequest) -> CallResult<()> {
         return Ok(());
     }
     node.control.set_by_leader(&node.control.home(), plan.named_of_shard()).await.map_err(error_line)?;
+    node.control.replace_shared_settings(&plan);
     node.change_settings(&plan);
     if request.save { node.config.rewrite_file().map_err(|why| ErrorLine::new(why.to_string())) } else { Ok(()) }
 }

@@ -22,6 +22,7 @@ impl Session {
             Deferred::Users(change) => {
                 finish_user_change(&self.node, &self.replica, &self.proxy, &change, &mut exchange.reply).await
             }
+            Deferred::ConfigChange(change) => change.finish(&self.node, &mut exchange.reply).await,
             Deferred::Unblock(unblock) => unblock.finish(&mut exchange.reply).await,
             Deferred::Cluster(work) => self.finish_cluster(work, exchange).await,
             Deferred::Script(slow) => self.finish_script(*slow, exchange).await,

@@ -21,6 +21,7 @@ use slot::Slot;
 use super::auth::users::UserChange;
 use super::blocking::Unblock;
 use super::scripts::slow::SlowScript;
+use super::server::config::ConfigChange;
 use super::transaction::Transaction;
 use super::{BlockingCommand, ClusterWork, FunctionChange, SyncRequest};
 use crate::persistence::save_status::RunningSave;
@@ -110,7 +111,9 @@ pub(crate) enum Deferred {
     /// A CLUSTER command that asks other nodes.
     Cluster(ClusterWork),
     /// CONFIG SET with settings of the shard: they become an entry of its log.
-    Config(config::Plan),
+    Config(Box<config::Plan>),
+    /// CONFIG SET, RESETSTAT and REWRITE of a proxy client.
+    ConfigChange(Box<ConfigChange>),
     /// A transaction that also holds commands about the session, the node or the cluster. Those run once the commands
     /// on data have their replies. `replies` holds the replies of the commands on data, or is `None` if the staged
     /// transaction has yet to produce them.

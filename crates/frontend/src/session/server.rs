@@ -33,7 +33,7 @@ use crate::client::registry::Client;
 use crate::replication::roles::Replication;
 use crate::routing::node_facts::Facts;
 use crate::service::Service;
-use config::{config_get, config_rewrite, config_set};
+use config::{ConfigChange, config_get, config_rewrite, config_set};
 use diagnostics::diagnostics_command;
 use memory::{malloc_stats, memory_doctor, memory_stats};
 use save::{HIDDEN_LEADER, background_save, begin_save, snapshot_in_background};
@@ -44,10 +44,10 @@ impl Session {
             NodeCommand::Info => {
                 info(&self.node, &self.client, &self.replica, self.proxy.is_proxy_client(), arguments, reply)
             }
-            NodeCommand::ConfigGet => config_get(&self.node, arguments, reply),
-            NodeCommand::ConfigSet => return config_set(&self.node, &self.client, &self.replica, arguments, reply),
-            NodeCommand::ConfigResetStat => reset_stats(&self.node, reply),
-            NodeCommand::ConfigRewrite => config_rewrite(&self.node, reply),
+            NodeCommand::ConfigGet => config_get(&self.node, self.proxy.is_proxy_client(), arguments, reply),
+            NodeCommand::ConfigSet | NodeCommand::ConfigResetStat | NodeCommand::ConfigRewrite => {
+                return self.change_config(command, arguments, reply);
+            }
             NodeCommand::ConfigHelp => commands::write_help("CONFIG", reply),
             NodeCommand::Command
             | NodeCommand::CommandCount
@@ -109,6 +109,22 @@ impl Session {
         }
         Next::Command
     }
+
+    /// Runs CONFIG SET, RESETSTAT or REWRITE.
+    fn change_config(&self, command: NodeCommand, arguments: Arguments<'_>, reply: &mut Reply) -> Next {
+        match command {
+            _ if self.proxy.is_proxy_client() => {
+                return ConfigChange::begin(&self.node, &self.client, command, arguments, reply);
+            }
+            NodeCommand::ConfigResetStat => {
+                self.node.reset_stats();
+                reply.ok();
+            }
+            NodeCommand::ConfigRewrite => config_rewrite(&self.node, reply),
+            _ => return config_set(&self.node, &self.client, &self.replica, arguments, reply),
+        }
+        Next::Command
+    }
 }
 
 /// Begins DEBUG SLEEP. The time in seconds is the longest prefix of the argument that parses as a number, or 0 if none
@@ -119,14 +135,6 @@ fn debug_sleep(arguments: Arguments<'_>) -> Next {
     let number = |end| std::str::from_utf8(&word[..end]).ok()?.parse::<f64>().ok();
     let seconds = (1..=word.len().min(DIGITS_MAX)).rev().find_map(number);
     Next::Deferred(Deferred::Sleep(Duration::try_from_secs_f64(seconds.unwrap_or(0.0)).unwrap_or_default()))
-}
-
-/// Runs CONFIG RESETSTAT.
-fn reset_stats(node: &Service, reply: &mut Reply) {
-    node.stats.reset();
-    node.clients.reset_stats();
-    node.control.replicas().iter().for_each(|replica| replica.shard.reset_stats());
-    reply.ok();
 }
 
 /// Finishes DEBUG SLEEP: this node's replica applies no log entries for `time`.

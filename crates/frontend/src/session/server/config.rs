@@ -1,6 +1,8 @@
-//! CONFIG GET and CONFIG SET.
+//! CONFIG GET, SET, RESETSTAT and REWRITE. On the proxy port they treat all nodes as one server.
 
-use config::Plan;
+use commands::NodeCommand;
+use config::{Plan, ProxyPlan};
+use control::ConfigCommand;
 use resp::{Arguments, Reply};
 use shard::{Replica, WriteRefusal};
 
@@ -9,9 +11,56 @@ use crate::not_done::error_line;
 use crate::service::Service;
 use crate::session::{Deferred, Next};
 
-pub(crate) fn config_get(node: &Service, arguments: Arguments<'_>, reply: &mut Reply) {
+/// A CONFIG command of a proxy client that applies to all nodes.
+pub(crate) struct ConfigChange {
+    command: ConfigCommand,
+    /// For CONFIG SET: its directives.
+    plan: Option<ProxyPlan>,
+}
+
+impl ConfigChange {
+    /// Begins CONFIG SET, RESETSTAT or REWRITE of a proxy client.
+    pub(crate) fn begin(
+        node: &Service,
+        client: &Client,
+        command: NodeCommand,
+        arguments: Arguments<'_>,
+        reply: &mut Reply,
+    ) -> Next {
+        let change = match command {
+            NodeCommand::ConfigResetStat => Ok(Self { command: ConfigCommand::ResetStat, plan: None }),
+            NodeCommand::ConfigRewrite => Ok(Self { command: ConfigCommand::Rewrite, plan: None }),
+            _ => pairs_of(arguments).map_err(str::to_owned).and_then(|pairs| {
+                let plan = node.config.plan_for_proxy(&pairs, client.is_local()).map_err(|why| why.to_string())?;
+                Ok(Self { command: ConfigCommand::Set, plan: Some(plan) })
+            }),
+        };
+        match change {
+            Ok(change) => return Next::Deferred(Deferred::ConfigChange(Box::new(change))),
+            Err(why) => reply.error(why),
+        }
+        Next::Command
+    }
+
+    /// Runs the command on all nodes. The directives that stay local change only after that has succeeded.
+    pub(crate) async fn finish(self, node: &Service, reply: &mut Reply) {
+        let (local, shared) = self.plan.map(|plan| (plan.local, plan.shared)).unzip();
+        if shared.as_ref().is_none_or(|shared| !shared.is_empty())
+            && let Err(why) = Box::pin(node.control.configure_all(self.command, shared.unwrap_or_default())).await
+        {
+            return reply.error(error_line(why));
+        }
+        local.iter().for_each(|plan| node.change_settings(plan));
+        if self.command == ConfigCommand::ResetStat && node.control.upstream().is_some() {
+            node.reset_stats();
+        }
+        reply.ok();
+    }
+}
+
+pub(crate) fn config_get(node: &Service, is_proxy_client: bool, arguments: Arguments<'_>, reply: &mut Reply) {
     let patterns: Vec<&[u8]> = arguments.iter().skip(2).collect();
-    let found = node.config.get(&patterns);
+    let found = if is_proxy_client { node.config.show_to_proxy(&patterns) } else { node.config.get(&patterns) };
     reply.map(found.len());
     for (name, value) in found {
         reply.bulk(name);
@@ -28,26 +77,33 @@ pub(crate) fn config_set(
     arguments: Arguments<'_>,
     reply: &mut Reply,
 ) -> Next {
-    if !arguments.len().is_multiple_of(2) {
-        reply.error("ERR wrong number of arguments for 'config|set' command");
-        return Next::Command;
-    }
-    let words: Vec<&[u8]> = arguments.iter().skip(2).collect();
-    let pairs: Vec<(&[u8], &[u8])> = words.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
-    match node.config.plan(&pairs, client.is_local()) {
-        Err(error) => reply.error(error.to_string()),
+    let plan = pairs_of(arguments).map_err(str::to_owned);
+    match plan.and_then(|pairs| node.config.plan(&pairs, client.is_local()).map_err(|why| why.to_string())) {
+        Err(why) => reply.error(why),
         Ok(plan) if leaves_shard_as_it_is(node, replica, &plan) => {
             node.change_settings(&plan);
             reply.ok();
         }
-        Ok(plan) if plan.shard().is_empty() => return Next::Deferred(Deferred::Config(plan)),
+        Ok(plan) if plan.shard().is_empty() => return Next::Deferred(Deferred::Config(Box::new(plan))),
         Ok(plan) => match replica.shard.refusal() {
             Some(why) if why != WriteRefusal::ReadOnly => reply.error(why.error()),
             // Defer the change: a follower has to ask its leader to propose it.
-            _ => return Next::Deferred(Deferred::Config(plan)),
+            _ => return Next::Deferred(Deferred::Config(Box::new(plan))),
         },
     }
     Next::Command
+}
+
+/// A directive and its value, as the client has sent them.
+type Pair<'a> = (&'a [u8], &'a [u8]);
+
+/// The directives and values of a CONFIG SET.
+fn pairs_of(arguments: Arguments<'_>) -> Result<Vec<Pair<'_>>, &'static str> {
+    if !arguments.len().is_multiple_of(2) {
+        return Err("ERR wrong number of arguments for 'config|set' command");
+    }
+    let words: Vec<&[u8]> = arguments.iter().skip(2).collect();
+    Ok(words.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect())
 }
 
 /// Whether it is certain that the plan changes no setting of the shard. Only a leader with a lease knows the newest

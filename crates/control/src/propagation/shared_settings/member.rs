@@ -1,0 +1,210 @@
+//! Checks and applies a CONFIG command on one member, and keeps sending the shared values to the other members.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::{ConfigError, Plan, ShardSettings};
+use raft::{Clock, GroupId, PeerAddress};
+use shard::Replica;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::messages::{self, Call, ConfigCommand, Done, SharedValue, Step};
+use crate::control_plane::ControlPlane;
+use crate::not_done::NotDone;
+use crate::peer::addresses::PeerTransport;
+use crate::peer::messages::{Answer, Request};
+use crate::peer::request::ask_all;
+use crate::proxy_only::answer::{check_cluster, stamp};
+
+/// How long a member waits for its replicas, and then for its proxy-only nodes.
+pub(super) const APPLIED_WITHIN: Duration = Duration::from_millis(1500);
+const POLL_EVERY: Duration = Duration::from_millis(2);
+/// How often a member sends its values to the next of the other members.
+const SEND_EVERY: Duration = Duration::from_millis(250);
+
+impl ControlPlane {
+    /// Registers the function that runs CONFIG RESETSTAT on this node.
+    pub fn on_reset_stats(&self, reset: impl Fn() + Send + Sync + 'static) {
+        assert!(self.propagation.shared_settings.reset_stats.set(Box::new(reset)).is_ok(), "a node has one frontend");
+    }
+
+    /// Records values that an operator sets on every node in another way. Without this, a node that restarts would get
+    /// the earlier values of the proxy port.
+    pub fn replace_shared_settings(&self, plan: &Plan) {
+        self.propagation.shared_settings.replace(plan.values());
+    }
+
+    /// The shard settings of the configuration file, with the values that proxy clients have set since.
+    pub(crate) fn configured_shard_settings(&self) -> Vec<(&'static str, String)> {
+        let mut settings = self.resources.configured_settings.clone();
+        let cluster = check_cluster(self, None).ok();
+        for shared in cluster.iter().flat_map(|cluster| self.propagation.shared_settings.values(*cluster)) {
+            let _ = settings.take_pairs([(shared.name.as_str(), shared.value.as_str())]);
+        }
+        settings.to_pairs()
+    }
+
+    /// Whether this node serves clients as a member of this cluster.
+    pub(super) fn is_member_of(&self, cluster: GroupId) -> bool {
+        check_cluster(self, Some(cluster)).is_ok()
+    }
+
+    /// The other members, without those that only vote.
+    pub(super) fn other_serving_members(&self) -> Vec<PeerAddress> {
+        let mut others = self.other_nodes();
+        if self.cluster.is_none() {
+            let status = self.home().status();
+            let members = || status.voters.values().chain(status.learners.values());
+            others.retain(|other| members().any(|member| member.node == other.node && self.is_shown(member)));
+        }
+        others.sort();
+        others.dedup();
+        others
+    }
+}
+
+/// Takes one step of a command. The answer is [`Answer::NotNow`] while this node serves no clients of that cluster.
+pub(super) async fn answer(node: &ControlPlane, call: &Call) -> Answer {
+    if !node.is_member_of(call.cluster) {
+        return Answer::NotNow;
+    }
+    let shards = match (call.step, call.command) {
+        (Step::CatchUp, _) => {
+            catch_up(node, call);
+            Ok(Vec::new())
+        }
+        (Step::Apply, ConfigCommand::Set) => set(node, call).await,
+        (Step::Apply, ConfigCommand::ResetStat) => {
+            node.propagation.shared_settings.reset_stats.get().into_iter().for_each(|reset| reset());
+            Ok(Vec::new())
+        }
+        (Step::Apply, ConfigCommand::Rewrite) => rewrite(node).await.map(|()| Vec::new()),
+        (_, ConfigCommand::Rewrite) if node.config.file().is_none() => Err(refused(&ConfigError::NoFile)),
+        _ => plan(node, &call.values).map(|_| led(node).iter().filter_map(|replica| group_of(replica)).collect()),
+    };
+    let version = node.propagation.shared_settings.values(call.cluster).iter().map(|shared| shared.version).max();
+    messages::answer(&shards.map(|shards| Done { version: version.unwrap_or(0), shards }))
+}
+
+/// Checks values on this node.
+pub(super) fn plan(node: &ControlPlane, values: &[SharedValue]) -> Result<Plan, NotDone> {
+    let pairs = values.iter().map(|shared| (shared.name.as_str(), shared.value.as_str()));
+    node.config.plan_shared(pairs).map_err(|why| refused(&why))
+}
+
+/// Converts an error of the configuration. The reply to the client gets its code again.
+pub(super) fn refused(why: &ConfigError) -> NotDone {
+    why.to_string().trim_start_matches("ERR ").into()
+}
+
+/// Sends the shared values to one member after the other, for as long as the node runs.
+pub(crate) async fn keep_sending(node: Arc<ControlPlane>, transport: PeerTransport) {
+    let shared_settings = &node.propagation.shared_settings;
+    shared_settings.adopted.notified().await;
+    // Each member begins with its successor, so the members send to different nodes.
+    let mut last = node.id();
+    loop {
+        sleep(SEND_EVERY).await;
+        let (Ok(cluster), others) = (check_cluster(&node, None), node.other_serving_members()) else { continue };
+        let values = shared_settings.values(cluster);
+        let next = others.iter().find(|other| other.node > last).or_else(|| others.first());
+        if let Some(to) = next.filter(|_| !values.is_empty()) {
+            let call = Call { cluster, step: Step::CatchUp, command: ConfigCommand::Set, values };
+            drop(ask_all(&transport, std::slice::from_ref(to), &Request::Configure(call.encode()), SEND_EVERY));
+            last = to.node;
+        }
+    }
+}
+
+fn adopt(node: &ControlPlane, call: &Call) -> Vec<SharedValue> {
+    let adopted = node.propagation.shared_settings.adopt(&node.config, call.cluster, &call.values);
+    if !adopted.is_empty() {
+        // `notify-keyspace-events` may have changed.
+        node.replicas().iter().for_each(|replica| replica.shard.renew_interest());
+    }
+    adopted
+}
+
+fn catch_up(node: &ControlPlane, call: &Call) {
+    let adopted = adopt(node, call);
+    // In a cluster, the node may have brought a new shard, or have proposed the settings of its file as a new leader.
+    if node.cluster.is_some() {
+        propose(node, &of_shard(&adopted));
+    }
+}
+
+/// Applies CONFIG SET. Returns the shards that this node leads, and whose logs have the settings.
+async fn set(node: &ControlPlane, call: &Call) -> Result<Vec<GroupId>, NotDone> {
+    plan(node, &call.values)?;
+    adopt(node, call);
+    // Use the newest values, because a later CONFIG SET may have overtaken this one.
+    let newest = || {
+        let mut values = node.propagation.shared_settings.values(call.cluster);
+        values.retain(|shared| call.values.iter().any(|named| named.name == shared.name));
+        of_shard(&values)
+    };
+    let (mut shards, until) = (Vec::new(), Instant::now() + APPLIED_WITHIN);
+    if !newest().is_empty() {
+        propose(node, &newest());
+        let has_settings = |replica: &Arc<Replica>| node.propagation.applied_settings.has(replica, &newest());
+        // Wait for the followers too, because CONFIG GET shows their values. Only the leaders decide the outcome.
+        wait_until(until, || node.replicas().iter().all(has_settings)).await;
+        for replica in led(node) {
+            let Some(group) = replica.group() else { continue };
+            let leads =
+                node.holds_lease(&replica) || matches!(timeout_at(until, group.read_barrier()).await, Ok(Ok(())));
+            shards.extend((leads && has_settings(&replica)).then(|| group.id()));
+        }
+    }
+    let access = stamp(node).access;
+    match wait_until(Instant::now() + APPLIED_WITHIN, || node.downstream.have_all_seen(access)).await {
+        true => Ok(shards),
+        false => Err("one of its proxy-only nodes has not confirmed the change".into()),
+    }
+}
+
+/// Runs CONFIG REWRITE on a background thread, because it syncs a file.
+async fn rewrite(node: &ControlPlane) -> Result<(), NotDone> {
+    let (config, (sender, rewritten)) = (node.config.clone(), oneshot::channel());
+    let rewriting = async move { drop(sender.send(config.rewrite_file())) };
+    let failed = |why: String| refused(&ConfigError::NotRewritten(why));
+    node.resources
+        .workers
+        .reclaim
+        .submit(Box::new(move || Box::pin(rewriting)))
+        .map_err(|why| failed(why.to_string()))?;
+    rewritten.await.map_err(|why| failed(why.to_string()))?.map_err(|why| refused(&why))
+}
+
+/// Proposes settings to the shards that this node leads, unless they have them.
+fn propose(node: &ControlPlane, pairs: &[(&'static str, String)]) {
+    for replica in led(node).iter().filter(|replica| !node.propagation.applied_settings.has(replica, pairs)) {
+        replica.shard.propose_settings(pairs, node.clock.monotonic_ns());
+    }
+}
+
+/// The settings of the shard among these values.
+pub(super) fn of_shard(values: &[SharedValue]) -> Vec<(&'static str, String)> {
+    let given = |(name, _)| Some((name, values.iter().find(|shared| shared.name == name)?.value.clone()));
+    ShardSettings::default().to_pairs().into_iter().filter_map(given).collect()
+}
+
+fn led(node: &ControlPlane) -> Vec<Arc<Replica>> {
+    node.replicas().into_iter().filter(|replica| replica.leads()).collect()
+}
+
+fn group_of(replica: &Replica) -> Option<GroupId> {
+    replica.group().map(|group| group.id())
+}
+
+/// Waits until a condition holds. Returns false if it does not hold by `until`.
+async fn wait_until(until: Instant, holds: impl Fn() -> bool) -> bool {
+    while !holds() {
+        if Instant::now() >= until {
+            return false;
+        }
+        sleep(POLL_EVERY).await;
+    }
+    true
+}
