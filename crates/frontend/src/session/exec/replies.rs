@@ -155,6 +155,7 @@ impl Session {
             Next::Deferred(Deferred::Config(plan)) if plan.shard().is_empty() => {
                 config_set_by_leader(&self.node, &self.replica, &plan, &mut exchange.reply).await;
             }
+            Next::Deferred(Deferred::ConfigChange(change)) => change.finish(&self.node, &mut exchange.reply).await,
             Next::Deferred(Deferred::Unblock(_)) => exchange.reply.integer(0),
             Next::Deferred(Deferred::Users(change)) => {
                 finish_user_change(&self.node, &self.replica, &self.proxy, &change, &mut exchange.reply).await
