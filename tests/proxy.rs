@@ -5,6 +5,7 @@
 //! deposed_leader   on the normal port: a master that is replaced while it has writes in flight
 //! failover         masters that are killed, paused or hand over, and slots that migrate, under load
 //! no_majority      proxy-timeout and disconnect-when-unavailable
+//! one_server       databases, CONFIG, SCAN and loaded scripts are those of one server
 //! stored_replies   replies that are lost with their master; when they are freed; scripts that imitate errors
 //! task_queues      Celery, RQ and Dramatiq while masters are killed
 //! three_servers    without a cluster, the proxy port of every node behaves like the master
@@ -18,6 +19,7 @@ mod deposed_leader;
 mod failover;
 mod faults;
 mod no_majority;
+mod one_server;
 mod stored_replies;
 mod task_queues;
 mod three_servers;

@@ -1,0 +1,82 @@
+//! CONFIG SET, RESETSTAT and REWRITE on the proxy port reach all members and sidecars.
+
+use super::cluster;
+use crate::harness::nodes::address;
+use crate::harness::server::{CAIRN, answers, free_port};
+use crate::harness::{Directory, Server, wait_for};
+use crate::proxy::{check, proxied, roles, trio};
+
+fn sidecar(member: &Server) -> Server {
+    let arguments = vec!["--proxy-for".to_owned(), address(member.port)];
+    let sidecar = Server::launch(CAIRN, free_port(), Directory::new(), arguments);
+    wait_for("a sidecar that serves", || answers(sidecar.port).then_some(()));
+    sidecar
+}
+
+/// The value of a directive on the normal port of a node.
+fn value(node: &Server, directive: &str) -> String {
+    node.client().run(&format!("CONFIG GET {directive}")).elements()[1].text()
+}
+
+#[track_caller]
+fn assert_everywhere(nodes: &[&Server], values: &[(&str, &str)]) {
+    for (node, (directive, expected)) in nodes.iter().flat_map(|node| values.iter().map(move |pair| (node, pair))) {
+        assert_eq!(value(node, directive), *expected, "{directive} on port {}", node.port);
+    }
+}
+
+#[test]
+fn a_change_reaches_all_shards_and_sidecars_and_outlives_a_master() {
+    let mut nodes = cluster();
+    let sidecars = [sidecar(&nodes.list[0]), sidecar(&nodes.list[1])];
+    let all: Vec<&Server> = nodes.list.iter().chain(&sidecars).collect();
+    let client = &mut proxied(&nodes.list[1]);
+    check(client, &["CONFIG SET notify-keyspace-events E$ timeout 700 maxmemory 1gb availability-zone west => OK"]);
+    assert_everywhere(&all, &[("notify-keyspace-events", "$E"), ("timeout", "700"), ("maxmemory", "1073741824")]);
+    assert_eq!([0, 1, 2].map(|at| value(all[at], "availability-zone")), ["", "west", ""]);
+
+    let steps = ["MULTI => OK", "CONFIG SET set-max-intset-entries 1 timeout 800 => QUEUED", "EXEC => [OK]"];
+    check(&mut sidecars[0].client(), &steps);
+    assert!(sidecars[0].client().run("CONFIG SET timeout 5 maxmemory much").is_error("ERR CONFIG SET failed"));
+    assert_everywhere(&all, &[("set-max-intset-entries", "1"), ("timeout", "800")]);
+    for key in ["{a}", "{b}", "{c}"] {
+        check(client, &[format!("SADD {key} 1 2 => 2"), format!("OBJECT ENCODING {key} => listpack")]);
+    }
+
+    check(&mut sidecars[0].client(), &["CONFIG RESETSTAT => OK"]);
+    check(client, &["CONFIG REWRITE => OK"]);
+    for node in &nodes.list {
+        assert!(!node.client().run("INFO commandstats").text().contains("sadd"));
+        let file = std::fs::read_to_string(node.info("config_file")).expect("it has a file");
+        assert!(file.contains("timeout 800"), "{file}");
+    }
+
+    // The next master of the first shard has the default in its file.
+    check(client, &["CONFIG SET hash-max-listpack-entries 1 => OK"]);
+    let id = nodes.id(0);
+    nodes.list[0].kill();
+    check(client, &["HSET {b}hash a 1 b 2 => 2", "OBJECT ENCODING {b}hash => hashtable"]);
+    check(client, &["CONFIG SET maxmemory 2gb => OK"]);
+    let refusal = client.run("CONFIG REWRITE");
+    assert!(refusal.is_error("ERR") && refusal.text().contains(&id), "{refusal:?}");
+}
+
+#[test]
+fn a_server_that_was_down_catches_up() {
+    let mut trio = trio();
+    let [master, entry, down] = roles(&trio);
+    trio.nodes[down].kill();
+    let client = &mut proxied(&trio.nodes[entry]);
+    check(client, &["CONFIG SET min-replicas-to-write 1 maxmemory-policy allkeys-lru => OK"]);
+    let values = [("min-replicas-to-write", "1"), ("maxmemory-policy", "allkeys-lru")];
+    assert_everywhere(&[&trio.nodes[master], &trio.nodes[entry]], &values);
+    trio.nodes[down].restart();
+    wait_for("the value", || (value(&trio.nodes[down], "min-replicas-to-write") == "1").then_some(()));
+
+    check(&mut trio.nodes[master].client(), &["CONFIG SET timeout 900 => OK"]);
+    assert_eq!(value(&trio.nodes[entry], "timeout"), "0", "the normal port changes one node");
+    [master, down].into_iter().for_each(|at| trio.nodes[at].kill());
+    let refusal = client.run("CONFIG SET timeout 800");
+    assert!(refusal.is_error("ERR") && refusal.text().contains("no majority"), "{refusal:?}");
+    check(client, &["CONFIG GET timeout => [timeout 0]", "CONFIG SET proxy-timeout 100 => OK"]);
+}
