@@ -16,7 +16,7 @@ const IDLE_MAX: usize = 64;
 
 thread_local! {
     // A VM cannot leave its thread.
-    static IDLE: RefCell<Vec<(Engine, DefaultStack)>> = const { RefCell::new(Vec::new()) };
+    static IDLE: RefCell<Vec<(Box<Engine>, DefaultStack)>> = const { RefCell::new(Vec::new()) };
 }
 
 /// A function with its own stack and engine. The function sends requests and gets answers, until it returns its result.
@@ -26,7 +26,7 @@ pub struct Coroutine<Request: 'static, Answer: 'static, Output: 'static> {
 }
 
 /// The function returns its engine with its output, so that the engine can be used again.
-type Running<Request, Answer, Output> = corosensei::Coroutine<Option<Answer>, Request, (Output, Engine), DefaultStack>;
+type Running<Request, Answer, Output> = corosensei::Coroutine<Option<Answer>, Request, (Output, Box<Engine>), DefaultStack>;
 
 /// Lets the function of a [`Coroutine`] send requests.
 pub struct Requester<'a, Request, Answer>(&'a Yielder<Option<Answer>, Request>);
@@ -57,8 +57,10 @@ impl<Request, Answer, Output> Coroutine<Request, Answer, Output> {
     ) -> io::Result<Self> {
         let (mut engine, stack) = match IDLE.with_borrow_mut(Vec::pop) {
             Some(idle) => idle,
-            None => (Engine::new(memory_bytes_max), DefaultStack::new(STACK_BYTES)?),
+            None => (Box::new(Engine::new(memory_bytes_max)), DefaultStack::new(STACK_BYTES)?),
         };
+        // corosensei copies a closure to the new stack only up to 1 KiB.
+        let function = Box::new(function);
         let body = move |yielder: &Yielder<_, _>, _| (function(&mut engine, &Requester(yielder)), engine);
         Ok(Self { running: Some(corosensei::Coroutine::with_stack(stack, body)) })
     }
