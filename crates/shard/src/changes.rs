@@ -6,7 +6,10 @@
 //! 3. The gate opens when these messages are written. Only THEN are the replies to the commands sent (inbox.rs).
 //!
 //! Apply collects only the changes that the `ChangeObserver` asks for. It collects none on a replica that is hidden
-//! from clients.
+//! from clients, unless a node reads the replica's change streams (changes/stream.rs).
+
+pub(crate) mod packed;
+pub(crate) mod stream;
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
@@ -17,6 +20,7 @@ use tokio::sync::watch;
 
 use crate::pubsub::subscribers::NodeSubscribers;
 use crate::scripts::call_log::CallLog;
+use stream::ChangeStream;
 
 /// The longest time that a [`Gate`] delays replies. Usually it opens within microseconds.
 const GATE_TIMEOUT: Duration = Duration::from_millis(100);
@@ -26,6 +30,10 @@ const GATE_TIMEOUT: Duration = Duration::from_millis(100);
 pub trait ChangeObserver: Send + Sync {
     /// The kinds of changes that the observer currently needs. Called before each batch of entries.
     fn interest(&self) -> Interest;
+    /// The event classes that the node's configuration enables, even if no client of the node subscribes.
+    fn enabled_events(&self) -> EventClasses {
+        EventClasses::NONE
+    }
     /// Receives a report of changes. If it returns a [`Gate`], the replies to the reported commands are delayed until
     /// the gate opens.
     fn observe(&self, report: Report) -> Option<Gate>;
@@ -75,6 +83,8 @@ pub struct Interest {
     pub keys: bool,
     /// Whether to report the commands that the scripts of this node's clients call.
     pub script_calls: bool,
+    /// Whether to report which events belong to which log entry.
+    pub entries: bool,
 }
 
 /// The changes since the last report.
@@ -82,6 +92,8 @@ pub struct Interest {
 pub struct Report {
     /// The keyspace notification events, in order.
     pub events: Vec<Event>,
+    /// The index of each log entry, and the offset in `events` at which its events begin.
+    pub entries: Vec<(u64, usize)>,
     /// The event classes that the observer was interested in when the events happened.
     pub classes: EventClasses,
     /// There were more events than a report holds, and some are missing.
@@ -133,4 +145,6 @@ pub(crate) struct ObserverState {
     pub(crate) is_home: AtomicBool,
     /// This leader has lost its lease, so another replica may lead without this one having noticed.
     pub(crate) is_lease_lost: AtomicBool,
+    /// The change streams, indexed by `StreamKind`.
+    pub(crate) streams: [ChangeStream; 2],
 }

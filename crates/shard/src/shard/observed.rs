@@ -1,9 +1,15 @@
-//! Reports a shard's changes to its `ChangeObserver` ([`crate::changes`]).
+//! Reports a shard's changes to its `ChangeObserver` and its change streams ([`crate::changes`]).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use keyspace::{Event, EventClasses};
+use tokio::time::{Instant, timeout_at};
 
 use super::{LOCK_WAIT, ServingState, Shard};
+use crate::changes::packed::{pack_events, pack_keys};
+use crate::changes::stream::{Buffer, ChangeStream, StreamBatch, StreamCursor, StreamKind};
 use crate::changes::{ChangeObserver, Gate, Interest, KeyStep, Report};
 use crate::pubsub::subscribers::NodeSubscribers;
 
@@ -47,23 +53,94 @@ impl Shard {
         self.observed.is_home.load(Ordering::Relaxed) || self.serving_state() == ServingState::Leading
     }
 
-    /// The kinds of changes that the observer currently needs; none while this replica is hidden from clients.
+    /// The kinds of changes that the observer and the change streams currently need. The observer needs none while
+    /// this replica is hidden from clients.
     pub(crate) fn interest(&self) -> Interest {
-        let observer = self.observed.observer.get().filter(|_| self.is_shown());
-        observer.map(|observer| observer.interest()).unwrap_or_default()
+        let Some(observer) = self.observed.observer.get() else { return Interest::default() };
+        let mut interest = if self.is_shown() { observer.interest() } else { Interest::default() };
+        if self.stream(StreamKind::Events).is_on() {
+            (interest.events, interest.entries) = (observer.enabled_events(), true);
+        }
+        interest.keys |= self.stream(StreamKind::Keys).is_on();
+        interest
     }
 
-    /// Passes a report to the observer, unless it is empty. Returns the `Gate` that the commands' replies must wait
-    /// for, if any.
+    /// Passes a report of apply to the change streams and to the observer. Returns the `Gate` that the commands' replies
+    /// must wait for, if any.
     pub(crate) fn report(&self, report: Report) -> Option<Gate> {
+        if self.observed.streams.iter().any(ChangeStream::is_on) {
+            self.stream(StreamKind::Events).record(|buffer| add_events(buffer, &report));
+            self.stream(StreamKind::Keys).record(|buffer| buffer.add(pack_keys(&report.steps)));
+            self.observed.streams.iter().for_each(ChangeStream::maybe_stop);
+            // A hidden replica has collected the changes only for its streams.
+            self.is_shown().then_some(())?;
+        }
         let is_news =
             report.events.len() + report.steps.len() + report.script_calls.len() > 0 || report.are_events_lost;
         self.observed.observer.get().filter(|_| is_news)?.observe(report)
     }
 
-    /// Reports to the observer that any key may have changed.
+    /// Reports that any key may have changed.
     pub(crate) fn report_all_changed(&self) {
-        // Ignore the returned `Gate`, because there are no replies to delay.
-        let _ = self.report(Report { steps: vec![KeyStep::AllChanged], ..Report::default() });
+        let steps = vec![KeyStep::AllChanged];
+        self.stream(StreamKind::Keys).record(|buffer| buffer.add(pack_keys(&steps)));
+        if let Some(observer) = self.observed.observer.get() {
+            // Ignore the returned `Gate`, because there are no replies to delay.
+            let _ = observer.observe(Report { steps, ..Report::default() });
+        }
+    }
+
+    fn stream(&self, kind: StreamKind) -> &ChangeStream {
+        &self.observed.streams[kind as usize]
+    }
+
+    /// Starts a change stream, or renews its lease. `seed` is a random number.
+    pub fn renew_stream(&self, kind: StreamKind, seed: u64) {
+        self.stream(kind).renew(seed, Instant::now());
+    }
+
+    /// The cursor from which a reader gets the changes that are at most this old; `None` if there are none.
+    pub fn rewind_stream(&self, kind: StreamKind, age: Duration) -> Option<StreamCursor> {
+        self.stream(kind).rewind(age)
+    }
+
+    /// Reads a change stream from `cursor` on, and waits for news until `until`. A reader without a cursor starts at the
+    /// end. Returns `None` if the stream is off, or this replica is behind the reader.
+    pub async fn read_stream(
+        &self,
+        kind: StreamKind,
+        cursor: Option<StreamCursor>,
+        until: Instant,
+    ) -> Option<StreamBatch> {
+        let mut grown = self.stream(kind).watch();
+        loop {
+            // Read the index BEFORE the stream: apply reports the changes of an entry before it publishes the index.
+            let batch = self.stream(kind).read(cursor, self.applied_index())?;
+            if !batch.is_continued || !batch.changes.is_empty() || Instant::now() >= until {
+                return Some(batch);
+            }
+            drop(timeout_at(until, grown.changed()).await);
+        }
+    }
+
+    /// Whether the change stream of events is on.
+    pub fn streams_events(&self) -> bool {
+        self.stream(StreamKind::Events).is_on()
+    }
+
+    /// Adds the key misses of reads outside the log to the change stream of events.
+    pub fn stream_misses(&self, misses: &[Event], classes: EventClasses) {
+        self.stream(StreamKind::Events).record(|buffer| buffer.add(pack_events(misses, classes)));
+    }
+}
+
+/// Adds the events of each entry of a report. Entries that began before the stream was on are left out.
+fn add_events(buffer: &mut Buffer, report: &Report) {
+    for (at, &(index, start)) in report.entries.iter().enumerate() {
+        let end = report.entries.get(at + 1).map_or(report.events.len(), |&(_, next)| next);
+        buffer.add_entry(index, pack_events(&report.events[start..end], report.classes));
+    }
+    if let Some(&(last, _)) = report.entries.last().filter(|_| report.are_events_lost) {
+        buffer.lose(last);
     }
 }
