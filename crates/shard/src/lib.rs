@@ -46,6 +46,8 @@ mod transaction;
 
 pub use batch::Staged;
 pub use blocked::{CheckPermissions, DEMOTED, Revoked, UNBLOCKED, UnblockReason, is_unblock_reply};
+pub use changes::packed::{Notification, unpack_keys};
+pub use changes::stream::{StreamBatch, StreamCursor, StreamKind};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, gate, missed_events};
 pub use entry::{
     FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, REQUESTS_FORMAT, SCRIPTS_FORMAT,

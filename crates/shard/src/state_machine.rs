@@ -334,6 +334,7 @@ impl<C: Clock> Apply<C> {
     /// Applies one entry. Returns the entry's `BatchOwner`, which the caller must finish when the effects are visible.
     fn apply_entry(&mut self, entry: CommittedEntry<BatchOwner>, turn: &mut Turn<'_, C>) -> Option<BatchOwner> {
         self.applied_index = entry.id.index;
+        turn.reporting.begin_entry(entry.id.index);
         let payload = entry.payload?;
         let opened = Reader::open(&payload, &mut self.ranges);
         let (header, mut reader) = opened.unwrap_or_else(|why| panic!("entry {}: {why}", entry.id));

@@ -32,6 +32,13 @@ pub(super) struct ReportMark {
 }
 
 impl Reporting {
+    /// Records that the next events belong to the log entry at `index`.
+    pub(super) fn begin_entry(&mut self, index: u64) {
+        if self.interest.entries {
+            self.report.entries.push((index, self.report.events.len()));
+        }
+    }
+
     /// Adds the effects of a command. `by` is its client, if the client is on this node.
     pub(super) fn take(&mut self, effects: &mut Effects, by: Option<u64>) {
         // A key miss is reported only on the node of the reading client, even if the read is part of an entry.
