@@ -70,6 +70,7 @@ pub use pubsub::broadcast::{Broadcast, PendingDelivery, Subscribers};
 pub use pubsub::interest::SubscriberInterest;
 pub use pubsub::outbox::Outboxes;
 pub use pubsub::packed::PackedMessages;
+pub use pubsub::requests::DECLINED;
 pub use quarantine::acknowledged::Notes;
 pub use reconciler::{forbids_meeting, request_leadership, reset};
 pub use replicas::resources::ReplicaResources;

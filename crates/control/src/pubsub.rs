@@ -5,4 +5,5 @@ pub(crate) mod broadcast;
 pub(crate) mod interest;
 pub(crate) mod outbox;
 pub(crate) mod packed;
+pub(crate) mod requests;
 pub(crate) mod streams;

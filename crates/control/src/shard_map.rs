@@ -1,6 +1,7 @@
 //! What the proxy needs to route a command: which shard has a slot, and which node leads that shard. The answers have
 //! the same form with and without a cluster, and they may be stale.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shard::Replica;
@@ -58,6 +59,18 @@ impl ControlPlane {
             Some(cluster) => cluster.routes().view().cloned().map(ShardMap::Cluster),
             None => self.single_shard.group.get().map(|group| ShardMap::Single(ShardId(group.0))),
         }
+    }
+
+    /// All shards, also those without slots.
+    pub fn all_shards(&self) -> BTreeSet<ShardId> {
+        let mut all = BTreeSet::from_iter(self.shard_map().iter().flat_map(ShardMap::shards));
+        if let Some(table) = self.upstream().and_then(Upstream::table) {
+            all.extend(table.leaders.keys());
+        }
+        if let Some(topology) = self.cluster().and_then(|cluster| cluster.topology()) {
+            all.extend(topology.shards().keys());
+        }
+        all
     }
 
     /// The node that leads a shard, which may be this node. `None` if no leader is known, or if the leader has failed.

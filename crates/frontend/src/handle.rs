@@ -30,6 +30,7 @@ use crate::info::metrics::metrics;
 use crate::info::process::{CpuTimes, Process};
 use crate::io_thread::{self, Accepted};
 use crate::notifier::Notifier;
+use crate::peers::Responder;
 use crate::persistence::progress::Loading;
 use crate::persistence::save_status::SaveState;
 use crate::persistence::state::PersistenceState;
@@ -75,6 +76,7 @@ pub struct Setup {
     memory: Arc<ProcessMemory>,
     audit: Arc<AuditTrail>,
     backend: Arc<Backend>,
+    responder: Arc<Responder>,
 }
 
 impl Setup {
@@ -91,6 +93,7 @@ impl Setup {
             config: config.clone(),
             inboxes: (0..io_threads).map(|_| Inbox::default()).collect(),
             routing_table: Arc::new(RoutingTable::new(config.clone(), Arc::clone(&clients), Arc::clone(&notifier))),
+            responder: Arc::new(Responder::new(Arc::clone(&notifier))),
             notifier,
             clients,
             stats,
@@ -116,9 +119,9 @@ impl Setup {
         Arc::clone(&self.routing_table) as Arc<dyn TopologyObserver>
     }
 
-    /// The receiver of Pub/Sub messages from other nodes.
+    /// The receiver of Pub/Sub messages and requests from other nodes.
     pub fn subscribers(&self) -> Arc<dyn Subscribers> {
-        Arc::clone(&self.notifier.subscriber_index) as Arc<dyn Subscribers>
+        Arc::clone(&self.responder) as Arc<dyn Subscribers>
     }
 
     /// The backend that runs the commands of other nodes' proxy clients.
@@ -189,7 +192,9 @@ impl Frontend {
         system: System,
     ) -> io::Result<Self> {
         let System { cpu_times, create_file, connect, certificates } = system;
-        let Setup { config, inboxes, notifier, clients, stats, acl_log, routing_table, memory, audit, backend } = setup;
+        setup.responder.connect(&control);
+        let Setup { config, inboxes, notifier, clients, stats, acl_log, routing_table, memory, audit, backend, .. } =
+            setup;
         if control.cluster().is_none() {
             notifier.follow(&control.home().shard, true);
         }

@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 use crate::client::mailbox::Mailboxes;
 use crate::client::registry::Client;
 use crate::connection::{Connection, Io};
+use crate::peers;
 use crate::proxy::transaction::recovery::recover_transactions;
 use crate::pubsub::{PubSub, Subscriptions};
 use crate::replication::step_down;
@@ -80,6 +81,8 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
             );
         })
     });
+    let exchanging =
+        (number == 0).then(|| tasks::spawn(peers::run(Arc::clone(&io.node.control), Arc::clone(&io.node.notifier))));
     let wake_queue = Arc::new(WakeQueue::default());
     let waking = tasks::spawn(Arc::clone(&wake_queue).run());
     while let Some(accepted) = accepted.recv().await {
@@ -93,7 +96,7 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
     }
     distributing.abort();
     waking.abort();
-    saving.iter().chain(&closing_idle).chain(&stepping_down).for_each(JoinHandle::abort);
+    saving.iter().chain(&closing_idle).chain(&stepping_down).chain(&exchanging).for_each(JoinHandle::abort);
     of_channels.iter().for_each(JoinHandle::abort);
 }
 

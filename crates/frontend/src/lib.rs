@@ -17,6 +17,8 @@
 //! | `tracking` | tracks keys for client-side caching |
 //! | `invalidations` | queues the invalidation messages for one client |
 //! | `notifier` | passes the changes of shards on to subscribers, tracking clients and monitors |
+//! | `peers` | exchanges subscriber counts and changes of keys with other nodes, for proxy clients |
+//! | `demand` | runs such an exchange only while clients need it |
 //! | `scripts` | holds the node's state for scripts and functions |
 //! | `slow_scripts` | lists the slow scripts that are running |
 //! | `replication` | implements roles, WAIT, FAILOVER and REPLICAOF, and serves Sentinel clients and feed consumers |
@@ -34,6 +36,7 @@ mod admin;
 mod auth;
 mod client;
 mod connection;
+mod demand;
 mod error_reply;
 mod handle;
 mod info;
@@ -41,6 +44,7 @@ mod invalidations;
 mod io_thread;
 mod not_done;
 mod notifier;
+mod peers;
 mod persistence;
 mod proxy;
 mod pubsub;

@@ -1,8 +1,8 @@
 //! Notifies this node's clients when the data of its replicas changes. Subscribers get keyspace notifications, tracking
 //! clients get invalidations, and monitors get the commands of scripts.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 
 use config::{Config, Settings};
 use keyspace::{Event, EventClass, EventClasses};
@@ -10,6 +10,7 @@ use parking_lot::RwLock;
 use shard::{ChangeObserver, Gate, Interest, Report, Shard};
 
 use crate::client::monitors::{Monitors, script_lines};
+use crate::client::registry::ChangeSource;
 use crate::pubsub::{KeyEvents, SubscriberIndex};
 use crate::tracking::Tracking;
 
@@ -29,6 +30,8 @@ pub(crate) struct Notifier {
     classes: RwLock<EventClasses>,
     /// Whether `classes` is not empty. If it is empty, callers skip the lock.
     has_classes: AtomicBool,
+    /// A shard that this node leads, whose change stream carries the node's key misses to proxy clients.
+    miss_stream: RwLock<Weak<Shard>>,
 }
 
 /// Returns the event classes that enable key-miss notifications and nothing else.
@@ -46,6 +49,7 @@ impl Notifier {
             monitors: Arc::default(),
             classes: RwLock::default(),
             has_classes: AtomicBool::new(false),
+            miss_stream: RwLock::default(),
         });
         let weak = Arc::downgrade(&notifier);
         let follow = move |settings: &Settings| {
@@ -71,7 +75,7 @@ impl Notifier {
     /// Invalidates all cached keys. Called when clients no longer use a replica, because the node can no longer track
     /// the keys that they have read there.
     pub(crate) fn invalidate_all(&self) {
-        self.tracking.invalidate_all();
+        self.tracking.invalidate_all(ChangeSource::Replicas);
     }
 
     /// The event classes that `notify-keyspace-events` enables.
@@ -81,7 +85,21 @@ impl Notifier {
 
     /// Whether any subscriber may get notifications about key misses.
     pub(crate) fn wants_misses(&self) -> bool {
-        self.classes().contains(EventClass::KeyMiss) && self.subscriber_index.has_event_subscribers()
+        self.classes().contains(EventClass::KeyMiss) && (self.has_subscribers() || self.miss_stream().is_some())
+    }
+
+    /// Whether any subscriber may get the events of this node's replicas.
+    fn has_subscribers(&self) -> bool {
+        self.subscriber_index.has_event_subscribers(ChangeSource::Replicas)
+    }
+
+    /// Adds the node's key misses to the change stream of this shard from now on.
+    pub(crate) fn stream_misses_of(&self, shard: &Arc<Shard>) {
+        *self.miss_stream.write() = Arc::downgrade(shard);
+    }
+
+    fn miss_stream(&self) -> Option<Arc<Shard>> {
+        self.miss_stream.read().upgrade().filter(|shard| shard.streams_events())
     }
 
     /// The event classes that replicas must report. Without a subscriber, that is at most key misses. Misses stay
@@ -90,7 +108,7 @@ impl Notifier {
     fn reported_events(&self) -> EventClasses {
         let classes = self.classes();
         match classes.contains(EventClass::KeyMiss) {
-            _ if classes == EventClasses::NONE || self.subscriber_index.has_event_subscribers() => classes,
+            _ if classes == EventClasses::NONE || self.has_subscribers() => classes,
             true => only_misses(),
             false => EventClasses::NONE,
         }
@@ -98,7 +116,13 @@ impl Notifier {
 
     /// Sends the key-miss notifications of reads that ran outside a log entry.
     pub(crate) fn send_misses(&self, events: Vec<Event>) {
-        if !events.is_empty() && self.subscriber_index.has_event_subscribers() {
+        if events.is_empty() {
+            return;
+        }
+        if let Some(shard) = self.miss_stream() {
+            shard.stream_misses(&events, self.classes());
+        }
+        if self.has_subscribers() {
             self.send(events, self.classes());
         }
     }
@@ -107,24 +131,30 @@ impl Notifier {
     fn send(&self, events: Vec<Event>, classes: EventClasses) {
         let mut events = events.into_iter();
         while events.len() > 0 {
-            self.subscriber_index.send_events(KeyEvents::new(events.by_ref().take(EVENTS_AT_ONCE).collect(), classes));
+            self.subscriber_index
+                .send_events(KeyEvents::OfReplica(events.by_ref().take(EVENTS_AT_ONCE).collect(), classes));
         }
     }
 }
 
 impl ChangeObserver for Notifier {
     fn interest(&self) -> Interest {
-        Interest { events: self.reported_events(), keys: self.tracking.is_any(), script_calls: self.monitors.is_any() }
+        let (events, keys) = (self.reported_events(), self.tracking.is_any(ChangeSource::Replicas));
+        Interest { events, keys, script_calls: self.monitors.is_any(), entries: false }
+    }
+
+    fn enabled_events(&self) -> EventClasses {
+        self.classes()
     }
 
     fn observe(&self, report: Report) -> Option<Gate> {
         self.send(report.events, report.classes);
         if report.are_events_lost {
-            self.subscriber_index.lose_events();
+            self.subscriber_index.lose_events(ChangeSource::Replicas);
         }
         if self.monitors.is_any() {
             self.monitors.send(&script_lines(report.time_us, &report.script_calls));
         }
-        self.tracking.follow(&report.steps)
+        self.tracking.follow(ChangeSource::Replicas, &report.steps)
     }
 }

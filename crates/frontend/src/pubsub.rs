@@ -9,6 +9,9 @@
 //! arrive at one I/O thread, which passes them on. Keyspace notifications come from apply:
 //! `SubscriberIndex::send_events` queues them for the threads with keyspace subscribers, and step 3 follows.
 //!
+//! Proxy clients see the subscriber counts of all nodes (`ClusterCounts`). In a cluster, their keyspace notifications
+//! come from the masters ([`crate::peers`]).
+//!
 //! A publisher looks its channel up in one of many small tables, each with its own lock, so publishers rarely wait for
 //! each other. Each I/O thread then delivers the message to its own subscribers. Messages from one connection to
 //! another keep their order.
@@ -19,6 +22,8 @@
 //! acknowledged only once all publishing nodes forward their messages to this node. A transaction or a script publishes
 //! when its entry is applied: apply delivers the messages together with the replies.
 
+mod cluster_counts;
+mod count_table;
 mod counts;
 mod key_events;
 mod queue;
@@ -36,10 +41,12 @@ use shard::{PubSubMessage, Route};
 use slot::Slot;
 use tokio::sync::Notify;
 
-use crate::client::registry::Client;
+use crate::client::registry::{ChangeSource, Client};
+pub(crate) use cluster_counts::ClusterCounts;
+pub(crate) use count_table::CountTable;
 pub(crate) use counts::SubscriberIndex;
 use counts::{PatternCache, Receivers};
-pub(crate) use key_events::KeyEvents;
+pub(crate) use key_events::{KeyEvents, may_get_events};
 use queue::QueueItem;
 use subscribers::{Registry, Subscriber};
 pub(crate) use subscriptions::Subscriptions;
@@ -135,8 +142,10 @@ impl PubSub {
         loop {
             queue.take(&mut taken).await;
             let bytes_max = bytes_max();
-            if queue.has_lost_events() {
-                self.subscribers.borrow().close_event_subscribers();
+            for source in [ChangeSource::Replicas, ChangeSource::Masters] {
+                if queue.has_lost_events(source) {
+                    self.subscribers.borrow().close_event_subscribers(source);
+                }
             }
             for item in taken.drain(..) {
                 let weight = item.weight();
@@ -178,7 +187,7 @@ impl PubSub {
             return false;
         }
         let name = self.subscribers.borrow_mut().add(to, name, subscriber);
-        self.subscriber_index.add(to, &name, self.io);
+        self.subscriber_index.add(to, &name, self.io, subscriber.source.get());
         if subscriber.add(to, name) == 1 {
             self.broadcast.interest.begin();
         }
@@ -192,7 +201,7 @@ impl PubSub {
     fn unsubscribe(&self, subscriber: &Rc<Subscriber>, from: Subscribed, name: &[u8]) {
         if let Some(left_count) = subscriber.remove(from, name) {
             self.subscribers.borrow_mut().remove(from, name, subscriber);
-            self.subscriber_index.remove(from, name, self.io);
+            self.subscriber_index.remove(from, name, self.io, subscriber.source.get());
             if left_count == 0 {
                 self.broadcast.interest.end();
             }
@@ -221,11 +230,12 @@ impl PubSub {
     }
 
     /// Ends the subscriptions to sharded channels whose slots are not served here any more, and tells the clients.
+    /// Proxy clients keep their subscriptions.
     pub(crate) fn follow_slots(&self, is_served: impl Fn(Slot) -> bool) {
         let names = self.subscribers.borrow().names(Subscribed::ShardedChannel);
         for name in names.iter().filter(|name| !is_served(Slot::of_key(name))) {
             let all = self.subscribers.borrow().of(Subscribed::ShardedChannel, name);
-            for subscriber in all {
+            for subscriber in all.into_iter().filter(|subscriber| subscriber.source.get() == ChangeSource::Replicas) {
                 self.unsubscribe(&subscriber, Subscribed::ShardedChannel, name);
                 subscriber.send_sunsubscribe(name);
             }

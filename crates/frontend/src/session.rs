@@ -47,7 +47,7 @@ use std::sync::Arc;
 
 use shard::{Replica, Tally};
 
-use crate::client::registry::Client;
+use crate::client::registry::{ChangeSource, Client};
 use crate::pubsub::Subscriptions;
 use crate::service::Service;
 use auth::login::Login;
@@ -111,6 +111,9 @@ impl Session {
         let login = Login::new(&node.config.users(), version, began_before_loaded);
         let seed = node.control.random.next_u64();
         let proxy = ProxyState::new(&node, &client);
+        if proxy.is_proxy_client() && (node.control.cluster().is_some() || node.control.upstream().is_some()) {
+            subscriptions.set_source(ChangeSource::Masters);
+        }
         Self {
             replica: node.control.home(),
             context: CommandContext::new(context::database_count(&node, &client, proxy.is_proxy_client()), seed),

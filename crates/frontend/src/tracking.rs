@@ -10,6 +10,9 @@
 //! change after a read finds the client in the tracking table. Tracking ignores databases: keys with the same name in
 //! different databases count as one key.
 //!
+//! Each `ChangeSource` has its own table and prefixes. The changes of the masters arrive through [`crate::peers`]. The
+//! keys of a proxy client's read are recorded before the read is forwarded, so each later change finds them too.
+//!
 //! Lock order: the tracking table's lock may be taken while the shard's data lock is held. No other lock is taken under
 //! the table's lock.
 
@@ -22,22 +25,28 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use shard::{Gate, Gatekeeper, KeyStep};
 
-use crate::client::registry::{Client, Clients, TrackingMode};
+use crate::client::registry::{ChangeSource, Client, Clients, TrackingMode};
+use crate::demand::Demand;
 use crate::invalidations::StaleKeys;
 use crate::pubsub::SubscriberIndex;
 use prefixes::Prefixes;
-use readers::TrackingTable;
+use readers::Readers;
 
 /// The node's state for client-side caching. All threads of the node share it.
 pub(crate) struct Tracking {
     clients: Arc<Clients>,
     subscriber_index: Arc<SubscriberIndex>,
-    /// How many clients have tracking on. Changes only while the tracking table is locked.
-    client_count: AtomicUsize,
+    /// How many clients of each source have tracking on. Changes only while `readers` is locked.
+    client_counts: [AtomicUsize; 2],
     /// `tracking-table-max-keys`.
     keys_max: AtomicUsize,
-    readers: Mutex<TrackingTable>,
-    prefixes: Mutex<Prefixes>,
+    readers: Mutex<Readers>,
+    /// The prefixes of the clients of each source.
+    prefixes: Mutex<[Prefixes; 2]>,
+    /// Whether proxy clients need the changed keys of the masters.
+    pub(crate) master_keys: Demand,
+    /// How many masters run a release without change streams.
+    pub(crate) outdated_master_count: AtomicUsize,
 }
 
 /// The tracking counts that INFO shows.
@@ -53,51 +62,73 @@ impl Tracking {
         Self {
             clients,
             subscriber_index,
-            client_count: AtomicUsize::new(0),
+            client_counts: Default::default(),
             keys_max: AtomicUsize::new(usize::MAX),
             readers: Mutex::default(),
             prefixes: Mutex::default(),
+            master_keys: Demand::default(),
+            outdated_master_count: AtomicUsize::new(0),
         }
     }
 
-    /// Whether any client has tracking on.
-    pub(crate) fn is_any(&self) -> bool {
-        self.client_count.load(Ordering::Relaxed) > 0
+    /// Whether any client of this source has tracking on.
+    pub(crate) fn is_any(&self, source: ChangeSource) -> bool {
+        self.client_counts[source as usize].load(Ordering::Relaxed) > 0
     }
 
     /// Enables tracking for a client, or changes its mode. `prefixes` are added to the client's prefixes.
     pub(crate) fn begin<'a>(&self, client: &Client, mode: TrackingMode, prefixes: impl Iterator<Item = &'a [u8]>) {
         let before = client.summary.lock().tracking.replace(mode);
+        let mut readers = self.readers.lock();
         if before.is_none() {
-            let _readers = self.readers.lock();
-            self.client_count.fetch_add(1, Ordering::Relaxed);
+            self.client_counts[mode.source as usize].fetch_add(1, Ordering::Relaxed);
         }
+        if mode.source == ChangeSource::Masters {
+            readers.add_proxy_client(client.id, mode.redirect != 0);
+            self.master_keys.request();
+        }
+        drop(readers);
         let mut known = self.prefixes.lock();
-        prefixes.for_each(|prefix| known.add(prefix, client.id));
+        prefixes.for_each(|prefix| known[mode.source as usize].add(prefix, client.id));
     }
 
     /// Turns tracking off for a client, and unregisters its BCAST `prefixes`.
     pub(crate) fn end<'a>(&self, client: &Client, prefixes: impl Iterator<Item = &'a [u8]>) {
+        let Some(TrackingMode { source, .. }) = client.summary.lock().tracking.take() else { return };
         let mut known = self.prefixes.lock();
-        prefixes.for_each(|prefix| known.remove(prefix, client.id));
+        prefixes.for_each(|prefix| known[source as usize].remove(prefix, client.id));
         drop(known);
-        if client.summary.lock().tracking.take().is_some() {
-            let mut readers = self.readers.lock();
-            if self.client_count.fetch_sub(1, Ordering::Relaxed) == 1 {
-                // Without tracking clients, the replicas stop reporting changes, so the table would become stale.
-                readers.clear();
-            }
+        let mut readers = self.readers.lock();
+        readers.remove_proxy_client(client.id);
+        if self.client_counts[source as usize].fetch_sub(1, Ordering::Relaxed) == 1 {
+            // Without tracking clients, the source stops reporting changes, so the table would become stale.
+            readers.clear(source);
         }
     }
 
-    /// Records that a client has read these keys. The caller must still hold the lock of the data that was read.
+    /// Records that a client has read these keys. The caller must still hold the lock of the data that was read. For a
+    /// proxy client, call it BEFORE the read is forwarded.
     pub(crate) fn remember<'a>(&self, client: u64, keys: impl Iterator<Item = &'a [u8]>) {
         let keys_max = self.keys_max.load(Ordering::Relaxed);
         let mut readers = self.readers.lock();
-        keys.for_each(|key| readers.add(key, client));
+        readers.add(client, keys);
         let evicted = readers.shrink(keys_max);
         drop(readers);
         self.invalidate_evicted(&evicted);
+    }
+
+    /// Records that a proxy client with REDIRECT has the replies to all its reads.
+    pub(crate) fn end_reads(&self, client: u64) {
+        self.readers.lock().end_reads(client);
+    }
+
+    /// Invalidates the keys that a proxy client is about to write, for the proxy clients that have read them. The change
+    /// stream may report the write after its reply, and the client must not find the old value in its cache then.
+    pub(crate) fn invalidate_before_write<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
+        for key in keys {
+            let clients = self.readers.lock().take(ChangeSource::Masters, key);
+            clients.iter().for_each(|client| self.invalidate_key(*client, key, None, None));
+        }
     }
 
     /// Changes `tracking-table-max-keys`; 0 is no limit.
@@ -115,10 +146,10 @@ impl Tracking {
         }
     }
 
-    /// Sends the invalidations for the key changes in `steps`, in log order. The returned `Gate` opens once the
-    /// messages are written to the clients.
-    pub(crate) fn follow(&self, steps: &[KeyStep]) -> Option<Gate> {
-        if steps.is_empty() {
+    /// Sends the invalidations for the key changes in `steps` to the clients of this source, in log order. The returned
+    /// `Gate` opens once the messages are written to the clients.
+    pub(crate) fn follow(&self, source: ChangeSource, steps: &[KeyStep]) -> Option<Gate> {
+        if steps.is_empty() || !self.is_any(source) {
             return None;
         }
         let (keeper, gate) = shard::gate();
@@ -126,32 +157,32 @@ impl Tracking {
         for step in steps {
             match step {
                 KeyStep::Changed { key, by } => {
-                    let clients = self.readers.lock().take(key);
+                    let clients = self.readers.lock().take(source, key);
                     clients.iter().for_each(|client| self.invalidate_key(*client, key, *by, Some(&keeper)));
                     told.push((&key[..], *by));
                 }
                 KeyStep::Read { key, client } => self.remember(*client, std::iter::once(&key[..])),
                 KeyStep::AllChanged => {
-                    self.broadcast(told.drain(..), &keeper);
-                    self.send_invalidate_all(Some(&keeper));
+                    self.broadcast(source, told.drain(..), &keeper);
+                    self.send_invalidate_all(source, Some(&keeper));
                 }
             }
         }
-        self.broadcast(told.into_iter(), &keeper);
+        self.broadcast(source, told.into_iter(), &keeper);
         (!keeper.is_last()).then_some(gate)
     }
 
-    /// Invalidates all keys of all tracking clients.
-    pub(crate) fn invalidate_all(&self) {
-        self.send_invalidate_all(None);
+    /// Invalidates all keys of all tracking clients of this source.
+    pub(crate) fn invalidate_all(&self, source: ChangeSource) {
+        self.send_invalidate_all(source, None);
     }
 
-    fn send_invalidate_all(&self, keeper: Option<&Gatekeeper>) {
-        if self.is_any() {
-            self.readers.lock().clear();
+    fn send_invalidate_all(&self, source: ChangeSource, keeper: Option<&Gatekeeper>) {
+        if self.is_any(source) {
+            self.readers.lock().clear(source);
             for client in self.clients.all() {
                 let mode = client.summary.lock().tracking;
-                if let Some(mode) = mode {
+                if let Some(mode) = mode.filter(|mode| mode.source == source) {
                     self.invalidate(&client, mode, StaleKeys::Everything, keeper);
                 }
             }
@@ -169,10 +200,15 @@ impl Tracking {
     }
 
     /// Sends invalidations to the BCAST clients whose prefixes match the changed keys.
-    fn broadcast<'a>(&self, changed: impl Iterator<Item = (&'a [u8], Option<u64>)>, keeper: &Gatekeeper) {
+    fn broadcast<'a>(
+        &self,
+        source: ChangeSource,
+        changed: impl Iterator<Item = (&'a [u8], Option<u64>)>,
+        keeper: &Gatekeeper,
+    ) {
         let prefixes = self.prefixes.lock();
         let mut told = Vec::new();
-        for (clients, keys) in prefixes.sort(changed) {
+        for (clients, keys) in prefixes[source as usize].sort(changed) {
             let all = StaleKeys::keys(keys.keys().copied());
             for &client in clients {
                 let is_own = |by: &Option<u64>| *by == Some(client);
@@ -230,7 +266,8 @@ impl Tracking {
         let readers = self.readers.lock();
         let (keys, items) = (readers.key_count(), readers.item_count());
         drop(readers);
-        let prefixes = self.prefixes.lock().count();
-        TrackingTotals { clients: self.client_count.load(Ordering::Relaxed), keys, items, prefixes }
+        let prefixes = self.prefixes.lock().iter().map(Prefixes::count).sum();
+        let clients = self.client_counts.iter().map(|count| count.load(Ordering::Relaxed)).sum();
+        TrackingTotals { clients, keys, items, prefixes }
     }
 }

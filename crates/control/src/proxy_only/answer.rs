@@ -16,6 +16,7 @@ use crate::peer::messages::Answer;
 use crate::peer::network::PendingAnswer;
 use crate::proxy_only::messages::{Access, POLL_WAIT, PubSubRequest, RELAYED, Report, Stamp, Watch, Watched};
 use crate::proxy_only::table::{RouteTable, ranges_of};
+use crate::pubsub::requests::DECLINED;
 
 /// How often the feed drops confirmed messages and expired leases.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
@@ -175,8 +176,14 @@ fn local_access(node: &ControlPlane, cluster: GroupId) -> Access {
 
 /// Answers a [`PubSubRequest`]. The steps that must happen in arrival order are done before this returns the future.
 pub(crate) fn pubsub(node: &Arc<ControlPlane>, proxy: NodeId, request: Bytes) -> PendingAnswer {
-    let request = PubSubRequest::decode(request).filter(|(cluster, _)| check_cluster(node, Some(*cluster)).is_ok());
-    match request {
+    match PubSubRequest::decode(request) {
+        Some((cluster, request)) if check_cluster(node, Some(cluster)).is_err() => {
+            let is_for_frontend = matches!(request, PubSubRequest::ForFrontend(_));
+            Box::pin(std::future::ready(Bytes::from_static(if is_for_frontend { DECLINED } else { &[] })))
+        }
+        Some((_, PubSubRequest::ForFrontend(request))) => {
+            Arc::clone(&node.broadcast().subscribers).answer(proxy, request)
+        }
         Some((_, PubSubRequest::Fetch(position))) => Box::pin(fetch(Arc::clone(node), proxy, position)),
         Some((_, PubSubRequest::Relay(messages))) => {
             let broadcast = node.broadcast();

@@ -1,4 +1,4 @@
-//! The polls of a proxy-only node, and their answers. All were added in message format 4.
+//! The polls of a proxy-only node, and their answers. Unless noted, they were added in message format 4.
 //!
 //! ```text
 //! Class::Control, in Request::Watch and Answer::Report:
@@ -11,6 +11,7 @@
 //! Class::Publish:
 //!   fetch     u8 2 | cluster | optional u64 position            answer: u64 position | packed messages
 //!   relay     u8 3 | cluster | packed messages                  answer: u8 1
+//!   frontend  u8 4 | cluster | request of the frontend          answer: the frontend's (message format 5)
 //! ```
 //! An optional field is a flag, and then the field if the flag is 1. A member refuses a fetch or a relay with an empty
 //! answer, as earlier releases do.
@@ -25,6 +26,7 @@ use raft::{GroupId, NodeId};
 use crate::peer::messages::{Reader, Writer};
 use crate::propagation::shared_settings::messages::{SharedValue, read_values, write_values};
 use crate::proxy_only::table::RouteTable;
+use crate::pubsub::broadcast::FOR_FRONTEND;
 use crate::pubsub::packed::PackedMessages;
 
 /// A member answers a poll after this time at the latest.
@@ -182,6 +184,8 @@ pub(crate) enum PubSubRequest {
     Fetch(Option<u64>),
     /// Publish these messages as if your own clients had sent them.
     Relay(PackedMessages),
+    /// A request for the member's frontend.
+    ForFrontend(Bytes),
 }
 
 impl PubSubRequest {
@@ -191,6 +195,7 @@ impl PubSubRequest {
             Self::Fetch(None) => &[&[FETCH], &cluster, &[0]],
             Self::Fetch(Some(position)) => &[&[FETCH], &cluster, &[1], &position.to_be_bytes()],
             Self::Relay(messages) => &[&[RELAY], &cluster, &messages.0],
+            Self::ForFrontend(request) => &[&[FOR_FRONTEND], &cluster, request],
         };
         parts.concat().into()
     }
@@ -201,6 +206,7 @@ impl PubSubRequest {
             (FETCH, [0]) => Self::Fetch(None),
             (FETCH, [1, position @ ..]) => Self::Fetch(Some(u64::from_be_bytes(position.try_into().ok()?))),
             (RELAY, _) => Self::Relay(PackedMessages(bytes)),
+            (FOR_FRONTEND, _) => Self::ForFrontend(bytes),
             _ => return None,
         };
         Some((cluster, request))

@@ -4,7 +4,9 @@
 //! request                                        answer
 //! u8 0 | packed messages                         empty, once the messages are delivered
 //! u8 1 | u8 1 if the sender sends all, else 0    u8 1 if the receiver wants all messages, else 0
+//! u8 4 | request of the frontend                 the frontend's answer (message format 5)
 //! ```
+//! A node answers a request that it does not know with an empty answer.
 
 use std::future::{Future, ready};
 use std::pin::Pin;
@@ -19,15 +21,21 @@ use crate::pubsub::packed::PackedMessages;
 
 pub(super) const MESSAGES: u8 = 0;
 pub(super) const INTEREST_POLL: u8 = 1;
+pub(crate) const FOR_FRONTEND: u8 = 4;
 
 /// A future that is ready when the subscribers have capacity for more messages.
 pub type PendingDelivery = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Delivers Pub/Sub messages from other nodes to this node's subscribers.
+/// This node's subscribers, as other nodes reach them.
 pub trait Subscribers: Send + Sync {
     /// Delivers the messages that another node has published. Messages from one node keep their order. The future is
     /// ready when there is capacity for more.
     fn deliver_from_peer(self: Arc<Self>, from: NodeId, messages: PackedMessages) -> PendingDelivery;
+    /// Answers a request about subscriber counts or change streams. The frontend defines its content. `from` may be this
+    /// node.
+    fn answer(self: Arc<Self>, from: NodeId, request: Bytes) -> Pin<Box<dyn Future<Output = Bytes> + Send>>;
+    /// Whether another node has reported subscribers of this sharded channel.
+    fn has_sharded_on(&self, node: NodeId, channel: &[u8]) -> bool;
 }
 
 /// The state of Pub/Sub between nodes.
@@ -36,7 +44,7 @@ pub struct Broadcast {
     pub outboxes: Outboxes,
     /// Whether this node has subscribers.
     pub interest: SubscriberInterest,
-    subscribers: Arc<dyn Subscribers>,
+    pub(crate) subscribers: Arc<dyn Subscribers>,
 }
 
 impl Broadcast {
@@ -69,6 +77,7 @@ pub(crate) fn serve(
             let broadcast = Arc::clone(broadcast);
             Box::pin(async move { Bytes::from(vec![u8::from(broadcast.interest.answer(from, sends_all == 1).await)]) })
         }
+        [FOR_FRONTEND, ..] => Arc::clone(&broadcast.subscribers).answer(from, request.slice(1..)),
         _ => Box::pin(ready(Bytes::new())),
     }
 }

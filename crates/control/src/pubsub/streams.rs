@@ -138,7 +138,11 @@ pub(crate) async fn run(node: Arc<ControlPlane>, transport: PeerTransport) {
             let shard = message.is_sharded.then(|| Slot::of_key(message.channel()));
             for owned in streams.values() {
                 owned.stream.last_used.set(Instant::now());
-                if owned.stream.sends_all.get() && shard.is_none_or(|slot| shows(&node, owned.stream.to.node, slot)) {
+                let to = owned.stream.to.node;
+                // Proxy clients subscribe to sharded channels on any node.
+                let is_heard =
+                    |slot| shows(&node, to, slot) || node.broadcast().subscribers.has_sharded_on(to, message.channel());
+                if owned.stream.sends_all.get() && shard.is_none_or(is_heard) {
                     owned.stream.add(message);
                 }
             }

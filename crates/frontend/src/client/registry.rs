@@ -113,6 +113,16 @@ pub(crate) fn end_once(ending: &watch::Sender<Option<UnblockReason>>, leaving: U
     ending.send_if_modified(|ends| ends.is_none() && ends.replace(leaving).is_none())
 }
 
+/// Where a client's keyspace notifications and invalidations come from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum ChangeSource {
+    /// The replicas on this node.
+    #[default]
+    Replicas,
+    /// The change streams of all masters. Only proxy clients have this source.
+    Masters,
+}
+
 /// How a client gets invalidation messages (CLIENT TRACKING).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TrackingMode {
@@ -124,6 +134,7 @@ pub(crate) struct TrackingMode {
     pub(crate) is_noloop: bool,
     /// The target of REDIRECT has disconnected.
     pub(crate) is_broken: bool,
+    pub(crate) source: ChangeSource,
 }
 
 /// The placeholder that CLIENT LIST shows as `cmd` before a client's first command, and after an unknown command.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use commands::Subscribed;
-use control::{PackedMessages, PendingDelivery, Subscribers};
+use control::{PackedMessages, PendingDelivery};
 use keyspace::matches_glob;
 use parking_lot::Mutex;
 use raft::NodeId;
@@ -13,8 +13,11 @@ use shard::{NodeSubscribers, PubSubMessage, Route};
 use tokio::sync::oneshot;
 
 use super::Name;
+use super::cluster_counts::ClusterCounts;
 use super::key_events::{KeyEvents, may_get_events};
 use super::queue::{DeliveryQueue, QueueItem};
+use crate::client::registry::ChangeSource;
+use crate::demand::Demand;
 
 /// The number of tables over which channels are spread. Each has its own lock.
 const TABLES: usize = 64;
@@ -35,6 +38,10 @@ pub(crate) struct SubscriberIndex {
     patterns_version: AtomicU64,
     /// The subscriber counts again, in the form that scripts use.
     pub(crate) for_scripts: Arc<NodeSubscribers>,
+    /// The subscriber counts of all nodes, for proxy clients.
+    pub(crate) cluster_counts: ClusterCounts,
+    /// Whether proxy clients need the events of the masters.
+    pub(crate) master_events: Demand,
     /// One queue for each I/O thread.
     pub(super) queues: Box<[DeliveryQueue]>,
 }
@@ -109,6 +116,8 @@ impl SubscriberIndex {
             patterns: Mutex::default(),
             patterns_version: AtomicU64::new(0),
             for_scripts: Arc::default(),
+            cluster_counts: ClusterCounts::default(),
+            master_events: Demand::default(),
             queues: (0..io_threads).map(|_| DeliveryQueue::default()).collect(),
         }
     }
@@ -129,19 +138,24 @@ impl SubscriberIndex {
     }
 
     /// Counts a new subscriber on an I/O thread.
-    pub(super) fn add(&self, to: Subscribed, name: &Name, io: u16) {
+    pub(super) fn add(&self, to: Subscribed, name: &Name, io: u16, source: ChangeSource) {
         self.for_scripts.add(to, name);
+        self.cluster_counts.count_own(to, name, 1);
         let mut table = self.table(to, name).lock();
         table.entry(Arc::clone(name)).or_default().change(io, |count| count + 1);
         self.bump_patterns_version(to);
         if may_get_events(to, name) {
-            self.queues[usize::from(io)].event_subscribers.fetch_add(1, Ordering::Relaxed);
+            self.queues[usize::from(io)].event_subscribers[source as usize].fetch_add(1, Ordering::Relaxed);
+            if source == ChangeSource::Masters {
+                self.master_events.request();
+            }
         }
     }
 
     /// Removes a subscriber from the counts.
-    pub(super) fn remove(&self, from: Subscribed, name: &[u8], io: u16) {
+    pub(super) fn remove(&self, from: Subscribed, name: &[u8], io: u16, source: ChangeSource) {
         self.for_scripts.remove(from, name);
+        self.cluster_counts.count_own(from, &name.into(), -1);
         let mut table = self.table(from, name).lock();
         if let Some(counts) = table.get_mut(name) {
             counts.change(io, |count| count - 1);
@@ -151,29 +165,29 @@ impl SubscriberIndex {
         }
         self.bump_patterns_version(from);
         if may_get_events(from, name) {
-            self.queues[usize::from(io)].event_subscribers.fetch_sub(1, Ordering::Relaxed);
+            self.queues[usize::from(io)].event_subscribers[source as usize].fetch_sub(1, Ordering::Relaxed);
         }
     }
 
-    /// The queues of the I/O threads whose subscribers may get keyspace notifications.
-    fn event_subscribers(&self) -> impl Iterator<Item = &DeliveryQueue> {
-        self.queues.iter().filter(|queue| queue.event_subscribers.load(Ordering::Relaxed) > 0)
+    /// The queues of the I/O threads whose subscribers may get keyspace notifications from this source.
+    fn event_subscribers(&self, source: ChangeSource) -> impl Iterator<Item = &DeliveryQueue> {
+        self.queues.iter().filter(move |queue| queue.event_subscribers[source as usize].load(Ordering::Relaxed) > 0)
     }
 
-    /// Whether any subscriber may get keyspace notifications.
-    pub(crate) fn has_event_subscribers(&self) -> bool {
-        self.event_subscribers().next().is_some()
+    /// Whether any subscriber may get keyspace notifications from this source.
+    pub(crate) fn has_event_subscribers(&self, source: ChangeSource) -> bool {
+        self.event_subscribers(source).next().is_some()
     }
 
     /// Sends keyspace notifications to the subscribers of this node. Never waits.
     pub(crate) fn send_events(&self, events: KeyEvents) {
         let events = Arc::new(events);
-        self.event_subscribers().for_each(|queue| queue.add_events(&events));
+        self.event_subscribers(events.source()).for_each(|queue| queue.add_events(&events));
     }
 
-    /// Closes the connections that may have missed keyspace notifications.
-    pub(crate) fn lose_events(&self) {
-        self.event_subscribers().for_each(DeliveryQueue::lose_events);
+    /// Closes the connections that may have missed keyspace notifications from this source.
+    pub(crate) fn lose_events(&self, source: ChangeSource) {
+        self.event_subscribers(source).for_each(|queue| queue.lose_events(source));
     }
 
     /// Wakes a connection that has invalidation messages for its client.
@@ -237,10 +251,9 @@ impl SubscriberIndex {
             queue.wait_for_capacity().await;
         }
     }
-}
 
-impl Subscribers for SubscriberIndex {
-    fn deliver_from_peer(self: Arc<Self>, from: NodeId, messages: PackedMessages) -> PendingDelivery {
+    /// Delivers the messages that another node has published. The future is ready when there is capacity for more.
+    pub(crate) fn deliver_from_peer(self: Arc<Self>, from: NodeId, messages: PackedMessages) -> PendingDelivery {
         let (done, passed_on) = oneshot::channel();
         // Always use the same thread for one node, so that its messages keep their order.
         let io = usize::from(from.0[0]) % self.queues.len();
@@ -262,9 +275,9 @@ mod tests {
         let subscriber_index = SubscriberIndex::new(3);
         let name = |text: &str| Name::from(text.as_bytes());
         for (io, channel) in [(0, "a"), (2, "a"), (2, "a"), (1, "b")] {
-            subscriber_index.add(Subscribed::Channel, &name(channel), io);
+            subscriber_index.add(Subscribed::Channel, &name(channel), io, ChangeSource::Replicas);
         }
-        subscriber_index.add(Subscribed::Pattern, &name("?"), 1);
+        subscriber_index.add(Subscribed::Pattern, &name("?"), 1, ChangeSource::Replicas);
         let find = |channel: &[u8]| {
             let (mut receivers, mut patterns) = (Receivers::default(), PatternCache::default());
             subscriber_index.find(Subscribed::Channel, channel, &mut receivers);
@@ -276,8 +289,8 @@ mod tests {
         assert_eq!(find(b"a"), (4, vec![0, 1, 2], 1));
         assert_eq!(find(b"b"), (2, vec![1], 1));
         assert_eq!(find(b"cc"), (0, vec![], 0));
-        subscriber_index.remove(Subscribed::Channel, b"a", 0);
-        subscriber_index.remove(Subscribed::Pattern, b"?", 1);
+        subscriber_index.remove(Subscribed::Channel, b"a", 0, ChangeSource::Replicas);
+        subscriber_index.remove(Subscribed::Pattern, b"?", 1, ChangeSource::Replicas);
         assert_eq!(find(b"a"), (2, vec![2], 0));
         assert_eq!(subscriber_index.subscriber_count(Subscribed::Channel, b"a"), 2);
         assert_eq!(

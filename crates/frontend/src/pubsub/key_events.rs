@@ -5,51 +5,67 @@
 //! | the letter K | a key: `__keyspace@0__:key` | the names of that key's events, such as `set` |
 //! | the letter E | an event: `__keyevent@0__:set` | the names of the affected keys, such as `key` |
 
+use bytes::Bytes;
 use commands::Subscribed;
 use keyspace::{Event, EventClasses};
+use shard::Notification;
+
+use crate::client::registry::ChangeSource;
 
 /// The prefixes of the channels of keyspace notifications.
 const OF_KEY: &str = "__keyspace@";
 const OF_EVENT: &str = "__keyevent@";
 
 /// An ordered batch of keyspace events, shared by all I/O threads.
-pub(crate) struct KeyEvents {
-    events: Vec<Event>,
-    classes: EventClasses,
-    bytes: usize,
+pub(crate) enum KeyEvents {
+    /// Events of a replica on this node, and the value of `notify-keyspace-events` when they happened.
+    OfReplica(Vec<Event>, EventClasses),
+    /// Encoded events from the change stream of a master.
+    OfMaster(Bytes),
 }
 
 impl KeyEvents {
-    /// Creates a batch. `classes` is the value of `notify-keyspace-events` when the events happened.
-    pub(crate) fn new(events: Vec<Event>, classes: EventClasses) -> Self {
-        let bytes = events.iter().map(|event| size_of::<Event>() + event.key.len()).sum();
-        Self { events, classes, bytes }
+    /// The subscribers with this source get the events.
+    pub(super) const fn source(&self) -> ChangeSource {
+        match self {
+            Self::OfReplica(..) => ChangeSource::Replicas,
+            Self::OfMaster(_) => ChangeSource::Masters,
+        }
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        match self {
+            Self::OfReplica(events, _) => events.iter().map(|event| size_of::<Event>() + event.key.len()).sum(),
+            Self::OfMaster(packed) => packed.len(),
+        }
     }
 
     /// Calls `send` with the channel and the message of each notification.
     pub(super) fn each(&self, mut send: impl FnMut(&[u8], &[u8])) {
         let mut channel = Vec::new();
-        for Event { name, database, key, .. } in &self.events {
-            let parts = [
-                (self.classes.by_key(), OF_KEY, &key[..], name.as_bytes()),
-                (self.classes.by_name(), OF_EVENT, name.as_bytes(), &key[..]),
-            ];
+        let publish = |Notification { by_key, by_name, database, name, key }: Notification<'_>| {
+            let parts = [(by_key, OF_KEY, key, name), (by_name, OF_EVENT, name, key)];
             for (_, start, about, message) in parts.into_iter().filter(|(is_wanted, ..)| *is_wanted) {
                 channel.clear();
                 channel.extend_from_slice(format!("{start}{database}__:").as_bytes());
                 channel.extend_from_slice(about);
                 send(&channel, message);
             }
+        };
+        match self {
+            Self::OfReplica(events, classes) => {
+                events.iter().map(|event| Notification::new(event, *classes)).for_each(publish);
+            }
+            Self::OfMaster(packed) => {
+                let mut rest = &packed[..];
+                std::iter::from_fn(|| Notification::unpack(&mut rest)).for_each(publish);
+            }
         }
     }
 }
 
 /// Whether a subscriber of this channel or pattern may get notifications.
-pub(super) fn may_get_events(to: Subscribed, name: &[u8]) -> bool {
+pub(crate) fn may_get_events(to: Subscribed, name: &[u8]) -> bool {
     let starts = [OF_KEY, OF_EVENT].map(str::as_bytes);
     match to {
         Subscribed::ShardedChannel => false,

@@ -11,6 +11,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::Name;
 use super::key_events::KeyEvents;
+use crate::client::registry::ChangeSource;
 
 /// Above this many queued bytes, publishers wait until the thread has caught up.
 const BYTES_MAX: usize = 256 * 1024;
@@ -55,10 +56,10 @@ pub(super) struct DeliveryQueue {
     bytes: AtomicUsize,
     arrived: Notify,
     finished: Notify,
-    /// How many subscriptions of this thread may match keyspace notifications.
-    pub(super) event_subscribers: AtomicUsize,
-    /// Keyspace notifications were dropped, so their subscribers must be disconnected.
-    are_events_lost: AtomicBool,
+    /// How many subscriptions of this thread may match keyspace notifications, for each [`ChangeSource`].
+    pub(super) event_subscribers: [AtomicUsize; 2],
+    /// Keyspace notifications of this source were dropped, so their subscribers must be disconnected.
+    are_events_lost: [AtomicBool; 2],
 }
 
 impl DeliveryQueue {
@@ -79,21 +80,22 @@ impl DeliveryQueue {
     /// Adds keyspace notifications, or drops them if the queue is over `EVENTS_BYTES_MAX`.
     pub(super) fn add_events(&self, events: &Arc<KeyEvents>) {
         if self.bytes.load(Ordering::Relaxed) > EVENTS_BYTES_MAX {
-            self.lose_events();
+            self.lose_events(events.source());
         } else {
             self.add(QueueItem::Events(Arc::clone(events)));
         }
     }
 
     /// Records that keyspace notifications were dropped.
-    pub(super) fn lose_events(&self) {
-        self.are_events_lost.store(true, Ordering::Relaxed);
+    pub(super) fn lose_events(&self, source: ChangeSource) {
+        self.are_events_lost[source as usize].store(true, Ordering::Relaxed);
         self.arrived.notify_one();
     }
 
     /// Whether keyspace notifications were dropped since the last call.
-    pub(super) fn has_lost_events(&self) -> bool {
-        self.are_events_lost.load(Ordering::Relaxed) && self.are_events_lost.swap(false, Ordering::Relaxed)
+    pub(super) fn has_lost_events(&self, source: ChangeSource) -> bool {
+        let are_lost = &self.are_events_lost[source as usize];
+        are_lost.load(Ordering::Relaxed) && are_lost.swap(false, Ordering::Relaxed)
     }
 
     /// Waits until there are items, and takes all of them.

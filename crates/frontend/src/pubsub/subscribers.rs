@@ -13,6 +13,7 @@ use shard::PubSubMessage;
 use super::Name;
 use super::key_events::{KeyEvents, may_get_events};
 use crate::client::mailbox::Mailbox;
+use crate::client::registry::ChangeSource;
 
 /// The subscribers of each channel or pattern, by client id.
 type Table = BTreeMap<Name, BTreeMap<u64, Rc<Subscriber>>>;
@@ -27,6 +28,8 @@ pub(super) struct Registry {
 /// A client, and its subscriptions.
 pub(super) struct Subscriber {
     pub(super) mailbox: Rc<Mailbox>,
+    /// Where the client's keyspace notifications come from. It is set before the first subscription.
+    pub(super) source: Cell<ChangeSource>,
     /// The subscribed names: one set for each kind of subscription, indexed by [`Subscribed`].
     names: RefCell<[BTreeSet<Name>; 3]>,
     /// How many subscriptions the client has. The session checks this before each command.
@@ -84,49 +87,66 @@ impl Registry {
             true => (Subscribed::ShardedChannel, "smessage"),
             false => (Subscribed::Channel, "message"),
         };
-        let mut delivery_count = self.deliver_to(to, channel, &[title.as_bytes(), channel, message], bytes_max);
+        let mut delivery_count = self.deliver_to(to, channel, &[title.as_bytes(), channel, message], None, bytes_max);
         for pattern in patterns {
             let parts = [&b"pmessage"[..], pattern, channel, message];
-            delivery_count += self.deliver_to(Subscribed::Pattern, pattern, &parts, bytes_max);
+            delivery_count += self.deliver_to(Subscribed::Pattern, pattern, &parts, None, bytes_max);
         }
         delivery_count
     }
 
     /// As [`Self::deliver`], for keyspace notifications.
     pub(super) fn deliver_events(&self, events: &KeyEvents, bytes_max: usize) -> usize {
-        let mut delivery_count = 0;
+        let (mut delivery_count, source) = (0, Some(events.source()));
         events.each(|channel, message| {
-            delivery_count += self.deliver_to(Subscribed::Channel, channel, &[b"message", channel, message], bytes_max);
+            delivery_count +=
+                self.deliver_to(Subscribed::Channel, channel, &[b"message", channel, message], source, bytes_max);
             let patterns = self.tables[Subscribed::Pattern as usize].keys();
             for pattern in patterns.filter(|pattern| matches_glob(pattern, channel, false)) {
                 let parts = [&b"pmessage"[..], pattern, channel, message];
-                delivery_count += self.deliver_to(Subscribed::Pattern, pattern, &parts, bytes_max);
+                delivery_count += self.deliver_to(Subscribed::Pattern, pattern, &parts, source, bytes_max);
             }
         });
         delivery_count
     }
 
     /// Closes the connections of subscribers that may have missed keyspace notifications.
-    pub(super) fn close_event_subscribers(&self) {
+    pub(super) fn close_event_subscribers(&self, source: ChangeSource) {
         for to in [Subscribed::Channel, Subscribed::Pattern] {
             let all = self.tables[to as usize].iter().filter(|(name, _)| may_get_events(to, name));
-            all.flat_map(|(_, all)| all.values()).for_each(|subscriber| subscriber.mailbox.lose_messages());
+            let all = all.flat_map(|(_, all)| all.values()).filter(|subscriber| subscriber.source.get() == source);
+            all.for_each(|subscriber| subscriber.mailbox.lose_messages());
         }
     }
 
-    fn deliver_to(&self, to: Subscribed, name: &[u8], parts: &[&[u8]], bytes_max: usize) -> usize {
+    /// With a `source`, only the subscribers with that source get the message.
+    fn deliver_to(
+        &self,
+        to: Subscribed,
+        name: &[u8],
+        parts: &[&[u8]],
+        source: Option<ChangeSource>,
+        bytes_max: usize,
+    ) -> usize {
         let Some(all) = self.tables[to as usize].get(name) else { return 0 };
         let mut message = Reply::new(Protocol::Resp2);
         message.push(parts.len());
         parts.iter().for_each(|part| message.bulk(part));
-        all.values().for_each(|subscriber| subscriber.mailbox.put_message(message.as_bytes(), bytes_max));
+        let receivers = all.values().filter(|subscriber| source.is_none_or(|source| subscriber.source.get() == source));
+        receivers.for_each(|subscriber| subscriber.mailbox.put_message(message.as_bytes(), bytes_max));
         all.len()
     }
 }
 
 impl Subscriber {
     pub(super) fn new(mailbox: Rc<Mailbox>) -> Rc<Self> {
-        Rc::new(Self { mailbox, names: RefCell::default(), count: Cell::new(0), bytes: Cell::new(0) })
+        Rc::new(Self {
+            mailbox,
+            source: Cell::default(),
+            names: RefCell::default(),
+            count: Cell::new(0),
+            bytes: Cell::new(0),
+        })
     }
 
     /// How many subscriptions the client has.

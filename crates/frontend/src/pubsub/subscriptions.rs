@@ -8,6 +8,7 @@ use resp::{Protocol, Reply};
 use super::subscribers::Subscriber;
 use super::{PubSub, PublishOutcome};
 use crate::client::mailbox::Mailbox;
+use crate::client::registry::ChangeSource;
 
 /// The most subscriptions of a client.
 const COUNT_MAX: usize = 1_000_000;
@@ -25,6 +26,15 @@ impl Subscriptions {
     /// Creates an empty set of subscriptions for the client with this mailbox.
     pub(crate) fn new(pubsub: &Rc<PubSub>, mailbox: &Rc<Mailbox>) -> Self {
         Self { pubsub: Rc::clone(pubsub), subscriber: Subscriber::new(Rc::clone(mailbox)) }
+    }
+
+    /// Sets where the client's keyspace notifications come from. Call it before the first subscription.
+    pub(crate) fn set_source(&self, source: ChangeSource) {
+        self.subscriber.source.set(source);
+    }
+
+    pub(crate) fn source(&self) -> ChangeSource {
+        self.subscriber.source.get()
     }
 
     /// Whether the client has any subscription.

@@ -11,7 +11,7 @@ use resp::{Arguments, Protocol, Reply};
 use super::auth::permissions::WRONGPASS;
 use super::exchange::Mute;
 use super::proxy::ProxyState;
-use super::pubsub::{is_subscriber, pubsub_command};
+use super::pubsub::is_subscriber;
 use super::{Exchange, Next, ReadAccess, Session};
 use crate::client::registry::{Client, Summary};
 use crate::service::Service;
@@ -82,7 +82,7 @@ impl Session {
         match command {
             SessionCommand::Ping => ping(arguments, is_subscriber(&self.subscriptions, reply.protocol()), reply),
             SessionCommand::PubSub(command) => {
-                return pubsub_command(&self.node, &self.multi, &self.subscriptions, command, arguments, reply);
+                return self.pubsub_command(command, arguments, reply);
             }
             SessionCommand::Echo => reply.bulk(arguments.get(1).unwrap_or_default()),
             SessionCommand::Quit => {
@@ -122,7 +122,7 @@ impl Session {
             | SessionCommand::ClientCaching
             | SessionCommand::ClientGetRedir
             | SessionCommand::ClientTrackingInfo => {
-                self.tracking.command(&self.node, &self.client, command, arguments, reply)
+                self.tracking.command(&self.node, &self.client, self.proxy.is_proxy_client(), command, arguments, reply)
             }
             SessionCommand::ClientHelp => commands::write_help("CLIENT", reply),
             // Without a cluster, READONLY only matters to blocked reads (`defer_read`).

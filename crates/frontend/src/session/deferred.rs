@@ -39,7 +39,7 @@ impl Session {
             Deferred::Admin(command, request) => {
                 Box::pin(self.finish_admin(command, &request, &mut exchange.reply)).await
             }
-            Deferred::Subscribe => self.node.control.broadcast().interest.until_all_nodes_send().await,
+            Deferred::Subscribe => self.until_subscribed().await,
             Deferred::Publish => self.node.notifier.subscriber_index.wait_for_capacity().await,
             Deferred::Config(_)
             | Deferred::Transaction { .. }

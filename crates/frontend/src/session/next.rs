@@ -49,7 +49,8 @@ pub(crate) enum Next {
     /// The command follows ASKING and its slot is being imported: migrate the slot to this node, then dispatch the
     /// command again.
     OpenSlot(Slot),
-    /// Wait a moment for the node, which is starting; then dispatch the command again.
+    /// Wait a moment for the node, or for an exchange with other nodes, which is starting; then dispatch the command
+    /// again.
     Start,
     /// Wait for the end of the slow script that holds the shard's data lock; then dispatch the command again.
     Busy,
@@ -130,7 +131,8 @@ pub(crate) enum Deferred {
     Users(Box<UserChange>),
     /// CLIENT UNBLOCK, if the target client's blocking command is in a log entry that is not applied yet.
     Unblock(Box<Unblock>),
-    /// SUBSCRIBE: its reply waits until all other nodes forward their Pub/Sub messages to this node.
+    /// SUBSCRIBE: its reply waits until all other nodes forward their Pub/Sub messages to this node. On a
+    /// proxy port, SUBSCRIBE and UNSUBSCRIBE also wait until all nodes have the new counts.
     Subscribe,
     /// PUBLISH: the next command waits until the threads of the subscribers have caught up.
     Publish,

@@ -1,9 +1,7 @@
 //! What is different for the clients of a proxy-only node (`proxy-for`). They are proxy clients (`proxy.rs`), but their
 //! node has no replica and no files.
 
-use commands::{
-    AclCommand, Handler, NodeCommand, ObserveCommand, PubSubCommand, ScriptCommand, SessionCommand, Spec, Subscribed,
-};
+use commands::{AclCommand, Handler, NodeCommand, ObserveCommand, ScriptCommand, SessionCommand, Spec};
 use resp::Arguments;
 
 use super::rejection::Rejection;
@@ -27,13 +25,6 @@ pub(super) fn check_available(spec: &Spec, arguments: Arguments<'_>, is_in_multi
     let has = |word: &[u8]| arguments.iter().skip(1).any(|argument| argument.eq_ignore_ascii_case(word));
     let detail = match spec.handler {
         _ if is_in_multi && runs_on_member(spec) => " inside MULTI",
-        Handler::Session(SessionCommand::ClientTracking) if has(b"on") => " ON",
-        Handler::Session(SessionCommand::PubSub(PubSubCommand::Subscribe(Subscribed::ShardedChannel))) => "",
-        Handler::Session(SessionCommand::PubSub(PubSubCommand::Subscribe(_)))
-            if arguments.iter().skip(1).any(is_about_key_events) =>
-        {
-            " to keyspace notifications"
-        }
         Handler::Node(NodeCommand::Shutdown) if has(b"save") => " SAVE",
         Handler::Node(command) if needs_member(command) => "",
         _ => return Ok(()),
@@ -78,9 +69,4 @@ fn needs_member(command: NodeCommand) -> bool {
             | NodeCommand::ShardCopy(_)
             | NodeCommand::ShardJoin
     )
-}
-
-/// Whether a channel or a pattern can only mean keyspace notifications, which do not leave the node that has the key.
-fn is_about_key_events(name: &[u8]) -> bool {
-    [&b"__keyspace@"[..], b"__keyevent@", b"__key*"].iter().any(|prefix| name.starts_with(prefix))
 }

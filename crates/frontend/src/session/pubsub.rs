@@ -5,63 +5,122 @@ use resp::{Arguments, Protocol, Reply};
 use shard::PubSubMessage;
 
 use super::rejection::Rejection;
-use super::transaction::MultiState;
-use super::{Deferred, Next};
-use crate::pubsub::Subscriptions;
-use crate::service::Service;
+use super::{Deferred, Next, Session};
+use crate::client::registry::ChangeSource;
+use crate::peers;
+use crate::pubsub::{CountTable, Subscriptions, may_get_events};
 
-/// Runs a Pub/Sub command, either directly or from EXEC.
-pub(super) fn pubsub_command(
-    node: &Service,
-    multi: &MultiState,
-    subscriptions: &Subscriptions,
-    command: PubSubCommand,
-    arguments: Arguments<'_>,
-    reply: &mut Reply,
-) -> Next {
-    let subscriber_index = &node.notifier.subscriber_index;
-    match command {
-        PubSubCommand::Subscribe(Subscribed::ShardedChannel) if multi.is_running() => {
-            reply.error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
-        }
-        PubSubCommand::Subscribe(to) => {
-            subscriptions.add(to, arguments.iter().skip(1), reply);
-            if !node.control.broadcast().interest.receives_all() {
-                return Next::Deferred(Deferred::Subscribe);
+impl Session {
+    /// Runs a Pub/Sub command, either directly or from EXEC.
+    pub(super) fn pubsub_command(&self, command: PubSubCommand, arguments: Arguments<'_>, reply: &mut Reply) -> Next {
+        let (subscriptions, subscriber_index) = (&self.subscriptions, &self.node.notifier.subscriber_index);
+        match command {
+            PubSubCommand::Subscribe(Subscribed::ShardedChannel) if self.multi.is_running() => {
+                reply.error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client");
             }
-        }
-        PubSubCommand::Unsubscribe(from) => subscriptions.remove(from, arguments.iter().skip(1), reply),
-        PubSubCommand::Publish { is_sharded } => {
-            let (channel, message) = (arguments.get(1).unwrap_or_default(), arguments.get(2).unwrap_or_default());
-            let published = subscriptions.publish(channel, message, is_sharded);
-            reply.count(published.receiver_count);
-            if let Some(truth) = node.correct_sentinel(channel, message) {
-                subscriptions.publish(channel, truth.as_bytes(), false);
+            PubSubCommand::Subscribe(to) => {
+                subscriptions.add(to, arguments.iter().skip(1), reply);
+                if self.proxy.is_proxy_client() || !self.node.control.broadcast().interest.receives_all() {
+                    return Next::Deferred(Deferred::Subscribe);
+                }
             }
-            if published.must_wait {
-                return Next::Deferred(Deferred::Publish);
+            PubSubCommand::Unsubscribe(from) => {
+                subscriptions.remove(from, arguments.iter().skip(1), reply);
+                if self.proxy.is_proxy_client() {
+                    return Next::Deferred(Deferred::Subscribe);
+                }
             }
-        }
-        PubSubCommand::Channels(_) if arguments.len() > 3 => {
-            let name = String::from_utf8_lossy(arguments.get(1).unwrap_or_default());
-            reply.error(format!("ERR unknown subcommand or wrong number of arguments for '{name}'. Try PUBSUB HELP."));
-        }
-        PubSubCommand::Channels(of) => {
-            let channels = subscriber_index.channels(of, arguments.get(2));
-            reply.array(channels.len());
-            channels.iter().for_each(|channel| reply.bulk(channel));
-        }
-        PubSubCommand::SubscriberCounts(of) => {
-            reply.array(2 * (arguments.len() - 2));
-            for channel in arguments.iter().skip(2) {
-                reply.bulk(channel);
-                reply.count(subscriber_index.subscriber_count(of, channel));
+            PubSubCommand::Publish { is_sharded } => {
+                let (channel, message) = (arguments.get(1).unwrap_or_default(), arguments.get(2).unwrap_or_default());
+                // Count BEFORE the message leaves: a subscriber may unsubscribe as soon as it has the message.
+                let everywhere = self.count_everywhere(|counts| counts.receivers(channel, is_sharded));
+                let published = subscriptions.publish(channel, message, is_sharded);
+                reply.count(published.receiver_count.max(everywhere));
+                if let Some(truth) = self.node.correct_sentinel(channel, message) {
+                    subscriptions.publish(channel, truth.as_bytes(), false);
+                }
+                if published.must_wait {
+                    return Next::Deferred(Deferred::Publish);
+                }
             }
+            PubSubCommand::Channels(_) if arguments.len() > 3 => {
+                let name = String::from_utf8_lossy(arguments.get(1).unwrap_or_default());
+                reply.error(format!(
+                    "ERR unknown subcommand or wrong number of arguments for '{name}'. Try PUBSUB HELP."
+                ));
+            }
+            PubSubCommand::Channels(of) => {
+                let mut channels = subscriber_index.channels(of, arguments.get(2));
+                let everywhere = self.count_everywhere(|counts| counts.names(of, arguments.get(2)));
+                if !everywhere.is_empty() {
+                    channels.extend(everywhere);
+                    channels.sort_unstable();
+                    channels.dedup();
+                }
+                reply.array(channels.len());
+                channels.iter().for_each(|channel| reply.bulk(channel));
+            }
+            PubSubCommand::SubscriberCounts(of) => {
+                reply.array(2 * (arguments.len() - 2));
+                for channel in arguments.iter().skip(2) {
+                    let everywhere = self.count_everywhere(|counts| counts.count(of, channel) as usize);
+                    reply.bulk(channel);
+                    reply.count(subscriber_index.subscriber_count(of, channel).max(everywhere));
+                }
+            }
+            PubSubCommand::PatternCount => {
+                let everywhere = self.count_everywhere(CountTable::pattern_count);
+                reply.count(subscriber_index.name_count(Subscribed::Pattern).max(everywhere));
+            }
+            PubSubCommand::Help => commands::write_help("PUBSUB", reply),
         }
-        PubSubCommand::PatternCount => reply.count(subscriber_index.name_count(Subscribed::Pattern)),
-        PubSubCommand::Help => commands::write_help("PUBSUB", reply),
+        Next::Command
     }
-    Next::Command
+
+    /// For a proxy client: reads the subscriber counts of all nodes. They lack this node's own subscribers while a
+    /// proxy-only node reaches no member, so callers take the local count as a minimum.
+    fn count_everywhere<T: Default>(&self, read: impl FnOnce(&CountTable) -> T) -> T {
+        let counts = &self.node.notifier.subscriber_index.cluster_counts;
+        if self.proxy.is_proxy_client() { read(&counts.totals.read()) } else { T::default() }
+    }
+
+    /// Waits until the other nodes act on the client's current subscriptions.
+    pub(super) async fn until_subscribed(&self) {
+        if self.subscriptions.is_any() {
+            self.node.control.broadcast().interest.until_all_nodes_send().await;
+        }
+        if self.proxy.is_proxy_client() {
+            Box::pin(peers::until_counted(&self.node.control, &self.node.notifier.subscriber_index.cluster_counts))
+                .await;
+        }
+    }
+
+    /// Prepares Pub/Sub and client-side caching for a command of a proxy client. Returns false while an exchange with
+    /// other nodes that the command needs is starting.
+    pub(super) fn prepare_notifications(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
+        use PubSubCommand::{Channels, PatternCount, Publish, Subscribe, SubscriberCounts};
+        let (subscriber_index, tracking) = (&self.node.notifier.subscriber_index, &self.node.notifier.tracking);
+        match spec.handler {
+            Handler::Session(SessionCommand::PubSub(Subscribe(to)))
+                if self.subscriptions.source() == ChangeSource::Masters =>
+            {
+                !arguments.iter().skip(1).any(|name| may_get_events(to, name))
+                    || subscriber_index.master_events.request()
+            }
+            Handler::Session(SessionCommand::PubSub(
+                Publish { .. } | Channels(_) | SubscriberCounts(_) | PatternCount,
+            )) => self.node.control.upstream().is_none() || subscriber_index.cluster_counts.member_totals.request(),
+            Handler::Session(SessionCommand::ClientTracking) => {
+                !arguments.get(2).is_some_and(|word| word.eq_ignore_ascii_case(b"on")) || tracking.master_keys.request()
+            }
+            _ if self.tracking.is_on() && (spec.is_write() || spec.may_write_by_script()) => {
+                let positions = spec.keys(arguments).into_iter().flatten();
+                tracking.invalidate_before_write(positions.filter_map(|position| arguments.get(position)));
+                true
+            }
+            _ => true,
+        }
+    }
 }
 
 /// Publishes the Pub/Sub messages that a script has produced.

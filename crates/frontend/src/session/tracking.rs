@@ -3,6 +3,7 @@
 pub(crate) mod reads;
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 
 use commands::{SessionCommand, Spec};
 use resp::{Arguments, ErrorLine, Reply};
@@ -11,7 +12,7 @@ use shard::Gatekeeper;
 use super::Session;
 use super::command_kind::is_about_client;
 use super::transaction::{MultiState, Transaction};
-use crate::client::registry::{Client, TrackingMode};
+use crate::client::registry::{ChangeSource, Client, TrackingMode};
 use crate::invalidations::StaleKeys;
 use crate::pubsub::Subscriptions;
 use crate::service::Service;
@@ -29,6 +30,10 @@ const NO_CHOICE: &str =
     "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled";
 const NOT_OPTIN: &str = "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.";
 const NOT_OPTOUT: &str = "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.";
+const NO_NOLOOP: &str = "ERR NOLOOP is not available on the proxy port of a cluster or on a proxy-only node: leave it \
+    out, and the client also gets invalidations for its own writes";
+const OUTDATED_MASTER: &str =
+    "ERR CLIENT TRACKING is not available on this port while a master runs an older release: upgrade all members first";
 const SYNTAX: &str = "ERR syntax error";
 
 /// The limits on one client's BCAST prefixes: their number, and their total bytes.
@@ -180,6 +185,7 @@ impl ClientTracking {
         &mut self,
         node: &Service,
         client: &Client,
+        is_proxy_client: bool,
         command: SessionCommand,
         arguments: Arguments<'_>,
         reply: &mut Reply,
@@ -189,7 +195,7 @@ impl ClientTracking {
             SessionCommand::ClientGetRedir => return reply.integer(self.redirection_target()),
             SessionCommand::ClientTrackingInfo => return self.write_info(client, reply),
             SessionCommand::ClientCaching => self.choose_caching(word),
-            _ => self.change(node, client, word, arguments),
+            _ => self.change(node, client, is_proxy_client, word, arguments),
         };
         match changed {
             Ok(()) => reply.ok(),
@@ -201,10 +207,11 @@ impl ClientTracking {
         &mut self,
         node: &Service,
         client: &Client,
+        is_proxy_client: bool,
         word: &[u8],
         arguments: Arguments<'_>,
     ) -> Result<(), ErrorLine> {
-        let options = Options::parse(arguments, |id| node.clients.get(id).is_some())?;
+        let mut options = Options::parse(arguments, |id| node.clients.get(id).is_some())?;
         if word.eq_ignore_ascii_case(b"off") {
             self.end(node, client);
             return Ok(());
@@ -213,6 +220,11 @@ impl ClientTracking {
             return Err(SYNTAX.into());
         }
         let choice = options.check(self.tracker.as_deref())?;
+        if is_proxy_client {
+            options.mode.source = proxy_source(node, options.mode.is_noloop)?;
+        }
+        // A client keeps its source, because the source has the keys that the client has read.
+        options.mode.source = self.tracker.as_ref().map_or(options.mode.source, |tracker| tracker.mode.source);
         let mut added = options.prefixes;
         if options.mode.is_broadcast && added.is_empty() {
             added.push(b"");
@@ -341,7 +353,23 @@ impl Session {
     /// Writes the pending invalidations to `reply`. `is_behind` is set if the client does not read its output. Returns
     /// the guards that hold back other clients' replies; the caller drops them once `reply` is sent.
     pub(crate) fn take_invalidations(&mut self, is_behind: bool, reply: &mut Reply) -> Vec<Gatekeeper> {
+        let mode = self.tracking.tracker.as_ref().map(|tracker| tracker.mode);
+        if mode.is_some_and(|mode| mode.source == ChangeSource::Masters && mode.redirect != 0) {
+            self.node.notifier.tracking.end_reads(self.client.id);
+        }
         self.tracking.take_invalidations(&self.client, &self.subscriptions, is_behind, reply)
+    }
+}
+
+/// Chooses where the invalidations of a proxy client come from.
+fn proxy_source(node: &Service, is_noloop: bool) -> Result<ChangeSource, &'static str> {
+    // A member without a cluster has a replica of all keys. It accepts NOLOOP without effect, as earlier releases do.
+    let has_all_keys = node.control.cluster().is_none() && node.control.upstream().is_none();
+    match node.notifier.tracking.outdated_master_count.load(Ordering::Relaxed) {
+        _ if is_noloop && !has_all_keys => Err(NO_NOLOOP),
+        0 => Ok(ChangeSource::Masters),
+        _ if has_all_keys => Ok(ChangeSource::Replicas),
+        _ => Err(OUTDATED_MASTER),
     }
 }
 

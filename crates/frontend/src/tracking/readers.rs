@@ -1,11 +1,85 @@
 //! Which clients have read which keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+
+use crate::client::registry::ChangeSource;
+
+/// The tracking tables of both sources of changes.
+#[derive(Debug, Default)]
+pub(super) struct Readers {
+    tables: [TrackingTable; 2],
+    /// The tracking clients whose source is the masters, and whether they use REDIRECT.
+    proxy_clients: BTreeMap<u64, bool>,
+    /// Those with REDIRECT that wait for the reply to a read. They stay in the table when a key changes: the change may
+    /// precede the read, and its invalidation may overtake the reply.
+    reading: BTreeSet<u64>,
+}
+
+impl Readers {
+    pub(super) fn add_proxy_client(&mut self, client: u64, has_redirect: bool) {
+        self.proxy_clients.insert(client, has_redirect);
+        if !has_redirect {
+            self.end_reads(client);
+        }
+    }
+
+    pub(super) fn remove_proxy_client(&mut self, client: u64) {
+        self.proxy_clients.remove(&client);
+        self.end_reads(client);
+    }
+
+    pub(super) fn end_reads(&mut self, client: u64) {
+        self.reading.remove(&client);
+    }
+
+    /// Records that a client reads these keys.
+    pub(super) fn add<'a>(&mut self, client: u64, keys: impl Iterator<Item = &'a [u8]>) {
+        let has_redirect = self.proxy_clients.get(&client).copied();
+        let source = if has_redirect.is_some() { ChangeSource::Masters } else { ChangeSource::Replicas };
+        for key in keys {
+            self.tables[source as usize].add(key, client);
+            if has_redirect == Some(true) {
+                self.reading.insert(client);
+            }
+        }
+    }
+
+    /// Removes a key that has changed. Returns the clients that have read it.
+    pub(super) fn take(&mut self, source: ChangeSource, key: &[u8]) -> Vec<u64> {
+        let table = &mut self.tables[source as usize];
+        let clients = table.take(key);
+        clients.iter().filter(|client| self.reading.contains(client)).for_each(|client| table.add(key, *client));
+        clients
+    }
+
+    /// Empties a table, unless one of its clients must stay in it.
+    pub(super) fn clear(&mut self, source: ChangeSource) {
+        if source == ChangeSource::Replicas || self.reading.is_empty() {
+            self.tables[source as usize] = TrackingTable::default();
+        }
+    }
+
+    /// Evicts keys from the larger table until both together have at most `keys_max`. Returns the evicted keys, each
+    /// with the clients that have read it.
+    pub(super) fn shrink(&mut self, keys_max: usize) -> Vec<(Box<[u8]>, Vec<u64>)> {
+        let surplus = self.key_count().saturating_sub(keys_max);
+        (0..surplus).filter_map(|_| self.tables.iter_mut().max_by_key(|table| table.keys.len())?.evict_one()).collect()
+    }
+
+    pub(super) fn key_count(&self) -> usize {
+        self.tables.iter().map(|table| table.keys.len()).sum()
+    }
+
+    /// The number of pairs of a key and a client.
+    pub(super) fn item_count(&self) -> usize {
+        self.tables.iter().map(|table| table.item_count).sum()
+    }
+}
 
 /// The clients that have read each key. A disconnected client stays in the table until the key changes or is evicted.
 #[derive(Debug, Default)]
-pub(super) struct TrackingTable {
+struct TrackingTable {
     /// For each key, the sorted ids of the clients that have read it.
     keys: BTreeMap<Box<[u8]>, Vec<u64>>,
     item_count: usize,
@@ -15,7 +89,7 @@ pub(super) struct TrackingTable {
 
 impl TrackingTable {
     /// Records that a client has read a key.
-    pub(super) fn add(&mut self, key: &[u8], client: u64) {
+    fn add(&mut self, key: &[u8], client: u64) {
         let is_new = match self.keys.get_mut(key) {
             None => {
                 self.keys.insert(key.into(), vec![client]);
@@ -30,17 +104,10 @@ impl TrackingTable {
     }
 
     /// Removes a key that has changed. Returns the clients that have read it.
-    pub(super) fn take(&mut self, key: &[u8]) -> Vec<u64> {
+    fn take(&mut self, key: &[u8]) -> Vec<u64> {
         let clients = self.keys.remove(key).unwrap_or_default();
         self.item_count -= clients.len();
         clients
-    }
-
-    /// Evicts keys until at most `keys_max` are left. Returns the evicted keys, each with the clients that have read
-    /// it.
-    pub(super) fn shrink(&mut self, keys_max: usize) -> Vec<(Box<[u8]>, Vec<u64>)> {
-        let surplus = self.keys.len().saturating_sub(keys_max);
-        (0..surplus).filter_map(|_| self.evict_one()).collect()
     }
 
     fn evict_one(&mut self) -> Option<(Box<[u8]>, Vec<u64>)> {
@@ -51,42 +118,43 @@ impl TrackingTable {
         self.last_evicted.clone_from(&key);
         Some((key, clients))
     }
-
-    pub(super) fn clear(&mut self) {
-        *self = Self::default();
-    }
-
-    pub(super) fn key_count(&self) -> usize {
-        self.keys.len()
-    }
-
-    /// The number of pairs of a key and a client.
-    pub(super) fn item_count(&self) -> usize {
-        self.item_count
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use ChangeSource::{Masters, Replicas};
+
     use super::*;
 
     #[test]
     fn who_has_read_a_key_is_told_once() {
-        let mut readers = TrackingTable::default();
+        let mut readers = Readers::default();
         for (key, client) in [("a", 2), ("a", 1), ("a", 2), ("b", 1)] {
-            readers.add(key.as_bytes(), client);
+            readers.add(client, [key.as_bytes()].into_iter());
         }
         assert_eq!((readers.key_count(), readers.item_count()), (2, 3));
-        assert_eq!((readers.take(b"a"), readers.take(b"a")), (vec![1, 2], vec![]));
+        assert_eq!((readers.take(Replicas, b"a"), readers.take(Replicas, b"a")), (vec![1, 2], vec![]));
         assert_eq!((readers.key_count(), readers.item_count()), (1, 1));
     }
 
     #[test]
+    fn a_proxy_client_with_redirect_stays_until_it_has_its_reply() {
+        let mut readers = Readers::default();
+        readers.add_proxy_client(2, false);
+        readers.add_proxy_client(3, true);
+        (1..=3).for_each(|client| readers.add(client, [&b"a"[..]].into_iter()));
+        assert_eq!(readers.take(Masters, b"a"), [2, 3]);
+        readers.clear(Masters);
+        readers.end_reads(3);
+        assert_eq!([Masters, Masters, Replicas].map(|source| readers.take(source, b"a")), [vec![3], vec![], vec![1]]);
+    }
+
+    #[test]
     fn keys_beyond_the_limit_are_forgotten_in_turn() {
-        let mut readers = TrackingTable::default();
+        let mut readers = Readers::default();
         let mut evicted = String::new();
         for keys in ["bd", "a", "ce", "a", "f"] {
-            keys.bytes().for_each(|key| readers.add(&[key], 1));
+            readers.add(1, keys.as_bytes().chunks(1));
             evicted.extend(readers.shrink(2).iter().map(|(key, _)| char::from(key[0])));
             evicted.push(' ');
         }
