@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use adapters::DOWN;
-use commands::{Flags, Handler, NodeCommand, PubSubCommand, ScriptCommand, SessionCommand, Spec};
+use commands::{Flags, Handler, NodeCommand, ScriptCommand, SessionCommand, Spec};
 use control::ShardMap;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply, parse_stored};
 use shard::PubSubMessage;
@@ -108,8 +108,11 @@ impl Session {
         arguments: Arguments<'_>,
         exchange: &mut Exchange,
     ) -> Option<Next> {
-        if let Some(why) = self.proxy.refusal(&self.node, &self.context, &self.routing, &self.multi, spec, arguments) {
+        if let Some(why) = self.proxy.refusal(&self.node, &self.context, &self.multi, spec, arguments) {
             return Some(self.multi.refuse(why.to_owned(), false, exchange));
+        }
+        if !self.prepare_notifications(spec, arguments) {
+            return Some(Next::Start);
         }
         if self.multi.queues(spec) {
             if !exchange.must_wait() {
@@ -129,9 +132,6 @@ impl Session {
             }
             Handler::Node(NodeCommand::Save | NodeCommand::BackgroundSave | NodeCommand::LastSave) => {
                 self.proxy.is_proxy_of_other_shards(&self.node).then(|| self.forward_command(spec, arguments, exchange))
-            }
-            Handler::Session(SessionCommand::PubSub(PubSubCommand::Publish { is_sharded: true })) => {
-                self.node.control.serves_cluster().then(|| self.forward_command(spec, arguments, exchange))
             }
             Handler::Session(SessionCommand::Watch) | Handler::Read(_) | Handler::Write(_) => {
                 Some(self.forward_command(spec, arguments, exchange))
@@ -193,7 +193,7 @@ impl Session {
         self.routing.snapshot().view().cloned().map(ShardMap::Cluster).or_else(|| self.node.control.shard_map())
     }
 
-    /// For CLIENT TRACKING without a cluster: tracks the keys of a read on this node, whose replica sees every change.
+    /// For CLIENT TRACKING: tracks the keys of a read on this node, which learns of every change.
     /// Call it BEFORE the read is forwarded, so that no later change is missed.
     fn track_keys(&self, spec: &Spec, arguments: Arguments<'_>) {
         let positions = spec.keys(arguments).filter(|_| !spec.is_write()).into_iter().flatten();
@@ -291,8 +291,7 @@ fn effect_of(spec: &Spec) -> Effect {
     use ScriptCommand::{FunctionDelete, FunctionFlush, FunctionLoad, FunctionRestore};
     match spec.handler {
         Handler::Script(FunctionLoad | FunctionDelete | FunctionFlush | FunctionRestore)
-        | Handler::Node(NodeCommand::Acl(_))
-        | Handler::Session(SessionCommand::PubSub(_)) => Effect::Unstored,
+        | Handler::Node(NodeCommand::Acl(_)) => Effect::Unstored,
         Handler::Script(ScriptCommand::Load | ScriptCommand::Flush) | Handler::Write(_) => Effect::Stored,
         _ if spec.may_write_by_script() => Effect::Stored,
         _ if spec.changes_data() => Effect::Unstored,

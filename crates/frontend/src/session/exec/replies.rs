@@ -143,7 +143,7 @@ impl Session {
         match next {
             Next::Command => (),
             Next::Deferred(Deferred::Sleep(time)) => finish_sleep(&self.replica, time, &mut exchange.reply).await,
-            Next::Deferred(Deferred::Subscribe) => self.node.control.broadcast().interest.until_all_nodes_send().await,
+            Next::Deferred(Deferred::Subscribe) => self.until_subscribed().await,
             Next::Deferred(Deferred::Publish) => self.node.notifier.subscriber_index.wait_for_capacity().await,
             // As in Redis, WAIT does not wait inside a transaction: it replies with the current count.
             Next::Deferred(Deferred::Wait(call)) => {
