@@ -35,7 +35,7 @@ mod interim_leader;
 mod meet_and_forget;
 mod operation_status;
 mod partition;
-mod proxy_only;
+pub(crate) mod proxy_only;
 mod redis_cli;
 mod replies;
 mod rolling_upgrade;

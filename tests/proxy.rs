@@ -6,9 +6,11 @@
 //! failover         masters that are killed, paused or hand over, and slots that migrate, under load
 //! no_majority      proxy-timeout and disconnect-when-unavailable
 //! one_server       databases, CONFIG, SCAN and loaded scripts are those of one server
+//! pubsub           subscriber counts, sharded channels and keyspace notifications of the whole cluster
 //! stored_replies   replies that are lost with their master; when they are freed; scripts that imitate errors
 //! task_queues      Celery, RQ and Dramatiq while masters are killed
 //! three_servers    without a cluster, the proxy port of every node behaves like the master
+//! tracking         client-side caching for the keys of all shards
 //!
 //! faults           what the tests do to the nodes
 //! workloads        clients that never retry, and check every reply
@@ -20,17 +22,39 @@ mod failover;
 mod faults;
 mod no_majority;
 mod one_server;
+mod pubsub;
 mod stored_replies;
 mod task_queues;
 mod three_servers;
+mod tracking;
 mod workloads;
 
-use crate::harness::nodes::FREE_PORT;
+use crate::cluster::proxy_only;
+use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::trio::Trio;
 use crate::harness::{Client, Server, Value, wait_for, wire};
 
 /// A `proxy-timeout` that no failover reaches, even on a busy machine.
 const PATIENT_MS: &str = "30000";
+
+/// A hash tag of each master of [`cluster_with_sidecar`], in the order of the nodes.
+const KEYS: [&str; 3] = ["{b}", "{c}", "{a}"];
+
+/// Three masters with proxy ports and these directives, and a proxy-only node.
+fn cluster_with_sidecar(directives: &[&str]) -> (Nodes, Server) {
+    let (port, timeout) = (format!("proxy-port {FREE_PORT}"), format!("proxy-timeout {PATIENT_MS}"));
+    let nodes = Nodes::create_with(3, 0, &[&[&port[..], &timeout], directives].concat());
+    let sidecar = proxy_only::start(&[nodes.list[2].port], &["--proxy-timeout", PATIENT_MS]);
+    (nodes, sidecar)
+}
+
+/// Migrates the slot of a key to the node at this index, and waits until all nodes show that.
+fn migrate_slot(nodes: &Nodes, key: &str, target: usize) {
+    let mut source = nodes.client(nodes.master_of(target, key));
+    let slot = source.run(&format!("CLUSTER KEYSLOT {key}")).text();
+    check(&mut source, &[format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {} => OK", nodes.id(target))]);
+    wait_for("a migrated slot", || (0..nodes.list.len()).all(|at| nodes.master_of(at, key) == target).then_some(()));
+}
 
 /// Three voters without a cluster, each with a proxy port.
 fn trio() -> Trio {

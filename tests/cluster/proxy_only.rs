@@ -22,7 +22,7 @@ fn launch(seeds: &[u16], further: &[&str]) -> Server {
 }
 
 /// As [`launch`], and waits until the proxy knows its cluster.
-fn start(seeds: &[u16], further: &[&str]) -> Server {
+pub(crate) fn start(seeds: &[u16], further: &[&str]) -> Server {
     let proxy = launch(seeds, further);
     wait_for("a proxy that serves", || (!proxy.client().run("PING").is_error("LOADING")).then_some(()));
     proxy
@@ -32,6 +32,13 @@ fn subscriber(port: u16) -> Client {
     let mut client = Client::connect(port);
     assert_eq!(client.run("SUBSCRIBE news").elements()[0].text(), "subscribe");
     client
+}
+
+/// Waits until a proxy counts this many subscribers. It learns of closed connections and of subscribers on normal ports
+/// a moment later.
+fn await_subscribers(port: u16, count: usize) {
+    let counted = || Client::connect(port).run("PUBSUB NUMSUB news").elements()[1].text();
+    wait_for("the count of all subscribers", || (counted() == count.to_string()).then_some(()));
 }
 
 fn next_message(subscriber: &mut Client) -> String {
@@ -56,7 +63,7 @@ fn a_proxy_serves_a_cluster_and_outlives_its_seed() {
     looks_like_one_server(&proxy, http_port);
     refuses_what_needs_a_member(&proxy);
     functions_are_those_of_the_cluster(&proxy, &nodes.list[1]);
-    messages_reach_every_node_once(&[proxy.port, other.port, seed, nodes.list[1].port]);
+    messages_reach_every_node_once(&[proxy.port, other.port], &[seed, nodes.list[1].port]);
     users_change_everywhere_at_once(&proxy, &other, &nodes.list[2]);
 
     assert_eq!(nodes.known(0).len(), 3);
@@ -78,7 +85,8 @@ fn a_proxy_serves_a_cluster_and_outlives_its_seed() {
     assert_eq!(client.run("INCR {f}"), Value::Integer(1));
     nodes.list[0].kill();
     assert_eq!(client.run("INCR {f}"), Value::Integer(2));
-    assert_eq!(other.client().run("PUBLISH news later"), Value::Integer(0));
+    await_subscribers(other.port, 1);
+    assert_eq!(other.client().run("PUBLISH news later"), Value::Integer(1));
     assert_eq!(next_message(&mut listening), "later");
 
     drop(other);
@@ -114,11 +122,8 @@ fn refuses_what_needs_a_member(proxy: &Server) {
         ("PSYNC", " ? -1"),
         ("REPLICAOF", " NO ONE"),
         ("FAILOVER", ""),
-        ("CLIENT TRACKING ON", ""),
         ("CONFIG REWRITE", ""),
         ("SHUTDOWN SAVE", ""),
-        ("SSUBSCRIBE", " news"),
-        ("PSUBSCRIBE", " __keyevent@0__:*"),
     ] {
         let reply = client.run(&format!("{name}{rest}"));
         assert_error(&reply, name);
@@ -148,9 +153,12 @@ fn functions_are_those_of_the_cluster(proxy: &Server, member: &Server) {
     assert_error(&client.run("FCALL one 1 {a}"), "Function not found");
 }
 
-/// Publishes on each of these ports, and from a script on the first. Each port has a subscriber.
-fn messages_reach_every_node_once(ports: &[u16]) {
+/// Publishes on each of these ports, and from a script on the first. Each port has a subscriber. A proxy counts
+/// them all, and a member's normal port counts its own.
+fn messages_reach_every_node_once(proxies: &[u16], members: &[u16]) {
+    let ports = &[proxies, members].concat();
     let mut subscribers: Vec<Client> = ports.iter().map(|port| subscriber(*port)).collect();
+    proxies.iter().for_each(|port| await_subscribers(*port, ports.len()));
     let mut expect = |texts: &[String]| {
         for subscriber in &mut subscribers {
             assert_eq!(texts.iter().map(|_| next_message(subscriber)).collect::<Vec<_>>(), texts);
@@ -159,7 +167,8 @@ fn messages_reach_every_node_once(ports: &[u16]) {
     for port in ports {
         let (mut client, texts) = (Client::connect(*port), (0..50).map(|number| format!("{port}:{number}")));
         let texts: Vec<String> = texts.collect();
-        texts.iter().for_each(|text| assert_eq!(client.run(&format!("PUBLISH news {text}")), Value::Integer(1)));
+        let count = Value::Integer(if proxies.contains(port) { ports.len() as i64 } else { 1 });
+        texts.iter().for_each(|text| assert_eq!(client.run(&format!("PUBLISH news {text}")), count));
         expect(&texts);
     }
     let script = b"redis.call('SET', KEYS[1], 1) redis.call('PUBLISH', 'news', 'script') return 1";
@@ -189,12 +198,13 @@ fn a_proxy_serves_three_servers_without_a_cluster() {
     let mut client = proxy.client();
     assert_eq!(client.run("MSET {a} 1 {b} 2 {c} 3"), Value::ok());
     functions_are_those_of_the_cluster(&proxy, &trio.nodes[follower]);
-    messages_reach_every_node_once(&[proxy.port, trio.nodes[leader].port, trio.nodes[follower].port]);
+    messages_reach_every_node_once(&[proxy.port], &[trio.nodes[leader].port, trio.nodes[follower].port]);
     users_change_everywhere_at_once(&proxy, &proxy, &trio.nodes[follower]);
     assert_eq!((client.run("SELECT 5"), client.run("SET x 1")), (Value::ok(), Value::ok()));
     assert_eq!(client.run("RENAME x y"), Value::ok());
     assert!(trio.nodes[leader].info("db5").starts_with("keys=1,"));
     assert_eq!(trio.nodes[leader].info("connected_slaves"), "2");
+    changes_of_keys_arrive(&proxy, &trio.nodes[leader]);
 
     // A paused master keeps its connections open, so only the other members can tell the proxy.
     trio.nodes[leader].process().stop();
@@ -202,6 +212,17 @@ fn a_proxy_serves_three_servers_without_a_cluster() {
     let elected = Instant::now();
     assert_eq!(client.run("INCR y"), Value::Integer(2));
     assert!(elected.elapsed() < Duration::from_secs(1), "{:?} after the election", elected.elapsed());
+}
+
+fn changes_of_keys_arrive(proxy: &Server, master: &Server) {
+    let (mut subscriber, mut reader, mut writer) = (proxy.client(), proxy.client(), master.client());
+    assert_eq!(writer.run("CONFIG SET notify-keyspace-events K$"), Value::ok());
+    assert_eq!(subscriber.run("SUBSCRIBE __keyspace@5__:cached").elements()[0].text(), "subscribe");
+    assert!(!reader.run("HELLO 3").is_error(""));
+    assert_eq!((reader.run("CLIENT TRACKING ON"), reader.run("GET cached")), (Value::ok(), Value::Null));
+    assert_eq!((writer.run("SELECT 5"), writer.run("SET cached 1")), (Value::ok(), Value::ok()));
+    assert_eq!(next_message(&mut subscriber), "set");
+    assert_eq!(reader.reply().expect("an invalidation").elements()[1].elements(), [Value::bulk("cached")]);
 }
 
 #[test]
@@ -217,7 +238,7 @@ fn a_hundred_proxies_need_one_backend_connection_each() {
             count += 1;
             assert_eq!(client.run("INCR count"), Value::Integer(count));
         }
-        assert_eq!(clients[7].run(&format!("PUBLISH news {text}")), Value::Integer(1));
+        assert_eq!(clients[7].run(&format!("PUBLISH news {text}")), Value::Integer(20));
         subscribers.iter_mut().for_each(|subscriber| assert_eq!(next_message(subscriber), text));
     };
     all_work("before");
