@@ -14,6 +14,7 @@ mod proxied;
 mod run;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use slot::Slot;
 

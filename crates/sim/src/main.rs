@@ -5,7 +5,7 @@
 //! cargo run -p sim -- [MODE] --seeds N [--from S]
 //! ```
 //!
-//! MODE is `--cluster`, `--moves`, `--relaxed`, `--waiting`, `--scripts`, `--memory` or `--proxy`.
+//! MODE is `--cluster`, `--moves`, `--relaxed`, `--waiting`, `--scripts`, `--memory`, `--proxy` or `--transactions`.
 
 #![expect(clippy::print_stdout, reason = "a command line talks on standard output")]
 
@@ -39,6 +39,9 @@ struct Options {
     /// Mode: clients of the proxy port
     #[arg(long, group = "mode")]
     proxy: bool,
+    /// Mode: transactions across shards
+    #[arg(long, group = "mode")]
+    transactions: bool,
     /// Run this seed, and print every event
     #[arg(long, value_name = "S", group = "which")]
     seed: Option<u64>,
@@ -60,6 +63,7 @@ impl Options {
             (self.scripts, Mode::Scripts),
             (self.memory, Mode::Memory),
             (self.proxy, Mode::Proxy),
+            (self.transactions, Mode::Transactions),
         ];
         flags.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Shard)
     }

@@ -4,20 +4,26 @@
 //! lasts from its command to its reply. An operation with an unknown outcome may take effect at any later time, or
 //! never.
 
+mod appends;
 mod bank;
 mod copies;
 mod counters;
+mod ledger;
 mod lists;
 mod registers;
 mod sets;
+mod tokens;
 mod unseen;
 
+pub(crate) use appends::{Access, Appends, ListTransaction};
 pub(crate) use bank::{ACCOUNTS, BALANCE_FIRST, Bank};
 pub(crate) use copies::{ReplicaCount, WaitChecker};
 pub(crate) use counters::Counters;
+pub(crate) use ledger::{Ledger, Transfer};
 pub(crate) use lists::Lists;
 pub(crate) use registers::Registers;
 pub(crate) use sets::Sets;
+pub(crate) use tokens::Tokens;
 
 /// When an operation was sent and answered, as event numbers. `end` is [`NEVER`] if it was not answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +58,9 @@ pub(crate) struct Oracle {
     pub(crate) counters: Counters,
     /// The entries of a stream, each of which its consumer group must get once.
     pub(crate) deliveries: Sets,
+    pub(crate) appends: Appends,
+    pub(crate) ledger: Ledger,
+    pub(crate) tokens: Tokens,
     /// The first violation that a client has found by itself.
     violation: Option<String>,
     /// How many commands failed because no node could serve them, or because their outcome is unknown.
@@ -79,7 +88,10 @@ impl Oracle {
     pub(crate) fn completed_count(&self) -> usize {
         let of_keys = self.registers.completed_count() + self.lists.completed_count();
         let of_proxy = self.counters.completed_count() + self.deliveries.completed_count();
-        of_keys + of_proxy + self.bank.completed_count() + self.sets.completed_count() + self.copies.completed_count()
+        let of_others = self.bank.completed_count() + self.sets.completed_count() + self.copies.completed_count();
+        let across_shards =
+            self.appends.completed_count() + self.ledger.completed_count() + self.tokens.completed_count();
+        of_keys + of_proxy + of_others + across_shards
     }
 
     /// Checks the whole history.
@@ -87,6 +99,7 @@ impl Oracle {
         self.check()?;
         self.registers.verify()?;
         self.lists.verify()?;
+        self.appends.verify()?;
         self.bank.verify()?;
         self.sets.verify()?;
         self.deliveries.verify().map_err(|why| format!("the consumer group: {why}"))?;

@@ -4,6 +4,7 @@
 //! - `client` is the connection to the proxy port. It checks that each error was justified.
 //! - `outages` records when a majority was within reach, which decides whether an error was justified.
 //! - `counters` and `streams` are workloads. The usual workload (`workload.rs`) runs through the proxy too.
+//! - `transactions` has the clients and workloads of `--transactions`.
 //! - `warm_up` prepares the shards, and `faults` draws the faults that only these runs have.
 //!
 //! The phases of a run are those of `shard/run.rs` or `cluster/run.rs`.
@@ -13,6 +14,7 @@ mod counters;
 pub(crate) mod faults;
 mod outages;
 mod streams;
+mod transactions;
 mod warm_up;
 
 use std::cell::{Cell, RefCell};
@@ -29,6 +31,7 @@ use client::ProxyClient;
 use counters::CounterClient;
 use outages::Outages;
 use streams::{GroupClient, TailClient};
+pub(crate) use transactions::TransactionClients;
 
 /// The number of the first proxy client. Lower numbers belong to the clients of the normal port and to the operator.
 const FIRST_CLIENT: usize = 20;
@@ -78,16 +81,7 @@ impl ProxyClients {
         host_count: usize,
         tags: &[Tag],
     ) -> Result<Self, String> {
-        warm_up::warm_up(hosts, host_count, FIRST_CLIENT).await?;
-        let shared = Shared {
-            seed,
-            hosts: Rc::clone(hosts),
-            oracle: Rc::clone(oracle),
-            outages: Outages::watch(Rc::clone(hosts), host_count),
-            host_count,
-            tags: tags.into(),
-            is_over: Rc::default(),
-        };
+        let shared = Shared::warm_up(seed, hosts, oracle, host_count, tags).await?;
         let mut numbers = FIRST_CLIENT..;
         let mut next = || numbers.next().expect("the range has no end");
         let mut working = Vec::new();
@@ -124,6 +118,26 @@ impl ProxyClients {
 }
 
 impl Shared {
+    /// Waits until every shard stores replies, and begins to record outages.
+    async fn warm_up(
+        seed: Seed,
+        hosts: &SharedHosts,
+        oracle: &Rc<RefCell<Oracle>>,
+        host_count: usize,
+        tags: &[Tag],
+    ) -> Result<Self, String> {
+        warm_up::warm_up(hosts, host_count, FIRST_CLIENT).await?;
+        Ok(Self {
+            seed,
+            hosts: Rc::clone(hosts),
+            oracle: Rc::clone(oracle),
+            outages: Outages::watch(Rc::clone(hosts), host_count),
+            host_count,
+            tags: tags.into(),
+            is_over: Rc::default(),
+        })
+    }
+
     /// Creates a client that runs the usual workload, with blocking pops, through the proxy.
     fn usual_client(&self, number: usize) -> Client<ProxyClient> {
         let names: Rc<[String]> = self.tags.iter().map(|tag| tag.name.to_owned()).collect();

@@ -49,6 +49,8 @@ pub enum Mode {
     /// Clients of the proxy port, which never retry. Even seeds have three voters without a cluster, and odd seeds a
     /// cluster whose slots migrate repeatedly.
     Proxy,
+    /// A cluster whose slots migrate repeatedly, while clients of the proxy port run transactions across shards.
+    Transactions,
 }
 
 /// The result of a run.
@@ -155,6 +157,7 @@ pub fn run(mode: Mode, seed: u64, show: Option<Show>) -> Report {
         Mode::Moves => of_cluster(cluster::Plan::draw_migrations(root)),
         Mode::Proxy if seed.is_multiple_of(2) => of_shard(shard::Plan::draw_proxied(root)),
         Mode::Proxy => of_cluster(cluster::Plan::draw_proxied(root)),
+        Mode::Transactions => of_cluster(cluster::Plan::draw_transactions(root)),
     };
     let mut report = Report { seed, plan, completed_count: 0, trace: 0, failure: None };
     let ran = catch_unwind(AssertUnwindSafe(|| simulate(root, show, ready, &mut report)));

@@ -93,6 +93,12 @@ fn proxy_clients_notice_no_failover() {
     hold(Mode::Proxy, 3);
 }
 
+/// Transactions across shards are atomic and strictly serializable, and leave no lock behind.
+#[test]
+fn transactions_across_shards_hold() {
+    hold(Mode::Transactions, 3);
+}
+
 #[test]
 fn a_cluster_holds() {
     hold_within(Mode::Cluster, 2, 0..100);

@@ -242,7 +242,7 @@ fn is_about_node(command: &Command) -> bool {
 
 /// Whether the reply shows that the node has served the slot of the command's keys.
 fn is_accepted(command: &Command, reply: &Value) -> bool {
-    let is_about_data = !matches!(command[0].as_slice(), b"INFO" | b"WATCH" | b"MULTI");
+    let is_about_data = !matches!(command[0].as_slice(), b"INFO" | b"WATCH" | b"UNWATCH" | b"MULTI");
     let is_queued = *reply == Value::Simple(b"QUEUED".to_vec());
     is_about_data && !is_queued && reply.as_error().is_none() && !matches!(reply, Value::NullArray)
 }

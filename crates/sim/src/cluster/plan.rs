@@ -80,6 +80,8 @@ pub(crate) enum RunKind {
     Moves,
     /// The clients use the proxy port. Slots migrate all the time, during all kinds of faults.
     Proxied,
+    /// As [`Self::Proxied`], but the clients run transactions across shards, and some use the normal port.
+    Transactions,
 }
 
 /// How long the host is away in [`RunKind::Absence`].

@@ -65,7 +65,7 @@ impl Plan {
         }
     }
 
-    fn add(&mut self, at_ms: u64, event: Event) {
+    pub(super) fn add(&mut self, at_ms: u64, event: Event) {
         self.events.push((Duration::from_millis(at_ms), event));
     }
 }

@@ -26,12 +26,13 @@ use super::migrations::{Party, PlannedMove};
 use super::operator::Operator;
 use super::plan::{ABSENCE_MS, Event, FaultTarget, Job, Plan, RunKind, SILENCE_MS};
 use super::proxied::TAGS;
+use super::transactions::{self, FINISHED_WITHIN};
 use super::{HOSTS, MEMBERS, MIGRATING, SHARDS, STEADY, VOTER_REPLACE_AFTER_MS, steady_slot};
 use crate::durability::DurabilityTracker;
 use crate::host::{CLIENT_PORT, NodeConfig, ip};
 use crate::host_fault::{HostFault, Injector};
 use crate::hosts::HostsConfig;
-use crate::proxy::ProxyClients;
+use crate::proxy::{ProxyClients, TransactionClients};
 use crate::run::{CHECK_EVERY, Harness, LIVE_WITHIN, Scenario};
 use crate::seed::Seed;
 use crate::tasks;
@@ -71,8 +72,8 @@ pub(crate) struct Run {
 
 impl Run {
     pub(crate) fn new(seed: Seed, plan: Plan, trace: Trace) -> Self {
-        let node_configs =
-            (0..HOSTS).map(|host| node_config(host).with_proxy_port(plan.kind == RunKind::Proxied)).collect();
+        let has_proxy = matches!(plan.kind, RunKind::Proxied | RunKind::Transactions);
+        let node_configs = (0..HOSTS).map(|host| node_config(host).with_proxy_port(has_proxy)).collect();
         let hosts_config = HostsConfig {
             links: plan.links,
             pace: plan.pace,
@@ -98,9 +99,14 @@ impl Run {
         }
     }
 
+    fn router(&self, number: usize, readonly: bool) -> ClusterClient {
+        let Harness { hosts, oracle, .. } = &self.harness;
+        ClusterClient::new(number, Rc::clone(hosts), Rc::clone(oracle), Rc::clone(&self.watch), readonly)
+    }
+
     fn client(&self, number: usize, readonly: bool) -> Client<ClusterClient> {
         let Harness { seed, hosts, oracle } = &self.harness;
-        let router = ClusterClient::new(number, Rc::clone(hosts), Rc::clone(oracle), Rc::clone(&self.watch), readonly);
+        let router = self.router(number, readonly);
         let start = hosts.borrow().start();
         let wandering: &[&str] = if self.plan.migrates_slots() { &MIGRATING } else { &[] };
         let all = |tags: &[&str]| tags.iter().map(|&tag| tag.to_owned()).collect();
@@ -331,6 +337,50 @@ impl Run {
         Ok(())
     }
 
+    /// Runs transactions across shards during the events of the plan, and checks their results after the repair.
+    async fn transactions(&mut self) -> Result<(), String> {
+        self.wait_until_stable().await?;
+        let normal_port = |number| self.router(number, false);
+        let clients = TransactionClients::start(&self.harness, MEMBERS, &transactions::TAGS, normal_port).await?;
+        self.follow_plan().await?;
+        self.heal().await?;
+        clients.stop();
+        self.wait_until_finished(&clients).await?;
+        self.live(Vec::new(), None).await?;
+        // A delayed request may have locked keys since.
+        self.wait_until_finished(&clients).await?;
+        time::timeout(LIVE_WITHIN, clients.audit()).await.map_err(|_| "the last reads get no replies")?
+    }
+
+    /// Waits until the clients have stopped, and no transaction across shards is unfinished.
+    async fn wait_until_finished(&self, clients: &TransactionClients) -> Result<(), String> {
+        let start = Instant::now();
+        loop {
+            let why = match transactions::all_finished(&self.check_invariants()?) {
+                Ok(()) if clients.have_stopped() => return Ok(()),
+                Ok(()) => "a client has no reply".to_owned(),
+                Err(why) => why,
+            };
+            if start.elapsed() > FINISHED_WITHIN {
+                return Err(format!("all was mended, and {} s later {why}", FINISHED_WITHIN.as_secs()));
+            }
+            time::sleep(CHECK_EVERY).await;
+        }
+    }
+
+    /// Repairs the links and disks, and waits until every host is on.
+    async fn heal(&self) -> Result<(), String> {
+        self.injector.borrow().repair();
+        let returning = self.injector.borrow_mut().returning();
+        let mut all_on = pin!(returning.all_on());
+        loop {
+            match time::timeout(CHECK_EVERY, &mut all_on).await {
+                Ok(started) => return started,
+                Err(_) => drop(self.check_invariants()?),
+            }
+        }
+    }
+
     /// Waits until the cluster is healthy and all jobs are done.
     async fn live(&self, clients: Vec<JoinHandle<()>>, proxied: Option<ProxyClients>) -> Result<(), String> {
         let operator = self.operator.clone();
@@ -344,6 +394,7 @@ impl Run {
             }
             match proxied {
                 Some(proxied) => proxied.finish().await?,
+                None if self.plan.kind == RunKind::Transactions => (),
                 None => self.client(self.plan.clients, false).read_everything().await,
             }
             let members = self.operator.members();
@@ -403,21 +454,14 @@ impl Scenario for Run {
                 proxied = Some(self.harness.start_proxy_clients(MEMBERS, &TAGS).await?);
                 self.follow_plan().await?;
             }
+            RunKind::Transactions => return self.transactions().await,
             RunKind::Moves => self.moves().await?,
             RunKind::Absence { host } => self.absence(host).await?,
             RunKind::Silence { shard } => self.silence(shard).await?,
             RunKind::Restored { host } => self.restored(host).await?,
             RunKind::Return { host } => self.unheard_return(host).await?,
         }
-        self.injector.borrow().repair();
-        let returning = self.injector.borrow_mut().returning();
-        let mut all_on = pin!(returning.all_on());
-        loop {
-            match time::timeout(CHECK_EVERY, &mut all_on).await {
-                Ok(started) => break started?,
-                Err(_) => drop(self.check_invariants()?),
-            }
-        }
+        self.heal().await?;
         self.is_over.set(true);
         self.live(clients, proxied).await
     }

@@ -2,6 +2,7 @@
 //!
 //! While its node runs, the connection must stay open and every command must get a reply. An error is justified only if
 //! the client has waited for `proxy-timeout`, and no majority was within reach for [`RECOVERS_WITHIN`] of that time.
+//! For the error about a locked key, the lock must have waited that long, and not the client.
 
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ const PROXY_TIMEOUT: Duration = Duration::from_millis(9900);
 const RECOVERS_WITHIN: Duration = Duration::from_secs(6);
 /// No call takes this long: a pipeline may meet several outages, but faults end.
 const REPLIES_WITHIN: Duration = Duration::from_secs(45);
+/// How the error about a locked key begins.
+const LOCKED: &str = "TRYAGAIN a key is locked";
 /// A client connects to another host before one in this many calls.
 const RECONNECTS_ONE_IN: u32 = 60;
 
@@ -148,6 +151,10 @@ impl ProxyClient {
             if self.script_errors.iter().any(|error| error.as_bytes() == line) || !has_lived {
                 continue;
             }
+            if is_locked(reply) {
+                self.shared.check_lock_in_doubt(open.host)?;
+                continue;
+            }
             // The proxy's timer starts again at each sign of progress, so only the end of the wait counts.
             let (from, to) = (sent_at + waited.saturating_sub(PROXY_TIMEOUT), sent_at + waited);
             let connected = self.shared.outages.borrow().longest_connected(open.host, from, to);
@@ -164,6 +171,25 @@ impl ProxyClient {
     fn trace(&self, what: &str, bytes: &[u8]) {
         self.shared.hosts.borrow().trace().record(Topic::Client, self.number, what, bytes);
     }
+}
+
+impl Shared {
+    /// Checks that a lock can have waited for its decision for `proxy-timeout`, as `host` has just replied.
+    pub(super) fn check_lock_in_doubt(&self, host: usize) -> Result<(), String> {
+        let (now, outages) = (Instant::now(), self.outages.borrow());
+        let (recorded, connected) = (outages.recorded_for(), outages.longest_connected(host, now - PROXY_TIMEOUT, now));
+        if recorded < PROXY_TIMEOUT || connected >= RECOVERS_WITHIN {
+            return Err(format!(
+                "-{LOCKED} after {recorded:?} of work, with a majority within reach for {connected:?}"
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Whether a reply says that a transaction across shards has locked a key for too long.
+pub(super) fn is_locked(reply: &Value) -> bool {
+    reply.as_error().is_some_and(|line| line.starts_with(LOCKED.as_bytes()))
 }
 
 /// The timeouts of the usual workload are ignored, because a client that gives up learns nothing about the proxy.

@@ -22,12 +22,13 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(20);
 /// For each host, the periods in which it was connected.
 pub(super) struct Outages {
     connected: Vec<Vec<(Instant, Instant)>>,
+    start: Instant,
 }
 
 impl Outages {
     /// Samples the first `host_count` hosts until the run ends.
     pub(super) fn watch(hosts: SharedHosts, host_count: usize) -> Rc<RefCell<Self>> {
-        let outages = Rc::new(RefCell::new(Self { connected: vec![Vec::new(); host_count] }));
+        let outages = Rc::new(RefCell::new(Self { connected: vec![Vec::new(); host_count], start: Instant::now() }));
         let first_ids: Vec<NodeId> = hosts.borrow().all[..host_count].iter().map(Host::id).collect();
         let sampled = Rc::clone(&outages);
         drop(tasks::spawn(async move {
@@ -47,6 +48,11 @@ impl Outages {
             Some((_, end)) if *end == from => *end = to,
             _ => self.connected[host].push((from, to)),
         }
+    }
+
+    /// How long the hosts have been sampled.
+    pub(super) fn recorded_for(&self) -> Duration {
+        self.start.elapsed()
     }
 
     /// The longest time between `from` and `to` for which `host` was connected without interruption.
@@ -79,7 +85,7 @@ mod tests {
     fn an_interruption_ends_a_period() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        let mut outages = Outages { connected: vec![Vec::new()] };
+        let mut outages = Outages { connected: vec![Vec::new()], start };
         [(0, 2), (2, 5), (6, 10)].into_iter().for_each(|(from, to)| outages.extend(0, at(from), at(to)));
         assert_eq!(outages.longest_connected(0, at(0), at(10)), Duration::from_secs(5));
         assert_eq!(outages.longest_connected(0, at(3), at(9)), Duration::from_secs(3));
