@@ -18,8 +18,8 @@ WRONG = [
 # Cells that need something which is not there yet. One that works has to leave the list.
 LATER = {}
 
-# Cells that use keys of several slots at once, or make a node the replica of a server, which plain clients of a cluster cannot do.
-CROSSING = {cell: "CROSSSLOT" for cell in ("1.4", "1.19", "2.6", "2.15", "2.16", "3.4")} | {"1.26": "not allowed in cluster mode"}
+# Cells that a cluster refuses, and its error. This one makes a node the replica of a server.
+REFUSED = {"1.26": "not allowed in cluster mode"}
 
 # Replies that differ from run to run, or from server to server.
 VARIES = re.compile(r"(INFO|SLOWLOG|SRANDMEMBER|SPOP|BGREWRITEAOF)\b")
@@ -38,7 +38,7 @@ PARTS = [
 def main():
     with open(sys.argv[1]) as cairn, open(sys.argv[2]) as real:
         cairn, real = json.load(cairn), json.load(real)
-    expected = {**LATER, **CROSSING} if sys.argv[3] == "cluster" else LATER
+    expected = {**LATER, **REFUSED} if sys.argv[3] == "cluster" else LATER
     faults, later = [], set()
     for cell, steps in cairn.items():
         wrong = []
@@ -49,8 +49,7 @@ def main():
                 faults.append(f"{cell}, {step}: the document shows\n{documented}\nand a real server\n{right}")
             if plain(step, shown) != plain(step, right):
                 wrong.append(f"{cell}, {step}: Cairn shows\n{shown}\ninstead of\n{right}")
-        is_refused = any(re.search("CROSSSLOT|ClusterCrossSlotError|not allowed in cluster mode", text) for text in wrong)
-        if cell not in expected or (cell in CROSSING and wrong and not is_refused):
+        if cell not in expected or (cell in REFUSED and not any(REFUSED[cell] in text for text in wrong)):
             faults += wrong
         elif wrong:
             later.add(cell)
