@@ -1,61 +1,159 @@
-//! Celery, RQ and Dramatiq on the proxy port of a node that stays up, while the master is killed again and again.
+//! Task queues and Django on the proxy port of a node that stays up, while masters are killed again and again.
 //! `tests/python/queues/main.py` runs their workers, and checks that each job runs once.
 
+use std::path::Path;
+use std::process::Command;
+
 use super::{counter, faults, roles};
-use crate::harness::nodes::FREE_PORT;
+use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::server::Process;
 use crate::harness::tools::{end_working, python_script};
 use crate::harness::trio::Trio;
-use crate::harness::{Directory, wait_for};
+use crate::harness::{Directory, Server, Value, skip, wait_for};
 
-const LIBRARIES: [&str; 3] = ["celery", "rq", "dramatiq"];
-const KILLS: usize = 20;
-
-/// How many jobs each library finishes between two kills, at least.
+/// How many jobs each library finishes between two faults, at least.
 const JOBS_BETWEEN: usize = 10;
 
 #[test]
 #[ignore = "long: `cargo xtask verify` runs it"]
 fn task_queues_lose_no_job_and_no_worker_in_twenty_kills() {
-    let (mut trio, directory) = (Trio::start(&["--proxy-port", FREE_PORT]), Directory::new());
+    let mut trio = Trio::start(&["--proxy-port", FREE_PORT]);
     let [_, entry, _] = roles(&trio);
-    let port = trio.nodes[entry].proxy_port().to_string();
-    let start = |library: &str| {
-        let mut command = python_script("queues/main.py");
-        command.args([library, &port]).arg(directory.join(&format!("{library}.runs")));
-        Process::start(command, &directory.join(library))
-    };
-    let mut programs = LIBRARIES.map(start);
-    for _ in 0..KILLS {
+    // The pause keeps the fast libraries from starving RQ.
+    let mut libraries = Libraries::start(vec!["celery", "rq", "dramatiq"], &trio.nodes[entry], "0.04", "");
+    for _ in 0..20 {
         wait_for("three voters", || trio.all_vote().then_some(()));
         if trio.leader() == entry {
             faults::hand_over(&trio, entry, trio.others(entry)[0]);
         }
-        await_jobs(&mut programs, &directory);
+        libraries.await_jobs();
         let master = trio.leader();
         assert_ne!(master, entry);
-        trio.nodes[master].kill();
-        await_jobs(&mut programs, &directory);
-        trio.nodes[master].restart();
+        libraries.survive_kill(&mut trio.nodes[master]);
     }
-    end_working(programs.into());
-    assert!(counter(&trio.nodes[entry], "proxy_recovered_requests") > 0, "no kill has hit a write");
-    assert_eq!(counter(&trio.nodes[entry], "proxy_uncertain_replies"), 0);
-    for library in LIBRARIES {
-        eprint!("{}", std::fs::read_to_string(directory.join(library)).expect("its output"));
+    libraries.finish(&trio.nodes[entry]);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn libraries_without_hash_tags_run_on_three_shards_across_kills_and_a_rebalance() {
+    let mut names = vec!["celery", "rq", "dramatiq", "bullmq", "django_cache", "channels"];
+    if Command::new("sidekiq").arg("--version").output().is_ok() {
+        names.push("sidekiq");
+    } else {
+        skip("debian-package", "ruby-sidekiq is not installed");
+    }
+    let mut nodes = Nodes::create_with(6, 1, &[&format!("proxy-port {FREE_PORT}")]);
+    // The scripts of one queue conflict with each other. On a busy machine they can wait for longer than
+    // redis-py's default timeout of five seconds, even without a fault.
+    let mut libraries = Libraries::start(names, &nodes.list[0], "0.4", "socket_timeout=40");
+    kill_other_masters(&mut nodes, &mut libraries);
+
+    // The entry node's shard gives up most of its slots, so that the next kills hit nearly all keys.
+    let target = other_masters(&nodes)[0];
+    assert!(!nodes.client(target).run("CLUSTER MIGRATION IMPORT 0 4999").is_error(""));
+    await_operations(&nodes);
+    kill_other_masters(&mut nodes, &mut libraries);
+
+    // The source of the rebalance dies as soon as it has begun. The key "b" is in one of the slots that migrated.
+    let source = nodes.master_of(0, "b");
+    assert_ne!(source, 0);
+    assert!(nodes.client(0).run("ADMIN REBALANCE").text().contains("operations"));
+    libraries.survive_kill(&mut nodes.list[source]);
+    await_operations(&nodes);
+    kill_other_masters(&mut nodes, &mut libraries);
+
+    assert!(counter(&nodes.list[0], "proxy_transactions") > 0, "no request has spanned shards");
+    libraries.finish(&nodes.list[0]);
+}
+
+/// Waits until all migrations and rebalances are done.
+fn await_operations(nodes: &Nodes) {
+    wait_for("the end of the migrations", || {
+        let reply = Some(nodes.client(0).run("CLUSTER OPERATIONS")).filter(|reply| !reply.is_error("CLUSTERDOWN "))?;
+        let fields: Vec<String> = reply.elements().iter().flat_map(Value::elements).map(|field| field.text()).collect();
+        let has = |state: &str| fields.iter().any(|field| field == state);
+        assert!(!has("failed"), "{reply:?}");
+        (has("done") && !has("running")).then_some(())
+    });
+}
+
+/// Waits until the cluster can lose a node and has two masters besides the first node. Returns their indexes.
+fn other_masters(nodes: &Nodes) -> Vec<usize> {
+    wait_for("two other masters", || {
+        nodes.await_whole();
+        let mut masters = nodes.masters(0);
+        masters.retain(|&master| master != 0);
+        (masters.len() >= 2).then_some(masters)
+    })
+}
+
+/// Kills and restarts each master besides the first node. Returns once the cluster can lose another node.
+fn kill_other_masters(nodes: &mut Nodes, libraries: &mut Libraries) {
+    for master in other_masters(nodes) {
+        libraries.await_jobs();
+        libraries.survive_kill(&mut nodes.list[master]);
+        nodes.await_whole();
     }
 }
 
-/// Waits until each library has run more jobs.
-fn await_jobs(programs: &mut [Process], directory: &Directory) {
-    let runs = |library: &str| {
-        std::fs::read_to_string(directory.join(&format!("{library}.runs"))).map_or(0, |runs| runs.lines().count())
-    };
-    let goals = LIBRARIES.map(|library| runs(library) + JOBS_BETWEEN);
-    for ((program, library), goal) in programs.iter_mut().zip(LIBRARIES).zip(goals) {
-        wait_for(&format!("jobs of {library}"), || {
-            assert!(program.ended().is_none(), "{library} has ended");
-            (runs(library) >= goal).then_some(())
-        });
+/// One running `main.py` for each library.
+struct Libraries {
+    names: Vec<&'static str>,
+    programs: Vec<Process>,
+    directory: Directory,
+}
+
+impl Libraries {
+    /// Each library waits for `pause_s` seconds between two jobs. `main.py` says which ones use `url_options`.
+    fn start(names: Vec<&'static str>, entry: &Server, pause_s: &str, url_options: &str) -> Self {
+        let (port, directory) = (entry.proxy_port().to_string(), Directory::new());
+        // They start one after the other, because all workers booting at once would starve the servers.
+        let start = |name: &&str| {
+            let (mut command, runs) = (python_script("queues/main.py"), directory.join(&format!("{name}.runs")));
+            command.args([*name, &port, pause_s]).arg(&runs).env("URL_OPTIONS", url_options);
+            let mut program = Process::start(command, &directory.join(name));
+            await_runs(&mut program, &runs, 1);
+            program
+        };
+        Self { programs: names.iter().map(start).collect(), names, directory }
     }
+
+    /// Waits until each library has run more jobs.
+    fn await_jobs(&mut self) {
+        let files: Vec<_> = self.names.iter().map(|name| self.directory.join(&format!("{name}.runs"))).collect();
+        let goals: Vec<usize> = files.iter().map(|runs| run_count(runs) + JOBS_BETWEEN).collect();
+        for ((program, runs), goal) in self.programs.iter_mut().zip(&files).zip(goals) {
+            await_runs(program, runs, goal);
+        }
+    }
+
+    /// Kills a master, and restarts it once each library has run jobs without it.
+    fn survive_kill(&mut self, master: &mut Server) {
+        master.kill();
+        self.await_jobs();
+        master.restart();
+    }
+
+    /// Stops the programs, which then check their jobs.
+    fn finish(self, entry: &Server) {
+        end_working(self.programs);
+        assert!(counter(entry, "proxy_recovered_requests") > 0, "no kill has hit a write");
+        assert_eq!(counter(entry, "proxy_uncertain_replies"), 0);
+        for name in self.names {
+            eprint!("{}", std::fs::read_to_string(self.directory.join(name)).expect("its output"));
+        }
+    }
+}
+
+/// Waits until the file in which a program's jobs record their runs has this many lines.
+fn await_runs(program: &mut Process, runs: &Path, goal: usize) {
+    wait_for(&format!("jobs in {}", runs.display()), || {
+        assert!(program.ended().is_none(), "{}", program.output());
+        (run_count(runs) >= goal).then_some(())
+    });
+}
+
+fn run_count(runs: &Path) -> usize {
+    std::fs::read_to_string(runs).map_or(0, |runs| runs.lines().count())
 }

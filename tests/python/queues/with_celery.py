@@ -1,12 +1,17 @@
 """Celery, with the server as its broker and its result backend."""
 
 import os
+import sys
 
 import redis
 import runs
 from celery import Celery
 
 BROKER = os.environ["BROKER"]
+WORKERS = [
+    [sys.executable, "-m", "celery", "--app", "with_celery", "worker", "--concurrency", "2", "--hostname", name]
+    for name in ("worker-0", "worker-1")
+]
 
 app = Celery("with_celery", broker=f"{BROKER}/1", backend=f"{BROKER}/2")
 
@@ -15,10 +20,6 @@ app = Celery("with_celery", broker=f"{BROKER}/1", backend=f"{BROKER}/2")
 def double(number):
     runs.record(number)
     return 2 * number
-
-
-def worker_arguments(number):
-    return ["celery", "--app", "with_celery", "worker", "--concurrency", "2", "--hostname", f"worker-{number}"]
 
 
 def send(number):

@@ -1,22 +1,21 @@
 """Dramatiq. Its broker is one Lua script, which uses keys that it does not declare."""
 
 import os
+import sys
 
 import dramatiq
 import runs
 from dramatiq.brokers.redis import RedisBroker
 
-broker = RedisBroker(url=f"{os.environ['BROKER']}/4")
+WORKERS = 2 * [[sys.executable, "-m", "dramatiq", "with_dramatiq", "--processes", "1"]]
+
+broker = RedisBroker(url=f"{os.environ['BROKER']}/4?{os.environ['URL_OPTIONS']}")
 dramatiq.set_broker(broker)
 
 
 @dramatiq.actor
 def record(number):
     runs.record(number)
-
-
-def worker_arguments(_):
-    return ["dramatiq", "with_dramatiq", "--processes", "1"]
 
 
 def send(number):

@@ -1,12 +1,14 @@
 """RQ. Its workers fork a process for each job."""
 
 import os
+import sys
 
 import redis
 import runs
 from rq import Queue
 
 URL = f"{os.environ['BROKER']}/3"
+WORKERS = 2 * [[sys.executable, "-m", "rq.cli", "worker", "--url", URL, "--with-scheduler", "--quiet"]]
 
 queue = Queue(connection=redis.Redis.from_url(URL))
 
@@ -14,10 +16,6 @@ queue = Queue(connection=redis.Redis.from_url(URL))
 def double(number):
     runs.record(number)
     return 2 * number
-
-
-def worker_arguments(_):
-    return ["rq.cli", "worker", "--url", URL, "--with-scheduler", "--quiet"]
 
 
 def send(number):
