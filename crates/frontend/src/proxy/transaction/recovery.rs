@@ -1,6 +1,7 @@
 //! Ends the transactions that their coordinator has left unfinished, on the shards that this node leads.
 //!
-//! - For an overdue lock, the leader asks the deciding shard to abort, and follows the answer.
+//! - For an overdue lock, the leader asks the deciding shard to abort, and follows the answer. A lock that a new leader
+//!   inherits is overdue at once, because its coordinator may have sent FINISH to the old leader.
 //! - For an old commit, the leader has each participant finish it, and then forgets it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,22 +39,28 @@ pub(crate) async fn recover_transactions(node: &Arc<Service>) {
     if node.control.cluster().is_none() {
         return;
     }
-    // For each transaction: when it was first seen, or when its last recovery ended.
+    // For each transaction: when it is overdue.
     let mut seen = BTreeMap::<Unfinished, Instant>::new();
     let (mut busy, mut running) = (BTreeSet::<Unfinished>::new(), Vec::<LocalFuture<'_, Unfinished>>::new());
-    let mut poll_at = Instant::now();
+    let (mut poll_at, mut led) = (Instant::now(), BTreeSet::<ShardId>::new());
     loop {
         tokio::select! {
             biased;
             ended = tasks::next(&mut running) => drop(busy.remove(&ended)),
             () = sleep_until(poll_at) => {
                 poll_at = Instant::now() + POLL_EVERY;
-                let earlier = std::mem::take(&mut seen);
-                for (unfinished, overdue_after, commit) in node.control.replicas().iter().flat_map(|of| unfinished(of)) {
-                    let since = earlier.get(&unfinished).copied().unwrap_or_else(Instant::now);
-                    seen.insert(unfinished, since);
+                let (earlier, replicas) = (std::mem::take(&mut seen), node.control.replicas());
+                let led_before = std::mem::replace(&mut led, replicas.iter().filter_map(|of| led_shard(of)).collect());
+                for (unfinished, overdue_after, commit) in replicas.iter().flat_map(|of| unfinished(of)) {
+                    let due = || {
+                        let is_inherited_lock = commit.is_none() && !led_before.contains(&unfinished.0);
+                        Instant::now() + if is_inherited_lock { Duration::ZERO } else { overdue_after }
+                    };
+                    // A commit becomes due sooner when slots are held.
+                    let due_at = earlier.get(&unfinished).map_or_else(due, |due_at| due().min(*due_at));
+                    seen.insert(unfinished, due_at);
                     let has_capacity = || busy.iter().filter(|other| other.2 == unfinished.2).count() < RUNNING_MAX;
-                    if since.elapsed() >= overdue_after && has_capacity() && busy.insert(unfinished) {
+                    if due_at <= Instant::now() && has_capacity() && busy.insert(unfinished) {
                         running.push(Box::pin(recover(node, unfinished, commit)));
                     }
                 }
@@ -62,11 +69,15 @@ pub(crate) async fn recover_transactions(node: &Arc<Service>) {
     }
 }
 
+/// The shard of a replica that leads.
+fn led_shard(replica: &Replica) -> Option<ShardId> {
+    replica.group().filter(|_| replica.leads()).map(|group| ShardId(group.id().0))
+}
+
 /// The locks and commits of a replica that leads, each with the time after which it is overdue.
 fn unfinished(replica: &Replica) -> Vec<(Unfinished, Duration, Option<Commit>)> {
-    let shard = replica.group().filter(|_| replica.leads()).map(|group| ShardId(group.id().0));
     // Do not wait for the lock of the data: that would delay the clients of this thread.
-    let Some((shard, data)) = shard.and_then(|shard| Some((shard, replica.shard.try_read_data()?))) else {
+    let Some((shard, data)) = led_shard(replica).and_then(|shard| Some((shard, replica.shard.try_read_data()?))) else {
         return Vec::new();
     };
     // The last slots of a shard migrate only once its commits are forgotten.

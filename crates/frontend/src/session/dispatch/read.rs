@@ -54,11 +54,7 @@ impl Session {
         let wall_ms = reading.wall_ms;
         let keyspace = reading.data();
         if !keyspace.fence.admits(spec, arguments) || scanned.is_some_and(|slot| !keyspace.fence.serves(slot)) {
-            if self.routing.waits_for_fence(&self.node, &self.client) {
-                return Next::Leader;
-            }
-            exchange.reply.error(NOT_SERVED);
-            return Next::Command;
+            return self.wait_or_refuse_unserved(exchange);
         }
         self.routing.record_admitted();
         if let Some(keys) = keyspace.transactions.blocks(spec, arguments).filter(|_| right == ReadRight::Linearizable) {
@@ -106,6 +102,15 @@ impl Session {
         }
         exchange.count_keys(&context);
         self.tracking.record_read(&self.node, &self.client, spec, arguments, &context);
+        Next::Command
+    }
+
+    /// Handles a read whose slot is not inside the fence.
+    fn wait_or_refuse_unserved(&mut self, exchange: &mut Exchange) -> Next {
+        if self.routing.waits_for_fence(&self.node, &self.client) {
+            return Next::Leader;
+        }
+        exchange.reply.error(NOT_SERVED);
         Next::Command
     }
 
