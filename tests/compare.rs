@@ -15,6 +15,7 @@ mod families;
 mod feed;
 mod generator;
 mod loading;
+mod proxy;
 mod redis8;
 mod redis8_files;
 mod referees;
@@ -75,12 +76,12 @@ const DIFFERENCES_MAX: usize = 30;
 
 #[test]
 fn random_commands_have_equal_replies_with_protocol_2() {
-    run(2);
+    run_on_one_server(2);
 }
 
 #[test]
 fn random_commands_have_equal_replies_with_protocol_3() {
-    run(3);
+    run_on_one_server(3);
 }
 
 /// A number from an environment variable.
@@ -88,9 +89,7 @@ fn told(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("a number"))
 }
 
-fn run(protocol: u64) {
-    let first = told("CAIRN_TEST_SEED").unwrap_or(20_260_000 + protocol);
-    let commands = told("CAIRN_TEST_COMMANDS").map_or(COMMANDS, |count| count.try_into().expect("a usize"));
+fn run_on_one_server(protocol: u64) {
     // valkey-server checks only `hz` times a second whether a client has waited long enough. The default, a tenth of a
     // second, is too long for a test.
     let mut arguments = vec!["--enable-debug-command", "yes", "--hz", "500"];
@@ -100,6 +99,12 @@ fn run(protocol: u64) {
         Ok(other) => panic!("thresholds are least or usual, not {other}"),
     }
     let (valkey, cairn) = (Valkey::start(&arguments), Server::start(&arguments));
+    run(protocol, COMMANDS, || Pair::connect(&valkey, cairn.client(), protocol));
+}
+
+fn run(protocol: u64, commands: usize, connect: impl Fn() -> Pair) {
+    let first = told("CAIRN_TEST_SEED").unwrap_or(20_260_000 + protocol);
+    let commands = told("CAIRN_TEST_COMMANDS").map_or(commands, |count| count.try_into().expect("a usize"));
     let mut differences = Vec::new();
     let mut seen = BTreeMap::<String, usize>::new();
     let mut done = 0;
@@ -108,8 +113,7 @@ fn run(protocol: u64) {
             break;
         }
         let before = differences.len();
-        let connect = || Pair::connect(&valkey, &cairn, protocol);
-        run_chunk(connect, seed, CHUNK.min(commands - done), &mut seen, |difference| {
+        run_chunk(&connect, seed, CHUNK.min(commands - done), &mut seen, |difference| {
             let difference = format!("seed {seed}, RESP{protocol}: {difference}");
             eprintln!("{difference}");
             differences.push(difference);
@@ -164,6 +168,8 @@ type Reply = (Value, Vec<u8>);
 struct Pair {
     valkey: Client,
     cairn: Client,
+    /// Cairn has several shards. So it has no digest of all data.
+    is_sharded: bool,
     /// The commands of the open transaction.
     queued: Vec<Command>,
     /// The commands since the last WATCH, for reports.
@@ -171,9 +177,9 @@ struct Pair {
 }
 
 impl Pair {
-    fn connect(valkey: &Valkey, cairn: &Server, protocol: u64) -> Self {
+    fn connect(valkey: &Valkey, cairn: Client, protocol: u64) -> Self {
         let mut pair =
-            Self { valkey: valkey.client(), cairn: cairn.client(), queued: Vec::new(), since_watch: Vec::new() };
+            Self { valkey: valkey.client(), cairn, is_sharded: false, queued: Vec::new(), since_watch: Vec::new() };
         for client in [&mut pair.valkey, &mut pair.cairn] {
             assert!(!client.run(&format!("HELLO {protocol}")).is_error(""));
             assert_eq!(client.run("FLUSHALL"), Value::ok());
@@ -184,6 +190,9 @@ impl Pair {
     /// Whether Redis's digest proves the data equal. Within a transaction this cannot be known. With `reloads`, both
     /// servers first save and reload their data, which valkey-server treats as a change of every key.
     fn has_equal_data(&mut self, reloads: bool) -> bool {
+        if self.is_sharded {
+            return false;
+        }
         let expected = self.valkey.run("DEBUG DIGEST");
         if expected == Value::Simple("QUEUED".into()) {
             self.cairn.run("DEBUG DIGEST");
@@ -254,6 +263,9 @@ impl Pair {
         if expected.1 == found.1 {
             return None;
         }
+        let is_equal = |command: &Command, expected: &Value, found: &Value| {
+            is_equal(command, expected, found) || self.is_sharded && proxy::is_excused(command, expected, found)
+        };
         if let (Value::Array(expected), Value::Array(found)) = (&expected.0, &found.0)
             && expected.len() == inside.len()
             && found.len() == inside.len()

@@ -8,9 +8,10 @@
 //! one_server       databases, CONFIG, SCAN and loaded scripts are those of one server
 //! pubsub           subscriber counts, sharded channels and keyspace notifications of the whole cluster
 //! stored_replies   replies that are lost with their master; when they are freed; scripts that imitate errors
-//! task_queues      Celery, RQ and Dramatiq while masters are killed
+//! task_queues      task queues and Django while masters are killed and slots migrate
 //! three_servers    without a cluster, the proxy port of every node behaves like the master
 //! tracking         client-side caching for the keys of all shards
+//! transactions     commands, MULTI and scripts whose keys are on several shards
 //!
 //! faults           what the tests do to the nodes
 //! workloads        clients that never retry, and check every reply
@@ -27,6 +28,7 @@ mod stored_replies;
 mod task_queues;
 mod three_servers;
 mod tracking;
+mod transactions;
 mod workloads;
 
 use crate::cluster::proxy_only;

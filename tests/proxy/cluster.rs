@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use super::workloads::TAG;
-use super::{PATIENT_MS, block, faults};
+use super::{PATIENT_MS, block, check, faults, proxied, receive};
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::server::{CAIRN, info};
 use crate::harness::tools::{Valkey, run_python};
@@ -147,7 +147,8 @@ fn no_client_notices_that_the_cluster_changes(mut nodes: Nodes) {
     let target = nodes.master_of(0, "{b}");
     let mut popper = block_on_keys_that_the_migration_separates(&nodes);
     faults::migrate(&nodes, target);
-    assert!(popper.reply().expect("a reply").is_error("CROSSSLOT "));
+    check(&mut proxied(&nodes.list[1]), &[format!("RPUSH {TAG}moves element => 1")]);
+    assert_eq!(receive(&mut popper), format!("[{TAG}moves element]"));
     faults::kill(&mut nodes.list, target);
 }
 

@@ -18,7 +18,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(15);
 /// One round. Its argument counts the rounds from 1.
 type Round = fn(&mut Worker, u64);
 
-const ROUNDS: [(&str, Round); 9] = [
+const ROUNDS: [(&str, Round); 10] = [
     ("counter", counter),
     ("pipeline", pipeline),
     ("transaction", transaction),
@@ -28,6 +28,7 @@ const ROUNDS: [(&str, Round); 9] = [
     ("move", move_element),
     ("stream", stream),
     ("group", group),
+    ("shards", across_shards),
 ];
 
 /// Running clients, each on its own thread.
@@ -174,6 +175,28 @@ fn script(Worker { client, key, .. }: &mut Worker, round: u64) {
         format!(r#"EVAL "redis.call('incr', KEYS[1]) return {{err = ARGV[1]}}" 1 {key} "{error}" => -{error}"#),
     ];
     check(client, &steps);
+}
+
+/// In a cluster of three shards, each step is a transaction across shards.
+fn across_shards(Worker { client, producer, key, name, .. }: &mut Worker, round: u64) {
+    let (second, third) = (format!("{{b}}{name}"), format!("{{c}}{name}"));
+    let steps = [
+        "MULTI => OK".to_owned(),
+        format!("INCR {key} => QUEUED"),
+        format!("INCR {second} => QUEUED"),
+        format!("EXEC => [{0} {0}]", 2 * round - 1),
+        format!(
+            r#"EVAL "redis.call('incr', KEYS[1]) return redis.call('incr', ARGV[1])" 1 {key} {second} => {}"#,
+            2 * round
+        ),
+        format!("BLMOVE {key}:list {third} LEFT RIGHT 0 => {round}"),
+    ];
+    check(producer, &[format!("RPUSH {third} {round} second => 2"), format!("RENAME {third} {key}:list => OK")]);
+    check(client, &steps);
+    check(
+        client,
+        &[format!("BLPOP {third} {key}:list 0 => [{third} {round}]"), format!("DEL {third} {key}:list => 1")],
+    );
 }
 
 /// A pop that ran twice would take the second element, too.

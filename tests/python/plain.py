@@ -55,7 +55,8 @@ def many_keys(r):
     assert r.dbsize() >= len(KEYS) and r.randomkey()
     assert r.delete(*KEYS[:30]) == 30 and r.unlink(*KEYS) == 30
     assert not r.keys("key:*")
-    refused("don't hash to the same slot", r.sunion, [f"s:{number}" for number in range(30)])
+    assert all(r.sadd(key, key) for key in KEYS) and r.sunion(KEYS) == set(KEYS)
+    assert r.delete(*KEYS) == len(KEYS)
 
 
 def pipelines(r):
@@ -76,7 +77,7 @@ def pipelines(r):
     with r.pipeline() as pipe:
         for key in KEYS:
             pipe.get(key)
-        refused("don't hash to the same slot", pipe.execute)
+        assert pipe.execute() == ["10"] * len(KEYS)
 
 
 def transactions(r):
