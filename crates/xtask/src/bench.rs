@@ -51,14 +51,15 @@ enum Benchmark {
     Pauses,
     Eviction,
     Tls,
-    Proxy,
+    /// A Python script in `benches/` that measures the proxy, and can compare it with another build.
+    Proxy(&'static str),
     Log,
     /// A Python script in `benches/`.
     Python(&'static str),
 }
 
 /// The name of each task on the command line, and what it measures.
-const BENCHMARKS: [(&str, Benchmark, &str); 18] = [
+const BENCHMARKS: [(&str, Benchmark, &str); 19] = [
     ("standalone", Benchmark::Standalone, "GET and SET against Valkey and Redis"),
     ("shard", Benchmark::Shard, "SET and GET over three voters, CPU and commands for each log entry"),
     ("failover", Benchmark::Failover, "Gaps and losses when the leader is killed"),
@@ -75,13 +76,14 @@ const BENCHMARKS: [(&str, Benchmark, &str); 18] = [
     ("families", Benchmark::Python("families"), "Each family of commands, and scripts"),
     ("latency", Benchmark::Python("latency"), "20,000 writes a second on schedule, and one client of redis-py"),
     ("six_nodes", Benchmark::Python("six_nodes"), "redis-benchmark --cluster"),
-    ("proxy", Benchmark::Proxy, "proxy-port against the normal port; stored replies of ten thousand clients"),
+    ("proxy", Benchmark::Proxy("proxy"), "proxy-port against the normal port; stored replies of ten thousand clients"),
+    ("transactions", Benchmark::Proxy("transactions"), "Transactions on two shards against those on one"),
     ("log", Benchmark::Log, "The store under the log: cargo bench -p storage"),
 ];
 
 /// The benchmarks that run by default. `pauses` is left out because it takes half an hour, and `log` because it
 /// measures no server.
-const ALL: [Benchmark; 16] = [
+const ALL: [Benchmark; 17] = [
     Benchmark::Standalone,
     Benchmark::Shard,
     Benchmark::Failover,
@@ -97,7 +99,8 @@ const ALL: [Benchmark; 16] = [
     Benchmark::Python("families"),
     Benchmark::Python("latency"),
     Benchmark::Python("six_nodes"),
-    Benchmark::Proxy,
+    Benchmark::Proxy("proxy"),
+    Benchmark::Proxy("transactions"),
 ];
 
 /// The parsed command line.
@@ -120,7 +123,7 @@ pub(crate) struct Setting<'a> {
     tree: &'a Tree,
     /// A release build of Cairn's server.
     binary: PathBuf,
-    /// Another build, whose normal port the proxy benchmark compares with that of `binary`.
+    /// Another build, which the benchmarks of the proxy compare with `binary`.
     baseline: Option<PathBuf>,
     /// The number of rounds. Each round measures every contender.
     pairs: u32,
@@ -214,8 +217,8 @@ fn run(setting: &Setting<'_>, benchmark: Benchmark) -> Outcome {
         Benchmark::Eviction => eviction::eviction(setting),
         Benchmark::Tls => tls::tls(setting),
         Benchmark::Python(name) => expect_success(setting.script(name)?.arg(setting.valkey()?)),
-        Benchmark::Proxy => {
-            let mut script = setting.script("proxy")?;
+        Benchmark::Proxy(name) => {
+            let mut script = setting.script(name)?;
             script.args([format!("--rounds={}", setting.pairs), format!("--seconds={}", setting.time.as_secs())]);
             if let Some(baseline) = &setting.baseline {
                 script.arg("--baseline").arg(baseline);
@@ -241,7 +244,7 @@ pub(crate) fn command() -> clap_builder::Command {
         .args([
             arg!([what] "What to measure (default: all but pauses and log)").value_parser(names),
             binary("Measure this server (default: builds target/release/cairn-server)"),
-            arg!(--baseline <PATH> "For proxy: also compare the normal port with that of this server")
+            arg!(--baseline <PATH> "For proxy and transactions: also compare with this server")
                 .value_parser(value_parser!(PathBuf)),
             count(arg!(--pairs <N> "Rounds"), "5"),
             count(arg!(--seconds <N> "The length of each measurement"), "5"),
