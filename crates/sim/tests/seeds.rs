@@ -49,7 +49,9 @@ fn hold_within(mode: Mode, count: u64, range: Range<u64>) {
         assert_eq!(report.failure, None, "{mode:?}, seed {seed} ({why})\n{}", report.plan);
         completed_count += report.completed_count;
     }
-    assert!(completed_count > 5000, "clients got only {completed_count} answers: such runs prove little");
+    // A transaction across shards takes several round trips, and waits whenever one of its shards has no leader.
+    let completed_min = if mode == Mode::Transactions { 1500 } else { 5000 };
+    assert!(completed_count > completed_min, "clients got only {completed_count} answers: such runs prove little");
 }
 
 #[test]

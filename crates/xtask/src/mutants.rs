@@ -40,7 +40,7 @@ struct Mode {
     seeds_max: u64,
 }
 
-const MODES: [Mode; 8] = [
+const MODES: [Mode; 9] = [
     Mode { dir: "crates/sim/mutants", flags: &[], seeds_max: 1000 },
     Mode { dir: "crates/sim/mutants/relaxed", flags: &["--relaxed"], seeds_max: 1000 },
     Mode { dir: "crates/sim/mutants/waiting", flags: &["--waiting"], seeds_max: 1000 },
@@ -49,6 +49,7 @@ const MODES: [Mode; 8] = [
     Mode { dir: "crates/sim/mutants/cluster", flags: &["--cluster"], seeds_max: 500 },
     Mode { dir: "crates/sim/mutants/moves", flags: &["--moves"], seeds_max: 200 },
     Mode { dir: "crates/sim/mutants/proxy", flags: &["--proxy"], seeds_max: 200 },
+    Mode { dir: "crates/sim/mutants/transactions", flags: &["--transactions"], seeds_max: 200 },
 ];
 
 /// A seeded bug.

@@ -26,12 +26,16 @@ pub(super) const TAGS: [Tag; 5] = [
 /// time includes elections, the lease of a lock, and the delay before a commit is forgotten.
 pub(super) const FINISHED_WITHIN: Duration = Duration::from_secs(8);
 
+/// Faults that begin within this time count as one.
+const TOGETHER_WITHIN: Duration = Duration::from_millis(60);
+
 impl Plan {
-    /// Draws the plan of a run with transactions across shards: that of `--proxy`, with more faults of coordinators.
+    /// Draws the plan of a run with transactions across shards: that of `--proxy`, with faults of coordinators.
     pub(crate) fn draw_transactions(seed: Seed) -> Self {
         let seed = seed.part("transactions", 0);
         let random = &mut SmallRng::seed_from_u64(seed.of("faults of coordinators", 0));
         let mut plan = Self { kind: RunKind::Transactions, ..Self::draw_proxied(seed) };
+        plan.space_faults(Duration::from_millis([0, 1000, 2000, 2000, 2000][random.random_range(0..5)]));
         let mut at_ms = random.random_range(300..2000);
         while at_ms < plan.length_ms() {
             plan.draw_coordinator_fault(random, at_ms);
@@ -39,6 +43,20 @@ impl Plan {
         }
         plan.events.sort_by_key(|(at, _)| *at);
         plan
+    }
+
+    /// Drops the faults that begin less than `gap` after another, unless both begin at almost the same time. A transaction
+    /// needs several shards at once, so hardly any would commit between dense faults.
+    fn space_faults(&mut self, gap: Duration) {
+        let mut last_at = None;
+        self.events.retain(|(at, event)| match (event, last_at) {
+            (Event::Job(_), _) => true,
+            (_, Some(last_at)) if *at < last_at + gap => *at < last_at + TOGETHER_WITHIN,
+            _ => {
+                last_at = Some(*at);
+                true
+            }
+        });
     }
 
     /// Adds a fault that interrupts the transactions of one proxy, often for longer than the lease of their locks.
