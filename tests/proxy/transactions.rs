@@ -76,6 +76,12 @@ fn scripts_and_functions(_: &Nodes, client: &mut Client) {
     let failing = "redis.call('set', KEYS[1], 1) redis.call('set', KEYS[2], 2) return redis.error_reply('OWN no')";
     check(client, &[&format!(r#"EVAL "{failing}" 2 {{a}} {{b}} => -OWN no"#), "MGET {a} {b} => [1 2]"]);
     check(client, &[r#"EVAL_RO "return redis.call('mget', '{b}', '{a}')" 0 => [2 1]"#]);
+    // A key does not expire in a script, even if the script runs longer than the TTL before it uses another shard.
+    let slow = "redis.call('mget', '{a}', '{b}') local now = function() local t = redis.call('time') \
+                return t[1] * 1000 + t[2] / 1000 end local began = now() \
+                while now() < began + 400 do end \
+                redis.call('set', '{a}t', 1, 'px', 300) redis.call('rename', '{a}t', '{c}t') return redis.call('del', '{c}t')";
+    check(client, &[format!(r#"EVAL "{slow}" 0 => 1"#)]);
 
     let library =
         "#!lua name=moves\nredis.register_function('move', function(k, a) redis.call('rename', k[1], a[1]) end)";
@@ -153,6 +159,7 @@ fn a_refused_transaction_changes_nothing(nodes: &Nodes, client: &mut Client) {
     wait_for("a full shard", || client.run("SET {b} 1").is_error("OOM ").then_some(()));
     assert!(client.run("MSET {a} 2 {b} 2 {c} 2").is_error("OOM "));
     assert!(exec(client, &["INCR {a}", "INCR {b}"]).contains("OOM "));
+    check(client, &["RENAME {a} {b} => OK", "RENAME {b} {a} => OK"]);
     check(full, &["CONFIG SET maxmemory 0 => OK"]);
     check(client, &["MGET {a} {c} => [1 (nil)]"]);
     wait_for("free memory", || (client.run("MSET {a} 2 {b} 2") == Value::ok()).then_some(()));

@@ -19,6 +19,11 @@ use crate::proxy::queue::null_array;
 
 /// The longest time that an attempt may take to run its commands.
 pub(super) const RUN_TIME_MAX: Duration = Duration::from_secs(30);
+/// Time stands still in a workspace. So that all shards have about the same time, an attempt opens its workspaces within
+/// this time, or starts again.
+const OPEN_WITHIN: Duration = Duration::from_millis(100);
+/// An attempt that is late for more shards than this opens all shards at the start of the next one.
+const LATE_SHARDS_MAX: usize = 2;
 const TOO_SLOW: &str = "ERR a transaction across shards may run for 30 seconds at most: nothing was changed";
 
 /// The keys that the attempts of a transaction have used.
@@ -27,6 +32,8 @@ pub(super) struct UsedKeys {
     pub(super) named: BTreeSet<Bytes>,
     /// The next attempt works on all keys of all shards.
     pub(super) is_all: bool,
+    /// The shards that an attempt has needed too late. The next attempts open them first.
+    late_shards: BTreeSet<ShardId>,
 }
 
 /// One attempt of a transaction.
@@ -40,12 +47,16 @@ pub(super) struct Attempt<'t, 'a> {
     pub(super) watched: BTreeMap<ShardId, Vec<Precondition>>,
     /// Whether the transaction is refused if it adds data to a shard at its memory limit.
     pub(super) checks_memory: bool,
+    /// Whether a command of the client may add data. RENAME and SMOVE only move data, although their parts add some.
+    pub(super) adds_data: bool,
     id: AttemptId,
     /// The time that the attempt proposes to each shard, in ms since 1970.
     time_ms: u64,
     /// The shards that hold anything for the attempt, each with its workspace if it has one.
     shards: BTreeMap<ShardId, Option<RunReply>>,
     began: Instant,
+    /// When the attempt opened its first workspaces.
+    opened: Instant,
     /// When a step last succeeded.
     pub(super) progressed: Instant,
 }
@@ -69,8 +80,10 @@ impl<'t, 'a> Attempt<'t, 'a> {
             tracking_client: None,
             watched: BTreeMap::new(),
             checks_memory: true,
+            adds_data: false,
             shards: BTreeMap::new(),
             began: now,
+            opened: now,
             progressed: now,
         }
     }
@@ -172,6 +185,7 @@ impl<'t, 'a> Attempt<'t, 'a> {
         for shard in self.watched.keys() {
             by_shard.entry(*shard).or_default();
         }
+        self.open_in_time(&mut by_shard)?;
         let mut steps = Vec::new();
         for (shard, operations) in by_shard {
             let begin_ms = self.shards.entry(shard).or_default().is_none().then_some(self.time_ms);
@@ -191,6 +205,25 @@ impl<'t, 'a> Attempt<'t, 'a> {
         self.progressed = Instant::now();
         let write_bytes: usize = self.shards.values().flatten().map(|workspace| workspace.write_bytes).sum();
         if write_bytes > BYTES_MAX { Err(Stop::refused(TOO_MANY_BYTES)) } else { Ok(replies) }
+    }
+
+    /// Adds to the attempt's first steps the shards that it is known to need. Later, checks that no new shard is late.
+    fn open_in_time(&mut self, by_shard: &mut BTreeMap<ShardId, Vec<Operation>>) -> Result<(), Stop> {
+        let late = &mut self.used.late_shards;
+        if self.shards.values().all(Option::is_none) {
+            self.opened = Instant::now();
+            let is_needed = |shard: &ShardId| late.contains(shard) || late.len() > LATE_SHARDS_MAX;
+            let needed = self.shard_map.shards().into_iter().filter(is_needed).chain(self.shards.keys().copied());
+            for shard in needed.filter(|_| !by_shard.is_empty()).collect::<Vec<_>>() {
+                by_shard.entry(shard).or_default();
+            }
+        } else if self.opened.elapsed() > OPEN_WITHIN
+            && let Some(new) = by_shard.keys().find(|shard| !matches!(self.shards.get(shard), Some(Some(_))))
+        {
+            late.insert(*new);
+            return Err(Stop::LateShard);
+        }
+        Ok(())
     }
 
     /// Checks that all keys are still as the attempt has read them.
@@ -222,7 +255,7 @@ impl<'t, 'a> Attempt<'t, 'a> {
         let node = self.sender.node;
         let mut lease = node.request_ids.lease(deciding, self.sender.timeout);
         let id = TransactionId { deciding_shard: deciding.0, request: lease.id };
-        let (attempt, checks_memory) = (self.id, self.checks_memory);
+        let (attempt, checks_memory) = (self.id, self.checks_memory && self.adds_data);
 
         self.shards.retain(|shard, _| !participants.contains(shard));
         let prepares = participants.iter().map(|shard| (*shard, Step::Prepare { attempt, id, checks_memory }));
