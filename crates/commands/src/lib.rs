@@ -65,6 +65,7 @@ mod run;
 mod secrets;
 mod semantics;
 mod slots;
+mod sort_pattern;
 mod spec;
 mod table;
 mod time;
@@ -82,7 +83,7 @@ pub use error::{
     StringError, TimeoutError,
 };
 pub use feed::{Change, FeedEncoder, FeedMark, StreamState, without_stream_state};
-pub use key_scope::{key_of_pattern, sort_patterns, uses_all_keys, uses_unnamed_keys};
+pub use key_scope::{sort_patterns, uses_all_keys, uses_unnamed_keys};
 pub use keyspace::Context;
 pub use node::acl::AclCommand;
 pub use node::admin::AdminCommand;
@@ -97,6 +98,7 @@ pub use run::{run_read, run_write};
 pub use secrets::{REDACTED, secrets};
 pub use semantics::{depends_on_semantics, replays_wrongly_with_v1};
 pub use slots::{CLUSTER_DOWN, CROSS_SLOT, NOT_SERVED, slot_of};
+pub use sort_pattern::key_of_pattern;
 pub use spec::{
     Arity, CATEGORIES, Flags, Handler, KeyPositions, KeySpecFlags, Keys, KeywordKeys, ReadFn, Spec, WriteFn,
 };

@@ -37,7 +37,7 @@ use crate::persistence::state::PersistenceState;
 use crate::proxy::backend::Backend;
 use crate::proxy::message::Run;
 use crate::proxy::request_ids::RequestIds;
-use crate::proxy::transaction::state::TransactionState;
+use crate::proxy::transaction_state::TransactionState;
 use crate::pubsub::SubscriberIndex;
 use crate::replication::state::ReplicationState;
 use crate::routing::table::RoutingTable;

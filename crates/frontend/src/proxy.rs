@@ -33,4 +33,5 @@ pub(crate) mod request;
 pub(crate) mod request_ids;
 pub(crate) mod spanning_scripts;
 pub(crate) mod transaction;
+pub(crate) mod transaction_state;
 pub(crate) mod watch;

@@ -18,7 +18,7 @@ use crate::notifier::Notifier;
 use crate::persistence::state::PersistenceState;
 use crate::proxy::backend::Backend;
 use crate::proxy::request_ids::RequestIds;
-use crate::proxy::transaction::state::TransactionState;
+use crate::proxy::transaction_state::TransactionState;
 use crate::replication::state::ReplicationState;
 use crate::routing::table::RoutingTable;
 use crate::scripts::NodeScripts;

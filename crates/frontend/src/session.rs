@@ -68,7 +68,6 @@ use replication::ReplicationState;
 pub(crate) use replication::feed::{RdbFilter, SyncRequest, acknowledged};
 pub(crate) use replication::wait::{NO_APPENDONLY, write_count};
 use routing::Routing;
-pub(crate) use routing::cross_slot::sorts_by_keys_elsewhere;
 pub(crate) use scripts::NOT_YET as SCRIPTS_NOT_YET;
 use scripts::ScriptState;
 pub(crate) use scripts::functions::{FunctionChange, current_functions};

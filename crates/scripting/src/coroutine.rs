@@ -26,7 +26,8 @@ pub struct Coroutine<Request: 'static, Answer: 'static, Output: 'static> {
 }
 
 /// The function returns its engine with its output, so that the engine can be used again.
-type Running<Request, Answer, Output> = corosensei::Coroutine<Option<Answer>, Request, (Output, Box<Engine>), DefaultStack>;
+type Running<Request, Answer, Output> =
+    corosensei::Coroutine<Option<Answer>, Request, (Output, Box<Engine>), DefaultStack>;
 
 /// Lets the function of a [`Coroutine`] send requests.
 pub struct Requester<'a, Request, Answer>(&'a Yielder<Option<Answer>, Request>);

@@ -54,10 +54,13 @@
 //!
 //! A replica that cannot read an entry stops ([`EntryError`]); it never guesses.
 
+pub(crate) mod keys;
+
 use keyspace::{DATABASE_COUNT, Semantics, WatchMark};
 use resp::{ArgumentRanges, Arguments, Protocol};
 
 use crate::exactly_once::{RequestId, RequestTag};
+pub use crate::precondition::Precondition;
 use crate::shard::refusals::{MISCONF, OOM};
 
 /// The length of the header.
@@ -318,17 +321,6 @@ pub(crate) fn put_step(bytes: &mut Vec<u8>, step: &[u8]) {
     bytes.push(ITEM_STEP);
     bytes.extend_from_slice(&u32::try_from(step.len()).expect("a transaction is bounded").to_le_bytes());
     bytes.extend_from_slice(step);
-}
-
-/// A condition of a transaction: the key has not changed since it was watched.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Precondition {
-    /// The database of the key.
-    pub database: u8,
-    /// The key.
-    pub key: Vec<u8>,
-    /// The state of the key when it was watched.
-    pub mark: WatchMark,
 }
 
 /// Begins a transaction of `commands` commands. Append each of them with [`put_transaction_command`].

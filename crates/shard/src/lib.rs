@@ -31,6 +31,7 @@ mod feed;
 mod import;
 mod inbox;
 mod limits;
+mod precondition;
 mod pubsub;
 mod replay;
 mod replica;
@@ -43,6 +44,7 @@ mod state;
 mod state_machine;
 mod stats;
 mod transaction;
+mod workspace;
 
 pub use batch::Staged;
 pub use blocked::{CheckPermissions, DEMOTED, Revoked, UNBLOCKED, UnblockReason, is_unblock_reply};
@@ -78,6 +80,7 @@ pub use scripts::{
     parse_hash, restore_libraries, restore_library, run_as_read, show_hash,
 };
 pub use sealer::seal_batches;
+pub use shard::key_waiters::PlaceInLine;
 pub use shard::refusals::{MISCONF, NO_SWAPDB, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN, WriteRefusal};
 pub use shard::{
     AWAIT_MAX_NS, AddOutcome, BatchOwner, COMMAND_BYTES_MAX, ClosingSlots, DiskReservation, EntryFormats, HOLD_MAX_NS,
@@ -98,10 +101,9 @@ pub use stats::{
 };
 pub use transaction::codec::{Field, take_database, take_field};
 pub use transaction::history::{TransactionEvent, TransactionHistory, TransactionStep};
-pub use transaction::key_waiters::PlaceInLine;
 pub use transaction::part::{EventOverride, Operation, Part};
 pub use transaction::queue::{Claim, ClaimState, LockQueue};
 pub use transaction::step::LogStep;
 pub use transaction::table::{Commit, TransactionTable};
-pub use transaction::workspace::{KeyRefusal, Workspace};
 pub use transaction::{KeySet, LOCKED, Obstacle, TransactionId};
+pub use workspace::{KeyRefusal, Workspace};

@@ -53,3 +53,4 @@ pub(crate) struct ShardState {
     /// An entry format that the group has written.
     pub(crate) entry_format: u8,
 }
+mod validation;

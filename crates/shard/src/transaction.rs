@@ -25,12 +25,10 @@
 
 pub(crate) mod codec;
 pub(crate) mod history;
-pub(crate) mod key_waiters;
 pub(crate) mod part;
 pub(crate) mod queue;
 pub(crate) mod step;
 pub(crate) mod table;
-pub(crate) mod workspace;
 
 use std::collections::BTreeSet;
 
@@ -38,7 +36,6 @@ use bytes::Bytes;
 use commands::Spec;
 use resp::Arguments;
 
-use crate::entry::{EntryError, Item, Reader};
 use crate::exactly_once::RequestId;
 
 /// The reply to a command that has waited too long for a locked key.
@@ -107,22 +104,6 @@ pub(crate) fn visit_keys(spec: &Spec, arguments: Arguments<'_>, visit: &mut impl
     }
     let positions = spec.keys(arguments).filter(|_| spec.has_keys()).into_iter().flatten();
     positions.filter_map(|position| arguments.get(position)).for_each(|key| visit(Some(key)));
-}
-
-/// Reads the next item, and calls `visit` as [`visit_keys`] does for its commands and its watched keys.
-pub(crate) fn visit_item_keys(
-    reader: &mut Reader<'_>,
-    visit: &mut impl FnMut(Option<&[u8]>),
-) -> Result<(), EntryError> {
-    let item = reader.item()?;
-    if let Item::Transaction { preconditions, .. } = &item {
-        preconditions.iter().for_each(|watched| visit(Some(watched.key)));
-    }
-    for _ in 0..item.commands() {
-        let (_, arguments) = reader.command()?;
-        commands::resolve(arguments).into_iter().for_each(|spec| visit_keys(spec, arguments, visit));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -15,6 +15,8 @@
 //! transaction across shards is a round of its own, after all earlier commands. A script may turn out to be one, so the
 //! later commands for other shards wait for it.
 
+mod coordinate;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,6 +31,7 @@ use shard::{Caller, Marker, NOREPLICAS, PubSubMessage, UNCERTAIN};
 use tokio::time::Instant;
 use topology::{NodeId, ShardId};
 
+use self::coordinate::Coordinated;
 use super::connections::BackendLinks;
 use super::message::{Run, decode_preconditions};
 use super::patience::Patience;
@@ -36,7 +39,7 @@ use super::plan::{Destination, Part};
 use super::queue::{Effect, ForwardQueue, QueuedForward, error, null_array};
 use super::request::{End, Outcome, ShardCall, UnblockReceiver};
 use super::request_ids::Dialect;
-use super::transaction::coordinator::{Coordinated, Work};
+use super::transaction::Work;
 use crate::client::registry::{Client, ClientContext};
 use crate::error_reply::MASTERDOWN;
 use crate::service::Service;

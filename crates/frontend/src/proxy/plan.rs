@@ -23,7 +23,7 @@ use slot::Slot;
 use topology::ShardId;
 
 use super::merge::Merge;
-use crate::session::sorts_by_keys_elsewhere;
+use crate::routing::cross_slot::sorts_by_keys_elsewhere;
 
 /// The share of a client's command that runs on one shard, such as an MGET of the keys in one slot.
 #[derive(Debug, PartialEq, Eq)]

@@ -4,27 +4,30 @@
 //! 1. The [`coordinator`] makes one [`attempt`] after the other. The first runs without reservations. After a conflict,
 //!    the next one first reserves all keys that are known so far, in the order of the shards. So there is no deadlock.
 //! 2. An attempt [`execute`]s each command in the workspaces of the leaders. A command whose own keys are on several
-//!    shards becomes several commands: see [`split`], [`moves`], [`streams`] and [`values`]. A [`script`] runs here.
+//!    shards becomes several commands, according to its [`strategy`]. A [`script`] runs here.
 //! 3. The attempt validates what it has read, or commits what it has written. Until then its replies mean nothing.
 //!
 //! The [`sender`] passes each [`step`] to a backend connection, where `connection/participant.rs` runs it. A [`blocking`]
 //! command waits between two transactions. [`recovery`] finishes the transactions whose coordinator has failed.
 
 mod attempt;
-mod blocking;
-pub(crate) mod coordinator;
+pub(super) mod blocking;
+mod command;
+pub(super) mod coordinator;
 mod execute;
 mod moves;
 pub(crate) mod recovery;
 mod script;
-mod sender;
+pub(super) mod sender;
 mod split;
-pub(crate) mod state;
 pub(crate) mod step;
+mod strategy;
 mod streams;
 mod values;
 
 use bytes::Bytes;
+
+use super::watch::Watch;
 
 /// The most keys that one transaction may use.
 const KEYS_MAX: usize = 1_000_000;
@@ -35,13 +38,23 @@ const TOO_MANY_KEYS: &str = "ERR a transaction across shards may use 1000000 key
 pub(crate) const TOO_MANY_BYTES: &str =
     "ERR a transaction across shards may write or move 512mb at most: nothing was changed";
 
+/// What a client has sent.
+pub(crate) enum Work<'a> {
+    /// The RESP array of one command.
+    Command(Bytes),
+    /// The RESP arrays from MULTI to EXEC, and the watched keys.
+    Multi(Bytes, Option<&'a mut Watch>),
+}
+
 /// Why an attempt has ended without a result. Except with [`Stop::Uncertain`], it has no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Stop {
+pub(crate) enum Stop {
     /// A key was locked, or has changed since the attempt used it.
     Conflict,
     /// A command needs all keys, and the attempt's workspaces have only some.
     NeedsAllKeys,
+    /// The attempt first needs a shard long after its start, when that shard's time is too far from the others'.
+    LateShard,
     /// A shard has no leader, or no longer has a slot. Holds the error reply, if the cause is another one.
     Unavailable(Option<Bytes>),
     /// The client gets this error reply.

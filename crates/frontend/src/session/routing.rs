@@ -1,7 +1,6 @@
 //! In a cluster: finds the replica for a command that was admitted, and remembers how long the command has waited for a
 //! leader.
 
-pub(crate) mod cross_slot;
 pub(crate) mod open_slots;
 
 use std::sync::Arc;
@@ -21,6 +20,7 @@ use super::rejection::Rejection;
 use super::transaction::MultiState;
 use super::{Deferred, Exchange, Next, ReadAccess, Session};
 use crate::client::registry::Client;
+use crate::routing::cross_slot;
 use crate::routing::fan_out::{FanOut, SEVERAL_SHARDS, is_about_all_keys};
 use crate::routing::router::{self, Routed};
 use crate::routing::table::RoutingSnapshot;

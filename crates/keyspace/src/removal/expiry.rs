@@ -15,6 +15,22 @@ use crate::values::hash::HashValue;
 type NextExpiry = (u64, KeyLocation);
 
 impl Keyspace {
+    /// Pins or unpins a key. Pins are in no snapshot: their owner must set them again after loading one.
+    pub fn set_pinned(&mut self, key: &[u8], is_pinned: bool) {
+        let location = self.location(0, key);
+        let position = (location.slot.number(), location.hash);
+        if is_pinned {
+            self.pinned.keys.insert(position);
+        } else {
+            self.pinned.keys.remove(&position);
+        }
+    }
+
+    /// Pins or unpins all keys at once, independently of [`Self::set_pinned`].
+    pub fn set_all_pinned(&mut self, is_pinned: bool) {
+        self.pinned.is_all = is_pinned;
+    }
+
     /// Records an expired key or field in the effects, if changes are tracked.
     pub(crate) fn record_expired(&mut self, location: KeyLocation, key: &[u8], field: Option<&[u8]>) {
         if self.tracks_changes {

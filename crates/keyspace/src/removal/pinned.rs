@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::keyspace::Keyspace;
 use crate::layout::expiry_index::ExpiryIndex;
 
 /// The pinned keys, by slot and hash. A pin applies to the key's name in every database.
 #[derive(Default)]
 pub(crate) struct PinnedKeys {
-    is_all: bool,
-    keys: BTreeSet<(u16, u64)>,
+    pub(super) is_all: bool,
+    pub(super) keys: BTreeSet<(u16, u64)>,
 }
 
 impl PinnedKeys {
@@ -18,24 +17,6 @@ impl PinnedKeys {
         let first = expiries.first().filter(|_| !self.is_all);
         let mut entries = std::iter::successors(first, |last| expiries.next_after(Some(*last)));
         if self.keys.is_empty() { first } else { entries.find(|&(_, slot, hash)| !self.keys.contains(&(slot, hash))) }
-    }
-}
-
-impl Keyspace {
-    /// Pins or unpins a key. Pins are in no snapshot: their owner must set them again after loading one.
-    pub fn set_pinned(&mut self, key: &[u8], is_pinned: bool) {
-        let location = self.location(0, key);
-        let position = (location.slot.number(), location.hash);
-        if is_pinned {
-            self.pinned.keys.insert(position);
-        } else {
-            self.pinned.keys.remove(&position);
-        }
-    }
-
-    /// Pins or unpins all keys at once, independently of [`Self::set_pinned`].
-    pub fn set_all_pinned(&mut self, is_pinned: bool) {
-        self.pinned.is_all = is_pinned;
     }
 }
 

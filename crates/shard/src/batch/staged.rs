@@ -4,9 +4,10 @@ use resp::{ArgumentRanges, Protocol};
 use slot::Slot;
 
 use super::{BATCH_BYTES_MAX, Op, RUN_OPS_MAX, Slots, offset};
+use crate::entry::keys::visit_item_keys;
 use crate::entry::{self, CommandHead, EntryKind, Shortage};
 use crate::exactly_once::{RequestId, RequestTag};
-use crate::transaction::{visit_item_keys, visit_keys};
+use crate::transaction::visit_keys;
 
 /// The commands that a connection collects from one socket read, so that it takes the shard's lock only once.
 #[derive(Default)]

@@ -11,9 +11,10 @@ use raft::Clock;
 use resp::ArgumentRanges;
 
 use super::Turn;
+use crate::entry::keys::visit_item_keys;
 use crate::entry::{EntryError, Item, Reader};
 use crate::exactly_once::RequestTag;
-use crate::transaction::{KeySet, Obstacle, visit_item_keys};
+use crate::transaction::{KeySet, Obstacle};
 
 /// What apply knows about conflicts in the current entry.
 #[derive(Default)]

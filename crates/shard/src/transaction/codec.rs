@@ -5,8 +5,8 @@ use bytes::{Buf, BufMut, Bytes};
 use keyspace::WatchMark;
 
 use super::TransactionId;
-use crate::entry::Precondition;
 use crate::exactly_once::RequestId;
+use crate::precondition::Precondition;
 
 /// A value that has an encoding.
 pub trait Field: Sized {

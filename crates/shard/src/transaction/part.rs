@@ -14,8 +14,7 @@ use slot::Slot;
 
 use super::KeySet;
 use super::codec::{Field, take_database, take_field};
-use crate::entry::Precondition;
-use crate::state::data::Data;
+use crate::precondition::Precondition;
 
 /// The events of the commands that move whole values between shards. An entry holds an index, so only append here.
 const EVENTS: [(EventClass, &str); 15] = [
@@ -124,23 +123,6 @@ impl Part {
         match &self.reads {
             ReadSet::Keys(keys) => keys.iter().any(|read| is_one(Slot::of_key(&read.key))),
             ReadSet::All(_) => Slot::all().any(is_one),
-        }
-    }
-
-    /// Whether the shard serves the keys, and no key is locked, has changed or has expired since it was first used.
-    pub fn is_valid(&self, data: &Data) -> bool {
-        let is_unchanged = |Precondition { database, key, mark }: &Precondition| {
-            let context = Context::of_entry(usize::from(*database), data.clock_ms().max(self.time_ms), 0);
-            data.serves(Slot::of_key(key))
-                && !data.transactions.is_locked(Some(key))
-                && data.is_unchanged(&context, key, *mark)
-                && !data.expires_between(context.database, key, self.time_ms, data.clock_ms())
-        };
-        match &self.reads {
-            ReadSet::Keys(keys) => keys.iter().all(is_unchanged),
-            ReadSet::All(revision) => {
-                data.revision() == *revision && !data.transactions.has_locks() && data.migrations.closed.is_empty()
-            }
         }
     }
 }

@@ -13,11 +13,11 @@ use super::part::{Operation, Part};
 use super::queue::{ClaimState, LockQueue};
 use super::step::LogStep;
 use super::table::{Commit, TransactionTable};
-use super::workspace::{KeyRefusal, Workspace};
 use super::{KeySet, TransactionId};
 use crate::exactly_once::RequestId;
 use crate::state::data::Data;
 use crate::state::fence::Fence;
+use crate::workspace::{KeyRefusal, Workspace};
 
 const NOW_MS: u64 = 1000;
 const LEASE: Duration = Duration::from_secs(1);

@@ -20,7 +20,7 @@ use resp::{Arguments, Reply};
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult, KeyError};
-use crate::key_scope::key_of_pattern;
+use crate::sort_pattern::key_of_pattern;
 use crate::spec::KeyPositions;
 
 type Text<'a> = Cow<'a, [u8]>;

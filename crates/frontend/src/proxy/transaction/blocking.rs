@@ -12,12 +12,13 @@ use slot::Slot;
 use tokio::time::{Instant, sleep, sleep_until};
 use topology::ShardId;
 
-use super::Stop;
-use super::coordinator::{Coordinator, Work};
-use super::execute::{Command, Strategy};
+use super::command::Command;
+use super::coordinator::Coordinator;
 use super::sender::StepSender;
 use super::step::Step;
+use super::strategy::Strategy;
 use super::streams::with_streams;
+use super::{Stop, Work};
 use crate::proxy::queue::{error, null_array};
 use crate::proxy::request::UnblockReceiver;
 
@@ -25,7 +26,7 @@ use crate::proxy::request::UnblockReceiver;
 const AGAIN_AFTER: Duration = Duration::from_millis(20);
 
 /// Runs a blocking command until it has a reply, its timeout passes, or CLIENT UNBLOCK ends it.
-pub(super) async fn run(
+pub(crate) async fn run(
     coordinator: &mut Coordinator<'_>,
     raw: Bytes,
     mut ending: UnblockReceiver,

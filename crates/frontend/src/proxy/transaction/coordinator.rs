@@ -3,21 +3,18 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use adapters::DOWN;
 use bytes::Bytes;
 use resp::Protocol;
-use shard::{Operation, PubSubMessage, UNCERTAIN};
+use shard::{Caller, Operation, PubSubMessage};
 use tokio::time::Instant;
 
 use super::attempt::{Attempt, RUN_TIME_MAX, UsedKeys};
 use super::execute::Executor;
 use super::script::Scripts;
 use super::sender::StepSender;
-use super::{Stop, blocking};
-use crate::proxy::forward::Forwarder;
+use super::{Stop, Work};
 use crate::proxy::patience::Patience;
-use crate::proxy::queue::{error, null_array};
-use crate::proxy::watch::Watch;
+use crate::proxy::queue::null_array;
 
 /// How long a transaction may be silent before it loses its reservations, and before its locks are resolved without it.
 /// A transaction that takes longer gets a longer lease for its next attempt.
@@ -27,79 +24,28 @@ const CONFLICTS_BEFORE_ALL_KEYS: u32 = 6;
 /// A transaction gives up if it still meets conflicts after this time.
 const CONFLICTS_TIME_MAX: Duration = Duration::from_secs(60);
 
-const TOO_MANY_CONFLICTS: &str =
-    "TRYAGAIN a transaction across shards has met conflicts for 60 seconds: nothing was changed";
-
-/// What a client has sent.
-pub(crate) enum Work<'a> {
-    /// The RESP array of one command.
-    Command(Bytes),
-    /// The RESP arrays from MULTI to EXEC, and the watched keys.
-    Multi(Bytes, Option<&'a mut Watch>),
-}
-
-/// How a transaction has ended.
-pub(crate) enum Coordinated {
-    /// With this reply.
-    Reply(Bytes),
-    /// With this error of the proxy, because a shard is unavailable.
-    Failed(Bytes),
-    /// Without an effect, because a shard has a member whose version knows no transactions.
-    Unsupported,
-}
-
 /// Runs the transactions of one client.
-pub(super) struct Coordinator<'a> {
+pub(crate) struct Coordinator<'a> {
     pub(super) sender: StepSender<'a>,
     pub(super) client: u64,
-    tracks_reads: bool,
+    /// The client has CLIENT TRACKING on.
+    pub(crate) tracks_reads: bool,
     /// The client does not wait for a shard without a leader.
-    has_waited: bool,
+    pub(crate) has_waited: bool,
     scripts: Scripts,
-    published: Vec<PubSubMessage>,
+    /// The Pub/Sub messages of the committed scripts.
+    pub(crate) published: Vec<PubSubMessage>,
     /// Whether the last attempt has used more than one shard.
-    spans_shards: bool,
+    pub(crate) spans_shards: bool,
 }
 
-impl Forwarder {
-    /// Runs a command or a MULTI as a transaction across shards.
-    pub(crate) async fn coordinate(&mut self, mut work: Work<'_>) -> Coordinated {
-        let (node, client_context, address) = (&*self.node, &self.client_context, &self.client.address);
-        let mut coordinator = Coordinator {
-            sender: StepSender { node, links: &mut self.links, client_context, address, timeout: self.timeout },
-            client: self.client.id,
-            tracks_reads: self.forward_queue.tracks_reads,
-            has_waited: self.has_waited,
-            scripts: Scripts::new(self.caller.clone()),
-            published: Vec::new(),
-            spans_shards: false,
-        };
-        let result = match (&mut work, &self.ending) {
-            (Work::Command(raw), Some(ending)) => blocking::run(&mut coordinator, raw.clone(), ending.clone()).await,
-            (work, _) => coordinator.run(work).await,
-        };
-        self.published.append(&mut coordinator.published);
-        let spans_shards = coordinator.spans_shards;
-        match result {
-            Ok(reply) => {
-                if let (Work::Command(raw), false) = (&work, spans_shards) {
-                    self.links.spanning_scripts.remove(raw);
-                }
-                Coordinated::Reply(reply)
-            }
-            Err(Stop::Refused(reply)) => Coordinated::Reply(reply),
-            Err(Stop::Unsupported) => Coordinated::Unsupported,
-            Err(Stop::Unavailable(cause)) => Coordinated::Failed(cause.unwrap_or_else(|| error(DOWN))),
-            Err(Stop::Conflict | Stop::NeedsAllKeys) => Coordinated::Reply(error(TOO_MANY_CONFLICTS)),
-            Err(Stop::Uncertain) => {
-                self.node.request_ids.uncertain.fetch_add(1, Ordering::Relaxed);
-                Coordinated::Failed(error(UNCERTAIN))
-            }
-        }
+impl<'a> Coordinator<'a> {
+    /// `caller` is the user of the client's scripts, if that user is restricted.
+    pub(crate) fn new(sender: StepSender<'a>, client: u64, caller: Option<Caller>) -> Self {
+        let (scripts, published) = (Scripts::new(caller), Vec::new());
+        Self { sender, client, tracks_reads: false, has_waited: false, scripts, published, spans_shards: false }
     }
-}
 
-impl Coordinator<'_> {
     pub(super) fn protocol(&self) -> Protocol {
         self.sender.client_context.protocol
     }
@@ -111,7 +57,7 @@ impl Coordinator<'_> {
     }
 
     /// Makes attempts until one succeeds. If `work` is a blocking XREAD, replaces each `$` in it.
-    pub(super) async fn run(&mut self, work: &mut Work<'_>) -> Result<Bytes, Stop> {
+    pub(crate) async fn run(&mut self, work: &mut Work<'_>) -> Result<Bytes, Stop> {
         let (node, began, timeout) = (self.sender.node, Instant::now(), self.sender.timeout);
         let (mut used, mut lease, mut conflicts) = (UsedKeys::default(), LEASE_MIN, 0);
         let (pauses, mut unavailable_for) = (Patience::new(timeout), Duration::ZERO);
@@ -124,6 +70,7 @@ impl Coordinator<'_> {
                     return Ok(reply);
                 }
                 Err(Stop::NeedsAllKeys) => used.is_all = true,
+                Err(Stop::LateShard) => (),
                 Err(Stop::Conflict) if began.elapsed() < CONFLICTS_TIME_MAX => {
                     node.transactions.conflicts.fetch_add(1, Ordering::Relaxed);
                     conflicts += 1;

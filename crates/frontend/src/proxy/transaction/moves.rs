@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::Stop;
 use super::attempt::Attempt;
-use super::execute::{Command, encode, is_error};
+use super::command::{Command, encode, is_error};
 use super::sender::{bulk_of, count_of};
 use crate::proxy::merge::each;
 use crate::routing::fan_out::line;

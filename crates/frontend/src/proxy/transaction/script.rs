@@ -12,17 +12,18 @@ use raft::Clock;
 use resp::{ArgumentRanges, Arguments, ErrorLine, parse_stored};
 use shard::{
     Caller, Functions, Halt, Libraries, NO_SCRIPT, Operation, ProxiedCall, ResolvedScript, ScriptHash, ScriptRequest,
-    SuspendedScript, Suspension, show_hash,
+    ScriptResult, SuspendedScript, Suspension, show_hash,
 };
 use tokio::time::Instant;
 use topology::ShardId;
 
 use super::Stop;
 use super::attempt::Attempt;
-use super::execute::{Command, Executor, encode, execute_on_data};
+use super::command::{Command, encode};
 use super::moves::bulks_of;
 use super::sender::bulk_of;
 use super::step::Step;
+use super::strategy::execute_on_data;
 use crate::proxy::plan::any_slot;
 use crate::proxy::queue::error;
 
@@ -140,15 +141,15 @@ async fn find_body(
     Ok(body)
 }
 
-/// Runs EVAL, EVALSHA, FCALL or one of their read-only forms.
+/// Runs EVAL, EVALSHA, FCALL or one of their read-only forms. Adds the outcome to `results`.
 pub(super) async fn run(
-    executor: &mut Executor<'_, '_>,
+    attempt: &mut Attempt<'_, '_>,
+    scripts: &mut Scripts,
+    results: &mut Vec<ScriptResult>,
     run: ScriptRun,
-    operation: &Operation,
-    arguments: Arguments<'_>,
+    (operation, arguments): (&Operation, Arguments<'_>),
 ) -> Result<Bytes, Stop> {
-    let (Executor { attempt, scripts, results }, call) = (executor, ScriptCall::parse(arguments));
-    let call = match call {
+    let call = match ScriptCall::parse(arguments) {
         Ok(call) => call,
         Err(why) => return Ok(error(why.to_string())),
     };

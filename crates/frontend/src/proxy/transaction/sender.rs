@@ -27,14 +27,14 @@ const UNKNOWN_COMMAND: &[u8] = b"-ERR unknown command";
 pub(super) type Answer = Result<Bytes, Stop>;
 
 /// Sends steps over the backend connections of one client.
-pub(super) struct StepSender<'a> {
-    pub(super) node: &'a Service,
-    pub(super) links: &'a mut BackendLinks,
+pub(crate) struct StepSender<'a> {
+    pub(crate) node: &'a Service,
+    pub(crate) links: &'a mut BackendLinks,
     /// The client's user. Each step sets its own shard.
-    pub(super) client_context: &'a ClientContext,
-    pub(super) address: &'a str,
+    pub(crate) client_context: &'a ClientContext,
+    pub(crate) address: &'a str,
     /// How long a step waits for a leader that does not answer.
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl<'a> StepSender<'a> {

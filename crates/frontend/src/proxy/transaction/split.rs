@@ -9,7 +9,7 @@ use topology::ShardId;
 
 use super::Stop;
 use super::attempt::Attempt;
-use super::execute::{Command, encode, is_error};
+use super::command::{Command, encode, is_error};
 use super::sender::count_of;
 use crate::proxy::merge::Merge;
 

@@ -6,7 +6,7 @@ use shard::Operation;
 
 use super::Stop;
 use super::attempt::Attempt;
-use super::execute::{Command, encode, is_error};
+use super::command::{Command, encode, is_error};
 use super::sender::bulk_of;
 use super::split::{Share, in_order};
 use crate::proxy::merge::each;

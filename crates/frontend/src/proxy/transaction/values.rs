@@ -12,7 +12,7 @@ use resp::ArgumentRanges;
 use shard::{EventOverride, Operation};
 
 use super::attempt::Attempt;
-use super::execute::{Command, is_error, scratch_keyspace};
+use super::command::{Command, is_error, scratch_keyspace};
 use super::moves::bulks_of;
 use super::sender::{bulk_of, count_of};
 use super::{BYTES_MAX, KEYS_MAX, Stop, TOO_MANY_BYTES, TOO_MANY_KEYS};

@@ -4,10 +4,10 @@ use commands::{FeedCommand, Handler, NodeCommand, Spec};
 use resp::Arguments;
 
 use super::{ALL_KEYS_IN_TRANSACTION, ProxyState};
+use crate::routing::cross_slot;
 use crate::service::Service;
 use crate::session::command_kind::is_debug_digest;
 use crate::session::context::CommandContext;
-use crate::session::routing::cross_slot;
 use crate::session::transaction::MultiState;
 
 const NO_MIGRATE: &str = "ERR MIGRATE is not available on proxy-port: use the normal port";

@@ -10,9 +10,10 @@ use slot::Slot;
 use super::effect_of;
 use crate::proxy::plan::{Destination, Part};
 use crate::proxy::queue::{Effect, ForwardQueue, QueuedTransaction};
+use crate::routing::cross_slot::sorts_by_keys_elsewhere;
 use crate::session::transaction::Transaction;
 use crate::session::transaction::queue::stored;
-use crate::session::{Deferred, Exchange, Next, Session, sorts_by_keys_elsewhere};
+use crate::session::{Deferred, Exchange, Next, Session};
 
 impl Session {
     /// Runs EXEC. `None`: the transaction has nothing to forward, and runs here.

@@ -9,9 +9,9 @@ use keyspace::{Context, Keyspace};
 use resp::{Arguments, Reply};
 use slot::{Slot, SlotSet};
 
-use super::part::{Operation, Part, ReadSet};
-use crate::entry::Precondition;
+use crate::precondition::Precondition;
 use crate::state::data::Data;
+use crate::transaction::part::{Operation, Part, ReadSet};
 
 /// Why a transaction cannot use a key now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

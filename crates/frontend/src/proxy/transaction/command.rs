@@ -1,0 +1,76 @@
+//! A command of a transaction, and what the strategies do with commands and replies.
+
+use bytes::Bytes;
+use commands::Spec;
+use keyspace::{Context, Keyspace, Settings};
+use resp::{ArgumentRanges, Arguments, Reply, parse_stored};
+use shard::Operation;
+
+use super::attempt::Attempt;
+
+/// A parsed command on data.
+#[derive(Clone, Copy)]
+pub(super) struct Command<'a> {
+    pub(super) operation: &'a Operation,
+    pub(super) spec: &'static Spec,
+    pub(super) arguments: Arguments<'a>,
+}
+
+impl<'a> Command<'a> {
+    /// The command's keys, each with its position.
+    pub(super) fn keys(self) -> impl Iterator<Item = (usize, &'a [u8])> {
+        let positions = self.spec.keys(self.arguments).filter(|_| self.spec.has_keys()).into_iter().flatten();
+        positions.filter_map(move |position| Some((position, self.arguments.get(position)?)))
+    }
+
+    pub(super) fn word(self, position: usize) -> &'a [u8] {
+        self.arguments.get(position).unwrap_or_default()
+    }
+
+    /// Builds another command with the same database and protocol.
+    pub(super) fn derive<'w>(self, words: impl IntoIterator<Item = &'w [u8]>) -> Operation {
+        let mut raw = Vec::new();
+        resp::write_command(&mut raw, Vec::from_iter(words));
+        Operation { raw: raw.into(), ..self.operation.clone() }
+    }
+
+    /// Runs the command on a keyspace of this node.
+    pub(super) fn run_on(self, keyspace: &mut Keyspace, now_ms: u64) -> Bytes {
+        let mut context = Context::of_entry(usize::from(self.operation.database), now_ms, 0);
+        context.is_in_script = self.operation.is_in_script;
+        let mut reply = Reply::new(self.operation.protocol);
+        commands::run_write(self.spec, keyspace, self.arguments, &context, &mut reply);
+        reply.into_bytes().into()
+    }
+
+    /// The reply if no key exists. It is the error if the arguments are invalid.
+    pub(super) fn reply_without_keys(self, attempt: &Attempt<'_, '_>) -> Bytes {
+        self.run_on(&mut scratch_keyspace(attempt), attempt.sender.node.control.time_ms())
+    }
+}
+
+/// Creates an empty keyspace on this node.
+pub(super) fn scratch_keyspace(attempt: &Attempt<'_, '_>) -> Keyspace {
+    let random = &attempt.sender.node.control.random;
+    Keyspace::new(Settings::new([random.next_u64(), random.next_u64()]))
+}
+
+pub(super) fn is_error(reply: &[u8]) -> bool {
+    reply.starts_with(b"-")
+}
+
+/// Encodes a reply.
+pub(super) fn encode(operation: &Operation, write: impl FnOnce(&mut Reply)) -> Bytes {
+    let mut reply = Reply::new(operation.protocol);
+    write(&mut reply);
+    reply.into_bytes().into()
+}
+
+/// Splits consecutive RESP arrays.
+pub(super) fn each_command(mut raw: Bytes) -> impl Iterator<Item = Bytes> {
+    let mut ranges = ArgumentRanges::default();
+    std::iter::from_fn(move || {
+        let length = parse_stored(&raw, &mut ranges).ok()?.raw().len();
+        Some(raw.split_to(length))
+    })
+}

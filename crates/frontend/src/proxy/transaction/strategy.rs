@@ -1,0 +1,130 @@
+//! Runs one command on data: sends it to the shard of its keys, or divides it among several shards.
+
+use bytes::Bytes;
+use commands::{Flags, Spec};
+use shard::Operation;
+use topology::ShardId;
+
+use super::attempt::Attempt;
+use super::command::{Command, each_command, encode};
+use super::{Stop, moves, split, streams, values};
+use crate::proxy::plan::{self, Destination};
+use crate::proxy::queue::error;
+
+/// How a command whose keys are on several shards runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Strategy {
+    /// Each shard runs the command on its own keys.
+    Split,
+    /// As `Split`, if a trial succeeds on every shard.
+    SplitIfAllSucceed,
+    /// The command runs on one key after the other, until one has an element.
+    FirstPop,
+    /// A pop from one list, and a push to another.
+    ListMove,
+    SetMove,
+    StreamRead,
+    /// The command runs on the proxy, on copies of its keys' whole values.
+    WholeValues,
+}
+
+impl Strategy {
+    pub(super) fn of(spec: &Spec) -> Self {
+        match spec.name {
+            "MGET" | "MSET" | "DEL" | "UNLINK" | "EXISTS" | "TOUCH" => Self::Split,
+            "MSETNX" | "MSETEX" => Self::SplitIfAllSucceed,
+            "LMPOP" | "BLMPOP" | "BLPOP" | "BRPOP" | "ZMPOP" | "BZMPOP" | "BZPOPMIN" | "BZPOPMAX" => Self::FirstPop,
+            "LMOVE" | "BLMOVE" | "LMOVEM" | "BLMOVEM" | "RPOPLPUSH" | "BRPOPLPUSH" => Self::ListMove,
+            "SMOVE" => Self::SetMove,
+            "XREAD" | "XREADGROUP" => Self::StreamRead,
+            _ => Self::WholeValues,
+        }
+    }
+}
+
+/// The shard that has all keys of a command; `None` if there are several shards, or no keys.
+pub(super) fn only_shard(attempt: &Attempt<'_, '_>, command: Command<'_>) -> Result<Option<ShardId>, Stop> {
+    let mut only = None;
+    for (_, key) in command.keys() {
+        let shard = attempt.shard_of(key)?;
+        if *only.get_or_insert(shard) != shard {
+            return Ok(None);
+        }
+    }
+    Ok(only.filter(|_| !commands::uses_unnamed_keys(command.spec, command.arguments)))
+}
+
+/// Runs a read or write command.
+pub(super) async fn execute_on_data(attempt: &mut Attempt<'_, '_>, command: Command<'_>) -> Result<Bytes, Stop> {
+    let spec = command.spec;
+    attempt.adds_data |= spec.flags.contains(Flags::DENYOOM);
+    if let Some(shard) = only_shard(attempt, command)? {
+        return attempt.run_one(shard, command.operation.clone()).await;
+    }
+    if spec.container_name() == Some("DEBUG") || spec.scans_cluster() {
+        let name = spec.name.to_ascii_lowercase();
+        return Ok(error(format!("ERR Command '{name}' is not available in a transaction across shards")));
+    }
+    if commands::uses_all_keys(spec) {
+        return run_on_all_keys(attempt, command).await;
+    }
+    if command.keys().next().is_none() {
+        return Ok(command.reply_without_keys(attempt));
+    }
+    match Strategy::of(spec) {
+        Strategy::Split => split::run_on_each_shard(attempt, command).await,
+        Strategy::SplitIfAllSucceed => split::run_if_all_succeed(attempt, command).await,
+        Strategy::FirstPop => split::pop_first(attempt, command).await,
+        Strategy::ListMove => moves::move_elements(attempt, command).await,
+        Strategy::SetMove => moves::move_member(attempt, command).await,
+        Strategy::StreamRead => streams::read(attempt, command).await,
+        Strategy::WholeValues => values::run_on_copies(attempt, command).await,
+    }
+}
+
+/// Runs a command about all keys, with the same parts as outside of a transaction.
+async fn run_on_all_keys(attempt: &mut Attempt<'_, '_>, command: Command<'_>) -> Result<Bytes, Stop> {
+    if !attempt.used.is_all {
+        return Err(Stop::NeedsAllKeys);
+    }
+    let plan = plan::without_keys(command.spec, command.arguments, &attempt.shard_map);
+    let mut operations = Vec::new();
+    for part in &plan.parts {
+        let shard = match part.to {
+            Destination::Shard(shard) => Some(shard),
+            Destination::Slot(slot) => attempt.shard_map.shard_of(slot),
+            Destination::Coordinator => None,
+        };
+        let shard = shard.ok_or(Stop::Unavailable(None))?;
+        let raws = each_command(Bytes::copy_from_slice(&part.raw));
+        operations.extend(raws.map(|raw| (shard, Operation { raw, ..command.operation.clone() })));
+    }
+    let mut replies = attempt.run(operations).await?.into_iter();
+    let of_part = |part: &plan::Part| replies.by_ref().take(part.replies as usize).collect::<Vec<_>>().concat().into();
+    let replies: Vec<Bytes> = plan.parts.iter().map(of_part).collect();
+    let seed = attempt.sender.node.control.random.next_u64();
+    Ok(encode(command.operation, |reply| plan.merge.write(&replies, seed, reply)))
+}
+
+#[cfg(test)]
+mod tests {
+    use commands::{Handler, Keys};
+
+    use super::*;
+
+    /// A new command with several keys needs a decision: whole values are always right, but may be expensive.
+    #[test]
+    fn every_command_with_several_keys_has_a_strategy() {
+        let has_several_keys = |spec: &&Spec| spec.has_keys() && !matches!(spec.keys, Keys::One(_));
+        let on_data = commands::rows().filter(|spec| matches!(spec.handler, Handler::Read(_) | Handler::Write(_)));
+        let moving = on_data.filter(has_several_keys).filter(|spec| Strategy::of(spec) == Strategy::WholeValues);
+        let mut names: Vec<&str> = moving.inspect(|spec| assert!(spec.waits.is_none())).map(|spec| spec.name).collect();
+        names.sort_unstable();
+        assert_eq!(
+            names.join(" "),
+            "BITOP COPY GEORADIUS GEORADIUSBYMEMBER GEOSEARCHSTORE LCS PFCOUNT PFMERGE RENAME RENAMENX SDIFF SDIFFCARD \
+             SDIFFSTORE SINTER SINTERCARD SINTERSTORE SORT SORT_RO SUNION SUNIONCARD SUNIONSTORE ZDIFF ZDIFFSTORE ZINTER \
+             ZINTERCARD ZINTERSTORE ZRANGESTORE ZUNION ZUNIONSTORE"
+        );
+    }
+}
