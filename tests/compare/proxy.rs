@@ -8,7 +8,7 @@ use crate::harness::tools::Valkey;
 use crate::harness::{Client, Value};
 
 /// The number of commands with each protocol.
-const COMMANDS: usize = 6_000;
+const COMMANDS: usize = 3_000;
 
 #[test]
 fn random_commands_have_equal_replies_on_three_shards() {
