@@ -341,7 +341,8 @@ impl Run {
     async fn transactions(&mut self) -> Result<(), String> {
         self.wait_until_stable().await?;
         let normal_port = |number| self.router(number, false);
-        let clients = TransactionClients::start(&self.harness, MEMBERS, &transactions::TAGS, normal_port).await?;
+        let run = (self.harness.seed, &self.harness.hosts, &self.harness.oracle);
+        let clients = TransactionClients::start(run, MEMBERS, &transactions::TAGS, normal_port).await?;
         self.follow_plan().await?;
         self.heal().await?;
         clients.stop();

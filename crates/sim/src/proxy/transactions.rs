@@ -11,6 +11,7 @@ mod expiry;
 mod lists;
 mod tokens;
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -23,10 +24,11 @@ use tokio::time;
 use super::client::{ProxyClient, is_locked};
 use super::{FIRST_CLIENT, Shared, Tag};
 use crate::client::{Command, command};
-use crate::oracle::Outcome;
+use crate::hosts::SharedHosts;
+use crate::oracle::{Oracle, Outcome};
 use crate::response::{Response, number};
 use crate::router::Router;
-use crate::run::Harness;
+use crate::seed::Seed;
 use crate::tasks;
 use crate::workload::PAUSE;
 
@@ -66,12 +68,12 @@ impl TransactionClients {
     /// # Errors
     /// If some shard does not store replies.
     pub(crate) async fn start<R: Router + 'static>(
-        harness: &Harness,
+        (seed, hosts, oracle): (Seed, &SharedHosts, &Rc<RefCell<Oracle>>),
         host_count: usize,
         tags: &[Tag],
         normal_port: impl Fn(usize) -> R,
     ) -> Result<Self, String> {
-        let shared = Shared::warm_up(harness.seed, &harness.hosts, &harness.oracle, host_count, tags).await?;
+        let shared = Shared::warm_up(seed, hosts, oracle, host_count, tags).await?;
         TransactionClient::of_proxy(FIRST_CLIENT - 1, &shared).create_baton().await;
         let mut working = Vec::new();
         for (number, workload) in (FIRST_CLIENT..).zip(OF_PROXY) {
