@@ -10,6 +10,15 @@ use crate::harness::{Client, Value};
 /// The number of commands with each protocol.
 const COMMANDS: usize = 3_000;
 
+/// Each general encoding, with the compact one that RESTORE gives a small value.
+const COMPACTED: [(&str, &str); 5] = [
+    ("skiplist", "listpack"),
+    ("quicklist", "listpack"),
+    ("hashtable", "listpack"),
+    ("hashtable", "intset"),
+    ("listpack", "intset"),
+];
+
 #[test]
 fn random_commands_have_equal_replies_on_three_shards() {
     let valkey = Valkey::start(&["--enable-debug-command", "yes", "--hz", "500"]);
@@ -27,6 +36,8 @@ pub(super) fn is_excused(command: &Command, expected: &Value, found: &Value) -> 
         "SCAN" => Rule::Anything.is_equal(expected, found),
         // A stream travels between shards as a DUMP payload, which lacks the active times of consumers.
         "XINFO" => is_equal(command, &without_active_times(expected), &without_active_times(found)),
+        // A value that travels gets its most compact encoding, as after DUMP and RESTORE.
+        "OBJECT" => COMPACTED.contains(&(expected.text().as_str(), found.text().as_str())),
         _ => false,
     }
 }
