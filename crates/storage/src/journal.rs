@@ -24,140 +24,25 @@
 use std::cmp::Ordering;
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use crate::{Error, files, keys};
+use crate::{Error, files};
 
 mod blocks;
+mod record;
+mod replay;
+
+pub(crate) use record::{Change, Record, changes, is_long};
+pub(crate) use replay::{each, each_number, replay};
 
 /// While the journal cannot switch to its other file, the current file may grow to this many times its normal size. The
 /// last record may exceed that.
 const GROWTH_MAX: u64 = 4;
 
-/// A record of more than this many bytes is applied to sled change by change, not as one batch; see [`is_long`].
-const LONG_BYTES: usize = 3 << 19;
-
-const HEAD_BYTES: usize = 4 + 8 + 8 + 8;
-
 /// How many low bits of a generation count the file switches (turns) since the store was opened. The other 24 bits
 /// count the starts, which is enough for 16 million.
 const TURN_BITS: u32 = 40;
-
-/// The value length that marks a removal.
-const REMOVED: u32 = u32::MAX;
-
-/// One journal record: key changes that become durable together. `bytes` begins with space for the record's header.
-pub(crate) struct Record {
-    bytes: Vec<u8>,
-    insertion_count: usize,
-    removal_count: usize,
-}
-
-impl Record {
-    /// A record without changes.
-    pub(crate) fn new() -> Self {
-        Self { bytes: vec![0; HEAD_BYTES], insertion_count: 0, removal_count: 0 }
-    }
-
-    /// Whether the record has no changes.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.bytes.len() == HEAD_BYTES
-    }
-
-    /// Allocates capacity for this many more bytes of changes.
-    pub(crate) fn reserve(&mut self, bytes: usize) {
-        self.bytes.reserve(bytes);
-    }
-
-    /// Sets a key. The last change of a key in a record wins.
-    pub(crate) fn insert(&mut self, key: &[u8], value: &[u8]) {
-        let length = u32::try_from(value.len()).expect("values have a few KiB");
-        self.change(key, length);
-        self.bytes.extend_from_slice(value);
-        self.insertion_count += 1;
-    }
-
-    /// Removes a key.
-    pub(crate) fn remove(&mut self, key: &[u8]) {
-        self.change(key, REMOVED);
-        self.removal_count += 1;
-    }
-
-    fn change(&mut self, key: &[u8], length: u32) {
-        self.bytes.push(u8::try_from(key.len()).expect("keys have at most 29 bytes"));
-        self.bytes.extend_from_slice(&length.to_le_bytes());
-        self.bytes.extend_from_slice(key);
-    }
-
-    /// How many of the changes set a key.
-    pub(crate) fn insertion_count(&self) -> usize {
-        self.insertion_count
-    }
-
-    /// Whether the record is so large that its changes are applied to sled one by one, not as a batch; see [`is_long`].
-    pub(crate) fn is_long(&self) -> bool {
-        is_long(self.body().len(), self.removal_count)
-    }
-
-    /// How many of the changes remove a key.
-    pub(crate) fn removal_count(&self) -> usize {
-        self.removal_count
-    }
-
-    /// The encoded changes, without the header. [`changes`] decodes them.
-    pub(crate) fn body(&self) -> &[u8] {
-        &self.bytes[HEAD_BYTES..]
-    }
-
-    fn bytes(&self) -> u64 {
-        self.bytes.len() as u64
-    }
-
-    fn seal(&mut self, generation: u64, number: u64) {
-        let length = self.body().len() as u64;
-        self.bytes[4..12].copy_from_slice(&generation.to_le_bytes());
-        self.bytes[12..20].copy_from_slice(&number.to_le_bytes());
-        self.bytes[20..28].copy_from_slice(&length.to_le_bytes());
-        let crc = crc32fast::hash(&self.bytes[4..]);
-        self.bytes[..4].copy_from_slice(&crc.to_le_bytes());
-    }
-}
-
-/// Whether a record of this size, or with this many removals, is too large to apply to sled as one batch. A round of
-/// ordinary entries stays below the limit; such a record adds or removes an entry of several MiB.
-pub(crate) const fn is_long(bytes: usize, removal_count: usize) -> bool {
-    bytes > LONG_BYTES || removal_count > LONG_BYTES / keys::PART_BYTES
-}
-
-/// One change of a record: a key and its new value; `None` removes the key.
-pub(crate) type Change<'a> = (&'a [u8], Option<&'a [u8]>);
-
-/// Decodes the changes of a record. The iterator yields `None` and ends where the bytes cannot be read.
-pub(crate) fn changes(mut body: &[u8]) -> impl Iterator<Item = Option<Change<'_>>> {
-    std::iter::from_fn(move || {
-        if body.is_empty() {
-            return None;
-        }
-        let change = split_change(body);
-        body = change.map_or(&[], |(_, rest)| rest);
-        Some(change.map(|(change, _)| change))
-    })
-}
-
-fn split_change(body: &[u8]) -> Option<(Change<'_>, &[u8])> {
-    let (key_length, rest) = body.split_first()?;
-    let (length, rest) = rest.split_first_chunk::<4>()?;
-    let (key, rest) = rest.split_at_checked(usize::from(*key_length))?;
-    match u32::from_le_bytes(*length) {
-        REMOVED => Some(((key, None), rest)),
-        length => {
-            let (value, rest) = rest.split_at_checked(length as usize)?;
-            Some(((key, Some(value)), rest))
-        }
-    }
-}
 
 /// The two files of the journal, open for writing.
 pub(crate) struct Journal {
@@ -265,102 +150,6 @@ impl Journal {
         }
         Ok(())
     }
-}
-
-/// Calls `apply` for each record with a number `> held`, in order, and returns the number of the last record. `held`
-/// and the start number `start` come from sled, whose directory is `raft`. The first such record must have the number
-/// `held + 1` and belong to that start. Otherwise sled has lost data that it had synced.
-pub(crate) fn replay(
-    dir: &Path,
-    raft: &Path,
-    held: u64,
-    start: u64,
-    mut apply: impl FnMut(u64, &[u8], &Path) -> Result<(), Error>,
-) -> Result<u64, Error> {
-    let mut last = held;
-    for turn in turns(dir)? {
-        for (number, body) in turn.records {
-            if number <= last {
-                continue;
-            }
-            let name = turn.path.display();
-            if turn.generation >> TURN_BITS != start {
-                let why = format!("it is older than {name} and lacks its record {number}");
-                return Err(Error::damaged(raft, why));
-            }
-            if number != last + 1 {
-                let why = format!("with the journal it ends at record {last}, but {name} continues with {number}");
-                return Err(Error::damaged(raft, why));
-            }
-            apply(number, &turn.bytes[body], &turn.path)?;
-            last = number;
-        }
-    }
-    Ok(last)
-}
-
-/// Calls `take` with the changes of every record, in order.
-pub(crate) fn each(dir: &Path, mut take: impl FnMut(&[u8])) -> Result<(), Error> {
-    for turn in turns(dir)? {
-        turn.records.into_iter().for_each(|(_, body)| take(&turn.bytes[body]));
-    }
-    Ok(())
-}
-
-/// Calls `take` with the number of every record, in order.
-pub(crate) fn each_number(dir: &Path, mut take: impl FnMut(u64)) -> Result<(), Error> {
-    turns(dir)?.iter().flat_map(|turn| &turn.records).for_each(|(number, _)| take(*number));
-    Ok(())
-}
-
-/// Reads both journal files, and returns the one with the older records first.
-fn turns(dir: &Path) -> Result<[Turn; 2], Error> {
-    let read = |path: PathBuf| match files::read_if_present(&path)? {
-        Some(bytes) => Ok(Turn::read(path, bytes)),
-        None => Err(Error::Missing { dir: dir.parent().unwrap_or(dir).to_path_buf(), missing: path }),
-    };
-    let [first, second] = paths(dir);
-    let mut turns = [read(first)?, read(second)?];
-    turns.sort_by_key(|turn| turn.generation);
-    Ok(turns)
-}
-
-/// The records of one file.
-struct Turn {
-    path: PathBuf,
-    bytes: Vec<u8>,
-    /// The generation of the file's records; 0 if the file has no record.
-    generation: u64,
-    /// The number of each record, and the range of its changes in `bytes`.
-    records: Vec<(u64, Range<usize>)>,
-}
-
-impl Turn {
-    fn read(path: PathBuf, bytes: Vec<u8>) -> Self {
-        let mut turn = Self { path, bytes, generation: 0, records: Vec::new() };
-        let mut at = 0;
-        while let Some((generation, number, body)) = record_at(&turn.bytes, at) {
-            let follows = turn.records.last().is_none_or(|(last, _)| *last + 1 == number);
-            if !follows || !(turn.records.is_empty() || turn.generation == generation) {
-                break;
-            }
-            at = body.end;
-            turn.generation = generation;
-            turn.records.push((number, body));
-        }
-        turn
-    }
-}
-
-/// Decodes the record at offset `at` into its generation, its number and the byte range of its changes. `None` if its
-/// checksum is wrong.
-fn record_at(bytes: &[u8], at: usize) -> Option<(u64, u64, Range<usize>)> {
-    let head = bytes.get(at..)?.first_chunk::<HEAD_BYTES>()?;
-    let field = |from: usize| head[from..from + 8].first_chunk::<8>().copied().map(u64::from_le_bytes);
-    let (generation, number, length) = (field(4)?, field(12)?, usize::try_from(field(20)?).ok()?);
-    let body = at + HEAD_BYTES..(at + HEAD_BYTES).checked_add(length)?;
-    let sealed = bytes.get(at + 4..body.end)?;
-    (crc32fast::hash(sealed).to_le_bytes() == head[..4]).then_some((generation, number, body))
 }
 
 /// The paths of the journal's two files.

@@ -1,6 +1,7 @@
 //! Replays files that were cut, damaged or reused. The result must be records without a gap, or an error.
 
 use std::fs;
+use std::ops::Range;
 
 use super::*;
 use crate::tests::TestDir;
