@@ -68,6 +68,10 @@ impl LogStore for DynLogStore {
         self.0.synced(group)
     }
 
+    fn allow_newest_format(&self) {
+        self.0.allow_newest_format();
+    }
+
     fn is_writing_large(&self) -> bool {
         self.0.is_writing_large()
     }
@@ -114,6 +118,7 @@ trait StoreObject: Send + Sync {
     fn set_durability(&self, group: GroupId, durability: Durability);
     fn durability(&self, group: GroupId) -> Durability;
     fn synced(&self, group: GroupId) -> Option<LogId>;
+    fn allow_newest_format(&self);
     fn is_writing_large(&self) -> bool;
     fn read(&self, group: GroupId, from: u64, to: u64, max_bytes: usize)
     -> BoxFuture<'_, io::Result<Vec<StoredEntry>>>;
@@ -153,6 +158,10 @@ impl<L: LogStore> StoreObject for Erased<L> {
 
     fn synced(&self, group: GroupId) -> Option<LogId> {
         self.0.synced(group)
+    }
+
+    fn allow_newest_format(&self) {
+        self.0.allow_newest_format();
     }
 
     fn is_writing_large(&self) -> bool {

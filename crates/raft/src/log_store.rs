@@ -144,6 +144,9 @@ pub trait LogStore: Clone + Send + Sync + 'static {
     /// `None` after a start, until something was synced.
     fn synced(&self, group: GroupId) -> Option<LogId>;
 
+    /// Lets the store change its files to a format that earlier releases cannot read. Until then it keeps their format.
+    fn allow_newest_format(&self) {}
+
     /// Whether the store is still doing background writes for a large change that is already durable. Callers should
     /// then delay other large changes; small changes need not wait.
     fn is_writing_large(&self) -> bool {

@@ -79,7 +79,7 @@ impl CopiedDirectory {
     pub(crate) fn prepare(options: &Options, was_stopped: bool) -> Result<Self, Error> {
         let (raft, journal) = (options.dir.join("raft"), options.dir.join("journal"));
         let mut tails = BTreeMap::new();
-        journal::each(&journal, |body| {
+        journal::each_recent(&journal, |_, body| {
             journal::changes(body).flatten().for_each(|change| update_tail(&mut tails, change))
         })?;
         // If the server shut down during the copy, the `marks` file may record a clean shutdown that is newer than the
@@ -126,7 +126,10 @@ impl CopiedDirectory {
 fn update_tail(tails: &mut BTreeMap<GroupId, u64>, (key, value): journal::Change<'_>) {
     let Some(group) = keys::group_of(key) else { return };
     match (keys::index_and_part(key).filter(|_| key[0] == KeyKind::Entry.byte()), value) {
-        (Some((index, _)), Some(_)) => drop(tails.insert(group, index)),
+        // A relocation writes an older entry again.
+        (Some((index, _)), Some(_)) => {
+            tails.entry(group).and_modify(|tail| *tail = index.max(*tail)).or_insert(index);
+        }
         // Entries are removed in index order. A purge removes a prefix of the log, and a truncation removes a suffix.
         (Some((index, _)), None) => {
             if tails.get(&group).is_some_and(|tail| *tail >= index) {

@@ -42,12 +42,14 @@ pub(crate) struct GroupState {
 pub(crate) struct Plan {
     record: Record,
     scratch: Vec<u8>,
+    /// Whether the payloads of large entries may stay in the journal.
+    pub(crate) uses_pointers: bool,
 }
 
 impl Plan {
     /// An empty plan.
     pub(crate) fn new() -> Self {
-        Self { record: Record::new(), scratch: Vec::new() }
+        Self { record: Record::new(), scratch: Vec::new(), uses_pointers: false }
     }
 
     /// Whether the plan has no change.
@@ -70,7 +72,12 @@ impl Plan {
         self.record.remove(key);
     }
 
-    fn insert_entry(&mut self, group: GroupId, entry: &StoredEntry) -> u32 {
+    /// Sets the keys of an entry, and returns their number.
+    pub(crate) fn insert_entry(&mut self, group: GroupId, entry: &StoredEntry) -> u32 {
+        if self.uses_pointers && keys::is_worth_a_pointer(entry) {
+            self.record.insert_pointer(group, entry);
+            return 1;
+        }
         let parts = keys::part_count(entry.bytes.len());
         if parts > 1 {
             // Reserve the full size first. Otherwise the record grows step by step, and each step copies the large

@@ -1,57 +1,72 @@
-//! The journal: a write-ahead log in which changes become durable before sled has them.
+//! The journal: a write-ahead log in which changes become durable before sled has them, and in which the payloads of
+//! large entries stay.
 //!
-//! The journal has two files of a fixed size, which are used alternately. A record is appended with one write
-//! (blocks.rs), and one fdatasync makes it durable. The files are filled with zeros when they are created, so that a
-//! sync has no metadata to write. A *turn* is the period in which one file is written. It ends when the file is full or
-//! old. A file is overwritten only after sled has synced all of its records.
+//! The journal consists of *segments*, which are files of a fixed size. A record is appended with one write
+//! (blocks.rs), and one fdatasync makes it durable. A *turn* is the period in which one segment is written. Segments are
+//! overwritten when nothing needs them any more (segments.rs), so that a sync has no metadata to write. Without payloads,
+//! the segments 0 and 1 alternate.
 //!
 //! ```text
-//! journal/0, journal/1   records back to back from 0, then zeros or remains of an earlier turn
-//! record                 crc u32 | generation u64 | number u64 | length u64 | changes
+//! journal/0, 1, 2 ...    records back to back from 0, then zeros or remains of an earlier turn
+//! record                 crc u32 | generation u64 | number u64 | length u64 | changes | optional: 0 u8, payloads
 //! change                 key length u8 | value length u32, all ones for a removal | key | value
 //! ```
-//! Numbers are little-endian. `length` is the length of the changes, and `crc` covers the rest of the record. Record
-//! numbers have no gap for the life of the directory; sled stores the number of the last record that it holds.
+//! Numbers are little-endian. `length` counts the bytes after it, and `crc` covers the rest of the record. Record
+//! numbers have no gap for the life of the directory; sled stores the number of the last record that it holds. Each
+//! payload has a change that points to it (`keys::Pointer`).
 //!
-//! The generation distinguishes the records of this turn from the remains of an earlier one. Its upper bits count the
-//! starts of the store, its lower bits the turns since the start. Record numbers alone are not enough: a number that
-//! was lost in a crash is used again after the next start.
+//! The generation orders the segments, and distinguishes the records of this turn from the remains of an earlier one.
+//! Its upper bits count the starts of the store, its lower bits the turns since the start. Record numbers alone are not
+//! enough: a number that was lost in a crash is used again after the next start.
 //!
-//! A file ends at the first record whose checksum or number is wrong. That is normally a write that a crash tore. Two
-//! other checks detect whether a durable record was lost there: a gap before the first record of the other file, and
+//! A segment ends at the first record whose checksum or number is wrong. That is normally a write that a crash tore. Two
+//! other checks detect whether a durable record was lost there: a gap before the first record of the next segment, and
 //! the comparison with the durable indexes in the `marks` file.
 
-use std::cmp::Ordering;
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::Errno;
+
 use crate::{Error, files};
 
 mod blocks;
+mod payloads;
 mod record;
 mod replay;
+mod segments;
 
+pub(crate) use payloads::PayloadReader;
 pub(crate) use record::{Change, Record, changes, is_long};
-pub(crate) use replay::{each, each_number, replay};
+pub(crate) use replay::{each_recent, replay};
+pub(crate) use segments::{Pins, Relocation, Segments};
 
-/// While the journal cannot switch to its other file, the current file may grow to this many times its normal size. The
-/// last record may exceed that.
+/// The segments below this number always exist.
+const PERMANENT_SEGMENTS: u32 = 2;
+
+/// While no other segment is reusable, the current one may grow to this many times its normal size. The last record may
+/// exceed that.
 const GROWTH_MAX: u64 = 4;
 
-/// How many low bits of a generation count the file switches (turns) since the store was opened. The other 24 bits
-/// count the starts, which is enough for 16 million.
+/// How many low bits of a generation count the turns since the store was opened. The other 24 bits count the starts,
+/// which is enough for 16 million.
 const TURN_BITS: u32 = 40;
 
-/// The two files of the journal, open for writing.
+/// The name of a segment while it is being created.
+const UNFINISHED: &str = "new";
+
+/// The journal, open for writing.
 pub(crate) struct Journal {
-    files: [File; 2],
-    /// The normal size of a file. A file grows beyond it for a larger record, or while the other file is not reusable
-    /// yet. It shrinks again when it is next reused.
+    dir: PathBuf,
+    /// The normal size of a segment. It grows beyond that for a larger record, or while no other segment is reusable.
+    /// It shrinks again when nothing needs it.
     file_bytes: u64,
-    /// The file that is being written, 0 or 1.
-    current: usize,
+    pub(crate) segments: Segments,
+    /// The number and the file of the segment that is being written; `None` before the first record.
+    current: Option<(u32, File)>,
     writer: blocks::Writer,
     generation: u64,
     /// The number of the next record.
@@ -60,101 +75,189 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Creates both files in `dir`, durable and without records. Existing files are overwritten.
+    /// Creates the permanent segments in `dir`, durable and without records. Existing ones are overwritten.
     pub(crate) fn create(dir: &Path, file_bytes: u64) -> Result<(), Error> {
         files::create_dir(dir)?;
-        for path in paths(dir) {
-            let file = OpenOptions::new().write(true).create(true).truncate(true).open(&path);
-            let create = |file: File| {
-                fill(&file, 0, file_bytes)?;
-                file.sync_all()
-            };
-            file.and_then(create).map_err(|source| Error::from_io(&path, source))?;
+        for path in (0..PERMANENT_SEGMENTS).map(|segment| path_of(dir, segment)) {
+            let create = |file: File| fill(&file, 0, file_bytes).and_then(|()| file.sync_all());
+            File::create(&path).and_then(create).map_err(|source| Error::from_io(&path, source))?;
         }
         files::sync_dir(dir)
     }
 
-    /// Opens both files and continues after record `last`. Their content is discarded, so sled must have synced all of
-    /// it. The start number `start` must be larger than in any earlier call, and sled must have stored it.
-    pub(crate) fn begin(dir: &Path, file_bytes: u64, last: u64, start: u64) -> Result<Self, Error> {
-        let open = |path: PathBuf| {
-            let open = || {
-                let file = OpenOptions::new().write(true).open(&path)?;
-                let length = file.metadata()?.len();
-                match length.cmp(&file_bytes) {
-                    Ordering::Less => {
-                        fill(&file, length, file_bytes)?;
-                        file.sync_all()?;
-                    }
-                    // The file had grown for a long record when the previous process exited, perhaps because the disk
-                    // was full.
-                    Ordering::Greater => file.set_len(file_bytes)?,
-                    Ordering::Equal => (),
-                }
-                blocks::open(&path)
-            };
-            open().map_err(|source| Error::from_io(&path, source))
+    /// Continues after record `last`, which sled must have synced. Segments without `pins` will be overwritten. The
+    /// start number `start` must be larger than in any earlier call, and sled must have stored it.
+    pub(crate) fn begin(dir: &Path, file_bytes: u64, (last, start): (u64, u64), pins: Pins) -> Result<Self, Error> {
+        let mut journal = Self {
+            dir: dir.to_path_buf(),
+            file_bytes,
+            segments: Segments::new(list(dir)?, pins, file_bytes),
+            current: None,
+            writer: blocks::Writer::new(),
+            generation: start << TURN_BITS,
+            next: last + 1,
+            is_unsynced: false,
         };
-        let [first, second] = paths(dir);
-        let files = [open(first)?, open(second)?];
-        let generation = start << TURN_BITS;
-        let writer = blocks::Writer::new();
-        Ok(Self { files, file_bytes, current: 0, writer, generation, next: last + 1, is_unsynced: false })
+        // A segment may have grown when the previous process exited, perhaps because the disk was full.
+        for (segment, length) in journal.segments.reusable().collect::<Vec<_>>() {
+            journal.resize(segment, length).map_err(|source| Error::from_io(&path_of(dir, segment), source))?;
+        }
+        Ok(journal)
     }
 
-    /// The offset of the next record in the current file; 0 if the journal has just switched to this file.
+    /// The journal's directory.
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// The normal size of a segment.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.file_bytes
+    }
+
+    /// The offset of the next record in the current segment.
     pub(crate) fn at(&self) -> u64 {
         self.writer.at()
     }
 
-    /// Whether the record fits in the file.
+    /// The number of the last record.
+    pub(crate) fn last(&self) -> u64 {
+        self.next - 1
+    }
+
+    /// Whether the record fits in the current segment.
     pub(crate) fn fits(&self, record: &Record) -> bool {
         self.at() == 0 || self.at() + record.bytes() <= self.file_bytes
     }
 
-    /// Whether the file may grow for a record that does not fit.
+    /// Whether the current segment may grow for a record that does not fit.
     pub(crate) fn may_grow(&self) -> bool {
         self.at() < GROWTH_MAX * self.file_bytes
     }
 
-    /// Appends a record and returns its number. It is durable after [`Journal::sync`].
+    /// Whether another segment is reusable.
+    pub(crate) fn can_turn(&self) -> bool {
+        self.segments.reusable().next().is_some()
+    }
+
+    /// Appends a record, takes the payloads out of it, and returns its number. It is durable after [`Journal::sync`].
     pub(crate) fn append(&mut self, record: &mut Record) -> io::Result<u64> {
-        let number = self.next;
-        record.seal(self.generation, number);
+        if self.current.is_none() {
+            self.turn()?;
+        }
+        let (number, (segment, file)) = (self.next, self.current.as_ref().expect("a turn has begun"));
+        record.seal(self.generation, number, (*segment, self.writer.at()));
         self.is_unsynced = true;
-        self.writer.append(&self.files[self.current], &record.bytes)?;
+        self.writer.append(file, record.pieces())?;
         self.next += 1;
+        self.segments.written(number, self.writer.at());
+        for (group, entry) in record.take_payloads() {
+            self.segments.pin(group, entry.id.index, entry.bytes.len() as u64);
+        }
         Ok(number)
     }
 
     /// Makes all records durable. An error is final: nothing may be written after it.
     pub(crate) fn sync(&mut self) -> io::Result<()> {
-        if self.is_unsynced {
-            self.files[self.current].sync_data()?;
+        if let (true, Some((_, file))) = (self.is_unsynced, &self.current) {
+            file.sync_data()?;
             self.is_unsynced = false;
         }
         Ok(())
     }
 
-    /// Switches files: the next record goes to the beginning of the other file. Call it only after sled has synced all
-    /// records in that file.
+    /// Continues at the beginning of the reusable segment with the lowest number, or of a new one if there is none.
     pub(crate) fn turn(&mut self) -> io::Result<()> {
-        // Sync BEFORE the other file gets a record, so that a crash can truncate only the newer of the two files.
+        // Sync BEFORE the next segment gets a record, so that a crash can truncate only the newest segment.
         self.sync()?;
-        self.current = 1 - self.current;
+        if !self.can_turn() {
+            self.add_segment()?;
+        }
+        let (segment, length) = self.segments.reusable().next().expect("a new segment is reusable");
+        self.resize(segment, length)?;
+        self.generation += u64::from(self.current.is_some());
+        self.current = Some((segment, blocks::open_to_write(&path_of(&self.dir, segment))?));
+        self.segments.switch_to(segment);
         self.writer.rewind();
-        self.generation += 1;
-        let file = &self.files[self.current];
-        if file.metadata()?.len() > self.file_bytes {
+        Ok(())
+    }
+
+    /// Creates another segment. Its blocks are reserved but not written, because zeros would double the bytes that a
+    /// growing log writes. So the syncs of its first turn also write metadata.
+    pub(crate) fn add_segment(&mut self) -> io::Result<()> {
+        let (segment, aside) = (self.segments.unused_number(), self.dir.join(UNFINISHED));
+        let file = File::create(&aside)?;
+        let reserved = match fallocate(&file, FallocateFlags::empty(), 0, self.file_bytes) {
+            Err(Errno::NOTSUP | Errno::NOSYS | Errno::INVAL) => fill(&file, 0, self.file_bytes),
+            reserved => reserved.map_err(io::Error::from),
+        };
+        if let Err(error) = reserved {
+            fs::remove_file(&aside)?;
+            return Err(error);
+        }
+        file.sync_all()?;
+        fs::rename(&aside, path_of(&self.dir, segment))?;
+        files::sync_dir(&self.dir)?;
+        self.segments.reset(segment);
+        Ok(())
+    }
+
+    /// Removes the reusable segment with the highest number, unless it is permanent. Returns its open file, whose blocks
+    /// are freed when it is closed.
+    pub(crate) fn remove_segment(&mut self) -> io::Result<Option<File>> {
+        let last = self.segments.reusable().next_back().filter(|(segment, _)| *segment >= PERMANENT_SEGMENTS);
+        let Some((segment, _)) = last else { return Ok(None) };
+        let path = path_of(&self.dir, segment);
+        let file = File::open(&path)?;
+        fs::remove_file(&path)?;
+        self.segments.remove(segment);
+        Ok(Some(file))
+    }
+
+    /// Gives one reusable segment that has grown its normal size again. Returns whether there was one.
+    pub(crate) fn shrink_segment(&mut self) -> io::Result<bool> {
+        let grown = self.segments.reusable().find(|(_, length)| *length > self.file_bytes);
+        grown.map(|(segment, length)| self.resize(segment, length)).transpose().map(|done| done.is_some())
+    }
+
+    /// Gives a reusable segment of this length its normal size.
+    fn resize(&mut self, segment: u32, length: u64) -> io::Result<()> {
+        if length == self.file_bytes {
+            return Ok(());
+        }
+        let file = OpenOptions::new().write(true).open(path_of(&self.dir, segment))?;
+        if length < self.file_bytes {
+            fill(&file, length, self.file_bytes)?;
+            file.sync_all()?;
+        } else {
             file.set_len(self.file_bytes)?;
         }
+        self.segments.reset(segment);
         Ok(())
     }
 }
 
-/// The paths of the journal's two files.
-fn paths(dir: &Path) -> [PathBuf; 2] {
-    [dir.join("0"), dir.join("1")]
+fn path_of(dir: &Path, segment: u32) -> PathBuf {
+    dir.join(segment.to_string())
+}
+
+/// The number and the length of each segment in `dir`.
+fn list(dir: &Path) -> Result<Vec<(u32, u64)>, Error> {
+    if let Some(missing) = (0..PERMANENT_SEGMENTS).map(|segment| path_of(dir, segment)).find(|path| !path.exists()) {
+        return Err(Error::Missing { dir: dir.parent().unwrap_or(dir).to_path_buf(), missing });
+    }
+    let list = || {
+        let mut segments = Vec::new();
+        for file in fs::read_dir(dir)? {
+            let path = file?.path();
+            let segment = path.file_name().and_then(|name| name.to_str()?.parse().ok());
+            if let Some(segment) = segment.filter(|segment| path_of(dir, *segment) == path) {
+                segments.push((segment, fs::metadata(&path)?.len()));
+            }
+        }
+        Ok(segments)
+    };
+    list().map_err(|source| Error::from_io(dir, source))
 }
 
 /// Writes zeros, so that later writes allocate no blocks.

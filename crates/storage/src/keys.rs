@@ -1,8 +1,8 @@
 //! Encodes and decodes the keys and values of the sled tree, with their checksums. The crate's documentation in
 //! `lib.rs` shows the layout.
 
-use bytes::{BufMut, Bytes, BytesMut};
-use raft::{GroupId, LogId};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use raft::{GroupId, LogId, StoredEntry};
 
 /// The most bytes of a log entry in one sled value. A longer entry is split into several *parts*.
 ///
@@ -23,8 +23,21 @@ pub(crate) const SEGMENT_BYTES: usize = 512 << 10;
 /// The segment size of a directory that was created with format 1 or 2. It cannot be changed later.
 pub(crate) const SEGMENT_BYTES_FORMAT_2: usize = 2 << 20;
 
-/// The current version of the sled tree's layout, stored under [`FORMAT_KEY`].
-pub(crate) const FORMAT: u32 = 3;
+/// The newest version of the sled tree's layout, stored under [`FORMAT_KEY`]. It adds [`Pointer`]s.
+pub(crate) const FORMAT: u32 = 4;
+
+/// The version that a directory has until its first pointer. Releases up to 0.2 read it.
+pub(crate) const FORMAT_WITHOUT_POINTERS: u32 = 3;
+
+/// An entry of at least this length stays in the journal, and sled gets a pointer to it. sled would write it several
+/// times, whenever it rewrites the entry's leaf.
+const LARGE_BYTES_MIN: usize = 1 << 10;
+
+/// The length of the value that holds a [`Pointer`].
+pub(crate) const POINTER_BYTES: usize = 4 + 8 + 8 + 4 + 8 + 4;
+
+/// This bit of an entry's length says that a pointer follows instead of the bytes.
+const IS_POINTER: u64 = 1 << 63;
 
 /// The first format version with a journal. The journal may have newer entries than the sled tree.
 pub(crate) const FORMAT_WITH_JOURNAL: u32 = 2;
@@ -48,6 +61,23 @@ pub(crate) enum KeyKind {
     Purged,
     /// The last entry of the newest complete snapshot.
     Snapshot,
+}
+
+/// Where the payload of an entry is in the journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Pointer {
+    pub(crate) segment: u32,
+    pub(crate) offset: u64,
+    pub(crate) length: usize,
+    /// The CRC-32 of the payload.
+    pub(crate) checksum: u32,
+}
+
+/// What the first value of an entry holds after the term.
+pub(crate) enum FirstPart<'a> {
+    /// The length of the whole entry, and its first bytes.
+    Inline(usize, &'a [u8]),
+    Pointer(Pointer),
 }
 
 impl KeyKind {
@@ -95,6 +125,11 @@ pub(crate) fn index_and_part(key: &[u8]) -> Option<(u64, u32)> {
     (key.len() == 29).then_some((index, part))
 }
 
+/// Whether an entry is so large that its payload should stay in the journal.
+pub(crate) fn is_worth_a_pointer(entry: &StoredEntry) -> bool {
+    entry.bytes.len() >= LARGE_BYTES_MIN
+}
+
 /// How many sled values (parts) a log entry of this length is split into.
 pub(crate) fn part_count(length: usize) -> u32 {
     let parts = length.div_ceil(PART_BYTES).max(1);
@@ -134,17 +169,36 @@ pub(crate) fn encode_part(key: &[u8], id: LogId, bytes: &[u8], part: u32, value:
     seal(key, value);
 }
 
-/// Decodes the first fragment of a log entry: the term, the length of the whole entry, and the bytes of this fragment.
-pub(crate) fn decode_first(body: &[u8]) -> Option<(u64, usize, &[u8])> {
-    let (term, body) = body.split_first_chunk::<8>()?;
-    let (length, bytes) = body.split_first_chunk::<8>()?;
-    let length = usize::try_from(u64::from_le_bytes(*length)).ok()?;
-    Some((u64::from_le_bytes(*term), length, bytes))
+/// Encodes the only value of an entry whose payload is in the journal.
+pub(crate) fn encode_pointer(key: &[u8], term: u64, pointer: Pointer) -> [u8; POINTER_BYTES] {
+    let mut value = [0; POINTER_BYTES];
+    let mut rest = &mut value[4..];
+    rest.put_u64_le(term);
+    rest.put_u64_le(pointer.length as u64 | IS_POINTER);
+    rest.put_u32_le(pointer.segment);
+    rest.put_u64_le(pointer.offset);
+    rest.put_u32_le(pointer.checksum);
+    seal(key, &mut value);
+    value
 }
 
-/// Reads the length of a whole log entry from the value of its first fragment. The checksum is not verified.
+/// Decodes the first value of a log entry into its term and the rest.
+pub(crate) fn decode_first(mut body: &[u8]) -> Option<(u64, FirstPart<'_>)> {
+    let (term, flagged) = (body.try_get_u64_le().ok()?, body.try_get_u64_le().ok()?);
+    let length = usize::try_from(flagged & !IS_POINTER).ok()?;
+    if flagged & IS_POINTER == 0 {
+        return Some((term, FirstPart::Inline(length, body)));
+    }
+    let (segment, offset) = (body.try_get_u32_le().ok()?, body.try_get_u64_le().ok()?);
+    Some((term, FirstPart::Pointer(Pointer { segment, offset, length, checksum: body.try_get_u32_le().ok()? })))
+}
+
+/// Reads the length of a whole log entry from its first value. The checksum is not verified.
 pub(crate) fn announced_length(value: &[u8]) -> usize {
-    value.get(4..).and_then(decode_first).map_or(0, |(_, length, _)| length)
+    match value.get(4..).and_then(decode_first) {
+        Some((_, FirstPart::Inline(length, _) | FirstPart::Pointer(Pointer { length, .. }))) => length,
+        None => 0,
+    }
 }
 
 /// Encodes a log id as a value.

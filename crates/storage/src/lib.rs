@@ -11,7 +11,7 @@
 //! ```text
 //! dir/                   locked (flock) by the process that has it open
 //!   node                 the id of the node                                identity.rs
-//!   journal/0, 1         write-ahead log with the newest changes           journal.rs
+//!   journal/0, 1, ...    write-ahead log, and the large entries            journal.rs
 //!   raft/                sled: one tree for all groups                     keys.rs, disk.rs
 //!   marks                each group's last durable entry and vote          marks.rs
 //!   notes                what this node knows about other nodes' logs      notes.rs
@@ -20,13 +20,14 @@
 //!   spare, claimed       disk space reserved for the next start            reserve.rs
 //! ```
 //! The file `node` is written last when a directory is created. If it is missing, the creation was interrupted and
-//! starts again. If it exists, `raft/db`, both files of the journal and `marks` must exist too; otherwise a volume is
+//! starts again. If it exists, `raft/db`, the first two segments of the journal and `marks` must exist too; otherwise a volume is
 //! missing.
 //!
 //! # Keys and values of the tree
 //!
 //! ```text
 //! 'L' group u128  index u64  part u32  ->  crc u32 | term u64, length u64 (part 0 only) | at most 6 KiB of the entry
+//! 'L' group u128  index u64  0    u32  ->  crc u32 | term u64, length u64 + 2^63, segment u32, offset u64, crc u32
 //! 'V' group u128                       ->  crc u32 | number u64 | vote
 //! 'C' group u128                       ->  crc u32 | term u64, index u64    committed
 //! 'P' group u128                       ->  crc u32 | term u64, index u64    purged
@@ -34,40 +35,46 @@
 //! 'J'                                  ->  crc u32 | number u64, start u64  last journal record in the tree
 //! 'F'                                  ->  crc u32 | version u32            of this layout
 //! ```
-//! Keys are big-endian, so that they sort; values are little-endian. A checksum also covers the key. Entries are split
-//! into parts of 6 KiB, and sled's segments have 512 KiB, because sled would not sync a larger record (see `keys.rs`).
-//! Version 1 had no journal; such a directory gets one when it is opened. Up to version 2 parts had up to 16 KiB, in
-//! segments of 2 MiB, and such a directory keeps its segment size. A binary refuses a directory that a newer version
-//! has opened.
+//! Keys are big-endian, so that they sort; values are little-endian. A checksum also covers the key. A binary refuses a
+//! directory with a newer version of the layout.
+//!
+//! An entry of 1 KiB or more has the second form, a *pointer*. Its payload stays in the segment of the journal in which
+//! it was synced, so it is written once (WiscKey's separation of keys and values). The segment is overwritten when all
+//! groups have purged their entries in it; the few of an idle group are written again before (relocation.rs).
+//!
+//! Pointers came with version 4. A directory keeps version 3 until [`raft::LogStore::allow_newest_format`] and its next
+//! large entry. Until then, and on a nearly full disk, large entries are split into parts of 6 KiB. sled's segments have
+//! 512 KiB, because sled would not sync a larger record (see `keys.rs`). Version 1 had no journal; such a directory gets
+//! one when it is opened. Up to version 2 parts had up to 16 KiB, in segments of 2 MiB, and such a directory keeps its
+//! segment size.
 //!
 //! # Order of writes
 //!
 //! sled stores the log permanently, but each flush of sled wakes all seven threads of its pool. So the journal makes
-//! changes durable, and sled is flushed only when a file of the journal is full or two seconds old:
+//! changes durable, and sled is flushed only every two seconds, or when the journal wants to reuse a segment:
 //!
 //! ```text
-//! queue -> log thread --1 write, 1 fdatasync--> journal/0 <-turns-> journal/1        acknowledged here
-//!              `---some records later---> thread sled --one batch--> sled --once a turn--> synced
+//! queue -> log thread --1 write, 1 fdatasync--> journal                               acknowledged here
+//!              `---some records later---> thread sled --one batch--> sled --checkpoint--> synced
 //! ```
 //! The log thread works in rounds. In each round it takes the queued changes of all groups, at most 1 MiB, and then
 //! does this, in this order:
 //!
 //! 1. If a log is truncated, it lowers that log's last durable entry in the `marks` file and syncs that file.
 //! 2. It writes one record to the journal, atomic over all groups.
-//! 3. If any change must be durable (entries, votes, truncations; not commit indexes, not purges), it syncs the
-//!    journal's file, once.
+//! 3. If any change must be durable (entries, votes, truncations, and from version 4 on purges; not commit indexes), it
+//!    syncs the journal, once.
 //! 4. If there is a vote, it updates the `marks` file and syncs it. Otherwise that file is written at most 100 ms
 //!    later.
 //! 5. It acknowledges the changes, in their order.
 //! 6. If 128 records or 256 KiB wait for sled, it gives them to the thread `sled`, which applies them as one batch. The
 //!    batch sets the key 'J' to the number of its last record. Before a read, all waiting records are applied. A record
-//!    with an entry of several MiB is synced and then applied change by change, because a batch of that size wastes
+//!    with parts of several MiB is synced and then applied change by change, because a batch of that size wastes
 //!    disk space.
 //!
-//! So no write waits for sled, and sled never has an entry that was not in the journal before. When a file of the
-//! journal is full, the log thread syncs it, passes all of its records to the thread `sled` and continues in the other
-//! file. Meanwhile the thread `sled` applies the records, flushes sled and syncs its file. Only then may the first file
-//! be overwritten.
+//! So no write waits for sled, and sled never has an entry that was not in the journal before. When a segment of
+//! the journal is full, the log thread syncs it and continues in another. For a checkpoint, the thread `sled` applies all
+//! records so far, flushes sled and syncs its file. Only then may their segments be overwritten.
 //!
 //! At a start, the store reads the key 'J' (the last record that sled holds) and applies the journal's later records,
 //! in order. This replay is idempotent, so another crash does no harm. The journal ends at the first record whose
@@ -102,19 +109,18 @@
 //! - Committing one small entry takes the log thread 30 to 35 µs of CPU on a busy machine with two cores. Writing
 //!   through the page cache with sled on the same thread would take 50 µs, and flushing sled for each entry 100 to 115
 //!   µs.
-//! - Every change is written twice, and the journal takes 16 MiB.
-//! - Large entries cost far more than necessary. `benches/segmented_log.rs` is a prototype without sled. It is as fast
-//!   for small entries, and writes four times as many entries of 64 KiB per second, with a tenth of the CPU and a
-//!   twelfth of the disk.
+//! - Small entries are written to the journal and to sled.
+//! - The journal takes at least 16 MiB. Its pinned segments take at most twice their payloads, or 64 MiB more than
+//!   those, and it keeps unused segments for a minute or two (disk/spares.rs).
 //! - sled considers a record stable after sync_file_range. sled may then reuse a segment whose live records it has
 //!   moved elsewhere, before our next sync. A power cut at that moment can destroy the moved records if the file has
-//!   grown for them. Our syncs are at most two seconds or one journal file apart. The next start detects such a loss as
+//!   grown for them. Our syncs are at most two seconds apart. The next start detects such a loss as
 //!   damage (the key 'J' is behind the journal, or the `marks` file records more), but does not repair it.
 //! - If data is damaged that was written in the last 100 ms before a crash, the `marks` file may not record it as
 //!   durable yet. The log then looks as if it had ended earlier.
 //! - When sled shrinks its file, the blocks that are reserved after its end are free for some ms. If another program
 //!   fills the disk just then, a write of sled can fail, and the node exits. Nothing is lost.
-//! - The tree takes two to eight times the size of the live data; only sled's own thread reclaims space.
+//! - The tree takes two to eight times the size of its live rows; only sled's own thread reclaims space.
 //!
 //! # Cutting the power in a test
 //!
@@ -139,6 +145,7 @@ mod notes;
 mod opening;
 mod priority;
 mod queue;
+mod relocation;
 mod removal;
 mod reserve;
 mod scan;

@@ -8,7 +8,7 @@ use raft::GroupId;
 use rustix::fs::{FlockOperation, flock};
 
 use crate::copies::{self, CopiedDirectory};
-use crate::disk::Disk;
+use crate::disk::{Disk, Recovered};
 use crate::identity::Identity;
 use crate::marks::Marks;
 use crate::scan::{self, ScannedGroup};
@@ -56,21 +56,22 @@ fn open_parts(options: &Options, is_copy: bool) -> Result<(Identity, DirectoryCo
         Some(marks) if is_copy && !is_new => Some(CopiedDirectory::prepare(options, marks.stopped)?),
         _ => None,
     };
-    let disk = Disk::open(options, is_new)?;
+    let recovered = Recovered::open(options, is_new)?;
     let mut marks = match (is_new, marks) {
         (false, None) => return Err(Error::Missing { dir: dir.clone(), missing: marks_path }),
         (_, Some(marks)) => marks,
         (true, None) => Marks::create(&marks_path)?,
     };
     files::create_dir(&snapshots)?;
-    // Call `begin` AFTER `Disk::open`, which applies the journal to sled and syncs it.
+    // Call `begin` AFTER `Recovered::open`, which applies the journal to sled and syncs it.
     marks.begin(if options.withhold.is_some() { None } else { files::boot_id() });
-    let groups = scan::scan(&disk, &marks)?;
+    let (groups, pins) = scan::scan(&recovered, &marks)?;
     if is_new && !groups.is_empty() {
         let why = "the file is not there, but the logs of its groups are";
         return Err(Error::damaged(&dir.join("node"), why));
     }
     copied.map_or(Ok(()), |copied| copied.check(&snapshots, &groups))?;
+    let disk = Disk::start(recovered, options, pins)?;
     let identity = match identity {
         Some(identity) => identity,
         // Write the file `node` LAST. A directory without it counts as not completely created, and the next start

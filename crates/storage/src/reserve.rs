@@ -1,6 +1,6 @@
 //! Reserves disk space for the log, so that a full disk neither crashes the process nor prevents its next start.
 //!
-//! The files of the journal have their full length from the beginning. But sled's file grows, and sled is unusable
+//! The segments of the journal have their full length from the beginning. But sled's file grows, and sled is unusable
 //! after its first failed write. So the blocks that sled needs next are reserved after the end of its file, and sled
 //! gets records only while enough blocks are reserved. Otherwise the log waits for free space, and the records stay in
 //! the journal. The reserved blocks remain when the process exits, because the next start needs them to apply the
@@ -198,8 +198,8 @@ impl Reserve {
         self.unfinished_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Whether the disk has space for a journal file to grow by `bytes`. If not, the journal still works, because it
-    /// can wait and switch files instead.
+    /// Whether the disk has space for the journal to grow by `bytes`. If not, the journal still works, because it can
+    /// wait for sled and reuse a segment instead.
     pub(crate) fn may_journal_grow(&self, bytes: u64) -> bool {
         !self.is_full.load(Ordering::Relaxed)
             && files::free_bytes(&self.dir).is_ok_and(|free| free >= 2 * bytes + self.bytes)
@@ -208,6 +208,11 @@ impl Reserve {
     /// Waits until there is enough space to give sled records of this many bytes.
     pub(crate) fn wait(&self, bytes: u64) -> io::Result<()> {
         self.wait_until(|| self.refill_and_check(bytes))
+    }
+
+    /// Waits until a segment of the journal can grow by this many bytes.
+    pub(crate) fn wait_for_journal(&self, bytes: u64) -> io::Result<()> {
+        self.wait_until(|| Ok(files::free_bytes(&self.dir)? >= bytes + LEFT_FREE_BYTES))
     }
 
     /// Waits until the journal has space for a long record of this many bytes, and claims the space that sled will need

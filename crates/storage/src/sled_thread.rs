@@ -91,6 +91,11 @@ impl UnappliedRecords {
         self.records.iter().any(Record::is_long)
     }
 
+    /// Whether one of the records points to payloads in the journal.
+    pub(crate) fn has_pointers(&self) -> bool {
+        self.records.iter().any(Record::has_pointers)
+    }
+
     /// Applies the records to sled, and stores the number of the last record and the start number `start` with them.
     /// Each write waits until the disk has space for it, because sled is unusable after a failed write.
     fn apply(&self, db: &sled::Db, start: u64, reserve: &Reserve) -> io::Result<()> {

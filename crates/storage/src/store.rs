@@ -1,6 +1,7 @@
 //! The store's handle, which implements [`raft::LogStore`] with the log thread and the files thread.
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,8 +29,7 @@ pub struct Options {
     /// How much of the log sled may cache in memory, in bytes; its write buffers need more memory. `raft` keeps the
     /// newest entries itself, so only followers that lag far behind need this cache.
     pub cache_bytes: u64,
-    /// The size of each of the journal's two files, in bytes. A larger write is still accepted. When a file is full,
-    /// sled is synced.
+    /// The size of each segment of the journal, in bytes. A larger write is still accepted.
     pub journal_bytes: u64,
     /// Only for tests of durability: data is passed to the operating system only when its sync is due, and each sync is
     /// delayed by this time. So kill -9 destroys everything that was not synced, as a power cut would, and a test
@@ -65,6 +65,7 @@ struct Inner {
     /// handle exists.
     tree: Mutex<Option<sled::Tree>>,
     raft: PathBuf,
+    journal: PathBuf,
     snapshots: PathBuf,
     files: FilesThread,
     /// True while sled applies a large batch.
@@ -81,10 +82,11 @@ impl Store {
             queue: Queue::new(),
             groups: Mutex::new(groups),
             durability: Mutex::default(),
+            may_upgrade: AtomicBool::new(false),
             failure: watch::Sender::new(None),
         });
         let (tree, raft) = (Mutex::new(Some(disk.tree())), disk.path().to_path_buf());
-        let has_large = disk.has_large();
+        let (has_large, journal) = (disk.has_large(), disk.journal_dir().to_path_buf());
         let reserve = Arc::clone(disk.reserve());
         let files = FilesThread::start(Arc::clone(&reserve))?;
         let writer = Writer::new(Arc::clone(&shared), disk, marks, snapshots.clone(), files.clone());
@@ -94,7 +96,7 @@ impl Store {
             drop(lock);
         })?;
         let log_thread = Mutex::new(Some(log_thread));
-        Ok(Self(Arc::new(Inner { shared, tree, raft, snapshots, files, has_large, reserve, log_thread })))
+        Ok(Self(Arc::new(Inner { shared, tree, raft, journal, snapshots, files, has_large, reserve, log_thread })))
     }
 
     /// Returns a handle of the file `notes`, in which this node records what other nodes have acknowledged.
@@ -134,6 +136,37 @@ impl Store {
     /// thread. Blocks until then. Later changes are refused.
     pub fn close(&self) {
         self.0.close();
+    }
+
+    async fn read_once(&self, group: GroupId, indexes: Range<u64>, max_bytes: usize) -> io::Result<Vec<StoredEntry>> {
+        let Range { start: from, end: to } = indexes;
+        let (written, wait) = oneshot::channel();
+        self.0.shared.queue.push(Work::Barrier(written)).map_err(|_| stopping())?;
+        wait.await.map_err(|_| stopping())??;
+        let held = match self.0.shared.groups.lock().get(&group) {
+            None => 0..0,
+            Some(Ok(state)) => state.range(),
+            Some(Err(why)) => {
+                return Err(Error::damaged(&self.0.raft, format!("group {group}: {why}")).into());
+            }
+        };
+        if from < held.start {
+            let why = format!("group {group}: entry {from} is purged, the log begins at {}", held.start);
+            return Err(io::Error::new(io::ErrorKind::NotFound, why));
+        }
+        let to = to.min(held.end);
+        if from >= to {
+            return Ok(Vec::new());
+        }
+        let tree = self.0.tree.lock().clone().ok_or_else(stopping)?;
+        let (raft, journal) = (self.0.raft.clone(), self.0.journal.clone());
+        let read = move || {
+            scan::read((&tree, &journal), group, from, to, max_bytes).map_err(|error| match error.kind() {
+                io::ErrorKind::InvalidData => Error::damaged(&raft, error.to_string()).into(),
+                _ => error,
+            })
+        };
+        self.0.files.run(read).await
     }
 }
 
@@ -188,38 +221,23 @@ impl LogStore for Store {
         self.0.shared.groups.lock().get(&group)?.as_ref().ok()?.synced
     }
 
+    fn allow_newest_format(&self) {
+        self.0.shared.may_upgrade.store(true, Ordering::Relaxed);
+    }
+
     fn is_writing_large(&self) -> bool {
         self.0.has_large.load(Ordering::Relaxed)
     }
 
     async fn read(&self, group: GroupId, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<StoredEntry>> {
-        let (written, wait) = oneshot::channel();
-        self.0.shared.queue.push(Work::Barrier(written)).map_err(|_| stopping())?;
-        wait.await.map_err(|_| stopping())??;
-        let held = match self.0.shared.groups.lock().get(&group) {
-            None => 0..0,
-            Some(Ok(state)) => state.range(),
-            Some(Err(why)) => {
-                return Err(Error::damaged(&self.0.raft, format!("group {group}: {why}")).into());
+        // A purge or a relocation may let the journal overwrite a payload while it is read. That looks like damage, but
+        // only once.
+        match self.read_once(group, from..to, max_bytes).await {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                self.read_once(group, from..to, max_bytes).await
             }
-        };
-        if from < held.start {
-            let why = format!("group {group}: entry {from} is purged, the log begins at {}", held.start);
-            return Err(io::Error::new(io::ErrorKind::NotFound, why));
+            result => result,
         }
-        let to = to.min(held.end);
-        if from >= to {
-            return Ok(Vec::new());
-        }
-        let tree = self.0.tree.lock().clone().ok_or_else(stopping)?;
-        let raft = self.0.raft.clone();
-        let read = move || {
-            scan::read(&tree, group, from, to, max_bytes).map_err(|error| match error.kind() {
-                io::ErrorKind::InvalidData => Error::damaged(&raft, error.to_string()).into(),
-                _ => error,
-            })
-        };
-        self.0.files.run(read).await
     }
 
     async fn create_snapshot(&self, group: GroupId) -> io::Result<snapshot::Writer> {

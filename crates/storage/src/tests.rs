@@ -7,6 +7,7 @@ mod damage;
 mod durability;
 mod kill;
 mod log;
+mod payloads;
 #[path = "../../../tests/harness/skip.rs"]
 mod skip;
 mod snapshots;
@@ -43,6 +44,13 @@ impl TestDir {
 
     fn open(&self) -> Opened {
         open(&self.options()).unwrap()
+    }
+
+    /// Opens a store that keeps the payloads of large entries in its journal.
+    fn open_upgraded(&self) -> Store {
+        let store = self.open().store;
+        store.allow_newest_format();
+        store
     }
 
     /// Options with a small journal, which is copied quickly and switches its files often.
@@ -103,7 +111,7 @@ fn append(term: u64, indexes: std::ops::Range<u64>, length: usize) -> LogChange 
 
 fn submit(store: &Store, group: GroupId, change: LogChange) -> Receiver<std::io::Result<()>> {
     let (done, wait) = sync_channel(1);
-    store.submit(group, change, Box::new(move |result| done.send(result).unwrap()));
+    store.submit(group, change, Box::new(move |result| drop(done.send(result))));
     wait
 }
 

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -28,7 +28,7 @@ use crate::keys::{self, KeyKind};
 use crate::marks::{GROUPS_MAX, Marks};
 use crate::queue::{Queue, ROUND_CHANGES_MAX, Work};
 use crate::scan::ScannedGroup;
-use crate::snapshot;
+use crate::{relocation, snapshot};
 
 /// The longest delay for updating the `marks` file after a sync, and for writing a commit index that no other record
 /// has carried.
@@ -50,6 +50,8 @@ pub(crate) struct Shared {
     pub(crate) groups: Mutex<BTreeMap<GroupId, ScannedGroup>>,
     /// When appends are acknowledged, by group; `Always` for groups that are not listed.
     pub(crate) durability: Mutex<BTreeMap<GroupId, Durability>>,
+    /// Whether the directory may get a format that earlier releases cannot read.
+    pub(crate) may_upgrade: AtomicBool,
     /// The fatal error after which nothing is written any more, as a message for the operator.
     pub(crate) failure: watch::Sender<Option<String>>,
 }
@@ -86,6 +88,8 @@ struct Round {
     barriers: Vec<tokio::sync::oneshot::Sender<io::Result<()>>>,
     needs_sync: bool,
     has_vote: bool,
+    /// The groups that no longer need their entries before an index, once the record is synced.
+    purges: Vec<(GroupId, u64)>,
     /// True if the `marks` file must be written before the journal record. Either the file claims entries that are
     /// about to be truncated, or its flags about possibly lost entries have changed.
     marks_first: bool,
@@ -135,7 +139,7 @@ impl Writer {
         if self.failed.is_some() {
             return None;
         }
-        if self.has_unswept_keys() {
+        if self.has_unswept_keys() || self.disk.relocation().is_some() {
             return Some(if self.disk.is_behind() { SWEEP_EVERY } else { Duration::ZERO });
         }
         let due = [self.lazy_since.map(|since| since + LAZY), self.sync_due, self.disk.tidy_due()];
@@ -197,6 +201,9 @@ impl Writer {
         if change == LogChange::Forget {
             return self.forget(group, round);
         }
+        if matches!(&change, LogChange::Append(entries) if entries.iter().any(keys::is_worth_a_pointer)) {
+            self.plan.uses_pointers = self.disk.allow_pointers(self.shared.may_upgrade.load(Ordering::Relaxed))?;
+        }
         let durability = self.shared.durability.lock().get(&group).copied().unwrap_or_default();
         let mut groups = self.shared.groups.lock();
         if groups.len() >= GROUPS_MAX && !groups.contains_key(&group) {
@@ -242,7 +249,9 @@ impl Writer {
             }
             LogChange::Purge(id) => {
                 state.purge(group, id, &mut self.plan);
-                needs_sync = false;
+                // Only a synced purge lets the journal overwrite payloads.
+                needs_sync = self.disk.has_pointers();
+                round.purges.extend(needs_sync.then_some((group, id.index + 1)));
             }
             LogChange::Forget => unreachable!("handled above"),
         }
@@ -270,6 +279,7 @@ impl Writer {
         }
         round.marks_first |= self.marks.groups.remove(&group).is_some();
         round.needs_sync = true;
+        round.purges.push((group, u64::MAX));
         self.commit(round)?;
         snapshot::remove_all(&self.snapshots, group, &self.files)
     }
@@ -282,6 +292,9 @@ impl Writer {
         self.write_plan()?;
         if std::mem::take(&mut round.needs_sync) {
             self.sync()?;
+        }
+        for (group, end) in round.purges.drain(..) {
+            self.disk.release(None, group, end);
         }
         // Readers read from sled, so apply the journal's records to it before the barriers complete.
         if !round.barriers.is_empty() {
@@ -337,15 +350,48 @@ impl Writer {
         self.marks.write().map_err(io::Error::from)
     }
 
-    /// Does the background work: removes purged keys, writes the `marks` file and commit indexes, runs the sync of
-    /// `appendfsync everysec`, and passes records to sled.
+    /// Does the background work: removes purged keys, frees segments of the journal, writes the `marks` file and commit
+    /// indexes, runs the sync of `appendfsync everysec`, and passes records to sled.
     fn idle_work(&mut self) {
         if self.failed.is_some() {
             return;
         }
-        if let Err(error) = self.sweep().and_then(|()| self.flush_lazy(false)).and_then(|()| self.disk.tidy(now())) {
+        let mut work = || {
+            self.sweep()?;
+            self.relocate()?;
+            self.flush_lazy(false)?;
+            let at = now();
+            self.disk.tidy(at)?;
+            if let Some(removed) = self.disk.trim(at)? {
+                self.files.run_later(move || drop(removed));
+            }
+            Ok(())
+        };
+        if let Err(error) = work() {
             self.fail(&error);
         }
+    }
+
+    /// Writes some payloads again that pin a mostly unused segment of the journal.
+    fn relocate(&mut self) -> io::Result<()> {
+        let Some(mut work) = self.disk.relocation().filter(|_| !self.disk.is_behind()) else { return Ok(()) };
+        let first =
+            self.shared.groups.lock().get(&work.group).and_then(|state| Some(state.as_ref().ok()?.range().start));
+        self.plan.uses_pointers = self.disk.allow_pointers(false)?;
+        let Some(first) = first.filter(|_| self.plan.uses_pointers) else {
+            self.disk.postpone_relocation();
+            return Ok(());
+        };
+        work.indexes.start = first.clamp(work.indexes.start, work.indexes.end);
+        self.disk.make_readable()?;
+        let (entries, end) = relocation::next_step(&self.disk.tree(), self.disk.journal_dir(), &work)?;
+        for entry in &entries {
+            self.plan.insert_entry(work.group, entry);
+        }
+        self.write_plan()?;
+        self.sync()?;
+        self.disk.release(Some(work.segment), work.group, end);
+        Ok(())
     }
 
     /// Removes some keys of purged entries. An earlier record has already hidden these entries from readers.

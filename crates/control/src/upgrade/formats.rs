@@ -11,6 +11,7 @@
 //! - While any node of the cluster has `hold-formats yes`, no group begins to write anything newer than `FIRST`.
 //! - The metadata group writes the oldest format that can express its state. That is `FIRST` until the cluster uses a
 //!   newer feature, such as functions.
+//! - A node's data directory keeps the format of 0.2 until all nodes run a later version without `hold-formats`.
 //! - A group never returns to an older format. A member whose binary cannot read the group's format would stop at the
 //!   first such entry. So that member is *cut off*: the leader sends it no messages until it is upgraded. A member
 //!   that has never answered is cut off too, but is not reported as outdated.

@@ -7,8 +7,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use raft::{GroupId, NodeId, PeerAddress, Status};
-use shard::Replica;
+use platform::DynLogStore;
+use raft::{GroupId, LogStore, NodeId, PeerAddress, Status};
+use shard::{Replica, SEMANTICS_FORMAT};
 use topology::{Change, Refusal, Topology};
 
 use crate::cluster::{Cluster, Meta};
@@ -37,9 +38,9 @@ impl ControlPlane {
     }
 }
 
-/// Polls the other nodes once, and updates the formats that the groups may write. Returns the pause before the next
-/// round.
-pub(crate) async fn poll(node: &ControlPlane, transport: &PeerTransport) -> Duration {
+/// Polls the other nodes once, and updates the formats that the groups and the log store may write. Returns the pause
+/// before the next round.
+pub(crate) async fn poll(node: &ControlPlane, transport: &PeerTransport, log_store: &DynLogStore) -> Duration {
     for address in node.other_nodes() {
         let answer = ask(transport, &address, &Request::Formats).await;
         record(node, address.node, answer);
@@ -47,7 +48,17 @@ pub(crate) async fn poll(node: &ControlPlane, transport: &PeerTransport) -> Dura
     // Update followers too, so that a new leader knows at once which formats it may write.
     let is_open = node.replicas().iter().all(|replica| agree(node, replica));
     agree_on_topology(node);
+    if is_open && is_upgrade_final(node) {
+        log_store.allow_newest_format();
+    }
     if is_open { ASK_EVERY } else { ASK_WHILE_OPENING_EVERY }
+}
+
+/// Whether this node will not go back to 0.2: all nodes run a later version, and none has `hold-formats` set.
+fn is_upgrade_final(node: &ControlPlane) -> bool {
+    let knows_nodes = node.cluster.as_ref().is_none_or(|cluster| cluster.topology().is_some());
+    let others = node.other_nodes().into_iter().map(|other| other.node);
+    knows_nodes && node.formats.common(others, node.config.current().hold_formats).entry >= SEMANTICS_FORMAT
 }
 
 /// Records another node's answer about its formats. Without an answer, the node's last answer still applies.

@@ -2,18 +2,24 @@
 
 use std::fs;
 
+use super::recovery::read_format;
 use super::*;
+use crate::sled_thread;
 use crate::tests::TestDir;
 
 const FILE_BYTES: u64 = 4096;
-const GROUP: raft::GroupId = raft::GroupId(7);
+const GROUP: GroupId = GroupId(7);
 
 fn options(dir: &TestDir) -> Options {
     Options { journal_bytes: FILE_BYTES, ..Options::new(dir.data()) }
 }
 
 fn open(dir: &TestDir) -> Disk {
-    Disk::open(&options(dir), !dir.data().exists()).unwrap()
+    open_with(&options(dir))
+}
+
+fn open_with(options: &Options) -> Disk {
+    Disk::start(Recovered::open(options, !options.dir.exists()).unwrap(), options, Pins::default()).unwrap()
 }
 
 fn write(disk: &mut Disk, key: u64, length: usize) {
@@ -71,15 +77,15 @@ fn a_crash_at_any_step_of_the_end_of_a_turn_loses_nothing() {
                 crash("applied");
             }
             4 => {
-                // The same steps as in `end_turn`, with a crash after each.
-                disk.sled.wait_for_sync().unwrap();
+                // The steps of a turn and its checkpoint, with a crash after each.
+                disk.await_checkpoint().unwrap();
                 disk.journal.turn().unwrap();
                 crash("turned");
                 disk.make_readable().unwrap();
                 crash("turned, applied");
-                disk.sled.sync();
+                disk.maybe_begin_checkpoint().unwrap();
                 crash("asked for the sync");
-                disk.sled.wait_for_sync().unwrap();
+                disk.await_checkpoint().unwrap();
                 crash("sled is synced");
             }
             5 => crash("the other file has its first record"),
@@ -125,16 +131,17 @@ fn closing_leaves_nothing_to_apply() {
 }
 
 #[test]
-fn a_long_turn_ends_by_itself() {
+fn a_record_gets_its_checkpoint_after_a_while() {
     let dir = TestDir::new();
     let mut disk = open(&dir);
     write(&mut disk, 0, 10);
     #[expect(clippy::disallowed_methods, reason = "any time will do")]
     let now = Instant::now();
     disk.tidy(now).unwrap();
-    assert_eq!(disk.tidy_due(), Some(now + TURN_TIME));
-    disk.tidy(now + TURN_TIME).unwrap();
+    assert_eq!(disk.tidy_due(), Some(now + CHECKPOINT_AFTER));
+    disk.tidy(now + CHECKPOINT_AFTER).unwrap();
     disk.sled.wait_for_sync().unwrap();
+    disk.tidy(now + CHECKPOINT_AFTER).unwrap();
     assert_eq!((count(&disk), disk.tidy_due()), (1, None));
 }
 
@@ -142,7 +149,7 @@ fn a_long_turn_ends_by_itself() {
 #[test]
 fn small_writes_do_not_wait_for_a_large_batch() {
     let dir = TestDir::new();
-    let mut disk = Disk::open(&Options::new(dir.data()), true).unwrap();
+    let mut disk = open_with(&Options::new(dir.data()));
     let mut large = Record::new();
     (0_u64..8000).for_each(|key| large.insert(&[&b"L"[..], &key.to_be_bytes()].concat(), &[1; keys::PART_BYTES]));
     disk.write(large).unwrap();
@@ -178,7 +185,11 @@ fn a_directory_without_a_journal_gets_one() {
     disk.sync().unwrap();
     let killed = dir.copy();
     assert_eq!(count(&open(&killed)), 4);
-    assert_eq!(read_format(&disk.db, &disk.path).unwrap(), Some(keys::FORMAT), "the version before refuses it now");
+    assert_eq!(
+        read_format(&disk.db, &disk.path).unwrap(),
+        Some(keys::FORMAT_WITHOUT_POINTERS),
+        "the version before refuses it now"
+    );
 }
 
 #[test]
@@ -208,12 +219,49 @@ fn a_directory_of_longer_parts_in_longer_segments_is_read_and_written() {
     Journal::create(&dir.data().join("journal"), options(&dir).journal_bytes).unwrap();
     for written in 0..3 {
         let mut disk = open(&dir);
-        let read = crate::scan::read(&disk.tree(), GROUP, 7, 8, usize::MAX).unwrap();
+        let read = crate::scan::read((&disk.tree(), disk.journal_dir()), GROUP, 7, 8, usize::MAX).unwrap();
         assert_eq!(read[0].bytes, bytes);
         assert_eq!(count(&disk), written);
         write(&mut disk, written, 10_000);
         disk.close().unwrap();
     }
+}
+
+#[test]
+fn a_crash_in_the_middle_of_the_upgrade_leaves_either_format_with_all_data() {
+    let dir = TestDir::new();
+    let mut disk = open(&dir);
+    (0..3).for_each(|key| write(&mut disk, key, 10));
+    disk.sync().unwrap();
+    // The steps of `allow_pointers`, with a crash after each.
+    let mut crashes = vec![(dir.copy(), false)];
+    let mut record = Record::new();
+    record.insert(keys::FORMAT_KEY, &keys::encode_format(keys::FORMAT));
+    disk.write(record).and_then(|()| disk.sync()).unwrap();
+    crashes.push((dir.copy(), true));
+    disk.complete_checkpoint().unwrap();
+    fs::write(dir.data().join("journal/new"), b"an unfinished segment").unwrap();
+    crashes.push((dir.copy(), true));
+    for (copy, has_pointers) in crashes {
+        let mut disk = open(&copy);
+        assert_eq!((count(&disk), disk.has_pointers()), (3, has_pointers));
+        assert!(disk.allow_pointers(true).unwrap() && copy.data().join("journal/2").exists());
+    }
+}
+
+#[test]
+fn spare_segments_are_removed_when_they_were_not_needed_for_a_minute() {
+    let dir = TestDir::new();
+    let mut disk = open(&dir);
+    (0..4).for_each(|_| disk.journal.add_segment().unwrap());
+    #[expect(clippy::disallowed_methods, reason = "any time will do")]
+    let now = Instant::now();
+    let mut removed_in = |second: u64| {
+        let steps = (0..10).map(|step| now + Duration::from_millis(second * 1000 + step * 100));
+        steps.filter(|at| disk.trim(*at).unwrap().is_some()).count()
+    };
+    assert_eq!([0, 59, 60, 200].map(&mut removed_in), [0, 0, 3, 0]);
+    assert_eq!((fs::read_dir(dir.data().join("journal")).unwrap().count(), disk.tidy_due()), (UNPINNED_MIN, None));
 }
 
 #[test]
@@ -223,7 +271,7 @@ fn a_newer_layout_is_refused() {
     disk.db.insert(keys::FORMAT_KEY, keys::encode_format(keys::FORMAT + 1)).unwrap();
     disk.db.flush().unwrap();
     drop(disk);
-    let error = Disk::open(&options(&dir), false).err().unwrap();
+    let error = Recovered::open(&options(&dir), false).err().unwrap();
     assert!(matches!(error, Error::Newer { .. }), "{error}");
 }
 

@@ -1,4 +1,4 @@
-//! Writes a file in whole blocks, with direct I/O.
+//! Writes and reads a file in whole blocks, with direct I/O.
 //!
 //! ```text
 //! file    |  block  |  block  |  block  |
@@ -19,23 +19,32 @@ use std::path::Path;
 use rustix::fs::OFlags;
 
 /// The alignment of direct writes, in the file and in memory. No drive has longer sectors.
-const BLOCK_BYTES: usize = 4096;
+pub(super) const BLOCK_BYTES: usize = 4096;
 
 /// The longest single write. Longer appends are split, so that the buffer stays small.
 const WRITE_BYTES_MAX: usize = 4 << 20;
 
-/// The buffer shrinks to this size when the journal switches files.
-const BUFFER_BYTES_RETAINED: usize = 128 << 10;
+/// The size of a new buffer. A buffer that is longer than `BUFFER_BYTES_RETAINED` is replaced at the next turn.
+const BUFFER_BYTES_MIN: usize = 64 << 10;
+const BUFFER_BYTES_RETAINED: usize = 1 << 20;
 
-/// Opens a file for direct writes, if the file system supports them. Overwrites its first block.
-pub(super) fn open(path: &Path) -> io::Result<File> {
+/// Opens a file for direct writes, if the file system supports them.
+pub(super) fn open_to_write(path: &Path) -> io::Result<File> {
+    open(OpenOptions::new().read(true).write(true), path)
+}
+
+/// Opens a file for direct reads, if the file system supports them. The page cache could keep a block that a direct
+/// write changes at the same time.
+pub(super) fn open_to_read(path: &Path) -> io::Result<File> {
+    open(OpenOptions::new().read(true), path)
+}
+
+fn open(options: &OpenOptions, path: &Path) -> io::Result<File> {
     let flags = i32::try_from(OFlags::DIRECT.bits()).expect("flags of open are few bits");
-    let direct = OpenOptions::new().write(true).custom_flags(flags).open(path).and_then(|file| {
-        file.write_all_at(Buffer::new(BLOCK_BYTES).blocks(BLOCK_BYTES), 0)?;
-        Ok(file)
-    });
-    match direct {
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => OpenOptions::new().write(true).open(path),
+    // Some file systems refuse direct I/O only at its first use.
+    let probe = |file: File| file.read_at(Buffer::new(BLOCK_BYTES).blocks(BLOCK_BYTES), 0).map(|_| file);
+    match options.clone().custom_flags(flags).open(path).and_then(probe) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => options.open(path),
         opened => opened,
     }
 }
@@ -51,7 +60,7 @@ pub(super) struct Writer {
 impl Writer {
     /// Starts at the beginning of a file.
     pub(super) fn new() -> Self {
-        Self { buffer: Buffer::new(BUFFER_BYTES_RETAINED), at: 0 }
+        Self { buffer: Buffer::new(BUFFER_BYTES_MIN), at: 0 }
     }
 
     /// The file offset of the next append.
@@ -63,35 +72,44 @@ impl Writer {
     pub(super) fn rewind(&mut self) {
         self.at = 0;
         if self.buffer.len() > BUFFER_BYTES_RETAINED {
-            self.buffer = Buffer::new(BUFFER_BYTES_RETAINED);
+            self.buffer = Buffer::new(BUFFER_BYTES_MIN);
         }
     }
 
-    /// Appends bytes, and fills their last block with zeros.
-    pub(super) fn append(&mut self, file: &File, mut bytes: &[u8]) -> io::Result<()> {
-        while let Some((now, later)) = bytes.split_at_checked(WRITE_BYTES_MAX - self.begun()) {
-            self.write(file, now)?;
-            bytes = later;
+    /// Appends the pieces, and fills their last block with zeros.
+    pub(super) fn append<'a>(&mut self, file: &File, pieces: impl Iterator<Item = &'a [u8]>) -> io::Result<()> {
+        let mut end = self.begun();
+        for mut piece in pieces {
+            while let Some((now, later)) = piece.split_at_checked(WRITE_BYTES_MAX - end) {
+                self.gather(end, now);
+                self.write(file, WRITE_BYTES_MAX)?;
+                (end, piece) = (0, later);
+            }
+            self.gather(end, piece);
+            end += piece.len();
         }
-        self.write(file, bytes)
+        self.write(file, end)
     }
 
-    fn write(&mut self, file: &File, bytes: &[u8]) -> io::Result<()> {
-        let head = self.begun();
-        let end = head + bytes.len();
-        let written = end.next_multiple_of(BLOCK_BYTES);
-        if self.buffer.len() < written {
-            let mut longer = Buffer::new(written);
-            longer.blocks(head).copy_from_slice(self.buffer.blocks(head));
+    /// Copies bytes into the buffer, after its first `start` bytes.
+    fn gather(&mut self, start: usize, bytes: &[u8]) {
+        let end = start + bytes.len();
+        if self.buffer.len() < end {
+            let mut longer = Buffer::new(end.next_power_of_two());
+            longer.blocks(start).copy_from_slice(self.buffer.blocks(start));
             self.buffer = longer;
         }
-        let blocks = self.buffer.blocks(written);
-        blocks[head..end].copy_from_slice(bytes);
+        self.buffer.blocks(end)[start..].copy_from_slice(bytes);
+    }
+
+    /// Writes the first `end` bytes of the buffer, and moves those of the incomplete last block to its beginning.
+    fn write(&mut self, file: &File, end: usize) -> io::Result<()> {
+        let offset = self.at - self.begun() as u64;
+        let blocks = self.buffer.blocks(end.next_multiple_of(BLOCK_BYTES));
         blocks[end..].fill(0);
-        file.write_all_at(blocks, self.at - head as u64)?;
-        self.at += bytes.len() as u64;
-        let begun = self.begun();
-        self.buffer.blocks(written).copy_within(end - begun..end, 0);
+        file.write_all_at(blocks, offset)?;
+        blocks.copy_within(end - end % BLOCK_BYTES..end, 0);
+        self.at = offset + end as u64;
         Ok(())
     }
 
@@ -102,13 +120,13 @@ impl Writer {
 }
 
 /// Memory whose beginning is aligned to a block.
-struct Buffer {
+pub(super) struct Buffer {
     bytes: Vec<u8>,
     start: usize,
 }
 
 impl Buffer {
-    fn new(length: usize) -> Self {
+    pub(super) fn new(length: usize) -> Self {
         let bytes = vec![0; length + BLOCK_BYTES];
         let address = bytes.as_ptr().addr();
         Self { start: address.next_multiple_of(BLOCK_BYTES) - address, bytes }
@@ -118,7 +136,7 @@ impl Buffer {
         self.bytes.len() - BLOCK_BYTES
     }
 
-    fn blocks(&mut self, length: usize) -> &mut [u8] {
+    pub(super) fn blocks(&mut self, length: usize) -> &mut [u8] {
         &mut self.bytes[self.start..self.start + length]
     }
 }
@@ -136,13 +154,13 @@ mod tests {
         fs::create_dir_all(dir.data()).unwrap();
         let path = dir.data().join("file");
         fs::write(&path, vec![0xFF; 64 * BLOCK_BYTES]).unwrap();
-        let file = open(&path).unwrap();
+        let file = open_to_write(&path).unwrap();
         let (mut writer, mut expected) = (Writer::new(), Vec::new());
         for (number, length) in
             [1, 4095, 4096, 100, 4000, 300_000, 3, 8192, 1, 9_000_001, 5, WRITE_BYTES_MAX, 1].into_iter().enumerate()
         {
             let bytes = vec![u8::try_from(number).unwrap() + 1; length];
-            writer.append(&file, &bytes).unwrap();
+            writer.append(&file, bytes.chunks(length / 3 + 1)).unwrap();
             expected.extend(bytes);
             assert_eq!(writer.at(), expected.len() as u64);
             let found = fs::read(&path).unwrap();
@@ -152,7 +170,7 @@ mod tests {
         }
         writer.rewind();
         assert!(writer.buffer.len() <= BUFFER_BYTES_RETAINED);
-        writer.append(&file, b"again").unwrap();
+        writer.append(&file, [&b"again"[..]].into_iter()).unwrap();
         assert!(fs::read(&path).unwrap().starts_with(b"again\0"));
     }
 }

@@ -2,19 +2,28 @@
 
 use std::ops::Range;
 
-use crate::keys;
+use raft::{GroupId, StoredEntry};
+
+use crate::keys::{self, Pointer};
 
 /// A record of more than this many bytes is applied to sled change by change, not as one batch; see [`is_long`].
 const LONG_BYTES: usize = 3 << 19;
 
-const HEAD_BYTES: usize = 4 + 8 + 8 + 8;
+pub(super) const HEAD_BYTES: usize = 4 + 8 + 8 + 8;
 
 /// The value length that marks a removal.
 const REMOVED: u32 = u32::MAX;
 
-/// One journal record: key changes that become durable together. `bytes` begins with space for the record's header.
+/// Stands in place of a key length between the changes and the payloads.
+const PAYLOADS_FOLLOW: u8 = 0;
+
+/// One journal record: key changes that become durable together.
 pub(crate) struct Record {
-    pub(super) bytes: Vec<u8>,
+    /// Space for the record's header, and the changes.
+    bytes: Vec<u8>,
+    /// The entries whose payloads follow the changes, each with the position of its pointer in `bytes`.
+    payloads: Vec<(usize, GroupId, StoredEntry)>,
+    payload_bytes: u64,
     insertion_count: usize,
     removal_count: usize,
 }
@@ -22,7 +31,13 @@ pub(crate) struct Record {
 impl Record {
     /// A record without changes.
     pub(crate) fn new() -> Self {
-        Self { bytes: vec![0; HEAD_BYTES], insertion_count: 0, removal_count: 0 }
+        Self {
+            bytes: vec![0; HEAD_BYTES],
+            payloads: Vec::new(),
+            payload_bytes: 0,
+            insertion_count: 0,
+            removal_count: 0,
+        }
     }
 
     /// Whether the record has no changes.
@@ -41,6 +56,19 @@ impl Record {
         self.change(key, length);
         self.bytes.extend_from_slice(value);
         self.insertion_count += 1;
+    }
+
+    /// Adds an entry whose payload stays in the journal. Its key is set to a pointer.
+    pub(crate) fn insert_pointer(&mut self, group: GroupId, entry: &StoredEntry) {
+        // Only `seal` knows where the payload will be.
+        self.insert(&keys::entry_key(group, entry.id.index, 0), &[0; keys::POINTER_BYTES]);
+        self.payloads.push((self.bytes.len() - keys::POINTER_BYTES, group, entry.clone()));
+        self.payload_bytes += entry.bytes.len() as u64;
+    }
+
+    /// Whether a change of the record is a pointer.
+    pub(crate) fn has_pointers(&self) -> bool {
+        self.payload_bytes > 0
     }
 
     /// Removes a key.
@@ -75,17 +103,40 @@ impl Record {
         &self.bytes[HEAD_BYTES..]
     }
 
+    /// The length of the record in the journal.
     pub(crate) fn bytes(&self) -> u64 {
-        self.bytes.len() as u64
+        self.bytes.len() as u64 + u64::from(self.has_pointers()) + self.payload_bytes
     }
 
-    pub(super) fn seal(&mut self, generation: u64, number: u64) {
-        let length = self.body().len() as u64;
+    /// Completes the pointers and the header, for a record that is written at this offset of this segment.
+    pub(super) fn seal(&mut self, generation: u64, number: u64, (segment, start): (u32, u64)) {
+        let mut offset = start + self.bytes() - self.payload_bytes;
+        for (at, group, StoredEntry { id, bytes }) in &self.payloads {
+            let pointer = Pointer { segment, offset, length: bytes.len(), checksum: crc32fast::hash(bytes) };
+            let value = keys::encode_pointer(&keys::entry_key(*group, id.index, 0), id.term, pointer);
+            self.bytes[*at..][..value.len()].copy_from_slice(&value);
+            offset += bytes.len() as u64;
+        }
+        let length = self.bytes() - HEAD_BYTES as u64;
         self.bytes[4..12].copy_from_slice(&generation.to_le_bytes());
         self.bytes[12..20].copy_from_slice(&number.to_le_bytes());
         self.bytes[20..28].copy_from_slice(&length.to_le_bytes());
-        let crc = crc32fast::hash(&self.bytes[4..]);
-        self.bytes[..4].copy_from_slice(&crc.to_le_bytes());
+        let mut hasher = crc32fast::Hasher::new();
+        hasher.update(&self.bytes[4..]);
+        self.pieces().skip(1).for_each(|piece| hasher.update(piece));
+        self.bytes[..4].copy_from_slice(&hasher.finalize().to_le_bytes());
+    }
+
+    /// The bytes of the record, in pieces.
+    pub(super) fn pieces(&self) -> impl Iterator<Item = &[u8]> {
+        let separator = self.has_pointers().then_some(&[PAYLOADS_FOLLOW][..]);
+        let payloads = self.payloads.iter().map(|(_, _, entry)| &entry.bytes[..]);
+        [&self.bytes[..]].into_iter().chain(separator).chain(payloads)
+    }
+
+    /// Takes the payloads out of a record that is written. sled needs only the changes.
+    pub(super) fn take_payloads(&mut self) -> impl Iterator<Item = (GroupId, StoredEntry)> {
+        std::mem::take(&mut self.payloads).into_iter().map(|(_, group, entry)| (group, entry))
     }
 }
 
@@ -123,13 +174,32 @@ fn split_change(body: &[u8]) -> Option<(Change<'_>, &[u8])> {
     }
 }
 
-/// Decodes the record at offset `at` into its generation, its number and the byte range of its changes. `None` if its
-/// checksum is wrong.
-pub(super) fn record_at(bytes: &[u8], at: usize) -> Option<(u64, u64, Range<usize>)> {
+/// A record that was read from a segment.
+pub(super) struct StoredRecord {
+    pub(super) generation: u64,
+    pub(super) number: u64,
+    /// The position of its changes in the segment.
+    pub(super) changes: Range<usize>,
+    /// The offset of the next record.
+    pub(super) end: usize,
+}
+
+/// Decodes the generation, the number and the length in a record's header.
+pub(super) fn decode_head(head: &[u8; HEAD_BYTES]) -> (u64, u64, u64) {
+    let fields = head[4..].as_chunks().0;
+    (u64::from_le_bytes(fields[0]), u64::from_le_bytes(fields[1]), u64::from_le_bytes(fields[2]))
+}
+
+/// Decodes the record at offset `at` of a segment. `None` if its checksum is wrong.
+pub(super) fn record_at(bytes: &[u8], at: usize) -> Option<StoredRecord> {
     let head = bytes.get(at..)?.first_chunk::<HEAD_BYTES>()?;
-    let field = |from: usize| head[from..from + 8].first_chunk::<8>().copied().map(u64::from_le_bytes);
-    let (generation, number, length) = (field(4)?, field(12)?, usize::try_from(field(20)?).ok()?);
-    let body = at + HEAD_BYTES..(at + HEAD_BYTES).checked_add(length)?;
-    let sealed = bytes.get(at + 4..body.end)?;
-    (crc32fast::hash(sealed).to_le_bytes() == head[..4]).then_some((generation, number, body))
+    let (generation, number, length) = decode_head(head);
+    let (start, end) = (at + HEAD_BYTES, (at + HEAD_BYTES).checked_add(usize::try_from(length).ok()?)?);
+    (crc32fast::hash(bytes.get(at + 4..end)?).to_le_bytes() == head[..4]).then_some(())?;
+    let mut rest = &bytes[start..end];
+    while rest.first().is_some_and(|byte| *byte != PAYLOADS_FOLLOW) {
+        // A change that cannot be decoded stays among the changes, whose reader reports it.
+        rest = split_change(rest).map_or(&[], |(_, rest)| rest);
+    }
+    Some(StoredRecord { generation, number, changes: start..end - rest.len(), end })
 }

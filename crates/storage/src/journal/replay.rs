@@ -1,11 +1,13 @@
 //! Reads the records of the journal at a start.
 
+use std::fs::{self, File};
+use std::io::{self, Read};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use super::record::record_at;
-use super::{TURN_BITS, paths};
-use crate::{Error, files};
+use super::record::{HEAD_BYTES, decode_head, record_at};
+use super::{TURN_BITS, list, path_of};
+use crate::Error;
 
 /// Calls `apply` for each record with a number `> held`, in order, and returns the number of the last record. `held`
 /// and the start number `start` come from sled, whose directory is `raft`. The first such record must have the number
@@ -17,9 +19,13 @@ pub(crate) fn replay(
     start: u64,
     mut apply: impl FnMut(u64, &[u8], &Path) -> Result<(), Error>,
 ) -> Result<u64, Error> {
+    let (mut earlier, later): (Vec<_>, Vec<_>) = heads(dir)?.into_iter().partition(|head| head.number <= held);
+    // Of the segments that begin with a record which sled holds, only the newest can have others.
+    let begun = take_newest(&mut earlier)?;
     let mut last = held;
-    for turn in turns(dir)? {
-        for (number, body) in turn.records {
+    for turn in begun.map(Ok).into_iter().chain(later.into_iter().map(|head| Turn::read(head.path))) {
+        let turn = turn?;
+        for (number, changes) in turn.records {
             if number <= last {
                 continue;
             }
@@ -32,62 +38,81 @@ pub(crate) fn replay(
                 let why = format!("with the journal it ends at record {last}, but {name} continues with {number}");
                 return Err(Error::damaged(raft, why));
             }
-            apply(number, &turn.bytes[body], &turn.path)?;
+            apply(number, &turn.bytes[changes], &turn.path)?;
             last = number;
         }
     }
     Ok(last)
 }
 
-/// Calls `take` with the changes of every record, in order.
-pub(crate) fn each(dir: &Path, mut take: impl FnMut(&[u8])) -> Result<(), Error> {
-    for turn in turns(dir)? {
-        turn.records.into_iter().for_each(|(_, body)| take(&turn.bytes[body]));
+/// Calls `take` with the number and the changes of each record of the last two turns, in order.
+pub(crate) fn each_recent(dir: &Path, mut take: impl FnMut(u64, &[u8])) -> Result<(), Error> {
+    let mut heads = heads(dir)?;
+    let Some(newest) = take_newest(&mut heads)? else { return Ok(()) };
+    let previous = take_newest(&mut heads)?.filter(|previous| previous.generation + 1 == newest.generation);
+    for turn in previous.into_iter().chain([newest]) {
+        turn.records.into_iter().for_each(|(number, changes)| take(number, &turn.bytes[changes]));
     }
     Ok(())
 }
 
-/// Calls `take` with the number of every record, in order.
-pub(crate) fn each_number(dir: &Path, mut take: impl FnMut(u64)) -> Result<(), Error> {
-    turns(dir)?.iter().flat_map(|turn| &turn.records).for_each(|(number, _)| take(*number));
-    Ok(())
+/// What the first bytes of a segment say about its first record. No checksum has confirmed that.
+struct Head {
+    path: PathBuf,
+    generation: u64,
+    number: u64,
 }
 
-/// Reads both journal files, and returns the one with the older records first.
-fn turns(dir: &Path) -> Result<[Turn; 2], Error> {
-    let read = |path: PathBuf| match files::read_if_present(&path)? {
-        Some(bytes) => Ok(Turn::read(path, bytes)),
-        None => Err(Error::Missing { dir: dir.parent().unwrap_or(dir).to_path_buf(), missing: path }),
-    };
-    let [first, second] = paths(dir);
-    let mut turns = [read(first)?, read(second)?];
-    turns.sort_by_key(|turn| turn.generation);
-    Ok(turns)
+/// Reads the heads of all segments that were ever written, and returns the oldest first.
+fn heads(dir: &Path) -> Result<Vec<Head>, Error> {
+    let mut heads = Vec::new();
+    for (segment, _) in list(dir)? {
+        let (path, mut bytes) = (path_of(dir, segment), [0; HEAD_BYTES]);
+        match File::open(&path).and_then(|mut file| file.read_exact(&mut bytes)) {
+            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(Error::from_io(&path, error)),
+            _ => (),
+        }
+        let (generation, number, _) = decode_head(&bytes);
+        heads.extend((number > 0).then_some(Head { path, generation, number }));
+    }
+    heads.sort_by_key(|head| head.generation);
+    Ok(heads)
 }
 
-/// The records of one file.
+/// Removes segments from the end of `heads` until one has a valid record, and returns that one.
+fn take_newest(heads: &mut Vec<Head>) -> Result<Option<Turn>, Error> {
+    while let Some(head) = heads.pop() {
+        let turn = Turn::read(head.path)?;
+        if !turn.records.is_empty() {
+            return Ok(Some(turn));
+        }
+    }
+    Ok(None)
+}
+
+/// The records of one segment.
 struct Turn {
     path: PathBuf,
     bytes: Vec<u8>,
-    /// The generation of the file's records; 0 if the file has no record.
+    /// The generation of the records; 0 if there is none.
     generation: u64,
     /// The number of each record, and the range of its changes in `bytes`.
     records: Vec<(u64, Range<usize>)>,
 }
 
 impl Turn {
-    fn read(path: PathBuf, bytes: Vec<u8>) -> Self {
+    fn read(path: PathBuf) -> Result<Self, Error> {
+        let bytes = fs::read(&path).map_err(|source| Error::from_io(&path, source))?;
         let mut turn = Self { path, bytes, generation: 0, records: Vec::new() };
         let mut at = 0;
-        while let Some((generation, number, body)) = record_at(&turn.bytes, at) {
-            let follows = turn.records.last().is_none_or(|(last, _)| *last + 1 == number);
-            if !follows || !(turn.records.is_empty() || turn.generation == generation) {
+        while let Some(record) = record_at(&turn.bytes, at) {
+            let follows = turn.records.last().is_none_or(|(last, _)| *last + 1 == record.number);
+            if !follows || !(turn.records.is_empty() || turn.generation == record.generation) {
                 break;
             }
-            at = body.end;
-            turn.generation = generation;
-            turn.records.push((number, body));
+            (at, turn.generation) = (record.end, record.generation);
+            turn.records.push((record.number, record.changes));
         }
-        turn
+        Ok(turn)
     }
 }

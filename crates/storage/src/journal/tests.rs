@@ -19,7 +19,7 @@ fn record(number: u64, length: usize) -> Record {
 fn filled(last: u64, length: usize, start: u64) -> (TestDir, Journal) {
     let dir = TestDir::new();
     Journal::create(&dir.data(), FILE_BYTES).unwrap();
-    let mut journal = Journal::begin(&dir.data(), FILE_BYTES, 0, start).unwrap();
+    let mut journal = Journal::begin(&dir.data(), FILE_BYTES, (0, start), Pins::default()).unwrap();
     append(&mut journal, 1..last + 1, length);
     (dir, journal)
 }
@@ -28,11 +28,21 @@ fn append(journal: &mut Journal, numbers: Range<u64>, length: usize) {
     for number in numbers {
         let mut record = record(number, length);
         if !journal.fits(&record) {
+            journal.segments.checkpointed(journal.last());
             journal.turn().unwrap();
         }
         assert_eq!(journal.append(&mut record).unwrap(), number);
         journal.sync().unwrap();
     }
+}
+
+fn current(journal: &Journal) -> u32 {
+    journal.current.as_ref().unwrap().0
+}
+
+/// The length of a record with one value of this length.
+fn record_bytes(length: usize) -> usize {
+    usize::try_from(record(1, length).bytes()).unwrap()
 }
 
 /// Replays the journal, checks the changes of each record, and returns the record numbers.
@@ -67,7 +77,7 @@ fn a_tail_that_was_cut_at_any_byte_ends_the_journal_there() {
     let (dir, journal) = filled(5, 30, 1);
     let path = dir.data().join("0");
     let whole = fs::read(&path).unwrap();
-    let (end, length) = (usize::try_from(journal.at()).unwrap(), record(1, 30).bytes.len());
+    let (end, length) = (usize::try_from(journal.at()).unwrap(), record_bytes(30));
     for cut in 0..=end {
         for rest in [0, 0xFF] {
             let mut torn = whole.clone();
@@ -84,7 +94,7 @@ fn a_flipped_byte_ends_the_journal_too() {
     let (dir, journal) = filled(3, 10, 1);
     let path = dir.data().join("0");
     let whole = fs::read(&path).unwrap();
-    let (end, length) = (usize::try_from(journal.at()).unwrap(), record(1, 10).bytes.len());
+    let (end, length) = (usize::try_from(journal.at()).unwrap(), record_bytes(10));
     for at in 0..end {
         let mut flipped = whole.clone();
         flipped[at] ^= 1;
@@ -97,7 +107,7 @@ fn a_flipped_byte_ends_the_journal_too() {
 fn records_of_an_earlier_turn_are_ignored() {
     // A file holds 19 records of 205 bytes, so file 0 is being reused and overwrites old records of the same length.
     let (dir, journal) = filled(43, 164, 1);
-    assert_eq!((journal.current, journal.generation & 0xFF), (0, 2));
+    assert_eq!((current(&journal), journal.generation & 0xFF), (0, 2));
     assert_eq!(replayed(&dir, 19, 1).unwrap(), (20..=43).collect::<Vec<_>>());
     // Repeat the check with the current file's new records cut off at every byte.
     let path = dir.data().join("0");
@@ -109,7 +119,7 @@ fn records_of_an_earlier_turn_are_ignored() {
         torn[cut..].copy_from_slice(&earlier[cut..]);
         fs::write(&path, &torn).unwrap();
         let numbers = replayed(&dir, 19, 1).unwrap();
-        let complete = u64::try_from(cut / record(1, 164).bytes.len()).unwrap();
+        let complete = u64::try_from(cut / record_bytes(164)).unwrap();
         assert!(numbers == (20..=38 + complete).collect::<Vec<_>>(), "cut at {cut}: {numbers:?}");
     }
 }
@@ -119,8 +129,8 @@ fn records_of_an_earlier_start_are_ignored() {
     // sled has lost records 4 to 6. A new start writes records with the same numbers and lengths over them.
     let (dir, journal) = filled(6, 20, 1);
     drop(journal);
-    let mut journal = Journal::begin(&dir.data(), FILE_BYTES, 3, 2).unwrap();
-    append(&mut journal, 4..5, 3 * record(1, 20).bytes.len() + 20 - record(1, 20).bytes.len());
+    let mut journal = Journal::begin(&dir.data(), FILE_BYTES, (3, 2), Pins::default()).unwrap();
+    append(&mut journal, 4..5, 3 * record_bytes(20) + 20 - record_bytes(20));
     // After the new record 4 the file still has record 5 of the earlier start, or a part of it.
     assert_eq!(replayed(&dir, 3, 2).unwrap(), [4]);
 }
@@ -150,9 +160,9 @@ fn a_record_that_is_longer_than_a_file_has_a_turn_of_its_own() {
     let (dir, mut journal) = filled(3, 10, 1);
     append(&mut journal, 4..5, 10_000);
     append(&mut journal, 5..7, 10);
-    assert_eq!(journal.current, 0);
+    assert_eq!(current(&journal), 0);
     assert_eq!(replayed(&dir, 3, 1).unwrap(), [4, 5, 6]);
     append(&mut journal, 7..60, 164);
-    let lengths = paths(&dir.data()).map(|path| fs::metadata(path).unwrap().len());
+    let lengths = [0, 1].map(|segment| fs::metadata(path_of(&dir.data(), segment)).unwrap().len());
     assert_eq!(lengths, [FILE_BYTES; 2], "the file is as long as the other one again");
 }

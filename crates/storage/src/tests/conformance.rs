@@ -13,7 +13,9 @@ struct Factory {
 impl Factory {
     fn open(&self) -> Store {
         let options = self.dirs.last().unwrap().options();
-        open(&Options { withhold: self.withhold, ..options }).unwrap().store
+        let store = open(&Options { withhold: self.withhold, ..options }).unwrap().store;
+        store.allow_newest_format();
+        store
     }
 }
 

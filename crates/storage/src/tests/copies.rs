@@ -114,7 +114,7 @@ fn work(store: &Store, acknowledged: &AtomicU64, stop: &AtomicBool) {
 #[expect(clippy::disallowed_methods, reason = "a writer beside the copies")]
 fn a_copy_of_a_directory_in_use_has_every_acknowledged_change_or_is_refused() {
     let dir = TestDir::new();
-    let store = dir.open().store;
+    let store = dir.open_upgraded();
     write(&store, OTHER, append(3, 0..7, 100));
     let (acknowledged, stop) = (AtomicU64::new(0), AtomicBool::new(false));
     let mut opened = 0;

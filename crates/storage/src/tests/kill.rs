@@ -15,6 +15,14 @@ const DIR: &str = "CAIRN_STORAGE_KILL_DIR";
 /// If set, the child opens its store with [`Options::withhold`].
 const WITHHOLD: &str = "CAIRN_STORAGE_KILL_WITHHOLD";
 
+/// If set, the child may upgrade the format of its directory.
+const UPGRADE: &str = "CAIRN_STORAGE_KILL_UPGRADE";
+
+/// The length of an entry: every third one is large.
+fn length_of(index: u64) -> usize {
+    if index.is_multiple_of(3) { 1500 } else { 300 }
+}
+
 /// Appends and purges until it is killed. Prints the last index of the log after each acknowledgement.
 #[test]
 fn child_writes_until_it_is_killed() {
@@ -23,9 +31,12 @@ fn child_writes_until_it_is_killed() {
     // The journal is so small that it switches files all the time.
     let options = Options { withhold, journal_bytes: 8 << 10, ..Options::new(dir) };
     let store = open(&options).unwrap().store;
+    if std::env::var_os(UPGRADE).is_some() {
+        store.allow_newest_format();
+    }
     let mut next = store.load(GROUP).unwrap().last.map_or(0, |last| last.index + 1);
     loop {
-        write(&store, GROUP, append(1, next..next + 3, 500));
+        write(&store, GROUP, LogChange::Append((next..next + 3).map(|at| entry(1, at, length_of(at))).collect()));
         next += 3;
         if next.is_multiple_of(10) {
             write(&store, GROUP, LogChange::Purge(id(1, next - 10)));
@@ -38,10 +49,13 @@ fn child_writes_until_it_is_killed() {
 fn acknowledged_changes_survive_a_kill() {
     let dir = TestDir::new();
     let mut acknowledged = None;
-    for kills in 0..10 {
+    for kills in 0..12 {
         let mut command = Command::new(std::env::current_exe().unwrap());
         if kills % 2 == 0 {
             command.env(WITHHOLD, "1");
+        }
+        if kills >= 4 {
+            command.env(UPGRADE, "1");
         }
         let mut child = command
             .args(["--exact", "tests::kill::child_writes_until_it_is_killed", "--nocapture"])
@@ -64,7 +78,7 @@ fn acknowledged_changes_survive_a_kill() {
         assert!(log.last.map(|last| last.index) >= acknowledged, "{log:?} but {acknowledged:?} was answered");
         let first = log.purged.map_or(0, |purged| purged.index + 1);
         let entries = read(&store, GROUP, first, u64::MAX).unwrap();
-        assert!(entries.iter().zip(first..).all(|(found, index)| *found == entry(1, index, 500)));
+        assert!(entries.iter().zip(first..).all(|(found, index)| *found == entry(1, index, length_of(index))));
         assert_eq!(entries.last().map(|last| last.id), log.last);
     }
 }
