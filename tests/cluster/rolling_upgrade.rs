@@ -9,6 +9,7 @@ use crate::harness::skip;
 use crate::harness::tools::released;
 
 #[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
 fn a_cluster_is_upgraded_node_by_node() {
     let Some(release) = released() else {
         skip("previous-release", "its server was not built, because this checkout lacks its commit");

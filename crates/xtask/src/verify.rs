@@ -30,6 +30,7 @@ pub(crate) fn verify(tree: &Tree, fast: bool) -> Outcome {
     }
     match &tools {
         Some(tools) if !fast => {
+            stages.step("build of the previous release", || setup::release(tree))?;
             let nextest = &Nextest::set_up(tree)?;
             let suite = Suite { tree, tools, nextest, with_long: true, is_ci: false, compile: |command| command };
             suite.run(&mut stages)?;
@@ -46,7 +47,7 @@ pub(crate) fn test(tree: &Tree, with_long: bool, is_ci: bool) -> Outcome {
     let (result, took) = timed(|| {
         stages.step("components", || setup::components(tree))?;
         stages.check("format", tree.cargo(["fmt", "--all", "--check"]));
-        let (tools, nextest) = &set_up_and_build(tree, &mut stages)?;
+        let (tools, nextest) = &set_up_and_build(tree, with_long, &mut stages)?;
         stages.check_work("Python", || python::check(tree, tools));
         Suite { tree, tools, nextest, with_long, is_ci, compile: linted }.run(&mut stages)
     });
@@ -58,13 +59,15 @@ pub(crate) fn test(tree: &Tree, with_long: bool, is_ci: bool) -> Outcome {
 
 /// Installs what the tests need while the servers are built.
 #[expect(clippy::disallowed_methods, reason = "one thread waits for the network, the other for the compiler")]
-fn set_up_and_build(tree: &Tree, stages: &mut Stages) -> Outcome<(Tools, Nextest)> {
+fn set_up_and_build(tree: &Tree, with_long: bool, stages: &mut Stages) -> Outcome<(Tools, Nextest)> {
     std::thread::scope(|scope| {
         let installer = scope.spawn(|| {
             let mut stages = Stages::new();
             (stages.step("set-up", || set_up(tree)), stages)
         });
-        stages.step("build of the previous release", || setup::release(tree))?;
+        if with_long {
+            stages.step("build of the previous release", || setup::release(tree))?;
+        }
         stages.step("lints and build of the server", || expect_success(&mut linted(suite::build_black_box(tree))))?;
         let (installed, set_up) = installer.join().expect("the set-up only waits for commands");
         stages.merge(set_up);

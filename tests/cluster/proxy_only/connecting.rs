@@ -76,6 +76,7 @@ fn directives_that_do_not_apply_stop_the_start() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
 fn a_proxy_says_that_a_member_is_too_old() {
     let Some(release) = released() else {
         return skip("previous-release", "its server was not built, because this checkout lacks its commit");
