@@ -2,6 +2,7 @@
 
 mod fsync_order;
 mod full_disk;
+mod large_values;
 mod live_directory_copy;
 mod power_cut;
 mod restart;

@@ -6,10 +6,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::harness::Directory;
+use rustix::process::Signal;
+
 use crate::harness::namespace::Namespace;
 use crate::harness::server::{CAIRN, Process};
 use crate::harness::tools::python_script;
+use crate::harness::{Directory, wait_for};
 
 const STANDALONE: u16 = 24_400;
 const CLUSTER: std::ops::RangeInclusive<u16> = 24_300..=24_305;
@@ -49,14 +51,14 @@ fn opens_whole(release: &str) {
         call.arg(folder(release)).args(words).args(ports.iter().map(ToString::to_string));
         succeed(&mut namespace.call(&call));
     };
-    let _standalone = start(&namespace, &directory, STANDALONE, &["--http-port", HTTP]);
+    let standalone = start(&namespace, &directory, STANDALONE, &["--http-port", HTTP]);
     python("released.py", &[], &[STANDALONE]);
     let cluster: Vec<u16> = CLUSTER.collect();
     let _nodes: Vec<Process> =
         cluster.iter().map(|&port| start(&namespace, &directory, port, &["--cluster-enabled", "yes"])).collect();
     python("released.py", &[], &cluster);
     if !WITH_TOOLS.contains(&release) {
-        return;
+        return survives_the_new_layout(&namespace, &directory, standalone);
     }
     python("released_state.py", &["metrics", HTTP], &[]);
     python("released_state.py", &["state"], &[&[STANDALONE], &cluster[..]].concat());
@@ -67,6 +69,26 @@ fn opens_whole(release: &str) {
         let _restored = start(&namespace, &directory, port, &[]);
         python("released_state.py", &["restored", &format!("{kind}.digest")], &[port]);
     }
+    survives_the_new_layout(&namespace, &directory, standalone);
+}
+
+/// Writes large values until the directory has the layout with pointers, and kills the server.
+fn survives_the_new_layout(namespace: &Namespace, directory: &Directory, mut server: Process) {
+    let cli = |words: &[&str]| {
+        let mut cli = Command::new("redis-cli");
+        cli.args(["-p", &STANDALONE.to_string()]).args(words);
+        String::from_utf8(namespace.call(&cli).output().expect("redis-cli").stdout).expect("it prints text")
+    };
+    wait_for("the new layout", || {
+        assert_eq!(cli(&["SET", "large", &"v".repeat(20_000)]), "OK\n");
+        directory.join(&format!("{STANDALONE}/journal/2")).exists().then_some(())
+    });
+    let digest = cli(&["DEBUG", "DIGEST"]);
+    server.signal(Signal::KILL);
+    server.end();
+    let _again = start(namespace, directory, STANDALONE, &[]);
+    wait_for("the large value", || (cli(&["STRLEN", "large"]) == "20000\n").then_some(()));
+    assert_eq!((digest.trim().len(), &cli(&["DEBUG", "DIGEST"])), (40, &digest));
 }
 
 #[test]
