@@ -92,7 +92,7 @@ fn slot_migrations_hold() {
 /// Through the proxy port every command runs once, and a failover or a slot migration causes no error.
 #[test]
 fn proxy_clients_notice_no_failover() {
-    hold(Mode::Proxy, 3);
+    hold(Mode::Proxy, 5);
 }
 
 /// Transactions across shards are atomic and strictly serializable, and leave no lock behind.
