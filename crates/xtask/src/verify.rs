@@ -90,6 +90,10 @@ fn set_up(tree: &Tree) -> Outcome<(Tools, Nextest)> {
 fn linted(mut build: Command) -> Command {
     // `cargo clippy` sets the same variables, and runs the same driver only to check.
     build.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver").env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings");
+    if let Some(root) = build.get_current_dir().filter(|_| std::env::var_os("RUSTC_WRAPPER").is_none()) {
+        let wrapper = root.join(".cargo/unit-tests.sh");
+        build.env("RUSTC_WRAPPER", wrapper);
+    }
     build
 }
 
