@@ -1,4 +1,5 @@
-//! Apply: runs committed entries on the keyspace, on a thread of its own.
+//! Apply: runs committed entries on the keyspace, on a thread of its own. Only cheap ones run where they commit
+//! ([`inline`]).
 //!
 //! The new state depends only on the old state and the entry: not on configuration, not on a clock, not on who leads.
 //! An entry that cannot be read stops the process.
@@ -21,6 +22,7 @@ mod conflicts;
 mod eviction;
 mod feed;
 mod import;
+mod inline;
 mod items;
 mod prefetch;
 mod reclaim;
@@ -36,10 +38,11 @@ mod users;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use raft::{Clock, CommittedEntry, LogId, SnapshotReader};
 use resp::ArgumentRanges;
 use tokio::sync::{mpsc, oneshot};
@@ -56,6 +59,7 @@ use crate::state::users::USERS_CHANGED;
 use crate::state::{LastAccepted, ShardState};
 pub use blocked::BlockingRead;
 pub use feed::FeedCopy;
+use inline::{IdleApply, InlineApply};
 use reclaim::{Garbage, Reclaim};
 use rules::acknowledge;
 use turn::{EntryPosition, Turn};
@@ -84,6 +88,8 @@ pub type OnSettings = Box<dyn Fn(&ShardSettings) + Send>;
 #[derive(Clone)]
 pub struct StateMachine {
     jobs: mpsc::Sender<Job>,
+    /// The state of apply, which lives as long as the apply thread.
+    inline: Weak<dyn InlineApply>,
 }
 
 impl StateMachine {
@@ -108,14 +114,18 @@ impl StateMachine {
         let reclaiming = async move {
             tokio::join!(freeing, encoding);
         };
+        let reclaim = Reclaim { queue: garbage, shard: Arc::clone(&shard) };
+        let apply = Box::new(Apply::new(shard, clock, on_settings, reclaim, encoder));
+        let idle = Arc::new(IdleApply(Mutex::new(Some(apply))));
+        let inline = Arc::<IdleApply<C>>::downgrade(&idle);
         let work = async move {
-            let reclaim = Reclaim { queue: garbage, shard: Arc::clone(&shard) };
-            let mut apply = Apply::new(shard, clock, on_settings, reclaim, encoder);
             while let Some(job) = queue.recv().await {
+                let mut apply = idle.0.lock().take().expect("only this loop takes the state");
                 apply.run(job).await;
+                *idle.0.lock() = Some(apply);
             }
         };
-        (Self { jobs }, work, reclaiming)
+        (Self { jobs, inline }, work, reclaiming)
     }
 
     /// Blocks the apply thread for the given time (DEBUG SLEEP).
@@ -144,9 +154,10 @@ impl raft::StateMachine for StateMachine {
     type Frozen = FrozenState;
 
     async fn apply(&mut self, entries: Vec<CommittedEntry<BatchOwner>>) {
-        let (done, applied) = oneshot::channel();
         // If the apply thread is gone, the node is stopping. Each entry's `BatchOwner` is then dropped, which sends its
         // clients an error.
+        let Some(Err(entries)) = self.inline.upgrade().map(|inline| inline.try_apply(entries)) else { return };
+        let (done, applied) = oneshot::channel();
         self.ask(Job::Apply(entries, done), applied).await;
     }
 
@@ -297,12 +308,14 @@ impl<C: Clock> Apply<C> {
 
     fn apply_entries(&mut self, mut entries: Vec<CommittedEntry<BatchOwner>>) {
         self.shard.adopt_orphans(&mut entries);
-        let last_term = entries.last().map_or(0, |entry| entry.id.term);
+        let (shard, clock, reclaim) = (Arc::clone(&self.shard), self.clock.clone(), self.reclaim.clone());
+        self.apply_in(Turn::new(&shard, &clock, &reclaim), entries);
+    }
+
+    /// Applies entries whose orphans were adopted, releases the data lock, and delivers the replies.
+    fn apply_in(&mut self, mut turn: Turn<'_, C>, entries: Vec<CommittedEntry<BatchOwner>>) {
+        let (shard, last_term) = (turn.shard, entries.last().map_or(0, |entry| entry.id.term));
         let mut owners = Vec::with_capacity(entries.len());
-        let shard = Arc::clone(&self.shard);
-        let clock = self.clock.clone();
-        let reclaim = self.reclaim.clone();
-        let mut turn = Turn::new(&shard, &clock, &reclaim);
         for entry in entries {
             owners.extend(self.apply_entry(entry, &mut turn));
         }

@@ -46,6 +46,11 @@ impl BatchOwner {
         Some(batch)
     }
 
+    /// Whether the batch has piggybacked reads, which are not in its entry.
+    pub(crate) fn has_reads(&self) -> bool {
+        self.ticket.batch.lock().as_ref().is_some_and(|batch| !batch.reads.is_empty())
+    }
+
     /// Completes the batch. Call it when the effects of the entry are visible. If apply did not take the batch, its
     /// entry was out of sequence and had no effect, so the batch is held to be proposed again.
     pub(crate) fn finish(self) {

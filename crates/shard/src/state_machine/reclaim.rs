@@ -22,6 +22,11 @@ pub(super) struct Reclaim {
 }
 
 impl Reclaim {
+    /// Whether no value waits to be freed.
+    pub(super) fn is_idle(&self) -> bool {
+        self.queue.capacity() == self.queue.max_capacity()
+    }
+
     pub(super) fn free(&self, objects: usize, what: impl Any + Send) {
         let objects = objects as u64;
         // Add the count BEFORE the value is sent, because the other thread subtracts it.

@@ -40,6 +40,8 @@ pub(super) struct Turn<'a, C> {
     pub(super) index: u64,
     commands: u32,
     since_ns: u64,
+    /// Readers do not get the lock in between, because this thread must not wait for a slow one.
+    pub(super) keeps_lock: bool,
     /// The client of the running command, if it gets a reply.
     pub(super) client: Option<u64>,
     /// The running command comes from a backend connection of the proxy.
@@ -71,7 +73,15 @@ pub(super) struct Turn<'a, C> {
 
 impl<'a, C: Clock> Turn<'a, C> {
     pub(super) fn new(shard: &'a Shard, clock: &'a C, reclaim: &'a Reclaim) -> Self {
-        let (data, since_ns) = (shard.data.write(), clock.monotonic_ns());
+        Self::with_lock(shard, shard.data.write(), clock, reclaim)
+    }
+
+    pub(super) fn with_lock(
+        shard: &'a Shard,
+        data: RwLockWriteGuard<'a, Data>,
+        clock: &'a C,
+        reclaim: &'a Reclaim,
+    ) -> Self {
         let mut turn = Self {
             shard,
             data,
@@ -79,7 +89,8 @@ impl<'a, C: Clock> Turn<'a, C> {
             reclaim,
             index: 0,
             commands: 0,
-            since_ns,
+            since_ns: clock.monotonic_ns(),
+            keeps_lock: false,
             client: None,
             is_backend: false,
             no_touch: false,
@@ -188,7 +199,7 @@ impl<'a, C: Clock> Turn<'a, C> {
         self.commands += 1;
         // Reading the clock costs as much as a small command, so do it only for every fourth command.
         let time_is_up = self.commands.is_multiple_of(4) && self.clock.monotonic_ns() - self.since_ns >= TURN_NS;
-        if self.commands >= COMMANDS_PER_TURN || time_is_up {
+        if (self.commands >= COMMANDS_PER_TURN || time_is_up) && !self.keeps_lock {
             // This hands the lock to waiting readers, and is cheap if there are none. With the standard library's lock,
             // readers waited for up to 139 ms.
             RwLockWriteGuard::bump(&mut self.data);

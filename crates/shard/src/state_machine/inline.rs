@@ -1,0 +1,162 @@
+//! Applies cheap entries on the Raft thread, which saves a lone write two wake-ups.
+//!
+//! The Raft thread also sends the heartbeats, so it must neither run anything slow nor wait for a lock that a slow
+//! reader may hold. Whenever that is not certain, the entries go to the apply thread. Both threads run the same code on
+//! the same state, so the choice cannot change a result.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use parking_lot::Mutex;
+use raft::{Clock, CommittedEntry};
+use resp::{ArgumentRanges, Arguments};
+
+use super::{Apply, Turn};
+use crate::changes::Interest;
+use crate::entry::{EntryKind, Item, Reader};
+use crate::shard::BatchOwner;
+
+/// The most bytes of entries that are applied at once on the Raft thread. Larger batches come from many clients, who
+/// share the wake-ups, and who gain from a second core.
+const INLINE_BYTES_MAX: usize = 1024;
+
+/// The commands whose cost and reply depend on the length of their arguments, and hardly on the size of their values.
+const CHEAP: [&str; 20] = [
+    "SETEX", "PSETEX", "SETNX", "MSET", "INCR", "INCRBY", "DECR", "DECRBY", "DEL", "UNLINK", "EXPIRE", "PEXPIRE",
+    "HSET", "HINCRBY", "HDEL", "LPUSH", "RPUSH", "SADD", "SREM", "ZADD",
+];
+
+/// The options of SET that do not read the old value.
+const CHEAP_SET_OPTIONS: [&str; 7] = ["NX", "XX", "EX", "PX", "EXAT", "PXAT", "KEEPTTL"];
+
+type Entries = Vec<CommittedEntry<BatchOwner>>;
+
+/// The state of apply, unless the apply thread is running a job with it.
+pub(super) struct IdleApply<C>(pub(super) Mutex<Option<Box<Apply<C>>>>);
+
+/// [`IdleApply`] without the type of its clock.
+pub(super) trait InlineApply: Send + Sync {
+    /// Applies the entries on this thread if that is quick. Otherwise returns them.
+    fn try_apply(&self, entries: Entries) -> Result<(), Entries>;
+}
+
+impl<C: Clock> InlineApply for IdleApply<C> {
+    fn try_apply(&self, mut entries: Entries) -> Result<(), Entries> {
+        let bytes: usize = entries.iter().filter_map(|entry| entry.payload.as_ref()).map(bytes::Bytes::len).sum();
+        let mut idle = (bytes <= INLINE_BYTES_MAX).then(|| self.0.lock());
+        let Some(apply) = idle.as_mut().and_then(|idle| idle.as_mut()) else { return Err(entries) };
+        let (shard, clock, reclaim) = (Arc::clone(&apply.shard), apply.clock.clone(), apply.reclaim.clone());
+        // Blocked commands, notifications, evictions and a full queue of large values all add work without a bound.
+        if shard.has_blocked()
+            || shard.interest() != Interest::default()
+            || shard.memory.is_limited()
+            || !reclaim.is_idle()
+        {
+            return Err(entries);
+        }
+        shard.adopt_orphans(&mut entries);
+        let next_expiry_ms = shard.next_expiry_ms.load(Ordering::Relaxed);
+        let is_cheap = |entry: &CommittedEntry<BatchOwner>| {
+            entry.owner.as_ref().is_none_or(|owner| !owner.has_reads())
+                && entry.payload.as_ref().is_none_or(|payload| is_cheap(payload, next_expiry_ms, &mut apply.ranges))
+        };
+        let Some(data) = entries.iter().all(is_cheap).then(|| shard.data.try_write()).flatten() else {
+            return Err(entries);
+        };
+        let mut turn = Turn::with_lock(&shard, data, &clock, &reclaim);
+        turn.keeps_lock = true;
+        apply.apply_in(turn, entries);
+        Ok(())
+    }
+}
+
+/// Whether an entry has only cheap commands, and comes before the next expiry of a key or a field.
+fn is_cheap(payload: &[u8], next_expiry_ms: u64, ranges: &mut ArgumentRanges) -> bool {
+    let Ok((header, mut reader)) = Reader::open(payload, ranges) else { return false };
+    let mut is_next_cheap =
+        || reader.item() == Ok(Item::Command) && reader.command().is_ok_and(|(_, command)| is_cheap_command(command));
+    header.kind == EntryKind::Commands && header.now_ms < next_expiry_ms && (0..header.items).all(|_| is_next_cheap())
+}
+
+fn is_cheap_command(command: Arguments<'_>) -> bool {
+    let is_one_of = |names: &[&str], word: &[u8]| names.iter().any(|name| name.as_bytes().eq_ignore_ascii_case(word));
+    if is_one_of(&["SET"], command.name()) {
+        let is_cheap = |word: &[u8]| is_one_of(&CHEAP_SET_OPTIONS, word) || word.iter().all(u8::is_ascii_digit);
+        return command.iter().skip(3).all(is_cheap);
+    }
+    is_one_of(&CHEAP, command.name())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use keyspace::{Keyspace, Settings};
+    use raft::{LogId, StateMachine as _};
+
+    use super::*;
+    use crate::entry::{self, ALL_DATABASES, CommandHead, Header};
+    use crate::inbox::Inbox;
+    use crate::shard::Shard;
+    use crate::state::fence::Fence;
+    use crate::state_machine::StateMachine;
+
+    #[derive(Clone)]
+    struct NoClock;
+
+    impl Clock for NoClock {
+        fn monotonic_ns(&self) -> u64 {
+            0
+        }
+
+        fn wall_ms(&self) -> u64 {
+            0
+        }
+    }
+
+    /// The entry with this sequence number, at a second of the same number.
+    fn entry(sequence: u64, line: &str) -> Entries {
+        let (mut bytes, mut raw) = (Vec::new(), Vec::new());
+        entry::begin(&mut bytes);
+        resp::write_command(&mut raw, line.split(' ').collect::<Vec<_>>());
+        entry::put_command(&mut bytes, CommandHead::of(0), &raw);
+        let (kind, now_ms) = (EntryKind::Commands, 1000 * sequence);
+        entry::seal(
+            &mut bytes,
+            Header { version: 1, kind, now_ms, seed: 1, sequence, items: 1, databases: ALL_DATABASES },
+        );
+        vec![CommittedEntry { id: LogId { term: 1, index: sequence + 1 }, payload: Some(bytes.into()), owner: None }]
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_cheap_entries_of_an_idle_shard_are_applied_inline() {
+        let (keyspace, inboxes) = (Keyspace::new(Settings::new([3, 4])), Arc::new([Inbox::default()]));
+        let shard = Arc::new(Shard::new(keyspace, Fence::All, inboxes, Arc::default()));
+        let (mut machine, apply, _reclaim) = StateMachine::new(Arc::clone(&shard), NoClock, Box::new(|_| ()));
+        let (inline, sleeper) = (machine.inline.upgrade().unwrap(), machine.clone());
+        let is_inline = |sequence, line: &str| inline.try_apply(entry(sequence, line)).is_ok();
+        let test = async {
+            assert!(is_inline(0, "set a 1 nx EX 10") && is_inline(1, "HSET b f v"));
+            let long = format!("SET c {}", "v".repeat(INLINE_BYTES_MAX));
+            for line in ["SET a 2 GET", "SET a 2 IFDEQ 0", "LPOP c 1000000", "FLUSHALL", &long] {
+                assert!(!is_inline(2, line), "{line}");
+            }
+            {
+                let _reader = shard.data.read();
+                assert!(!is_inline(2, "INCR c"), "a reader has the lock");
+            }
+            tokio::join!(sleeper.sleep(Duration::from_secs(2)), async {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                assert!(!is_inline(2, "INCR c"), "the apply thread is busy");
+            });
+            machine.apply(entry(2, "APPEND c v")).await;
+            assert!(is_inline(3, "INCR d") && !is_inline(10, "INCR d"), "a key expires at second 10");
+            assert_eq!(shard.data.read().key_count(0), 4);
+        };
+        tokio::select! {
+            biased;
+            () = apply => unreachable!("the state machine exists"),
+            () = test => (),
+        }
+    }
+}
