@@ -526,7 +526,7 @@ pub const PARAMS: &[Param] = &[
         "cluster-move-busy-percent",
         DirectiveScope::Node,
         integer(1, 100, |s| s.cluster_move_busy_percent.into(), |s, v| s.cluster_move_busy_percent = v as u32),
-        "5",
+        "75",
         "Percentage of the time that a busy master spends copying keys during slot migration; 100 for no pauses.",
     ),
     Param::new(
