@@ -278,6 +278,7 @@ impl ControlPlane {
         config.ticks_from = self.resources.ticks_from;
         config.tail_bytes_max = self.resources.log_bounds.tail_bytes_max;
         config.snapshot_log_bytes = self.resources.log_bounds.snapshot_log_bytes;
+        config.long_log_bytes_max = self.resources.log_bounds.long_log_bytes_max;
         config
     }
 

@@ -34,6 +34,9 @@ pub struct GroupConfig {
     /// A snapshot is taken when the log since the last snapshot exceeds both this many bytes and the size of that
     /// snapshot.
     pub snapshot_log_bytes: u64,
+    /// Up to this many bytes, the log may also grow to three times the size of the last snapshot. It bounds the time that
+    /// the rarer snapshots add to a restart.
+    pub long_log_bytes_max: u64,
     /// Set for a replica whose log was discarded. The replica does not ask for votes until its log reaches this log id
     /// again. Before that it sees an old membership, in which it may be the only voter.
     pub catch_up_to: Option<LogId>,
@@ -52,6 +55,7 @@ impl GroupConfig {
             ticks_from: Instant::now(),
             tail_bytes_max: 16 << 20,
             snapshot_log_bytes: 64 << 20,
+            long_log_bytes_max: 0,
             catch_up_to: None,
         }
     }

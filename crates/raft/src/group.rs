@@ -153,7 +153,7 @@ impl<O: ProposalOwner> Group<O> {
         let local_log = Box::new(StoredLog { store: store.clone(), group });
         let snapshots: Arc<dyn Snapshots> = Arc::new(GroupSnapshots { store, group });
         let owners = Arc::new(Owners::new());
-        let progress = Arc::new(Progress::new(config.snapshot_log_bytes));
+        let progress = Arc::new(Progress::new(config.snapshot_log_bytes, config.long_log_bytes_max));
         let state = StateMachineAdapter::new(machine, snapshots.clone(), owners.clone(), progress.clone());
         let eligible = network::ask_eligible(transport.clone(), group, me, config.lease_length());
         let network = Network::new(transport.clone(), log.state().clone(), &config);

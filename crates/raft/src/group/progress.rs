@@ -17,6 +17,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The retry delay is also at least this many times the duration of the failed attempt, so that a large snapshot that
 /// never fits does not keep the disk busy.
 const RETRY_AFTER_TIMES: u32 = 4;
+/// A long log has this many times the size of the newest snapshot.
+const LONG_LOG_TIMES: u64 = 3;
 
 /// The results of a replica's snapshots since its start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,12 +55,13 @@ pub(crate) struct Progress {
     /// When the next attempt is allowed after a failure.
     retry_at: Mutex<Option<LocalInstant>>,
     log_bytes_max: u64,
+    long_log_bytes_max: u64,
     /// The most bytes of log that the disk has space for. A longer log triggers a snapshot.
     disk_bytes_max: AtomicU64,
 }
 
 impl Progress {
-    pub(crate) fn new(log_bytes_max: u64) -> Self {
+    pub(crate) fn new(log_bytes_max: u64, long_log_bytes_max: u64) -> Self {
         Self {
             applied: Mutex::new(None),
             log_bytes: AtomicU64::new(0),
@@ -69,6 +72,7 @@ impl Progress {
             is_requested_soon: AtomicBool::new(false),
             retry_at: Mutex::new(None),
             log_bytes_max,
+            long_log_bytes_max,
             disk_bytes_max: AtomicU64::new(u64::MAX),
         }
     }
@@ -81,8 +85,8 @@ impl Progress {
         self.log_bytes.load(Ordering::Relaxed)
     }
 
-    /// Decides whether to request a snapshot now. One is due if the log since the newest snapshot exceeds both
-    /// `log_bytes_max` and that snapshot's size, if the log exceeds `disk_bytes_max`, or if [`Progress::request_soon`]
+    /// Decides whether to request a snapshot now. One is due if the log since the newest snapshot exceeds the
+    /// limits of the group's configuration, if the log exceeds `disk_bytes_max`, or if [`Progress::request_soon`]
     /// was called. Returns true once per snapshot, and again some time after a failed attempt.
     pub(crate) fn should_snapshot(&self) -> bool {
         if self.retry_at.lock().take_if(|at| LocalInstant::now() >= *at).is_some() {
@@ -104,7 +108,9 @@ impl Progress {
     }
 
     fn outgrown(&self, log_bytes: u64) -> bool {
-        let usual = self.log_bytes_max.max(self.snapshot_bytes.load(Ordering::Relaxed));
+        let snapshot_bytes = self.snapshot_bytes.load(Ordering::Relaxed);
+        let long = self.long_log_bytes_max.min(LONG_LOG_TIMES * snapshot_bytes);
+        let usual = self.log_bytes_max.max(snapshot_bytes).max(long);
         log_bytes > usual.min(self.disk_bytes_max.load(Ordering::Relaxed))
     }
 
@@ -157,5 +163,22 @@ impl Progress {
             attempts.failure = Some(why.to_string());
             attempts.duration = Some(duration);
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_grows_in_proportion_to_the_snapshot() {
+        let progress = Progress::new(64, 256);
+        let longest_log = |snapshot_bytes| {
+            progress.snapshot_bytes.store(snapshot_bytes, Ordering::Relaxed);
+            (0..).take_while(|log_bytes| !progress.outgrown(*log_bytes)).last()
+        };
+        assert_eq!([0, 20, 50, 100, 1000].map(longest_log), [64, 64, 150, 256, 1000].map(Some));
+        progress.limit_log(80);
+        assert_eq!(longest_log(50), Some(80), "the disk is small");
     }
 }
