@@ -17,6 +17,7 @@
 //! redis_cli           redis-cli --cluster and its subcommands succeed
 //! replies             the replies of nodes, the same on all of them; redirections and refusals
 //! rolling_upgrade     nodes of the previous release together with current ones
+//! shard_settings      CONFIG SET of a shard's directives, beside hidden replicas and across a failover
 //! shutdown            masters that are stopped with SIGTERM
 //! slot_migration      slot migration between masters, with each of its commands
 //! zones               nodes in several availability zones, which are lost as a whole
@@ -39,6 +40,7 @@ pub(crate) mod proxy_only;
 mod redis_cli;
 mod replies;
 mod rolling_upgrade;
+mod shard_settings;
 mod shutdown;
 mod slot_migration;
 mod zones;

@@ -112,6 +112,7 @@ impl ControlPlane {
         let fence = if cluster.is_some() { Fence::closed() } else { Fence::All };
         let (propagation, group) = (PropagationState::default(), Arc::clone(&single_shard.group));
         let home = resources.new_replica(fence, &config, &clock, log_store, group, &propagation.applied_settings)?;
+        propagation.applied_settings.set_home(&home, &config);
         let lease = ProcessLease::new(clock.clone());
         Ok(Self {
             local,
@@ -199,6 +200,7 @@ impl ControlPlane {
 
     /// Replaces the replica of the node's home shard, and starts to serve clients.
     pub(crate) fn set_home(&self, replica: Arc<Replica>) {
+        self.propagation.applied_settings.set_home(&replica, &self.config);
         *self.home.write() = replica;
         self.answer_clients();
     }

@@ -1,6 +1,7 @@
 //! Propagates state that a client can change on any node and that must reach a Raft log: the topology, ACL users,
 //! function libraries, shard settings and the change feed.
 
+pub(crate) mod applied_settings;
 pub(crate) mod feed;
 pub(crate) mod functions;
 pub(crate) mod read_barrier;

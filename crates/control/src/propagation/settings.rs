@@ -33,7 +33,7 @@ impl ControlPlane {
         if tokio::time::timeout(APPLIED_WITHIN, catching_up).await != Ok(true) {
             return Err(NotDone::NoMajority);
         }
-        let pairs = &self.differing(pairs);
+        let pairs = &self.differing(replica, pairs);
         if pairs.is_empty() {
             return Ok(());
         }
@@ -51,16 +51,21 @@ impl ControlPlane {
             _ => return Err(NotDone::NoMajority),
         }
         let applied = async {
-            while !self.differing(pairs).is_empty() {
+            while !self.has_settings(replica, pairs) {
                 tokio::time::sleep(POLL_EVERY).await;
             }
         };
         tokio::time::timeout(APPLIED_WITHIN, applied).await.map_err(|_| UNCERTAIN)
     }
 
-    /// Returns the `pairs` whose values differ from this node's current shard settings.
-    fn differing(&self, pairs: &[(&'static str, String)]) -> Vec<(&'static str, String)> {
-        let present = self.config.current().shard.to_pairs();
+    /// Whether a replica has applied all of these settings.
+    pub fn has_settings(&self, replica: &Replica, pairs: &[(&'static str, String)]) -> bool {
+        self.propagation.applied_settings.has(replica, pairs)
+    }
+
+    /// Returns the `pairs` whose values differ from the replica's current settings.
+    fn differing(&self, replica: &Replica, pairs: &[(&'static str, String)]) -> Vec<(&'static str, String)> {
+        let present = self.propagation.applied_settings.pairs(replica);
         pairs.iter().filter(|pair| !present.contains(pair)).cloned().collect()
     }
 

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use parking_lot::Mutex;
 use raft::{GroupId, NodeId};
 
-use crate::propagation::shared_settings::state::{AppliedSettings, SharedSettings};
+use crate::propagation::applied_settings::AppliedSettings;
+use crate::propagation::shared_settings::state::SharedSettings;
 
 /// The node's propagation state, which the modules in `propagation/` maintain.
 #[derive(Default)]

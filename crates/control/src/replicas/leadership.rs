@@ -13,9 +13,10 @@ use crate::control_plane::ControlPlane;
 use crate::peer::messages::Request;
 
 impl ControlPlane {
-    /// Proposes the shard settings from the configuration file, after this replica has become the leader. A standalone
-    /// node does so at every start, other nodes only for a new shard. `appendfsync` is proposed only if the file sets
-    /// it, so omitting that line changes nothing. Values that were set on the proxy port replace those of the file.
+    /// Proposes the shard settings from the configuration file, after this replica has become the leader. Replicated
+    /// servers without a cluster do so only for a new shard. `appendfsync` is proposed only if the file sets it, so
+    /// omitting that line changes nothing. Values that were set on the proxy port replace those of the file. In a
+    /// cluster, a directive that has changed while this node was running keeps its value.
     fn propose_configured_settings(&self, replica: &Replica) {
         let is_standalone = self.process.member_index.is_none() && !self.is_peered() || self.cluster.is_some();
         let is_new = replica.shard.revision.load(Ordering::Relaxed) == 0;
@@ -25,9 +26,11 @@ impl ControlPlane {
         // A new shard has the default settings, although the node's configuration already shows the values from the
         // file. A shard without data is not necessarily new, so compare with its current settings too.
         let defaults = is_new.then(|| ShardSettings::default().to_pairs());
-        let present = is_standalone.then(|| self.config.current().shard.to_pairs());
+        let present = is_standalone.then(|| self.propagation.applied_settings.pairs(replica));
+        let changed =
+            self.cluster.as_ref().map(|_| self.propagation.applied_settings.changed(replica)).unwrap_or_default();
         let differs = |pair: &(&'static str, String)| {
-            let is_meant = pair.0 != "appendfsync" || self.config.sets_durability();
+            let is_meant = !changed.contains(pair.0) && (pair.0 != "appendfsync" || self.config.sets_durability());
             is_meant && [&defaults, &present].into_iter().flatten().any(|known| !known.contains(pair))
         };
         let pairs: Vec<_> = self.configured_shard_settings().into_iter().filter(differs).collect();
@@ -39,6 +42,7 @@ impl ControlPlane {
     /// Publishes the new `status` of a replica's group to client connections. `is_shown` says whether clients may be
     /// told about the group's leader.
     pub(crate) fn observe(&self, replica: &Replica, status: &Status, is_shown: bool) {
+        self.propagation.applied_settings.mark_open(replica);
         if status.leads() && !replica.leads() {
             // Check the clock BEFORE this leader proposes its first entry.
             self.check_clock();

@@ -5,13 +5,14 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use config::{Config, ShardSettings};
+use parking_lot::Mutex;
 use platform::tasks::Workers;
 use platform::{DiskSpace, DynClock, DynLogStore, LogBounds};
 use raft::{GroupId, LogStore};
 use shard::{Fence, Inbox, OnSettings, Replica, Stats};
 use tokio::time::Instant;
 
-use crate::propagation::shared_settings::state::{AppliedCopy, AppliedSettings};
+use crate::propagation::applied_settings::{AppliedSettings, ReplicaSettings};
 
 /// The threads, the limits and the callbacks that the replicas of a node use.
 pub struct ReplicaResources {
@@ -34,8 +35,8 @@ pub struct ReplicaResources {
 }
 
 impl ReplicaResources {
-    /// Creates an empty replica whose group is not open yet. Changes of its shard's settings are applied to `config`,
-    /// to `applied` and, once `group` is known, to the durability of its log.
+    /// Creates an empty replica whose group is not open yet. Changes of its shard's settings are recorded in
+    /// `applied`. They reach `config` while it is the home replica, and the durability of its log once `group` is known.
     pub(crate) fn new_replica(
         &self,
         fence: Fence,
@@ -45,7 +46,7 @@ impl ReplicaResources {
         group: Arc<OnceLock<GroupId>>,
         applied: &AppliedSettings,
     ) -> io::Result<Replica> {
-        let copy = AppliedCopy::default();
+        let copy = Arc::default();
         let on_settings = follow_settings(config.clone(), log_store.clone(), group, Arc::clone(&copy));
         let (inboxes, stats) = (Arc::clone(&self.inboxes), Arc::clone(&self.stats));
         let replica = Replica::new(fence, inboxes, clock.clone(), on_settings, stats, &self.workers)?;
@@ -56,12 +57,16 @@ impl ReplicaResources {
     }
 }
 
-fn follow_settings(config: Config, store: DynLogStore, group: Arc<OnceLock<GroupId>>, copy: AppliedCopy) -> OnSettings {
+fn follow_settings(
+    config: Config,
+    store: DynLogStore,
+    group: Arc<OnceLock<GroupId>>,
+    copy: Arc<Mutex<ReplicaSettings>>,
+) -> OnSettings {
     Box::new(move |settings| {
-        config.adopt_shard(settings);
         if let Some(group) = group.get() {
             store.set_durability(*group, settings.appendfsync.into());
         }
-        copy.lock().clone_from(settings);
+        copy.lock().record(settings, &config);
     })
 }

@@ -20,7 +20,7 @@ impl Connection {
                 config_set_by_leader(&self.io.node, &self.session.replica, &plan, &mut self.exchange.reply).await;
             }
             Deferred::Config(plan) => {
-                self.exchange.staged.settings(plan.shard());
+                self.exchange.staged.settings(plan.named_of_shard());
                 let replies = self.run_staged().await;
                 if replies.starts_with(b"+") {
                     self.io.node.change_settings(&plan);

@@ -1,12 +1,11 @@
-//! What a node remembers for shared settings: their values, and the settings that each of its replicas has applied.
+//! What a node remembers for shared settings: their values and versions.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::OnceLock;
 
-use config::{Config, ShardSettings};
+use config::Config;
 use parking_lot::Mutex;
 use raft::GroupId;
-use shard::{Replica, Shard};
 use tokio::sync::Notify;
 
 use super::messages::SharedValue;
@@ -58,30 +57,6 @@ impl SharedSettings {
         for (name, value) in values {
             known.1.get_mut(*name).into_iter().for_each(|shared| shared.value.clone_from(value));
         }
-    }
-}
-
-/// A copy of the settings that one replica has applied.
-pub(crate) type AppliedCopy = Arc<Mutex<ShardSettings>>;
-
-/// The settings that each replica of the node has applied. The node's configuration shows those of only one replica.
-#[derive(Default)]
-pub(crate) struct AppliedSettings(Mutex<Vec<(Weak<Shard>, AppliedCopy)>>);
-
-impl AppliedSettings {
-    /// Registers the copy that a new replica keeps current.
-    pub(crate) fn track(&self, replica: &Replica, copy: AppliedCopy) {
-        let mut tracked = self.0.lock();
-        tracked.retain(|(shard, _)| shard.strong_count() > 0);
-        tracked.push((Arc::downgrade(&replica.shard), copy));
-    }
-
-    /// Whether a replica has applied all of these settings.
-    pub(super) fn has(&self, replica: &Replica, pairs: &[(&'static str, String)]) -> bool {
-        let tracked = self.0.lock();
-        let found = tracked.iter().find(|(shard, _)| shard.as_ptr() == Arc::as_ptr(&replica.shard));
-        let applied = found.map(|(_, copy)| copy.lock().to_pairs()).unwrap_or_default();
-        pairs.iter().all(|pair| applied.contains(pair))
     }
 }
 

@@ -110,7 +110,7 @@ fn pairs_of(arguments: Arguments<'_>) -> Result<Vec<Pair<'_>>, &'static str> {
 /// values.
 fn leaves_shard_as_it_is(node: &Service, replica: &Replica, plan: &Plan) -> bool {
     let is_current = || replica.leads() && node.control.holds_lease(replica);
-    plan.named_of_shard().is_empty() || plan.shard().is_empty() && is_current()
+    plan.named_of_shard().is_empty() || is_current() && node.control.has_settings(replica, plan.named_of_shard())
 }
 
 /// Finishes CONFIG SET on a replica that may lag behind: the replica catches up, and its leader proposes the settings

@@ -1,0 +1,93 @@
+//! The settings that each replica of the node has applied. The node's configuration shows those of its home shard.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+
+use config::{Config, ShardSettings};
+use parking_lot::Mutex;
+use shard::{Replica, Shard};
+
+/// A directive of a shard, and its value.
+type Pair = (&'static str, String);
+
+/// What the node knows about the settings of one replica.
+#[derive(Default)]
+pub(crate) struct ReplicaSettings {
+    /// `None` until an entry or a snapshot has set any; the replica then has the defaults.
+    applied: Option<ShardSettings>,
+    is_home: bool,
+    /// The directives that have changed since the replica replayed its log; `None` until then.
+    changed: Option<BTreeSet<&'static str>>,
+}
+
+impl ReplicaSettings {
+    /// Records the settings that an entry or a snapshot has given the replica.
+    pub(crate) fn record(&mut self, settings: &ShardSettings, config: &Config) {
+        let before = self.pairs();
+        if let Some(changed) = &mut self.changed {
+            changed.extend(settings.to_pairs().into_iter().filter(|pair| !before.contains(pair)).map(|(name, _)| name));
+        }
+        self.applied = Some(settings.clone());
+        if self.is_home {
+            config.adopt_shard(settings);
+        }
+    }
+
+    fn pairs(&self) -> Vec<Pair> {
+        self.applied.as_ref().map_or_else(|| ShardSettings::default().to_pairs(), ShardSettings::to_pairs)
+    }
+}
+
+type Tracked = Arc<Mutex<ReplicaSettings>>;
+
+/// The settings of all replicas of the node.
+#[derive(Default)]
+pub(crate) struct AppliedSettings(Mutex<Vec<(Weak<Shard>, Tracked)>>);
+
+impl AppliedSettings {
+    /// Registers the record that a new replica keeps current.
+    pub(crate) fn track(&self, replica: &Replica, settings: Tracked) {
+        let mut tracked = self.0.lock();
+        tracked.retain(|(shard, _)| shard.strong_count() > 0);
+        tracked.push((Arc::downgrade(&replica.shard), settings));
+    }
+
+    fn of(&self, replica: &Replica) -> Tracked {
+        let tracked = self.0.lock();
+        let found = tracked.iter().find(|(shard, _)| shard.as_ptr() == Arc::as_ptr(&replica.shard));
+        Arc::clone(&found.expect("every replica is tracked from its creation").1)
+    }
+
+    /// Lets `config` show the settings of this replica, and of no other.
+    pub(crate) fn set_home(&self, replica: &Replica, config: &Config) {
+        let home = self.of(replica);
+        if home.lock().is_home {
+            return;
+        }
+        self.0.lock().iter().for_each(|(_, other)| other.lock().is_home = false);
+        let mut home = home.lock();
+        home.is_home = true;
+        home.applied.iter().for_each(|settings| config.adopt_shard(settings));
+    }
+
+    /// Records that the replica has replayed its log, so that later changes are changes at run time.
+    pub(crate) fn mark_open(&self, replica: &Replica) {
+        self.of(replica).lock().changed.get_or_insert_default();
+    }
+
+    /// The directives that have changed on a replica at run time.
+    pub(crate) fn changed(&self, replica: &Replica) -> BTreeSet<&'static str> {
+        self.of(replica).lock().changed.clone().unwrap_or_default()
+    }
+
+    /// The current settings of a replica.
+    pub(crate) fn pairs(&self, replica: &Replica) -> Vec<Pair> {
+        self.of(replica).lock().pairs()
+    }
+
+    /// Whether a replica has applied all of these settings.
+    pub(crate) fn has(&self, replica: &Replica, pairs: &[Pair]) -> bool {
+        let applied = self.pairs(replica);
+        pairs.iter().all(|pair| applied.contains(pair))
+    }
+}
