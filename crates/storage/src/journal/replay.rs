@@ -25,6 +25,10 @@ pub(crate) fn replay(
     let mut last = held;
     for turn in begun.map(Ok).into_iter().chain(later.into_iter().map(|head| Turn::read(head.path))) {
         let turn = turn?;
+        // Sync BEFORE sled gets a pointer into the segment: the previous process may have been killed before its sync.
+        File::open(&turn.path)
+            .and_then(|file| file.sync_data())
+            .map_err(|source| Error::from_io(&turn.path, source))?;
         for (number, changes) in turn.records {
             if number <= last {
                 continue;
