@@ -27,6 +27,8 @@ VARIES = re.compile(r"(INFO|SLOWLOG|SRANDMEMBER|SPOP|BGREWRITEAOF)\b")
 PARTS = [
     # A real server may still be at the BGSAVE before.
     (re.compile(r"\(error\) ERR Background save already in progress"), "OK"),
+    # redis-cli shows the duration of a command that took half a second, as the first ones of a new cluster may.
+    (re.compile(r"\n\(\d+\.\d\ds\)"), ""),
     (re.compile(r"\d+ ops/sec \| [\d.]+s"), "ops/sec"),
     (re.compile(r"(?<=TTL: )3(600|59\d) seconds"), "an hour"),
     (re.compile(r"(?<=Random skill).*"), ""),
