@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
 use raft::GroupId;
 
 pub(crate) use self::recovery::{Recovered, classify_error, is_in_sync, open_as_is, open_replacement};
@@ -166,6 +165,11 @@ impl Disk {
         if self.journal.segments.wants_checkpoint() { self.maybe_begin_checkpoint() } else { Ok(()) }
     }
 
+    /// Whether the disk has ample space for another segment, or for payloads of this length if that is more.
+    pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
+        self.reserve.may_journal_grow(bytes.max(self.journal.file_bytes()))
+    }
+
     /// Whether the directory has the format with pointers.
     pub(crate) fn has_pointers(&self) -> bool {
         self.format >= keys::FORMAT
@@ -174,9 +178,8 @@ impl Disk {
     /// Returns whether the next record may have pointers, and does what is necessary for that. The first pointer needs
     /// `may_upgrade`, because earlier releases cannot read it. A nearly full disk gets none.
     pub(crate) fn allow_pointers(&mut self, may_upgrade: bool) -> io::Result<bool> {
-        let has_space = |disk: &Self| disk.reserve.may_journal_grow(disk.journal.file_bytes());
         if !self.has_pointers() {
-            if !(may_upgrade && has_space(self)) {
+            if !(may_upgrade && self.has_space_for(0)) {
                 return Ok(false);
             }
             // sled must have synced the version BEFORE the first pointer is written, so that an earlier release refuses
@@ -189,10 +192,9 @@ impl Disk {
             self.format = keys::FORMAT;
         }
         while self.journal.segments.unpinned_count() < UNPINNED_MIN {
-            match has_space(self).then(|| self.journal.add_segment()) {
-                Some(Ok(())) => (),
-                Some(Err(error)) if !files::is_full(&error) => return Err(error),
-                _ => return Ok(false),
+            // An error is no failure of the log, because sled can still take the entry.
+            if !self.has_space_for(0) || self.journal.add_segment().is_err() {
+                return Ok(false);
             }
         }
         Ok(true)
@@ -210,6 +212,11 @@ impl Disk {
         self.journal.segments.relocation()
     }
 
+    /// Proposes no more relocation out of this segment, whose payloads cannot be read.
+    pub(crate) fn give_up_relocation(&mut self, segment: u32) {
+        self.journal.segments.give_up_relocation(segment);
+    }
+
     /// Proposes no relocation until the segments change again.
     pub(crate) fn postpone_relocation(&mut self) {
         self.journal.segments.postpone_relocation();
@@ -219,7 +226,7 @@ impl Disk {
     pub(crate) fn sync(&mut self) -> io::Result<()> {
         if let Some((delay, records)) = &mut self.withheld {
             // A power cut at this moment loses the records that wait for their sync.
-            pause(*delay);
+            files::pause(*delay);
             for record in std::mem::take(records) {
                 self.append(record)?;
             }
@@ -253,8 +260,12 @@ impl Disk {
     }
 
     /// Shrinks or removes a segment that the journal does not need. Returns the open file of a removed one.
-    pub(crate) fn trim(&mut self, now: Instant) -> io::Result<Option<File>> {
-        self.spares.trim(&mut self.journal, now)
+    pub(crate) fn trim(&mut self, now: Instant) -> Option<File> {
+        self.spares.trim(&mut self.journal, now).unwrap_or_else(|error| {
+            tracing::warn!(%error, "an unused segment of {} cannot be freed", self.journal.dir().display());
+            self.spares.due = None;
+            None
+        })
     }
 
     /// Whether sled is so far behind the journal that background work should wait.
@@ -316,12 +327,6 @@ impl Disk {
             _ => self.sled.apply(std::mem::take(&mut self.unapplied)),
         }
     }
-}
-
-/// Blocks the thread for this time.
-pub(crate) fn pause(delay: Duration) {
-    let nobody = Mutex::new(());
-    Condvar::new().wait_for(&mut nobody.lock(), delay);
 }
 
 #[cfg(test)]

@@ -4,7 +4,9 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::Once;
+use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex};
 use rustix::fs::fsync;
 use rustix::io::Errno;
 
@@ -78,15 +80,16 @@ pub(crate) fn boot_id() -> Option<u128> {
     u128::from_str_radix(&text.trim().replace('-', ""), 16).ok()
 }
 
-/// Whether an error says that the disk or the user's quota is full.
-pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-}
-
 /// How many bytes this user can still write to the file system of `dir`.
 pub(crate) fn free_bytes(dir: &Path) -> io::Result<u64> {
     let stat = rustix::fs::statvfs(dir)?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+}
+
+/// Blocks the thread for this time.
+pub(crate) fn pause(delay: Duration) {
+    let nobody = Mutex::new(());
+    Condvar::new().wait_for(&mut nobody.lock(), delay);
 }
 
 #[cfg(test)]

@@ -170,12 +170,13 @@ impl Journal {
     pub(crate) fn turn(&mut self) -> io::Result<()> {
         // Sync BEFORE the next segment gets a record, so that a crash can truncate only the newest segment.
         self.sync()?;
+        // Close the file first, so that the next one finds a free file descriptor.
+        self.generation += u64::from(self.current.take().is_some());
         if !self.can_turn() {
             self.add_segment()?;
         }
         let (segment, length) = self.segments.reusable().next().expect("a new segment is reusable");
         self.resize(segment, length)?;
-        self.generation += u64::from(self.current.is_some());
         self.current = Some((segment, blocks::open_to_write(&path_of(&self.dir, segment))?));
         self.segments.switch_to(segment);
         self.writer.rewind();
@@ -225,7 +226,7 @@ impl Journal {
         if length == self.file_bytes {
             return Ok(());
         }
-        let file = OpenOptions::new().write(true).open(path_of(&self.dir, segment))?;
+        let file = blocks::open_patiently(OpenOptions::new().write(true), &path_of(&self.dir, segment))?;
         if length < self.file_bytes {
             fill(&file, length, self.file_bytes)?;
             file.sync_all()?;

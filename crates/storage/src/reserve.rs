@@ -33,7 +33,7 @@ use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
-use crate::{Error, disk, files};
+use crate::{Error, files};
 
 /// The smallest reserve after the end of sled's file, in bytes: several of sled's segments.
 const RESERVE_BYTES_MIN: u64 = 4 << 20;
@@ -258,7 +258,7 @@ impl Reserve {
                 let why = "the disk is full; the journal keeps the last changes for the next start";
                 return Err(io::Error::new(io::ErrorKind::StorageFull, why));
             }
-            disk::pause(WAIT);
+            files::pause(WAIT);
         }
     }
 

@@ -362,7 +362,7 @@ impl Writer {
             self.flush_lazy(false)?;
             let at = now();
             self.disk.tidy(at)?;
-            if let Some(removed) = self.disk.trim(at)? {
+            if let Some(removed) = self.disk.trim(at) {
                 self.files.run_later(move || drop(removed));
             }
             Ok(())
@@ -377,14 +377,31 @@ impl Writer {
         let Some(mut work) = self.disk.relocation().filter(|_| !self.disk.is_behind()) else { return Ok(()) };
         let first =
             self.shared.groups.lock().get(&work.group).and_then(|state| Some(state.as_ref().ok()?.range().start));
-        self.plan.uses_pointers = self.disk.allow_pointers(false)?;
-        let Some(first) = first.filter(|_| self.plan.uses_pointers) else {
-            self.disk.postpone_relocation();
+        let Some(first) = first else {
+            self.disk.give_up_relocation(work.segment);
             return Ok(());
         };
         work.indexes.start = first.clamp(work.indexes.start, work.indexes.end);
+        self.plan.uses_pointers = self.disk.has_space_for(0) && self.disk.allow_pointers(false)?;
+        if !self.plan.uses_pointers {
+            self.disk.postpone_relocation();
+            return Ok(());
+        }
         self.disk.make_readable()?;
-        let (entries, end) = relocation::next_step(&self.disk.tree(), self.disk.journal_dir(), &work)?;
+        let (entries, end) = match relocation::next_step(&self.disk.tree(), self.disk.journal_dir(), &work) {
+            Ok(step) => step,
+            // The group may never need these entries. If it does, that read reports the damage.
+            Err(error) => {
+                tracing::error!(%error, "a part of the log cannot be read");
+                self.disk.give_up_relocation(work.segment);
+                return Ok(());
+            }
+        };
+        // A relocation must not make the log wait for space.
+        if !self.disk.has_space_for(entries.iter().map(|entry| entry.bytes.len() as u64).sum()) {
+            self.disk.postpone_relocation();
+            return Ok(());
+        }
         for entry in &entries {
             self.plan.insert_entry(work.group, entry);
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustix::fs::{FlockOperation, flock};
 
-use super::{UNAPPLIED_BYTES_MAX, pause};
+use super::UNAPPLIED_BYTES_MAX;
 use crate::journal::{self, Journal};
 use crate::sled_thread::{self, Batch};
 use crate::{Error, Options, files, keys};
@@ -161,7 +161,7 @@ fn await_lock(db_file: &Path) -> Result<(), Error> {
             file => file.map_err(|source| Error::from_io(db_file, source))?,
         };
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Err(rustix::io::Errno::WOULDBLOCK) => pause(Duration::from_millis(10)),
+            Err(rustix::io::Errno::WOULDBLOCK) => files::pause(Duration::from_millis(10)),
             // sled reports any other problem when it opens the file.
             _ => return Ok(()),
         }

@@ -258,7 +258,7 @@ fn spare_segments_are_removed_when_they_were_not_needed_for_a_minute() {
     let now = Instant::now();
     let mut removed_in = |second: u64| {
         let steps = (0..10).map(|step| now + Duration::from_millis(second * 1000 + step * 100));
-        steps.filter(|at| disk.trim(*at).unwrap().is_some()).count()
+        steps.filter(|at| disk.trim(*at).is_some()).count()
     };
     assert_eq!([0, 59, 60, 200].map(&mut removed_in), [0, 0, 3, 0]);
     assert_eq!((fs::read_dir(dir.data().join("journal")).unwrap().count(), disk.tidy_due()), (UNPINNED_MIN, None));

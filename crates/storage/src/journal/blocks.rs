@@ -15,8 +15,12 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
+use std::time::Duration;
 
 use rustix::fs::OFlags;
+use rustix::io::Errno;
+
+use crate::files;
 
 /// The alignment of direct writes, in the file and in memory. No drive has longer sectors.
 pub(super) const BLOCK_BYTES: usize = 4096;
@@ -27,6 +31,10 @@ const WRITE_BYTES_MAX: usize = 4 << 20;
 /// The size of a new buffer. A buffer that is longer than `BUFFER_BYTES_RETAINED` is replaced at the next turn.
 const BUFFER_BYTES_MIN: usize = 64 << 10;
 const BUFFER_BYTES_RETAINED: usize = 1 << 20;
+
+/// How often, and after which pause, a file is opened again while there is no free file descriptor: for ten seconds.
+const DESCRIPTOR_TRIES_MAX: usize = 10_000;
+const DESCRIPTOR_PAUSE: Duration = Duration::from_millis(1);
 
 /// Opens a file for direct writes, if the file system supports them.
 pub(super) fn open_to_write(path: &Path) -> io::Result<File> {
@@ -43,10 +51,23 @@ fn open(options: &OpenOptions, path: &Path) -> io::Result<File> {
     let flags = i32::try_from(OFlags::DIRECT.bits()).expect("flags of open are few bits");
     // Some file systems refuse direct I/O only at its first use.
     let probe = |file: File| file.read_at(Buffer::new(BLOCK_BYTES).blocks(BLOCK_BYTES), 0).map(|_| file);
-    match options.clone().custom_flags(flags).open(path).and_then(probe) {
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => options.open(path),
+    match open_patiently(options.clone().custom_flags(flags), path).and_then(probe) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => open_patiently(options, path),
         opened => opened,
     }
+}
+
+/// Opens a file. If clients have taken all file descriptors, waits for a while until one is free.
+pub(super) fn open_patiently(options: &OpenOptions, path: &Path) -> io::Result<File> {
+    for _ in 0..DESCRIPTOR_TRIES_MAX {
+        match options.open(path) {
+            Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE)) => {
+                files::pause(DESCRIPTOR_PAUSE);
+            }
+            opened => return opened,
+        }
+    }
+    options.open(path)
 }
 
 /// Appends to a file in whole blocks. The buffer begins with the bytes already written to the last, incomplete block,

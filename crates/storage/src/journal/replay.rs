@@ -53,7 +53,9 @@ pub(crate) fn replay(
 pub(crate) fn each_recent(dir: &Path, mut take: impl FnMut(u64, &[u8])) -> Result<(), Error> {
     let mut heads = heads(dir)?;
     let Some(newest) = take_newest(&mut heads)? else { return Ok(()) };
-    let previous = take_newest(&mut heads)?.filter(|previous| previous.generation + 1 == newest.generation);
+    // The previous segment may have been overwritten, or shrunk to a part of its records.
+    let is_previous = |turn: &Turn| turn.records.last().is_some_and(|(last, _)| last + 1 == newest.records[0].0);
+    let previous = take_newest(&mut heads)?.filter(is_previous);
     for turn in previous.into_iter().chain([newest]) {
         turn.records.into_iter().for_each(|(number, changes)| take(number, &turn.bytes[changes]));
     }

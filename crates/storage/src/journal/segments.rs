@@ -3,7 +3,7 @@
 //! A segment is *pinned* while an entry that is not purged has its payload there. A segment is *reusable* when it is
 //! not pinned and sled has synced all of its records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use raft::GroupId;
@@ -63,6 +63,8 @@ pub(crate) struct Segments {
     normal_bytes: u64,
     /// The pinned segment with the fewest bytes of payloads, while the pinned segments waste too much space.
     sparsest: Option<u32>,
+    /// The pinned segments whose payloads cannot be relocated.
+    unreadable: BTreeSet<u32>,
     wants_checkpoint: bool,
 }
 
@@ -73,8 +75,17 @@ impl Segments {
             files.into_iter().map(|(number, file_bytes)| (number, Segment { file_bytes, last_record: 0 })).collect();
         // A group that points to a missing file is damaged, and the scan has reported that.
         pins.0.retain(|number, _| segments.contains_key(number));
-        let (current, sparsest) = (None, None);
-        let mut all = Self { segments, pins, current, checkpoint: 0, normal_bytes, sparsest, wants_checkpoint: false };
+        let (current, sparsest, unreadable) = (None, None, BTreeSet::new());
+        let mut all = Self {
+            segments,
+            pins,
+            current,
+            checkpoint: 0,
+            normal_bytes,
+            sparsest,
+            unreadable,
+            wants_checkpoint: false,
+        };
         all.review();
         all
     }
@@ -158,6 +169,12 @@ impl Segments {
         Some(Relocation { segment, group: *group, indexes: span.indexes.clone() })
     }
 
+    /// Proposes no more relocation out of this segment.
+    pub(crate) fn give_up_relocation(&mut self, segment: u32) {
+        self.unreadable.insert(segment);
+        self.review();
+    }
+
     /// Proposes no relocation until the segments change again.
     pub(crate) fn postpone_relocation(&mut self) {
         self.sparsest = None;
@@ -167,7 +184,9 @@ impl Segments {
     fn review(&mut self) {
         let last_unpinned = self.unpinned().map(|(_, segment)| segment.last_record).max();
         self.wants_checkpoint = last_unpinned > Some(self.checkpoint);
-        let finished = self.pins.0.iter().filter(|(number, _)| Some(**number) != self.current);
+        self.unreadable.retain(|number| self.pins.0.contains_key(number));
+        let is_movable = |number: &u32| Some(*number) != self.current && !self.unreadable.contains(number);
+        let finished = self.pins.0.iter().filter(|(number, _)| is_movable(number));
         let sizes = finished.map(|(number, spans)| {
             (*number, spans.values().map(|span| span.bytes).sum::<u64>(), self.segments[number].file_bytes)
         });
@@ -223,7 +242,7 @@ mod tests {
         assert_eq!(segments.relocation(), Some(Relocation { segment: 3, group: IDLE, indexes: 3..4 }));
         segments.release(Some(3), IDLE, 4);
         assert_eq!(segments.relocation().map(|next| next.segment), Some(0));
-        segments.release(Some(0), IDLE, 1);
-        assert_eq!(segments.relocation(), None, "eight segments are left");
+        segments.give_up_relocation(0);
+        assert_eq!(segments.relocation(), None, "eight readable segments are left");
     }
 }

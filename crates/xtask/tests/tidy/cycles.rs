@@ -57,11 +57,7 @@ const KNOWN: &[(&str, &str)] = &[
     // A run simulates a shard or a cluster, and both kinds use the shared code of runs.
     ("sim", "run shard"),
     ("sim", "shard/run shard/stale_restore"),
-    (
-        "storage",
-        "attempt copies disk files_thread identity notes opening removal reserve scan sled_thread snapshot \
-         store writer",
-    ),
+    ("storage", "attempt copies disk files_thread notes opening removal scan sled_thread snapshot store writer"),
     // A benchmark starts the same cluster as `cargo xtask cluster`, which uses its servers.
     ("xtask", "bench cluster"),
     ("xtask", "mutants sim"),
