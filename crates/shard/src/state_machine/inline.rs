@@ -55,7 +55,8 @@ impl<C: Clock> InlineApply for IdleApply<C> {
             return Err(entries);
         }
         shard.adopt_orphans(&mut entries);
-        let next_expiry_ms = shard.next_expiry_ms.load(Ordering::Relaxed);
+        let next_expiry_ms =
+            shard.next_expiry_ms.load(Ordering::Relaxed).min(shard.reply_table.lock().next_expiry_ms());
         let is_cheap = |entry: &CommittedEntry<BatchOwner>| {
             entry.owner.as_ref().is_none_or(|owner| !owner.has_reads())
                 && entry.payload.as_ref().is_none_or(|payload| is_cheap(payload, next_expiry_ms, &mut apply.ranges))
@@ -70,7 +71,7 @@ impl<C: Clock> InlineApply for IdleApply<C> {
     }
 }
 
-/// Whether an entry has only cheap commands, and comes before the next expiry of a key or a field.
+/// Whether an entry has only cheap commands, and comes before the next expiry of a key, a field or a proxy's session.
 fn is_cheap(payload: &[u8], next_expiry_ms: u64, ranges: &mut ArgumentRanges) -> bool {
     let Ok((header, mut reader)) = Reader::open(payload, ranges) else { return false };
     let mut is_next_cheap =
