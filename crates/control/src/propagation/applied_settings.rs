@@ -64,10 +64,16 @@ impl AppliedSettings {
         if home.lock().is_home {
             return;
         }
-        self.0.lock().iter().for_each(|(_, other)| other.lock().is_home = false);
+        let mut had_settings = false;
+        for (_, other) in self.0.lock().iter() {
+            let mut other = other.lock();
+            had_settings |= std::mem::take(&mut other.is_home) && other.applied.is_some();
+        }
         let mut home = home.lock();
         home.is_home = true;
-        home.applied.iter().for_each(|settings| config.adopt_shard(settings));
+        // Until a home replica has had settings, `config` shows those of the file.
+        let shown = home.applied.clone().or_else(|| had_settings.then(ShardSettings::default));
+        shown.iter().for_each(|settings| config.adopt_shard(settings));
     }
 
     /// Records that the replica has replayed its log, so that later changes are changes at run time.
