@@ -38,7 +38,8 @@ pub enum LogChange {
         /// The last index to keep.
         keep: Option<u64>,
     },
-    /// Removes every entry up to and including this one, because a snapshot covers them. Never needs a sync of its own.
+    /// Removes every entry up to and including this one, because a snapshot covers them. It need not be durable when it
+    /// is acknowledged.
     Purge(LogId),
     /// Removes all data of the group.
     Forget,

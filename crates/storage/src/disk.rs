@@ -175,8 +175,8 @@ impl Disk {
         self.format >= keys::FORMAT
     }
 
-    /// Returns whether the next record may have pointers, and does what is necessary for that. The first pointer needs
-    /// `may_upgrade`, because earlier releases cannot read it. A nearly full disk gets none.
+    /// Upgrades the format and adds spare segments, as far as pointers need that. Returns whether the next record may
+    /// have pointers: not on a nearly full disk, and not in the older format unless `may_upgrade` is set.
     pub(crate) fn allow_pointers(&mut self, may_upgrade: bool) -> io::Result<bool> {
         if !self.has_pointers() {
             if !(may_upgrade && self.has_space_for(0)) {
@@ -317,8 +317,8 @@ impl Disk {
     }
 
     fn apply(&mut self) -> io::Result<()> {
-        // Sync the journal BEFORE sled gets a pointer, whose payload a power cut must not destroy. The same holds for a
-        // long record, which sled applies in several steps, so that the next start may have to complete it.
+        // Sync the journal BEFORE sled gets a pointer or a long record. After a power cut, a pointer still needs its
+        // payload, and a long record that sled has applied in part must be replayed.
         if self.unapplied.has_long() || self.unapplied.has_pointers() {
             self.journal.sync()?;
         }

@@ -215,13 +215,13 @@ impl Journal {
         Ok(Some(file))
     }
 
-    /// Gives one reusable segment that has grown its normal size again. Returns whether there was one.
+    /// Truncates one oversized reusable segment to the normal size. Returns whether there was one.
     pub(crate) fn shrink_segment(&mut self) -> io::Result<bool> {
         let grown = self.segments.reusable().find(|(_, length)| *length > self.file_bytes);
         grown.map(|(segment, length)| self.resize(segment, length)).transpose().map(|done| done.is_some())
     }
 
-    /// Gives a reusable segment of this length its normal size.
+    /// Extends or truncates a reusable segment from `length` to the normal size.
     fn resize(&mut self, segment: u32, length: u64) -> io::Result<()> {
         if length == self.file_bytes {
             return Ok(());

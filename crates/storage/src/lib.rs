@@ -20,8 +20,8 @@
 //!   spare, claimed       disk space reserved for the next start            reserve.rs
 //! ```
 //! The file `node` is written last when a directory is created. If it is missing, the creation was interrupted and
-//! starts again. If it exists, `raft/db`, the first two segments of the journal and `marks` must exist too; otherwise a volume is
-//! missing.
+//! starts again. If it exists, `raft/db`, the first two segments of the journal and `marks` must exist too; otherwise a
+//! volume is missing.
 //!
 //! # Keys and values of the tree
 //!
@@ -40,7 +40,8 @@
 //!
 //! An entry of 1 KiB or more has the second form, a *pointer*. Its payload stays in the segment of the journal in which
 //! it was synced, so it is written once (WiscKey's separation of keys and values). The segment is overwritten when all
-//! groups have purged their entries in it; the few of an idle group are written again before (relocation.rs).
+//! groups have purged their entries in it. An idle group's entries are moved out of a mostly unused segment
+//! (relocation.rs).
 //!
 //! Pointers came with version 4. A directory keeps version 3 until [`raft::LogStore::allow_newest_format`] and its next
 //! large entry. Until then, and on a nearly full disk, large entries are split into parts of 6 KiB. sled's segments have
@@ -110,8 +111,8 @@
 //!   through the page cache with sled on the same thread would take 50 µs, and flushing sled for each entry 100 to 115
 //!   µs.
 //! - Small entries are written to the journal and to sled.
-//! - The journal takes at least 16 MiB. Its pinned segments take at most twice their payloads, or 64 MiB more than
-//!   those, and it keeps unused segments for a minute or two (disk/spares.rs).
+//! - The journal takes at least 16 MiB. Relocation begins when the unused bytes in segments with payloads exceed both
+//!   those payloads and 64 MiB. Unused segments stay for a minute or two (disk/spares.rs).
 //! - sled considers a record stable after sync_file_range. sled may then reuse a segment whose live records it has
 //!   moved elsewhere, before our next sync. A power cut at that moment can destroy the moved records if the file has
 //!   grown for them. Our syncs are at most two seconds apart. The next start detects such a loss as

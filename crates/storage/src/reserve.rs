@@ -7,7 +7,7 @@
 //! journal to sled.
 //!
 //! ```text
-//! raft/db    | sled's segments ......... | reserved: four times the size of a journal file |
+//! raft/db    | sled's segments ......... | reserved: four times the size of a journal segment |
 //!                                        ^ the file's length
 //! ```
 //!

@@ -230,8 +230,8 @@ impl LogStore for Store {
     }
 
     async fn read(&self, group: GroupId, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<StoredEntry>> {
-        // A purge or a relocation may let the journal overwrite a payload while it is read. That looks like damage, but
-        // only once.
+        // A purge or a relocation may let the journal overwrite a payload while it is read. That looks like damage, so
+        // read again: the second read sees the purge or the new pointer.
         match self.read_once(group, from..to, max_bytes).await {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 self.read_once(group, from..to, max_bytes).await

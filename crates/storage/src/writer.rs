@@ -372,7 +372,7 @@ impl Writer {
         }
     }
 
-    /// Writes some payloads again that pin a mostly unused segment of the journal.
+    /// Moves some payloads out of a mostly unused segment of the journal, so that the segment can be reused.
     fn relocate(&mut self) -> io::Result<()> {
         let Some(mut work) = self.disk.relocation().filter(|_| !self.disk.is_behind()) else { return Ok(()) };
         let first =

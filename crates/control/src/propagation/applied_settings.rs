@@ -13,7 +13,7 @@ type Pair = (&'static str, String);
 /// What the node knows about the settings of one replica.
 #[derive(Default)]
 pub(crate) struct ReplicaSettings {
-    /// `None` until an entry or a snapshot has set any; the replica then has the defaults.
+    /// `None` while the replica has the defaults, because no entry or snapshot has given it settings.
     applied: Option<ShardSettings>,
     is_home: bool,
     /// The directives that have changed since the replica replayed its log; `None` until then.

@@ -32,7 +32,7 @@ const WRITE_BYTES_MAX: usize = 4 << 20;
 const BUFFER_BYTES_MIN: usize = 64 << 10;
 const BUFFER_BYTES_RETAINED: usize = 1 << 20;
 
-/// How often, and after which pause, a file is opened again while there is no free file descriptor: for ten seconds.
+/// While no file descriptor is free, an open is retried for ten seconds.
 const DESCRIPTOR_TRIES_MAX: usize = 10_000;
 const DESCRIPTOR_PAUSE: Duration = Duration::from_millis(1);
 
@@ -41,8 +41,8 @@ pub(super) fn open_to_write(path: &Path) -> io::Result<File> {
     open(OpenOptions::new().read(true).write(true), path)
 }
 
-/// Opens a file for direct reads, if the file system supports them. The page cache could keep a block that a direct
-/// write changes at the same time.
+/// Opens a file for direct reads, if the file system supports them. A read through the page cache could leave a
+/// stale block there, if a direct write changes that block at the same time.
 pub(super) fn open_to_read(path: &Path) -> io::Result<File> {
     open(OpenOptions::new().read(true), path)
 }

@@ -12,7 +12,7 @@ use crate::keys::Pointer;
 /// How many bytes are read at once. Direct I/O has no read-ahead, and most payloads have a few KiB.
 const WINDOW_BYTES: usize = 256 << 10;
 
-/// Reads payloads that were written before its creation.
+/// Reads payloads. It buffers parts of a segment, so it may miss payloads that are written after its creation.
 pub(crate) struct PayloadReader {
     dir: PathBuf,
     window: Option<Window>,

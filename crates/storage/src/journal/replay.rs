@@ -20,7 +20,7 @@ pub(crate) fn replay(
     mut apply: impl FnMut(u64, &[u8], &Path) -> Result<(), Error>,
 ) -> Result<u64, Error> {
     let (mut earlier, later): (Vec<_>, Vec<_>) = heads(dir)?.into_iter().partition(|head| head.number <= held);
-    // Of the segments that begin with a record which sled holds, only the newest can have others.
+    // sled holds the first record of each `earlier` segment. Only the newest of them can also have later records.
     let begun = take_newest(&mut earlier)?;
     let mut last = held;
     for turn in begun.map(Ok).into_iter().chain(later.into_iter().map(|head| Turn::read(head.path))) {
