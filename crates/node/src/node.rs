@@ -29,6 +29,8 @@ use slot::Slot;
 /// How long stopping may take in total: for the leader transfer, for the commands in flight, and for closing
 /// connections.
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
+/// The pause between two attempts to transfer leadership while a stopping node waits for its commands.
+const RETIRE_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// What a node is started with.
 pub struct Start {
@@ -232,11 +234,25 @@ impl Node {
             // leader.
             self.control.retire(&replicas).await;
             replicas.iter().for_each(|replica| replica.shard.close_with_node());
-            while !replicas.iter().all(|replica| replica.shard.is_idle()) {
-                tokio::time::sleep(Duration::from_millis(2)).await;
+            // A closed replica refuses writes. It may still lead after a partition, or be elected again.
+            let keep_retiring = async {
+                loop {
+                    tokio::time::sleep(RETIRE_AGAIN_AFTER).await;
+                    self.control.retire(&replicas).await;
+                }
+            };
+            let drain = async {
+                while !replicas.iter().all(|replica| replica.shard.is_idle()) {
+                    tokio::time::sleep(Duration::from_millis(2)).await;
+                }
+                self.frontend.close();
+                self.frontend.all_closed().await;
+            };
+            tokio::select! {
+                biased;
+                () = drain => (),
+                () = keep_retiring => (),
             }
-            self.frontend.close();
-            self.frontend.all_closed().await;
         };
         if tokio::time::timeout(STOP_TIMEOUT, orderly).await.is_err() {
             tracing::warn!("stopping before all commands have their replies");
