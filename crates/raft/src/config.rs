@@ -60,7 +60,7 @@ impl GroupConfig {
         }
     }
 
-    /// The ticks at which the replica checks its timers: ten per shortest election timeout, so an election starts at
+    /// The ticks at which the replica checks its election timer: ten per shortest election timeout, so an election starts at
     /// most one tick late. By default openraft would check five times per heartbeat interval, and each group at
     /// different moments.
     pub(crate) fn tick_schedule(&self) -> TickSchedule {
@@ -77,16 +77,19 @@ impl GroupConfig {
         self.lease_length() * 11 / 10
     }
 
-    /// The time between heartbeats, which are sent at every fourth tick. The interval is a little shorter than four
-    /// ticks, so that a tick that comes slightly early still sends one.
-    fn heartbeat_interval_ms(&self) -> u64 {
+    /// When a leader sends heartbeats: often enough that its lease survives the loss of one.
+    pub(crate) fn heartbeat_schedule(&self) -> TickSchedule {
+        TickSchedule { origin: self.ticks_from, period: HEARTBEAT_INTERVAL_MAX.min(self.lease_length() * 2 / 5) }
+    }
+
+    /// How long a leader waits for the answer to a heartbeat.
+    fn heartbeat_timeout_ms(&self) -> u64 {
         self.election_timeout_ms.0 * 19 / 50
     }
 
-    /// How long a follower may delay the answer to a heartbeat because of its disk: a quarter of the time that the
-    /// leader waits for the answer.
+    /// How long a follower may delay the answer to a heartbeat because of its disk.
     pub(crate) fn heartbeat_disk_wait(&self) -> Duration {
-        Duration::from_millis(self.heartbeat_interval_ms()) / 4
+        Duration::from_millis(self.heartbeat_timeout_ms()) / 4
     }
 
     /// The timeout for a request that the peer can answer with only CPU time or a small disk access.
@@ -107,7 +110,9 @@ impl GroupConfig {
             cluster_name: self.group.to_string(),
             election_timeout_min: min,
             election_timeout_max: max,
-            heartbeat_interval: self.heartbeat_interval_ms(),
+            // `group/timers.rs` sends the heartbeats, so the interval is only their timeout.
+            enable_heartbeat: false,
+            heartbeat_interval: self.heartbeat_timeout_ms(),
             enable_elect: may_elect,
             enable_pre_vote: Some(true),
             // Disabled, because a leader that resumed its term after a restart could answer reads with stale data.
@@ -129,6 +134,10 @@ impl GroupConfig {
         config.validate().map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error.to_string()))
     }
 }
+
+/// The longest time between two heartbeats, whatever the election timeout. Callers of [`crate::Group::heard_ms_ago`]
+/// rely on it.
+const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
 /// The length of openraft's queues, in messages.
 const CHANNEL_SIZE: u64 = 4096;

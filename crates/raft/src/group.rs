@@ -9,6 +9,7 @@ pub(crate) mod observer;
 pub(crate) mod progress;
 pub(crate) mod reads;
 mod stored;
+pub(crate) mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -37,6 +38,7 @@ use crate::group::local_log::{LocalLog, StoredLog};
 use crate::group::observer::{ClockPair, CommitHistory, Observer};
 use crate::group::progress::{Progress, SnapshotAttempts};
 use crate::group::reads::{ReadError, Reads};
+use crate::group::timers::LeaderContact;
 use crate::ids::{GroupId, LogId, ReplicaId};
 use crate::lease::Lease;
 use crate::log_store::LogStore;
@@ -175,7 +177,7 @@ impl<O: ProposalOwner> Group<O> {
                 log: log_state.clone(),
                 heartbeat_disk_wait: config.heartbeat_disk_wait(),
                 receiving: Mutex::new(None),
-                heard: parking_lot::Mutex::default(),
+                contact: LeaderContact::default(),
                 commits,
             }),
             log: log_state.clone(),
@@ -197,12 +199,12 @@ impl<O: ProposalOwner> Group<O> {
         group.spawn(group.inner.reads.clone().run(raft.clone(), group.inner.config.answer_timeout()));
         group.spawn(group.clone().send_commit_queries(transport));
         raft.run();
+        group.spawn(group.clone().run_timers());
         let observer = Observer {
             raft,
-            me,
+            config: group.inner.config.clone(),
             clock,
             lease,
-            lease_length: group.inner.config.lease_length(),
             progress,
             log: log_state,
             status,
@@ -440,7 +442,7 @@ impl<O: ProposalOwner> Group<O> {
             }
             self.inner.raft.data_metrics().borrow_watched().last_quorum_acked.map(|acked| acked.into_inner())
         } else {
-            *self.inner.server.heard.lock()
+            self.inner.server.contact.heard_at()
         };
         heard.map(|at| u64::try_from((LocalInstant::now() - at).as_millis()).unwrap_or(u64::MAX))
     }

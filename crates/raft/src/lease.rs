@@ -11,7 +11,7 @@
 //! the process is stopped. But it stops while a hypervisor pauses the whole guest, if the guest gets its time from the
 //! hypervisor (`clocksource0/current_clocksource` in `/sys` says `kvm-clock`). After the pause the lease still looks
 //! valid, although another leader may have committed something. Reads may be stale until this replica learns of the
-//! other leader with its next heartbeat (100 ms). If no peer is reachable, they may be stale until the lease ends (440
+//! other leader with its next heartbeat (200 ms). If no peer is reachable, they may be stale until the lease ends (440
 //! ms with the usual timeouts). The pause is detected only if the wall clock is set forward afterwards
 //! (group/observer.rs). No other sign of a pause is usable:
 //! - the wall clocks of peers arrive no earlier than the messages that reveal the other leader;

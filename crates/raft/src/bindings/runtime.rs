@@ -103,6 +103,11 @@ pub(crate) struct TickSchedule {
 }
 
 impl TickSchedule {
+    /// Sleeps until the first tick after now.
+    pub(crate) fn next(&self) -> time::Sleep {
+        time::sleep_until(self.at_or_after(time::Instant::now() + NEAR))
+    }
+
     /// Rounds `moment` up to the next tick.
     fn at_or_after(&self, moment: time::Instant) -> time::Instant {
         let period = self.period.as_nanos().max(1);

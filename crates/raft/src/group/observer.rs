@@ -1,8 +1,8 @@
 //! Watches openraft: publishes the status and the lease, requests snapshots, and purges the log that they cover.
 //!
 //! There is one observer task per group. It wakes when the role, the term, the leader or the members change, when the
-//! state machine notifies it, and eight times per lease. It does not wake for each entry. Publishing the lease late is
-//! safe: it only shortens the lease.
+//! state machine notifies it, and when a majority has answered a heartbeat. A busy leader's observer also wakes eight
+//! times per lease, but not for each entry. Publishing the lease late is safe: it only shortens the lease.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use crate::bindings::runtime::{LocalInstant, SeededRuntime};
 use crate::bindings::state::StateMachineAdapter;
 use crate::bindings::types::{Types, log_id};
 use crate::clock::Clock;
+use crate::config::GroupConfig;
 use crate::group::progress::Progress;
 use crate::ids::{LogId, ReplicaId};
 use crate::lease::Lease;
@@ -34,12 +35,9 @@ const WALL_JUMP_MAX_MS: u64 = 20;
 /// The task that watches openraft for one Raft group, and publishes the group's status and lease.
 pub(crate) struct Observer<O: ProposalOwner, C> {
     pub(crate) raft: Raft<Types<O>, StateMachineAdapter<O>>,
-    pub(crate) me: ReplicaId,
+    pub(crate) config: GroupConfig,
     pub(crate) clock: C,
     pub(crate) lease: Arc<Lease>,
-    /// How long followers do not vote for another leader after hearing from this one: openraft's
-    /// `election_timeout_max`.
-    pub(crate) lease_length: Duration,
     pub(crate) progress: Arc<Progress>,
     pub(crate) log: Arc<LogState<O>>,
     pub(crate) status: watch::Sender<Status>,
@@ -111,15 +109,18 @@ impl<O: ProposalOwner, C: Clock> Observer<O, C> {
     pub(crate) async fn run(mut self) {
         let mut server = self.raft.server_metrics();
         loop {
-            self.observe().await;
-            // Only a leader needs frequent wake-ups, to renew its lease. An idle node has many groups and leads few of
-            // them.
-            let period = if self.status.borrow().leads() { self.lease_length / 8 } else { self.lease_length };
+            let is_busy = self.observe().await;
+            let next_check = match (self.status.borrow().leads(), is_busy) {
+                (true, true) => SeededRuntime::sleep_until(LocalInstant::now() + self.config.lease_length() / 8),
+                (true, false) => self.config.heartbeat_schedule().next(),
+                // A follower has no lease to renew. An idle node has many groups and leads few of them.
+                (false, _) => SeededRuntime::sleep_until(LocalInstant::now() + self.config.lease_length()),
+            };
             let alive = tokio::select! {
                 biased;
                 changed = server.changed() => changed.is_ok(),
                 () = self.progress.changed.notified() => true,
-                () = SeededRuntime::sleep_until(LocalInstant::now() + period) => true,
+                () = next_check => true,
             };
             if !alive || self.raft.metrics().borrow_watched().running_state.is_err() {
                 return self.stopped();
@@ -139,22 +140,22 @@ impl<O: ProposalOwner, C: Clock> Observer<O, C> {
         });
     }
 
-    async fn observe(&mut self) {
+    /// Publishes the status and the lease. Returns whether the status has changed.
+    async fn observe(&mut self) -> bool {
         // Clone the metrics, because the watch channel's read guards must not live across an await.
         let server = self.raft.server_metrics().borrow_watched().clone();
         let data = self.raft.data_metrics().borrow_watched().clone();
         let status = self.status(&server, &data);
         let until_ns = self.lease_until_ns(&status, &data);
         self.lease.publish(status.term, until_ns);
-        if let Some(index) = releasable(&status) {
+        let changed = *self.status.borrow() != status;
+        if let Some(index) = releasable(&status, !changed) {
             self.log.release(index);
         }
         let purge = self.purgeable(&status);
-        self.status.send_if_modified(|current| {
-            let changed = *current != status;
-            *current = status;
-            changed
-        });
+        if changed {
+            self.status.send_replace(status);
+        }
         // Ignore the results of the two triggers below: they fail only when the group is stopping.
         if self.progress.should_snapshot() {
             let _ = self.raft.trigger().snapshot().await;
@@ -162,6 +163,7 @@ impl<O: ProposalOwner, C: Clock> Observer<O, C> {
         if let Some(upto) = purge {
             let _ = self.raft.trigger().purge_log(upto).await;
         }
+        changed
     }
 
     fn status(&mut self, server: &RaftServerMetrics<Types<O>>, data: &RaftDataMetrics<Types<O>>) -> Status {
@@ -195,8 +197,8 @@ impl<O: ProposalOwner, C: Clock> Observer<O, C> {
         if status.leads() {
             let matched = data.replication.iter().flatten();
             status.matched = matched.map(|(&id, matched)| (ReplicaId(id), matched.as_ref().map(log_id))).collect();
-            status.matched.remove(&self.me);
-            let asked = self.history.ago(self.lease_length, LocalInstant::now(), status.committed);
+            status.matched.remove(&self.config.me.replica);
+            let asked = self.history.ago(self.config.lease_length(), LocalInstant::now(), status.committed);
             let caught_up = status.matched.iter().filter(|(_, matched)| matched.is_some() && **matched >= asked);
             status.caught_up = caught_up.map(|(id, _)| *id).collect();
         } else {
@@ -214,11 +216,11 @@ impl<O: ProposalOwner, C: Clock> Observer<O, C> {
         if !status.ready {
             return 0;
         }
-        let alone = status.voters.len() == 1 && status.voters.contains_key(&self.me);
+        let alone = status.voters.len() == 1 && status.voters.contains_key(&self.config.me.replica);
         let acked = if alone { Some(now) } else { data.last_quorum_acked.map(|acked| acked.into_inner()) };
         let Some(acked) = acked.filter(|acked| *acked >= self.clocks.trusted_from) else { return 0 };
-        let margin = self.lease_length / 10 + Duration::from_millis(10);
-        let left = self.lease_length.saturating_sub(margin).saturating_sub(now - acked);
+        let margin = self.config.lease_length() / 10 + Duration::from_millis(10);
+        let left = self.config.lease_length().saturating_sub(margin).saturating_sub(now - acked);
         if left.is_zero() {
             return 0;
         }
@@ -234,13 +236,13 @@ impl<O: ProposalOwner, C: Clock> Observer<O, C> {
     }
 }
 
-/// The index up to which the leader may drop entries from memory: a snapshot covers them and every member has them. So
-/// a follower that lags only a little needs no snapshot, and an idle shard uses no memory for its log. A follower keeps
-/// the tail of its log up to the configured size, because it may become the leader.
-fn releasable(status: &Status) -> Option<u64> {
-    let snapshot = status.snapshot.filter(|_| status.leads())?;
+/// The index up to which the leader may drop entries from memory: every member has them, and a snapshot covers them or
+/// the group `is_idle`. So a follower that lags only a little needs no snapshot, and an idle shard uses no memory for
+/// its log. A follower keeps the tail of its log up to the configured size, because it may become the leader.
+fn releasable(status: &Status, is_idle: bool) -> Option<u64> {
+    let upto = if is_idle { status.applied } else { status.snapshot }.filter(|_| status.leads())?;
     let everywhere = status.matched.values().map(|matched| matched.map_or(0, |id| id.index)).min();
-    Some(everywhere.map_or(snapshot.index, |index| index.min(snapshot.index)))
+    Some(everywhere.map_or(upto.index, |index| index.min(upto.index)))
 }
 
 #[cfg(test)]
@@ -265,16 +267,20 @@ mod tests {
     #[test]
     fn memory_keeps_the_entries_that_a_follower_lacks() {
         let mut status = Status { role: Role::Leader, snapshot: Some(id(50)), ..Status::default() };
-        assert_eq!(releasable(&status), Some(50), "nobody else is there");
+        assert_eq!(releasable(&status, false), Some(50), "nobody else is there");
         status.matched.insert(ReplicaId(2), Some(id(60)));
-        assert_eq!(releasable(&status), Some(50));
+        assert_eq!(releasable(&status, false), Some(50));
         status.matched.insert(ReplicaId(3), Some(id(40)));
-        assert_eq!(releasable(&status), Some(40));
+        assert_eq!(releasable(&status, false), Some(40));
         status.matched.insert(ReplicaId(4), None);
-        assert_eq!(releasable(&status), Some(0), "a member that was never heard of");
+        assert_eq!(releasable(&status, false), Some(0), "a member that was never heard of");
         status.role = Role::Follower;
-        assert_eq!(releasable(&status), None);
+        assert_eq!(releasable(&status, false), None);
         status = Status { role: Role::Leader, ..Status::default() };
-        assert_eq!(releasable(&status), None, "without a snapshot the log is all there is");
+        assert_eq!(releasable(&status, false), None, "a busy group keeps the entries after its snapshot");
+        status.applied = Some(id(70));
+        assert_eq!(releasable(&status, true), Some(70));
+        status.matched.insert(ReplicaId(2), Some(id(60)));
+        assert_eq!(releasable(&status, true), Some(60));
     }
 }

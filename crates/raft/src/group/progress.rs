@@ -46,7 +46,8 @@ pub(crate) struct Progress {
     /// The length of the newest snapshot.
     snapshot_bytes: AtomicU64,
     pub(crate) attempts: watch::Sender<SnapshotAttempts>,
-    /// Wakes the observer task when the last applied entry has a new term, or when a snapshot is due.
+    /// Wakes the observer task when the last applied entry has a new term, when a snapshot is due, or when a majority
+    /// has answered a heartbeat.
     pub(crate) changed: Notify,
     /// A snapshot was requested and is not finished yet.
     asked: AtomicBool,

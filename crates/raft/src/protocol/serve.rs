@@ -27,15 +27,16 @@ use futures_util::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::AppendEntriesResponse;
 use openraft::storage::Snapshot;
-use openraft::{AsyncRuntime, Instant, OptionalSend, Raft};
+use openraft::{AsyncRuntime, OptionalSend, Raft};
 use tokio::sync::{Mutex, watch};
 use tokio::task::coop::unconstrained;
 
 use crate::bindings::log::LogState;
-use crate::bindings::runtime::{LocalInstant, SeededRuntime};
+use crate::bindings::runtime::SeededRuntime;
 use crate::bindings::snapshot::{Sink, SnapshotData, Snapshots};
 use crate::bindings::state::StateMachineAdapter;
 use crate::bindings::types::{RaftSnapshotMeta, RaftVote, Types, raft_log_id};
+use crate::group::timers::LeaderContact;
 use crate::ids::{GroupId, ReplicaId};
 use crate::log_store::SnapshotMeta;
 use crate::member::decode_stored;
@@ -59,8 +60,7 @@ pub(crate) struct Server<O: ProposalOwner> {
     /// How long the answer to a heartbeat may wait for the disk.
     pub(crate) heartbeat_disk_wait: Duration,
     pub(crate) receiving: Mutex<Option<IncomingSnapshot>>,
-    /// When a message of a leader last arrived.
-    pub(crate) heard: parking_lot::Mutex<Option<LocalInstant>>,
+    pub(crate) contact: LeaderContact,
     pub(crate) commits: Arc<Commits>,
 }
 
@@ -166,7 +166,7 @@ impl<O: ProposalOwner> Server<O> {
     fn record_leader_contact(&self, vote: &RaftVote) {
         let term = self.raft.server_metrics().borrow_watched().vote.leader_id.term;
         if vote.leader_id.term >= term {
-            *self.heard.lock() = Some(LocalInstant::now());
+            self.contact.record_append();
         }
     }
 
@@ -195,6 +195,7 @@ impl<O: ProposalOwner> Server<O> {
         if !*self.may_vote.borrow() {
             return answer(Status::Retry);
         }
+        self.contact.record_transfer();
         let raft = self.raft.clone();
         started(async move {
             match raft.handle_transfer_leader(request).await {

@@ -25,6 +25,28 @@ fn only_the_leader_has_a_lease() {
     });
 }
 
+#[test]
+fn an_idle_leader_keeps_its_lease_with_five_heartbeats_a_second_even_if_one_is_lost() {
+    simulate(async {
+        let mut cluster = Cluster::formed(3, 27).await;
+        let (id, leader) = (cluster.write().await, cluster.leader().await);
+        cluster.replicated(id).await;
+        time::sleep(Duration::from_secs(1)).await;
+        let before = cluster.sent_count();
+        time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(cluster.sent_count() - before, 2 * 50);
+        for ms in 0..1000 {
+            match ms {
+                0 => cluster.isolate(leader),
+                200 => cluster.heal(),
+                _ => (),
+            }
+            time::sleep(Duration::from_millis(1)).await;
+            assert!(holds(&cluster, leader), "after {ms} ms");
+        }
+    });
+}
+
 /// The property that reads rely on: a replica with a lease has applied everything that any leader has committed.
 #[test]
 fn a_lease_ends_before_another_leader_commits() {
