@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::Config;
 use parking_lot::RwLock;
@@ -269,6 +270,13 @@ impl ControlPlane {
     /// Whether a replica's leader lease allows reads at this moment.
     pub fn holds_lease(&self, replica: &Replica) -> bool {
         replica.holds_lease(self.clock.monotonic_ns())
+    }
+
+    /// The time until the next multiple of `period` on the schedule of the heartbeats. Periodic tasks that pause for
+    /// this time share their wake-ups, and their requests to one peer share a message.
+    pub(crate) fn until_next(&self, period: Duration) -> Duration {
+        let passed_ns = self.resources.ticks_from.elapsed().as_nanos() % period.as_nanos();
+        period.saturating_sub(Duration::from_nanos(u64::try_from(passed_ns).unwrap_or(0)))
     }
 
     /// Builds the Raft configuration for opening this node's replica of a group.

@@ -30,7 +30,7 @@ pub async fn run(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: Dy
         follow::start(node, upstream, &transport);
         return std::future::pending().await;
     }
-    tasks::spawn(poll_formats_and_users(Arc::clone(node), transport.clone(), log_store.clone()));
+    tasks::spawn(poll_formats_and_users(Arc::clone(node), log_store.clone()));
     tasks::spawn(profile_exchange::watch(Arc::clone(node), transport.clone()));
     if !node.config.current().listeners.is_empty() {
         tasks::spawn(listener_addresses::watch(Arc::clone(node), transport.clone()));
@@ -51,11 +51,11 @@ pub async fn run(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: Dy
 
 /// Periodically asks the other nodes which formats they can read. Also asks the nodes that had outdated ACL users
 /// whether they have caught up.
-async fn poll_formats_and_users(node: Arc<ControlPlane>, transport: PeerTransport, log_store: DynLogStore) {
+async fn poll_formats_and_users(node: Arc<ControlPlane>, log_store: DynLogStore) {
     loop {
-        let pause = negotiation::poll(&node, &transport, &log_store).await;
+        let pause = negotiation::poll(&node, &log_store).await;
         users::recheck(&node).await;
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(node.until_next(pause)).await;
     }
 }
 

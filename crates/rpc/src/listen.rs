@@ -77,7 +77,8 @@ impl PeerLinks {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(HTTP2_FRAME_BYTES_MAX)
             .max_concurrent_streams(1)
-            .http2_keepalive_interval(Some(KEEPALIVE))
+            // The dialer pings sooner. A link on which a node only polls every two seconds needs no ping from here.
+            .http2_keepalive_interval(Some(3 * KEEPALIVE))
             .http2_keepalive_timeout(Some(KEEPALIVE))
             .serve_with_incoming_shutdown(
                 PeerServer::new(service)

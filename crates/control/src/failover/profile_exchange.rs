@@ -39,7 +39,7 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
             now.membership_index != before.membership_index || now.leader != before.leader || now.term != before.term
         };
         let mut status = home.watch_status();
-        drop(tokio::time::timeout(pause, status.wait_for(has_changed)).await);
+        drop(tokio::time::timeout(node.until_next(pause), status.wait_for(has_changed)).await);
     }
 }
 

@@ -94,12 +94,12 @@ fn group_of(node: &ControlPlane) -> Option<GroupId> {
 /// Starts the tasks that keep this process the only one of its node. Announces the process's address to the other nodes
 /// at once.
 pub(crate) fn guard(node: &Arc<ControlPlane>) {
-    let process_lease = Arc::clone(&node.process.lease);
-    process_lease.enforce();
+    node.process.lease.enforce();
+    let checked = Arc::clone(node);
     drop(tasks::spawn(async move {
         loop {
-            tokio::time::sleep(PAUSE_CHECK_EVERY).await;
-            process_lease.is_valid();
+            tokio::time::sleep(checked.until_next(PAUSE_CHECK_EVERY)).await;
+            checked.process.lease.is_valid();
         }
     }));
     let node = Arc::clone(node);

@@ -21,7 +21,7 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 /// The pause between two rounds while some node does not answer. It is short, so that clients get that node's correct
 /// address soon after it has started.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(300);
-/// The shortest time between two rounds.
+/// The pause before the round for a new node, so that nodes which appear together share one round.
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long a node may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
@@ -60,7 +60,8 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
                 }
             }
         };
-        drop(tokio::time::timeout(pause, has_new_nodes).await);
-        tokio::time::sleep(PAUSE).await;
+        if tokio::time::timeout(node.until_next(pause), has_new_nodes).await.is_ok() {
+            tokio::time::sleep(PAUSE).await;
+        }
     }
 }

@@ -14,7 +14,6 @@ use topology::{Change, Refusal, Topology};
 
 use crate::cluster::{Cluster, Meta};
 use crate::control_plane::ControlPlane;
-use crate::peer::addresses::PeerTransport;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::{ANSWER_WITHIN, ask, ask_each};
 use crate::upgrade::formats::{Formats, NodeFormats};
@@ -40,11 +39,8 @@ impl ControlPlane {
 
 /// Polls the other nodes once, and updates the formats that the groups and the log store may write. Returns the pause
 /// before the next round.
-pub(crate) async fn poll(node: &ControlPlane, transport: &PeerTransport, log_store: &DynLogStore) -> Duration {
-    for address in node.other_nodes() {
-        let answer = ask(transport, &address, &Request::Formats).await;
-        record(node, address.node, answer);
-    }
+pub(crate) async fn poll(node: &ControlPlane, log_store: &DynLogStore) -> Duration {
+    ask_now(node).await;
     // Update followers too, so that a new leader knows at once which formats it may write.
     let is_open = node.replicas().iter().all(|replica| agree(node, replica));
     agree_on_topology(node);
