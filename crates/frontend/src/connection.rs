@@ -34,12 +34,12 @@ use tokio::time::Instant;
 
 use crate::client::mailbox::{Mailbox, Mailboxes};
 use crate::service::Service;
-use crate::session::{Barrier, Deferred, Exchange, Next, ReadAccess, Session, audit_failed_connect, publish_timeout};
+use crate::session::{Barrier, Exchange, Next, ReadAccess, Session, audit_failed_connect, publish_timeout};
 use output_buffer::OutputBuffer;
 use participant::Participation;
 
 /// The first capacity of a connection's input buffer.
-const INPUT_BYTES_IDLE: usize = 1024;
+const INPUT_BYTES_IDLE: usize = 512;
 /// One socket read takes at most this many bytes, except for a larger argument.
 const INPUT_BYTES_READ: usize = 16 * 1024;
 /// Once this many bytes of replies have gathered, they are written before more commands run.
@@ -149,7 +149,7 @@ impl Connection {
     }
 
     /// Logs the client in as the user whom its certificate names, if there is one.
-    pub(crate) fn certified(mut self, stream: &DynStream) -> Self {
+    pub(crate) fn certified(mut self: Box<Self>, stream: &DynStream) -> Box<Self> {
         self.session.audit_connect(stream.certificate_name());
         self.session.log_in_certified(stream.certified_users());
         self
@@ -161,7 +161,9 @@ impl Connection {
     }
 
     /// Serves the client until one side closes.
-    pub(crate) async fn serve(mut self, mut stream: DynStream) {
+    ///
+    /// The connection is boxed, because the future of an async function holds its arguments twice.
+    pub(crate) async fn serve(mut self: Box<Self>, mut stream: DynStream) {
         let stream = &mut stream;
         let mut stays_open = true;
         while stays_open && !self.session.client.is_killed() {
@@ -188,15 +190,15 @@ impl Connection {
                     self.await_replies().await;
                     stays_open = self.flush(stream).await.is_ok() && Box::pin(self.wait_for_pause_end(stream)).await;
                 }
-                Next::ReadBarrier => self.confirm_reading().await,
+                Next::ReadBarrier => Box::pin(self.confirm_reading()).await,
                 Next::OpenSlot(slot) => {
                     self.await_replies().await;
                     Box::pin(self.session.routing.take_slot(&self.io.node, slot)).await;
                 }
                 Next::Start | Next::GoodReplicas => tokio::time::sleep(START_POLL_EVERY).await,
-                Next::Busy => self.wait_for_script().await,
+                Next::Busy => Box::pin(self.wait_for_script()).await,
                 Next::Locked(keys) => Box::pin(self.wait_to_read(*keys)).await,
-                Next::Formats => self.wait_for_formats().await,
+                Next::Formats => Box::pin(self.wait_for_formats()).await,
                 Next::Memory(bytes) => Box::pin(self.session.wait_for_memory(bytes)).await,
                 Next::Replica(replica) => {
                     self.await_replies().await;
@@ -204,23 +206,9 @@ impl Connection {
                 }
                 Next::Leader => {
                     self.await_replies().await;
-                    self.wait_for_leader().await;
+                    Box::pin(self.wait_for_leader()).await;
                 }
-                Next::Deferred(Deferred::Blocking(command)) => stays_open = self.run_blocking(*command, stream).await,
-                Next::Deferred(Deferred::Wait(call)) => stays_open = self.wait_for_copies(call, stream).await,
-                Next::Deferred(Deferred::Feed(call)) => stays_open = Box::pin(self.feed(&call, stream)).await,
-                Next::Deferred(Deferred::Step(step)) => stays_open = Box::pin(self.run_step(*step, stream)).await,
-                Next::Deferred(deferred) => {
-                    let mark = self.exchange.reply.mark();
-                    self.finish(deferred).await;
-                    self.session.audit_deferred_reply(self.exchange.reply.since(mark));
-                    self.session.count_finished(self.exchange.reply.since(mark));
-                    self.session.record_unlogged_replies(mark, &mut self.exchange);
-                    // A client that deletes its own user gets its reply first.
-                    if self.session.client.is_killed() {
-                        let _ = self.flush(stream).await;
-                    }
-                }
+                Next::Deferred(deferred) => stays_open = self.run_deferred(deferred, stream).await,
                 Next::Close => {
                     self.await_replies().await;
                     // Send the error, in case the client still reads.

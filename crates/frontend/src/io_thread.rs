@@ -106,7 +106,7 @@ fn open(io: &Rc<Io>, pubsub: &Rc<PubSub>, wake_queue: &Arc<WakeQueue>, Accepted 
     let subscriptions = Subscriptions::new(pubsub, &mailbox);
     let session = Session::new(Arc::clone(&io.node), client, Arc::clone(&io.tally), subscriptions);
     let wake_queue = (route.is_backend || session.proxy.is_proxy_client()).then(|| Arc::clone(wake_queue));
-    let connection = Connection::new(Rc::clone(io), (route, Rc::clone(&mailbox)), session);
+    let connection = Box::new(Connection::new(Rc::clone(io), (route, Rc::clone(&mailbox)), session));
     drop(tasks::spawn(async move {
         match mailbox.unless_closed(socket.open()).await {
             // Serve the connection in a new task. That task is smaller than one that also holds the state for opening

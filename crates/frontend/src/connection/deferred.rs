@@ -2,12 +2,37 @@
 
 use std::rc::Rc;
 
+use platform::DynStream;
+
 use super::Connection;
 use crate::session::{Deferred, config_set_by_leader};
 
 impl Connection {
-    /// Finishes a deferred command: one that dispatch could not answer without awaiting something.
-    pub(super) async fn finish(&mut self, deferred: Deferred) {
+    /// Runs a deferred command: one that dispatch could not answer without awaiting something. `false`: the connection
+    /// has to close. The futures are boxed, so that an idle connection does not hold their memory.
+    pub(super) async fn run_deferred(&mut self, deferred: Deferred, stream: &mut DynStream) -> bool {
+        match deferred {
+            Deferred::Blocking(command) => Box::pin(self.run_blocking(*command, stream)).await,
+            Deferred::Wait(call) => Box::pin(self.wait_for_copies(call, stream)).await,
+            Deferred::Feed(call) => Box::pin(self.feed(&call, stream)).await,
+            Deferred::Step(step) => Box::pin(self.run_step(*step, stream)).await,
+            deferred => {
+                let mark = self.exchange.reply.mark();
+                Box::pin(self.finish(deferred)).await;
+                self.session.audit_deferred_reply(self.exchange.reply.since(mark));
+                self.session.count_finished(self.exchange.reply.since(mark));
+                self.session.record_unlogged_replies(mark, &mut self.exchange);
+                // A client that deletes its own user gets its reply first.
+                if self.session.client.is_killed() {
+                    let _ = self.flush(stream).await;
+                }
+                true
+            }
+        }
+    }
+
+    /// Finishes a deferred command that does not use the socket.
+    async fn finish(&mut self, deferred: Deferred) {
         match deferred {
             Deferred::Transaction { transaction, replies } => {
                 let replies = match replies {

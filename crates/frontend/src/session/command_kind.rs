@@ -8,7 +8,7 @@ pub(super) fn is_exec(spec: &Spec) -> bool {
 
 /// Whether a command is a subcommand of DEBUG. The command table identifies the parent command only by its name.
 pub(super) fn is_debug(spec: &Spec) -> bool {
-    spec.container_name() == Some("DEBUG")
+    spec.name.starts_with("DEBUG|")
 }
 
 pub(super) fn is_debug_digest(spec: &Spec) -> bool {
@@ -17,7 +17,7 @@ pub(super) fn is_debug_digest(spec: &Spec) -> bool {
 
 /// Whether a command is a subcommand of CLIENT.
 pub(super) fn is_about_client(spec: &Spec) -> bool {
-    spec.container_name() == Some("CLIENT")
+    spec.name.starts_with("CLIENT|")
 }
 
 /// Whether a command reads or writes keys, and is not about the session, the node or the cluster.
