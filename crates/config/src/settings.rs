@@ -23,6 +23,9 @@ use crate::directives::ports;
 use crate::directives::replication::ReplicationSettings;
 use crate::directives::tls::{self, Tls};
 
+/// The most I/O threads without `io-threads`. More threads would mostly contend for the lock of the keyspace.
+const DEFAULT_IO_THREADS_MAX: usize = 8;
+
 /// Added to the client port to get the peer port, as Redis does for its cluster bus.
 pub const PEER_PORT_OFFSET: u16 = 10_000;
 
@@ -440,10 +443,10 @@ impl Settings {
 
     /// How many threads serve connections on a machine with this many cores.
     ///
-    /// With one thread, all reads share one core. But each additional thread has to be woken for the replies to each
-    /// log entry, which costs CPU time. So the default is two.
+    /// Reads scale with these threads, but each of them has to be woken for the replies to each log entry. The default
+    /// leaves half of the cores to Raft, apply and the log.
     pub fn io_threads_on(&self, cores: usize) -> usize {
-        if self.io_threads == 0 { cores.clamp(1, 2) } else { self.io_threads as usize }
+        if self.io_threads == 0 { cores.div_ceil(2).clamp(1, DEFAULT_IO_THREADS_MAX) } else { self.io_threads as usize }
     }
 
     /// Checks the rules that involve several directives. An error names the directive to change, and why.

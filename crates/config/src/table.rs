@@ -315,7 +315,7 @@ pub const PARAMS: &[Param] = &[
         DirectiveScope::Node,
         integer(0, 128, |s| s.io_threads.into(), |s, v| s.io_threads = v as u32),
         "0",
-        "Number of threads that serve connections; 0 means one per core, but at most two.",
+        "Number of threads that serve connections; 0 means half of the cores, but at most 8.",
     )
     .fixed(),
     Param::new(
