@@ -7,7 +7,7 @@ use std::sync::Once;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
-use rustix::fs::fsync;
+use rustix::fs::{IFlags, fsync, ioctl_getflags, ioctl_setflags};
 use rustix::io::Errno;
 
 use crate::Error;
@@ -84,6 +84,12 @@ pub(crate) fn boot_id() -> Option<u128> {
 pub(crate) fn free_bytes(dir: &Path) -> io::Result<u64> {
     let stat = rustix::fs::statvfs(dir)?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+}
+
+/// Makes each write to the file durable before it returns, through whichever descriptor (`chattr +S`). Fails on a file
+/// system without that attribute.
+pub(crate) fn make_writes_synchronous(file: &File) -> io::Result<()> {
+    Ok(ioctl_setflags(file, ioctl_getflags(file)? | IFlags::SYNC)?)
 }
 
 /// Blocks the thread for this time.

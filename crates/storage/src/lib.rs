@@ -113,10 +113,10 @@
 //! - Small entries are written to the journal and to sled.
 //! - The journal takes at least 16 MiB. Relocation begins when the unused bytes in segments with payloads exceed both
 //!   those payloads and 64 MiB. Unused segments stay for a minute or two (disk/spares.rs).
-//! - sled considers a record stable after sync_file_range. sled may then reuse a segment whose live records it has
-//!   moved elsewhere, before our next sync. A power cut at that moment can destroy the moved records if the file has
-//!   grown for them. Our syncs are at most two seconds apart. The next start detects such a loss as
-//!   damage (the key 'J' is behind the journal, or the `marks` file records more), but does not repair it.
+//! - sled considers a record stable after sync_file_range, and may then reuse a segment whose live records it has moved.
+//!   So its file has the attribute for synchronous writes. On a file system without that attribute, such as NFS, a
+//!   power cut before the next checkpoint can destroy the moved records. The next start detects such a loss as damage
+//!   (the key 'J' is behind the journal, or the `marks` file records more), but does not repair it.
 //! - If data is damaged that was written in the last 100 ms before a crash, the `marks` file may not record it as
 //!   durable yet. The log then looks as if it had ended earlier.
 //! - When sled shrinks its file, the blocks that are reserved after its end are free for some ms. If another program

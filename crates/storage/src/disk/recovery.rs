@@ -38,6 +38,10 @@ impl Recovered {
         files::create_dir(&path)?;
         let db = open_or_repair(&path, options.cache_bytes)?;
         let file = File::open(&db_file).map_err(|source| Error::from_io(&db_file, source))?;
+        // sled reuses a segment as soon as it has written the live records elsewhere, without a sync of its own.
+        if let Err(error) = files::make_writes_synchronous(&file) {
+            tracing::debug!(%error, "{} is synced only at checkpoints", db_file.display());
+        }
         let (last, start) = match read_format(&db, &path)? {
             None if !fresh => return Err(Error::damaged(&path, "sled recovered nothing from its log")),
             // The directory is new, or was created by a version without a journal.
