@@ -51,6 +51,7 @@ enum Benchmark {
     Pauses,
     Eviction,
     Tls,
+    Delay,
     /// A Python script in `benches/` that measures the proxy, and can compare it with another build.
     Proxy(&'static str),
     Log,
@@ -59,7 +60,7 @@ enum Benchmark {
 }
 
 /// The name of each task on the command line, and what it measures.
-const BENCHMARKS: [(&str, Benchmark, &str); 19] = [
+const BENCHMARKS: [(&str, Benchmark, &str); 21] = [
     ("standalone", Benchmark::Standalone, "GET and SET against Valkey and Redis"),
     ("shard", Benchmark::Shard, "SET and GET over three voters, CPU and commands for each log entry"),
     ("failover", Benchmark::Failover, "Gaps and losses when the leader is killed"),
@@ -69,6 +70,8 @@ const BENCHMARKS: [(&str, Benchmark, &str); 19] = [
     ("pauses", Benchmark::Pauses, "What others wait for while big collections grow, are copied, saved and freed"),
     ("eviction", Benchmark::Eviction, "Hits of a cache at its memory limit against Valkey, with LRU and LFU"),
     ("tls", Benchmark::Tls, "What TLS costs GET, beside redis-server"),
+    ("cost", Benchmark::Python("cost"), "Rate, CPU time, wake-ups and bytes written of one server"),
+    ("delay", Benchmark::Delay, "Writes on three voters with a delay between them"),
     ("subscribers", Benchmark::Python("subscribers"), "Ten thousand subscribers of one channel"),
     ("expiry", Benchmark::Python("expiry"), "A million keys that expire"),
     ("moves", Benchmark::Python("moves"), "The migration of a third of all slots, under load"),
@@ -83,7 +86,7 @@ const BENCHMARKS: [(&str, Benchmark, &str); 19] = [
 
 /// The benchmarks that run by default. `pauses` is left out because it takes half an hour, and `log` because it
 /// measures no server.
-const ALL: [Benchmark; 17] = [
+const ALL: [Benchmark; 19] = [
     Benchmark::Standalone,
     Benchmark::Shard,
     Benchmark::Failover,
@@ -92,6 +95,8 @@ const ALL: [Benchmark; 17] = [
     Benchmark::Memory,
     Benchmark::Eviction,
     Benchmark::Tls,
+    Benchmark::Python("cost"),
+    Benchmark::Delay,
     Benchmark::Python("subscribers"),
     Benchmark::Python("expiry"),
     Benchmark::Python("moves"),
@@ -216,6 +221,7 @@ fn run(setting: &Setting<'_>, benchmark: Benchmark) -> Outcome {
         Benchmark::Pauses => pauses::pauses(setting),
         Benchmark::Eviction => eviction::eviction(setting),
         Benchmark::Tls => tls::tls(setting),
+        Benchmark::Delay => expect_success(&mut setting.script("delay")?),
         Benchmark::Python(name) => expect_success(setting.script(name)?.arg(setting.valkey()?)),
         Benchmark::Proxy(name) => {
             let mut script = setting.script(name)?;

@@ -15,9 +15,9 @@ pub(crate) fn cpu_us(pid: u32) -> Outcome<u64> {
     read_and_parse(&format!("/proc/{pid}/stat"), cpu_ticks).map(|ticks| ticks * (1_000_000 / TICKS_PER_SECOND))
 }
 
-/// Resident memory of the process `pid`, in bytes.
-pub(crate) fn resident_bytes(pid: u32) -> Outcome<u64> {
-    read_and_parse(&format!("/proc/{pid}/status"), |status| field_kib(status, "VmRSS:")).map(|kib| kib * 1024)
+/// A figure of the memory of the process `pid`, in bytes. `field` is its label in the status file.
+pub(crate) fn memory_bytes(pid: u32, field: &str) -> Outcome<u64> {
+    read_and_parse(&format!("/proc/{pid}/status"), |status| field_kib(status, field)).map(|kib| kib * 1024)
 }
 
 /// The CPU time of the thread with this name, or else of the process's first thread.
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn this_process_has_a_size() {
-        assert!(resident_bytes(std::process::id()).unwrap() > 1 << 16);
+        assert!(memory_bytes(std::process::id(), "VmRSS:").unwrap() > 1 << 16);
         assert!(cpu_us(std::process::id()).is_ok());
         assert!(thread_run(std::process::id(), "no such thread").is_ok());
     }

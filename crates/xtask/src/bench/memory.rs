@@ -1,23 +1,22 @@
 //! `memory`: compares the resident memory of Cairn and Valkey for several sets of data.
 //!
-//! Each data set is loaded into a new server of both kinds. Resident memory is measured once it is stable: first with
-//! an empty server, and again after loading, log compaction (SAVE; only Cairn, because Valkey keeps no log here) and
-//! MEMORY PURGE. The result is the difference. The memory directly after loading is shown too.
+//! Each data set is loaded into a new server of both kinds. The figures are those that `top` shows: the resident memory
+//! of the empty and of the loaded server, each once it is stable, and the peak.
 
 use std::fmt;
 use std::time::Duration;
 
+use super::Setting;
 use super::clock;
 use super::load::{Loader, key, load_keys};
-use super::server::{START_LIMIT, Scratch, Server};
+use super::server::{Scratch, Server};
 use super::statistics::{Ratio, median};
 use super::table::Table;
-use super::{Setting, client::Client};
 use crate::stage::{Error, Outcome};
 
 /// The memory counts as stable when it changed by less than this for [`REST`].
 const REST_BYTES: u64 = 256 << 10;
-const REST: Duration = Duration::from_secs(3);
+const REST: Duration = Duration::from_secs(5);
 /// How long the memory may take to become stable.
 const REST_LIMIT: Duration = Duration::from_secs(60);
 /// How often the memory is checked.
@@ -54,12 +53,7 @@ const ALL: [Data; 6] =
 struct Sample {
     empty: u64,
     loaded: u64,
-}
-
-impl Sample {
-    fn growth(self) -> f64 {
-        to_f64(self.loaded.saturating_sub(self.empty))
-    }
+    peak: u64,
 }
 
 impl Data {
@@ -146,70 +140,35 @@ fn members(numbers: std::ops::Range<u64>) -> Vec<String> {
 
 /// Measures both servers with each set of data, and prints the table.
 pub(crate) fn memory(setting: &Setting<'_>) -> Outcome {
-    let heads =
-        ["data", "server", "empty MB", "loaded MB", "loaded less empty MB", "bytes each", "Cairn ÷ Valkey (95 %)"];
-    let mut table = Table::new(&heads);
-    let mut names = Vec::new();
+    let mut table = Table::new(&["data", "server", "empty", "loaded", "peak", "loaded: Cairn ÷ Valkey (95 %)"]);
     for data in ALL {
-        names.push(format!("{} {data}", data.count(setting.keys)));
         let (mut cairn, mut valkey) = (Vec::new(), Vec::new());
         for round in 1..=setting.pairs {
+            eprintln!("== {data}, round {round} of {}", setting.pairs);
             let mut scratch = Scratch::new(setting.tree)?;
-            cairn.push(measured(data, &scratch.cairn(&setting.binary)?, true, setting.keys)?);
-            valkey.push(measured(data, &scratch.valkey(&setting.valkey()?)?, false, setting.keys)?);
-            let growth = |samples: &[Sample]| samples.last().map_or(0.0, |sample| sample.growth() / 1e6);
-            eprintln!(
-                "== {data}, round {round} of {}: {:.1} MB, Valkey {:.1}",
-                setting.pairs,
-                growth(&cairn),
-                growth(&valkey)
-            );
+            cairn.push(measured(data, &scratch.cairn(&setting.binary)?, setting.keys)?);
+            valkey.push(measured(data, &scratch.valkey(&setting.valkey()?)?, setting.keys)?);
         }
-        let ratio = Ratio::of(&growths(&cairn), &growths(&valkey)).to_string();
-        let count = to_f64(data.count(setting.keys));
-        for (name, samples, ratio) in [("Cairn", &cairn, ratio), ("Valkey", &valkey, String::new())] {
-            let megabytes = |of: fn(&Sample) -> u64| {
-                format!("{:.1}", median(&samples.iter().map(|sample| to_f64(of(sample)) / 1e6).collect::<Vec<_>>()))
-            };
-            let growth = median(&growths(samples));
-            table.row([
-                if name == "Cairn" { names.last().cloned().unwrap_or_default() } else { String::new() },
-                name.into(),
-                megabytes(|sample| sample.empty),
-                megabytes(|sample| sample.loaded),
-                format!("{:.1}", growth / 1e6),
-                format!("{:.0}", growth / count),
-                ratio,
-            ]);
+        let ratio = Ratio::of(&mebibytes(&cairn, |sample| sample.loaded), &mebibytes(&valkey, |sample| sample.loaded));
+        let name = format!("{} {data}", data.count(setting.keys));
+        for (name, server, samples, ratio) in
+            [(name, "Cairn", &cairn, ratio.to_string()), (String::new(), "Valkey", &valkey, String::new())]
+        {
+            let cell = |of: fn(&Sample) -> u64| format!("{:.1}", median(&mebibytes(samples, of)));
+            let [empty, loaded, peak] =
+                [cell(|sample| sample.empty), cell(|sample| sample.loaded), cell(|sample| sample.peak)];
+            table.row([name, server.into(), empty, loaded, peak, ratio]);
         }
     }
-    println!("### Memory\n");
-    println!(
-        "Resident, each server fresh and at rest; loaded: after SAVE (of Cairn, whose log it compacts) and MEMORY PURGE; medians \
-         of {} rounds. MB are 10^6 bytes.\n",
-        setting.pairs
-    );
-    println!("{table}");
+    println!("### Memory\n\nResident memory in MiB; medians of {} rounds.\n\n{table}", setting.pairs);
     Ok(())
 }
 
-/// Measures a new server, and removes it afterwards.
-fn measured(data: Data, server: &Server, compacts: bool, keys: u64) -> Outcome<Sample> {
+/// Measures a new server.
+fn measured(data: Data, server: &Server, keys: u64) -> Outcome<Sample> {
     let empty = at_rest(server)?;
     data.load(server.port(), keys)?;
-    if compacts {
-        ask(server, &["SAVE"])?;
-    }
-    at_rest(server)?;
-    ask(server, &["MEMORY", "PURGE"])?;
-    Ok(Sample { empty, loaded: at_rest(server)? })
-}
-
-fn ask(server: &Server, words: &[&str]) -> Outcome {
-    let failed = |why: &dyn fmt::Display| Error::Failed(format!("{}: {why}", words.join(" ")));
-    let mut client = Client::connect(server.port(), START_LIMIT).map_err(|error| failed(&error))?;
-    let reply = client.ask(words).map_err(|error| failed(&error))?;
-    if reply.is_ok() { Ok(()) } else { Err(failed(&format!("answered {reply:?}"))) }
+    Ok(Sample { empty, loaded: at_rest(server)?, peak: server.peak_bytes()? })
 }
 
 /// Waits until the resident memory of a server no longer changes, and returns it.
@@ -229,13 +188,9 @@ fn at_rest(server: &Server) -> Outcome<u64> {
     server.resident_bytes()
 }
 
-fn growths(samples: &[Sample]) -> Vec<f64> {
-    samples.iter().map(|sample| sample.growth().max(1.0)).collect()
-}
-
 #[expect(clippy::cast_precision_loss, reason = "sizes of processes are far below 2^53")]
-fn to_f64(bytes: u64) -> f64 {
-    bytes as f64
+fn mebibytes(samples: &[Sample], of: fn(&Sample) -> u64) -> Vec<f64> {
+    samples.iter().map(|sample| of(sample) as f64 / f64::from(1 << 20)).collect()
 }
 
 #[cfg(test)]
@@ -257,11 +212,5 @@ mod tests {
         let zadd = members(7..9);
         assert_eq!((zadd.len(), zadd[3].as_str(), zadd[5].as_str()), (6, "member:000000007", "member:000000008"));
         assert_ne!(zadd[2], zadd[4]);
-    }
-
-    #[test]
-    fn growth_is_never_below_nothing() {
-        assert_eq!(Sample { empty: 5, loaded: 3 }.growth(), 0.0);
-        assert_eq!(Sample { empty: 3, loaded: 5 }.growth(), 2.0);
     }
 }

@@ -303,7 +303,12 @@ impl Server {
 
     /// Resident memory of the process, in bytes.
     pub(crate) fn resident_bytes(&self) -> Outcome<u64> {
-        machine::resident_bytes(self.pid()?)
+        machine::memory_bytes(self.pid()?, "VmRSS:")
+    }
+
+    /// The most resident memory that the process has had, in bytes.
+    pub(crate) fn peak_bytes(&self) -> Outcome<u64> {
+        machine::memory_bytes(self.pid()?, "VmHWM:")
     }
 
     fn pid(&self) -> Outcome<u32> {
