@@ -77,19 +77,23 @@ impl GroupConfig {
         self.lease_length() * 11 / 10
     }
 
-    /// When a leader sends heartbeats: often enough that its lease survives the loss of one.
+    /// When a leader sends heartbeats. It repeats one that no majority answers in time.
     pub(crate) fn heartbeat_schedule(&self) -> TickSchedule {
         TickSchedule { origin: self.ticks_from, period: HEARTBEAT_INTERVAL_MAX.min(self.lease_length() * 2 / 5) }
     }
 
     /// How long a leader waits for the answer to a heartbeat.
+    pub(crate) fn heartbeat_timeout(&self) -> Duration {
+        Duration::from_millis(self.heartbeat_timeout_ms())
+    }
+
     fn heartbeat_timeout_ms(&self) -> u64 {
         self.election_timeout_ms.0 * 19 / 50
     }
 
     /// How long a follower may delay the answer to a heartbeat because of its disk.
     pub(crate) fn heartbeat_disk_wait(&self) -> Duration {
-        Duration::from_millis(self.heartbeat_timeout_ms()) / 4
+        self.heartbeat_timeout() / 4
     }
 
     /// The timeout for a request that the peer can answer with only CPU time or a small disk access.

@@ -435,16 +435,16 @@ impl<O: ProposalOwner> Group<O> {
     /// if it never did.
     pub fn silent_ms(&self) -> Option<u64> {
         let server = self.inner.raft.server_metrics().borrow_watched().clone();
-        let heard = if server.state.is_leader() {
+        let silent_for = if server.state.is_leader() {
             let me = self.inner.config.me.replica.0;
             if server.membership_config.voter_ids().eq([me]) {
                 return Some(0);
             }
-            self.inner.raft.data_metrics().borrow_watched().last_quorum_acked.map(|acked| acked.into_inner())
+            self.inner.raft.data_metrics().borrow_watched().last_quorum_acked.map(|acked| acked.into_inner().elapsed())
         } else {
-            self.inner.server.contact.heard_at()
+            self.inner.server.contact.silent_for()
         };
-        heard.map(|at| u64::try_from((LocalInstant::now() - at).as_millis()).unwrap_or(u64::MAX))
+        silent_for.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
     }
 
     /// On the leader: allows this member's log to be shorter than before, because the member had a power cut. The

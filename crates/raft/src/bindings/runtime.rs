@@ -109,7 +109,7 @@ impl TickSchedule {
     }
 
     /// Rounds `moment` up to the next tick.
-    fn at_or_after(&self, moment: time::Instant) -> time::Instant {
+    pub(crate) fn at_or_after(&self, moment: time::Instant) -> time::Instant {
         let period = self.period.as_nanos().max(1);
         let since = moment.saturating_duration_since(self.origin).as_nanos();
         self.origin + Duration::from_nanos(u64::try_from(since.div_ceil(period) * period).unwrap_or(u64::MAX))

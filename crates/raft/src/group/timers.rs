@@ -4,46 +4,51 @@
 //! the work. So this task sends the leader's heartbeats itself, and enables the ticks only while an election can be due:
 //! when the lease that this replica has granted to its leader has expired, or a leader transfer has ended it.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time;
 
 use super::Group;
 use crate::bindings::runtime::{LocalInstant, SeededRuntime};
 use crate::state_machine::ProposalOwner;
 
-/// What a follower has last heard from its leader.
+/// What a follower has last heard from its leader. The times are tokio's, because messages are served outside the
+/// group's tasks, which have their own clock rate.
 #[derive(Default)]
 pub(crate) struct LeaderContact {
-    /// When the last append arrived, and whether a leader transfer has followed it.
-    last: Mutex<Option<(LocalInstant, bool)>>,
+    /// When the last append arrived, and its term.
+    last: Mutex<Option<(time::Instant, u64)>>,
+    /// The leaders of earlier terms have begun a leader transfer, or were replaced.
+    lease_term_min: AtomicU64,
     transfer: Notify,
 }
 
 impl LeaderContact {
     /// Records an append or a heartbeat of the current leader.
-    pub(crate) fn record_append(&self) {
-        *self.last.lock() = Some((LocalInstant::now(), false));
+    pub(crate) fn record_append(&self, term: u64) {
+        *self.last.lock() = Some((time::Instant::now(), term));
     }
 
-    /// Records that the leader transfers its leadership, which ends its lease.
-    pub(crate) fn record_transfer(&self) {
-        self.last.lock().iter_mut().for_each(|(_, is_transfer)| *is_transfer = true);
+    /// Records that the leader of `term` transfers its leadership. Its late appends do not renew its lease.
+    pub(crate) fn record_transfer(&self, term: u64) {
+        self.lease_term_min.fetch_max(term.saturating_add(1), Ordering::Relaxed);
         self.transfer.notify_one();
     }
 
-    /// When the last append arrived.
-    pub(crate) fn heard_at(&self) -> Option<LocalInstant> {
-        self.last.lock().map(|(at, _)| at)
+    /// How long ago the last append arrived.
+    pub(crate) fn silent_for(&self) -> Option<Duration> {
+        self.last.lock().map(|(at, _)| at.elapsed())
     }
 
     /// When the lease of this length expires that the last append has renewed; `None` if it has ended.
-    fn lease_end(&self, length: Duration) -> Option<LocalInstant> {
-        let (at, is_transfer) = (*self.last.lock())?;
-        Some(at + length).filter(|end| !is_transfer && *end > LocalInstant::now())
+    fn lease_end(&self, length: Duration) -> Option<time::Instant> {
+        let (at, term) = (*self.last.lock())?;
+        (term >= self.lease_term_min.load(Ordering::Relaxed) && at.elapsed() < length).then(|| at + length)
     }
 }
 
@@ -63,7 +68,7 @@ impl<O: ProposalOwner> Group<O> {
                 match lease_end {
                     _ if leads && has_peers => self.heartbeat().await,
                     _ if leads => std::future::pending().await,
-                    Some(end) => SeededRuntime::sleep_until(end).await,
+                    Some(end) => time::sleep_until(self.inner.config.tick_schedule().at_or_after(end)).await,
                     None => self.inner.config.heartbeat_schedule().next().await,
                 }
             };
@@ -76,24 +81,35 @@ impl<O: ProposalOwner> Group<O> {
         }
     }
 
-    /// Sends a heartbeat, and waits until the next one is due. Has the lease published when a majority has answered.
+    /// Sends a heartbeat, and waits until the next one is due. The heartbeat is repeated until a majority has answered,
+    /// and then the observer publishes the lease.
     async fn heartbeat(&self) {
-        let (raft, sent) = (&self.inner.raft, LocalInstant::now());
-        let due = self.inner.config.heartbeat_schedule().next();
-        // Ignore the result: the trigger fails only if the group has stopped.
-        drop(raft.trigger().heartbeat().await);
+        let (inner, sent) = (&*self.inner, LocalInstant::now());
         let renew_lease = async {
-            let mut data = raft.data_metrics();
-            while data.borrow_and_update().last_quorum_acked.is_none_or(|acked| acked.into_inner() < sent) {
-                data.changed().await.ok()?;
+            loop {
+                // Ignore the result: the trigger fails only if the group has stopped.
+                drop(inner.raft.trigger().heartbeat().await);
+                if SeededRuntime::timeout(inner.config.heartbeat_timeout(), self.quorum_acked(sent)).await.is_ok() {
+                    break;
+                }
             }
-            self.inner.progress.changed.notify_one();
-            std::future::pending::<Option<()>>().await
+            inner.progress.changed.notify_one();
+            std::future::pending().await
         };
         tokio::select! {
             biased;
-            () = due => (),
-            _ = renew_lease => std::future::pending().await,
+            () = inner.config.heartbeat_schedule().next() => (),
+            () = renew_lease => (),
+        }
+    }
+
+    /// Waits until a majority has acknowledged a message that was sent at `since` or later, or the group has stopped.
+    async fn quorum_acked(&self, since: LocalInstant) {
+        let mut data = self.inner.raft.data_metrics();
+        while data.borrow_and_update().last_quorum_acked.is_none_or(|acked| acked.into_inner() < since) {
+            if data.changed().await.is_err() {
+                return;
+            }
         }
     }
 }
@@ -106,14 +122,15 @@ mod tests {
     async fn a_lease_ends_after_its_length_or_with_a_transfer() {
         let (contact, length) = (LeaderContact::default(), Duration::from_millis(500));
         assert_eq!(contact.lease_end(length), None);
-        contact.record_append();
-        assert_eq!(contact.lease_end(length), Some(LocalInstant::now() + length));
-        contact.record_transfer();
-        assert_eq!((contact.lease_end(length), contact.heard_at()), (None, Some(LocalInstant::now())));
-        contact.record_append();
-        tokio::time::sleep(length / 2).await;
+        contact.record_append(1);
+        assert_eq!(contact.lease_end(length), Some(time::Instant::now() + length));
+        contact.record_transfer(1);
+        contact.record_append(1);
+        assert_eq!((contact.lease_end(length), contact.silent_for()), (None, Some(Duration::ZERO)));
+        contact.record_append(2);
+        time::sleep(length / 2).await;
         assert!(contact.lease_end(length).is_some());
-        tokio::time::sleep(length / 2).await;
+        time::sleep(length / 2).await;
         assert_eq!(contact.lease_end(length), None);
     }
 }

@@ -166,7 +166,7 @@ impl<O: ProposalOwner> Server<O> {
     fn record_leader_contact(&self, vote: &RaftVote) {
         let term = self.raft.server_metrics().borrow_watched().vote.leader_id.term;
         if vote.leader_id.term >= term {
-            self.contact.record_append();
+            self.contact.record_append(vote.leader_id.term);
         }
     }
 
@@ -195,7 +195,7 @@ impl<O: ProposalOwner> Server<O> {
         if !*self.may_vote.borrow() {
             return answer(Status::Retry);
         }
-        self.contact.record_transfer();
+        self.contact.record_transfer(request.from_leader().leader_id.term);
         let raft = self.raft.clone();
         started(async move {
             match raft.handle_transfer_leader(request).await {

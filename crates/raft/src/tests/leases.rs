@@ -26,7 +26,7 @@ fn only_the_leader_has_a_lease() {
 }
 
 #[test]
-fn an_idle_leader_keeps_its_lease_with_five_heartbeats_a_second_even_if_one_is_lost() {
+fn an_idle_leader_keeps_its_lease_with_five_heartbeats_a_second_and_through_a_short_partition() {
     simulate(async {
         let mut cluster = Cluster::formed(3, 27).await;
         let (id, leader) = (cluster.write().await, cluster.leader().await);
@@ -35,10 +35,11 @@ fn an_idle_leader_keeps_its_lease_with_five_heartbeats_a_second_even_if_one_is_l
         let before = cluster.sent_count();
         time::sleep(Duration::from_secs(10)).await;
         assert_eq!(cluster.sent_count() - before, 2 * 50);
-        for ms in 0..1000 {
-            match ms {
+        // The partition begins at every phase of the heartbeats.
+        for ms in 0..20 * 1010 {
+            match ms % 1010 {
                 0 => cluster.isolate(leader),
-                200 => cluster.heal(),
+                180 => cluster.heal(),
                 _ => (),
             }
             time::sleep(Duration::from_millis(1)).await;
