@@ -234,24 +234,18 @@ impl Node {
             // leader.
             self.control.retire(&replicas).await;
             replicas.iter().for_each(|replica| replica.shard.close_with_node());
-            // A closed replica refuses writes. It may still lead after a partition, or be elected again.
-            let keep_retiring = async {
-                loop {
-                    tokio::time::sleep(RETIRE_AGAIN_AFTER).await;
-                    self.control.retire(&replicas).await;
-                }
-            };
-            let drain = async {
+            let mut drain = std::pin::pin!(async {
                 while !replicas.iter().all(|replica| replica.shard.is_idle()) {
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }
                 self.frontend.close();
                 self.frontend.all_closed().await;
-            };
-            tokio::select! {
-                biased;
-                () = drain => (),
-                () = keep_retiring => (),
+            });
+            // A closed replica refuses writes. It may still lead after a partition, or be elected again.
+            let mut is_drained = tokio::time::timeout(RETIRE_AGAIN_AFTER, &mut drain).await.is_ok();
+            while !is_drained {
+                is_drained = tokio::time::timeout(RETIRE_AGAIN_AFTER, &mut drain).await.is_ok();
+                self.control.retire(&replicas).await;
             }
         };
         if tokio::time::timeout(STOP_TIMEOUT, orderly).await.is_err() {
