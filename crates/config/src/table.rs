@@ -77,8 +77,9 @@ pub const PARAMS: &[Param] = &[
         DirectiveScope::Node,
         integer(0, 65_535, |s| s.cluster_port.into(), |s, v| s.cluster_port = v as u16),
         "0",
-        "TCP port for peers (the cluster bus); 0 means port + 10000, where other nodes expect it. The port is open \
-         only with cluster-enabled or initial-members, or when REPLICAOF connects two Cairn servers.",
+        "TCP port for peers (the cluster bus); 0 means port + 10000, the only value that a node with peers \
+         accepts. The port is open only with cluster-enabled or initial-members, or when REPLICAOF connects two Cairn \
+         servers.",
     )
     .fixed(),
     ports::PROXY,
@@ -386,8 +387,8 @@ pub const PARAMS: &[Param] = &[
             set: |s, w| words::election_timeout(w).map(|timeout| s.election_timeout_ms = timeout),
         },
         "250 500",
-        "Milliseconds without a leader after which a voter starts an election, chosen at random between the two \
-         values. Use the same values on all nodes.",
+        "A voter starts an election when its leader's lease, which lasts the longest value, has been over for a random \
+         number of milliseconds between the two values. Use the same values on all nodes.",
     )
     .fixed(),
     Param::new(
