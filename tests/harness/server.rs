@@ -267,8 +267,6 @@ pub(crate) fn command(program: &str, port: u16, directory: &Directory, arguments
         command.env("CAIRN_TEST_POWER_CUT", "1");
     }
     command.args(Some(directory.join(FILE)).filter(|file| file.exists()));
-    // By default a small machine has one I/O thread, and nothing would pass between threads.
-    command.args(["--io-threads", "2"]);
     command.args(["--port", &port.to_string(), "--dir"]).arg(directory.join("data")).args(arguments);
     command.current_dir(directory.path());
     command

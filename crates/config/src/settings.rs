@@ -23,7 +23,7 @@ use crate::directives::ports;
 use crate::directives::replication::ReplicationSettings;
 use crate::directives::tls::{self, Tls};
 
-/// The most I/O threads without `io-threads`. More threads would mostly contend for the lock of the keyspace.
+/// The most I/O threads without `io-threads`.
 const DEFAULT_IO_THREADS_MAX: usize = 8;
 
 /// Added to the client port to get the peer port, as Redis does for its cluster bus.
@@ -444,9 +444,13 @@ impl Settings {
     /// How many threads serve connections on a machine with this many cores.
     ///
     /// Reads scale with these threads, but each of them has to be woken for the replies to each log entry. The default
-    /// leaves half of the cores to Raft, apply and the log.
+    /// leaves half of the cores to Raft, apply and the log. Two cores get two threads, because one thread saves a tenth
+    /// of the CPU time but is much slower for pipelined reads and Pub/Sub.
     pub fn io_threads_on(&self, cores: usize) -> usize {
-        if self.io_threads == 0 { cores.div_ceil(2).clamp(1, DEFAULT_IO_THREADS_MAX) } else { self.io_threads as usize }
+        match self.io_threads {
+            0 => (cores / 2).clamp(2, DEFAULT_IO_THREADS_MAX).min(cores),
+            configured => configured as usize,
+        }
     }
 
     /// Checks the rules that involve several directives. An error names the directive to change, and why.

@@ -316,7 +316,7 @@ pub const PARAMS: &[Param] = &[
         DirectiveScope::Node,
         integer(0, 128, |s| s.io_threads.into(), |s, v| s.io_threads = v as u32),
         "0",
-        "Number of threads that serve connections; 0 means half of the cores, but at most 8.",
+        "Number of threads that serve connections; 0 means half of the cores, from 2 to 8.",
     )
     .fixed(),
     Param::new(
