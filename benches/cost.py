@@ -22,11 +22,13 @@ DEFERRED_S = 0.5
 
 def counters(server: Server) -> tuple[float, int, int]:
     """The CPU time in µs, with that of ended children; how often a thread got a core; the bytes sent to the disk."""
-    threads = [path.read_text().split() for path in pathlib.Path(f"/proc/{server.process.pid}/task").glob("*/schedstat")]
+    tasks = pathlib.Path(f"/proc/{server.process.pid}/task")
+    threads = [path.read_text().split() for path in tasks.glob("*/schedstat")]
     children_us = sum(map(int, server.stat("stat")[15:17])) * 1e6 / os.sysconf("SC_CLK_TCK")
     io = server.stat("io")
     written = int(io[io.index("write_bytes:") + 1])
-    return sum(int(thread[0]) for thread in threads) / 1000 + children_us, sum(int(thread[2]) for thread in threads), written
+    cpu_us = sum(int(thread[0]) for thread in threads) / 1000 + children_us
+    return cpu_us, sum(int(thread[2]) for thread in threads), written
 
 
 def measure(program: pathlib.Path, keys: int) -> Figures:
@@ -38,7 +40,9 @@ def measure(program: pathlib.Path, keys: int) -> Figures:
             before = counters(server)
             figures[f"{name}: k/s"] = rate(server, requests, "-r", keys, *flags.split())
             time.sleep(DEFERRED_S)
-            cpu_us, wake_ups, written = ((after - first) / requests for first, after in zip(before, counters(server)))
+            cpu_us, wake_ups, written = (
+                (after - first) / requests for first, after in zip(before, counters(server), strict=True)
+            )
             figures[f"{name}: CPU, µs"] = cpu_us
             if name.startswith("SET"):
                 figures |= {f"{name}: wake-ups": wake_ups, f"{name}: KiB written": written / 1024}

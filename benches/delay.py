@@ -30,7 +30,7 @@ RELAY_HOST = "127.0.0.2"
 
 
 def relay(routes: dict[socket.socket, int], delay_s: float) -> None:
-    """Connects the clients of each listener to its port, and delays all bytes. Unlike netem, this needs no privileges."""
+    """Connects the clients of each listener to its port, and delays all bytes. Unlike netem, it needs no root."""
     peers: dict[socket.socket, socket.socket] = {}
     queue: collections.deque[tuple[float, socket.socket, bytes]] = collections.deque()
     while True:
@@ -114,11 +114,13 @@ def main() -> None:
                 requests = int(rate(master, 5_000, "-t", "set", "-c", CLIENTS) * 1000 * options.seconds)
                 rates[delay_ms].append(rate(master, requests, "-t", "set", "-c", CLIENTS))
     print(f"### {__doc__}\n\nRounds: {options.rounds}.\n")
-    print(f"| delay each way, ms | one client: p50, ms | {CLIENTS} clients: k/s | ÷ without delay (range) |\n| --- | --- | --- | --- |")
+    print(f"| delay each way, ms | one client: p50, ms | {CLIENTS} clients: k/s | ÷ without delay (range) |")
+    print("| --- | --- | --- | --- |")
     for delay_ms in DELAYS_MS:
-        ratios = [delayed / plain for delayed, plain in zip(rates[delay_ms], rates[0])]
+        ratios = [delayed / plain for delayed, plain in zip(rates[delay_ms], rates[0], strict=True)]
         ratio = f"{statistics.median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f})" if delay_ms else "–"
-        print(f"| {delay_ms} | {statistics.median(lone[delay_ms]):.2f} | {statistics.median(rates[delay_ms]):.1f} | {ratio} |")
+        latency_ms, thousands = statistics.median(lone[delay_ms]), statistics.median(rates[delay_ms])
+        print(f"| {delay_ms} | {latency_ms:.2f} | {thousands:.1f} | {ratio} |")
     print()
 
 
