@@ -29,8 +29,8 @@ fn nothing_is_on_the_disk_before_its_sync_and_everything_after_it() {
 fn sled_writes_synchronously_wherever_the_file_system_allows_it() {
     let dir = TestDir::new();
     let _opened = dir.open();
-    let probe = std::fs::File::create(dir.data().join("probe")).unwrap();
-    let flags = rustix::fs::ioctl_getflags(std::fs::File::open(dir.data().join("raft/db")).unwrap());
+    let probe = fs::File::create(dir.data().join("probe")).unwrap();
+    let flags = rustix::fs::ioctl_getflags(fs::File::open(dir.data().join("raft/db")).unwrap());
     let is_synchronous = flags.is_ok_and(|flags| flags.contains(rustix::fs::IFlags::SYNC));
     assert_eq!(is_synchronous, crate::files::make_writes_synchronous(&probe).is_ok());
 }
