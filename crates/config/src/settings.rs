@@ -23,7 +23,7 @@ use crate::directives::ports;
 use crate::directives::replication::ReplicationSettings;
 use crate::directives::tls::{self, Tls};
 
-/// The most I/O threads without `io-threads`.
+/// The upper limit of the default number of I/O threads.
 const DEFAULT_IO_THREADS_MAX: usize = 8;
 
 /// Added to the client port to get the peer port, as Redis does for its cluster bus.

@@ -387,8 +387,8 @@ pub const PARAMS: &[Param] = &[
             set: |s, w| words::election_timeout(w).map(|timeout| s.election_timeout_ms = timeout),
         },
         "250 500",
-        "A voter starts an election when its leader's lease, which lasts the longest value, has been over for a random \
-         number of milliseconds between the two values. Use the same values on all nodes.",
+        "In milliseconds. A voter that hears no leader waits for the longest value, then for a random time between the \
+         two values, and starts an election. Use the same values on all nodes.",
     )
     .fixed(),
     Param::new(

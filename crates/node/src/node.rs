@@ -241,7 +241,8 @@ impl Node {
                 self.frontend.close();
                 self.frontend.all_closed().await;
             });
-            // A closed replica refuses writes. It may still lead after a partition, or be elected again.
+            // A closed replica refuses writes. It may still lead after a partition, or be elected again. So a slow
+            // stop repeats the transfer, the last time AFTER draining: an election may be what has ended the wait.
             let mut is_drained = tokio::time::timeout(RETIRE_AGAIN_AFTER, &mut drain).await.is_ok();
             while !is_drained {
                 is_drained = tokio::time::timeout(RETIRE_AGAIN_AFTER, &mut drain).await.is_ok();

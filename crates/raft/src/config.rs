@@ -60,9 +60,9 @@ impl GroupConfig {
         }
     }
 
-    /// The ticks at which the replica checks its election timer: ten per shortest election timeout, so an election starts at
-    /// most one tick late. By default openraft would check five times per heartbeat interval, and each group at
-    /// different moments.
+    /// The ticks at which the replica checks its election timer: ten per shortest election timeout, so an election
+    /// starts at most one tick late. By default openraft would check five times per heartbeat interval, and each group
+    /// at different moments.
     pub(crate) fn tick_schedule(&self) -> TickSchedule {
         TickSchedule { origin: self.ticks_from, period: Duration::from_millis(self.election_timeout_ms.0) / 10 }
     }
@@ -140,7 +140,7 @@ impl GroupConfig {
 }
 
 /// The longest time between two heartbeats, whatever the election timeout. Callers of [`crate::Group::heard_ms_ago`]
-/// rely on it.
+/// take a member for unreachable after a fixed time, which must be longer than this.
 const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
 /// The length of openraft's queues, in messages.

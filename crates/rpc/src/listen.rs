@@ -77,7 +77,7 @@ impl PeerLinks {
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(HTTP2_FRAME_BYTES_MAX)
             .max_concurrent_streams(1)
-            // The dialer pings sooner. A link on which a node only polls every two seconds needs no ping from here.
+            // Longer than the interval of the slowest poll, so that a link with polls needs no ping from this side.
             .http2_keepalive_interval(Some(3 * KEEPALIVE))
             .http2_keepalive_timeout(Some(KEEPALIVE))
             .serve_with_incoming_shutdown(

@@ -236,9 +236,9 @@ impl<O: ProposalOwner, C: Clock> Observer<O, C> {
     }
 }
 
-/// The index up to which the leader may drop entries from memory: every member has them, and a snapshot covers them or
-/// the group `is_idle`. So a follower that lags only a little needs no snapshot, and an idle shard uses no memory for
-/// its log. A follower keeps the tail of its log up to the configured size, because it may become the leader.
+/// The index up to which the leader may drop entries from memory: those that every member has. A busy group also keeps
+/// the entries after its snapshot. So a follower that lags only a little needs no snapshot, and an idle shard uses no
+/// memory for its log. A follower keeps the tail of its log up to the configured size, because it may become the leader.
 fn releasable(status: &Status, is_idle: bool) -> Option<u64> {
     let upto = if is_idle { status.applied } else { status.snapshot }.filter(|_| status.leads())?;
     let everywhere = status.matched.values().map(|matched| matched.map_or(0, |id| id.index)).min();

@@ -23,8 +23,9 @@ use crate::state_machine::ProposalOwner;
 pub(crate) struct LeaderContact {
     /// When the last append arrived, and its term.
     last: Mutex<Option<(time::Instant, u64)>>,
-    /// The leaders of earlier terms have begun a leader transfer, or were replaced.
+    /// Appends of a lower term renew no lease, because their leader has begun a leader transfer.
     lease_term_min: AtomicU64,
+    /// Wakes the timers when a leader transfer begins.
     transfer: Notify,
 }
 
