@@ -4,7 +4,7 @@ use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -20,6 +20,10 @@ use crate::queue::{Queue, Work};
 use crate::reserve::{FreeSpace, Reserve};
 use crate::writer::{Shared, Writer};
 use crate::{Error, scan, snapshot};
+
+/// How often a read is repeated because the log changed meanwhile. Each repetition needs another purge, truncation or
+/// relocation that hits the entries while they are read.
+const READ_RETRIES_MAX: usize = 1000;
 
 /// How to open a data directory.
 #[derive(Clone, Debug)]
@@ -83,6 +87,7 @@ impl Store {
             groups: Mutex::new(groups),
             durability: Mutex::default(),
             may_upgrade: AtomicBool::new(false),
+            invalidations: AtomicU64::new(0),
             failure: watch::Sender::new(None),
         });
         let (tree, raft) = (Mutex::new(Some(disk.tree())), disk.path().to_path_buf());
@@ -230,14 +235,17 @@ impl LogStore for Store {
     }
 
     async fn read(&self, group: GroupId, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<StoredEntry>> {
-        // A purge or a relocation may let the journal overwrite a payload while it is read. That looks like damage, so
-        // read again: the second read sees the purge or the new pointer.
-        match self.read_once(group, from..to, max_bytes).await {
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                self.read_once(group, from..to, max_bytes).await
+        // A purge or a relocation may let the journal overwrite a payload while it is read, which looks like damage. So
+        // only a read of a stable log may report damage. The next read sees the purge or the new pointer.
+        let invalidations = || self.0.shared.invalidations.load(Ordering::SeqCst);
+        for _ in 0..READ_RETRIES_MAX {
+            let before = invalidations();
+            match self.read_once(group, from..to, max_bytes).await {
+                Err(error) if error.kind() == io::ErrorKind::InvalidData && invalidations() != before => (),
+                result => return result,
             }
-            result => result,
         }
+        self.read_once(group, from..to, max_bytes).await
     }
 
     async fn create_snapshot(&self, group: GroupId) -> io::Result<snapshot::Writer> {

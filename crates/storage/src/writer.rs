@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -52,6 +52,9 @@ pub(crate) struct Shared {
     pub(crate) durability: Mutex<BTreeMap<GroupId, Durability>>,
     /// Whether the directory may get a format that earlier releases cannot read.
     pub(crate) may_upgrade: AtomicBool,
+    /// Counts the changes that remove entries or move their payloads. It grows BEFORE such a change takes effect, so a
+    /// read during which it stays the same has seen a stable log.
+    pub(crate) invalidations: AtomicU64,
     /// The fatal error after which nothing is written any more, as a message for the operator.
     pub(crate) failure: watch::Sender<Option<String>>,
 }
@@ -198,6 +201,9 @@ impl Writer {
     }
 
     fn plan_change(&mut self, group: GroupId, change: LogChange, round: &mut Round) -> io::Result<()> {
+        if matches!(change, LogChange::Truncate { .. } | LogChange::Purge(_) | LogChange::Forget) {
+            self.shared.invalidations.fetch_add(1, Ordering::SeqCst);
+        }
         if change == LogChange::Forget {
             return self.forget(group, round);
         }
@@ -402,6 +408,7 @@ impl Writer {
             self.disk.postpone_relocation();
             return Ok(());
         }
+        self.shared.invalidations.fetch_add(1, Ordering::SeqCst);
         for entry in &entries {
             self.plan.insert_entry(work.group, entry);
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use raft::Durability;
 
@@ -107,6 +108,31 @@ fn an_idle_group_does_not_pin_a_segment_with_each_entry() {
     assert_holds(&store, OTHER, 0..100, 1100);
     drop(store);
     assert_holds(&dir.open().store, OTHER, 0..100, 1100);
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the readers race with the log thread")]
+fn reads_during_relocations_report_no_damage() {
+    let dir = TestDir::new();
+    let store = &dir.open_upgraded();
+    std::thread::scope(|scope| {
+        let writer = Arc::new(scope.spawn(|| {
+            for round in 0..200 {
+                append_each(store, OTHER, round..round + 1, 1100);
+                write(store, GROUP, append(1, round * 7..(round + 1) * 7, LARGE));
+                write(store, GROUP, LogChange::Purge(id(1, round * 7 + 6)));
+            }
+        }));
+        // The reads queue up behind each other, so that several relocations pass during one read.
+        for writer in std::iter::repeat_n(writer, 4) {
+            scope.spawn(move || {
+                while !writer.is_finished() {
+                    let found = read(store, OTHER, 0, u64::MAX).unwrap();
+                    assert!(found.into_iter().zip(0..).all(|(found, index)| found == entry(1, index, 1100)));
+                }
+            });
+        }
+    });
 }
 
 #[test]
