@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -164,8 +165,7 @@ impl<O: ProposalOwner> Group<O> {
         let raft_config = Arc::new(config.to_raft(!voted && config.catch_up_to.is_none())?);
         let log_state = log.state().clone();
         let raft = Raft::build(me.0, raft_config, network, log, state).await.map_err(io::Error::other)?;
-        let may_vote = watch::Sender::new(!voted);
-        let lease = Arc::new(Lease::default());
+        let (may_vote, lease) = (watch::Sender::new(!voted), Arc::new(Lease::default()));
         let (status, status_seen) = watch::channel(Status::default());
         let inner = Inner {
             server: Arc::new(Server {
@@ -174,6 +174,7 @@ impl<O: ProposalOwner> Group<O> {
                 me,
                 snapshots,
                 may_vote: may_vote.subscribe(),
+                declines_transfers: AtomicBool::new(false),
                 log: log_state.clone(),
                 heartbeat_disk_wait: config.heartbeat_disk_wait(),
                 receiving: Mutex::new(None),
@@ -516,7 +517,9 @@ impl<O: ProposalOwner> Group<O> {
         // Check that the target can be elected BEFORE the transfer begins. Once it has begun, openraft sends no more
         // heartbeats, even if the target cannot be elected.
         if !(inner.eligible)(&target).await {
-            return Err(refused("the target does not answer, or has just started and may not vote yet"));
+            return Err(refused(
+                "the target does not answer, has a full disk, or has just started and may not vote yet",
+            ));
         }
         inner.lease.close(term);
         let mut reopen = Reopen(Some(&inner.lease));
@@ -535,6 +538,12 @@ impl<O: ProposalOwner> Group<O> {
             Ok(Some(leader)) if leader == to.0 => Ok(()),
             _ => Err(GroupError::Unknown),
         }
+    }
+
+    /// Makes this replica refuse or accept leader transfers to it. A replica that cannot append must refuse: as a leader
+    /// it could neither commit its first entry nor transfer the leadership again.
+    pub fn decline_transfers(&self, declines: bool) {
+        self.inner.server.declines_transfers.store(declines, Ordering::Relaxed);
     }
 
     /// How long a leader may retry a leader transfer that the voters refuse: three times the length of a lease. A voter
