@@ -131,7 +131,7 @@ impl fmt::Display for Error {
             Self::Damaged { path, why } => write!(
                 f,
                 "{} is damaged: {why}; keep the directory for inspection, start with an empty `dir` and let the other \
-                 voters bring this node up to date; never start on an older copy of it",
+                 voters bring this node up to date, or restore a backup if it has none; never start on an older copy of it",
                 path.display()
             ),
             Self::Copied { dir, why } => write!(

@@ -29,6 +29,14 @@ pub(crate) fn replay(
         File::open(&turn.path)
             .and_then(|file| file.sync_data())
             .map_err(|source| Error::from_io(&turn.path, source))?;
+        if turn.generation >> TURN_BITS == start
+            && let Some(number) = turn.torn_record()
+        {
+            tracing::warn!(
+                "{} ends at record {number}, whose checksum is wrong: it is dropped as a write that a crash has interrupted",
+                turn.path.display()
+            );
+        }
         for (number, changes) in turn.records {
             if number <= last {
                 continue;
@@ -104,12 +112,14 @@ struct Turn {
     generation: u64,
     /// The number of each record, and the range of its changes in `bytes`.
     records: Vec<(u64, Range<usize>)>,
+    /// The end of the last record in `bytes`.
+    end: usize,
 }
 
 impl Turn {
     fn read(path: PathBuf) -> Result<Self, Error> {
         let bytes = fs::read(&path).map_err(|source| Error::from_io(&path, source))?;
-        let mut turn = Self { path, bytes, generation: 0, records: Vec::new() };
+        let mut turn = Self { path, bytes, generation: 0, records: Vec::new(), end: 0 };
         let mut at = 0;
         while let Some(record) = record_at(&turn.bytes, at) {
             let follows = turn.records.last().is_none_or(|(last, _)| *last + 1 == record.number);
@@ -119,6 +129,13 @@ impl Turn {
             (at, turn.generation) = (record.end, record.generation);
             turn.records.push((record.number, record.changes));
         }
+        turn.end = at;
         Ok(turn)
+    }
+
+    /// The number of an invalid record that continues the valid ones, if there is one.
+    fn torn_record(&self) -> Option<u64> {
+        let (generation, number, _) = decode_head(self.bytes.get(self.end..)?.first_chunk::<HEAD_BYTES>()?);
+        (generation == self.generation && number == self.records.last()?.0 + 1).then_some(number)
     }
 }
