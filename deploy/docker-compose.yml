@@ -3,6 +3,7 @@
 # Cluster clients on this machine connect to 127.0.0.1, ports 7000 to 7005. In the Docker network, they connect to
 # node-0 to node-5, port 6379. CAIRN_LISTENER announces the published ports to clients on this machine: see docs/docker.md.
 # Clients without cluster support use the proxy on 127.0.0.1, ports 6379 to 6384: see docs/proxy.md.
+# The console is at http://127.0.0.1:9121 to 9126, and cairn-admin finds the nodes on ports 7379 to 7384.
 
 x-node: &node
   image: cairn
@@ -16,6 +17,7 @@ x-environment: &environment
   CAIRN_ADMIN_PORT: "7379"
   CAIRN_CLUSTER_ENABLED: "yes"
   CAIRN_CLUSTER_REPLICAS: "1"
+  CAIRN_HTTP_PORT: "9121"
   CAIRN_INITIAL_MEMBERS: node-0:6379 node-1:6379 node-2:6379 node-3:6379 node-4:6379 node-5:6379
   # The first node that starts generates the nodes' shared secret in this file.
   CAIRN_MASTERAUTH_FILE: /secret/masterauth
@@ -31,6 +33,8 @@ services:
     ports:
       - 127.0.0.1:7000:7000
       - 127.0.0.1:6379:6380
+      - 127.0.0.1:7379:7379
+      - 127.0.0.1:9121:9121
     volumes:
       - node-0:/data
       - secret:/secret
@@ -44,6 +48,8 @@ services:
     ports:
       - 127.0.0.1:7001:7000
       - 127.0.0.1:6380:6380
+      - 127.0.0.1:7380:7379
+      - 127.0.0.1:9122:9121
     volumes:
       - node-1:/data
       - secret:/secret
@@ -57,6 +63,8 @@ services:
     ports:
       - 127.0.0.1:7002:7000
       - 127.0.0.1:6381:6380
+      - 127.0.0.1:7381:7379
+      - 127.0.0.1:9123:9121
     volumes:
       - node-2:/data
       - secret:/secret
@@ -70,6 +78,8 @@ services:
     ports:
       - 127.0.0.1:7003:7000
       - 127.0.0.1:6382:6380
+      - 127.0.0.1:7382:7379
+      - 127.0.0.1:9124:9121
     volumes:
       - node-3:/data
       - secret:/secret
@@ -83,6 +93,8 @@ services:
     ports:
       - 127.0.0.1:7004:7000
       - 127.0.0.1:6383:6380
+      - 127.0.0.1:7383:7379
+      - 127.0.0.1:9125:9121
     volumes:
       - node-4:/data
       - secret:/secret
@@ -96,6 +108,8 @@ services:
     ports:
       - 127.0.0.1:7005:7000
       - 127.0.0.1:6384:6380
+      - 127.0.0.1:7384:7379
+      - 127.0.0.1:9126:9121
     volumes:
       - node-5:/data
       - secret:/secret

@@ -3,18 +3,7 @@
 #
 # Grafana is at http://127.0.0.1:3000 (admin, admin), Prometheus with the alerts at http://127.0.0.1:9090.
 
-x-metrics: &metrics
-  environment:
-    CAIRN_HTTP_PORT: "9121"
-
 services:
-  node-0: *metrics
-  node-1: *metrics
-  node-2: *metrics
-  node-3: *metrics
-  node-4: *metrics
-  node-5: *metrics
-
   prometheus:
     image: prom/prometheus:v3.5.0
     volumes:

@@ -37,6 +37,7 @@ mod meet_and_forget;
 mod operation_status;
 mod partition;
 pub(crate) mod proxy_only;
+mod recovery;
 mod redis_cli;
 mod replies;
 mod rolling_upgrade;

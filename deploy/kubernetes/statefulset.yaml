@@ -7,8 +7,8 @@ spec:
   serviceName: cairn-nodes
   # Start all pods at once, because the initial members wait for each other.
   podManagementPolicy: Parallel
-  # In a rolling update, a restarted node gets this long to catch up before the next one stops.
-  minReadySeconds: 30
+  # In a rolling update, clients get this long to reconnect before the next node stops.
+  minReadySeconds: 10
   selector:
     matchLabels:
       app.kubernetes.io/name: cairn
@@ -62,10 +62,13 @@ spec:
           ports:
             - {name: redis, containerPort: 6379}
             - {name: http, containerPort: 9121}
+          # A new pod is not ready before every shard has all its voters, so that the next pod may go. It may have to
+          # wait for another pod, so this probe practically never gives up.
           startupProbe:
-            httpGet: {path: /healthz, port: http}
+            httpGet: {path: /startupz, port: http}
             periodSeconds: 2
-            failureThreshold: 300
+            timeoutSeconds: 5
+            failureThreshold: 1000000
           livenessProbe:
             httpGet: {path: /healthz, port: http}
             timeoutSeconds: 5

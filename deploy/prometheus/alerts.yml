@@ -10,6 +10,15 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           description: "Start the node again. If its disk is lost, start it with an empty directory: it gets the data from the others. The cluster works on without it."
 
+      # A node that is cut off cannot tell. If all nodes are cut off, they must agree.
+      - alert: CairnSlotsUnavailable
+        expr: max(cairn_slots_unavailable and cairn_cut_off == 0) > 0 or min(cairn_slots_unavailable) > 0
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} slots are not served"
+          description: "Their clients get errors. `cairn-admin status` names the shard, and says what to do."
+
       - alert: CairnNoMajority
         expr: cairn_in_touch == 0
         for: 15s
@@ -32,6 +41,30 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is full"
           description: "Writes get -MISCONF. Free some space: the server goes on by itself. Deletions still work."
+
+      - alert: CairnDiskLow
+        expr: cairn_disk_free_bytes < 1024 ^ 3 or cairn_disk_free_bytes < sum without (shard) (cairn_shard_memory_bytes)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
+          description: "That is less than 1 GiB, or less than the next snapshots may need. Free some space before writes get -MISCONF."
+
+      - alert: CairnLeaderChanges
+        expr: max(increase(cairn_leader_changes_total[10m])) > 10
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Shards keep changing their leaders"
+          description: "Unless nodes are being restarted, check the network, cairn_sync_latency_seconds, and election-timeout-ms."
+
+      # A node forgets the time of the backup when it restarts.
+      - alert: CairnBackupOld
+        expr: time() - max(max_over_time(cairn_backup_timestamp_seconds[14d])) > 36 * 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "The last complete backup is {{ $value | humanizeDuration }} old"
+          description: "Run `cairn-admin backup`, and see why it fails."
 
       - alert: CairnTooFewVoters
         expr: max(cairn_shards_underreplicated) > 0
@@ -58,11 +91,11 @@ groups:
           description: "The loss of that place stops them. Add nodes in other zones."
 
       - alert: CairnMemory
-        expr: cairn_memory_max_bytes > 0 and cairn_memory_used_bytes > 0.9 * cairn_memory_max_bytes
+        expr: max by (shard) (cairn_shard_memory_bytes / (cairn_shard_memory_max_bytes > 0)) > 0.9
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanize1024 }}B, more than 90 % of maxmemory"
+          summary: "Shard {{ $labels.shard }} uses {{ $value | humanizePercentage }} of maxmemory"
           description: "With maxmemory-policy noeviction writes will get -OOM. Raise maxmemory, delete keys, or move slots to another master."
 
       - alert: CairnClientsRefused

@@ -255,3 +255,33 @@ fn a_container_that_cannot_run_says_what_to_do() {
     assert!(pong.is_some(), "the first did not answer");
     assert!(said.contains("another process holds the data directory /data"), "{said}");
 }
+
+#[test]
+fn the_command_of_a_redis_image_runs_and_an_outage_is_unhealthy() {
+    if !make_image_or_skip() {
+        return;
+    }
+    let is_healthy = |container: &str| {
+        let check = ["exec", container, "sh", "/usr/local/lib/cairn/healthcheck.sh"];
+        Command::new("docker").args(check).output().is_ok_and(|output| output.status.success())
+    };
+    let becomes = |container: &str, wanted: bool| {
+        wait_within(Duration::from_secs(60), || (is_healthy(container) == wanted).then_some(())).is_some()
+    };
+    let start = |line: &str| docker(&["run -d --network none cairn", line].join(" ").split(' ').collect::<Vec<_>>());
+    let members = "--bind 127.0.0.1 --initial-members 127.0.0.1:7001 127.0.0.1:7002 127.0.0.1:7003";
+    let first = start(&format!("redis-server --appendonly yes --requirepass sesame --port 7001 {members}"));
+    // The other two voters run in the same container, so that they can be stopped without its first process.
+    for port in [7002, 7003] {
+        let line =
+            format!("exec redis-server --requirepass sesame --port {port} --dir {port} --pidfile {port}.pid {members}");
+        docker(&["exec", "-d", &first, "sh", "-c", &line]);
+    }
+    let was_healthy = becomes(&first, true);
+    let kill = ["exec", &first, "sh", "-c", "kill -9 $(cat 7002.pid 7003.pid)"];
+    let has_noticed =
+        Command::new("docker").args(kill).status().is_ok_and(|status| status.success()) && becomes(&first, false);
+    let version = docker(&["exec", &first, "redis-sentinel", "--version"]);
+    docker(&["rm", "--force", "--volumes", &first]);
+    assert!(was_healthy && has_noticed && version.starts_with("Cairn"), "{was_healthy} {has_noticed} {version}");
+}

@@ -98,8 +98,10 @@ impl Nodes {
     /// Starts one more server, without waiting until it serves.
     pub(crate) fn add(&mut self) {
         let directory = Directory::new();
-        let text = format!("cluster-enabled yes\n{}", self.directives);
-        let text = text.replace(FREE_PORT, &free_port().to_string());
+        let mut text = format!("cluster-enabled yes\n{}", self.directives);
+        while text.contains(FREE_PORT) {
+            text = text.replacen(FREE_PORT, &free_port().to_string(), 1);
+        }
         std::fs::write(directory.join(FILE), text).expect("the test's directory is writable");
         self.list.push(Server::launch(self.program, free_port(), directory, Vec::new()));
     }

@@ -24,7 +24,7 @@ impl Admin {
     }
 
     /// The exit code, standard output and standard error.
-    fn run(&self, line: &str) -> (i32, String, String) {
+    pub(crate) fn run(&self, line: &str) -> (i32, String, String) {
         let words = self.0.split(' ').chain(line.split(' '));
         let output = Command::new(env!("CARGO_BIN_EXE_cairn-admin")).args(words).output().expect("it is built");
         let [out, errors] = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
@@ -68,7 +68,7 @@ impl Admin {
     }
 }
 
-fn port_of(server: &Server, directive: &str) -> u16 {
+pub(crate) fn port_of(server: &Server, directive: &str) -> u16 {
     server.client().run(&format!("CONFIG GET {directive}")).elements()[1].text().parse().expect("a port")
 }
 
@@ -110,6 +110,45 @@ fn the_log_and_the_status_warn_about_the_configuration() {
     admin.await_well();
     assert_eq!(client.run("CONFIG SET min-replicas-to-write 1"), Value::ok());
     admin.says("status", 6, "refuses writes: it has fewer good replicas than min-replicas-to-write");
+}
+
+#[test]
+fn a_repeated_failover_changes_nothing_and_set_works_without_a_node() {
+    let (mut servers, admin, _room) = replicated();
+    let first = master(&servers);
+    let (next, third) = ((first + 1) % 3, (first + 2) % 3);
+    for (flag, named) in [("--to", next), ("--from", next)] {
+        let failover = format!("failover {flag} {}", address(servers[named].port));
+        admin.does(&failover);
+        admin.await_well();
+        admin.says(&failover, 0, "nothing to do");
+        assert_eq!(master(&servers) == next, flag == "--to");
+    }
+    servers[third].kill();
+    admin.await_status(5, "does not answer");
+    admin.says("set maxclients 77 --save", 5, &format!("NOT done on {}", address(servers[third].port)));
+    admin.says("set slowlog-max-len 7", 0, "when it returns");
+    assert_eq!(servers[next].client().run("CONFIG GET maxclients").elements()[1].text(), "77");
+    servers[third].restart();
+    let value = || servers[third].client().run("CONFIG GET slowlog-max-len").elements()[1].text();
+    wait_for("the value on the node that was down", || (value() == "7").then_some(()));
+}
+
+#[test]
+fn no_node_is_restarted_with_a_bad_file() {
+    let (port, directory) = (free_port(), Directory::new());
+    let (file, text) = (directory.join(FILE), format!("admin-port {}\n", free_port()));
+    fs::write(&file, &text).expect("it is writable");
+    let server = Server::launch(CAIRN, port, directory, Vec::new());
+    wait_for("the server", || answers(port).then_some(()));
+    let (admin, run_id) = (Admin::of([&server]), server.info("run_id"));
+    admin.await_well();
+    fs::write(&file, format!("{text}maxmemory plenty\n")).expect("it is writable");
+    admin.says("upgrade --all", 1, "maxmemory");
+    assert_eq!(server.info("run_id"), run_id);
+    // Under systemd, the exit code stops the restarts.
+    let started = Command::new(CAIRN).arg(&file).env("NOTIFY_SOCKET", "/nonexistent").output().expect("it is built");
+    assert_eq!(started.status.code(), Some(78));
 }
 
 #[test]
@@ -228,22 +267,22 @@ fn a_stock_sentinel_follows_the_master() {
 }
 
 #[test]
-fn the_console_shows_a_failover() {
+fn the_console_shows_a_failover_and_an_outage() {
     if Command::new("chromedriver").arg("--version").output().is_err() {
         skip("debian-package", "chromium-driver is not installed");
         return;
     }
-    let (servers, admin, _room) = replicated();
-    let first = &servers[master(&servers)];
-    let ports = [port_of(first, "http-port"), free_port()];
-    assert_eq!(first.client().run("SET <b>bold</b> 1"), Value::ok());
+    let (mut servers, admin, _room) = replicated();
+    let at = master(&servers);
+    servers.rotate_left(at);
+    let mut console = python_script("console.py");
+    console.arg(free_port().to_string());
+    for server in &mut servers {
+        console
+            .args([port_of(server, "http-port").into(), server.process().id()].map(|number: u32| number.to_string()));
+    }
+    assert_eq!(servers[0].client().run("SET <b>bold</b> 1"), Value::ok());
     admin.does("set-user viewer on >look +admin|status");
     admin.does("set requirepass sesame");
-    assert!(
-        python_script("console.py")
-            .args(ports.map(|port| port.to_string()))
-            .status()
-            .expect("a Python that starts")
-            .success()
-    );
+    assert!(console.status().expect("a Python that starts").success());
 }

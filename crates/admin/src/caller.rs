@@ -31,6 +31,7 @@ impl Caller {
     /// Makes an admin API call. The request and the result are JSON. `authorization` is the value of that HTTP header,
     /// or empty.
     pub(crate) async fn call(&self, authorization: &[u8], name: &str, request: &[u8]) -> Result<Vec<u8>, Status> {
+        self.host.mark_active();
         let command = [b"ADMIN", name.as_bytes(), request];
         let mut idle = self.idle.lock().await.take().filter(|(known, _)| known == authorization);
         if let Some((_, link)) = &mut idle

@@ -19,7 +19,7 @@ mod tls_files;
 mod upgrade;
 
 use std::error::Error as _;
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
 use admin_api::{
@@ -119,6 +119,19 @@ fn print_lines(text: &str) {
     let _ = writeln!(io::stdout(), "{}", text.trim_end());
 }
 
+/// On a terminal: shows what a recovery would do, and asks. Returns false without a terminal, so that the node refuses.
+async fn confirm_recovery(client: &mut Client, request: &NodeRequest) -> CliResult<bool> {
+    if !io::stdin().is_terminal() {
+        return Ok(false);
+    }
+    let plan = client.recover(NodeRequest { dry_run: true, ..request.clone() }).await?.into_inner();
+    let steps: Vec<String> = plan.steps.iter().map(|step| format!("- {step}\n")).collect();
+    write!(io::stderr(), "This will:\n{}Make sure that the lost nodes are off. Type yes to go on: ", steps.concat())?;
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    if answer.trim() == "yes" { Ok(true) } else { Err(Status::aborted("Nothing was changed")) }
+}
+
 struct Operator {
     client: Client,
     options: Options,
@@ -129,7 +142,7 @@ impl Operator {
     async fn perform(&mut self, task: Task) -> CliResult<u8> {
         match task {
             Task::Query(query) => return self.query(query).await,
-            Task::Change(change) => self.change(change).await?,
+            Task::Change(change) => return self.change(change).await,
             Task::Completions { shell } => {
                 let mut script = Vec::new();
                 clap_complete::generate(shell, &mut Arguments::command(), "cairn-admin", &mut script);
@@ -177,7 +190,7 @@ impl Operator {
                 let unknown =
                     |why| cluster.check_current().map_or_else(Status::unavailable, |()| Status::not_found(why));
                 let operations = vec![cluster.operation(&operation).map_err(unknown)?.id.clone()];
-                self.finish(Outcome { steps: Vec::new(), operations }).await?;
+                self.finish(Outcome { operations, ..Outcome::default() }).await?;
             }
             Query::Events { follow: false } => {
                 admin_api::events(None, &cluster().await?).iter().for_each(|event| self.print(event, show::event))
@@ -187,6 +200,11 @@ impl Operator {
                 while let Some(event) = events.message().await? {
                     self.print(&event, show::event);
                 }
+            }
+            Query::History => {
+                let now_ms = cluster().await?.time_ms;
+                let timeline = client.history(admin_api::HistoryRequest::default()).await?.into_inner();
+                timeline.events.iter().for_each(|event| self.print(event, |event| show::past_event(event, now_ms)));
             }
             Query::Activity => self.print(client.activity(Empty {}).await?.get_ref(), show::activity),
             Query::HotKeys(search) => self.print(client.hot_keys(search.request()).await?.get_ref(), show::hot_keys),
@@ -199,7 +217,8 @@ impl Operator {
         Ok(0)
     }
 
-    async fn change(&mut self, change: Change) -> CliResult {
+    /// Makes a change. Returns the exit code.
+    async fn change(&mut self, change: Change) -> CliResult<u8> {
         if let Change::Remove { node } | Change::Replace { node, .. } = &change {
             let cluster = self.cluster().await?;
             if cluster.node(node).is_ok_and(|leaving| leaving.answers && leaving.address == cluster.answered_by) {
@@ -209,7 +228,7 @@ impl Operator {
             }
         }
         let (client, Options { dry_run, force, .. }) = (&mut self.client, self.options.clone());
-        let about = |node| NodeRequest { dry_run, node, force };
+        let about = |node| NodeRequest { dry_run, node, force, ..NodeRequest::default() };
         let outcome = match change {
             Change::Join { address, replica_of } => {
                 client.join(JoinRequest { dry_run, address, replica_of: replica_of.unwrap_or_default() }).await
@@ -217,15 +236,22 @@ impl Operator {
             Change::Drain { node } => client.drain(about(node)).await,
             Change::Remove { node } => client.remove(about(node)).await,
             Change::Replace { node, by } => client.replace(ReplaceRequest { dry_run, node, by }).await,
-            Change::Failover { node } => client.failover(about(node)).await,
-            Change::Recover(recover) => client.recover(about(recover.node.unwrap_or_default())).await,
+            Change::Failover(failover) => {
+                let (node, role) = failover.node_and_role();
+                client.failover(NodeRequest { role: role.to_owned(), ..about(node) }).await
+            }
+            Change::Recover(RecoverArguments { node, allow_empty, .. }) => {
+                let request = NodeRequest { allow_empty, ..about(node.unwrap_or_default()) };
+                let force = force || !dry_run && confirm_recovery(client, &request).await?;
+                client.recover(NodeRequest { force, ..request }).await
+            }
             Change::Move { slots, to } => client.move_slots(MoveSlotsRequest { dry_run, slots, to }).await,
             Change::Rebalance => client.rebalance(ClusterRequest { dry_run }).await,
             Change::Cancel { operation } => client.cancel(CancelRequest { dry_run, operation }).await,
             Change::SetUser { name, rules } => client.set_user(UserRequest { dry_run, name, rules }).await,
             Change::DeleteUser { name } => client.delete_user(UserRequest { dry_run, name, rules: Vec::new() }).await,
             Change::Set { name, value, save } => client.set(SetRequest { dry_run, name, value, save }).await,
-            Change::Upgrade(upgrade) => return self.upgrade(&upgrade).await,
+            Change::Upgrade(upgrade) => return self.upgrade(&upgrade).await.map(|()| 0),
             Change::Backup(BackupArguments { directory: None, further, .. }) if further.is_empty() => {
                 client.backup(ClusterRequest { dry_run }).await
             }
@@ -238,9 +264,11 @@ impl Operator {
                     })
                     .await
             }
-            other => return self.run_server(other).await,
+            other => return self.run_server(other).await.map(|()| 0),
         };
-        self.finish(outcome?.into_inner()).await
+        let outcome = outcome?.into_inner();
+        let code = if outcome.skipped_nodes.is_empty() { 0 } else { AT_RISK };
+        self.finish(outcome).await.map(|()| code)
     }
 
     /// Prints the steps of a call's outcome, and waits for the operations that the call has started.
@@ -263,6 +291,9 @@ impl Operator {
         self.print(outcome, |outcome| match &outcome.operations[..] {
             [] if outcome.steps.is_empty() => "There is nothing to do.".to_owned(),
             _ if self.options.dry_run => "Nothing was changed.".to_owned(),
+            _ if !outcome.skipped_nodes.is_empty() => {
+                format!("NOT done on {}: repeat the command when it answers.", outcome.skipped_nodes.join(" and "))
+            }
             [first, ..] if self.options.no_wait => {
                 format!("The operation continues: `cairn-admin follow {}`", admin_api::short_id(first))
             }

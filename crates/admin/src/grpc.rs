@@ -139,6 +139,7 @@ macro_rules! calls {
 
 calls! {
     status(Empty) -> Cluster;
+    history(HistoryRequest) -> Timeline;
     activity(Empty) -> RecentActivity;
     hot_keys(KeysRequest) -> Keys;
     big_keys(KeysRequest) -> Keys;

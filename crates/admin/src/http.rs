@@ -2,8 +2,9 @@
 //!
 //! - `GET /metrics` returns the numbers of INFO for Prometheus. It needs no login and shows no names of keys or users.
 //! - `GET /healthz` returns 200 while the process works.
-//! - `GET /readyz` returns 200 while the node serves clients, and 503 otherwise.
-//! - `GET /` returns the console, which consists of three static files and contains no data.
+//! - `GET /readyz` returns 200 while clients of the node get some data, and 503 otherwise.
+//! - `GET /startupz` returns 200 if the node is ready and any one node may stop, and 503 otherwise.
+//! - `GET /` returns the console, which consists of static files and contains no data.
 //! - `POST /api/<call>`, such as `/api/status`, runs a call of the console and returns JSON. The login is in the
 //!   `authorization` header; there are no cookies.
 
@@ -28,7 +29,29 @@ use crate::{Host, REQUEST_BYTES_MAX};
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The calls that the console makes. This port is often open to more machines than `admin-port`, so it offers no other
 /// calls.
-const CALLS: [&str; 8] = ["status", "activity", "hotkeys", "bigkeys", "failover", "drain", "rebalance", "cancel"];
+const CALLS: [&str; 11] = [
+    "status",
+    "history",
+    "activity",
+    "hotkeys",
+    "bigkeys",
+    "failover",
+    "drain",
+    "rebalance",
+    "cancel",
+    "recover",
+    "replace",
+];
+/// The console's scripts, by path.
+const SCRIPTS: [(&str, &str); 7] = [
+    ("/api.js", include_str!("../console/api.js")),
+    ("/charts.js", include_str!("../console/charts.js")),
+    ("/console.js", include_str!("../console/console.js")),
+    ("/dom.js", include_str!("../console/dom.js")),
+    ("/health.js", include_str!("../console/health.js")),
+    ("/tables.js", include_str!("../console/tables.js")),
+    ("/vendor/chart.min.js", include_str!("../console/vendor/chart.min.js")),
+];
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -66,28 +89,33 @@ pub async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, host: Box<dyn Ho
 }
 
 async fn answer(request: Request<Incoming>, caller: &Caller) -> Answer {
+    caller.host.mark_active();
     if let Some(why) = caller.host.protected_mode_refusal() {
         return Err((StatusCode::FORBIDDEN, why.to_owned()));
     }
     let name = CALLS.into_iter().find(|name| request.uri().path().strip_prefix("/api/") == Some(name));
     match (request.method(), name) {
-        (&Method::GET | &Method::HEAD, _) => page(request.uri().path(), &*caller.host),
+        (&Method::GET | &Method::HEAD, _) => page(request.uri().path(), &*caller.host).await,
         (&Method::POST, Some(name)) => call(name, request, caller).await,
         _ => Err((StatusCode::BAD_REQUEST, "only GET and HEAD are allowed here".to_owned())),
     }
 }
 
-fn page(path: &str, host: &dyn Host) -> Answer {
+async fn page(path: &str, host: &dyn Host) -> Answer {
+    let probe = |checked: Result<(), String>| {
+        checked.map(|()| (TEXT, "ok\n".into())).map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, why))
+    };
+    if let Some(&(_, script)) = SCRIPTS.iter().find(|(name, _)| *name == path) {
+        return Ok(("text/javascript; charset=utf-8", script.into()));
+    }
     Ok(match path {
         "/" => ("text/html; charset=utf-8", include_str!("../console/index.html").into()),
         "/console.css" => ("text/css; charset=utf-8", include_str!("../console/console.css").into()),
-        "/console.js" => ("text/javascript; charset=utf-8", include_str!("../console/console.js").into()),
         "/metrics" => ("text/plain; version=0.0.4; charset=utf-8", host.metrics().into()),
-        "/readyz" if !host.is_serving() => {
-            return Err((StatusCode::SERVICE_UNAVAILABLE, "the data is being loaded".to_owned()));
-        }
-        "/healthz" | "/readyz" => (TEXT, "ok\n".into()),
-        _ => return Err((StatusCode::NOT_FOUND, "there are /, /metrics, /healthz and /readyz".to_owned())),
+        "/healthz" => probe(Ok(()))?,
+        "/readyz" => probe(host.check_ready())?,
+        "/startupz" => probe(host.check_redundant().await)?,
+        _ => return Err((StatusCode::NOT_FOUND, "there are /, /metrics, /healthz, /readyz and /startupz".to_owned())),
     })
 }
 

@@ -17,6 +17,8 @@ pub mod generated;
 pub mod grpc;
 pub mod http;
 
+use std::pin::Pin;
+
 use tokio::io::DuplexStream;
 
 /// What the admin ports need from the node, for one operator connection.
@@ -29,6 +31,12 @@ pub trait Host: Send + Sync + 'static {
     fn needs_login(&self) -> bool;
     /// Whether the data is loaded.
     fn is_serving(&self) -> bool;
+    /// Checks that clients of the node get some data. The error says what the node waits for.
+    fn check_ready(&self) -> Result<(), String>;
+    /// Checks that the node is ready, and that any one node may stop. The error says what is missing.
+    fn check_redundant(&self) -> Pin<Box<dyn Future<Output = Result<(), String>> + '_>>;
+    /// Tells the port that this connection has sent a request, so that it is not the first to be closed for another.
+    fn mark_active(&self);
     /// Renders the metrics in the Prometheus text format.
     fn metrics(&self) -> String;
 }

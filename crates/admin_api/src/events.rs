@@ -13,6 +13,7 @@ pub fn events(before: Option<&Cluster>, now: &Cluster) -> Vec<Event> {
     }
     if let Some(before) = before {
         of_nodes(before, now, &mut emit);
+        of_recoveries(before, now, &mut emit);
         of_shards(before, now, &mut emit);
     }
     for problem in problems.iter().filter(|problem| now.problems.iter().all(|known| known.text != problem.text)) {
@@ -40,6 +41,15 @@ fn of_nodes(before: &Cluster, now: &Cluster, emit: &mut impl FnMut(&str, String)
     }
     for node in before.nodes.iter().filter(|node| now.node(&node.id).is_err()) {
         emit("member", format!("{} has left", node.address));
+    }
+}
+
+fn of_recoveries(before: &Cluster, now: &Cluster, emit: &mut impl FnMut(&str, String)) {
+    for group in now.metadata.iter().chain(&now.shards) {
+        let mut known = before.metadata.iter().chain(&before.shards);
+        if known.any(|known| known.id == group.id && known.recoveries < group.recoveries) {
+            emit("leader", format!("an operator has recovered {}: acknowledged changes may be missing", group.name()));
+        }
     }
 }
 

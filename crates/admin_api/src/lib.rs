@@ -5,6 +5,9 @@
 //! - [`problems()`] lists what is wrong, and what to do about it.
 //! - [`warnings()`] lists the warnings about the configuration of the nodes.
 //! - [`events()`] compares two snapshots, and lists the differences as events.
+//! - [`Cluster::continuation`] chooses the copy from which a group without a majority continues.
+//!
+//! A [`History`] keeps the events and the load that successive snapshots show.
 //!
 //! A [`Question`] is a request that a node sends to other nodes in order to answer an admin call.
 //!
@@ -15,7 +18,9 @@ mod events;
 #[allow(clippy::all, unused_qualifications, reason = "generated from proto/")]
 #[path = "generated/cairn.admin.v1.rs"]
 mod generated;
+mod history;
 mod problems;
+mod recovery;
 #[cfg(test)]
 mod tests;
 mod warnings;
@@ -24,7 +29,9 @@ use serde::{Deserialize, Serialize};
 
 pub use events::events;
 pub use generated::*;
-pub use problems::problems;
+pub use history::History;
+pub use problems::{missing_redundancy, problems};
+pub use recovery::Continuation;
 pub use warnings::warnings;
 
 /// How many digits of an id are shown to people. Operators may abbreviate an id to this length.
@@ -50,8 +57,12 @@ pub enum Question {
     Lead,
     /// The receiver restarts.
     Restart,
+    /// The receiver checks that it could restart.
+    CheckRestart,
     /// The receiver continues without the other servers of its shard.
     Recover,
+    /// The receiver continues the metadata group alone. The answer is the new generation of that group.
+    RecoverMetadata,
     /// Begin the given import, or a backup if `None`. The answer is the job's id.
     BeginJob(Option<ImportRequest>),
     /// Store the import with this id, in case the node that runs it fails.
@@ -105,6 +116,13 @@ impl Cluster {
             ));
         }
         Ok(())
+    }
+}
+
+impl Shard {
+    /// The group's name in messages.
+    pub fn name(&self) -> String {
+        if self.is_metadata { "the metadata group".to_owned() } else { format!("shard {}", short_id(&self.id)) }
     }
 }
 

@@ -6,32 +6,83 @@ use crate::{Cluster, Node, Problem, Shard, short_id};
 /// nodes were queried.
 const LAG_ENTRIES_MAX: u64 = 5000;
 
+const STOP_NO_NODE: &str = "stop no further node until it has all";
+
 /// Lists the problems of a cluster, the worst first. The text of a problem does not change while the problem lasts.
 pub fn problems(cluster: &Cluster) -> Vec<Problem> {
     let mut found = Vec::new();
     if cluster.unassigned_slots > 0 {
-        let text = format!("{} slots have no master", cluster.unassigned_slots);
-        found.push(outage("move", text, "assign them with `redis-cli --cluster create` or `fix`"));
+        let advice = match &cluster.missing_members[..] {
+            [] if cluster.shards.is_empty() && cluster.has_initial_members => {
+                "wait: the cluster is being formed".to_owned()
+            }
+            [] => "assign them with `redis-cli --cluster create` or `fix`".to_owned(),
+            missing => format!("start {}: the cluster forms when all initial-members answer", missing.join(" and ")),
+        };
+        found.push(outage("move", format!("{} slots have no master", cluster.unassigned_slots), &advice));
     }
-    if cluster.is_cut_off {
-        let text =
-            format!("{} does not reach most of the nodes, so the cluster cannot be changed", cluster.answered_by);
-        found.push(warning("member", text, "start the missing nodes, or ask another one"));
-    }
+    found.extend(of_metadata(cluster));
     found.extend(cluster.nodes.iter().filter_map(|node| of_node(cluster, node)));
     found.extend(cluster.shards.iter().filter_map(|shard| of_shard(cluster, shard)));
     found.sort_by_key(|problem| !problem.is_outage);
     found
 }
 
+/// The first reason why no further node may stop. A node that is down is no reason once others have taken over its
+/// votes.
+pub fn missing_redundancy(cluster: &Cluster) -> Option<Problem> {
+    let of_metadata_voters = || {
+        let group = cluster.metadata.as_ref()?;
+        let voters = group.replicas.iter().filter(|replica| replica.votes);
+        let (ready, all) = (voters.clone().filter(|voter| voter.is_in_touch).count(), voters.count());
+        let is_safe = ready == all || 2 * ready.saturating_sub(1) > all;
+        let text = format!("the metadata group has {ready} of {all} voters up to date");
+        (!is_safe || all < cluster.wanted_voters.min(3) as usize).then(|| warning("member", text, STOP_NO_NODE))
+    };
+    let of_shards = || cluster.shards.iter().find_map(|shard| of_shard(cluster, shard));
+    of_metadata(cluster).or_else(of_shards).or_else(of_metadata_voters)
+}
+
+fn of_metadata(cluster: &Cluster) -> Option<Problem> {
+    if !cluster.is_cut_off {
+        return None;
+    }
+    let text = format!("{} does not reach most of the nodes, so the cluster cannot be changed", cluster.answered_by);
+    Some(match cluster.metadata.as_ref().filter(|group| cluster.has_lost_majority(group)) {
+        Some(group) => {
+            let advice = format!("ask another node, or {}", start_or_recover(cluster, group));
+            Problem { call: "recover".to_owned(), ..warning("member", text, &advice) }
+        }
+        None => warning("member", text, "start the missing nodes, or ask another one"),
+    })
+}
+
+fn start_or_recover(cluster: &Cluster, group: &Shard) -> String {
+    let has_no_copy = cluster.mode == "cluster" && group.replicas.iter().all(|replica| !replica.has_copy);
+    let loss = if has_no_copy { " and a backup, because no other node has a copy" } else { "" };
+    format!(
+        "start {}; if they are lost for good: `cairn-admin recover`{loss}",
+        cluster.silent_voters(group).join(" or ")
+    )
+}
+
 fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
     let address = &node.address;
     if !node.answers {
+        let needs_recovery =
+            cluster.shards.iter().chain(&cluster.metadata).any(|group| cluster.has_lost_majority(group));
         let advice = match &*cluster.mode {
+            "cluster" if needs_recovery => "start it; if it is lost: replace it after `cairn-admin recover`".to_owned(),
             "cluster" => format!("start it; if it is lost: `cairn-admin replace {} NEW-HOST:PORT`", short_id(&node.id)),
             _ => "start it; if its disk is lost: first make sure that another server is the master, then start it with an empty dir".to_owned(),
         };
-        return Some(warning("member", format!("{address} does not answer"), &advice));
+        let problem = warning("member", format!("{address} does not answer"), &advice);
+        let can_replace = cluster.mode == "cluster" && !needs_recovery;
+        return Some(if can_replace {
+            Problem { call: "replace".to_owned(), node: node.id.clone(), ..problem }
+        } else {
+            problem
+        });
     }
     let process = node.process.as_ref()?;
     if process.is_disk_full {
@@ -44,18 +95,19 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
         let text = format!("{address} has a copy that may have lost writes");
         Some(warning("damage", text, "keep the other nodes running: they replace it"))
     } else {
-        process.is_loading.then(|| warning("member", format!("{address} is loading its data"), "wait"))
+        // A node that waits for initial members reports that it is loading, but has no data.
+        let is_loading = process.is_loading && cluster.missing_members.is_empty();
+        let is_outage = cluster.shards.iter().any(|shard| shard.leader == *address);
+        is_loading.then(|| Problem { is_outage, ..warning("member", format!("{address} is loading its data"), "wait") })
     }
 }
 
 fn of_shard(cluster: &Cluster, shard: &Shard) -> Option<Problem> {
-    let name = format!("shard {}", short_id(&shard.id));
+    let name = shard.name();
     let voters = || shard.replicas.iter().filter(|replica| replica.votes);
-    let answers = |id: &str| cluster.nodes.iter().any(|node| node.id == id && node.answers);
-    let silent: Vec<&str> = voters().filter(|voter| !answers(&voter.node)).map(|voter| &*voter.address).collect();
-    if !silent.is_empty() && 2 * silent.len() >= voters().count() {
-        let advice = format!("start {}; if they are lost for good: `cairn-admin recover`", silent.join(" or "));
-        return Some(outage("leader", format!("{name} has lost its majority"), &advice));
+    if cluster.has_lost_majority(shard) {
+        let problem = outage("leader", format!("{name} has lost its majority"), &start_or_recover(cluster, shard));
+        return Some(Problem { call: "recover".to_owned(), ..problem });
     }
     if shard.leader.is_empty() {
         return Some(outage(
@@ -66,17 +118,12 @@ fn of_shard(cluster: &Cluster, shard: &Shard) -> Option<Problem> {
     }
     let ready = voters().filter(|voter| voter.is_in_touch && voter.lag_entries <= LAG_ENTRIES_MAX).count();
     let desired = cluster.wanted_voters as usize;
-    (ready < desired).then(|| {
-        warning(
-            "member",
-            format!("{name} has {ready} of {desired} voters up to date"),
-            "stop no further node until it has all",
-        )
-    })
+    (ready < desired)
+        .then(|| warning("member", format!("{name} has {ready} of {desired} voters up to date"), STOP_NO_NODE))
 }
 
 fn warning(topic: &str, text: String, advice: &str) -> Problem {
-    Problem { topic: topic.to_owned(), is_outage: false, text, advice: advice.to_owned() }
+    Problem { topic: topic.to_owned(), text, advice: advice.to_owned(), ..Problem::default() }
 }
 
 fn outage(topic: &str, text: String, advice: &str) -> Problem {

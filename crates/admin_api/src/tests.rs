@@ -37,6 +37,23 @@ fn one_loss_is_a_warning_and_two_are_an_outage() {
 }
 
 #[test]
+fn a_loading_node_is_an_outage_only_if_it_leads() {
+    let mut cluster = cluster(0);
+    cluster.nodes.iter_mut().for_each(|node| node.process = Some(Process { is_loading: true, ..Process::default() }));
+    assert_eq!(problems(&cluster).iter().map(|problem| problem.is_outage).collect::<Vec<_>>(), [true, false, false]);
+}
+
+#[test]
+fn a_recovery_is_an_event() {
+    let mut recovered = cluster(0);
+    recovered.shards[0].recoveries = 1;
+    assert_eq!(
+        texts(Some(&cluster(0)), &recovered),
+        ["an operator has recovered shard a: acknowledged changes may be missing"]
+    );
+}
+
+#[test]
 fn disks_and_damage_are_named() {
     let mut cluster = cluster(0);
     cluster.nodes[1].process = Some(Process { is_disk_full: true, ..Process::default() });
@@ -74,4 +91,36 @@ fn a_node_is_named_unambiguously() {
     }
     cluster.nodes[2].address = "host:1".into();
     assert!(cluster.node("host:1").unwrap_err().starts_with("Several"));
+}
+
+#[test]
+fn the_copy_with_the_latest_last_entry_continues() {
+    assert_eq!(cluster(1).continuation(&cluster(1).shards[0]), None);
+    let mut cluster = cluster(2);
+    assert_eq!(cluster.continuation(&cluster.shards[0]).unwrap().copy, None);
+    let copy = |address: &str, last_term, last_index| Replica {
+        address: address.into(),
+        has_copy: true,
+        last_term,
+        last_index,
+        ..Replica::default()
+    };
+    cluster.shards[0].replicas.extend([copy("longer", 2, 90), copy("later", 3, 70), copy("shorter", 3, 60)]);
+    let text = cluster.continuation(&cluster.shards[0]).unwrap().describe(0);
+    assert!(text.contains("the copy on later: its log ends at index 70 of term 3"), "{text}");
+}
+
+#[test]
+fn a_quarantined_voter_is_no_part_of_a_majority() {
+    let mut cluster = cluster(1);
+    cluster.shards[0].replicas[1].is_quarantined = true;
+    assert!(cluster.has_lost_majority(&cluster.shards[0]));
+}
+
+#[test]
+fn a_dead_node_without_votes_does_not_hold_up_a_rollout() {
+    let mut cluster = cluster(0);
+    cluster.nodes.push(Node { address: "dead".into(), ..Node::default() });
+    assert_eq!((problems(&cluster).len(), missing_redundancy(&cluster)), (1, None));
+    assert!(missing_redundancy(&self::cluster(1)).is_some_and(|problem| problem.text.contains("2 of 3 voters")));
 }

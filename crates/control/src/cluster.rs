@@ -9,6 +9,7 @@
 //! SET. Connections use [`Cluster::routes`] and what a [`TopologyObserver`] derives from the routes. reconciler.rs
 //! reconciles this node with the topology.
 
+mod availability;
 mod meta;
 mod routes;
 
@@ -35,6 +36,7 @@ use crate::not_done::NotDone;
 use crate::peer::addresses::{Addresses, PeerTransport, peer};
 use crate::peer::announced::{AllAnnounced, Announced};
 use crate::peer::messages::{FailedNodes, Request};
+use crate::recovery::state::RecoveryState;
 
 /// The timeout of an announcement. The sender does not wait for the answer.
 pub(crate) const ANNOUNCE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -88,7 +90,7 @@ pub struct Cluster {
     pub(crate) waiting_meets: Mutex<Option<mpsc::Receiver<WaitingMeet>>>,
     resets: mpsc::Sender<Reset>,
     pub(crate) waiting_resets: Mutex<Option<mpsc::Receiver<Reset>>>,
-    /// Held while this node's metadata group is replaced: in the last step of a join, or in a reset.
+    /// Held while this node's metadata group is replaced: in the last step of a join, a reset or a recovery.
     pub(crate) moving: tokio::sync::Mutex<()>,
     /// Set while this node has asked to join another cluster and gets no decision. The join stays pending until a
     /// decision arrives, or until CLUSTER RESET.
@@ -99,6 +101,9 @@ pub struct Cluster {
     pub(crate) open_slots: OpenSlots,
     /// How many times CLUSTER RESET has reset this node. A MEET that was requested before a reset is dropped.
     pub(crate) reset_count: AtomicU64,
+    pub(crate) recovery: RecoveryState,
+    /// While the cluster is being formed: the nodes in `initial-members` that do not answer.
+    pub(crate) missing_members: Mutex<Vec<String>>,
 }
 
 /// A CLUSTER MEET request, with the peer address of the other node.
@@ -160,6 +165,8 @@ impl Cluster {
             warned: Mutex::default(),
             open_slots: OpenSlots::default(),
             reset_count: AtomicU64::new(0),
+            recovery: RecoveryState::new(),
+            missing_members: Mutex::default(),
         }
     }
 
@@ -184,6 +191,11 @@ impl Cluster {
     pub(crate) fn is_current(&self, topology: &Topology) -> bool {
         let local = self.meta().map(|meta| meta.identity.replica.0);
         topology.node(self.me()).is_some() && topology.meta().iter().any(|replica| Some(replica.id.0) == local)
+    }
+
+    /// While the cluster is being formed: the nodes in `initial-members` that do not answer.
+    pub fn missing_members(&self) -> Vec<String> {
+        self.missing_members.lock().clone()
     }
 
     /// The current routes.
@@ -281,6 +293,7 @@ impl Cluster {
     /// Records that a node is running, whatever it announced before.
     pub(crate) fn record_running(&self, node: NodeId) {
         self.stopping.lock().remove(&node);
+        self.recovery.node_started.notify_one();
     }
 
     /// The nodes that have recently announced that they are stopping, in the order of their ids.
@@ -388,10 +401,10 @@ impl Cluster {
     }
 }
 
-/// Formats a node for log messages: its id and, if it has one, its `cluster-announce-human-nodename`.
+/// Names a node for log messages: by its client address and, if it has one, its `cluster-announce-human-nodename`. A
+/// node that the topology does not list is named by its id.
 pub(crate) fn named(topology: &Topology, node: NodeId) -> String {
-    match topology.node(node).map(|known| known.endpoint.nodename.as_str()) {
-        Some(name) if !name.is_empty() => format!("{node} ({name})"),
-        _ => node.to_string(),
-    }
+    let Some(endpoint) = topology.node(node).map(|known| &known.endpoint) else { return node.to_string() };
+    let address = hostport::join(&endpoint.ip, endpoint.client_port());
+    if endpoint.nodename.is_empty() { address } else { format!("{address} ({})", endpoint.nodename) }
 }

@@ -85,6 +85,7 @@ pub struct ControlPlane {
     /// The source of random numbers.
     pub random: Arc<dyn Random>,
     pub(crate) resources: ReplicaResources,
+    pub(crate) log_store: DynLogStore,
     /// The replica of the node's home shard. It serves clients unless the routes name another replica.
     home: RwLock<Arc<Replica>>,
     /// What the node knows about its cluster; `None` outside of one.
@@ -127,6 +128,7 @@ impl ControlPlane {
             random: options.random,
             network: Network::new(Broadcast::new(resources.inboxes.len(), options.subscribers), options.backend),
             resources,
+            log_store: log_store.clone(),
             home: RwLock::new(Arc::new(home)),
             cluster,
             single_shard,
@@ -332,9 +334,14 @@ impl ControlPlane {
         hostport::join(&me.ip, me.peer_port)
     }
 
-    /// Formats a node's id and name for log messages.
+    /// Names a node for log messages: by its address, if the topology has it.
     pub(crate) fn name_of(&self, id: NodeId) -> String {
         let topology = self.cluster.as_ref().and_then(Cluster::topology);
-        topology.map_or_else(|| id.to_string(), |topology| named(&topology, topology::NodeId(id.0)))
+        let member = || {
+            let status = self.home().status();
+            let mut members = status.voters.into_values().chain(status.learners.into_values());
+            members.find(|member| member.node == id).map_or_else(|| id.to_string(), |member| member.client_address)
+        };
+        topology.map_or_else(member, |topology| named(&topology, topology::NodeId(id.0)))
     }
 }

@@ -17,6 +17,7 @@
 //! | `migration` | handles clients' requests for slot migrations |
 //! | `failover` | handles the priorities of replicas, interim leaders and Sentinels |
 //! | `quarantine` | holds back replicas that may have lost acknowledged entries |
+//! | `recovery` | continues a group that has lost its majority for good |
 //! | `propagation` | carries changes of users, functions, settings and other state to a Raft log |
 //! | `pubsub` | carries Pub/Sub messages between nodes |
 //! | `upgrade` | decides which formats a group may write |
@@ -45,6 +46,7 @@ mod proxy_only;
 mod pubsub;
 mod quarantine;
 mod reconciler;
+mod recovery;
 mod replicas;
 mod shard_map;
 mod single_shard;
@@ -73,6 +75,7 @@ pub use pubsub::packed::PackedMessages;
 pub use pubsub::requests::DECLINED;
 pub use quarantine::acknowledged::Notes;
 pub use reconciler::{forbids_meeting, request_leadership, reset};
+pub use recovery::requests::LocalCopy;
 pub use replicas::resources::ReplicaResources;
 pub use shard_map::ShardMap;
 pub use single_shard::state::OpenPort;

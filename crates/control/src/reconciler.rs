@@ -29,6 +29,8 @@
 //! - `meet` makes a single-node cluster join another cluster (CLUSTER MEET).
 //! - `reset` makes a node leave its cluster (CLUSTER RESET).
 //! - `leader_transfer` makes a replica the leader (CLUSTER FAILOVER).
+//! - `recover_shard`, `missed_migrations` and `recover_meta` continue a group that has lost its majority, and `superseded`
+//!   takes its former replicas out of service.
 
 mod bootstrap;
 mod groups;
@@ -42,12 +44,16 @@ mod meet;
 mod members;
 mod meta_leader;
 mod migration;
+mod missed_migrations;
 mod placement;
+mod recover_meta;
+mod recover_shard;
 mod reopen;
 mod reset;
 mod shard_leader;
 mod shard_status;
 mod start;
+mod superseded;
 mod throttle;
 
 use std::sync::Arc;

@@ -7,10 +7,13 @@
 //! - `gather` collects lists from all nodes: keys, activity and settings.
 //! - `node_calls` asks single nodes to act, for example to fail over or restart.
 //! - `changes` changes the topology, for example to drain a node, migrate slots or join a cluster.
+//! - `recovery` continues the groups of a cluster that have lost their majority.
+//! - `readiness` answers the readiness checks of the HTTP port.
 //!
 //! These modules run on every node, on its thread for the admin API:
 //!
 //! - `agent` answers the requests of the first three modules above, with the help of `report` and `keys`.
+//! - `history` polls the status, so that the history is complete while no operator is watching.
 //! - `jobs` runs backups and imports as child processes.
 //!
 //! The crate `admin` turns a gRPC or HTTP call into an ADMIN command, and sends it through an in-memory pipe like an
@@ -20,9 +23,12 @@
 pub(crate) mod agent;
 pub(crate) mod changes;
 pub(crate) mod gather;
+pub(crate) mod history;
 pub(crate) mod jobs;
 mod keys;
 pub(crate) mod node_calls;
+pub(crate) mod readiness;
+mod recovery;
 mod report;
 pub(crate) mod status;
 
@@ -93,7 +99,7 @@ pub(crate) fn json(message: &impl Serialize) -> Vec<u8> {
 
 /// Builds the outcome of a call that has a single step, which `text` describes.
 pub(crate) fn step(text: String) -> Outcome {
-    Outcome { steps: vec![text], operations: Vec::new() }
+    Outcome { steps: vec![text], ..Outcome::default() }
 }
 
 /// Formats a client's bytes as a short text without control characters, so that a terminal can print it safely.

@@ -11,6 +11,7 @@ mod blocked;
 mod deferred;
 mod feed;
 mod functions;
+mod latency;
 mod locks;
 mod migrate;
 mod monitor;
@@ -165,7 +166,7 @@ impl Connection {
     /// The connection is boxed, because the future of an async function holds its arguments twice.
     pub(crate) async fn serve(mut self: Box<Self>, mut stream: DynStream) {
         let stream = &mut stream;
-        let mut stays_open = true;
+        let (mut stays_open, mut arrival) = (true, self.arrival());
         while stays_open && !self.session.client.is_killed() {
             // A task is as large as the largest future that it awaits, so rare futures are boxed.
             if self.has_backlog() && Box::pin(self.throttle(stream)).await.is_err() {
@@ -179,7 +180,10 @@ impl Connection {
                     self.await_replies().await;
                     // The pipeline ends here, unless more of it waits in the socket.
                     self.session.proxy.has_waited &= self.filled;
-                    stays_open = self.flush(stream).await.is_ok() && matches!(self.read(stream).await, Ok(true));
+                    stays_open = self.flush(stream).await.is_ok();
+                    self.record_latency(arrival);
+                    stays_open = stays_open && matches!(self.read(stream).await, Ok(true));
+                    arrival = self.arrival();
                 }
                 Next::Replies => self.await_replies().await,
                 Next::Flush => {
@@ -208,7 +212,13 @@ impl Connection {
                     self.await_replies().await;
                     Box::pin(self.wait_for_leader()).await;
                 }
-                Next::Deferred(deferred) => stays_open = self.run_deferred(deferred, stream).await,
+                Next::Deferred(deferred) => {
+                    let is_waiting = deferred.is_waiting();
+                    stays_open = self.run_deferred(deferred, stream).await;
+                    if is_waiting {
+                        arrival = self.arrival();
+                    }
+                }
                 Next::Close => {
                     self.await_replies().await;
                     // Send the error, in case the client still reads.

@@ -18,8 +18,8 @@ use resp::ErrorLine;
 use shard::{Inbox, ReplicaHost, Stats, StatsHooks};
 use tokio::sync::mpsc;
 
-use crate::admin::agent;
 use crate::admin::jobs::Launcher;
+use crate::admin::{agent, readiness};
 use crate::auth::acl_log::AclRefusals;
 use crate::auth::audit::AuditTrail;
 use crate::auth::state::AuthState;
@@ -214,6 +214,7 @@ impl Frontend {
                 connect,
             },
             shutdown: Shutdown::default(),
+            history: parking_lot::Mutex::default(),
             pause: Pause::default(),
             clock: control.clock().clone(),
             request_ids: RequestIds::new(&control),
@@ -287,6 +288,28 @@ impl Frontend {
     /// Whether the node serves clients, which it does once all data is loaded.
     pub fn is_serving(&self) -> bool {
         self.service.is_serving()
+    }
+
+    /// Checks that clients of this node get some data.
+    ///
+    /// # Errors
+    /// What the node waits for.
+    pub fn check_ready(&self) -> Result<(), ErrorLine> {
+        readiness::check_ready(&self.service)
+    }
+
+    /// Checks that this node is ready, and that any one node may stop.
+    ///
+    /// # Errors
+    /// What is missing.
+    pub async fn check_redundant(&self) -> Result<(), ErrorLine> {
+        readiness::check_redundant(&self.service).await
+    }
+
+    /// Returns the function that records the duration of a sync of the log.
+    pub fn sync_recorder(&self) -> impl Fn(Duration) + Send + Sync + use<> {
+        let stats = Arc::clone(&self.service.stats);
+        move |duration| stats.sync_latency.record(duration, 1)
     }
 
     /// Renders the numeric INFO fields in Prometheus's text format.

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use admin_api::History;
 use config::{Config, Plan};
 use control::ControlPlane;
+use parking_lot::Mutex;
 use platform::DynClock;
 use shard::{Inbox, Replica, Stats};
 
@@ -51,6 +53,8 @@ pub(crate) struct Service {
     pub(crate) scripts: NodeScripts,
     pub(crate) process: Process,
     pub(crate) shutdown: Shutdown,
+    /// The past events and load of the cluster, for the admin API.
+    pub(crate) history: Mutex<History>,
 }
 
 impl Service {

@@ -7,7 +7,6 @@
 //! renames. So a failed import never leaves a partial value under its real name.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 
 use keyspace::Frozen;
 use slot::{SLOT_COUNT, Slot, SlotSet};
@@ -34,7 +33,7 @@ pub(crate) struct Contents<'a> {
     parts: Vec<Part<'a>>,
     options: SourceOptions,
     /// The slots to import. Keys in other slots are left out.
-    slots: RangeInclusive<u16>,
+    slots: SlotSet,
     environment: &'a dyn Environment,
     /// How many keys each database has.
     pub(crate) counts: BTreeMap<u8, u64>,
@@ -58,7 +57,7 @@ impl<'a> Contents<'a> {
     pub(crate) fn read(
         files: &'a [FileSet],
         options: SourceOptions,
-        slots: RangeInclusive<u16>,
+        slots: SlotSet,
         definitions: &mut Definitions,
         environment: &'a dyn Environment,
     ) -> Result<Self, String> {
@@ -112,7 +111,7 @@ impl<'a> Contents<'a> {
                     Effect::Extends(key) => drop(self.large.insert((command.database, key.to_vec()))),
                     Effect::Drops(key) => {
                         self.dropped.insert((command.database, key.to_vec()));
-                        if self.is_in_slot_range(key) {
+                        if self.is_in_slots(key) {
                             uncount(&mut self.counts, command.database);
                         }
                     }
@@ -137,7 +136,7 @@ impl<'a> Contents<'a> {
     }
 
     fn count(&mut self, database: u8, key: &[u8]) {
-        if self.is_in_slot_range(key) {
+        if self.is_in_slots(key) {
             *self.counts.entry(database).or_default() += 1;
             self.used_slots.last_mut().expect("a file is being read").insert(Slot::of_key(key));
         }
@@ -178,8 +177,8 @@ impl<'a> Contents<'a> {
         })
     }
 
-    fn is_in_slot_range(&self, key: &[u8]) -> bool {
-        self.slots.contains(&Slot::of_key(key).number())
+    fn is_in_slots(&self, key: &[u8]) -> bool {
+        self.slots.contains(Slot::of_key(key))
     }
 
     fn is_dropped(&self, database: u8, key: &[u8]) -> bool {
@@ -195,7 +194,7 @@ impl<'a> Contents<'a> {
             for command in batch.iter() {
                 command.with_arguments(|arguments| match effect(arguments) {
                     effect @ (Effect::Creates(key) | Effect::Extends(key))
-                        if self.is_in_slot_range(key) && !self.is_dropped(command.database, key) =>
+                        if self.is_in_slots(key) && !self.is_dropped(command.database, key) =>
                     {
                         done += u64::from(matches!(effect, Effect::Creates(_)));
                         selected.push_raw(command.database, command.offset, command.raw);

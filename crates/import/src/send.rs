@@ -7,9 +7,8 @@
 //! 4. Check that the target has every key, and then create the users.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
-use slot::{SLOT_COUNT, Slot};
+use slot::{Slot, SlotSet};
 
 use crate::contents::Contents;
 use crate::definitions::Definitions;
@@ -28,9 +27,10 @@ use crate::users::UserCopy;
 pub struct SendOptions {
     /// What happens to keys that the target already has. Existing users are replaced unless this is `Keep`.
     pub existing: ExistingKeyPolicy,
-    /// If set, only the keys in these slots are sent. They all go to the endpoint's own address, without cluster
-    /// routing.
-    pub slots: Option<RangeInclusive<u16>>,
+    /// Only the keys in these slots are sent. There is at least one slot.
+    pub slots: SlotSet,
+    /// Whether all keys go to the endpoint's own address, without cluster routing.
+    pub is_direct: bool,
     /// `aof-load-truncated`: whether an append-only file may end in the middle of a command.
     pub may_be_truncated: bool,
     /// Whether keys that Cairn cannot load are left out and listed.
@@ -54,16 +54,14 @@ pub fn send(
 ) -> Result<Summary, String> {
     let SendOptions { existing, may_be_truncated, skips_unsupported, .. } = *options;
     let (now_ms, replaces) = (environment.now_ms(), existing == ExistingKeyPolicy::Replace);
-    let slots = options.slots.clone().unwrap_or(0..=SLOT_COUNT - 1);
-    let first_slot = Slot::new(*slots.start()).expect("a range of slots");
+    let slots = options.slots.clone();
+    let first_slot = slots.iter().next().expect("there is at least one slot");
     let reading = SourceOptions { now_ms, replaces, may_be_truncated, skips_unsupported };
     let contents =
         Contents::read(files, reading, slots, &mut definitions, environment).map_err(|why| unchanged(&why))?;
     // Connect AFTER reading the files, because the server might close a connection that is idle during the long read.
-    let mut writer = Writer::new(
-        Target::open(endpoint, options.slots.is_some(), environment).map_err(|why| unchanged(&why))?,
-        existing,
-    );
+    let mut writer =
+        Writer::new(Target::open(endpoint, options.is_direct, environment).map_err(|why| unchanged(&why))?, existing);
     let sent =
         check(&contents, &mut definitions, &mut writer, first_slot, options.is_dry_run).and_then(|mut databases| {
             if !options.is_dry_run {

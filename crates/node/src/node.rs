@@ -161,6 +161,27 @@ impl Node {
         self.frontend.is_serving()
     }
 
+    /// Checks that clients of this node get some data.
+    ///
+    /// # Errors
+    /// What the node waits for.
+    pub fn check_ready(&self) -> Result<(), ErrorLine> {
+        self.frontend.check_ready()
+    }
+
+    /// Checks that this node is ready, and that any one node may stop. It asks all nodes.
+    ///
+    /// # Errors
+    /// What is missing.
+    pub async fn check_redundant(&self) -> Result<(), ErrorLine> {
+        self.frontend.check_redundant().await
+    }
+
+    /// Returns the function that records the duration of a sync of the log, for the metrics.
+    pub fn sync_recorder(&self) -> impl Fn(Duration) + Send + Sync + use<> {
+        self.frontend.sync_recorder()
+    }
+
     /// Renders the numeric INFO fields in Prometheus's text format.
     pub fn metrics(&self) -> String {
         self.frontend.metrics()

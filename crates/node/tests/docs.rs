@@ -63,6 +63,7 @@ fn metric_tables() -> String {
             let kind = match metric.kind {
                 MetricKind::Gauge => "gauge",
                 MetricKind::Counter => "counter",
+                MetricKind::Histogram => "histogram",
             };
             let label = code(metric.label().unwrap_or_default());
             let alias = code(metric.exporter_name.unwrap_or_default());

@@ -5,6 +5,8 @@
 //! last entry is a membership that names the new voter.
 //!
 //! The new group is separate from the former one, so no message from a former member can change it.
+//!
+//! [`force_sole_voter`] continues a log in place instead, for a group that must keep its id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -12,11 +14,13 @@ use std::io;
 use openraft::entry::RaftPayload;
 
 use crate::bindings::entry::{Body, without_membership};
+use crate::bindings::log::Log;
 use crate::bindings::types::{Membership, RaftVote, StoredMembership, raft_log_id};
 use crate::ids::{GroupId, LogId};
 use crate::log_store::{LogChange, LogStore, SnapshotMeta, SnapshotReader, SnapshotWriter, StoredEntry};
 use crate::member::{Member, encode_stored};
 use crate::protocol::codec::encode_vote;
+use crate::state_machine::{ProposalOwner, Rejection};
 
 /// Writes the initial snapshot and log of a new group. The group must not be open meanwhile.
 pub struct RebuiltLog<L> {
@@ -44,7 +48,7 @@ impl<L: LogStore> RebuiltLog<L> {
             length_bytes += chunk.len() as u64;
             writer.write(chunk).await?;
         }
-        let members = StoredMembership::new(Some(raft_log_id(last)), self.members());
+        let members = StoredMembership::new(Some(raft_log_id(last)), sole_voter(&self.me));
         writer.finish(SnapshotMeta { last, membership: encode_stored(&members), length_bytes }).await?;
         self.store.submit_and_wait(self.group, LogChange::Purge(last)).await?;
         self.last = Some(last);
@@ -69,7 +73,7 @@ impl<L: LogStore> RebuiltLog<L> {
     pub async fn finish(self) -> io::Result<()> {
         let (term, index) = self.last.map_or((1, 0), |last| (last.term, last.index + 1));
         let end = LogId { term, index };
-        let body = Body::blank().with_membership(self.members());
+        let body = Body::blank().with_membership(sole_voter(&self.me));
         let vote = RaftVote::new(term, self.me.replica.0);
         for change in [
             LogChange::Append(vec![StoredEntry { id: end, bytes: body.0 }]),
@@ -81,12 +85,46 @@ impl<L: LogStore> RebuiltLog<L> {
         }
         Ok(())
     }
+}
 
-    fn members(&self) -> Membership {
-        let id = self.me.replica.0;
-        let members = BTreeMap::from([(id, self.me.clone())]);
-        Membership::new(vec![BTreeSet::from([id])], members).expect("the only voter is a member")
+/// Makes `me` the only voter of a group that is not open, without the consent of its majority. The log stays, and so
+/// does its uncommitted end, which may have been acknowledged. The group continues in `term_min` or later.
+///
+/// `me` needs a new replica id, because the former members must not reach it. The call may be repeated after a crash.
+///
+/// # Errors
+/// If the log is damaged or cannot be written.
+pub async fn force_sole_voter<L: LogStore>(store: &L, group: GroupId, me: &Member, term_min: u64) -> io::Result<()> {
+    store.submit_and_wait(group, LogChange::Sync).await?;
+    // Finish an interrupted installation of a snapshot, so that the log ends at the snapshot or later.
+    drop(Log::<L, NoOwner>::open(store.clone(), group, 0).await?);
+    let (log, snapshot) = (store.load(group)?, store.newest_snapshot(group)?.map(|(meta, _)| meta.last));
+    let ahead = snapshot.filter(|snapshot| log.last.is_none_or(|last| last.index < snapshot.index));
+    let last = ahead.or(log.last);
+    let term = log.term().max(last.map(|last| last.term)).map_or(0, |term| term + 1).max(term_min);
+    let id = LogId { term, index: last.map_or(0, |last| last.index + 1) };
+    let entry = StoredEntry { id, bytes: Body::blank().with_membership(sole_voter(me)).0 };
+    // The vote comes first, because no entry may have a later term than the vote.
+    let vote = LogChange::Vote(encode_vote(&RaftVote::new(term, me.replica.0)));
+    let changes = [vote, LogChange::Append(vec![entry]), LogChange::Sync, LogChange::MarkComplete];
+    for change in ahead.map(LogChange::Purge).into_iter().chain(changes) {
+        store.submit_and_wait(group, change).await?;
     }
+    Ok(())
+}
+
+/// The owner of proposals for a log that gets none.
+enum NoOwner {}
+
+impl ProposalOwner for NoOwner {
+    fn committed(&mut self, _: LogId) {}
+
+    fn rejected(self, _: Rejection) {}
+}
+
+fn sole_voter(me: &Member) -> Membership {
+    let id = me.replica.0;
+    Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, me.clone())])).expect("the only voter is a member")
 }
 
 #[cfg(test)]
@@ -114,7 +152,7 @@ mod tests {
     #[tokio::test]
     async fn the_new_group_has_the_data_of_the_former_one_and_none_of_its_members() {
         let (store, group) = (MemoryLogStore::new(), GroupId(7));
-        let former = RebuiltLog::new(store.clone(), GroupId(6), member(1)).members();
+        let former = sole_voter(&member(1));
         let stored = |index, bytes: Bytes| StoredEntry { id: LogId { term: 3, index }, bytes };
         for snapshot in [None, Some(LogId { term: 2, index: 40 })] {
             store.submit_and_wait(group, LogChange::Forget).await.unwrap();
@@ -133,5 +171,19 @@ mod tests {
             let members = StoredMembers::read(&store, group).await.unwrap();
             assert_eq!(members.members().collect::<Vec<_>>(), [&member(9)]);
         }
+    }
+
+    #[tokio::test]
+    async fn a_forced_voter_keeps_the_uncommitted_end_of_its_log() {
+        let (store, group) = (MemoryLogStore::new(), GroupId(7));
+        let entries = (0..3).map(|index| StoredEntry { id: LogId { term: 3, index }, bytes: "\x01set".into() });
+        store.submit_and_wait(group, LogChange::Append(entries.collect())).await.unwrap();
+        for (term, index) in [(100, 3), (101, 4)] {
+            force_sole_voter(&store, group, &member(9), 100).await.unwrap();
+            let found = store.load(group).unwrap();
+            assert_eq!((found.last, found.term()), (Some(LogId { term, index }), Some(term)));
+        }
+        let members = StoredMembers::read(&store, group).await.unwrap();
+        assert_eq!(members.members().collect::<Vec<_>>(), [&member(9)]);
     }
 }

@@ -1,14 +1,55 @@
 //! Finds this node in `initial-members`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+use std::time::Duration;
 
 use anyhow::bail;
 use node::config::{Member, Settings};
+
+use crate::process::systemd;
+
+/// How long a start waits for DNS. Kubernetes caches an answer for 30 s.
+const RESOLVED_WITHIN: Duration = Duration::from_secs(120);
+const RESOLVE_EVERY: Duration = Duration::from_millis(500);
 
 /// Finds this node's index in `initial-members`: the member with this node's `port` and an address of this machine. If
 /// several match, for example on loopback, the one that `bind` names is chosen.
 pub(crate) fn local_index(settings: &Settings) -> anyhow::Result<usize> {
     find(settings, |member| addresses(member).into_iter().any(is_local))
+}
+
+/// Like [`local_index`], but waits while a listed name that may be this node's does not resolve. A new pod's name appears
+/// in DNS a while after its start. In that time the name may also still have the address of the previous pod.
+pub(crate) async fn await_local_index(settings: &Settings) -> anyhow::Result<usize> {
+    let is_name = |member: &&Member| member.port == settings.client_port() && member.host.parse::<IpAddr>().is_err();
+    let may_appear = settings.initial_members.iter().any(|member| is_name(&member));
+    let until = tokio::time::Instant::now() + RESOLVED_WITHIN;
+    let mut is_logged = false;
+    loop {
+        match local_index(settings) {
+            Err(why) if may_appear && why.is::<NotListed>() && tokio::time::Instant::now() < until => {
+                if !std::mem::replace(&mut is_logged, true) {
+                    tracing::warn!("{why}. Waiting up to {RESOLVED_WITHIN:?} for DNS");
+                    systemd::tell(
+                        settings.supervised,
+                        "STATUS=waiting until this node's name in initial-members resolves",
+                    );
+                }
+                tokio::time::sleep(RESOLVE_EVERY).await;
+            }
+            found => return found,
+        }
+    }
+}
+
+/// No member has this node's port and an address of this machine.
+#[derive(Debug)]
+struct NotListed(String);
+
+impl std::fmt::Display for NotListed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
 }
 
 fn find(settings: &Settings, is_here: impl Fn(&Member) -> bool) -> anyhow::Result<usize> {
@@ -21,11 +62,11 @@ fn find(settings: &Settings, is_here: impl Fn(&Member) -> bool) -> anyhow::Resul
         candidates.iter().copied().filter(|index| bound(&settings.initial_members[*index])).collect();
     match (&named[..], &candidates[..]) {
         ([index], _) | ([], [index]) => Ok(*index),
-        ([], []) => bail!(
+        ([], []) => bail!(NotListed(format!(
             "initial-members does not list this node: none of {} is an address of this machine with port {}",
             list(settings),
             settings.client_port()
-        ),
+        ))),
         _ => bail!(
             "initial-members lists this machine and port {} more than once among {}: name this node's address in bind",
             settings.client_port(),

@@ -38,7 +38,7 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::process::ExitCode;
 
 use node::config::{self, Disk, Invocation};
-use process::{allocator, environment};
+use process::{allocator, environment, restart, systemd};
 use sentinel_mode::{standalone, voter};
 use tools::run;
 
@@ -57,11 +57,14 @@ pub fn run(store_options: StoreOptions) -> ExitCode {
     if is_sentinel && !args.iter().any(says_what_to_do) {
         args.push(b"--sentinel".to_vec());
     }
+    let is_check = args.first().is_some_and(|first| first == restart::CHECK_FLAG.as_bytes());
     let variables = match environment::read() {
         Ok(variables) => variables,
-        Err(error) => return end(Err(error)),
+        Err(error) => return fail_for_good(&format!("cairn-server: {error:#}")),
     };
-    match config::load_with(&args, &variables, &Disk) {
+    match config::load_with(&args[usize::from(is_check)..], &variables, &Disk) {
+        Ok(Invocation::Run(loaded)) if is_check => end(tls::check_files(&loaded.settings)),
+        Ok(_) if is_check => ExitCode::SUCCESS,
         Ok(Invocation::Version) => print(&version()),
         Ok(Invocation::Help) => print(&config::help()),
         Ok(Invocation::Sample) => print(&config::sample()),
@@ -74,8 +77,16 @@ pub fn run(store_options: StoreOptions) -> ExitCode {
             loaded.notes.extend(allocator.err().map(note));
             end(serve::serve(*loaded, store_options))
         }
-        Err(error) => fail(&error.to_string()),
+        Err(error) => fail_for_good(&error.to_string()),
     }
+}
+
+/// Prints why the configuration is refused. Under systemd the exit code tells the unit not to restart the server.
+fn fail_for_good(why: &str) -> ExitCode {
+    /// `EX_CONFIG` of sysexits.h.
+    const BAD_CONFIGURATION: u8 = 78;
+    let failure = fail(why);
+    if systemd::is_parent() { ExitCode::from(BAD_CONFIGURATION) } else { failure }
 }
 
 fn print_result(done: anyhow::Result<Vec<String>>) -> ExitCode {

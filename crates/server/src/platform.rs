@@ -117,7 +117,9 @@ pub(crate) fn start(
         let storage::FreeSpace { free_bytes, unfinished_bytes, is_full } = asked.free_space().ok()?;
         Some(DiskSpace { free_bytes, unfinished_bytes, is_full })
     });
-    Ok((Node::start(start).context("starting the node's threads")?, store))
+    let node = Node::start(start).context("starting the node's threads")?;
+    store.on_sync(node.sync_recorder());
+    Ok((node, store))
 }
 
 /// Starts a proxy-only node. It has no data directory, and a new id at each start.

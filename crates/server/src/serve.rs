@@ -77,15 +77,22 @@ fn run(
 ) -> anyhow::Result<bool> {
     let settings = config.current();
     abort_on_panic();
-    // Check this BEFORE anything is opened: a node that is not in `initial-members` must not bootstrap a Raft group or
-    // a cluster.
-    let member_index =
-        if settings.initial_members.is_empty() { None } else { Some(initial_members::local_index(&settings)?) };
     let tls = Tls::start(config)?;
     let audit = AuditLog::start(config).context("starting the audit log")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting a runtime")?;
     runtime.block_on(async {
         let mut signals = Signals::new(log, tls.clone(), audit.clone())?;
+        // Check this BEFORE anything is opened: a node that is not in `initial-members` must not bootstrap a Raft group
+        // or a cluster.
+        let member_index = if settings.initial_members.is_empty() {
+            None
+        } else {
+            tokio::select! {
+                biased;
+                _ = signals.stop() => return Ok(false),
+                index = initial_members::await_local_index(&settings) => Some(index?),
+            }
+        };
         let clients = listen_to_clients(&settings)?;
         let operators = OperatorPorts::open(&settings)?;
         let asked_as_sentinel =
@@ -108,6 +115,7 @@ fn run(
             why = node.failure() => bail!(why),
             () = accept(&mut acceptor, &tls, &admission) => pending().await,
             () = tls.maintain() => pending().await,
+            () = systemd::report_status(settings.supervised, || node.check_ready().err().map(|why| why.message().to_owned())) => pending().await,
             why = load_and_announce_ready(&node, config, sets_appendonly, left_at) => ("files cannot be loaded", Some(why)),
         };
         drop(acceptor);

@@ -307,3 +307,11 @@ fn date(seconds: i64) -> String {
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// Checks that the certificate files which a start needs can be loaded.
+pub(crate) fn check_files(settings: &Settings) -> anyhow::Result<()> {
+    match load(settings) {
+        Err((directive, why)) if settings.needs_certificate().is_some() => Err(anyhow!("{directive} {why}")),
+        _ => Ok(()),
+    }
+}

@@ -96,8 +96,8 @@ pub use state::settings::{EvictionPolicy, Fsync, ShardSettings};
 pub use state::users::{SharedUsers, USERS_CHANGED};
 pub use state_machine::{BlockingRead, FeedCopy, OnSettings, StateMachine};
 pub use stats::{
-    CommandLog, ExecutedCommand, HotKeysOptions, HotKeysReport, IoCounters, ScriptDeniedHook, Stats, StatsHooks, Tally,
-    Totals, vm_bytes,
+    CommandLog, Distribution, ExecutedCommand, Histogram, HotKeysOptions, HotKeysReport, IoCounters, ScriptDeniedHook,
+    Stats, StatsHooks, Tally, Totals, vm_bytes,
 };
 pub use transaction::codec::{Field, take_database, take_field};
 pub use transaction::history::{TransactionEvent, TransactionHistory, TransactionStep};

@@ -379,7 +379,10 @@ impl Replica {
             self.snapshot_ms.store(wall_ms, Ordering::Relaxed);
             self.shard.saved_revision.store(self.shard.frozen_revision.load(Ordering::Relaxed), Ordering::Relaxed);
         }
-        self.status.send_replace(status.clone());
+        let before = self.status.send_replace(status.clone());
+        if status.leader.is_some() && (status.term, &status.leader) != (before.term, &before.leader) {
+            self.shard.stats.leader_changes.fetch_add(1, Ordering::Relaxed);
+        }
         begins
     }
 }

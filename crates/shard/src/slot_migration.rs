@@ -153,6 +153,16 @@ impl SlotMigrations {
         }
     }
 
+    /// Infers the outcome of each unfinished migration from the slots that the shard owns now. An incomplete import counts
+    /// as undone, because its keys may be outdated.
+    pub fn outcomes_by_owner(&self, owned: &SlotSet) -> Vec<(u64, MigrationOutcome)> {
+        let left = self.closed.iter().map(|(number, slots)| (*number, !owned.contains_all(slots)));
+        let has_arrived = |import: &ImportingSlots| import.is_complete && owned.contains_all(&import.slots);
+        let arrived = self.importing.iter().map(|(number, import)| (*number, has_arrived(import)));
+        let outcome = |is_moved| if is_moved { MigrationOutcome::Moved } else { MigrationOutcome::Undone };
+        left.chain(arrived).map(|(number, is_moved)| (number, outcome(is_moved))).collect()
+    }
+
     /// Removes the closed slots from `from`.
     pub(crate) fn subtract_closed(&self, from: &mut SlotSet) {
         self.closed.values().for_each(|slots| from.subtract(slots));

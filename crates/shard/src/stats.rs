@@ -7,6 +7,7 @@
 
 mod command_log;
 mod errors;
+mod histogram;
 mod hot_keys;
 mod latency;
 mod tally;
@@ -26,6 +27,7 @@ use crate::blocked::CheckPermissions;
 pub use command_log::CommandLog;
 pub(crate) use command_log::TruncationLimits;
 use errors::ErrorCounts;
+pub use histogram::{Distribution, Histogram};
 pub(crate) use hot_keys::HotKeys;
 pub use hot_keys::{HotKeysOptions, HotKeysReport};
 pub(crate) use latency::Latency;
@@ -62,6 +64,14 @@ pub struct Stats {
     tracks_latency: Arc<AtomicBool>,
     /// The samples of LATENCY.
     pub latency: Latency,
+    /// The time from the proposal of an entry to its commit, on the leaders of this node.
+    pub commit_latency: Histogram,
+    /// The time that the syncs of the log take.
+    pub sync_latency: Histogram,
+    /// How often a replica on this node has seen a new leader of its shard.
+    pub leader_changes: AtomicU64,
+    /// The time up to which the last complete backup reaches, in ms since 1970; 0 if none was reported.
+    pub backup_ms: AtomicU64,
     rates: Mutex<Rates>,
 }
 
@@ -110,6 +120,8 @@ pub struct IoCounters {
     pub hits: AtomicU64,
     /// Keys that reads have not found.
     pub misses: AtomicU64,
+    /// The time from the arrival of a command to its reply.
+    pub latency: Histogram,
 }
 
 /// A command that has run.
@@ -206,6 +218,11 @@ impl Stats {
     /// Keys that reads have not found.
     pub fn misses(&self) -> u64 {
         self.sum(|counts| &counts.misses)
+    }
+
+    /// The time from the arrival of a command to its reply.
+    pub fn client_latency(&self) -> Distribution {
+        Distribution::of(self.counts.iter().map(|counts| &counts.latency))
     }
 
     fn sum(&self, counter: impl Fn(&IoCounters) -> &AtomicU64) -> u64 {
@@ -318,7 +335,7 @@ impl Stats {
     /// Resets all statistics, for CONFIG RESETSTAT.
     pub fn reset(&self) {
         for counts in &self.counts {
-            let IoCounters { commands, bytes_in, bytes_out, reads, writes, hits, misses } = counts;
+            let IoCounters { commands, bytes_in, bytes_out, reads, writes, hits, misses, latency: _ } = counts;
             for counter in [commands, bytes_in, bytes_out, reads, writes, hits, misses] {
                 counter.store(0, Ordering::Relaxed);
             }

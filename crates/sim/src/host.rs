@@ -19,7 +19,7 @@ use crate::clock::SimClock;
 use crate::disk::{Pace, SimDisk};
 use crate::durability::DurabilityTracker;
 use crate::net::Net;
-use crate::platform::{LOG_BOUNDS, SimManifestStore, SimNotes, SimRandom, SimThreads};
+use crate::platform::{LOG_BOUNDS, NoProcesses, SimManifestStore, SimNotes, SimRandom, SimThreads};
 use crate::seed::Seed;
 use crate::tasks;
 use crate::trace::{Topic, Trace};
@@ -189,6 +189,10 @@ impl Host {
         local_set.unhandled_panic(UnhandledPanic::ShutdownRuntime);
         for main in threads.take() {
             local_set.spawn_local(async move { main().await });
+        }
+        if node.config().current().admin_port != 0 {
+            let node = node.clone();
+            local_set.spawn_local(async move { node.serve_admin_requests(Box::new(NoProcesses)).await });
         }
         let failure: Rc<RefCell<Option<String>>> = Rc::default();
         let (watched, failure_slot) = (node.clone(), Rc::clone(&failure));

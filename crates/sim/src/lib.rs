@@ -17,6 +17,7 @@
 //! simulate a cluster (`cluster`): an operator forms it with the commands of `redis-cli --cluster`, adds and removes
 //! nodes and migrates slots, and clients follow redirections. Cluster runs also check the state of the nodes, for
 //! example that no slot is served by two shards. In either kind of run, the clients may use the proxy port (`proxy`).
+//! `recovery` has runs of its own, because a recovery may lose acknowledged writes.
 //!
 //! Limits: there is only one thread, so races inside a node are not found. Sockets, sled, gRPC and the operating system
 //! are tested elsewhere. README.md says more.
@@ -29,10 +30,12 @@ mod durability;
 mod host;
 mod host_fault;
 mod hosts;
+mod mode;
 mod net;
 mod oracle;
 mod platform;
 mod proxy;
+mod recovery;
 mod response;
 mod router;
 mod run;
@@ -42,5 +45,5 @@ mod tasks;
 mod trace;
 mod workload;
 
-pub use run::{Mode, Report, run};
+pub use mode::{Mode, Report, run};
 pub use trace::Show;

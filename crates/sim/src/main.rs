@@ -5,7 +5,8 @@
 //! cargo run -p sim -- [MODE] --seeds N [--from S]
 //! ```
 //!
-//! MODE is `--cluster`, `--moves`, `--relaxed`, `--waiting`, `--scripts`, `--memory`, `--proxy` or `--transactions`.
+//! MODE is `--cluster`, `--moves`, `--relaxed`, `--waiting`, `--scripts`, `--memory`, `--proxy`, `--transactions`
+//! or `--recovery`.
 
 #![expect(clippy::print_stdout, reason = "a command line talks on standard output")]
 
@@ -42,6 +43,9 @@ struct Options {
     /// Mode: transactions across shards
     #[arg(long, group = "mode")]
     transactions: bool,
+    /// Mode: the recovery from a lost majority
+    #[arg(long, group = "mode")]
+    recovery: bool,
     /// Run this seed, and print every event
     #[arg(long, value_name = "S", group = "which")]
     seed: Option<u64>,
@@ -64,6 +68,7 @@ impl Options {
             (self.memory, Mode::Memory),
             (self.proxy, Mode::Proxy),
             (self.transactions, Mode::Transactions),
+            (self.recovery, Mode::Recovery),
         ];
         flags.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Shard)
     }

@@ -124,3 +124,20 @@ impl ManifestStore for SimManifestStore {
         Ok(())
     }
 }
+
+/// The admin API of a simulated node starts no processes.
+pub(crate) struct NoProcesses;
+
+impl node::Launcher for NoProcesses {
+    fn start(&self, _: &node::JobSpec, _: Option<String>) -> io::Result<Box<dyn node::Job>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn is_replaced(&self) -> bool {
+        false
+    }
+
+    fn check(&self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}

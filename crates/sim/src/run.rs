@@ -1,10 +1,8 @@
-//! Runs one seed in one mode, in virtual time and on one thread.
+//! What all kinds of runs share: the hosts, the oracle, and virtual time on one thread.
 //!
 //! `shard/run.rs` and `cluster/run.rs` describe the phases of a run.
 
 use std::cell::RefCell;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -18,8 +16,8 @@ use crate::hosts::{Hosts, HostsConfig, SharedHosts};
 use crate::oracle::{Oracle, WaitChecker};
 use crate::proxy::{ProxyClients, Tag};
 use crate::seed::Seed;
-use crate::trace::{Show, Trace};
-use crate::{cluster, shard, tasks};
+use crate::tasks;
+use crate::trace::Trace;
 
 /// How often the replicas are checked.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_millis(20);
@@ -28,45 +26,6 @@ pub(crate) const LIVE_WITHIN: Duration = Duration::from_secs(60);
 
 /// The most polls of tasks at one moment of virtual time. More means that tasks wake each other endlessly.
 const POLLS_PER_INSTANT_MAX: u64 = 300_000;
-
-/// What is simulated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mode {
-    /// One shard, with one voter or three.
-    Shard,
-    /// A cluster of six nodes and three shards, with its metadata group. A seventh node joins and leaves.
-    Cluster,
-    /// One shard of three voters that acknowledge writes before they sync them, and that lose power one at a time.
-    Relaxed,
-    /// One shard of three voters, whose clients spend half of their time waiting in BLPOP and similar commands.
-    Waiting,
-    /// One shard of three voters, whose clients send most of their commands through scripts and functions.
-    Scripts,
-    /// One shard of three voters at its memory limit, whose clients write more than fits.
-    Memory,
-    /// A cluster in which the slots of all keys migrate repeatedly.
-    Moves,
-    /// Clients of the proxy port, which never retry. Even seeds have three voters without a cluster, and odd seeds a
-    /// cluster whose slots migrate repeatedly.
-    Proxy,
-    /// A cluster whose slots migrate repeatedly, while clients of the proxy port run transactions across shards.
-    Transactions,
-}
-
-/// The result of a run.
-#[derive(Clone, Debug)]
-pub struct Report {
-    /// The run's seed.
-    pub seed: u64,
-    /// The planned faults, one per line.
-    pub plan: String,
-    /// How many operations clients got replies to.
-    pub completed_count: usize,
-    /// The hash of everything that happened. The same seed gives the same hash.
-    pub trace: u64,
-    /// Why the run failed, if it did.
-    pub failure: Option<String>,
-}
 
 /// The outcome of a run.
 pub(crate) struct RunOutcome {
@@ -113,6 +72,11 @@ pub(crate) trait Scenario: Sized {
     /// The hosts and the oracle.
     fn harness(&self) -> &Harness;
 
+    /// How many replies clients have got.
+    fn completed_count(&self) -> usize {
+        self.harness().oracle.borrow().completed_count()
+    }
+
     /// Runs all phases of the simulation. Every host is already on when this is called.
     ///
     /// # Errors
@@ -130,52 +94,8 @@ pub(crate) trait Scenario: Sized {
             self.harness().oracle.borrow().verify()
         };
         let result = lived.await.map_err(|why| format!("{why}\n{}", self.describe()));
-        let completed_count = self.harness().oracle.borrow().completed_count();
-        RunOutcome { completed_count, result }
+        RunOutcome { completed_count: self.completed_count(), result }
     }
-}
-
-/// A closure that starts a run with this trace. It must be called inside the run's runtime.
-type RunStarter = Box<dyn FnOnce(Trace) -> Pin<Box<dyn Future<Output = RunOutcome>>>>;
-
-/// Runs one seed. `show` gets every event as a line.
-pub fn run(mode: Mode, seed: u64, show: Option<Show>) -> Report {
-    let root = Seed::new(seed);
-    let of_shard = |plan: shard::Plan| -> (String, RunStarter) {
-        (plan.to_string(), Box::new(move |trace| Box::pin(shard::Run::new(root, plan, trace).all())))
-    };
-    let of_cluster = |plan: cluster::Plan| -> (String, RunStarter) {
-        (plan.to_string(), Box::new(move |trace| Box::pin(cluster::Run::new(root, plan, trace).all())))
-    };
-    let (plan, ready) = match mode {
-        Mode::Shard => of_shard(shard::Plan::draw(root)),
-        Mode::Relaxed => of_shard(shard::Plan::draw_relaxed(root)),
-        Mode::Waiting => of_shard(shard::Plan::draw_waiting(root)),
-        Mode::Scripts => of_shard(shard::Plan::draw_scripts(root)),
-        Mode::Memory => of_shard(shard::Plan::draw_memory(root)),
-        Mode::Cluster => of_cluster(cluster::Plan::draw(root)),
-        Mode::Moves => of_cluster(cluster::Plan::draw_migrations(root)),
-        Mode::Proxy if seed.is_multiple_of(2) => of_shard(shard::Plan::draw_proxied(root)),
-        Mode::Proxy => of_cluster(cluster::Plan::draw_proxied(root)),
-        Mode::Transactions => of_cluster(cluster::Plan::draw_transactions(root)),
-    };
-    let mut report = Report { seed, plan, completed_count: 0, trace: 0, failure: None };
-    let ran = catch_unwind(AssertUnwindSafe(|| simulate(root, show, ready, &mut report)));
-    report.failure = match ran {
-        Ok(Ok(())) => None,
-        Ok(Err(why)) => Some(why),
-        Err(_) => Some("a panic, shown above".to_owned()),
-    };
-    report
-}
-
-fn simulate(seed: Seed, show: Option<Show>, ready: RunStarter, report: &mut Report) -> Result<(), String> {
-    let (ended, trace) = in_virtual_time(seed, async {
-        let trace = Trace::new(show);
-        (ready(trace.clone()).await, trace.hash())
-    })?;
-    (report.completed_count, report.trace) = (ended.completed_count, trace);
-    ended.result
 }
 
 /// Runs a future in virtual time on this thread, with all randomness from the seed.

@@ -102,6 +102,15 @@ fn transactions_across_shards_hold() {
     hold_within(Mode::Transactions, 1..4, 0..u64::MAX);
 }
 
+/// A cluster continues from its best surviving copies, and lost nodes never use their old replicas.
+#[test]
+fn a_cluster_is_recovered() {
+    for seed in 0..3 {
+        let report = sim::run(Mode::Recovery, seed, None);
+        assert_eq!(report.failure, None, "seed {seed}\n{}", report.plan);
+    }
+}
+
 #[test]
 fn a_cluster_holds() {
     hold_within(Mode::Cluster, 0..2, 0..100);

@@ -87,6 +87,7 @@ impl Store {
             groups: Mutex::new(groups),
             durability: Mutex::default(),
             may_upgrade: AtomicBool::new(false),
+            on_sync: std::sync::OnceLock::new(),
             invalidations: AtomicU64::new(0),
             failure: watch::Sender::new(None),
         });
@@ -119,6 +120,12 @@ impl Store {
             // Cannot happen: the sender lives as long as this handle.
             Err(_) => std::future::pending().await,
         }
+    }
+
+    /// Passes the duration of each sync that an acknowledgement waits for, with its write, to `record`. Only the first
+    /// call has an effect.
+    pub fn on_sync(&self, record: impl Fn(Duration) + Send + Sync + 'static) {
+        self.0.shared.on_sync.get_or_init(|| Box::new(record));
     }
 
     /// The free space on the disk.

@@ -13,8 +13,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -55,6 +55,8 @@ pub(crate) struct Shared {
     /// Counts the changes that remove entries or move their payloads. It grows BEFORE such a change takes effect, so a
     /// read during which it stays the same has seen a stable log.
     pub(crate) invalidations: AtomicU64,
+    /// Gets the duration of each round that syncs.
+    pub(crate) on_sync: OnceLock<Box<dyn Fn(Duration) + Send + Sync>>,
     /// The fatal error after which nothing is written any more, as a message for the operator.
     pub(crate) failure: watch::Sender<Option<String>>,
 }
@@ -295,9 +297,13 @@ impl Writer {
         if std::mem::take(&mut round.marks_first) {
             self.write_marks()?;
         }
+        let began = now();
         self.write_plan()?;
         if std::mem::take(&mut round.needs_sync) {
             self.sync()?;
+            if let Some(record) = self.shared.on_sync.get() {
+                record(now() - began);
+            }
         }
         for (group, end) in round.purges.drain(..) {
             self.disk.release(None, group, end);

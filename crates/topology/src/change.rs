@@ -244,6 +244,17 @@ pub enum Change {
         /// The name of the machine; empty for none.
         host: String,
     },
+    /// Continues a group that has lost its majority from the copy on one node; see [`Recovery`](crate::Recovery).
+    Recover {
+        /// The group.
+        group: Group,
+        /// The new generation of the group. It must be higher than the current one.
+        generation: u64,
+        /// The node whose copy continues. If it has none, the group restarts empty.
+        node: NodeId,
+        /// The new id of that copy.
+        replica: ReplicaId,
+    },
 }
 
 /// Describes a single-node cluster that asks to join another cluster; see

@@ -58,7 +58,7 @@ mod topology;
 mod view;
 
 pub use change::{Change, DecodeError, Joiner, Outcome, Setting, batch_format, decode_batch, encode_batch};
-pub use codec::{FIRST_FORMAT, NEWEST_FORMAT};
+pub use codec::{FIRST_FORMAT, NEWEST_FORMAT, WITH_RECOVERIES};
 pub use failure_domains::{Risk, pair};
 pub use ids::{ClusterId, Group, NodeId, ReplicaId, ShardId};
 pub use member::{Endpoint, Node, Replica, Standing};
@@ -69,6 +69,7 @@ pub use placement::{LIVE_WITHIN_MS, Liveness, QUIET_MS, plan, promote, release};
 pub use refusal::Refusal;
 pub use shard::{Closing, Fence, Leader, Shard};
 pub use topology::{
-    FUNCTIONS_BYTES_MAX, Functions, InitialNode, Meeting, NODES_MAX, Phase, Topology, USERS_BYTES_MAX, Users,
+    FUNCTIONS_BYTES_MAX, Functions, InitialNode, Meeting, NODES_MAX, Phase, Recovery, Topology, USERS_BYTES_MAX, Users,
+    first_term, generation_of,
 };
 pub use view::{Coverage, Mark, Overlay, Role, Route, ShardLeader, View, ViewNode};

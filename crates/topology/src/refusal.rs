@@ -88,6 +88,8 @@ pub enum Refusal {
     /// This node has not reported which formats it reads, and the change needs a newer format. The proposing node
     /// returns this refusal.
     FormatsUnknown(NodeId),
+    /// Another recovery has already begun this generation of the group.
+    AlreadyRecovered,
 }
 
 impl fmt::Display for Refusal {
@@ -138,6 +140,7 @@ impl fmt::Display for Refusal {
             Self::FunctionsTooLarge => "the functions have more than 64 MiB",
             Self::TooManyMigrations => "too many slots are being moved",
             Self::UsersTooLarge => "the users have more than 16 MiB",
+            Self::AlreadyRecovered => "the group was recovered in the meantime",
             Self::Unreadable => "all nodes must run a version that knows this change, without hold-formats",
         };
         f.write_str(text)

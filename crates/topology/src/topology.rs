@@ -8,6 +8,7 @@ mod migrations;
 mod operations;
 #[cfg(test)]
 mod properties;
+mod recovery;
 #[cfg(test)]
 mod released;
 mod slots;
@@ -18,6 +19,7 @@ mod users;
 
 pub use functions::{FUNCTIONS_BYTES_MAX, Functions};
 pub use join::Meeting;
+pub use recovery::{Recovery, first_term, generation_of};
 pub use users::{USERS_BYTES_MAX, Users};
 
 use std::collections::{BTreeMap, VecDeque};
@@ -100,6 +102,7 @@ pub struct Topology {
     migrations: migrations::Migrations,
     operations: Vec<Arc<Operation>>,
     users: Users,
+    recoveries: BTreeMap<Group, Recovery>,
 }
 
 impl Topology {
@@ -136,6 +139,7 @@ impl Topology {
             migrations: migrations::Migrations::default(),
             operations: Vec::new(),
             users: Users::default(),
+            recoveries: BTreeMap::new(),
         }
     }
 
@@ -337,6 +341,11 @@ impl Topology {
             };
             ensure(!shard.replicas.iter().any(|replica| astray(&replica)), "what is visible is at home")?;
         }
+        let is_past = |recovery: &Recovery| recovery.generation > 0 && recovery.version <= self.version;
+        ensure(
+            self.recoveries.values().all(is_past),
+            "a recovery has a generation, and is not newer than the topology",
+        )?;
         self.check_migrations()?;
         self.check_operations()?;
         self.check_replicas(&self.meta)

@@ -53,7 +53,7 @@ pub(crate) fn image(tree: &Tree, program: Option<PathBuf>) -> Outcome {
     let context = tree.target().join("image");
     let failed = |error: std::io::Error| Error::Failed(format!("{}: {error}", context.display()));
     fs::create_dir_all(context.join("deploy")).map_err(failed)?;
-    for file in ["deploy/entrypoint.sh", "deploy/image.conf"] {
+    for file in ["deploy/entrypoint.sh", "deploy/healthcheck.sh", "deploy/image.conf"] {
         fs::copy(tree.root().join(file), context.join(file)).map_err(failed)?;
     }
     for (name, built) in [("cairn-admin", program.with_file_name("cairn-admin")), ("cairn-server", program)] {

@@ -40,7 +40,7 @@ struct Mode {
     seeds_max: u64,
 }
 
-const MODES: [Mode; 9] = [
+const MODES: [Mode; 10] = [
     Mode { dir: "crates/sim/mutants", flags: &[], seeds_max: 1000 },
     Mode { dir: "crates/sim/mutants/relaxed", flags: &["--relaxed"], seeds_max: 1000 },
     Mode { dir: "crates/sim/mutants/waiting", flags: &["--waiting"], seeds_max: 1000 },
@@ -50,6 +50,7 @@ const MODES: [Mode; 9] = [
     Mode { dir: "crates/sim/mutants/moves", flags: &["--moves"], seeds_max: 200 },
     Mode { dir: "crates/sim/mutants/proxy", flags: &["--proxy"], seeds_max: 200 },
     Mode { dir: "crates/sim/mutants/transactions", flags: &["--transactions"], seeds_max: 200 },
+    Mode { dir: "crates/sim/mutants/recovery", flags: &["--recovery"], seeds_max: 200 },
 ];
 
 /// A seeded bug.

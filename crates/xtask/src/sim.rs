@@ -15,7 +15,7 @@ use crate::stage::{Error, Outcome, Stages, expect_success};
 use crate::tree::Tree;
 
 /// The flags that choose a mode.
-const MODES: [(&str, &str); 8] = [
+const MODES: [(&str, &str); 9] = [
     ("cluster", "Six nodes that form a cluster"),
     ("moves", "A cluster that migrates slots all the time"),
     ("relaxed", "A shard that acknowledges before it syncs (appendfsync everysec)"),
@@ -24,6 +24,7 @@ const MODES: [(&str, &str); 8] = [
     ("memory", "A shard at its memory limit"),
     ("proxy", "Clients of proxy-port: three voters for even seeds, a cluster for odd seeds"),
     ("transactions", "A cluster whose proxy clients run transactions across shards"),
+    ("recovery", "A cluster that loses a majority for good, and is recovered"),
 ];
 
 /// From this many seeds on, the simulator is built optimised. That takes some minutes once, and makes it six times as

@@ -68,6 +68,7 @@ pub fn refusal_line(refusal: Refusal) -> String {
         | Refusal::SlotsOverlap(_)
         | Refusal::AlreadyMember
         | Refusal::Forgotten
+        | Refusal::AlreadyRecovered
         | Refusal::NodeTaken
         | Refusal::NotHidden
         | Refusal::IdTaken

@@ -12,7 +12,7 @@ const AFTER_HELP: &str = "\
 A NODE is its address for clients, its name, or the first 8 digits of its id.
 
 Exit codes: 0 done, or well; 1 refused or failed; 2 wrong arguments; 3 no answer, so a change may or may not be done;
-4 not allowed. Of status also: 5 at risk; 6 clients get errors.";
+4 not allowed. Of status also: 5 at risk; 6 clients get errors. Of set also: 5 a node that is down lacks the value.";
 
 /// Looks after a Cairn cluster or server
 #[derive(Parser)]
@@ -114,6 +114,8 @@ pub(super) enum Query {
         #[arg(long, short)]
         follow: bool,
     },
+    /// Print the events that the node has seen since its start
+    History,
     /// List the slow commands and the refusals of all nodes
     Activity,
     /// Find the keys that take most time
@@ -149,8 +151,8 @@ pub(super) enum Change {
         /// HOST:PORT of the new node
         by: String,
     },
-    /// Promote this replica to master. If a master is named, promote one of its replicas
-    Failover { node: String },
+    /// Change the master of a shard
+    Failover(Failover),
     /// Move slots with their keys
     Move {
         /// The slots, such as 0-99,200
@@ -187,7 +189,7 @@ pub(super) enum Change {
     },
     /// Delete a user on all nodes
     DeleteUser { name: String },
-    /// Change a directive on all nodes
+    /// Change a directive on all nodes that answer
     Set {
         name: String,
         #[arg(allow_negative_numbers = true)]
@@ -196,6 +198,27 @@ pub(super) enum Change {
         #[arg(long)]
         save: bool,
     },
+}
+
+#[derive(Args)]
+#[group(required = true, multiple = false)]
+pub(super) struct Failover {
+    /// Make this node the master, unless it is one. Safe to repeat
+    #[arg(long, value_name = "NODE")]
+    to: Option<String>,
+    /// Make a replica of this node the master, unless the node is a replica. Safe to repeat
+    #[arg(long, value_name = "NODE")]
+    from: Option<String>,
+    /// Reverse the role of this node. A second call undoes the first
+    node: Option<String>,
+}
+
+impl Failover {
+    /// The node, and the role that it should have; empty for the one that it does not have.
+    pub(super) fn node_and_role(self) -> (String, &'static str) {
+        let named = [(self.to, "master"), (self.from, "replica"), (self.node, "")];
+        named.into_iter().find_map(|(node, role)| Some((node?, role))).expect("clap requires one of them")
+    }
 }
 
 #[derive(Args)]

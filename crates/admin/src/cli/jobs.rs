@@ -37,8 +37,9 @@ Examples:
 
 pub(super) const RECOVER_EXAMPLES: &str = "\
 Examples:
-  cairn-admin recover --force                                   a running server goes on alone
-  cairn-admin recover --config /etc/cairn/cairn.conf            the same for a stopped one
+  cairn-admin recover                                           show the best copies, ask, and go on from them
+  cairn-admin recover 212e4d31 --allow-empty --force            one shard of a cluster, even if no copy is left
+  cairn-admin recover --config /etc/cairn/cairn.conf            a stopped server goes on alone
   cairn-admin recover --dir /var/lib/cairn --output rescued     a stopped node's shards become a backup";
 
 /// A command that runs on the operator's machine.
@@ -134,6 +135,9 @@ pub struct RestoreArguments {
     /// supplies one
     #[arg(long, value_name = "URL", conflicts_with_all = ["dir", "config", "files"])]
     pub into: Option<String>,
+    /// Restore only the keys of these slots, such as 0-99,200, into a running server or cluster
+    #[arg(long, value_name = "SLOTS", conflicts_with_all = ["dir", "config", "files"])]
+    pub slots: Option<String>,
     /// Write this data directory, which must be empty or new
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
@@ -160,7 +164,7 @@ pub struct RestoreArguments {
     pub allow_partial: bool,
     /// Flags for `cairn-server --restore`
     #[arg(last = true, hide = true)]
-    #[arg(conflicts_with_all = ["store", "at", "into", "dir", "config", "shard", "files", "replace", "keep_existing", "skip_users", "allow_partial"])]
+    #[arg(conflicts_with_all = ["store", "at", "into", "slots", "dir", "config", "shard", "files", "replace", "keep_existing", "skip_users", "allow_partial"])]
     pub further: Vec<String>,
 }
 
@@ -259,9 +263,13 @@ impl ImportArguments {
 /// The arguments of `recover`.
 #[derive(Args, Clone, Default)]
 pub struct RecoverArguments {
-    /// The running server that continues. Default: the one with the longest log
-    #[arg(conflicts_with_all = ["dir", "config"])]
+    /// In a cluster: the shard to recover (default: all that need it). Otherwise: the running server that continues
+    /// (default: the one with the longest log)
+    #[arg(value_name = "SHARD|NODE", conflicts_with_all = ["dir", "config"])]
     pub node: Option<String>,
+    /// Let a shard without any surviving copy restart without keys
+    #[arg(long, conflicts_with_all = ["dir", "config"])]
+    pub allow_empty: bool,
     /// The data directory of a stopped node on this machine
     #[arg(long, value_name = "DIR", group = "stopped")]
     pub dir: Option<PathBuf>,

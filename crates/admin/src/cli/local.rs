@@ -81,7 +81,7 @@ impl Operator {
     /// Prints what a job has done.
     pub(super) fn report(&self, steps: Vec<String>) {
         steps.iter().for_each(|step| self.print_status(step));
-        self.conclude(&Outcome { steps, operations: Vec::new() });
+        self.conclude(&Outcome { steps, ..Outcome::default() });
     }
 
     /// Handles flags after `--`: runs `cairn-server` with these flags and the address of a master.
@@ -110,7 +110,7 @@ impl Operator {
                 return Err(Status::aborted(format!("cairn-server has failed ({ended})")));
             }
         }
-        self.conclude(&Outcome { steps: vec![step], operations: Vec::new() });
+        self.conclude(&Outcome { steps: vec![step], ..Outcome::default() });
         Ok(())
     }
 }

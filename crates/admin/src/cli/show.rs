@@ -1,7 +1,9 @@
 //! Formats results as text for people.
 
+use std::time::Duration;
+
 use admin_api::{Cluster, Event, Incident, Keys, Node, Operation, RecentActivity, Setting, Shard, Warning, short_id};
-use indicatif::HumanBytes;
+use indicatif::{HumanBytes, HumanDuration};
 
 /// The status shows at most this many problems, with two lines each. So it has at most ten lines, not counting
 /// warnings.
@@ -70,7 +72,11 @@ pub(super) fn nodes(nodes: &[Node]) -> String {
 pub(super) fn shards(shards: &[Shard]) -> String {
     let row = |shard: &Shard| {
         let others = shard.replicas.iter().filter(|replica| replica.address != shard.leader).map(|replica| {
-            let lag = if replica.is_in_touch { format!("lag {}", replica.lag_entries) } else { "away".to_owned() };
+            let lag = match replica {
+                _ if replica.is_in_touch => format!("lag {}", replica.lag_entries),
+                _ if replica.has_copy => format!("no leader, log ends at {}", replica.last_index),
+                _ => "away".to_owned(),
+            };
             format!("{} ({lag})", replica.address)
         });
         let others = others.collect::<Vec<_>>().join(", ");
@@ -98,6 +104,11 @@ pub(super) fn progress(operation: &Operation) -> String {
 
 pub(super) fn event(event: &Event) -> String {
     format!("{}  {:9}  {}", time(event.time_ms), event.topic, event.text)
+}
+
+/// Adds the event's age, because its time has no date.
+pub(super) fn past_event(past: &Event, now_ms: u64) -> String {
+    format!("{} ({} ago)", event(past), HumanDuration(Duration::from_millis(now_ms.saturating_sub(past.time_ms))))
 }
 
 pub(super) fn activity(activity: &RecentActivity) -> String {

@@ -27,6 +27,10 @@ impl Operator {
                 old.address
             )));
         }
+        // Check all nodes first, so that a bad file does not stop the upgrade halfway.
+        for node in nodes.iter().filter(|_| upgrade.command.is_none()) {
+            self.client.restart(NodeRequest { node: node.id.clone(), dry_run: true, ..NodeRequest::default() }).await?;
+        }
         let mut outcome = Outcome::default();
         for (count, node) in nodes.iter().enumerate() {
             let step = format!("restart {} ({} of {})", node.address, count + 1, nodes.len());

@@ -127,6 +127,28 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Events"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Returns the events that the node has seen since its start, and the load of the last hour.
+        pub async fn history(
+            &mut self,
+            request: impl tonic::IntoRequest<::admin_api::HistoryRequest>,
+        ) -> std::result::Result<tonic::Response<::admin_api::Timeline>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cairn.admin.v1.Admin/History",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cairn.admin.v1.Admin", "History"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Returns the slow commands and ACL denials of all nodes.
         pub async fn activity(
             &mut self,
@@ -327,7 +349,8 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Restart"));
             self.inner.unary(req, path, codec).await
         }
-        /// Makes this node of a replicated server continue alone, after the permanent loss of its majority. Needs `force`.
+        /// Continues from the best surviving copy, after the permanent loss of a majority. Needs `force`. In a cluster it recovers the
+        /// metadata group and all shards that need it, or only the shard that `node` names. In a replicated server, `node` continues alone.
         pub async fn recover(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::NodeRequest>,
@@ -550,7 +573,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Settings"));
             self.inner.unary(req, path, codec).await
         }
-        /// Changes a directive on all nodes.
+        /// Changes a directive on all nodes that answer.
         pub async fn set(
             &mut self,
             request: impl tonic::IntoRequest<::admin_api::SetRequest>,
@@ -600,6 +623,11 @@ pub mod admin_server {
             &self,
             request: tonic::Request<::admin_api::Empty>,
         ) -> std::result::Result<tonic::Response<Self::EventsStream>, tonic::Status>;
+        /// Returns the events that the node has seen since its start, and the load of the last hour.
+        async fn history(
+            &self,
+            request: tonic::Request<::admin_api::HistoryRequest>,
+        ) -> std::result::Result<tonic::Response<::admin_api::Timeline>, tonic::Status>;
         /// Returns the slow commands and ACL denials of all nodes.
         async fn activity(
             &self,
@@ -648,7 +676,8 @@ pub mod admin_server {
             &self,
             request: tonic::Request<::admin_api::NodeRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
-        /// Makes this node of a replicated server continue alone, after the permanent loss of its majority. Needs `force`.
+        /// Continues from the best surviving copy, after the permanent loss of a majority. Needs `force`. In a cluster it recovers the
+        /// metadata group and all shards that need it, or only the shard that `node` names. In a replicated server, `node` continues alone.
         async fn recover(
             &self,
             request: tonic::Request<::admin_api::NodeRequest>,
@@ -701,7 +730,7 @@ pub mod admin_server {
             tonic::Response<::admin_api::SettingList>,
             tonic::Status,
         >;
-        /// Changes a directive on all nodes.
+        /// Changes a directive on all nodes that answer.
         async fn set(
             &self,
             request: tonic::Request<::admin_api::SetRequest>,
@@ -869,6 +898,51 @@ pub mod admin_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cairn.admin.v1.Admin/History" => {
+                    #[allow(non_camel_case_types)]
+                    struct HistorySvc<T: Admin>(pub Arc<T>);
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<::admin_api::HistoryRequest>
+                    for HistorySvc<T> {
+                        type Response = ::admin_api::Timeline;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<::admin_api::HistoryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::history(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HistorySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -45,6 +45,15 @@ pub struct Cluster {
     /// The warnings of all nodes, without duplicates. Unlike problems, they do not block a restart or an upgrade.
     #[prost(message, repeated, tag = "12")]
     pub warnings: ::prost::alloc::vec::Vec<Warning>,
+    /// In a cluster: the group that stores the topology. It has no slots and no keys.
+    #[prost(message, optional, tag = "13")]
+    pub metadata: ::core::option::Option<Shard>,
+    /// While the cluster is being formed: the nodes in `initial-members` that do not answer.
+    #[prost(string, repeated, tag = "14")]
+    pub missing_members: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the nodes form the cluster by themselves, from `initial-members`.
+    #[prost(bool, tag = "15")]
+    pub has_initial_members: bool,
 }
 /// A node.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -126,6 +135,33 @@ pub struct Process {
     /// Warnings about the node's configuration.
     #[prost(message, repeated, tag = "14")]
     pub warnings: ::prost::alloc::vec::Vec<Warning>,
+    /// The newest format of the topology that the node reads.
+    #[prost(uint32, tag = "15")]
+    pub topology_format: u32,
+    /// The latency of all commands since the start, as clients see it.
+    #[prost(message, optional, tag = "16")]
+    pub latency: ::core::option::Option<Histogram>,
+    /// `http-port`; 0 if the node has no console.
+    #[prost(uint32, tag = "17")]
+    pub http_port: u32,
+    /// `tls-http`.
+    #[prost(bool, tag = "18")]
+    pub has_tls_http: bool,
+}
+/// Counts of durations.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Histogram {
+    /// The upper bounds of the buckets in microseconds, ascending.
+    #[prost(uint64, repeated, tag = "1")]
+    pub bounds_us: ::prost::alloc::vec::Vec<u64>,
+    /// For each bound, the number of durations up to that bound.
+    #[prost(uint64, repeated, tag = "2")]
+    pub cumulative_counts: ::prost::alloc::vec::Vec<u64>,
+    /// The number of all durations.
+    #[prost(uint64, tag = "3")]
+    pub count: u64,
 }
 /// A shard: its slots and its replicas.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -153,6 +189,12 @@ pub struct Shard {
     /// Sorted by address.
     #[prost(message, repeated, tag = "7")]
     pub replicas: ::prost::alloc::vec::Vec<Replica>,
+    /// Set for the metadata group.
+    #[prost(bool, tag = "8")]
+    pub is_metadata: bool,
+    /// How often an operator has recovered the group.
+    #[prost(uint64, tag = "9")]
+    pub recoveries: u64,
 }
 /// A replica of a shard.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -180,6 +222,27 @@ pub struct Replica {
     /// How many entries the replica is behind the most advanced replica.
     #[prost(uint64, tag = "7")]
     pub lag_entries: u64,
+    /// The node answers, and the replica's log is not empty.
+    #[prost(bool, tag = "8")]
+    pub has_copy: bool,
+    /// The term of the last log entry.
+    #[prost(uint64, tag = "9")]
+    pub last_term: u64,
+    /// The index of the last log entry.
+    #[prost(uint64, tag = "10")]
+    pub last_index: u64,
+    /// The time of the last applied entry; 0 if it is not known.
+    #[prost(uint64, tag = "11")]
+    pub last_write_ms: u64,
+    /// The replica may have lost writes, and does not vote.
+    #[prost(bool, tag = "12")]
+    pub is_quarantined: bool,
+    /// The memory that counts against `maxmemory`.
+    #[prost(uint64, tag = "13")]
+    pub memory_bytes: u64,
+    /// The shard's `maxmemory`; 0 means no limit.
+    #[prost(uint64, tag = "14")]
+    pub memory_limit_bytes: u64,
 }
 /// A problem that needs attention.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -198,6 +261,12 @@ pub struct Problem {
     /// The remedy.
     #[prost(string, tag = "4")]
     pub advice: ::prost::alloc::string::String,
+    /// The call that the advice names: "recover" or "replace". Empty if no call helps.
+    #[prost(string, tag = "5")]
+    pub call: ::prost::alloc::string::String,
+    /// For "replace": the id of the node.
+    #[prost(string, tag = "6")]
+    pub node: ::prost::alloc::string::String,
 }
 /// A setting that guarantees less than the operator may expect.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -231,6 +300,52 @@ pub struct Event {
     /// What has happened.
     #[prost(string, tag = "3")]
     pub text: ::prost::alloc::string::String,
+}
+/// The arguments of History.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[serde(deny_unknown_fields)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HistoryRequest {
+    /// The node whose load is wanted. If empty, the load of all nodes together.
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+}
+/// What one node has recorded.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Timeline {
+    /// The last 1000 events, oldest first.
+    #[prost(message, repeated, tag = "1")]
+    pub events: ::prost::alloc::vec::Vec<Event>,
+    /// Oldest first. There is no sample for a time in which the node did not answer.
+    #[prost(message, repeated, tag = "2")]
+    pub samples: ::prost::alloc::vec::Vec<Load>,
+}
+/// The load since the previous sample.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct Load {
+    /// The end of the interval.
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+    /// Commands of clients, without blocking commands and admin calls.
+    #[prost(double, tag = "2")]
+    pub commands_per_second: f64,
+    /// The median latency of these commands; missing if there were none.
+    #[prost(double, optional, tag = "3")]
+    pub p50_us: ::core::option::Option<f64>,
+    /// Their 99th percentile.
+    #[prost(double, optional, tag = "4")]
+    pub p99_us: ::core::option::Option<f64>,
+    /// The memory of the replica that is nearest to its limit; without limits, of the largest.
+    #[prost(uint64, tag = "5")]
+    pub memory_bytes: u64,
+    /// The limit of that replica; 0 means no limit.
+    #[prost(uint64, tag = "6")]
+    pub memory_limit_bytes: u64,
 }
 /// A background operation.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -273,6 +388,9 @@ pub struct Outcome {
     /// The ids of the operations that the call has started. Status and Events show their progress.
     #[prost(string, repeated, tag = "2")]
     pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For Set: the addresses of the nodes that do not answer, and that will not get the change by themselves.
+    #[prost(string, repeated, tag = "3")]
+    pub skipped_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A call about all nodes.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -299,6 +417,12 @@ pub struct NodeRequest {
     /// Proceed despite a risk for the data or for clients.
     #[prost(bool, tag = "3")]
     pub force: bool,
+    /// For Recover: a shard without any surviving copy restarts without keys.
+    #[prost(bool, tag = "4")]
+    pub allow_empty: bool,
+    /// For Failover: "master" or "replica", the role that the node should have. If it has that role, nothing changes.
+    #[prost(string, tag = "5")]
+    pub role: ::prost::alloc::string::String,
 }
 /// The arguments of Join.
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -12,6 +12,7 @@ use crate::spec::{Arity, Flags, Spec};
 pub enum AdminCommand {
     Status,
     Events,
+    History,
     Activity,
     HotKeys,
     BigKeys,
@@ -37,7 +38,7 @@ pub enum AdminCommand {
 impl AdminCommand {
     /// Whether the call is read-only.
     pub const fn only_reads(self) -> bool {
-        matches!(self, Status | Events | Activity | HotKeys | BigKeys | Users | Settings)
+        matches!(self, Status | Events | History | Activity | HotKeys | BigKeys | Users | Settings)
     }
 }
 
@@ -47,6 +48,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::container("ADMIN", "The calls of the admin API."),
     row("ADMIN|STATUS", Status, "Shows nodes, shards, operations, and what is wrong."),
     row("ADMIN|EVENTS", Events, "Shows the cluster to the stream of events."),
+    row("ADMIN|HISTORY", History, "Shows past events, and the load of the last hour."),
     row("ADMIN|ACTIVITY", Activity, "Shows the slow commands and refusals of all nodes."),
     row("ADMIN|HOTKEYS", HotKeys, "Finds the keys that take most time."),
     row("ADMIN|BIGKEYS", BigKeys, "Finds the keys that take most memory."),

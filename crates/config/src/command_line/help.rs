@@ -19,6 +19,7 @@ pub fn help() -> String {
          \x20      cairn-server --verify DIR\n\
          \x20      cairn-server --restore DIR [--to 2026-12-19T10:00:00Z] [--store URL] [--shard 1/3 | --into HOST:PORT | --files DIR] [FILE]\n\
          \x20      cairn-server --recover [--yes | --into DIR] [FILE]\n\
+         \x20      cairn-server --check-config [FILE] [FLAGS]    reads the configuration, and exits\n\
          \x20      cairn-server --sample-config    prints a configuration file with every default\n\
          \x20      cairn-server -v | --version\n\
          \x20      cairn-server -h | --help\n\n\

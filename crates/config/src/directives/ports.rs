@@ -32,7 +32,7 @@ pub(crate) const HTTP: Param = port(
     "http-port",
     |s| s.http_port.into(),
     |s, v| s.http_port = v as u16,
-    "TCP port of the console and the pages /metrics, /healthz and /readyz; 0 for none.",
+    "TCP port of the console and the pages /metrics, /healthz, /readyz and /startupz; 0 for none.",
 );
 
 pub(crate) const SENTINEL: Param = port(

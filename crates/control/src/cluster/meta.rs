@@ -65,12 +65,24 @@ struct Shared {
     topology: watch::Sender<Option<Arc<Topology>>>,
     waiting: Mutex<BTreeMap<u64, oneshot::Sender<Vec<Decision>>>>,
     changed: Arc<Notify>,
+    /// Topologies of earlier generations of the metadata group are not published.
+    generation_min: u64,
 }
 
 impl Meta {
     /// Creates a replica whose group is not open yet. `changed` is notified of every new topology.
     pub(crate) fn new(identity: Identity, changed: Arc<Notify>) -> Self {
-        let shared = Shared { topology: watch::Sender::new(None), waiting: Mutex::default(), changed };
+        Self::of_generation(identity, changed, 0, None)
+    }
+
+    /// Creates an empty replica of a recovered group. It shows `last` until it has replayed the log up to that recovery.
+    pub(crate) fn of_generation(
+        identity: Identity,
+        changed: Arc<Notify>,
+        generation_min: u64,
+        last: Option<Arc<Topology>>,
+    ) -> Self {
+        let shared = Shared { topology: watch::Sender::new(last), waiting: Mutex::default(), changed, generation_min };
         Self {
             identity,
             group: OnceLock::new(),
@@ -358,6 +370,10 @@ pub(crate) async fn stored_topology<L: LogStore>(store: &L, group: GroupId) -> O
 impl MetaMachine {
     /// Publishes the new topology to the node, then answers the callers that wait for a change.
     fn publish(&self, decisions: Vec<(u64, Vec<Decision>)>) {
+        let generation = self.state.topology.as_ref().map_or(0, |known| known.generation(topology::Group::Meta));
+        if generation < self.shared.generation_min {
+            return;
+        }
         self.shared.topology.send_replace(self.state.topology.clone().map(Arc::new));
         self.shared.changed.notify_one();
         let mut waiting = self.shared.waiting.lock();

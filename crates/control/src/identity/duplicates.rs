@@ -77,12 +77,7 @@ impl DuplicateNodes {
         found.retain(|(id, _)| runs(*id));
         let sure_after_ms = node.config.current().cluster_node_timeout_ms.saturating_mul(2);
         for (id, conflict) in self.newly_confirmed(found, node.clock.monotonic_ns() / 1_000_000, sure_after_ms) {
-            let Some(Endpoint { ip, port, .. }) = topology.node(id).map(|node| &node.endpoint) else { continue };
-            tracing::warn!(
-                "node {} at {} and this node announce {conflict}",
-                named(topology, id),
-                hostport::join(ip, *port)
-            );
+            tracing::warn!("node {id} at {} and this node announce {conflict}", named(topology, id));
         }
     }
 
@@ -172,7 +167,6 @@ pub(crate) async fn is_taken(
 /// Warns if another node says that it is at this node's address.
 pub(crate) fn check_address_claim(node: &ControlPlane, who: raft::NodeId, claimed: &str) {
     if who != node.id() && claimed == node.local_address() {
-        let who = node.name_of(who);
         node.warn_once(format!("node {who} announces the address of this node, {claimed}: {ADVICE}"));
     }
 }

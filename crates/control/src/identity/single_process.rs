@@ -262,7 +262,7 @@ async fn check_address(node: &ControlPlane, of: GroupId, other: NodeId, address:
         // The new address is not reachable from here yet. The moved node will announce it again.
         (_, None) => Answer::NotNow,
         (Some(one), Some(another)) if one != another => {
-            tracing::warn!("node {other} runs at {known}, and another process at {address} says that it is that node");
+            tracing::warn!("a node runs at {known}, and another process at {address} says that it is that node");
             Answer::Refused(format!(
                 "node {other} runs as another process, at {known}: two processes cannot be one node, so this one exits"
             ))

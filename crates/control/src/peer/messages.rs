@@ -8,6 +8,7 @@ use raft::{GroupId, LogId, Member, NodeId, ReplicaId};
 
 use crate::failover::profile::Profile;
 use crate::peer::announced::Announced;
+use crate::recovery::state::Recoveries;
 use crate::upgrade::formats::NodeFormats;
 pub(crate) use fields::{MARK, Reader, Writer};
 
@@ -112,6 +113,9 @@ pub(crate) enum Request {
     Configure(Bytes),
     /// You lead this shard. Load these scripts into it; see migration/scripts.rs. Added in message format 5.
     LoadScripts(GroupId, Bytes),
+    /// Which groups of this cluster were recovered, and which replica of the metadata group does this node have? Added in
+    /// message format 5.
+    Recoveries(GroupId, NodeId),
 }
 
 /// The nodes that have failed, according to the leader of the metadata group. All other nodes count as alive.
@@ -166,6 +170,8 @@ pub(crate) enum Answer {
     Report(Bytes),
     /// For [`Request::Configure`].
     Configured(Bytes),
+    /// For [`Request::Recoveries`].
+    Recoveries(Recoveries),
 }
 
 /// The state of a node's replica, as reported to a quarantined replica.

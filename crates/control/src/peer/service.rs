@@ -201,17 +201,11 @@ impl Peers {
                 Answer::Accepted(None)
             }
             Some(Request::Offsets(group)) => self.offsets(group),
-            Some(Request::Stopping(node)) => {
-                let now_ns = self.node.clock.monotonic_ns();
-                self.node.cluster.iter().for_each(|cluster| cluster.record_stopping(topology::NodeId(node.0), now_ns));
-                Answer::Accepted(None)
-            }
-            Some(Request::Running(node)) => {
-                self.node.cluster.iter().for_each(|cluster| cluster.record_running(topology::NodeId(node.0)));
-                Answer::Accepted(None)
-            }
+            Some(Request::Stopping(node)) => self.record_stopping(node, true),
+            Some(Request::Running(node)) => self.record_stopping(node, false),
             Some(Request::IsMember(group, replica)) => reconciler::is_member(&self.node, group, replica),
             Some(Request::Knows(cluster, node)) => self.knows(cluster, node),
+            Some(Request::Recoveries(cluster, node)) => self.node.answer_recoveries(cluster, node),
             Some(
                 Request::ReadIndex(_)
                 | Request::Store { .. }
@@ -246,6 +240,15 @@ impl Peers {
                 Err(why) => Answer::Refused(why.to_string()),
             },
         }
+    }
+
+    fn record_stopping(&self, node: NodeId, is_stopping: bool) -> Answer {
+        match (&self.node.cluster, topology::NodeId(node.0)) {
+            (Some(cluster), node) if is_stopping => cluster.record_stopping(node, self.node.clock.monotonic_ns()),
+            (Some(cluster), node) => cluster.record_running(node),
+            (None, _) => (),
+        }
+        Answer::Accepted(None)
     }
 
     fn promote(&self, group: GroupId) -> Answer {

@@ -128,8 +128,12 @@ pub(crate) async fn detect_loss(
     let (group, local) = (identity.group, identity.replica);
     let is_empty = store.load(group)?.last.is_none();
     let mut voters = node.quarantine.acknowledged.voters(group);
-    if voters.is_empty() {
-        voters = StoredMembers::read(store, group).await?.voters().cloned().collect();
+    // The notes may list the voters from before a recovery, which has given this replica a new id.
+    if voters.is_empty() || voters.iter().any(|voter| voter.node == node.id() && voter.replica != local) {
+        let stored: Vec<Member> = StoredMembers::read(store, group).await?.voters().cloned().collect();
+        if voters.is_empty() || stored.iter().any(|voter| voter.replica == local) {
+            voters = stored;
+        }
     }
     // Outside of a cluster, whichever node is at a member's address counts as that member.
     let is_by_address = node.cluster.is_none();

@@ -45,12 +45,13 @@ pub(super) async fn run(reconciler: Reconciler) {
     let (node, cluster) = (&reconciler.node, reconciler.cluster());
     let members = node.config.current().initial_members.clone();
     let Some(local) = node.process.member_index else { return };
-    let (mut silent, mut replaced) = (Vec::new(), None);
+    let mut replaced = None;
     loop {
         tokio::time::sleep(POLL_EVERY).await;
         let Some(topology) = cluster.topology().filter(|topology| cluster.is_current(topology)) else { continue };
         let has_slots = topology.shards().values().any(|shard| !shard.slots.is_empty());
         if has_slots {
+            cluster.missing_members.lock().clear();
             let Some((duplicate, known)) = duplicate(&topology, cluster.me(), replaced) else { return };
             if cluster.overlay.lock().mark_of(duplicate) == Mark::Failed {
                 replaced = Some(duplicate);
@@ -59,7 +60,7 @@ pub(super) async fn run(reconciler: Reconciler) {
             continue;
         }
         let found = discover(&reconciler, &members, local).await;
-        log_silent(&members, &found, &mut silent);
+        log_silent(&members, &found, &mut cluster.missing_members.lock());
         let ids: Option<Vec<NodeId>> = found.ids.iter().copied().collect();
         let is_alone = topology.nodes().len() == 1;
         match (ids, found.cluster_address) {
@@ -174,9 +175,9 @@ async fn replace(node: &ControlPlane, topology: &Topology, dead: NodeId, known: 
         if !matches!(node.change_topology(vec![change]).await, Ok(Ok(_))) {
             return;
         }
-        tracing::info!("this node takes the place of {dead}, which had its address and is dead");
+        tracing::info!("this node takes the place of the dead node that had its address");
     }
     if matches!(node.change_topology(vec![Change::Forget { node: dead }]).await, Ok(Ok(_))) {
-        tracing::info!("node {dead} was forgotten");
+        tracing::info!(id = %dead, "the dead node that had this address was forgotten");
     }
 }

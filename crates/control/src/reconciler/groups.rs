@@ -5,13 +5,14 @@ use std::sync::{Arc, OnceLock};
 
 use platform::tasks;
 use raft::{Group, GroupConfig, GroupId, LogChange, LogId, LogStore, StateMachine};
-use shard::Fence;
+use shard::{BatchOwner, Fence, Replica};
 use topology::{ShardId, Topology};
 
 use super::Reconciler;
 use super::members::member_at;
 use super::meta_leader::{broadcast_commits, reconcile_meta};
 use super::migration::{reconcile_migrations, settle_migrations};
+use super::missed_migrations::end_missed_migrations;
 use super::shard_leader::reconcile_shard;
 use super::shard_status::watch;
 use crate::cluster::Meta;
@@ -27,9 +28,18 @@ pub(super) async fn open_meta(
     first: Option<Topology>,
     catch_up_to: Option<LogId>,
 ) -> io::Result<Arc<Meta>> {
-    let cluster = reconciler.cluster();
-    let meta = Arc::new(Meta::new(identity.clone(), Arc::clone(&cluster.changed)));
-    let group = open_group(reconciler, &identity, meta.machine(), catch_up_to).await?;
+    start_meta(reconciler, Meta::new(identity, Arc::clone(&reconciler.cluster().changed)), first, catch_up_to).await
+}
+
+/// Like [`open_meta`], for a replica that the caller has created.
+pub(super) async fn start_meta(
+    reconciler: &Reconciler,
+    meta: Meta,
+    first: Option<Topology>,
+    catch_up_to: Option<LogId>,
+) -> io::Result<Arc<Meta>> {
+    let (cluster, meta) = (reconciler.cluster(), Arc::new(meta));
+    let group = open_group(reconciler, &meta.identity, meta.machine(), catch_up_to).await?;
     meta.opened(group.clone());
     *cluster.meta.write() = Some(Arc::clone(&meta));
     tasks::spawn(witness::track_acknowledgements(Arc::clone(&reconciler.node), group.clone()));
@@ -99,11 +109,17 @@ pub(super) async fn open_replica(reconciler: &Reconciler, identity: Identity) ->
     tasks::spawn(witness::track_acknowledgements(Arc::clone(node), group.clone()));
     tasks::spawn(watch(reconciler.clone(), shard, Arc::clone(&replica), group.clone()));
     tasks::spawn(promotion::leave_interim(Arc::clone(node), Arc::clone(&replica), group.clone()));
-    tasks::spawn(reconcile_migrations(reconciler.clone(), shard, Arc::clone(&replica), group.clone()));
-    tasks::spawn(settle_migrations(reconciler.clone(), shard, Arc::clone(&replica)));
-    tasks::spawn(reconcile_shard(reconciler.clone(), shard, Arc::clone(&replica), group));
+    tasks::spawn(start_reconciling(reconciler.clone(), shard, replica, group));
     reconciler.cluster().changed.notify_one();
     Ok(())
+}
+
+/// Starts the tasks that bring a shard into the state that the topology specifies, while this replica leads.
+async fn start_reconciling(reconciler: Reconciler, shard: ShardId, replica: Arc<Replica>, group: Group<BatchOwner>) {
+    end_missed_migrations(&reconciler, shard, &replica).await;
+    tasks::spawn(reconcile_migrations(reconciler.clone(), shard, Arc::clone(&replica), group.clone()));
+    tasks::spawn(settle_migrations(reconciler.clone(), shard, Arc::clone(&replica)));
+    tasks::spawn(reconcile_shard(reconciler, shard, replica, group));
 }
 
 async fn open_group<M: StateMachine>(

@@ -27,7 +27,9 @@ pub(super) async fn open_held(reconciler: &Reconciler) -> io::Result<()> {
     let manifest = reconciler.node.local.manifest();
     let meta = manifest.meta.expect("a node of a cluster holds a replica of the meta group");
     let first = first_topology(reconciler, &meta, &manifest.shards);
-    if is_new(reconciler, &meta)? {
+    if reconciler.cluster().meta().is_some_and(|open| open.identity == meta) {
+        // The check for recoveries has opened a new replica.
+    } else if is_new(reconciler, &meta)? {
         open_meta(reconciler, meta, first, None).await?;
     } else {
         tasks::spawn(reopen::open_or_restart_meta(reconciler.clone(), meta, first));

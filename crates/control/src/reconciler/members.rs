@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft::{Group, GroupError, Member, NodeId, ProposalOwner, Status};
-use topology::{Change, Endpoint, MemberStep, Members, ReplicaId, Standing, Topology, next_step};
+use topology::{Change, Endpoint, MemberStep, Members, ReplicaId, Standing, Topology, generation_of, next_step};
 
 /// How long one step of a membership change may take. After that it is tried again.
 const STEP_WITHIN: Duration = Duration::from_secs(5);
@@ -26,7 +26,8 @@ pub(super) async fn change_members<O: ProposalOwner>(
     topology: &Topology,
 ) -> Option<CallerAction> {
     let status = group.status().borrow().clone();
-    if !status.leads() || !status.ready {
+    // A leader from before a recovery must not add the new replicas to its group.
+    if !status.leads() || !status.ready || generation_of(status.term) < topology.generation(of) {
         return None;
     }
     if status.is_joint() {

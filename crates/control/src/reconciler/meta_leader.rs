@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::Clock;
-use topology::{Change, ReplicaId, Topology, next_steps, plan};
+use topology::{Change, ReplicaId, Topology, generation_of, next_steps, plan};
 
 use super::health::Health;
 use super::members::{CallerAction, change_members};
@@ -51,6 +51,9 @@ pub(super) async fn reconcile_meta(reconciler: Reconciler, meta: Arc<Meta>) {
         location::report_host(&reconciler, &meta, &topology).await;
         if !meta.leads() {
             health = Health::default();
+            continue;
+        }
+        if maybe_record_recovery(&reconciler, &meta, &topology).await {
             continue;
         }
         users::maybe_share(node, &meta, &topology).await;
@@ -105,4 +108,20 @@ async fn renew_endpoint(reconciler: &Reconciler, topology: &Topology) {
         Ok(()) => report_changes(node, vec![Change::NodeChanged { node: me, endpoint }]).await,
         Err(why) => node.fail(why.to_string()),
     }
+}
+
+/// Records the group's recovery in the topology, if this replica was forced and the
+/// topology does not know that yet. Returns whether that was so. Until then the topology lists the former replicas.
+async fn maybe_record_recovery(reconciler: &Reconciler, meta: &Meta, topology: &Topology) -> bool {
+    let (status, cluster) = (meta.status(), reconciler.cluster());
+    let generation = generation_of(status.term);
+    let is_due = generation > topology.generation(topology::Group::Meta)
+        && status.voters.len() == 1
+        && !cluster.is_current(topology);
+    if is_due {
+        let replica = ReplicaId(meta.identity.replica.0);
+        let change = Change::Recover { group: topology::Group::Meta, generation, node: cluster.me(), replica };
+        report_changes(&reconciler.node, vec![change]).await;
+    }
+    is_due
 }

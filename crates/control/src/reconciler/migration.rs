@@ -160,7 +160,7 @@ pub(super) async fn settle_migrations(reconciler: Reconciler, shard: ShardId, re
 
 /// Builds the fence and the migration outcomes that a shard's log must contain. `None` if the topology no longer has
 /// the shard.
-fn slots_of(topology: &Topology, shard: ShardId) -> Option<SlotAssignment> {
+pub(super) fn slots_of(topology: &Topology, shard: ShardId) -> Option<SlotAssignment> {
     let fence = topology.shard(shard)?.fence();
     let outcome = |known: &Arc<SlotMigration>| match known.phase {
         MigrationPhase::Announced | MigrationPhase::Gathering => None,
@@ -177,7 +177,7 @@ fn is_behind(replica: &Replica, version: u64) -> bool {
 }
 
 /// Whether all members of the shard read the entry format for slot migrations.
-async fn may_write(reconciler: &Reconciler, replica: &Replica) -> bool {
+pub(super) async fn may_write(reconciler: &Reconciler, replica: &Replica) -> bool {
     let is_agreed = || replica.shard.formats.allows(SLOT_MIGRATION_FORMAT);
     if !is_agreed() {
         negotiation::agree_now(&reconciler.node, replica).await;

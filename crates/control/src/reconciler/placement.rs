@@ -10,7 +10,7 @@ use topology::{MigrationPhase, ShardId, Topology};
 
 use super::groups::end_replica;
 use super::reopen::open_or_replace;
-use super::{PAUSE, POLL_EVERY, Reconciler};
+use super::{PAUSE, POLL_EVERY, Reconciler, recover_shard};
 use crate::cluster::{ANNOUNCE_EVERY, ANNOUNCE_TIMEOUT, STOPPING_FOR_NS};
 use crate::identity::duplicates::DuplicateNodes;
 use crate::identity::manifest::ManifestEntry;
@@ -88,13 +88,15 @@ async fn renew(reconciler: Reconciler) {
 async fn reconcile_replicas(reconciler: &Reconciler, topology: &Topology) -> io::Result<()> {
     let cluster = reconciler.cluster();
     let held = reconciler.node.local.manifest().shards;
-    let desired: Vec<(ShardId, &topology::Replica)> =
-        topology.held_by(cluster.me()).filter_map(|(group, replica)| Some((group.shard()?, replica))).collect();
+    let desired = topology.held_by(cluster.me()).filter_map(|(group, replica)| Some((group.shard()?, replica)));
+    let (recovering, desired): (Vec<(ShardId, &topology::Replica)>, Vec<_>) =
+        desired.partition(|(shard, _)| recover_shard::pending_voter(reconciler, topology, *shard).is_some());
     for ManifestEntry { identity, since } in &held {
         let shard = ShardId(identity.group.0);
         let is_desired = desired.iter().any(|(of, replica)| *of == shard && replica.id.0 == identity.replica.0);
+        let is_recovered_here = recovering.iter().any(|(of, _)| *of == shard);
         // A topology that is older than the replica does not list it either, so only a newer one can remove it.
-        if !is_desired && topology.version() >= *since {
+        if !is_desired && !is_recovered_here && topology.version() >= *since {
             end_replica(reconciler, shard).await?;
         }
     }
@@ -115,6 +117,9 @@ async fn reconcile_replicas(reconciler: &Reconciler, topology: &Topology) -> io:
         reconciler.node.local.change_manifest(|manifest| manifest.shards.push(held))?;
         // Run the quarantine check: the node may have held this replica before, and its directory may be an older copy.
         tasks::spawn(open_or_replace(reconciler.clone(), identity));
+    }
+    for (shard, _) in recovering {
+        recover_shard::maybe_recover(reconciler, shard).await?;
     }
     if let Some(home) = topology.node(cluster.me()).and_then(|node| cluster.replica(node.home)) {
         reconciler.node.set_home(home);

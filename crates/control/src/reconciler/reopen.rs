@@ -18,7 +18,10 @@
 //! A metadata group with three voters drops to one voter for a moment during this procedure, because the number of
 //! voters is always odd.
 
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use raft::{LogChange, LogId, LogStore, PeerAddress, StoredMembers};
@@ -61,17 +64,9 @@ pub(super) async fn open_or_replace(reconciler: Reconciler, identity: Identity) 
     let node = &reconciler.node;
     let shard = ShardId(identity.group.0);
     let is_held = || node.local.manifest().shards.iter().any(|held| held.identity == identity);
-    let dropped = async {
-        while is_held() {
-            tokio::time::sleep(AGAIN_AFTER).await;
-        }
-    };
-    let decision = tokio::select! {
-        biased;
-        decision = decide_quarantine(&reconciler, &identity, shard) => decision,
-        // The node has left its cluster, or the topology has already replaced the replica.
-        () = dropped => return,
-    };
+    // The node has left its cluster, the topology has already replaced the replica, or its shard was recovered.
+    let is_over = || !is_held() || reconciler.cluster().recovery.is_superseded(identity.replica);
+    let Some(decision) = unless(is_over, decide_quarantine(&reconciler, &identity, shard)).await else { return };
     let done = match decision {
         Ok(QuarantineDecision::Usable) if is_held() => open_replica(&reconciler, identity.clone()).await,
         Ok(QuarantineDecision::Usable) => Ok(()),
@@ -93,6 +88,17 @@ pub(super) async fn open_or_replace(reconciler: Reconciler, identity: Identity) 
         && is_held()
     {
         node.fail(why.to_string());
+    }
+}
+
+/// Runs `work`, but no further step of it once `is_over` holds.
+async fn unless<T>(is_over: impl Fn() -> bool, work: impl Future<Output = T>) -> Option<T> {
+    let mut work = pin!(work);
+    loop {
+        let step = poll_fn(|context| if is_over() { Poll::Ready(None) } else { work.as_mut().poll(context).map(Some) });
+        if let Ok(done) = tokio::time::timeout(AGAIN_AFTER, step).await {
+            return done;
+        }
     }
 }
 
@@ -169,7 +175,8 @@ async fn ask_until_heard(reconciler: &Reconciler, identity: &Identity) -> io::Re
     // Ask all members of the metadata group, which means all nodes, because the voters may be gone for good.
     let others = elsewhere(reconciler, &StoredMembers::read(store, identity.group).await?);
     let is_current = || node.local.manifest().meta.as_ref() == Some(identity);
-    if decision::check(node, store, transport, identity, &others).await? && is_current() {
+    let is_over = || !is_current() || reconciler.cluster().recovery.is_superseded(identity.replica);
+    if unless(is_over, decision::check(node, store, transport, identity, &others)).await.transpose()? == Some(true) {
         return Err(io::Error::other("the data directory is an older copy: started again, this node gets a fresh one"));
     }
     Ok(())

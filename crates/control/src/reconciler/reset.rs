@@ -46,7 +46,7 @@ pub async fn reset(node: &Arc<ControlPlane>, hard: bool) -> Result<(), NotDone> 
         _ => return Err("The node is joining another cluster".into()),
     }
     let is_alone = topology.nodes().keys().all(|id| *id == cluster.me());
-    if !is_alone && !was_forgotten(node).await {
+    if !is_alone && !node.is_forgotten().await {
         // The node has just joined, and its topology still predates the join.
         if !cluster.is_current(&topology) {
             return Err("The node is not ready yet".into());
@@ -138,25 +138,9 @@ async fn leave_topology(node: &ControlPlane, cluster: &Cluster) -> Result<(), No
 /// Waits until the cluster has forgotten this node.
 async fn becomes_forgotten(node: &ControlPlane) {
     tokio::time::sleep(AGAIN_AFTER).await;
-    while !was_forgotten(node).await {
+    while !node.is_forgotten().await {
         tokio::time::sleep(AGAIN_AFTER).await;
     }
-}
-
-/// Whether the cluster has forgotten this node, according to the leader of the metadata group. The node must ask,
-/// because it is not notified.
-async fn was_forgotten(node: &ControlPlane) -> bool {
-    let Some((cluster, transport)) = node.cluster.as_ref().zip(node.transport()) else { return false };
-    let Some((meta, topology)) = cluster.meta().zip(cluster.topology()) else { return false };
-    let request = Request::Knows(meta.identity.group, node.id());
-    for (id, other) in topology.nodes().iter().filter(|(id, _)| **id != cluster.me()) {
-        match ask(transport, &peer(*id, &other.endpoint), &request).await {
-            Some(Answer::Accepted(_)) => return false,
-            Some(Answer::Refused(_)) => return true,
-            _ => (),
-        }
-    }
-    false
 }
 
 /// Detects that the cluster forgot this node while it was down. Such a node hears nothing from its cluster, and would
@@ -166,15 +150,15 @@ pub(super) async fn notice_forgotten(reconciler: Reconciler) {
     let node = &reconciler.node;
     loop {
         tokio::time::sleep(NOTICE_EVERY).await;
-        let was_forgotten = !node.is_loaded() && was_forgotten(node).await;
+        let was_forgotten = !node.is_loaded() && node.is_forgotten().await;
         if node.is_loaded() {
             return;
         }
         let held = node.local.manifest().shards;
         let open = held.iter().find_map(|held| reconciler.cluster().replica(ShardId(held.identity.group.0)));
-        if let Some(replica) = open.filter(|_| was_forgotten) {
+        if was_forgotten {
             tracing::warn!("its cluster has forgotten this node: CLUSTER RESET makes it a cluster of one");
-            node.set_home(replica);
+            open.map_or_else(|| node.answer_clients(), |replica| node.set_home(replica));
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use platform::{DynLogStore, tasks};
 
 use super::placement::reconcile_node;
-use super::{Reconciler, bootstrap, held, links, meet, reset};
+use super::{Reconciler, bootstrap, held, links, meet, recover_meta, reset, superseded};
 use crate::cluster::stored_topology;
 use crate::control_plane::ControlPlane;
 use crate::identity::single_process;
@@ -25,8 +25,10 @@ pub(crate) async fn run(node: Arc<ControlPlane>, log_store: DynLogStore, transpo
             // running node's directory must not count as that node.
             if let Some(topology) = stored_topology(&reconciler.log_store, meta.group).await {
                 reconciler.cluster().addresses.follow(&topology);
+                *reconciler.cluster().recovery.last_topology.lock() = Some(Arc::new(topology));
             }
             single_process::check_for_duplicate(node).await.map_err(io::Error::other)?;
+            superseded::check(&reconciler).await?;
             held::open_held(&reconciler).await?;
         }
     }
@@ -35,6 +37,8 @@ pub(crate) async fn run(node: Arc<ControlPlane>, log_store: DynLogStore, transpo
     tasks::spawn(reset::run(reconciler.clone()));
     tasks::spawn(reset::notice_forgotten(reconciler.clone()));
     tasks::spawn(links::watch(reconciler.clone()));
+    tasks::spawn(superseded::watch(reconciler.clone()));
+    recover_meta::start(&reconciler);
     if node.process.member_index.is_some() {
         tasks::spawn(bootstrap::run(reconciler.clone()));
     }

@@ -8,6 +8,7 @@
 //!   the older format.
 //! - The formats of a failed node do not count for the change that removes or replaces that node, nor while that
 //!   operation runs. Its `hold-formats` still counts.
+//! - A recovery needs only the formats of the nodes that answer.
 //! - While any node of the cluster has `hold-formats yes`, no group begins to write anything newer than `FIRST`.
 //! - The metadata group writes the oldest format that can express its state. That is `FIRST` until the cluster uses a
 //!   newer feature, such as functions.

@@ -109,6 +109,10 @@ fn check_format(node: &ControlPlane, meta: &Meta, format: u8, ignored: Option<No
 /// Checks whether the metadata group may write these changes. If they remove or replace a failed node, that node need
 /// not be able to read them.
 pub(crate) fn check_changes(node: &ControlPlane, meta: &Meta, commands: &[Vec<Change>]) -> Result<(), Refusal> {
+    // A recovery cannot wait for the lost nodes. The admin API has checked the nodes that answer.
+    if commands.iter().flatten().any(|change| matches!(change, Change::Recover { .. })) {
+        return node.formats.check_topology(&[], node.config.current().hold_formats, topology::batch_format(commands));
+    }
     let ignored = removed_by(commands).filter(|removed| node.has_failed(*removed));
     check_format(node, meta, topology::batch_format(commands), ignored)
 }
@@ -193,7 +197,7 @@ fn cut_off(node: &ControlPlane, group: GroupId, others: BTreeSet<NodeId>, writte
     let too_old = others.into_iter().filter(|other| read(node.formats.reads(*other)) < written).collect();
     for other in node.formats.set_cut_off(group, &too_old) {
         tracing::warn!(
-            %group, node = %other,
+            %group, node = node.name_of(other),
             "a member runs an older version, which cannot read what the group writes (entries of format {written}): it gets nothing \
              more until it runs Cairn {CAIRN_VERSION} or later"
         );

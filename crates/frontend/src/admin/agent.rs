@@ -10,7 +10,7 @@ use resp::ErrorLine;
 use serde::Serialize;
 
 use super::jobs::{JobSpec, Jobs, Launcher};
-use super::{CallResult, encode, keys, report};
+use super::{CallResult, encode, history, keys, report};
 use crate::not_done::error_line;
 use crate::service::Service;
 use crate::shutdown::Restart;
@@ -22,7 +22,7 @@ const RESTART_AFTER: Duration = Duration::from_millis(200);
 /// The most questions that are answered at a time.
 const QUESTIONS_MAX: usize = 256;
 
-/// Answers questions and checks the jobs until the process exits.
+/// Answers questions, checks the jobs and keeps the history, until the process exits.
 pub(crate) async fn serve(node: Arc<Service>, launcher: Box<dyn Launcher>) {
     let (jobs, mut questions) = (Rc::new(Jobs::new(launcher)), node.backend.questions(QUESTIONS_MAX));
     let reconciling = async {
@@ -48,7 +48,7 @@ pub(crate) async fn serve(node: Arc<Service>, launcher: Box<dyn Launcher>) {
             });
         }
     };
-    tokio::join!(reconciling, answering);
+    tokio::join!(reconciling, answering, history::poll(&node));
 }
 
 async fn answer(node: &Arc<Service>, jobs: &Jobs, question: Question) -> Vec<u8> {
@@ -68,7 +68,9 @@ async fn answer(node: &Arc<Service>, jobs: &Jobs, question: Question) -> Vec<u8>
         }
         Question::Lead => encode(control.take_leadership().await.map_err(error_line)),
         Question::Restart => encode(restart(node, jobs, Restart::Upgraded)),
+        Question::CheckRestart => encode(check_restart(jobs)),
         Question::Recover => encode(restart(node, jobs, Restart::Alone)),
+        Question::RecoverMetadata => encode(control.recover_metadata().await.map_err(error_line)),
         Question::BeginJob(import) => {
             encode(async { jobs.begin(node, JobSpec::of(import.as_ref(), &node.config.current())?).await }.await)
         }
@@ -85,10 +87,14 @@ fn encode_ok(answer: impl Serialize) -> Vec<u8> {
     encode(Ok(answer))
 }
 
-fn restart(node: &Arc<Service>, jobs: &Jobs, why: Restart) -> CallResult<()> {
+fn check_restart(jobs: &Jobs) -> CallResult<()> {
     jobs.launcher
         .check()
-        .map_err(|why| ErrorLine::err(format!("the node keeps running, because it could not restart: {why}")))?;
+        .map_err(|why| ErrorLine::err(format!("the node keeps running, because it could not restart: {why}")))
+}
+
+fn restart(node: &Arc<Service>, jobs: &Jobs, why: Restart) -> CallResult<()> {
+    check_restart(jobs)?;
     let node = Arc::clone(node);
     tasks::spawn(async move {
         tokio::time::sleep(RESTART_AFTER).await;

@@ -24,7 +24,7 @@ use crate::service::Service;
 const JOINED_WITHIN: Duration = Duration::from_secs(20);
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
-fn topology(node: &Service) -> CallResult<Arc<Topology>> {
+pub(super) fn topology(node: &Service) -> CallResult<Arc<Topology>> {
     let cluster =
         node.control.cluster().ok_or("ERR This needs a cluster, and this server runs without cluster-enabled")?;
     Ok(cluster.topology().ok_or(NOT_READY)?)
@@ -114,6 +114,7 @@ async fn admit_node(node: &Service, address: &str, dry_run: bool) -> CallResult<
 pub(crate) async fn drain(node: &Service, kind: OperationKind, request: NodeRequest) -> CallResult {
     let (cluster, known) = (cluster_status(node).await?, topology(node)?);
     let leaving = cluster.node(&request.node).map_err(ErrorLine::err)?;
+    refuse_lost_majority(&cluster, &request.node)?;
     let others =
         cluster.nodes.iter().filter(|other| other.id != leaving.id && other.answers && !other.is_draining).count();
     if others < known.replication_factor().into() && !request.force {
@@ -140,6 +141,7 @@ fn drained(next: &Topology, id: NodeId, dry_run: bool) -> Outcome {
 
 pub(crate) async fn replace(node: &Service, request: ReplaceRequest) -> CallResult {
     let (cluster, known) = (cluster_status(node).await?, topology(node)?);
+    refuse_lost_majority(&cluster, &request.node)?;
     let (old, home) = id_and_home_shard(&known, cluster.node(&request.node).map_err(ErrorLine::err)?)?;
     // Check the replacement BEFORE the new node joins, because afterwards the new node would count in place of the old
     // one.
@@ -159,6 +161,19 @@ pub(crate) async fn replace(node: &Service, request: ReplaceRequest) -> CallResu
     let mut outcome = drained(&change(node, changes, request.dry_run).await?, old, request.dry_run);
     outcome.steps.insert(0, format!("add {} to the shard of {}", request.by, address(&known, old)));
     Ok(outcome)
+}
+
+/// Refuses if a node votes in a group without a majority, because that group cannot hand the vote to another node.
+fn refuse_lost_majority(cluster: &Cluster, name: &str) -> CallResult<()> {
+    let id = &cluster.node(name).map_err(ErrorLine::err)?.id;
+    let groups = cluster.shards.iter().chain(&cluster.metadata);
+    let mut of_node = groups.filter(|group| group.replicas.iter().any(|replica| replica.votes && replica.node == *id));
+    of_node.find_map(|group| cluster.continuation(group)).map_or(Ok(()), |lost| {
+        let (name, silent) = (lost.name(), cluster.silent_voters(lost.group).join(" or "));
+        Err(ErrorLine::err(format!(
+            "This cannot finish while {name} has no majority: start {silent}, or run `cairn-admin recover`"
+        )))
+    })
 }
 
 /// Refuses while a shard has no leader: slots migrate only between working shards.
@@ -246,7 +261,7 @@ pub(crate) async fn rebalance(node: &Service, dry_run: bool) -> CallResult {
         }
         found => found,
     };
-    Ok(Outcome { steps, operations: id.filter(|_| !dry_run).into_iter().collect() })
+    Ok(Outcome { steps, operations: id.filter(|_| !dry_run).into_iter().collect(), ..Outcome::default() })
 }
 
 /// Cancels a slot migration, or an operation with its migrations.

@@ -27,7 +27,7 @@ pub trait Launcher {
     fn start(&self, spec: &JobSpec, master: Option<String>) -> io::Result<Box<dyn Job>>;
     /// Whether another server binary has been installed since the start.
     fn is_replaced(&self) -> bool;
-    /// Checks that the installed binary runs on this machine.
+    /// Checks that the installed binary runs on this machine, and accepts the configuration.
     fn check(&self) -> io::Result<()>;
 }
 

@@ -1,13 +1,14 @@
 //! The calls that ask individual nodes to do something: fail over, restart, recover, run a job, or change a setting.
 
-use admin_api::{CancelRequest, Cluster, ImportRequest, Node, NodeRequest, Question, SetRequest, short_id};
+use admin_api::{CancelRequest, Cluster, ImportRequest, Node, NodeRequest, Outcome, Question, SetRequest, short_id};
+use control::ConfigCommand;
 use resp::ErrorLine;
 use topology::{Change, Setting};
 
 use super::jobs::JobSpec;
 use super::report::{REPLACE_AFTER, REPLICATION_FACTOR};
 use super::status::cluster_status;
-use super::{ANSWER_WITHIN, CallResult, ask, changes, request_node, step};
+use super::{ANSWER_WITHIN, CallResult, ask, changes, recovery, request_node, step};
 use crate::service::Service;
 
 /// Finds the node with this name. Fails if the node is unreachable.
@@ -27,6 +28,14 @@ async fn request_unless_dry_run(node: &Service, to: &Node, question: Question, d
 pub(crate) async fn failover(node: &Service, request: NodeRequest) -> CallResult {
     let cluster = cluster_status(node).await?;
     let named = cluster.node(&request.node).map_err(ErrorLine::err)?;
+    match &*request.role {
+        "master" | "replica" if named.role == request.role && (named.answers || named.role == "replica") => {
+            return changes::refuse_stale(&cluster).map(|()| Outcome::default());
+        }
+        "master" => drop(responsive_node(&cluster, &named.id)?),
+        "replica" | "" => (),
+        _ => return Err("ERR The role is master or replica".into()),
+    }
     let next = match &*named.role {
         "replica" => responsive_node(&cluster, &named.id)?,
         _ => {
@@ -58,25 +67,25 @@ pub(crate) async fn restart(node: &Service, request: NodeRequest) -> CallResult 
             problem.text, problem.advice
         )));
     }
-    request_unless_dry_run(node, named, Question::Restart, request.dry_run).await?;
+    if !request.dry_run {
+        request_node::<()>(node, named, &Question::Restart).await?;
+    } else if named.process.as_ref().is_some_and(|process| process.topology_format > 0) {
+        // An earlier version reports no format, and does not know this question.
+        request_node::<()>(node, named, &Question::CheckRestart).await?;
+    }
     Ok(step(format!("restart {}", named.address)))
 }
 
 pub(crate) async fn recover(node: &Service, request: NodeRequest) -> CallResult {
     let cluster = cluster_status(node).await?;
-    let answers = |id: &str| cluster.node(id).is_ok_and(|found| found.answers);
-    let is_lost = |shard: &&admin_api::Shard| {
-        let voters = shard.replicas.iter().filter(|replica| replica.votes);
-        2 * voters.clone().filter(|voter| answers(&voter.node)).count() <= voters.count()
-    };
-    let lost =
-        cluster.shards.iter().find(is_lost).ok_or("ERR Every shard has a majority: there is nothing to recover")?;
     if cluster.mode == "cluster" {
-        return Err("ERR A cluster is recovered into a new one. Stop the nodes that are left, run `cairn-admin recover --dir DIR --output rescued` \
-                    on each, and then `cairn-admin restore rescued` with the new cluster. The page on disasters has each step".into());
+        return recovery::recover(node, cluster, request).await;
     }
-    let left = lost.replicas.iter().filter(|replica| answers(&replica.node) && !replica.is_hidden);
-    let best = left.max_by_key(|replica| replica.applied_index).ok_or("ERR No server answers")?;
+    let lost = cluster.shards.iter().find(|shard| cluster.has_lost_majority(shard)).ok_or(recovery::NOTHING_LOST)?;
+    let left = lost.replicas.iter().filter(|replica| cluster.answers(&replica.node) && !replica.is_hidden);
+    let best = left
+        .max_by_key(|replica| (replica.last_term, replica.last_index, replica.applied_index))
+        .ok_or("ERR No server answers")?;
     let named = responsive_node(&cluster, if request.node.is_empty() { &best.node } else { &request.node })?;
     let others: Vec<&str> =
         cluster.nodes.iter().filter(|other| other.id != named.id).map(|other| &*other.address).collect();
@@ -125,23 +134,42 @@ pub(crate) async fn cancel(node: &Service, request: CancelRequest) -> CallResult
     Ok(step(format!("cancel: {}", operation.title())))
 }
 
-/// Sets a directive on all nodes. Every node checks the value before any node applies it.
+/// Sets a directive on all nodes that answer. Each of them checks the value before any node applies it.
 pub(crate) async fn set(node: &Service, request: SetRequest) -> CallResult {
     if let Some(setting) = of_topology(&request) {
         changes::change(node, vec![Change::Set(setting?)], request.dry_run).await?;
         return Ok(step(format!("set {} for the cluster", request.name)));
     }
     let cluster = cluster_status(node).await?;
-    let nodes: Vec<&Node> = cluster.nodes.iter().filter(|shown| shown.role != "voter").collect();
+    let servers = cluster.nodes.iter().filter(|shown| shown.role != "voter");
+    let (nodes, silent): (Vec<&Node>, Vec<&Node>) = servers.partition(|shown| shown.answers);
     for shown in &nodes {
         let check = Question::Set(SetRequest { dry_run: true, ..request.clone() });
-        request_node::<()>(node, responsive_node(&cluster, &shown.id)?, &check).await?;
+        request_node::<()>(node, shown, &check).await?;
     }
     for (count, shown) in nodes.iter().enumerate() {
         let done = request_unless_dry_run(node, shown, Question::Set(request.clone()), request.dry_run).await;
         done.map_err(|why| why.reworded(|why| format!("{why}. {count} nodes have the new value: repeat the call")))?;
     }
-    Ok(step(format!("set {} on all nodes", request.name)))
+    if silent.is_empty() {
+        return Ok(step(format!("set {} on all nodes", request.name)));
+    }
+    let silent: Vec<String> = silent.iter().map(|shown| shown.address.clone()).collect();
+    let done = format!("set {} on {} of {} nodes", request.name, nodes.len(), nodes.len() + silent.len());
+    Ok(match share(node, &request).await {
+        true if !request.save => {
+            step(format!("{done}, and on a node that is down when it returns: {}", silent.join(" and ")))
+        }
+        _ => Outcome { skipped_nodes: silent, ..step(done) },
+    })
+}
+
+/// Makes the nodes pass a value on to those that return. Returns false if the directive cannot be shared, or if the
+/// nodes have no majority for that.
+async fn share(node: &Service, request: &SetRequest) -> bool {
+    let plan = node.config.plan_for_proxy(&[(request.name.as_bytes(), request.value.as_bytes())], false);
+    let Some(shared) = plan.ok().map(|plan| plan.shared).filter(|shared| !shared.is_empty()) else { return false };
+    request.dry_run || Box::pin(node.control.configure_all(ConfigCommand::Set, shared)).await.is_ok()
 }
 
 /// Parses the request as a cluster-wide setting. Returns `None` if the topology does not store this directive.

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use admin_api::{Cluster, Incident, Node, Process, RecentActivity, Replica, Setting, SettingList, Shard, Warning};
+use admin_api::{
+    Cluster, Histogram, Incident, Node, Process, RecentActivity, Replica, Setting, SettingList, Shard, Warning,
+};
+use control::LocalCopy;
 use keyspace::DATABASE_COUNT;
 use raft::Clock;
 use shard::ReplicaHost as _;
@@ -27,6 +30,7 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
         advice: advice.to_owned(),
         nodes: Vec::new(),
     };
+    let settings = node.config.current();
     let process = Process {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         run_id: node.process.run_id.clone(),
@@ -45,26 +49,45 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
         is_disk_full: replicas.iter().any(|replica| replica.shard.disk.is_full() || !replica.shard.disk.has_space(0)),
         damaged_replicas: u32::try_from(node.control.quarantined().len()).unwrap_or(u32::MAX),
         has_too_few_replicas: replicas.iter().any(lacks_replicas),
-        warnings: node.config.current().warnings().into_iter().map(warning).collect(),
-    };
-    let shard = |replica: &shard::Replica| {
-        // While a slow script holds a shard's data, the keys of that shard are not counted.
-        let keys = replica
-            .shard
-            .try_read_data()
-            .map_or(0, |data| (0..DATABASE_COUNT).map(|at| data.key_count(at) as u64).sum());
-        let local = Replica {
-            is_in_touch: replica.is_in_touch(),
-            applied_index: replica.shard.applied_index(),
-            ..Replica::default()
-        };
-        Some(Shard { id: replica.group()?.id().to_string(), keys, replicas: vec![local], ..Shard::default() })
+        latency: Some(latency(node)),
+        http_port: settings.http_port.into(),
+        has_tls_http: settings.tls.http,
+        warnings: settings.warnings().into_iter().map(warning).collect(),
+        topology_format: node.control.formats().topology.into(),
     };
     Cluster {
         nodes: vec![Node { process: Some(process), ..Node::default() }],
-        shards: replicas.iter().filter_map(|replica| shard(replica)).collect(),
+        shards: node.control.copies().into_iter().map(|copy| of_copy(node, &replicas, copy)).collect(),
         ..Cluster::default()
     }
+}
+
+fn latency(node: &Service) -> Histogram {
+    let distribution = node.stats.client_latency();
+    let (bounds_us, cumulative_counts) = distribution.cumulative.into_iter().unzip();
+    Histogram { bounds_us, cumulative_counts, count: distribution.count }
+}
+
+/// Describes a group as its replica on this node knows it. `replicas` are the open replicas of shards.
+fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) -> Shard {
+    let open = replicas.iter().find(|replica| replica.group().is_some_and(|group| group.id() == copy.group));
+    let meta = node.control.cluster().and_then(control::Cluster::meta).filter(|meta| meta.id() == copy.group);
+    // While a slow script holds a shard's data, the keys of that shard are not counted.
+    let data = open.and_then(|replica| replica.shard.try_read_data());
+    let local = Replica {
+        is_in_touch: open.is_some_and(|replica| replica.is_in_touch()) || meta.is_some_and(|meta| !meta.is_cut_off()),
+        applied_index: open.map_or(0, |replica| replica.shard.applied_index()),
+        has_copy: copy.last.is_some(),
+        last_term: copy.last.map_or(0, |last| last.term),
+        last_index: copy.last.map_or(0, |last| last.index),
+        last_write_ms: open.map_or(0, |replica| replica.shard.log_clock_ms()),
+        is_quarantined: copy.is_quarantined,
+        memory_bytes: open.map_or(0, |replica| replica.shard.memory.used_bytes()),
+        memory_limit_bytes: open.map_or(0, |replica| replica.shard.memory.limit_bytes()),
+        ..Replica::default()
+    };
+    let keys = data.map_or(0, |data| (0..DATABASE_COUNT).map(|at| data.key_count(at) as u64).sum());
+    Shard { id: copy.group.to_string(), keys, replicas: vec![local], ..Shard::default() }
 }
 
 /// Collects the newest entries of SLOWLOG and ACL LOG.

@@ -6,23 +6,36 @@ use admin_api::{Cluster, Node, Operation, Question, Replica, Shard};
 use config::Member;
 use raft::{Clock, GroupId};
 use slot::{SLOT_COUNT, SlotSet};
-use topology::{NodeId, OperationKind, ShardId, SlotMigration, Standing, Topology, View};
+use topology::{Group, NodeId, OperationKind, ShardId, SlotMigration, Standing, Topology, View};
 
 use super::{ANSWER_WITHIN, CallResult, ask};
 use crate::service::Service;
 
 pub(super) const NOT_READY: &str = "LOADING This node does not know its cluster yet";
+const REMOVED: &str = "ERR This node was removed from its cluster: stop it, and ask another one";
 
-/// Asks all nodes for their reports, and merges them into the cluster status.
+/// Asks all nodes for their reports, and merges them into the cluster status. The history records it.
 pub(crate) async fn cluster_status(node: &Service) -> CallResult<Cluster> {
+    let began_ms = node.clock.wall_ms();
     // A node that is cut off still reports what it knows, and says that it is cut off.
     let barrier = async { !node.control.is_cut_off() && node.control.topology_read_barrier(ANSWER_WITHIN).await };
-    let (reports, is_current) = tokio::join!(ask(node, |_| true, &Question::Report, ANSWER_WITHIN), barrier);
+    let forgotten = async { node.control.is_cut_off() && node.control.is_forgotten().await };
+    let reports = ask(node, |_| true, &Question::Report, ANSWER_WITHIN);
+    let (reports, is_current, is_forgotten) = tokio::join!(reports, barrier, forgotten);
+    if is_forgotten {
+        return Err(REMOVED.into());
+    }
     let mut cluster = match node.control.cluster() {
         Some(known) => {
             let routing_snapshot = node.routing_table.routing_snapshot();
             let (topology, adapter) = known.topology().zip(routing_snapshot.adapter.as_ref()).ok_or(NOT_READY)?;
-            Cluster { is_cut_off: !is_current, ..of_topology(&topology, adapter.view()) }
+            Cluster {
+                is_cut_off: !is_current,
+                metadata: Some(metadata(&topology, &known.meta().map(|meta| meta.status()).unwrap_or_default())),
+                missing_members: known.missing_members(),
+                has_initial_members: !node.config.current().initial_members.is_empty(),
+                ..of_topology(&topology, adapter.view())
+            }
         }
         None => of_group(node).ok_or(NOT_READY)?,
     };
@@ -35,14 +48,26 @@ pub(crate) async fn cluster_status(node: &Service) -> CallResult<Cluster> {
             .operations
             .extend(report.operations.iter().map(|job| Operation { subject: on(&shown.address), ..job.clone() }));
     }
-    cluster.shards.iter_mut().for_each(|shard| fill_in(shard, &reports));
+    cluster.shards.iter_mut().chain(&mut cluster.metadata).for_each(|shard| fill_in(shard, &reports));
+    name_obstacles(&mut cluster);
     cluster.operations.sort_by_key(|operation| operation.began_ms);
     cluster.time_ms = node.clock.wall_ms();
     let local = cluster.node(&node.control.id().to_string());
-    cluster.answered_by = local.map_err(|_| "This node was removed from its cluster: ask another one")?.address.clone();
+    cluster.answered_by = local.map_err(|_| REMOVED)?.address.clone();
     cluster.problems = admin_api::problems(&cluster);
     cluster.warnings = admin_api::warnings(&cluster);
+    node.history.lock().record(began_ms, &cluster);
     Ok(cluster)
+}
+
+/// Adds to the note of each running operation why it makes no progress, if a group without a majority is the reason.
+fn name_obstacles(cluster: &mut Cluster) {
+    let groups = cluster.shards.iter().chain(&cluster.metadata);
+    let lost: Vec<String> = groups.filter_map(|group| Some(cluster.continuation(group)?.name())).collect();
+    for operation in cluster.operations.iter_mut().filter(|operation| operation.is_running() && !lost.is_empty()) {
+        let obstacle = format!("waits for a majority of {}", lost.join(" and "));
+        operation.note = if operation.note.is_empty() { obstacle } else { format!("{}; {obstacle}", operation.note) };
+    }
 }
 
 /// Formats the subject of a job for the status: "on" and the address of the job's node.
@@ -61,7 +86,8 @@ fn fill_in(shard: &mut Shard, reports: &BTreeMap<String, CallResult<Cluster>>) {
         let Some(Ok(report)) = report else { continue };
         let Some(said) = report.shards.iter().find(|said| said.id == shard.id) else { continue };
         let Some(local) = said.replicas.first() else { continue };
-        (replica.is_in_touch, replica.applied_index) = (local.is_in_touch, local.applied_index);
+        let Replica { node, address, votes, is_hidden, .. } = std::mem::take(replica);
+        *replica = Replica { node, address, votes, is_hidden, ..local.clone() };
         if local.applied_index >= newest {
             (newest, shard.keys) = (local.applied_index, said.keys);
         }
@@ -112,7 +138,7 @@ fn of_topology(topology: &Topology, view: &View) -> Cluster {
     }
 }
 
-fn shard(topology: &Topology, view: &View, id: ShardId, known: &topology::Shard) -> Shard {
+fn replicas(topology: &Topology, known: &[topology::Replica]) -> Vec<Replica> {
     let replica = |replica: &topology::Replica| Replica {
         node: replica.node.to_string(),
         address: address(topology, replica.node),
@@ -120,14 +146,31 @@ fn shard(topology: &Topology, view: &View, id: ShardId, known: &topology::Shard)
         is_hidden: replica.hidden,
         ..Replica::default()
     };
+    known.iter().map(replica).collect()
+}
+
+fn metadata(topology: &Topology, status: &raft::Status) -> Shard {
+    Shard {
+        id: GroupId(topology.cluster().0).to_string(),
+        leader: status.leader.as_ref().map(|leader| address(topology, NodeId(leader.node.0))).unwrap_or_default(),
+        term: status.term,
+        replicas: replicas(topology, topology.meta()),
+        is_metadata: true,
+        recoveries: topology.generation(Group::Meta),
+        ..Shard::default()
+    }
+}
+
+fn shard(topology: &Topology, view: &View, id: ShardId, known: &topology::Shard) -> Shard {
     Shard {
         id: GroupId(id.0).to_string(),
         slots: known.slots.to_string(),
         slot_count: u32::try_from(known.slots.len()).expect("slots are few"),
         leader: view.leader(id).map(|leader| address(topology, leader.node)).unwrap_or_default(),
         term: view.leader(id).map_or(0, |leader| leader.term),
-        keys: 0,
-        replicas: known.replicas.iter().map(replica).collect(),
+        replicas: replicas(topology, &known.replicas),
+        recoveries: topology.generation(Group::Shard(id)),
+        ..Shard::default()
     }
 }
 

@@ -14,9 +14,10 @@ mod table;
 
 use prometheus::TextEncoder;
 use prometheus::proto::{self, LabelPair, MetricFamily, MetricType};
+use shard::Distribution;
 
-use self::metric::Sample;
 pub use self::metric::{Metric, MetricKind};
+use self::metric::{Reading, Sample};
 pub use self::table::METRICS;
 use crate::service::Service;
 
@@ -25,7 +26,7 @@ pub(crate) fn metrics(node: &Service) -> String {
     let mut page = Page::default();
     let is_shown = |heading: &str| node.control.upstream().is_none() || !table::ABOUT_DATA.contains(&heading);
     for metric in METRICS.iter().filter(|(heading, _)| is_shown(heading)).flat_map(|(_, metrics)| *metrics) {
-        page.add(metric, &metric.samples(node));
+        page.add(metric, &metric.read(node));
     }
     page.text()
 }
@@ -35,8 +36,12 @@ struct Page(Vec<MetricFamily>);
 
 impl Page {
     /// Adds a metric under each of its names, unless it has no samples.
-    fn add(&mut self, metric: &Metric, samples: &[Sample]) {
-        if samples.is_empty() {
+    fn add(&mut self, metric: &Metric, reading: &Reading) {
+        let encoded = match reading {
+            Reading::Samples(samples) => samples.iter().map(|sample| encode(metric, sample)).collect(),
+            Reading::Buckets(distribution) => vec![encode_histogram(distribution)],
+        };
+        if encoded.is_empty() {
             return;
         }
         for name in std::iter::once(metric.name).chain(metric.exporter_name) {
@@ -46,8 +51,9 @@ impl Page {
             family.set_field_type(match metric.kind {
                 MetricKind::Gauge => MetricType::GAUGE,
                 MetricKind::Counter => MetricType::COUNTER,
+                MetricKind::Histogram => MetricType::HISTOGRAM,
             });
-            family.set_metric(samples.iter().map(|sample| encode(metric, sample)).collect());
+            family.set_metric(encoded.clone());
             self.0.push(family);
         }
     }
@@ -76,7 +82,23 @@ fn encode(metric: &Metric, (label_value, value): &Sample) -> proto::Metric {
             counter.set_value(*value);
             encoded.set_counter(counter);
         }
+        MetricKind::Histogram => unreachable!("a histogram has buckets, and no samples"),
     }
+    encoded
+}
+
+fn encode_histogram(distribution: &Distribution) -> proto::Metric {
+    let bucket = |&(bound_us, count): &(u64, u64)| {
+        let mut bucket = proto::Bucket::default();
+        bucket.set_upper_bound(bound_us as f64 / 1e6);
+        bucket.set_cumulative_count(count);
+        bucket
+    };
+    let (mut histogram, mut encoded) = (proto::Histogram::default(), proto::Metric::default());
+    histogram.set_bucket(distribution.cumulative.iter().map(bucket).collect());
+    histogram.set_sample_count(distribution.count);
+    histogram.set_sample_sum(distribution.sum.as_secs_f64());
+    encoded.set_histogram(histogram);
     encoded
 }
 
@@ -89,9 +111,15 @@ mod tests {
     #[test]
     fn numbers_have_both_names_and_labels_are_escaped() {
         let mut page = Page::default();
-        page.add(&gauge("cairn_x", "X.", Always(|_| 1.0)).also("redis_x"), &[(String::new(), 1.0)]);
-        page.add(&counter("cairn_y", "Y.", Labelled("err", |_| Vec::new())), &[("a\"\\\n".to_owned(), 0.5)]);
-        page.add(&counter("cairn_z", "Z.", Optional(|_| None)), &[]);
+        page.add(
+            &gauge("cairn_x", "X.", Always(|_| 1.0)).also("redis_x"),
+            &Reading::Samples(vec![(String::new(), 1.0)]),
+        );
+        page.add(
+            &counter("cairn_y", "Y.", Labelled("err", |_| Vec::new())),
+            &Reading::Samples(vec![("a\"\\\n".to_owned(), 0.5)]),
+        );
+        page.add(&counter("cairn_z", "Z.", Optional(|_| None)), &Reading::Samples(Vec::new()));
         let expected = "# HELP cairn_x X.\n# TYPE cairn_x gauge\ncairn_x 1\n# HELP redis_x X.\n# TYPE redis_x gauge\nredis_x 1\n\
                         # HELP cairn_y Y.\n# TYPE cairn_y counter\ncairn_y{err=\"a\\\"\\\\\\n\"} 0.5\n";
         assert_eq!(page.text(), expected);

@@ -147,3 +147,10 @@ pub(crate) enum Deferred {
     /// On a backend connection: a step of a transaction across shards.
     Step(Box<Step>),
 }
+
+impl Deferred {
+    /// Whether the client has asked to wait, so that the duration is no latency of the server.
+    pub(crate) const fn is_waiting(&self) -> bool {
+        matches!(self, Self::Blocking(_) | Self::Wait(_) | Self::Feed(_) | Self::Admin(..) | Self::ShardCopy(..))
+    }
+}

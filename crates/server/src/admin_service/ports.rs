@@ -9,12 +9,12 @@ use node::{Node, NodeThread, OsThreads, Stream as _, Threads as _};
 use tokio::io::DuplexStream;
 
 use crate::admin_service::jobs::InstalledBinary;
-use crate::net::acceptor::{Ports, serve_each};
+use crate::net::acceptor::{Activity, Ports, serve_each};
 use crate::net::listen;
 use crate::net::stream::{ClientIdentity, Socket, Stream};
 use crate::serve::protected_mode_refusal;
 
-/// The maximum number of concurrent connections on each port. Further connections wait in the kernel's backlog.
+/// The maximum number of concurrent connections on each port. See [`serve_each`] for further ones.
 const CONNECTIONS_MAX: usize = 64;
 /// The buffer size of the in-process pipe between an operator's connection and the node, in each direction.
 const PIPE_BYTES: usize = 64 * 1024;
@@ -40,22 +40,23 @@ impl OperatorPorts {
         let work = move || -> Pin<Box<dyn Future<Output = ()>>> {
             Box::pin(async move {
                 let (own, programs) = (node.clone(), Box::new(InstalledBinary(config.clone(), node.clone())));
-                let connection = move |stream: &Stream, client| {
+                let connection = move |stream: &Stream, client, activity| {
                     let (users, name) = (stream.certified_users().to_vec(), stream.certificate_name().to_owned());
                     Box::new(OperatorConnection {
                         config: config.clone(),
                         node: node.clone(),
                         client,
+                        activity,
                         certified: ClientIdentity { users, name },
                     })
                 };
                 let http_connection = connection.clone();
-                let grpc = serve_each(self.grpc, CONNECTIONS_MAX, move |stream, client| {
-                    let host = connection(&stream, client);
+                let grpc = serve_each(self.grpc, CONNECTIONS_MAX, move |stream, client, activity| {
+                    let host = connection(&stream, client, activity);
                     admin::grpc::serve(stream, host)
                 });
-                let http = serve_each(self.http, CONNECTIONS_MAX, move |stream, client| {
-                    let host = http_connection(&stream, client);
+                let http = serve_each(self.http, CONNECTIONS_MAX, move |stream, client, activity| {
+                    let host = http_connection(&stream, client, activity);
                     admin::http::serve(stream, host)
                 });
                 tokio::join!(own.serve_admin_requests(programs), grpc, http);
@@ -70,6 +71,7 @@ struct OperatorConnection {
     config: Config,
     node: Node,
     client: SocketAddr,
+    activity: Activity,
     certified: ClientIdentity,
 }
 
@@ -91,6 +93,18 @@ impl admin::Host for OperatorConnection {
 
     fn is_serving(&self) -> bool {
         self.node.is_serving()
+    }
+
+    fn check_ready(&self) -> Result<(), String> {
+        self.node.check_ready().map_err(|why| why.message().to_owned())
+    }
+
+    fn check_redundant(&self) -> Pin<Box<dyn Future<Output = Result<(), String>> + '_>> {
+        Box::pin(async { self.node.check_redundant().await.map_err(|why| why.message().to_owned()) })
+    }
+
+    fn mark_active(&self) {
+        self.activity.mark();
     }
 
     fn metrics(&self) -> String {

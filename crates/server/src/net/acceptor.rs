@@ -1,16 +1,18 @@
 //! Accepts the connections of clients from all listening sockets.
 
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::net::UnixListener;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use node::tasks::spawn;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
 use crate::net::stream::{Socket, Stream};
 
@@ -130,33 +132,68 @@ impl Acceptor {
     }
 }
 
+/// Tells [`serve_each`] that a connection has sent a request.
+#[derive(Clone, Default)]
+pub(crate) struct Activity(Arc<ConnectionState>);
+
+#[derive(Default)]
+struct ConnectionState {
+    has_sent_request: AtomicBool,
+    close: Notify,
+}
+
+impl Activity {
+    pub(crate) fn mark(&self) {
+        self.0.has_sent_request.store(true, Ordering::Relaxed);
+    }
+}
+
 /// Serves each connection of these ports in a task of its own, forever. While `connections_max` connections are open or
-/// in their handshake, further ones wait in the kernel's backlog.
+/// in their handshake, a new one closes the oldest that has sent no request, so that silent connections cannot delay a
+/// health check. If there is none, further connections wait in the kernel's backlog.
 pub(crate) async fn serve_each<F: Future<Output = ()> + 'static>(
     ports: Ports,
     connections_max: usize,
-    serve: impl Fn(Stream, SocketAddr) -> F + Clone + 'static,
+    serve: impl Fn(Stream, SocketAddr, Activity) -> F + Clone + 'static,
 ) {
     let mut acceptor = match Acceptor::new(ports, None) {
         Ok(acceptor) => acceptor,
         Err(why) => return tracing::error!("a port is not served: {why:#}"),
     };
     let permits = Arc::new(Semaphore::new(connections_max));
-    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
-        match acceptor.accept().await {
-            Ok(socket @ (Socket::Tcp(_, client) | Socket::Tls(_, client, _))) => {
-                let serve = serve.clone();
-                drop(spawn(async move {
-                    // Ignore the error: a failed handshake has already been logged.
-                    if let Ok(stream) = socket.into_stream().await {
-                        serve(stream, client).await;
-                    }
-                    drop(permit);
-                }));
-            }
+    let mut silent: VecDeque<Activity> = VecDeque::new();
+    loop {
+        let (socket, client) = match acceptor.accept().await {
+            Ok(socket @ (Socket::Tcp(_, client) | Socket::Tls(_, client, _))) => (socket, client),
             Ok(Socket::Unix(..) | Socket::Pipe(..)) => unreachable!("these are ports of TCP"),
-            Err(error) => tokio::time::sleep(Acceptor::pause_after(&error).unwrap_or_default()).await,
+            Err(error) => {
+                tokio::time::sleep(Acceptor::pause_after(&error).unwrap_or_default()).await;
+                continue;
+            }
+        };
+        silent.retain(|open| Arc::strong_count(&open.0) > 1 && !open.0.has_sent_request.load(Ordering::Relaxed));
+        if permits.available_permits() == 0
+            && let Some(oldest) = silent.pop_front()
+        {
+            oldest.0.close.notify_one();
         }
+        let permit = Arc::clone(&permits).acquire_owned().await.expect("nobody closes the semaphore");
+        let (serve, activity) = (serve.clone(), Activity::default());
+        silent.push_back(activity.clone());
+        drop(spawn(async move {
+            let serving = async {
+                // Ignore the error: a failed handshake has already been logged.
+                if let Ok(stream) = socket.into_stream().await {
+                    serve(stream, client, activity.clone()).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = serving => (),
+                () = activity.0.close.notified() => (),
+            }
+            drop(permit);
+        }));
     }
 }
 

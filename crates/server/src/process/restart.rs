@@ -12,6 +12,9 @@ use anyhow::anyhow;
 /// The path of the running binary, valid even after its file has been replaced.
 pub(crate) const RUNNING: &str = "/proc/self/exe";
 
+/// As the first argument: the server only reads its configuration.
+pub(crate) const CHECK_FLAG: &str = "--check-config";
+
 /// The path of the installed binary, cached at the first call. An upgrade installs the new binary there.
 pub(crate) fn installed() -> &'static Path {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
@@ -24,14 +27,27 @@ pub(crate) fn is_replaced() -> bool {
     identity(installed()).zip(identity(Path::new(RUNNING))).is_some_and(|(installed, running)| installed != running)
 }
 
-/// Checks that the installed binary runs on this machine, and will find its configuration.
+/// Checks that the installed binary runs on this machine, and accepts the configuration as it is on disk now.
 pub(crate) fn check() -> io::Result<()> {
     if env::args_os().any(|argument| argument == "-") {
         return Err(io::Error::other("it had its configuration from standard input: start it again by hand"));
     }
-    let why = match Command::new(installed()).arg("--version").output() {
-        Ok(output) if output.status.success() => return Ok(()),
-        Ok(output) => output.status.to_string(),
+    let mut arguments = env::args_os();
+    let name = arguments.next().unwrap_or_else(|| "cairn-server".into());
+    let help = output_of(Command::new(installed()).arg("--help"))?;
+    // An earlier version cannot check a configuration.
+    if help.contains(CHECK_FLAG) {
+        output_of(Command::new(installed()).arg0(name).arg(CHECK_FLAG).args(arguments))?;
+    }
+    Ok(())
+}
+
+/// Runs the installed binary. The error has the reason that it printed.
+fn output_of(command: &mut Command) -> io::Result<String> {
+    let why = match command.output() {
+        Ok(output) if output.status.success() => return Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        Ok(output) if output.stderr.is_empty() => output.status.to_string(),
+        Ok(output) => String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" "),
         Err(why) => why.to_string(),
     };
     Err(io::Error::other(format!("{}: {why}", installed().display())))

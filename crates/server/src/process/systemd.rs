@@ -4,12 +4,16 @@ use std::env;
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
+use std::time::Duration;
 
 use node::config::Supervised;
 use rustix::net::{AddressFamily, SendFlags, SocketAddrUnix, SocketFlags, SocketType, sendto, socket_with};
 
 /// The variable in which systemd gives the path of its socket.
 const VARIABLE: &str = "NOTIFY_SOCKET";
+
+/// How often the status is checked.
+const STATUS_EVERY: Duration = Duration::from_secs(1);
 
 /// Sends a state such as `READY=1` to systemd, if the directive `supervised` asks for that.
 pub(crate) fn tell(supervised: Supervised, state: &str) {
@@ -23,6 +27,25 @@ pub(crate) fn tell(supervised: Supervised, state: &str) {
     if let Err(error) = told {
         tracing::warn!("supervised: systemd cannot be told {state}: {error}");
     }
+}
+
+/// Shows in `systemctl status` what the server waits for, as `obstacle` reports it. Never returns.
+pub(crate) async fn report_status(supervised: Supervised, obstacle: impl Fn() -> Option<String>) {
+    let mut told = String::new();
+    while is_parent() && matches!(supervised, Supervised::Systemd | Supervised::Auto) {
+        let status = obstacle().unwrap_or_else(|| "Ready to accept connections".to_owned());
+        if status != told {
+            tell(supervised, &format!("STATUS={status}"));
+            told = status;
+        }
+        tokio::time::sleep(STATUS_EVERY).await;
+    }
+    std::future::pending().await
+}
+
+/// Whether systemd has started this process as a service.
+pub(crate) fn is_parent() -> bool {
+    env::var_os(VARIABLE).is_some()
 }
 
 fn send(socket: &OsStr, state: &str) -> io::Result<()> {

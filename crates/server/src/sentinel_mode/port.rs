@@ -12,7 +12,7 @@ use raft::Clock;
 use sentinel::{RequestOutcome, SentinelRequest, SentinelServer, SentinelState, Watcher};
 use tokio::io::AsyncWriteExt as _;
 
-use crate::net::acceptor::{Ports, serve_each};
+use crate::net::acceptor::{Activity, Ports, serve_each};
 use crate::net::stream::Stream;
 use crate::process::clock::SystemClock;
 use crate::serve::protected_mode_refusal;
@@ -77,7 +77,9 @@ pub(crate) fn process(port: u16, run_id: String) -> Process {
 pub(crate) async fn serve<W: Watcher, C: Clock>(listeners: Ports, server: Rc<SentinelServer<W, C>>, config: Config) {
     drop(spawn(Rc::clone(&server).publish_events()));
     let connections_max = config.current().maxclients as usize + SURPLUS_MAX;
-    let serve = move |mut stream: Stream, client: SocketAddr| {
+    let serve = move |mut stream: Stream, client: SocketAddr, activity: Activity| {
+        // A subscriber may stay silent for ever.
+        activity.mark();
         let server = Rc::clone(&server);
         let why = protected_mode_refusal(&config.current(), !config.users().needs_no_login(), client.ip());
         async move {

@@ -80,7 +80,8 @@ pub(crate) fn import(
         Source::Files { files, may_be_truncated } => {
             let options = SendOptions {
                 existing,
-                slots: None,
+                slots: slot::SlotSet::all(),
+                is_direct: false,
                 may_be_truncated,
                 skips_unsupported,
                 warns_of_empty_slots: true,

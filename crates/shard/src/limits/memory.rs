@@ -100,6 +100,11 @@ impl MemoryGauge {
         self.limit_bytes.load(Ordering::Relaxed) > 0
     }
 
+    /// The limit; 0 if there is none.
+    pub fn limit_bytes(&self) -> u64 {
+        self.limit_bytes.load(Ordering::Relaxed)
+    }
+
     /// The bytes in use.
     pub fn used_bytes(&self) -> u64 {
         self.used_bytes.load(Ordering::Relaxed)
@@ -165,13 +170,12 @@ impl MemoryGauge {
 
     /// Records the memory in use, the limit, and what can be evicted.
     pub(crate) fn record(&self, data_bytes: u64, limit_bytes: u64, evictable: Evictable, now_ns: impl FnOnce() -> u64) {
-        let limit_before = self.limit_bytes.load(Ordering::Relaxed);
+        let (used, limit_before) = (data_bytes + EMPTY_BYTES, self.limit_bytes.load(Ordering::Relaxed));
+        self.used_bytes.store(used, Ordering::Relaxed);
         if limit_bytes == 0 && limit_before == 0 {
             return;
         }
-        let used = data_bytes + EMPTY_BYTES;
         let is_exceeded = limit_bytes > 0 && used > limit_bytes;
-        self.used_bytes.store(used, Ordering::Relaxed);
         self.limit_bytes.store(limit_bytes, Ordering::Relaxed);
         self.may_evict.store(evictable == Evictable::Keys, Ordering::Relaxed);
         self.is_full.store(is_exceeded && evictable != Evictable::Keys, Ordering::Relaxed);

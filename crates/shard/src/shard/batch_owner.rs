@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use raft::{LogId, ProposalOwner, Rejection};
+use tokio::time::Instant;
 
 use super::{OutstandingBatch, Shard, WriteRefusal};
 use crate::batch::Batch;
@@ -15,7 +16,8 @@ pub struct BatchOwner {
     ticket: Arc<OutstandingBatch>,
     /// The handle was created for an orphan, whose first handle has already counted the entry as decided.
     is_adopted: bool,
-    in_flight: bool,
+    /// When the entry was proposed; `None` once it is no longer in flight.
+    in_flight_since: Option<Instant>,
     /// Apply has taken the batch.
     is_taken: bool,
 }
@@ -23,12 +25,12 @@ pub struct BatchOwner {
 impl BatchOwner {
     /// Creates the handle for a batch that is about to be proposed.
     pub(super) fn new(shard: Arc<Shard>, ticket: Arc<OutstandingBatch>) -> Self {
-        Self { shard, ticket, is_adopted: false, in_flight: true, is_taken: false }
+        Self { shard, ticket, is_adopted: false, in_flight_since: Some(Instant::now()), is_taken: false }
     }
 
     /// Creates a handle for a batch whose entry was committed without its first handle.
     pub(super) fn adopting(shard: Arc<Shard>, ticket: Arc<OutstandingBatch>) -> Self {
-        Self { shard, ticket, is_adopted: true, in_flight: false, is_taken: false }
+        Self { shard, ticket, is_adopted: true, in_flight_since: None, is_taken: false }
     }
 
     /// Takes the batch, so that apply can run it and reply to its clients. Returns `None` if the clients already got an
@@ -62,7 +64,7 @@ impl BatchOwner {
     }
 
     fn land(&mut self) {
-        if std::mem::take(&mut self.in_flight) {
+        if self.in_flight_since.take().is_some() {
             self.shard.landed();
         }
     }
@@ -70,6 +72,9 @@ impl BatchOwner {
 
 impl ProposalOwner for BatchOwner {
     fn committed(&mut self, _: LogId) {
+        if let Some(since) = self.in_flight_since {
+            self.shard.stats.commit_latency.record(since.elapsed(), 1);
+        }
         self.land();
     }
 

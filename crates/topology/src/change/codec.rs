@@ -8,13 +8,15 @@
 //! ```
 //!
 //! Each value has exactly one encoding; other bytes are rejected. A batch is written in the oldest format that can
-//! express all its changes. That is format 3 if any change is about users, migrations or hosts, and format 2 if any is
-//! about functions. Otherwise it is format 1, which Cairn 0.1.0 reads.
+//! express all its changes. That is format 4 for a recovery, format 3 if any change is about users, migrations or hosts,
+//! and format 2 if any is about functions. Otherwise it is format 1, which Cairn 0.1.0 reads.
 
 use std::fmt;
 
 use super::{Change, Joiner, Setting};
-use crate::codec::{FIRST_FORMAT, Reader, WITH_FUNCTIONS, WITH_USERS_AND_MIGRATIONS, Writer, split_format};
+use crate::codec::{
+    FIRST_FORMAT, Reader, WITH_FUNCTIONS, WITH_RECOVERIES, WITH_USERS_AND_MIGRATIONS, Writer, split_format,
+};
 use crate::{
     Endpoint, MigrationResult, MigrationSide, NewMigration, OperationKind, OperationState, Replica, ReplicaId, Standing,
 };
@@ -23,6 +25,8 @@ use crate::{
 const LAST_KIND_WITHOUT_FUNCTIONS: u8 = 21;
 /// A change with a higher kind number needs the format `WITH_USERS_AND_MIGRATIONS`.
 const LAST_KIND_WITHOUT_USERS: u8 = 23;
+/// A change with a higher kind number needs the format `WITH_RECOVERIES`.
+const LAST_KIND_WITHOUT_RECOVERIES: u8 = 40;
 
 /// The bytes are not a valid batch of changes, or have an unknown format. A node that finds such an entry in its log
 /// must stop.
@@ -49,6 +53,7 @@ impl std::error::Error for DecodeError {}
 pub fn batch_format<C: AsRef<[Change]>>(commands: &[C]) -> u8 {
     let newest = commands.iter().flat_map(AsRef::as_ref).map(kind).max();
     match newest {
+        Some(newest) if newest > LAST_KIND_WITHOUT_RECOVERIES => WITH_RECOVERIES,
         Some(newest) if newest > LAST_KIND_WITHOUT_USERS => WITH_USERS_AND_MIGRATIONS,
         Some(newest) if newest > LAST_KIND_WITHOUT_FUNCTIONS => WITH_FUNCTIONS,
         _ => FIRST_FORMAT,
@@ -225,6 +230,12 @@ fn put_newer_change(out: &mut Writer, change: &Change) {
             out.node(*node);
             out.text(host);
         }
+        Change::Recover { group, generation, node, replica } => {
+            out.group(*group);
+            out.u64(*generation);
+            out.node(*node);
+            out.replica(*replica);
+        }
         _ => unreachable!("the other changes are encoded above"),
     }
 }
@@ -266,6 +277,7 @@ const fn kind(change: &Change) -> u8 {
         Change::BeginOperation { .. } => 31,
         Change::UpdateOperation { .. } => 32,
         Change::SetHost { .. } => 40,
+        Change::Recover { .. } => 41,
     }
 }
 
@@ -324,6 +336,10 @@ fn read(reader: &mut Reader<'_>) -> Option<Change> {
         }
         24 => Change::SetUsers { version: reader.u64()?, payload: reader.bytes()?.into() },
         40 => Change::SetHost { node: reader.node()?, host: reader.text()? },
+        41 => {
+            let (group, generation) = (reader.group()?, reader.u64()?);
+            Change::Recover { group, generation, node: reader.node()?, replica: reader.replica()? }
+        }
         _ => return None,
     })
 }

@@ -52,6 +52,7 @@ impl Topology {
             }
             Change::SetUsers { version, payload } => self.set_users(*version, payload),
             Change::SetHost { node, host } => self.set_host(*node, host),
+            Change::Recover { group, generation, node, replica } => self.recover(*group, *generation, *node, *replica),
         }
     }
 

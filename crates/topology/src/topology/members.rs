@@ -55,7 +55,7 @@ impl Topology {
     }
 
     /// Whether a replica of any group has this id.
-    fn is_used(&self, id: ReplicaId) -> bool {
+    pub(super) fn is_used(&self, id: ReplicaId) -> bool {
         let mut all = self.shards.values().flat_map(|shard| &shard.replicas).chain(&self.meta);
         all.any(|replica| replica.id == id)
     }
@@ -138,8 +138,10 @@ impl Topology {
         voters: &[ReplicaId],
         learners: &[ReplicaId],
     ) -> Applied {
+        let is_recovered = self.generation(group) > 0;
         let (replicas, confirmed_at) = self.group_mut(group)?;
-        if at <= *confirmed_at {
+        let is_of_earlier_generation = is_recovered && !replicas.iter().any(|replica| voters.contains(&replica.id));
+        if at <= *confirmed_at || is_of_earlier_generation {
             return Ok(Outcome::Unchanged);
         }
         *confirmed_at = at;

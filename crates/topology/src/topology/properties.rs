@@ -142,6 +142,10 @@ fn a_change() -> impl Strategy<Value = Change> {
         4 => (a_shard(), vec(0..80u64, 0..20)).prop_map(|(shard, numbers)| Change::MigrationsSettled { shard, numbers }),
         2 => (0..4u64, vec(any::<u8>(), 0..5))
             .prop_map(|(version, payload)| Change::SetUsers { version, payload: payload.into() }),
+        1 => (a_shard(), any::<bool>(), 0..3u64, a_node(), 0..40u64).prop_map(|(shard, is_meta, generation, node, id)| {
+            let group = if is_meta { Group::Meta } else { Group::Shard(shard) };
+            Change::Recover { group, generation, node, replica: ReplicaId(id) }
+        }),
         1 => (a_node(), 0..300usize).prop_map(|(node, length)| Change::SetHost { node, host: "h".repeat(length) }),
     ]
 }

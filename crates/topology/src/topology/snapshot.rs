@@ -18,23 +18,27 @@
 //! operations u32, each:                                     format >= 3
 //!                   id 20 bytes | kind u8 | node | work u64 | note | state u8 | began ms u64 | changed ms u64
 //! hosts u32, each: node | host                              format >= 3
+//! recoveries u32, each: group | generation u64 | version u64    format >= 4
 //! ```
 //!
 //! Slots, endpoints, replicas, and the source and target of a migration are encoded as in change/codec.rs. The format
 //! is the oldest one that can express the state. It stays 1 as long as there never were any functions, users,
-//! migrations, operations or hosts, so that Cairn 0.1.0 can read it.
+//! migrations, operations, hosts or recoveries, so that Cairn 0.1.0 can read it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::migrations::Migrations;
-use super::{Forgotten, Functions, Phase, Topology, Users};
+use super::{Forgotten, Functions, Phase, Recovery, Topology, Users};
 use crate::change::{
     put_endpoint, put_replica, put_side, read_endpoint, read_replica, read_side, read_state, state_number,
 };
-use crate::codec::{FIRST_FORMAT, Reader, WITH_FUNCTIONS, WITH_USERS_AND_MIGRATIONS, Writer, split_format};
+use crate::codec::{
+    FIRST_FORMAT, Reader, WITH_FUNCTIONS, WITH_RECOVERIES, WITH_USERS_AND_MIGRATIONS, Writer, split_format,
+};
 use crate::{
-    Closing, DecodeError, Leader, MigrationPhase, Node, NodeId, Operation, OperationKind, Shard, ShardId, SlotMigration,
+    Closing, DecodeError, Group, Leader, MigrationPhase, Node, NodeId, Operation, OperationKind, Shard, ShardId,
+    SlotMigration,
 };
 
 impl Topology {
@@ -42,7 +46,9 @@ impl Topology {
     pub fn format(&self) -> u8 {
         let has_host = || self.nodes.values().any(|node| !node.host.is_empty());
         let has_work = !self.migrations.is_new() || !self.operations.is_empty();
-        if has_work || self.users.version > 0 || has_host() {
+        if !self.recoveries.is_empty() {
+            WITH_RECOVERIES
+        } else if has_work || self.users.version > 0 || has_host() {
             WITH_USERS_AND_MIGRATIONS
         } else if self.functions.version > 0 {
             WITH_FUNCTIONS
@@ -107,6 +113,10 @@ impl Topology {
                 out.text(&node.host);
             }
         }
+        if self.format() >= WITH_RECOVERIES {
+            out.count(self.recoveries.len());
+            self.recoveries.iter().for_each(|(group, recovery)| put_recovery(&mut out, *group, *recovery));
+        }
         out.0
     }
 
@@ -165,13 +175,27 @@ fn read(reader: &mut Reader<'_>, format: u8) -> Option<Topology> {
         } else {
             Vec::new()
         },
+        recoveries: BTreeMap::new(),
     };
     if format >= WITH_USERS_AND_MIGRATIONS {
         for (id, host) in reader.list(24, |reader| Some((reader.node()?, reader.text()?)))? {
             topology.nodes.get_mut(&id)?.host = host;
         }
     }
+    if format >= WITH_RECOVERIES {
+        topology.recoveries = reader.list(17, read_recovery)?.into_iter().collect();
+    }
     Some(topology)
+}
+
+fn put_recovery(out: &mut Writer, group: Group, recovery: Recovery) {
+    out.group(group);
+    out.u64(recovery.generation);
+    out.u64(recovery.version);
+}
+
+fn read_recovery(reader: &mut Reader<'_>) -> Option<(Group, Recovery)> {
+    Some((reader.group()?, Recovery { generation: reader.u64()?, version: reader.u64()? }))
 }
 
 fn put_operation(out: &mut Writer, known: &Operation) {

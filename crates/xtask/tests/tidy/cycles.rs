@@ -54,8 +54,6 @@ const KNOWN: &[(&str, &str)] = &[
     ),
     ("shard", "state_machine/items state_machine/users"),
     ("sim", "disk host net"),
-    // A run simulates a shard or a cluster, and both kinds use the shared code of runs.
-    ("sim", "run shard"),
     ("sim", "shard/run shard/stale_restore"),
     ("storage", "attempt copies disk files_thread notes opening removal scan sled_thread snapshot store writer"),
     // A benchmark starts the same cluster as `cargo xtask cluster`, which uses its servers.

@@ -8,7 +8,7 @@ use crate::{assert_none, tree};
 const HOSTS: &[&str] = &["www.apache.org", "raft.github.io", "redis.io", "valkey.io", "github.com", "rustup.rs"];
 
 /// Files with third-party text.
-const FOREIGN: [&str; 2] = ["LICENSE", "Cargo.lock"];
+const FOREIGN: [&str; 3] = ["LICENSE", "Cargo.lock", "crates/admin/console/vendor/chart.min.js"];
 
 #[test]
 fn lines_end_where_their_text_ends() {

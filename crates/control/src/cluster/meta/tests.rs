@@ -27,7 +27,7 @@ fn only_what_needs_a_newer_version_says_so() {
     let bump = encode_change(7, &[vec![Change::BumpEpoch { node: NODE }]]);
     let set = encode_change(8, &[vec![Change::SetFunctions { version: 1, payload: (*b"code").into() }]]);
     let users = encode_change(9, &[vec![Change::SetUsers { version: 1, payload: (*b"users").into() }]]);
-    assert_eq!((bump[0], set[0], users[0]), (FIRST_FORMAT, 2, NEWEST_FORMAT));
+    assert_eq!((bump[0], set[0], users[0]), (FIRST_FORMAT, 2, 3));
     for (id, entry) in [(7, bump), (8, set), (9, users)] {
         let decided = state.apply(&entry).unwrap();
         assert!(matches!(&decided, Some((of, decisions)) if *of == id && decisions[0].is_ok()), "{decided:?}");

@@ -12,6 +12,7 @@ use super::fields::{Reader, Writer};
 use super::{Answer, FailedNodes, Identity, LogState, ReplicaLog, Request};
 use crate::failover::profile::Profile;
 use crate::peer::announced::Announced;
+use crate::recovery::state::Recoveries;
 use crate::upgrade::formats::{Formats, NodeFormats};
 
 pub(super) const VERSION: u8 = 1;
@@ -49,6 +50,7 @@ impl Request {
             Self::Watch(poll) => out.with_bytes(90, poll),
             Self::Configure(call) => out.with_bytes(41, call),
             Self::LoadScripts(group, scripts) => out.about_bytes(53, *group, scripts),
+            Self::Recoveries(cluster, node) => out.about_bytes(27, *cluster, &node.0),
             Self::Formats => out.u8(20),
             Self::Process => out.u8(21),
             Self::Listeners => out.u8(25),
@@ -115,6 +117,7 @@ impl Request {
             }
             24 => Self::LastAcknowledged { group: read.group()?, replica: ReplicaId(read.u64()?) },
             26 => Self::FunctionsVersion(read.group()?),
+            27 => Self::Recoveries(read.group()?, NodeId(read.array()?)),
             40 => Self::Settings(read.group()?, read.rest()),
             41 => Self::Configure(read.rest()),
             53 => Self::LoadScripts(read.group()?, read.rest()),
@@ -162,6 +165,7 @@ impl Answer {
             Self::Report(report) => out.with_bytes(20, report),
             Self::Configured(outcome) => out.with_bytes(41, outcome),
             Self::Profile(profile) => out.profile(profile),
+            Self::Recoveries(known) => out.recoveries(known),
             Self::NotNow => out.with_text(2, ""),
             Self::Refused(why) => out.with_text(3, why),
             Self::LacksCapacity(why) => out.with_text(13, why),
@@ -201,10 +205,7 @@ impl Answer {
                 out.bytes(&node.0);
                 out.u64(*run);
             }
-            Self::Listeners(announced) => {
-                out.u8(11);
-                out.announced(announced);
-            }
+            Self::Listeners(announced) => out.announced(announced),
             Self::Acknowledged(upto) => {
                 out.u8(10);
                 out.u8(u8::from(upto.is_some()));
@@ -254,6 +255,7 @@ impl Answer {
             12 => Self::Admin(read.rest()),
             20 => Self::Report(read.rest()),
             41 => Self::Configured(read.rest()),
+            15 => Self::Recoveries(read.recoveries()?),
             14 => Self::Profile(read.profile()?),
             10 => Self::Acknowledged(if read.flag()? { Some(read.log_id()?) } else { None }),
             _ => return None,
@@ -343,11 +345,23 @@ impl Writer {
     }
 
     fn announced(&mut self, announced: &Announced) {
+        self.u8(11);
         self.u8(u8::try_from(announced.len()).expect("a node has few listeners"));
         for (name, Address { host, port }) in announced {
             self.text(name);
             self.text(host);
             self.u16(*port);
+        }
+    }
+
+    fn recoveries(&mut self, known: &Recoveries) {
+        self.u8(15);
+        self.u64(known.meta_generation);
+        self.optional(known.meta_replica, |out, replica| out.u64(replica.0));
+        self.u16(u16::try_from(known.shards.len()).expect("a cluster has at most 1000 shards"));
+        for (shard, version) in &known.shards {
+            self.group(*shard);
+            self.u64(*version);
         }
     }
 
@@ -373,6 +387,12 @@ impl<'a> Reader<'a> {
     fn profile(&mut self) -> Option<Profile> {
         let (host, port, priority) = (self.text()?, self.u16()?, u32::from_be_bytes(self.array()?));
         Some(Profile { host, port, priority, is_announced: self.flag()?, serving_term: self.u64()? })
+    }
+
+    fn recoveries(&mut self) -> Option<Recoveries> {
+        let (meta_generation, meta_replica) = (self.u64()?, self.optional(|read| read.u64().map(ReplicaId))?);
+        let shards = (0..self.u16()?).map(|_| Some((self.group()?, self.u64()?))).collect::<Option<_>>()?;
+        Some(Recoveries { meta_generation, meta_replica, shards })
     }
 
     fn replica_log(&mut self) -> Option<ReplicaLog> {

@@ -49,6 +49,7 @@ fn requests_come_back_as_they_were_and_cuts_are_noticed() {
         Request::CheckCapacity(GroupId(4), 1 << 40),
         Request::UsersVersion,
         Request::Profile,
+        Request::Recoveries(GroupId(1), NodeId([2; 20])),
         Request::Promote(GroupId(4)),
     ] {
         let bytes = request.encode();
@@ -71,6 +72,11 @@ fn answers_come_back_as_they_were_and_cuts_are_noticed() {
         Answer::Accepted(Some(identity())),
         Answer::AskAt("127.0.0.1:17000".into()),
         Answer::NotNow,
+        Answer::Recoveries(Recoveries {
+            meta_generation: 1,
+            meta_replica: Some(ReplicaId(2)),
+            shards: vec![(GroupId(3), 4)],
+        }),
         Answer::Profile(Profile { priority: 7, is_announced: false, host: "a".into(), port: 8, serving_term: 9 }),
         Answer::Refused("no".into()),
         Answer::Index(7),

@@ -1,5 +1,7 @@
 //! One row of the table of metrics: its names, type and help text, and the function that reads its value.
 
+use shard::Distribution;
+
 use crate::service::Service;
 
 /// A Prometheus metric.
@@ -22,6 +24,8 @@ pub enum MetricKind {
     Gauge,
     /// The value only goes up, until a restart or a reset.
     Counter,
+    /// Counts of durations in buckets.
+    Histogram,
 }
 
 /// One sample of a metric: its label value (empty if the metric has no label) and its numeric value.
@@ -36,6 +40,8 @@ pub(super) enum Source {
     Optional(fn(&Service) -> Option<f64>),
     /// One sample for each value of this label.
     Labelled(&'static str, fn(&Service) -> Vec<Sample>),
+    /// The buckets of a histogram.
+    Buckets(fn(&Service) -> Distribution),
 }
 
 pub(super) const fn gauge(name: &'static str, help: &'static str, source: Source) -> Metric {
@@ -44,6 +50,10 @@ pub(super) const fn gauge(name: &'static str, help: &'static str, source: Source
 
 pub(super) const fn counter(name: &'static str, help: &'static str, source: Source) -> Metric {
     Metric { name, exporter_name: None, kind: MetricKind::Counter, help, source }
+}
+
+pub(super) const fn histogram(name: &'static str, help: &'static str, read: fn(&Service) -> Distribution) -> Metric {
+    Metric { name, exporter_name: None, kind: MetricKind::Histogram, help, source: Source::Buckets(read) }
 }
 
 impl Metric {
@@ -55,16 +65,23 @@ impl Metric {
     /// The name of the metric's label, if it has one.
     pub fn label(&self) -> Option<&'static str> {
         match self.source {
-            Source::Always(_) | Source::Optional(_) => None,
+            Source::Always(_) | Source::Optional(_) | Source::Buckets(_) => None,
             Source::Labelled(label, _) => Some(label),
         }
     }
 
-    pub(super) fn samples(&self, node: &Service) -> Vec<Sample> {
-        match self.source {
+    pub(super) fn read(&self, node: &Service) -> Reading {
+        Reading::Samples(match self.source {
             Source::Always(read) => vec![(String::new(), read(node))],
             Source::Optional(read) => read(node).map(|value| (String::new(), value)).into_iter().collect(),
             Source::Labelled(_, read) => read(node),
-        }
+            Source::Buckets(read) => return Reading::Buckets(read(node)),
+        })
     }
+}
+
+/// The value of a metric at one moment.
+pub(super) enum Reading {
+    Samples(Vec<Sample>),
+    Buckets(Distribution),
 }

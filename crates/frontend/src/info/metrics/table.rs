@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use keyspace::{DATABASE_COUNT, Keyspace};
 use raft::Clock;
-use shard::Totals;
+use shard::{Distribution, Replica, ReplicaHost as _, Totals};
 
 use super::metric::Source::{Always, Labelled, Optional};
-use super::metric::{Metric, Sample, counter, gauge};
+use super::metric::{Metric, Sample, counter, gauge, histogram};
+use crate::admin::readiness::assigned_and_unavailable_slots;
 use crate::service::Service;
 
 /// All metrics, under the headings of `docs/metrics.md`.
@@ -136,11 +137,27 @@ const MEMORY: &[Metric] = &[
         Always(|node| node.config.current().shard.maxmemory_bytes as f64),
     )
     .also("redis_memory_max_bytes"),
+    gauge(
+        "cairn_shard_memory_bytes",
+        "Memory that counts against maxmemory, for each shard of which the node has a replica.",
+        Labelled("shard", |node| by_shard(node, |replica| replica.shard.memory.used_bytes())),
+    ),
+    gauge(
+        "cairn_shard_memory_max_bytes",
+        "The maxmemory of each of these shards; 0 means no limit.",
+        Labelled("shard", |node| by_shard(node, |replica| replica.shard.memory.limit_bytes())),
+    ),
 ];
 
 const COMMANDS: &[Metric] = &[
     counter("cairn_commands_total", "Processed commands.", Always(|node| node.stats.commands() as f64))
         .also("redis_commands_processed_total"),
+    histogram(
+        "cairn_client_latency_seconds",
+        "Time from the arrival of a command to its reply, with all waits for disks and other nodes. The commands of a pipeline \
+         get the time of the whole pipeline. Blocking commands and WAIT are left out.",
+        |node| node.stats.client_latency(),
+    ),
     counter(
         "cairn_errors_total",
         "Error replies, by error code. A code appears with its first error.",
@@ -205,6 +222,19 @@ const KEYS: &[Metric] = &[
 
 const DISK: &[Metric] = &[
     gauge(
+        "cairn_disk_free_bytes",
+        "Disk space that is left for data. Absent on a proxy-only node.",
+        Optional(|node| Some(node.control.disk_space()?.free_bytes as f64)),
+    ),
+    histogram("cairn_sync_latency_seconds", "Time of each sync of the log, with its write.", |node| {
+        Distribution::of([&node.stats.sync_latency])
+    }),
+    gauge(
+        "cairn_backup_timestamp_seconds",
+        "Unix time up to which the last complete backup reaches. Only on the nodes that a backup has read since their start.",
+        Optional(|node| Some(load(&node.stats.backup_ms) / 1000.0).filter(|seconds| *seconds > 0.0)),
+    ),
+    gauge(
         "cairn_disk_full",
         "1 if a replica on the node refuses writes for lack of disk space.",
         Always(|node| node.control.replicas().iter().any(|replica| replica.shard.disk.is_full()).into()),
@@ -227,6 +257,29 @@ const DISK: &[Metric] = &[
 ];
 
 const REPLICATION: &[Metric] = &[
+    gauge(
+        "cairn_slots_unavailable",
+        "Slots whose shard has no leader or no majority, as this node sees it. Slots without an owner do not count.",
+        Optional(|node| Some(assigned_and_unavailable_slots(node)?.1 as f64)),
+    ),
+    gauge(
+        "cairn_cut_off",
+        "1 if the node reaches no majority of the metadata group, or without a cluster, of its shard.",
+        Always(|node| match node.control.cluster() {
+            Some(_) => node.control.is_cut_off().into(),
+            None => (!node.control.home().is_in_touch()).into(),
+        }),
+    ),
+    counter(
+        "cairn_leader_changes_total",
+        "New leaders that the replicas on the node have seen, including the first after a start.",
+        Always(|node| load(&node.stats.leader_changes)),
+    ),
+    histogram(
+        "cairn_commit_latency_seconds",
+        "Time from the proposal of a log entry to its commit, in the shards that the node leads.",
+        |node| Distribution::of([&node.stats.commit_latency]),
+    ),
     gauge(
         "cairn_leads",
         "1 if the node is the leader of its home shard.",
@@ -286,6 +339,14 @@ fn index(id: Option<raft::LogId>) -> f64 {
 fn by_command(node: &Service, value: fn(&Totals) -> f64) -> Vec<Sample> {
     let called = commands::rows().zip(node.stats.totals()).filter(|(_, total)| total.calls > 0 || total.rejected > 0);
     called.map(|(spec, total)| (spec.name.to_ascii_lowercase(), value(&total))).collect()
+}
+
+/// Builds one sample for each open replica, with the short id of its shard.
+fn by_shard(node: &Service, value: fn(&Replica) -> u64) -> Vec<Sample> {
+    let sample = |replica: &Arc<Replica>| {
+        Some((admin_api::short_id(&replica.group()?.id().to_string()).to_owned(), value(replica) as f64))
+    };
+    node.control.replicas().iter().filter_map(sample).collect()
 }
 
 /// Builds one sample for database 0 and for each other database with keys. Each sample is the sum over the local

@@ -51,6 +51,9 @@ pub(super) fn replication(node: &Service, lines: &mut Lines) {
 
 pub(super) fn raft(node: &Service, lines: &mut Lines) {
     let (home, status) = (node.control.home(), node.control.home().status());
+    if let Some((_, unavailable)) = crate::admin::readiness::assigned_and_unavailable_slots(node) {
+        lines.add("cairn_slots_unavailable", unavailable);
+    }
     if let Some(count) = node.control.cluster().and_then(|cluster| cluster.underreplicated_shards()) {
         lines.add("cairn_underreplicated_shards", count);
     }

@@ -12,6 +12,7 @@
 //! - `COUNT shard` replies with a log index, the number of open slots, and pairs of a database and its key count. The
 //!   keys were counted at that index or at a later one.
 //! - `SCRIPTS` replies with the scripts that SCRIPT LOAD has loaded.
+//! - `DONE time` reports that a backup is complete up to this time in ms. Any node takes it.
 //!
 //! Only the leader of a shard answers. So in a reply to LOG, every write that was acknowledged before the time
 //! `covered` has an index below `end`. The client asks for the next snapshot chunk or log range only after it has
@@ -19,6 +20,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use commands::ShardCopyCommand;
 use raft::{Clock, StoredSnapshot};
@@ -59,6 +61,14 @@ pub(crate) fn begin(command: ShardCopyCommand, arguments: Arguments<'_>, reply: 
     Next::Deferred(Deferred::ShardCopy(command, arguments.iter().skip(2).map(<[u8]>::to_vec).collect()))
 }
 
+fn record_backup(node: &Service, time: &[u8], reply: &mut Reply) -> Result<(), ErrorLine> {
+    let time_ms: Option<u64> = std::str::from_utf8(time).ok().and_then(|time| time.parse().ok());
+    let time_ms = time_ms.ok_or("ERR value is not an integer or out of range")?;
+    node.stats.backup_ms.fetch_max(time_ms.min(node.clock.wall_ms()), Ordering::Relaxed);
+    reply.ok();
+    Ok(())
+}
+
 impl ShardCopy {
     /// Finishes a deferred SHARDCOPY subcommand.
     pub(crate) async fn finish(
@@ -80,6 +90,7 @@ impl ShardCopy {
                 list_scripts(node, reply);
                 Ok(())
             }
+            ShardCopyCommand::Done => record_backup(node, &words[0], reply),
             ShardCopyCommand::Help => unreachable!("it is answered at once"),
         };
         if let Err(why) = done {

@@ -9,7 +9,7 @@ use shard::Replica;
 use topology::OperationKind;
 
 use crate::admin::status::cluster_status;
-use crate::admin::{CallResult, changes, gather, json, node_calls, step};
+use crate::admin::{CallResult, changes, gather, history, json, node_calls, step};
 use crate::service::Service;
 use crate::session::auth::login::Login;
 use crate::session::auth::users::{UserChange, change_users};
@@ -46,6 +46,7 @@ impl Session {
                 ..cluster_status(node).await?
             }),
             AdminCommand::Events => json(&cluster_status(node).await?),
+            AdminCommand::History => json(&history::timeline(node, &read(request)?)?),
             AdminCommand::Activity => json(&gather::activity(node).await?),
             AdminCommand::HotKeys => json(&gather::hot_keys(node, read(request)?).await?),
             AdminCommand::BigKeys => json(&gather::big_keys(node, read(request)?).await?),

@@ -52,6 +52,7 @@ pub(crate) fn restore(
         parse_timestamp(text).with_context(|| format!("'{text}' is no moment: write it as 2026-12-19T10:00:00Z"))
     };
     let to_ms = arguments.at.as_deref().map(parse).transpose()?;
+    let slots = arguments.slots.as_deref().map(parse_slots).transpose()?.unwrap_or_else(SlotSet::all);
     arguments.directories.iter().try_for_each(|directory| refuse_url(directory))?;
     let (store, downloads) = (open_store(arguments.store.as_deref())?, Scratch::temporary());
     let catalog = find_backups(&arguments.directories, store.as_ref(), downloads.path())?;
@@ -60,7 +61,7 @@ pub(crate) fn restore(
         _ => Selection::of(catalog.choose(to_ms)?),
     };
     selection.unused_backups(&catalog).iter().for_each(|line| terminal.print_status(line));
-    let restore = Restore { arguments, selection: &selection, to_ms, terminal };
+    let restore = Restore { arguments, selection: &selection, to_ms, slots, terminal };
     if to_ms.is_none() {
         restore.refuse_missing(&selection.missing_slots())?;
     }
@@ -78,6 +79,11 @@ pub(crate) fn restore(
         Destination::Files(folder) => restore.write_files(&std::path::absolute(folder)?),
         Destination::Node(settings, slots) => restore.write_node(&settings, slots),
     }
+}
+
+fn parse_slots(text: &str) -> anyhow::Result<SlotSet> {
+    let slots = text.replace(',', " ").parse::<SlotSet>().ok().filter(|slots| !slots.is_empty());
+    slots.with_context(|| format!("'{text}' are no slots: write them as 0-99,200, up to 16383"))
 }
 
 /// Lists the backups in the object store, if one is given; otherwise the backups in all `directories`.
@@ -114,6 +120,8 @@ struct Restore<'a> {
     arguments: &'a RestoreArguments,
     selection: &'a Selection<'a>,
     to_ms: Option<u64>,
+    /// The slots whose keys go to a running destination.
+    slots: SlotSet,
     terminal: &'a Terminal,
 }
 
@@ -140,7 +148,7 @@ impl Restore<'_> {
     }
 
     fn refuse_missing(&self, missing: &SlotSet) -> anyhow::Result<()> {
-        if !missing.is_empty() && !self.arguments.allow_partial {
+        if missing.overlaps(&self.slots) && !self.arguments.allow_partial {
             bail!(
                 "no backup has the slots {missing}. Name further directories: what other nodes have rescued, or older backups. \
                  --allow-partial restores the rest without these slots. Nothing was changed"
@@ -188,7 +196,11 @@ impl Restore<'_> {
 
     fn conclusion(&self, place: &str, rebuilt: &Rebuilt) -> String {
         let verb = if self.terminal.is_dry_run { "can restore" } else { "restored" };
-        let part = if rebuilt.missing.is_empty() { "" } else { "A PART of " };
+        let part = match &self.arguments.slots {
+            _ if rebuilt.missing.overlaps(&self.slots) => "A PART of ".to_owned(),
+            Some(slots) => format!("the slots {slots} of "),
+            None => String::new(),
+        };
         let moment = format_timestamp(self.to_ms.unwrap_or(self.selection.newest.manifest.reaches_ms));
         format!("{verb} {part}{moment} into {place}; keys of the backup: {}", Report::show_keys(rebuilt.key_counts()))
     }
@@ -206,7 +218,7 @@ impl Restore<'_> {
         &self,
         rebuilt: &Rebuilt,
         endpoint: &Endpoint,
-        slots: Option<RangeInclusive<u16>>,
+        slots: Option<&RangeInclusive<u16>>,
     ) -> anyhow::Result<Vec<String>> {
         let mut definitions = Definitions::default();
         definitions.set_libraries(&rebuilt.functions.1).map_err(anyhow::Error::msg)?;
@@ -217,9 +229,13 @@ impl Restore<'_> {
         let written = || rebuilt.shards.iter().filter_map(|shard| shard.file.as_ref());
         let files = written().map(|(path, _)| import::of_path(path)).collect::<Result<Vec<_>, _>>()?;
         let (existing, is_dry_run) = (existing(self.arguments.existing), self.terminal.is_dry_run);
+        let of_master = |range: &RangeInclusive<u16>| {
+            format!("{}-{}", range.start(), range.end()).parse().expect("a range of slots")
+        };
         let options = SendOptions {
             existing,
-            slots,
+            slots: slots.map_or_else(|| self.slots.clone(), of_master),
+            is_direct: slots.is_some(),
             may_be_truncated: false,
             skips_unsupported: false,
             warns_of_empty_slots: false,
@@ -280,7 +296,7 @@ impl Restore<'_> {
         } else {
             let server = TemporaryServer::start(&staging.result(), slots.as_ref(), self.terminal)?;
             lines.extend(
-                self.send(&rebuilt, &server.endpoint, slots.clone())
+                self.send(&rebuilt, &server.endpoint, slots.as_ref())
                     .with_context(|| format!("{dir} stays as it was"))?,
             );
         }

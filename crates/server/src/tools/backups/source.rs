@@ -301,6 +301,14 @@ impl<'a> Source<'a> {
         }
     }
 
+    /// Tells the leaders that a backup is complete up to this time. Only their metrics depend on it, and earlier versions
+    /// refuse it, so a failure is ignored.
+    pub(super) fn report_complete(&mut self, reaches_ms: u64) {
+        for address in self.leaders.values().cloned().collect::<Vec<_>>() {
+            drop(self.call(&address, &[b"SHARDCOPY", b"DONE", reaches_ms.to_string().as_bytes()]));
+        }
+    }
+
     fn call(&mut self, address: &str, words: &[&[u8]]) -> Result<import::Value, Failure> {
         if !self.links.contains_key(address) {
             let link = self.endpoint.open(address)?;

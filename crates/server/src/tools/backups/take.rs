@@ -69,6 +69,7 @@ pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Termi
     uploaded.with_context(|| {
         format!("the backup is complete in {}, but the store is not up to date", running.saved.path.display())
     })?;
+    source.report_complete(running.saved.manifest.reaches_ms);
     running.describe()
 }
 
@@ -83,7 +84,11 @@ fn follow(
     let mut of_source = ErrorReporter { terminal, last: String::new() };
     for round in 0_u32.. {
         if round % UPLOAD_EVERY_ROUNDS == 0 {
-            of_store.record(retention.upload(&running.saved, terminal.now_ms()).map_err(|why| why.to_string()));
+            let uploaded = retention.upload(&running.saved, terminal.now_ms());
+            if uploaded.is_ok() {
+                source.report_complete(running.saved.manifest.reaches_ms);
+            }
+            of_store.record(uploaded.map_err(|why| why.to_string()));
         }
         terminal.pause(FOLLOW_EVERY);
         let is_last = terminal.is_interrupted();

@@ -1,0 +1,85 @@
+//! Chooses how the groups of a cluster continue when they have lost their majority for good.
+
+use crate::{Cluster, Replica, Shard};
+
+/// How one group continues.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Continuation<'a> {
+    /// A shard, or the metadata group.
+    pub group: &'a Shard,
+    /// The best surviving copy; `None` if no node that answers has one.
+    pub copy: Option<&'a Replica>,
+}
+
+impl Cluster {
+    /// Whether the node with this id has answered.
+    pub fn answers(&self, id: &str) -> bool {
+        self.nodes.iter().any(|node| node.id == id && node.answers)
+    }
+
+    /// The addresses of a group's voters that do not answer.
+    pub fn silent_voters<'a>(&self, group: &'a Shard) -> Vec<&'a str> {
+        let silent = group.replicas.iter().filter(|replica| replica.votes && !self.answers(&replica.node));
+        silent.map(|voter| &*voter.address).collect()
+    }
+
+    /// Whether a group cannot elect a leader unless a silent voter returns. A quarantined voter waits for that, too.
+    pub fn has_lost_majority(&self, group: &Shard) -> bool {
+        let voters = || group.replicas.iter().filter(|replica| replica.votes);
+        let usable = voters().filter(|voter| self.answers(&voter.node) && !voter.is_quarantined).count();
+        !self.silent_voters(group).is_empty() && 2 * usable <= voters().count()
+    }
+
+    /// How a group continues; `None` if it needs no recovery.
+    pub fn continuation<'a>(&self, group: &'a Shard) -> Option<Continuation<'a>> {
+        // The list of voters may be outdated, but a leader that hears its majority is not.
+        if !group.leader.is_empty() || !self.has_lost_majority(group) {
+            return None;
+        }
+        // RAFT: the log with the latest last entry has every committed entry that any of the others has.
+        let copies = group.replicas.iter().filter(|replica| replica.has_copy);
+        let copy = copies.max_by_key(|replica| (replica.last_term, replica.last_index, !replica.is_hidden));
+        Some(Continuation { group, copy })
+    }
+
+    /// The shard with this id prefix.
+    ///
+    /// # Errors
+    /// If no shard matches.
+    pub fn shard(&self, name: &str) -> Result<&Shard, String> {
+        let found = self.shards.iter().find(|shard| crate::is_named(&shard.id, name));
+        found.ok_or_else(|| format!("Unknown shard '{name}': `cairn-admin shards` lists them"))
+    }
+}
+
+impl Continuation<'_> {
+    /// The group's name in messages.
+    pub fn name(&self) -> String {
+        self.group.name()
+    }
+
+    /// The shard's slots, as an option of `cairn-admin` takes them.
+    pub fn slots(&self) -> String {
+        self.group.slots.replace(' ', ",")
+    }
+
+    /// Says which copy continues, and what may be lost. `now_ms` is the time of the cluster status.
+    pub fn describe(&self, now_ms: u64) -> String {
+        let (name, slots) = (self.name(), self.slots());
+        let Some(copy) = self.copy else {
+            return format!(
+                "restart {name} EMPTY: no copy is left, so all keys of the slots {slots} are LOST. To get them from a \
+                 backup: `cairn-admin restore DIR --slots {slots} --skip-users`"
+            );
+        };
+        let mut end = format!("its log ends at index {} of term {}", copy.last_index, copy.last_term);
+        if copy.last_write_ms > 0 {
+            end += &format!(", written {} s ago", now_ms.saturating_sub(copy.last_write_ms) / 1000);
+        }
+        let lost = match self.group.is_metadata {
+            true => "changes of nodes, slots, users and functions".to_owned(),
+            false => format!("writes to the slots {slots}"),
+        };
+        format!("continue {name} from the copy on {}: {end}. Later {lost} may be MISSING", copy.address)
+    }
+}

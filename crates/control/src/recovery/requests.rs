@@ -1,0 +1,75 @@
+//! What the admin API and other nodes ask of this node for a recovery.
+
+use raft::{GroupId, LogId, LogStore, NodeId};
+use tokio::sync::oneshot;
+
+use crate::control_plane::ControlPlane;
+use crate::not_done::NotDone;
+use crate::peer::messages::{Answer, Request};
+use crate::peer::request::{ANSWER_WITHIN, ask_all};
+use crate::recovery::state::Recoveries;
+
+/// The log of one of this node's replicas, whether its group is open or not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LocalCopy {
+    /// A shard's group, or the metadata group.
+    pub group: GroupId,
+    /// The last entry; `None` for an empty or a superseded log.
+    pub last: Option<LogId>,
+    /// The replica may have lost acknowledged entries, and does not vote.
+    pub is_quarantined: bool,
+}
+
+impl ControlPlane {
+    /// The logs of all replicas in this node's manifest.
+    pub fn copies(&self) -> Vec<LocalCopy> {
+        let Some(manifest) = self.local.loaded_manifest() else { return Vec::new() };
+        let is_superseded = |replica| self.cluster().is_some_and(|cluster| cluster.recovery.is_superseded(replica));
+        let identities = manifest.shards.iter().map(|held| &held.identity).chain(&manifest.meta);
+        identities
+            .map(|identity| {
+                let log = self.log_store.load(identity.group).ok().filter(|_| !is_superseded(identity.replica));
+                let is_quarantined = log.as_ref().is_some_and(|log| log.may_be_truncated);
+                LocalCopy { group: identity.group, last: log.and_then(|log| log.last), is_quarantined }
+            })
+            .collect()
+    }
+
+    /// Makes this node's replica the only voter of the metadata group. Returns the group's new generation, which the
+    /// topology has a moment later.
+    ///
+    /// # Errors
+    /// If this node cannot take that role. Nothing has changed then.
+    pub async fn recover_metadata(&self) -> Result<u64, NotDone> {
+        let cluster = self.cluster().ok_or("The node is none of a cluster")?;
+        let (request, done) = oneshot::channel();
+        cluster.recovery.meta_requests.try_send(request).map_err(|_| "Another recovery is running")?;
+        done.await.unwrap_or_else(|_| Err("The node is stopping".into()))
+    }
+
+    /// Whether the cluster has forgotten this node, according to the leader of the metadata group. The node must ask,
+    /// because it is not notified.
+    pub async fn is_forgotten(&self) -> bool {
+        let meta = self.cluster().and_then(|cluster| cluster.meta());
+        let Some((meta, transport)) = meta.zip(self.transport()) else { return false };
+        let mut answers = ask_all(transport, &self.other_nodes(), &Request::Knows(meta.id(), self.id()), ANSWER_WITHIN);
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Some(Answer::Accepted(_)) => return false,
+                Some(Answer::Refused(_)) => return true,
+                _ => (),
+            }
+        }
+        false
+    }
+
+    /// Answers [`Request::Recoveries`].
+    pub(crate) fn answer_recoveries(&self, of: GroupId, asker: NodeId) -> Answer {
+        let known = self
+            .cluster()
+            .and_then(|cluster| cluster.topology().or_else(|| cluster.recovery.last_topology.lock().clone()));
+        let known = known.filter(|topology| topology.cluster().0 == of.0);
+        known
+            .map_or(Answer::NotNow, |topology| Answer::Recoveries(Recoveries::of(&topology, topology::NodeId(asker.0))))
+    }
+}

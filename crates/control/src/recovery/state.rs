@@ -1,0 +1,72 @@
+//! What a node knows about recoveries besides its topology.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use raft::{GroupId, ReplicaId};
+use tokio::sync::{Notify, mpsc, oneshot};
+use topology::{Group, NodeId, Topology};
+
+use crate::not_done::NotDone;
+
+/// Receives the new generation of the metadata group, once this node has forced its log.
+pub(crate) type MetaRequest = oneshot::Sender<Result<u64, NotDone>>;
+
+/// The recovery state of a node of a cluster.
+pub(crate) struct RecoveryState {
+    /// The replicas on this node that must not be opened again.
+    superseded: Mutex<BTreeSet<ReplicaId>>,
+    /// The last topology that the node had, for the time in which its metadata group is not open.
+    pub(crate) last_topology: Mutex<Option<Arc<Topology>>>,
+    /// Notified when another node has started, which may know of a recovery.
+    pub(crate) node_started: Notify,
+    pub(crate) meta_requests: mpsc::Sender<MetaRequest>,
+    pub(crate) waiting_meta_requests: Mutex<Option<mpsc::Receiver<MetaRequest>>>,
+}
+
+impl RecoveryState {
+    pub(crate) fn new() -> Self {
+        let (meta_requests, waiting) = mpsc::channel(1);
+        Self {
+            superseded: Mutex::default(),
+            last_topology: Mutex::default(),
+            node_started: Notify::new(),
+            meta_requests,
+            waiting_meta_requests: Mutex::new(Some(waiting)),
+        }
+    }
+
+    /// Marks a replica as superseded. Returns whether that is new.
+    pub(crate) fn supersede(&self, replica: ReplicaId) -> bool {
+        self.superseded.lock().insert(replica)
+    }
+
+    pub(crate) fn is_superseded(&self, replica: ReplicaId) -> bool {
+        self.superseded.lock().contains(&replica)
+    }
+}
+
+/// The recoveries in a topology, as they concern one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Recoveries {
+    /// The generation of the metadata group.
+    pub(crate) meta_generation: u64,
+    /// The node's replica of the metadata group; `None` if the cluster has forgotten the node.
+    pub(crate) meta_replica: Option<ReplicaId>,
+    /// The recovered shards, each with the topology version of its last recovery.
+    pub(crate) shards: Vec<(GroupId, u64)>,
+}
+
+impl Recoveries {
+    pub(crate) fn of(topology: &Topology, node: NodeId) -> Self {
+        let meta = topology.held_by(node).find(|(group, _)| *group == Group::Meta && topology.node(node).is_some());
+        let shard =
+            |(group, recovery): (Group, topology::Recovery)| Some((GroupId(group.shard()?.0), recovery.version));
+        Self {
+            meta_generation: topology.generation(Group::Meta),
+            meta_replica: meta.map(|(_, replica)| ReplicaId(replica.id.0)),
+            shards: topology.recoveries().filter_map(shard).collect(),
+        }
+    }
+}

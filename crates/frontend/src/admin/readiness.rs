@@ -1,0 +1,50 @@
+//! The readiness checks of a node, for load balancers, Kubernetes and systemd.
+
+use resp::ErrorLine;
+use slot::SLOT_COUNT;
+
+use super::CallResult;
+use super::status::cluster_status;
+use crate::service::Service;
+
+/// How many slots have an owner, and how many of these cannot be served. `None` on a proxy-only node, and until the
+/// node knows its cluster.
+pub(crate) fn assigned_and_unavailable_slots(node: &Service) -> Option<(usize, usize)> {
+    let all = usize::from(SLOT_COUNT);
+    match node.control.cluster() {
+        Some(cluster) => cluster.assigned_and_unavailable_slots(),
+        None if node.control.upstream().is_some() => None,
+        None => Some((all, if node.control.home().is_in_touch() { 0 } else { all })),
+    }
+}
+
+/// Checks that clients of this node get some data. The error says what the node waits for.
+pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
+    let missing = node.control.cluster().map(control::Cluster::missing_members).unwrap_or_default();
+    let awaited = node.control.quarantined().concat();
+    let why = match assigned_and_unavailable_slots(node) {
+        _ if !missing.is_empty() => &format!("waiting for the initial members {}", missing.join(" ")),
+        _ if !node.is_serving() && !awaited.is_empty() => &format!("waiting for the voters {}", awaited.join(" ")),
+        _ if !node.control.is_loaded() && node.control.has_peers() => "loading data, or waiting for other nodes",
+        _ if !node.is_serving() => "the data is being loaded",
+        None if node.control.is_cut_off() => "no other node of the cluster answers",
+        // Without `initial-members`, the operator forms the cluster from nodes that are ready.
+        Some((0, _)) if !node.config.current().initial_members.is_empty() => "the cluster is being formed",
+        Some((assigned, unavailable)) if assigned > 0 && unavailable == assigned => {
+            "no shard has a leader and a majority that this node reaches"
+        }
+        _ => return Ok(()),
+    };
+    Err(ErrorLine::err(why))
+}
+
+/// Checks that this node is ready, and that any one node may stop: every group has all its voters, and they are up to
+/// date. It asks all nodes.
+pub(crate) async fn check_redundant(node: &Service) -> CallResult<()> {
+    check_ready(node)?;
+    if node.control.upstream().is_some() {
+        return Ok(());
+    }
+    let cluster = cluster_status(node).await?;
+    admin_api::missing_redundancy(&cluster).map_or(Ok(()), |problem| Err(ErrorLine::err(problem.text)))
+}

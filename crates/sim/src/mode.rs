@@ -1,0 +1,98 @@
+//! Runs one seed in one mode.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+
+use crate::run::{RunOutcome, Scenario as _, in_virtual_time};
+use crate::seed::Seed;
+use crate::trace::{Show, Trace};
+use crate::{cluster, recovery, shard};
+
+/// What is simulated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// One shard, with one voter or three.
+    Shard,
+    /// A cluster of six nodes and three shards, with its metadata group. A seventh node joins and leaves.
+    Cluster,
+    /// One shard of three voters that acknowledge writes before they sync them, and that lose power one at a time.
+    Relaxed,
+    /// One shard of three voters, whose clients spend half of their time waiting in BLPOP and similar commands.
+    Waiting,
+    /// One shard of three voters, whose clients send most of their commands through scripts and functions.
+    Scripts,
+    /// One shard of three voters at its memory limit, whose clients write more than fits.
+    Memory,
+    /// A cluster in which the slots of all keys migrate repeatedly.
+    Moves,
+    /// Clients of the proxy port, which never retry. Even seeds have three voters without a cluster, and odd seeds a
+    /// cluster whose slots migrate repeatedly.
+    Proxy,
+    /// A cluster whose slots migrate repeatedly, while clients of the proxy port run transactions across shards.
+    Transactions,
+    /// A cluster that loses a majority for good, and is recovered by its operator.
+    Recovery,
+}
+
+/// The result of a run.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// The run's seed.
+    pub seed: u64,
+    /// The planned faults, one per line.
+    pub plan: String,
+    /// How many operations clients got replies to.
+    pub completed_count: usize,
+    /// The hash of everything that happened. The same seed gives the same hash.
+    pub trace: u64,
+    /// Why the run failed, if it did.
+    pub failure: Option<String>,
+}
+
+/// A closure that starts a run with this trace. It must be called inside the run's runtime.
+type RunStarter = Box<dyn FnOnce(Trace) -> Pin<Box<dyn Future<Output = RunOutcome>>>>;
+
+/// Runs one seed. `show` gets every event as a line.
+pub fn run(mode: Mode, seed: u64, show: Option<Show>) -> Report {
+    let root = Seed::new(seed);
+    let of_shard = |plan: shard::Plan| -> (String, RunStarter) {
+        (plan.to_string(), Box::new(move |trace| Box::pin(shard::Run::new(root, plan, trace).all())))
+    };
+    let of_cluster = |plan: cluster::Plan| -> (String, RunStarter) {
+        (plan.to_string(), Box::new(move |trace| Box::pin(cluster::Run::new(root, plan, trace).all())))
+    };
+    let (plan, ready) = match mode {
+        Mode::Shard => of_shard(shard::Plan::draw(root)),
+        Mode::Relaxed => of_shard(shard::Plan::draw_relaxed(root)),
+        Mode::Waiting => of_shard(shard::Plan::draw_waiting(root)),
+        Mode::Scripts => of_shard(shard::Plan::draw_scripts(root)),
+        Mode::Memory => of_shard(shard::Plan::draw_memory(root)),
+        Mode::Cluster => of_cluster(cluster::Plan::draw(root)),
+        Mode::Moves => of_cluster(cluster::Plan::draw_migrations(root)),
+        Mode::Proxy if seed.is_multiple_of(2) => of_shard(shard::Plan::draw_proxied(root)),
+        Mode::Proxy => of_cluster(cluster::Plan::draw_proxied(root)),
+        Mode::Transactions => of_cluster(cluster::Plan::draw_transactions(root)),
+        Mode::Recovery => {
+            let plan = recovery::Plan::draw(root);
+            let start: RunStarter = Box::new(move |trace| Box::pin(recovery::Run::new(root, plan, trace).all()));
+            (format!("{plan:?}"), start)
+        }
+    };
+    let mut report = Report { seed, plan, completed_count: 0, trace: 0, failure: None };
+    let ran = catch_unwind(AssertUnwindSafe(|| simulate(root, show, ready, &mut report)));
+    report.failure = match ran {
+        Ok(Ok(())) => None,
+        Ok(Err(why)) => Some(why),
+        Err(_) => Some("a panic, shown above".to_owned()),
+    };
+    report
+}
+
+fn simulate(seed: Seed, show: Option<Show>, ready: RunStarter, report: &mut Report) -> Result<(), String> {
+    let (ended, trace) = in_virtual_time(seed, async {
+        let trace = Trace::new(show);
+        (ready(trace.clone()).await, trace.hash())
+    })?;
+    (report.completed_count, report.trace) = (ended.completed_count, trace);
+    ended.result
+}

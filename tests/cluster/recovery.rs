@@ -1,0 +1,109 @@
+//! `cairn-admin recover` in a running cluster. The simulator's mode `--recovery` adds faults during the recovery.
+
+use crate::harness::nodes::{Nodes, address};
+use crate::harness::server::answers;
+use crate::harness::{Directory, Server, Value, wait_for};
+use crate::operations::admin_cli::{Admin, port_of};
+use crate::operations::metrics::{metric, page};
+
+const KEYS: usize = 30;
+const DIRECTIVES: [&str; 4] =
+    ["admin-port FREE-PORT", "http-port FREE-PORT", "cluster-node-timeout 2000", "cluster-require-full-coverage no"];
+
+/// Runs a command on the first of these nodes that serves its key.
+fn run(nodes: &Nodes, places: &[usize], line: &str) -> Value {
+    let served = |at: &usize| nodes.ask(*at, line).filter(|reply| !matches!(reply, Value::Error(_)));
+    wait_for(line, || places.iter().find_map(served))
+}
+
+fn set_all(nodes: &Nodes, places: &[usize], value: &str) {
+    (0..KEYS).for_each(|number| assert_eq!(run(nodes, places, &format!("SET key:{number} {value}")), Value::ok()));
+}
+
+/// How many keys have this value.
+fn count(nodes: &Nodes, places: &[usize], value: &str) -> usize {
+    (0..KEYS).filter(|number| run(nodes, places, &format!("GET key:{number}")) == Value::bulk(value)).count()
+}
+
+/// Waits until all replicas have all writes. Returns the slots and the nodes of the first shard.
+fn first_shard(nodes: &Nodes, admin: &Admin) -> (String, Vec<usize>) {
+    let shards = wait_for("replicas without a lag", || {
+        let shards = admin.json("shards").as_array()?.clone();
+        let mut replicas = shards.iter().flat_map(|shard| shard["replicas"].as_array().into_iter().flatten());
+        replicas.all(|replica| replica["lag_entries"] == 0).then_some(shards.clone())
+    });
+    let place =
+        |replica: &serde_json::Value| nodes.list.iter().position(|node| replica["address"] == address(node.port));
+    let places = shards[0]["replicas"].as_array().into_iter().flatten().filter_map(place).collect();
+    (shards[0]["slots"].as_str().expect("a text").replace(' ', ","), places)
+}
+
+#[test]
+fn one_survivor_of_three_continues_and_the_others_return_empty() {
+    let mut nodes = Nodes::create_with(3, 0, &DIRECTIVES);
+    let (all, admin, http) = ([0, 1, 2], Admin::of(&nodes.list[2..]), port_of(&nodes.list[2], "http-port"));
+    admin.await_well();
+    set_all(&nodes, &all, "old");
+    first_shard(&nodes, &admin);
+    assert_eq!(page(http, "/startupz").1, "ok\n");
+    admin.says("recover --force", 1, "nothing to recover");
+
+    nodes.list[0].kill();
+    wait_for("a rollout that waits", || page(http, "/startupz").1.contains("2 of 3 voters").then_some(()));
+    nodes.list[1].kill();
+    admin.await_status(6, "`cairn-admin recover`");
+    wait_for("the metric of an outage", || (metric(http, "cairn_slots_unavailable") == Some(16384.0)).then_some(()));
+    assert!(page(http, "/readyz").0.contains("503"));
+    admin.says("shards", 0, "(no leader, log ends at");
+    admin.says(&format!("replace {} 127.0.0.1:1 --dry-run", address(nodes.list[0].port)), 1, "cairn-admin recover");
+    admin.says("recover", 1, "Confirm that with --force");
+    admin.says("recover --dry-run", 0, &format!("metadata group from the copy on {}", address(nodes.list[2].port)));
+    admin.does("recover --force");
+    assert_eq!(count(&nodes, &[2], "old"), KEYS);
+    admin.says("history", 0, "an operator has recovered the metadata group");
+    set_all(&nodes, &[2], "new");
+    nodes.list[2].kill();
+    nodes.list[2].relaunch();
+    assert_eq!(count(&nodes, &[2], "new"), KEYS);
+
+    // Together, the lost nodes would be a majority of every former group.
+    nodes.list[..2].iter_mut().for_each(Server::relaunch);
+    assert_eq!(count(&nodes, &all, "new"), KEYS);
+    admin.await_well();
+    nodes.list[2].kill();
+    assert_eq!(count(&nodes, &[0, 1], "new"), KEYS);
+}
+
+#[test]
+fn a_shard_without_a_copy_comes_from_a_backup() {
+    let (mut nodes, backups) = (Nodes::create_with(6, 1, &DIRECTIVES), Directory::new());
+    let (all, admin) = ([0, 1, 2, 3, 4, 5], Admin::of(&nodes.list));
+    admin.await_well();
+    set_all(&nodes, &all, "saved");
+    admin.does(&format!("backup {}", backups.path().display()));
+    set_all(&nodes, &all, "later");
+    let (slots, lost) = first_shard(&nodes, &admin);
+    let left: Vec<usize> = all.into_iter().filter(|at| !lost.contains(at)).collect();
+    let returned = Admin::of([&nodes.list[lost[0]]]);
+    lost.iter().for_each(|at| nodes.list[*at].kill());
+    admin.await_status(6, "has lost its majority");
+    wait_for("groups without leaders", || admin.json("shards")[0]["leader"].as_str()?.is_empty().then_some(()));
+    admin.says("recover --force", 1, "--allow-empty");
+    admin.says("recover --force --allow-empty", 0, &format!("--slots {slots}"));
+    let kept = count(&nodes, &left, "later");
+    assert!((1..KEYS).contains(&kept), "{kept}");
+    admin.does(&format!("restore {} --slots {slots} --skip-users", backups.path().display()));
+    assert_eq!([count(&nodes, &left, "later"), count(&nodes, &left, "saved")], [kept, KEYS - kept]);
+
+    // A node that was replaced reports no outage when it returns.
+    let gone = address(nodes.list[lost[0]].port);
+    nodes.add();
+    wait_for("a new node", || answers(nodes.list[6].port).then_some(()));
+    admin.does(&format!("replace {gone} {}", address(nodes.list[6].port)));
+    nodes.list[lost[0]].relaunch();
+    // If the metadata group was recovered, too, the node's topology is superseded, and the node exits.
+    wait_for("a removed node", || {
+        let has_exited = nodes.list[lost[0]].process().output().contains("has removed it since");
+        (has_exited || returned.run("status").2.contains("removed from its cluster")).then_some(())
+    });
+}
