@@ -14,12 +14,14 @@ use crate::cluster::steady_slot;
 /// How long the operator keeps checking that a cancelled migration stays cancelled. This is longer than an interrupted
 /// migration takes to restart.
 const WATCH_CANCELLED: Duration = Duration::from_millis(900);
+/// After this many refusals of a migration, the operator looks for a manual migration that was left open.
+const REFUSALS_BEFORE_FIX: usize = 3;
 
 impl Operator {
     /// Migrates a slot with its keys to another shard.
     pub(super) async fn migrate_slot(&self, slot: Slot, shard: usize, method: Method) {
         self.begin(format!("carries slot {slot} to shard {shard}: {method:?}"));
-        let number = slot.number().to_string();
+        let (number, mut refusal_count) = (slot.number().to_string(), 0);
         loop {
             if let (Owner::Host(from), Owner::Host(to)) = (self.owner(slot).await, self.owner(steady_slot(shard)).await)
             {
@@ -27,7 +29,14 @@ impl Operator {
                     _ if from == to => return,
                     Method::Atomic => {
                         let range = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", &number, &number, "NODE", &self.id(to)];
-                        self.ask(from, command(range)).await;
+                        let reply = self.ask(from, command(range)).await;
+                        let error =
+                            String::from_utf8_lossy(reply.as_ref().and_then(Value::as_error).unwrap_or_default());
+                        refusal_count += usize::from(error.contains("is being moved"));
+                        // A restarted node may have hidden an open slot from the last `fix`, until it caught up.
+                        if refusal_count >= REFUSALS_BEFORE_FIX {
+                            self.fix(slot).await;
+                        }
                     }
                     Method::ByHand => {
                         self.announce(&number, from, to).await;
