@@ -23,7 +23,7 @@ const TAKE: &str = "Take a backup";
 const INTO_RUNNING: Place = ("Into a running server or cluster", 0);
 const LOST_DISK: &str = "One node has lost its disk";
 const REPLICATED: &str = "A replicated server";
-const CLUSTER: &str = "A cluster";
+const CLUSTER: &str = "A cluster that cannot run";
 const ALL_LOST: &str = "Everything is lost but a backup";
 const FLUSHALL: &str = "Someone has sent FLUSHALL";
 
@@ -349,6 +349,8 @@ fn recipes_work_on_one_server() {
         (REPLICATED, 1),
         (CLUSTER, 0),
         (CLUSTER, 1),
+        // `cluster/recovery.rs` runs these commands.
+        ("A shard without a copy", 0),
         (ALL_LOST, 2),
     ];
     manual.assert_all_ran_but(&for_more_nodes);

@@ -171,9 +171,13 @@ fn systemd_hears_of_a_ready_server() {
     let mut server = command(CAIRN, port, &directory, &["--supervised".to_owned(), "systemd".to_owned()]);
     server.env("NOTIFY_SOCKET", directory.join("notify"));
     let _server = Process::start(server, &directory.join("log"));
-    let mut told = [0; 100];
-    let count = socket.recv(&mut told).expect("a word to systemd");
-    assert_eq!(&told[..count], b"READY=1");
+    let mut told = std::iter::repeat_with(|| {
+        let mut message = [0; 100];
+        let count = socket.recv(&mut message).expect("a word to systemd");
+        String::from_utf8_lossy(&message[..count]).into_owned()
+    });
+    assert_eq!(told.next().as_deref(), Some("STATUS=the data is being loaded"));
+    assert_eq!(told.find(|message| !message.starts_with("STATUS=")).as_deref(), Some("READY=1"));
     assert!(answers(port));
 }
 

@@ -53,12 +53,12 @@ fn a_change_reaches_all_shards_and_sidecars_and_outlives_a_master() {
 
     // The next master of the first shard has the default in its file.
     check(client, &["CONFIG SET hash-max-listpack-entries 1 => OK"]);
-    let id = nodes.id(0);
+    let dead = address(nodes.list[0].port);
     nodes.list[0].kill();
     check(client, &["HSET {b}hash a 1 b 2 => 2", "OBJECT ENCODING {b}hash => hashtable"]);
     check(client, &["CONFIG SET maxmemory 2gb => OK"]);
     let refusal = client.run("CONFIG REWRITE");
-    assert!(refusal.is_error("ERR") && refusal.text().contains(&id), "{refusal:?}");
+    assert!(refusal.is_error("ERR") && refusal.text().contains(&dead), "{refusal:?}");
 }
 
 #[test]
