@@ -116,7 +116,8 @@ def check_limits():
     with filler.open("wb") as file:
         disk = os.fstatvfs(file.fileno())
         os.posix_fallocate(file.fileno(), 0, disk.f_bavail * disk.f_frsize - (1 << 20))
-    expect("CairnDiskLow", "CairnDiskFull", meanwhile=lambda: write(cluster))
+    expect("CairnDiskLow", "CairnDiskFull")
+    # The writes of the other shards fill the rest of the disk. The node then gives up its own shard.
     wait_for("other masters for all slots", lambda: write(cluster))
     time.sleep(5)
     assert write(cluster), "the node with the full disk has got its shard back"
@@ -124,9 +125,12 @@ def check_limits():
 
 
 def write(cluster):
-    """Returns True if all shards have accepted writes, and None otherwise."""
-    with contextlib.suppress(redis.RedisError):
-        return all(cluster.set(f"key:{number}", "y" * 100_000) for number in range(30))
+    """Writes to all shards. Returns whether all have accepted that."""
+    accepted = 0
+    for number in range(30):
+        with contextlib.suppress(redis.RedisError):
+            accepted += cluster.set(f"key:{number}", "y" * 100_000)
+    return accepted == 30
 
 
 def check_faults():

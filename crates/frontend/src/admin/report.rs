@@ -46,7 +46,7 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
             .map(|(_, total)| total.microseconds())
             .sum(),
         disk_free_bytes: node.control.disk_space().map_or(0, |disk| disk.free_bytes),
-        is_disk_full: replicas.iter().any(|replica| replica.shard.disk.is_full() || !replica.shard.disk.has_space(0)),
+        is_disk_full: replicas.iter().any(|replica| replica.shard.disk.refuses_writes()),
         damaged_replicas: u32::try_from(node.control.quarantined().len()).unwrap_or(u32::MAX),
         has_too_few_replicas: replicas.iter().any(lacks_replicas),
         latency: Some(latency(node)),

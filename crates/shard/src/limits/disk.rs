@@ -101,6 +101,11 @@ impl DiskGauge {
         worth.max(self.data_growth_bytes.load(Ordering::Relaxed) / LOG_SHARE)
     }
 
+    /// Whether commands that add data are refused, however short they are.
+    pub fn refuses_writes(&self) -> bool {
+        self.is_full() || !self.has_space(0)
+    }
+
     /// Whether the log waits for free space.
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)

@@ -237,7 +237,7 @@ const DISK: &[Metric] = &[
     gauge(
         "cairn_disk_full",
         "1 if a replica on the node refuses writes for lack of disk space.",
-        Always(|node| node.control.replicas().iter().any(|replica| replica.shard.disk.is_full()).into()),
+        Always(|node| node.control.replicas().iter().any(|replica| replica.shard.disk.refuses_writes()).into()),
     ),
     gauge(
         "cairn_snapshot_running",
