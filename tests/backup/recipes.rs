@@ -24,6 +24,8 @@ const INTO_RUNNING: Place = ("Into a running server or cluster", 0);
 const LOST_DISK: &str = "One node has lost its disk";
 const REPLICATED: &str = "A replicated server";
 const CLUSTER: &str = "A cluster that cannot run";
+/// `cluster/recovery.rs` runs the commands of this section.
+const NO_COPY: &str = "A shard without a copy";
 const ALL_LOST: &str = "Everything is lost but a backup";
 const FLUSHALL: &str = "Someone has sent FLUSHALL";
 
@@ -349,8 +351,7 @@ fn recipes_work_on_one_server() {
         (REPLICATED, 1),
         (CLUSTER, 0),
         (CLUSTER, 1),
-        // `cluster/recovery.rs` runs these commands.
-        ("A shard without a copy", 0),
+        (NO_COPY, 0),
         (ALL_LOST, 2),
     ];
     manual.assert_all_ran_but(&for_more_nodes);
@@ -443,6 +444,7 @@ fn a_redis_8_cluster_is_imported_into_six_nodes_backed_up_destroyed_and_restored
         (LOST_DISK, 1),
         (REPLICATED, 0),
         (REPLICATED, 1),
+        (NO_COPY, 0),
         (ALL_LOST, 1),
     ];
     manual.assert_all_ran_but(&[&for_servers[..], &[("Start with the files of Redis", 0)]].concat());

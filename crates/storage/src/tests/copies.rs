@@ -2,6 +2,7 @@
 
 use std::sync::atomic::AtomicBool;
 
+use parking_lot::Mutex;
 use raft::{LogChange, LogStore, SnapshotMeta, SnapshotWriter};
 
 use super::*;
@@ -96,9 +97,11 @@ fn take_snapshot(store: &Store, last: LogId) {
 }
 
 /// Writes, takes snapshots and purges until `stop` is set. `acknowledged` is the last entry that was acknowledged.
-fn work(store: &Store, acknowledged: &AtomicU64, stop: &AtomicBool) {
+/// It waits between two writes while `pause` is locked.
+fn work(store: &Store, acknowledged: &AtomicU64, stop: &AtomicBool, pause: &Mutex<()>) {
     let mut next = 0;
     while !stop.load(Ordering::Relaxed) {
+        drop(pause.lock());
         let length = [100, 6000, 40_000][usize::try_from(next / 50 % 3).unwrap()];
         write(store, GROUP, append(1, next..next + 5, length));
         next += 5;
@@ -116,16 +119,19 @@ fn a_copy_of_a_directory_in_use_has_every_acknowledged_change_or_is_refused() {
     let dir = TestDir::new();
     let store = dir.open_upgraded();
     write(&store, OTHER, append(3, 0..7, 100));
-    let (acknowledged, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let (acknowledged, stop, pause) = (AtomicU64::new(0), AtomicBool::new(false), Mutex::new(()));
     let mut opened = 0;
     std::thread::scope(|scope| {
-        scope.spawn(|| work(&store, &acknowledged, &stop));
+        scope.spawn(|| work(&store, &acknowledged, &stop, &pause));
         while acknowledged.load(Ordering::Acquire) < 2000 {
             std::thread::yield_now();
         }
-        for _ in 0..40 {
+        for round in 0..48 {
+            // On a busy machine every copy beside a running writer may be torn, so the writer pauses for some.
+            let paused = (round % 6 == 0).then(|| pause.lock());
             let before = acknowledged.load(Ordering::Acquire);
             let copy = dir.copy_as_users_do();
+            drop(paused);
             match try_open(&copy) {
                 Err(error) => assert_refused(&error, &copy),
                 Ok(store) => {
