@@ -12,7 +12,7 @@ const SAMPLE_EVERY_MS: u64 = 5000;
 /// How often the status of a healthy cluster is wanted, and how often that of a cluster with problems.
 const POLL_HEALTHY_MS: u64 = 10_000;
 const POLL_UNHEALTHY_MS: u64 = 2000;
-/// A status asks every node. Above this number of nodes, the intervals grow, so that a node's work does not.
+/// A status asks every node. The intervals grow with each so many nodes, which bounds a node's requests per second.
 const NODES_AT_FULL_RATE: u64 = 10;
 /// The key of the samples of all nodes together.
 const ALL_NODES: &str = "";
@@ -32,7 +32,7 @@ pub struct History {
 impl History {
     /// Records a status whose collection began at `began_ms`, unless a later collection has overtaken it.
     pub fn record(&mut self, began_ms: u64, now: &Cluster) {
-        // If the newest status is from the future, the clock was set back.
+        // A recorded time after `now` means that the clock was set back, so it does not count as a later collection.
         if self.newest.as_ref().is_some_and(|(newest_ms, _)| (began_ms + 1..=now.time_ms).contains(newest_ms)) {
             return;
         }

@@ -12,8 +12,8 @@
 //!
 //! These modules run on every node, on its thread for the admin API:
 //!
-//! - `agent` answers the requests of the first three modules above, with the help of `report` and `keys`.
-//! - `history` polls the status, so that the history is complete while no operator is watching.
+//! - `agent` answers the requests of the modules above, with the help of `report` and `keys`.
+//! - `history` polls the status, so that events are recorded while no operator is watching.
 //! - `jobs` runs backups and imports as child processes.
 //!
 //! The crate `admin` turns a gRPC or HTTP call into an ADMIN command, and sends it through an in-memory pipe like an

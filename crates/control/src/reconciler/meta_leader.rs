@@ -110,8 +110,8 @@ async fn renew_endpoint(reconciler: &Reconciler, topology: &Topology) {
     }
 }
 
-/// Records the group's recovery in the topology, if this replica was forced and the
-/// topology does not know that yet. Returns whether that was so. Until then the topology lists the former replicas.
+/// Proposes the metadata group's recovery to the topology, which lists the former replicas until then. Returns true if
+/// this replica was made the only voter and the topology does not record that yet.
 async fn maybe_record_recovery(reconciler: &Reconciler, meta: &Meta, topology: &Topology) -> bool {
     let (status, cluster) = (meta.status(), reconciler.cluster());
     let generation = generation_of(status.term);

@@ -83,7 +83,7 @@ pub(crate) fn restore(
 
 fn parse_slots(text: &str) -> anyhow::Result<SlotSet> {
     let slots = text.replace(',', " ").parse::<SlotSet>().ok().filter(|slots| !slots.is_empty());
-    slots.with_context(|| format!("'{text}' are no slots: write them as 0-99,200, up to 16383"))
+    slots.with_context(|| format!("'{text}' is not a list of slots: write it as 0-99,200, up to 16383"))
 }
 
 /// Lists the backups in the object store, if one is given; otherwise the backups in all `directories`.
