@@ -17,6 +17,9 @@ use super::Group;
 use crate::bindings::runtime::{LocalInstant, SeededRuntime};
 use crate::state_machine::ProposalOwner;
 
+/// For how many lengths of a lease a replica that declines the leadership leaves an election to the other voters.
+const YIELD_LEASES: u32 = 8;
+
 /// What a follower has last heard from its leader. The times are tokio's, because messages are served outside the
 /// group's tasks, which have their own clock rate.
 #[derive(Default)]
@@ -64,7 +67,7 @@ impl<O: ProposalOwner> Group<O> {
                 (server.state.is_leader(), server.membership_config.nodes().nth(1).is_some())
             };
             let lease_end = contact.lease_end(self.inner.config.lease_length());
-            raft.runtime_config().tick(!leads && lease_end.is_none());
+            raft.runtime_config().tick(!leads && lease_end.is_none() && !self.yields_election());
             let next_check = async {
                 match lease_end {
                     _ if leads && has_peers => self.heartbeat().await,
@@ -80,6 +83,14 @@ impl<O: ProposalOwner> Group<O> {
                 () = next_check => (),
             }
         }
+    }
+
+    /// Whether this replica leaves the election to the other voters, because it could not append as a leader. It does so
+    /// only for a while, in case none of them can be elected.
+    fn yields_election(&self) -> bool {
+        let (server, limit) = (&self.inner.server, self.inner.config.lease_length() * YIELD_LEASES);
+        server.declines_leadership.load(Ordering::Relaxed)
+            && server.contact.silent_for().is_some_and(|time| time < limit)
     }
 
     /// Sends a heartbeat, and waits until the next one is due. The heartbeat is repeated until a majority has answered,

@@ -57,7 +57,7 @@ pub(crate) struct Server<O: ProposalOwner> {
     /// True once every lease that this replica may have granted before its restart has expired.
     pub(crate) may_vote: watch::Receiver<bool>,
     /// True while this replica refuses to be the target of a leader transfer.
-    pub(crate) declines_transfers: AtomicBool,
+    pub(crate) declines_leadership: AtomicBool,
     pub(crate) log: Arc<LogState<O>>,
     /// How long the answer to a heartbeat may wait for the disk.
     pub(crate) heartbeat_disk_wait: Duration,
@@ -94,7 +94,7 @@ impl<O: ProposalOwner> Server<O> {
             MessageKind::Append => self.append(class, body),
             MessageKind::Vote | MessageKind::PreVote => self.vote(kind, body),
             MessageKind::Transfer => self.transfer(body),
-            MessageKind::Eligible if self.declines_transfers.load(Ordering::Relaxed) => answer(Status::Retry),
+            MessageKind::Eligible if self.declines_leadership.load(Ordering::Relaxed) => answer(Status::Retry),
             MessageKind::Eligible => answer(if *self.may_vote.borrow() { Status::Done } else { Status::Retry }),
             MessageKind::CommitQuery => self.commit_query(route.from),
             MessageKind::SnapshotStart | MessageKind::SnapshotChunk | MessageKind::SnapshotFinish => {

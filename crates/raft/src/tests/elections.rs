@@ -85,6 +85,27 @@ fn a_follower_that_returns_causes_no_election() {
 }
 
 #[test]
+fn a_replica_that_declines_the_leadership_is_elected_only_if_no_other_is() {
+    for seed in 0..8 {
+        simulate(async move {
+            let mut cluster = Cluster::formed(3, seed).await;
+            let (first, declining) = (cluster.leader().await, cluster.follower().await);
+            let id = cluster.write().await;
+            cluster.replicated(id).await;
+            cluster.group(declining).decline_leadership(true);
+            cluster.crash(first).await;
+            let second = cluster.leader().await;
+            assert_ne!(second, declining, "seed {seed}");
+            // Only `declining` has this entry now.
+            cluster.write().await;
+            cluster.crash(second).await;
+            cluster.start(first).await;
+            assert_eq!(cluster.leader().await, declining, "seed {seed}");
+        });
+    }
+}
+
+#[test]
 fn the_same_seed_gives_the_same_trace() {
     async fn run(seed: u64) -> Vec<Vec<(crate::LogId, u128)>> {
         let mut cluster = Cluster::formed(3, seed).await;

@@ -201,16 +201,16 @@ fn a_transfer_to_a_target_that_has_just_started_changes_nothing() {
 }
 
 #[test]
-fn a_replica_that_declines_transfers_gets_no_leadership() {
+fn a_replica_that_declines_leadership_gets_no_leadership() {
     simulate(async {
         let mut cluster = Cluster::formed(3, 42).await;
         let (leader, target) = (cluster.leader().await, cluster.follower().await);
         let id = cluster.write().await;
         cluster.replicated(id).await;
-        cluster.group(target).decline_transfers(true);
+        cluster.group(target).decline_leadership(true);
         let done = cluster.group(leader).transfer_leader(cluster.replica_id(target)).await;
         assert!(matches!(done, Err(GroupError::Refused(_))), "{done:?}");
-        cluster.group(target).decline_transfers(false);
+        cluster.group(target).decline_leadership(false);
         cluster.group(leader).transfer_leader(cluster.replica_id(target)).await.unwrap();
     });
 }

@@ -51,7 +51,7 @@ pub(super) fn handle_low_space<H: ReplicaHost>(node: &Arc<H>, replica: &Arc<Repl
     if is_snapshot_old || is_low && gauge.is_estimate() {
         group.request_snapshot_soon();
     }
-    group.decline_transfers(gauge.is_full());
+    group.decline_leadership(gauge.is_full());
     let was_full = gauge.was_full.swap(gauge.is_full(), Ordering::Relaxed);
     if gauge.is_full() && replica.leads() && !replica.is_transferring_leadership() && replica.status().voters.len() > 1
     {
