@@ -63,7 +63,7 @@ pub fn run(store_options: StoreOptions) -> ExitCode {
         Err(error) => return fail_for_good(&format!("cairn-server: {error:#}")),
     };
     match config::load_with(&args[usize::from(is_check)..], &variables, &Disk) {
-        Ok(Invocation::Run(loaded)) if is_check => end(tls::check_files(&loaded.settings)),
+        Ok(Invocation::Run(loaded)) if is_check => end(check(&loaded.settings)),
         Ok(_) if is_check => ExitCode::SUCCESS,
         Ok(Invocation::Version) => print(&version()),
         Ok(Invocation::Help) => print(&config::help()),
@@ -79,6 +79,14 @@ pub fn run(store_options: StoreOptions) -> ExitCode {
         }
         Err(error) => fail_for_good(&error.to_string()),
     }
+}
+
+/// Checks what the settings refer to, without opening a port or the data directory.
+fn check(settings: &config::Settings) -> anyhow::Result<()> {
+    if !settings.initial_members.is_empty() {
+        initial_members::local_index(settings)?;
+    }
+    tls::check_files(settings)
 }
 
 /// Prints why the configuration is refused. Under systemd the exit code tells the unit not to restart the server.

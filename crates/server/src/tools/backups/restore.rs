@@ -18,7 +18,7 @@ use anyhow::{Context as _, anyhow, bail};
 use backup::{Backup, Catalog, Selected, Selection, Store, format_timestamp, parse_timestamp};
 use import::{Definitions, Endpoint, Environment as _, Report, SendOptions};
 use node::config::{Settings, Users};
-use slot::SlotSet;
+use slot::{Slot, SlotSet};
 use storage::Opened;
 
 use super::bootstrap::{NewGroup, own_member};
@@ -202,7 +202,11 @@ impl Restore<'_> {
             None => String::new(),
         };
         let moment = format_timestamp(self.to_ms.unwrap_or(self.selection.newest.manifest.reaches_ms));
-        format!("{verb} {part}{moment} into {place}; keys of the backup: {}", Report::show_keys(rebuilt.key_counts()))
+        let whole = if self.arguments.slots.is_some() { "whole " } else { "" };
+        format!(
+            "{verb} {part}{moment} into {place}; keys of the {whole}backup: {}",
+            Report::show_keys(rebuilt.key_counts())
+        )
     }
 
     fn copy_into(&self, endpoint: &Endpoint) -> anyhow::Result<Vec<String>> {
@@ -229,9 +233,7 @@ impl Restore<'_> {
         let written = || rebuilt.shards.iter().filter_map(|shard| shard.file.as_ref());
         let files = written().map(|(path, _)| import::of_path(path)).collect::<Result<Vec<_>, _>>()?;
         let (existing, is_dry_run) = (existing(self.arguments.existing), self.terminal.is_dry_run);
-        let of_master = |range: &RangeInclusive<u16>| {
-            format!("{}-{}", range.start(), range.end()).parse().expect("a range of slots")
-        };
+        let of_master = |range: &RangeInclusive<u16>| range.clone().filter_map(Slot::new).collect();
         let options = SendOptions {
             existing,
             slots: slots.map_or_else(|| self.slots.clone(), of_master),
