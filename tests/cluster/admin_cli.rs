@@ -58,6 +58,32 @@ fn a_cluster_grows_and_shrinks_without_a_failed_request() {
 }
 
 #[test]
+fn grow_gives_spare_nodes_their_roles_and_ok_to_stop_protects_majorities() {
+    let mut nodes = Nodes::create_with(3, 2, &["admin-port FREE-PORT"]);
+    let admin = Admin::of(&nodes.list);
+    admin.await_well();
+    admin.says("grow --shards 1 --replicas 2", 0, "nothing to do");
+    admin.says("grow --shards 2 --replicas 1 --timeout 0", 1, "the cluster has 3 nodes");
+    admin.says("ok-to-stop", 0, "may stop");
+    nodes.list[2].kill();
+    admin.await_status(5, "does not answer");
+    let [survivor, dead] = [1, 2].map(|at| address(nodes.list[at].port));
+    admin.says(&format!("ok-to-stop {survivor}"), 5, &format!("would lose its majority, because it lacks {dead}"));
+    admin.says(&format!("ok-to-stop {dead}"), 0, "may stop");
+    nodes.list[2].restart();
+    for new in [(); 3].map(|()| new_node(&mut nodes)) {
+        admin.does(&format!("join {new}"));
+    }
+    admin.await_well();
+    admin.says("grow --shards 2 --replicas 2 --dry-run", 0, "would give 2 shards equal slots");
+    admin.does("grow --shards 2 --replicas 2");
+    assert_eq!(slot_counts(&admin), [8192; 2]);
+    assert_eq!(admin.run("nodes").1.matches(" replica ").count(), 4);
+    admin.says("grow --shards 2 --replicas 2", 0, "nothing to do");
+    admin.says("grow --shards 1 --replicas 2", 1, "2 shards already");
+}
+
+#[test]
 #[ignore = "long: `cargo xtask verify` runs it"]
 fn masters_change_and_nodes_restart_without_a_failed_request() {
     let backups = Directory::new();

@@ -1,11 +1,10 @@
 // The verdict and the problems. Colour means health: "good", "risk" (no spare voter, or no answer) or "bad" (an outage).
 
 import { button, may } from "./api.js";
-import { find, link, make, short, update } from "./dom.js";
+import { find, link, make, update } from "./dom.js";
 
-// The status names a shard in the text of each of its problems.
 export function healthOf(cluster, shard) {
-  const problem = cluster.problems.find(({ text }) => text.startsWith(`shard ${short(shard.id)} `));
+  const problem = cluster.problems.find((found) => found.shard === shard.id);
   if (!problem) return ["good", "up"];
   return problem.is_outage ? ["bad", "down"] : ["risk", "at risk"];
 }

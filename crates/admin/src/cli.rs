@@ -5,11 +5,12 @@
 //!
 //! - `show` formats the results as tables or JSON.
 //! - `progress` follows an operation until it ends.
-//! - `upgrade` restarts one node after the other.
+//! - `upgrade` restarts one node after the other, and `grow` adds shards and replicas.
 //! - `local` runs a job that copies data (`jobs`) on this machine, and `meter` shows the job's progress.
 
 mod arguments;
 mod connection;
+mod grow;
 mod jobs;
 mod local;
 mod meter;
@@ -178,6 +179,7 @@ impl Operator {
                 self.print(&cluster, show::status);
                 return Ok(cluster.problems.first().map_or(0, |worst| if worst.is_outage { OUTAGE } else { AT_RISK }));
             }
+            Query::OkToStop { node } => return self.ok_to_stop(&cluster().await?, node.as_deref()),
             Query::Nodes => self.print(&cluster().await?.nodes[..], show::nodes),
             Query::Shards => self.print(&cluster().await?.shards[..], show::shards),
             Query::Operations => {
@@ -217,6 +219,23 @@ impl Operator {
         Ok(0)
     }
 
+    /// Says whether a node may stop; by default the node that has answered. Returns the exit code.
+    fn ok_to_stop(&self, cluster: &Cluster, name: Option<&str>) -> CliResult<u8> {
+        let node = match name {
+            Some(name) => cluster.node(name).map_err(Status::not_found)?,
+            // A failed node may have the same address.
+            None => (cluster.nodes.iter().find(|node| node.answers && node.address == cluster.answered_by))
+                .ok_or_else(|| Status::unavailable(format!("{} is too busy to report", cluster.answered_by)))?,
+        };
+        let reasons = admin_api::needed_for_majority(cluster, node);
+        let result = serde_json::json!({ "node": node.address, "ok": reasons.is_empty(), "reasons": reasons });
+        self.print(&result, |_| match &reasons[..] {
+            [] => format!("OK: {} may stop", node.address),
+            _ => format!("NO: {} must keep running\n- {}", node.address, reasons.join("\n- ")),
+        });
+        Ok(if reasons.is_empty() { 0 } else { AT_RISK })
+    }
+
     /// Makes a change. Returns the exit code.
     async fn change(&mut self, change: Change) -> CliResult<u8> {
         if let Change::Remove { node } | Change::Replace { node, .. } = &change {
@@ -251,6 +270,7 @@ impl Operator {
             Change::SetUser { name, rules } => client.set_user(UserRequest { dry_run, name, rules }).await,
             Change::DeleteUser { name } => client.delete_user(UserRequest { dry_run, name, rules: Vec::new() }).await,
             Change::Set { name, value, save } => client.set(SetRequest { dry_run, name, value, save }).await,
+            Change::Grow(grow) => return self.grow(&grow).await.map(|()| 0),
             Change::Upgrade(upgrade) => return self.upgrade(&upgrade).await.map(|()| 0),
             Change::Backup(BackupArguments { directory: None, further, .. }) if further.is_empty() => {
                 client.backup(ClusterRequest { dry_run }).await
@@ -272,13 +292,18 @@ impl Operator {
     }
 
     /// Prints the steps of a call's outcome, and waits for the operations that the call has started.
-    async fn finish(&mut self, outcome: Outcome) -> CliResult {
+    async fn announce_and_follow(&mut self, outcome: &Outcome) -> CliResult {
         outcome.steps.iter().for_each(|step| self.announce(step));
         if !self.options.no_wait {
             for id in &outcome.operations {
                 self.follow(id).await?;
             }
         }
+        Ok(())
+    }
+
+    async fn finish(&mut self, outcome: Outcome) -> CliResult {
+        self.announce_and_follow(&outcome).await?;
         self.conclude(&outcome);
         Ok(())
     }

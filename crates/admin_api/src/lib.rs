@@ -6,6 +6,7 @@
 //! - [`warnings()`] lists the warnings about the configuration of the nodes.
 //! - [`events()`] compares two snapshots, and lists the differences as events.
 //! - [`Cluster::continuation`] chooses the copy from which a group without a majority continues.
+//! - [`Cluster::growth`] plans new shards and replicas.
 //!
 //! A [`History`] keeps the events and the load that successive snapshots show.
 //!
@@ -18,6 +19,7 @@ mod events;
 #[allow(clippy::all, unused_qualifications, reason = "generated from proto/")]
 #[path = "generated/cairn.admin.v1.rs"]
 mod generated;
+mod growth;
 mod history;
 mod problems;
 mod recovery;
@@ -29,8 +31,9 @@ use serde::{Deserialize, Serialize};
 
 pub use events::events;
 pub use generated::*;
+pub use growth::Growth;
 pub use history::History;
-pub use problems::{missing_redundancy, problems};
+pub use problems::{missing_redundancy, needed_for_majority, problems};
 pub use recovery::Continuation;
 pub use warnings::warnings;
 
@@ -116,6 +119,14 @@ impl Cluster {
             ));
         }
         Ok(())
+    }
+
+    /// Checks that the cluster has no problem.
+    ///
+    /// # Errors
+    /// The worst problem, with its remedy.
+    pub fn check_healthy(&self) -> Result<(), String> {
+        self.problems.first().map_or(Ok(()), |problem| Err(format!("{}: {}", problem.text, problem.advice)))
     }
 }
 

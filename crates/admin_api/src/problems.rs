@@ -1,6 +1,6 @@
 //! What is wrong with a cluster, and what to do about it.
 
-use crate::{Cluster, Node, Problem, Shard, short_id};
+use crate::{Cluster, Node, Problem, Replica, Shard, short_id};
 
 /// A replica that lags by more entries is reported as catching up. A smaller lag may come from writes made while the
 /// nodes were queried.
@@ -23,7 +23,8 @@ pub fn problems(cluster: &Cluster) -> Vec<Problem> {
     }
     found.extend(of_metadata(cluster));
     found.extend(cluster.nodes.iter().filter_map(|node| of_node(cluster, node)));
-    found.extend(cluster.shards.iter().filter_map(|shard| of_shard(cluster, shard)));
+    let of_shard = |shard: &Shard| Some(Problem { shard: shard.id.clone(), ..of_shard(cluster, shard)? });
+    found.extend(cluster.shards.iter().filter_map(of_shard));
     found.sort_by_key(|problem| !problem.is_outage);
     found
 }
@@ -41,6 +42,26 @@ pub fn missing_redundancy(cluster: &Cluster) -> Option<Problem> {
     };
     let of_shards = || cluster.shards.iter().find_map(|shard| of_shard(cluster, shard));
     of_metadata(cluster).or_else(of_shards).or_else(of_metadata_voters)
+}
+
+/// Names each group that has a majority now, and would lose it without this node.
+pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
+    let reason = |group: &Shard| {
+        let voters = || group.replicas.iter().filter(|replica| replica.votes);
+        let (own, others): (Vec<_>, Vec<_>) = voters().partition(|voter| voter.node == node.id);
+        let missing: Vec<&str> =
+            others.iter().filter(|other| !is_up_to_date(other)).map(|other| &*other.address).collect();
+        let is_needed = node.answers && !own.is_empty() && 2 * (others.len() - missing.len()) <= voters().count();
+        (is_needed && !cluster.has_lost_majority(group)).then(|| match &missing[..] {
+            [] => format!("{} has too few other voters", group.name()),
+            _ => format!("{} would lose its majority, because it lacks {}", group.name(), missing.join(" and ")),
+        })
+    };
+    cluster.shards.iter().chain(&cluster.metadata).filter_map(reason).collect()
+}
+
+fn is_up_to_date(replica: &Replica) -> bool {
+    replica.is_in_touch && replica.lag_entries <= LAG_ENTRIES_MAX
 }
 
 fn of_metadata(cluster: &Cluster) -> Option<Problem> {
@@ -116,7 +137,7 @@ fn of_shard(cluster: &Cluster, shard: &Shard) -> Option<Problem> {
             "wait a second; then check the network between its nodes",
         ));
     }
-    let ready = voters().filter(|voter| voter.is_in_touch && voter.lag_entries <= LAG_ENTRIES_MAX).count();
+    let ready = voters().filter(|voter| is_up_to_date(voter)).count();
     let desired = cluster.wanted_voters as usize;
     (ready < desired)
         .then(|| warning("member", format!("{name} has {ready} of {desired} voters up to date"), STOP_NO_NODE))

@@ -53,9 +53,18 @@ impl Cluster {
 }
 
 impl Continuation<'_> {
-    /// The group's name in messages.
-    pub fn name(&self) -> String {
-        self.group.name()
+    /// Checks that every node that answers has reported its log, so that `copy` is the best one.
+    ///
+    /// # Errors
+    /// A message for the operator.
+    pub fn check_logs(&self) -> Result<(), String> {
+        let unreadable = self.group.replicas.iter().find(|replica| !replica.log_error.is_empty());
+        unreadable.map_or(Ok(()), |Replica { address, log_error, .. }| {
+            let name = self.group.name();
+            Err(format!(
+                "{address} may have the best copy of {name}, but cannot read it: {log_error}. Stop that node to recover without it"
+            ))
+        })
     }
 
     /// The shard's slots, as an option of `cairn-admin` takes them.
@@ -65,7 +74,7 @@ impl Continuation<'_> {
 
     /// Says which copy continues, and what may be lost. `now_ms` is the time of the cluster status.
     pub fn describe(&self, now_ms: u64) -> String {
-        let (name, slots) = (self.name(), self.slots());
+        let (name, slots) = (self.group.name(), self.slots());
         let Some(copy) = self.copy else {
             return format!(
                 "restart {name} EMPTY: no copy is left, so all keys of the slots {slots} are LOST. To get them from a \

@@ -124,3 +124,22 @@ fn a_dead_node_without_votes_does_not_hold_up_a_rollout() {
     assert_eq!((problems(&cluster).len(), missing_redundancy(&cluster)), (1, None));
     assert!(missing_redundancy(&self::cluster(1)).is_some_and(|problem| problem.text.contains("2 of 3 voters")));
 }
+
+#[test]
+fn an_unreadable_log_is_not_taken_for_a_missing_copy() {
+    let mut cluster = cluster(2);
+    assert_eq!(cluster.continuation(&cluster.shards[0]).unwrap().check_logs(), Ok(()));
+    cluster.shards[0].replicas[2].log_error = "bad checksum".into();
+    let why = cluster.continuation(&cluster.shards[0]).unwrap().check_logs().unwrap_err();
+    assert!(why.starts_with("host:2 may have the best copy") && why.contains("bad checksum"), "{why}");
+}
+
+#[test]
+fn a_node_must_keep_running_only_while_a_majority_depends_on_it() {
+    let reasons = |cluster: &Cluster, at: usize| needed_for_majority(cluster, &cluster.nodes[at]).concat();
+    assert_eq!([reasons(&cluster(0), 2), reasons(&cluster(1), 0), reasons(&cluster(2), 2)], ["", "", ""]);
+    assert_eq!(reasons(&cluster(1), 2), "shard a would lose its majority, because it lacks host:0");
+    let mut lagging = cluster(0);
+    lagging.shards[0].replicas[1].lag_entries = 1_000_000;
+    assert_eq!([0, 1].map(|at| reasons(&lagging, at).is_empty()), [false, true]);
+}

@@ -12,7 +12,8 @@ const AFTER_HELP: &str = "\
 A NODE is its address for clients, its name, or the first 8 digits of its id.
 
 Exit codes: 0 done, or well; 1 refused or failed; 2 wrong arguments; 3 no answer, so a change may or may not be done;
-4 not allowed. Of status also: 5 at risk; 6 clients get errors. Of set also: 5 a node that is down lacks the value.";
+4 not allowed. Of status also: 5 at risk; 6 clients get errors. Of set also: 5 a node that is down lacks the value.
+Of ok-to-stop also: 5 the node must keep running.";
 
 /// Looks after a Cairn cluster or server
 #[derive(Parser)]
@@ -27,11 +28,11 @@ pub(super) struct Arguments {
 impl Arguments {
     /// A flag that was given and has no effect on the task.
     pub(super) fn unused_flag(&self) -> Option<&'static str> {
-        use Change::{Backup, Drain, Import, Move, Rebalance, Recover, Remove, Replace};
+        use Change::{Backup, Drain, Grow, Import, Move, Rebalance, Recover, Remove, Replace};
         let change = if let Task::Change(change) = &self.task { Some(change) } else { None };
         let takes_risks = matches!(change, Some(Drain { .. } | Remove { .. } | Recover(_)));
         let is_operation = match change {
-            Some(Drain { .. } | Remove { .. } | Replace { .. } | Move { .. } | Rebalance) => true,
+            Some(Drain { .. } | Remove { .. } | Replace { .. } | Move { .. } | Rebalance | Grow(_)) => true,
             Some(Backup(backup)) => backup.directory.is_none(),
             Some(Import(import)) => import.runs_on_node(),
             _ => false,
@@ -100,6 +101,11 @@ pub(super) enum Task {
 pub(super) enum Query {
     /// Say whether all is well, and if not, what to do
     Status,
+    /// Say whether a node can stop without costing a shard its majority
+    OkToStop {
+        /// By default, the node of --host
+        node: Option<String>,
+    },
     /// List the nodes
     Nodes,
     /// List the shards with their slots and copies
@@ -162,6 +168,8 @@ pub(super) enum Change {
     },
     /// Give all masters the same number of slots
     Rebalance,
+    /// Make new shards and replicas of the nodes without slots, and rebalance. Safe to repeat
+    Grow(Grow),
     /// Cancel an operation. Its completed steps are not undone
     Cancel { operation: String },
     /// Write a backup of a running server or cluster
@@ -235,6 +243,19 @@ impl Search {
     pub(super) fn request(&self) -> KeysRequest {
         KeysRequest { count: self.count, seconds: self.seconds.unwrap_or_default() }
     }
+}
+
+#[derive(Args)]
+pub(super) struct Grow {
+    /// How many shards the cluster should have
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(super) shards: u16,
+    /// How many replicas each master should have
+    #[arg(long)]
+    pub(super) replicas: u8,
+    /// How long to wait until the new nodes have joined and the cluster is healthy
+    #[arg(long, default_value_t = 600, value_name = "SECONDS")]
+    pub(super) timeout: u32,
 }
 
 #[derive(Args)]

@@ -12,6 +12,12 @@ use super::{CliResult, Operator, show};
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// Waiting for an operation fails if no node responds for this long. The operation itself continues.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// A shorter wait is not announced.
+const ANNOUNCE_AFTER: Duration = Duration::from_secs(2);
+
+fn is_denial(why: &Status) -> bool {
+    matches!(why.code(), Code::Unauthenticated | Code::PermissionDenied)
+}
 
 impl Operator {
     /// Polls the cluster status until `check` accepts it, even while nodes restart. The error of `check` says what is
@@ -25,8 +31,28 @@ impl Operator {
         loop {
             tokio::time::sleep(POLL_EVERY).await;
             match self.cluster().await.and_then(|cluster| check(&cluster).map_err(Status::aborted)) {
-                Err(why) if matches!(why.code(), Code::Unauthenticated | Code::PermissionDenied) => return Err(why),
+                Err(why) if is_denial(&why) => return Err(why),
                 Err(_) if Instant::now() < end => (),
+                done => return done,
+            }
+        }
+    }
+
+    /// Like [`Operator::until`], and prints what is missing whenever that changes.
+    pub(super) async fn announce_until<T>(
+        &mut self,
+        timeout: Duration,
+        check: impl Fn(&Cluster) -> Result<T, String>,
+    ) -> CliResult<T> {
+        let (end, mut announced) = (Instant::now() + timeout, String::new());
+        loop {
+            match self.until(ANNOUNCE_AFTER.min(timeout), &check).await {
+                Err(why) if is_denial(&why) || Instant::now() >= end => return Err(why),
+                Err(why) if why.message() != announced => {
+                    why.message().clone_into(&mut announced);
+                    self.print_status(&format!("waiting: {announced}"));
+                }
+                Err(_) => (),
                 done => return done,
             }
         }

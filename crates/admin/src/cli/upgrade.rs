@@ -14,7 +14,9 @@ use super::{CliResult, Operator};
 impl Operator {
     pub(super) async fn upgrade(&mut self, upgrade: &Upgrade) -> CliResult {
         let cluster = self.cluster().await?;
-        well(&cluster).map_err(|why| Status::failed_precondition(format!("No node is restarted while {why}")))?;
+        cluster
+            .check_healthy()
+            .map_err(|why| Status::failed_precondition(format!("No node is restarted while {why}")))?;
         let is_pending = |node: &&Node| {
             node.role != "voter" && node.process.as_ref().is_none_or(|process| upgrade.all || process.needs_restart)
         };
@@ -65,14 +67,10 @@ impl Operator {
         let is_back = |cluster: &Cluster| {
             let process = cluster.node(&node.id)?.process.as_ref().filter(|process| Some(&process.run_id) != before);
             let process = process.ok_or_else(|| format!("{} has not come back: its log says why", node.address))?;
-            well(cluster).map(|()| process.version.clone())
+            cluster.check_healthy().map(|()| process.version.clone())
         };
         let version = self.until(Duration::from_secs(upgrade.timeout.into()), is_back).await?;
         self.print_status(&format!("{} runs version {version} and has caught up", node.address));
         Ok(())
     }
-}
-
-fn well(cluster: &Cluster) -> Result<(), String> {
-    cluster.problems.first().map_or(Ok(()), |problem| Err(format!("{}: {}", problem.text, problem.advice)))
 }

@@ -243,6 +243,9 @@ pub struct Replica {
     /// The shard's `maxmemory`; 0 means no limit.
     #[prost(uint64, tag = "14")]
     pub memory_limit_bytes: u64,
+    /// Why the node cannot read the replica's log; empty if it can.
+    #[prost(string, tag = "15")]
+    pub log_error: ::prost::alloc::string::String,
 }
 /// A problem that needs attention.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -267,6 +270,9 @@ pub struct Problem {
     /// For "replace": the id of the node.
     #[prost(string, tag = "6")]
     pub node: ::prost::alloc::string::String,
+    /// For a problem of a shard: the id of the shard.
+    #[prost(string, tag = "7")]
+    pub shard: ::prost::alloc::string::String,
 }
 /// A setting that guarantees less than the operator may expect.
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -1,6 +1,6 @@
 //! What the admin API and other nodes ask of this node for a recovery.
 
-use raft::{GroupId, LogId, LogStore, NodeId};
+use raft::{GroupId, GroupLog, LogId, LogStore, NodeId};
 use tokio::sync::oneshot;
 
 use crate::control_plane::ControlPlane;
@@ -10,7 +10,7 @@ use crate::peer::request::{ANSWER_WITHIN, ask_all};
 use crate::recovery::state::Recoveries;
 
 /// The log of one of this node's replicas, whether its group is open or not.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalCopy {
     /// A shard's group, or the metadata group.
     pub group: GroupId,
@@ -18,6 +18,8 @@ pub struct LocalCopy {
     pub last: Option<LogId>,
     /// The replica may have lost acknowledged entries, and does not vote.
     pub is_quarantined: bool,
+    /// Why the log cannot be read. The log may then have entries that `last` does not show.
+    pub error: Option<String>,
 }
 
 impl ControlPlane {
@@ -28,9 +30,14 @@ impl ControlPlane {
         let identities = manifest.shards.iter().map(|held| &held.identity).chain(&manifest.meta);
         identities
             .map(|identity| {
-                let log = self.log_store.load(identity.group).ok().filter(|_| !is_superseded(identity.replica));
-                let is_quarantined = log.as_ref().is_some_and(|log| log.may_be_truncated);
-                LocalCopy { group: identity.group, last: log.and_then(|log| log.last), is_quarantined }
+                let log = self.log_store.load(identity.group);
+                let log = if is_superseded(identity.replica) { Ok(GroupLog::default()) } else { log };
+                LocalCopy {
+                    group: identity.group,
+                    last: log.as_ref().ok().and_then(|log| log.last),
+                    is_quarantined: log.as_ref().is_ok_and(|log| log.may_be_truncated),
+                    error: log.err().map(|why| why.to_string()),
+                }
             })
             .collect()
     }

@@ -169,7 +169,7 @@ fn refuse_lost_majority(cluster: &Cluster, name: &str) -> CallResult<()> {
     let groups = cluster.shards.iter().chain(&cluster.metadata);
     let mut of_node = groups.filter(|group| group.replicas.iter().any(|replica| replica.votes && replica.node == *id));
     of_node.find_map(|group| cluster.continuation(group)).map_or(Ok(()), |lost| {
-        let (name, silent) = (lost.name(), cluster.silent_voters(lost.group).join(" or "));
+        let (name, silent) = (lost.group.name(), cluster.silent_voters(lost.group).join(" or "));
         Err(ErrorLine::err(format!(
             "This cannot finish while {name} has no majority: start {silent}, or run `cairn-admin recover`"
         )))

@@ -20,6 +20,7 @@ pub(super) const NOTHING_LOST: &str = "ERR Every shard has a majority: there is 
 
 pub(super) async fn recover(node: &Service, cluster: Cluster, request: NodeRequest) -> CallResult {
     let metadata = cluster.metadata.as_ref().and_then(|group| cluster.continuation(group));
+    metadata.iter().try_for_each(Continuation::check_logs).map_err(ErrorLine::err)?;
     let all = metadata.into_iter().chain(lost_shards(&cluster, &request)?);
     let mut steps: Vec<String> = all.map(|group| group.describe(cluster.time_ms)).collect();
     if steps.is_empty() {
@@ -50,11 +51,12 @@ fn lost_shards<'a>(cluster: &'a Cluster, request: &NodeRequest) -> CallResult<Ve
         name => std::slice::from_ref(cluster.shard(name).map_err(ErrorLine::err)?),
     };
     let lost: Vec<_> = shards.iter().filter_map(|shard| cluster.continuation(shard)).collect();
+    lost.iter().try_for_each(Continuation::check_logs).map_err(ErrorLine::err)?;
     match lost.iter().find(|shard| shard.copy.is_none()) {
         Some(empty) if !request.allow_empty => Err(ErrorLine::err(format!(
             "No node that answers has a copy of {}, with the slots {}. Start {}; or let the shard restart without keys with \
              --allow-empty, and restore a backup; or name another shard to recover",
-            empty.name(),
+            empty.group.name(),
             empty.slots(),
             cluster.silent_voters(empty.group).join(" or ")
         ))),
