@@ -13,7 +13,7 @@ RUN { command -v redis-cli > /dev/null && test -s /etc/ssl/certs/ca-certificates
 RUN useradd --system --user-group --uid 1001 --no-create-home cairn && install -d -o cairn -g cairn /data /secret
 # Commands that were written for the images of Redis and Valkey start Cairn.
 RUN for name in redis-server redis-sentinel valkey-server valkey-sentinel; do ln -sf cairn-server /usr/local/bin/$name; done
-COPY deploy/entrypoint.sh deploy/healthcheck.sh deploy/image.conf /usr/local/lib/cairn/
+COPY deploy/entrypoint.sh deploy/healthcheck.sh deploy/prestop.sh deploy/image.conf /usr/local/lib/cairn/
 COPY --from=build /cairn/target/release-lto/cairn-server /cairn/target/release-lto/cairn-admin /usr/local/bin/
 ENV CAIRN_DEFAULTS=/usr/local/lib/cairn/image.conf
 USER cairn

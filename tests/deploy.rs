@@ -1,4 +1,13 @@
-//! The files of `deploy/`. `cargo xtask release` runs `package.sh`, the test of the Debian package.
+//! The files of `deploy/`.
 
-mod config_and_kubernetes;
 mod containers;
+mod docker;
+mod files;
+mod kubernetes;
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn the_debian_package_runs_under_systemd() {
+    // The task ends with `package/run.sh`.
+    docker::xtask_or_skip(&["release", "--binary", crate::harness::server::CAIRN]);
+}

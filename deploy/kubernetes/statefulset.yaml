@@ -17,8 +17,8 @@ spec:
       labels:
         app.kubernetes.io/name: cairn
     spec:
-      # On SIGTERM, a node hands its shards over before it exits.
-      terminationGracePeriodSeconds: 60
+      # A pod waits this long before it stops, while a shard's majority depends on it.
+      terminationGracePeriodSeconds: 300
       # Service links would add variables that begin with CAIRN_, which the server reads as directives.
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -76,10 +76,10 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
+            timeoutSeconds: 5
           lifecycle:
-            # Let the Service stop sending new clients before the handover begins.
             preStop:
-              exec: {command: [sleep, "5"]}
+              exec: {command: [sh, /usr/local/lib/cairn/prestop.sh]}
           resources:
             requests: {cpu: "1", memory: 3Gi}
             limits: {memory: 3Gi}

@@ -6,11 +6,10 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::harness::lock::lock;
+use super::docker::{docker, make_image_or_skip, run};
 use crate::harness::room::Room;
-use crate::harness::server::CAIRN;
 use crate::harness::tools::{python, python_script};
-use crate::harness::{Directory, skip, wait_within};
+use crate::harness::{Directory, wait_within};
 
 const CLUSTER: &str = "deploy/docker-compose.yml";
 /// Where clients on this machine find the nodes of [`CLUSTER`].
@@ -24,32 +23,6 @@ const BETWEEN: Duration = Duration::from_secs(2);
 const WHOLE_WITHIN: Duration = Duration::from_secs(240);
 /// The name of this test's containers, networks and volumes, distinct from a user's.
 const PROJECT: &str = "cairn-test";
-
-/// Makes the image. Without a Docker engine it records that the test is skipped, and returns `false`.
-fn make_image_or_skip() -> bool {
-    let mut version = Command::new("docker");
-    version.args(["version", "--format", "{{.Server.Version}}"]).stdout(Stdio::null()).stderr(Stdio::null());
-    if !version.status().is_ok_and(|status| status.success()) {
-        skip("docker", "no Docker engine answers");
-        return false;
-    }
-    let _only_build = lock("container-image");
-    run(Command::new(env!("CARGO")).args(["xtask", "image", "--binary", CAIRN]));
-    true
-}
-
-/// Runs a command in the repository's top folder, which must succeed. Returns its output.
-fn run(command: &mut Command) -> String {
-    let output = command.current_dir(env!("CARGO_MANIFEST_DIR")).stdin(Stdio::null()).output();
-    let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let said = [output.stdout.as_slice(), &output.stderr].map(|said| String::from_utf8_lossy(said).into_owned());
-    assert!(output.status.success(), "{command:?}: {}{}", said[0], said[1]);
-    said[0].trim().to_owned()
-}
-
-fn docker(arguments: &[&str]) -> String {
-    run(Command::new("docker").args(arguments))
-}
 
 /// Containers of these Compose files. They are removed when it is dropped, with their volumes.
 struct Compose(&'static [&'static str]);

@@ -21,6 +21,7 @@ fn command() -> Command {
         Command::new("image")
             .about("Make the container image `cairn`, without a registry")
             .arg(binary("The server to put in (default: the one that was built last)")),
+        Command::new("kubernetes").about("Install Kubernetes, Helm and the image `cairn-host` for the long tests"),
         Command::new("release")
             .about("Make the archive, the Debian package and the image, with their checksums, in target/dist")
             .arg(binary("The server to release, with cairn-admin beside it (default: builds both)")),

@@ -4,6 +4,8 @@
 //!    `deploy/Dockerfile`.
 //! 2. The last stage of `deploy/Dockerfile` builds `cairn` on that base. The binaries come from this machine, not from
 //!    the Dockerfile's build stage.
+//!
+//! The image `cairn-host` is made like the base. It stands in for a machine in the tests of systemd and Kubernetes.
 
 use std::fs;
 use std::path::PathBuf;
@@ -15,6 +17,11 @@ use crate::tree::Tree;
 
 const BASE: &str = "cairn-base";
 const IMAGE: &str = "cairn";
+const HOST: &str = "cairn-host";
+/// The Debian packages of [`BASE`], and those that [`HOST`] has in addition.
+const BASE_PACKAGES: &str = "redis-tools,ca-certificates";
+const HOST_PACKAGES: &str =
+    "systemd,dbus,procps,iproute2,containerd,runc,containernetworking-plugins,iptables,conntrack";
 /// Without this file, every backup to `s3://` fails.
 const CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
 const DOCKERFILE: &str = "deploy/Dockerfile";
@@ -27,12 +34,13 @@ const REPLACED: [(&str, &str); 2] = [
     ),
 ];
 
-/// Installs Debian into the folder `$0`, and makes it the image `$1`. The folder is in memory, because dpkg syncs every
+/// Installs Debian with the packages `$2` into the folder `$0`, and makes it the image `$1`.
+/// The folder is in memory, because dpkg syncs every
 /// file that it writes. Its mount vanishes with the shell.
 const MAKE_BASE: &str = "\
 mount --make-rprivate /
 mount -t tmpfs -o mode=755 tmpfs \"$0\"
-debootstrap --variant=minbase --include=redis-tools,ca-certificates bookworm \"$0\"
+debootstrap --variant=minbase --include=\"$2\" bookworm \"$0\"
 cd \"$0\"
 rm -rf var/cache/apt/* var/lib/apt/lists/* usr/share/doc/* usr/share/man/* usr/share/locale/*
 tar --exclude=./dev -c . | docker import - \"$1\"";
@@ -48,12 +56,12 @@ pub(crate) fn image(tree: &Tree, program: Option<PathBuf>) -> Outcome {
     };
     eprintln!("== the program is {}", program.display());
     if !has_base() {
-        make_base(tree)?;
+        debootstrap(tree, BASE, BASE_PACKAGES)?;
     }
     let context = tree.target().join("image");
     let failed = |error: std::io::Error| Error::Failed(format!("{}: {error}", context.display()));
     fs::create_dir_all(context.join("deploy")).map_err(failed)?;
-    for file in ["deploy/entrypoint.sh", "deploy/healthcheck.sh", "deploy/image.conf"] {
+    for file in ["deploy/entrypoint.sh", "deploy/healthcheck.sh", "deploy/prestop.sh", "deploy/image.conf"] {
         fs::copy(tree.root().join(file), context.join(file)).map_err(failed)?;
     }
     for (name, built) in [("cairn-admin", program.with_file_name("cairn-admin")), ("cairn-server", program)] {
@@ -66,7 +74,15 @@ pub(crate) fn image(tree: &Tree, program: Option<PathBuf>) -> Outcome {
 
 /// Makes the base image ahead of the tests, if a Docker engine answers.
 pub(crate) fn prepare_base(tree: &Tree) -> Outcome {
-    if has_engine() && !has_base() { make_base(tree) } else { Ok(()) }
+    if has_engine() && !has_base() { debootstrap(tree, BASE, BASE_PACKAGES) } else { Ok(()) }
+}
+
+/// Makes the image `cairn-host`, unless it exists.
+pub(crate) fn prepare_host(tree: &Tree) -> Outcome {
+    if output_of(Command::new("docker").args(["image", "inspect", HOST])).is_some() {
+        return Ok(());
+    }
+    debootstrap(tree, HOST, &format!("{BASE_PACKAGES},{HOST_PACKAGES}"))
 }
 
 fn has_engine() -> bool {
@@ -101,14 +117,16 @@ fn last_stage(dockerfile: &str) -> Outcome<String> {
     Ok(stage)
 }
 
-/// Makes the base image from Debian's packages.
-fn make_base(tree: &Tree) -> Outcome {
+/// Makes an image from Debian's packages.
+fn debootstrap(tree: &Tree, name: &str, packages: &str) -> Outcome {
     if output_of(Command::new("debootstrap").arg("--version")).is_none() {
         apt::install(&["debootstrap"])?;
     }
     let root = tree.target().join("image/base");
     fs::create_dir_all(&root).map_err(|error| Error::Failed(format!("{}: {error}", root.display())))?;
-    expect_success(Command::new("unshare").args(["--mount", "sh", "-e", "-c", MAKE_BASE]).arg(&root).arg(BASE))
+    expect_success(
+        Command::new("unshare").args(["--mount", "sh", "-e", "-c", MAKE_BASE]).arg(&root).args([name, packages]),
+    )
 }
 
 #[cfg(test)]
@@ -121,6 +139,6 @@ mod tests {
         let stage = last_stage(&text).expect("it has the lines that are replaced");
         assert!(stage.starts_with("FROM cairn-base\n"), "{stage}");
         assert!(!stage.contains("--from="), "{stage}");
-        assert!(stage.contains(CERTIFICATES) && MAKE_BASE.contains("ca-certificates"), "{stage}");
+        assert!(stage.contains(CERTIFICATES) && BASE_PACKAGES.contains("ca-certificates"), "{stage}");
     }
 }

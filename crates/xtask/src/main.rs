@@ -57,6 +57,7 @@ fn run(words: &[&str]) -> Outcome {
         "test" => verify::test(&tree, options.get_flag("long"), options.get_flag("ci")),
         "cluster" => cluster::cluster(&tree, &options),
         "image" => image::image(&tree, options.get_one("binary").cloned()),
+        "kubernetes" => setup::kubernetes(&tree),
         "release" => release::release(&tree, options.get_one("binary").cloned()),
         "sim" => sim::sim(&tree, &options),
         "diff" => diff::diff(&tree, &options),

@@ -1,11 +1,11 @@
 //! `release`: the archive, the Debian package and the image, with their checksums, in `target/dist`.
 //!
-//! The package is tried in a container before the checksums are written (`tests/deploy/package.sh`).
+//! The package is tried under systemd in a container before the checksums are written (`tests/deploy/package`).
 
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::image::image;
+use crate::image::{image, prepare_host};
 use crate::stage::{Error, Outcome, Stages, expect_success, output_of};
 use crate::tree::Tree;
 
@@ -28,11 +28,7 @@ const STEPS: [(&str, &str); 5] = [
         r#"tar -C target --owner=0 --group=0 --transform "s/^stage/$NAME/" -czf "target/dist/$NAME.tar.gz" stage"#,
     ),
     ("package", "cargo deb -p cairn --no-build --no-strip --output target/dist/"),
-    (
-        "trial of the package",
-        r#"tar -c tests/deploy/package.sh target/dist/*.deb |
-        docker run --rm -i --network none cairn-base sh -c 'tar -x && sh tests/deploy/package.sh target/dist/*.deb'"#,
-    ),
+    ("trial of the package", "sh tests/deploy/package/run.sh target/dist/*.deb"),
     (
         "checksums",
         r#"cd target/dist
@@ -52,6 +48,7 @@ pub(crate) fn release(tree: &Tree, server: Option<PathBuf>) -> Outcome {
         stages.step("cargo-deb", || expect_success(&mut tree.cargo(["install", "--locked", "cargo-deb"])))?;
     }
     stages.step("image", || image(tree, Some(server.clone())))?;
+    stages.step("image for the trial", || prepare_host(tree))?;
     let name = format!("cairn-{}-{}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH);
     for (step, script) in STEPS {
         let mut shell = Command::new("sh");

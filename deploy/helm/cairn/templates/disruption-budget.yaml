@@ -1,0 +1,10 @@
+# Evict one pod at a time, because any two nodes may be the majority of a shard.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ include "cairn.name" . }}
+  labels: {{- include "cairn.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "cairn.selector" . | nindent 6 }}
