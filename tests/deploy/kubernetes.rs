@@ -97,7 +97,11 @@ fn shrink_by_one_shard(kube: &Kubernetes) {
         assert!(said.contains("cairn-shrink-check"), "{said}");
         assert!(kube.run("kubectl logs job/cairn-shrink-check").ends_with("first for each of: cairn-6 cairn-7"));
     }
-    kube.run(&format!("{ADMIN} remove cairn-7; {ADMIN} remove cairn-6"));
+    for pod in ["cairn-7", "cairn-6"] {
+        kube.run(&format!(
+            "{ADMIN} drain {pod}; kubectl wait --for condition=Ready=false pod/{pod}; {ADMIN} remove {pod}"
+        ));
+    }
     kube.run("helm rollback cairn 2 --wait");
 }
 

@@ -351,7 +351,7 @@ impl Cluster {
     pub(crate) fn announced(&self, shard: ShardId, term: u64, node: NodeId) {
         if self.overlay.lock().announce(shard, term, node) {
             if let Some(topology) = self.topology() {
-                tracing::info!("node {} leads shard {shard}, term {term}", named(&topology, node));
+                tracing::info!("node {} leads shard {}, term {term}", named(&topology, node), GroupId(shard.0));
             }
             self.renew();
         }

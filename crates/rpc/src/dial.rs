@@ -128,9 +128,9 @@ fn log_failure(link: &Link, logged: &mut String, failure: &Failure) {
     why.clone_into(logged);
     let Link { to, class, .. } = link;
     if *refused {
-        tracing::warn!("peer {} at {} ({class:?}): {why}", to.node, to.address);
+        tracing::warn!("peer {} ({class:?}): {why}", to.address);
     } else {
-        tracing::info!("peer {} at {} ({class:?}): {why}", to.node, to.address);
+        tracing::info!("peer {} ({class:?}): {why}", to.address);
     }
 }
 
@@ -234,7 +234,7 @@ async fn read_answers(link: &Link, context: &Context, mut connected: OpenStream,
             Err(status) => return text(&status),
         }
         if !logged.is_empty() {
-            tracing::info!("peer {} at {} ({:?}): connected", link.to.node, link.to.address, link.class);
+            tracing::info!("peer {} ({:?}): connected", link.to.address, link.class);
             logged.clear();
         }
         if link.is_finished() {
