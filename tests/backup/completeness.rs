@@ -446,3 +446,17 @@ fn each_side_has_its_own_login_and_tls_and_no_password_is_printed() {
     ];
     assert!(said.iter().all(|said| !said.contains("-secret")), "{said:?}");
 }
+
+#[test]
+fn a_restore_does_not_lock_out_its_own_login() {
+    let (tool, source) = (Tool::new(), Server::start_with_password("lost", &[]));
+    fill(&mut source.client(), &["AUTH lost", "SET key 1", "ACL SETUSER ann on >word ~* +@all"]);
+    tool.does(&format!("backup copies --from {} --password lost", address(source.port)), &[]);
+    let (guarded, open) = (Server::start_with_password("new", &[]), Server::start(&[]));
+    let restore = |target: &Server| format!("restore copies --into {}", address(target.port));
+    tool.does(&format!("{} --password new", restore(&guarded)), &["the user default: it is the login"]);
+    fill(&mut guarded.client(), &["AUTH new", "AUTH ann word"]);
+    assert!(guarded.client().run("AUTH lost").is_error("WRONGPASS"));
+    tool.does(&restore(&open), &["the user default gets the password"]);
+    assert!(open.client().run("GET key").is_error("NOAUTH"));
+}

@@ -90,6 +90,13 @@ impl UserRules {
                 left_out.push("the user default: the target keeps its own password and rules".to_owned());
                 continue;
             }
+            // Otherwise the operator would be locked out, unless they still know the password of the source.
+            if replaces && name == login(target) && !target.endpoint.password.is_empty() {
+                left_out.push(format!(
+                    "the user {shown}: it is the login at the target, which keeps its password and rules"
+                ));
+                continue;
+            }
             let user = Users::default().changed(&name, from_scratch(&rules), PubSubDefault::default());
             let user = match user.map_err(|why| format!("the user {shown}: Cairn refuses its rules: {why}")) {
                 Err(why) if copy == UserCopy::IfPossible => {
@@ -114,8 +121,7 @@ impl UserRules {
     /// Creates the users on all masters of the target. This may invalidate the copy's own login, so the copy's user
     /// comes last.
     pub(crate) fn write(&self, target: &mut Target<'_>) -> Result<(), String> {
-        let (address, user) = (target.endpoint.address.clone(), target.endpoint.user.clone());
-        let own = if user.is_empty() { DEFAULT_USER } else { user.as_bytes() };
+        let (address, own) = (target.endpoint.address.clone(), &*login(target));
         let mut users: Vec<_> = self.0.iter().collect();
         users.sort_by_key(|(name, _)| *name == own);
         for (name, rules) in users {
@@ -130,6 +136,12 @@ impl UserRules {
         }
         Ok(())
     }
+}
+
+/// The name of the user that the copy is at the target.
+fn login(target: &Target<'_>) -> Vec<u8> {
+    let user = &target.endpoint.user;
+    if user.is_empty() { DEFAULT_USER } else { user.as_bytes() }.to_vec()
 }
 
 /// The arguments of ACL SETUSER that give a user these rules and no others.
