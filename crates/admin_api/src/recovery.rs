@@ -86,9 +86,12 @@ impl Continuation<'_> {
             end += &format!(", written {} s ago", now_ms.saturating_sub(copy.last_write_ms) / 1000);
         }
         let lost = match self.group.is_metadata {
-            true => "changes of nodes, slots, users and functions".to_owned(),
-            false => format!("writes to the slots {slots}"),
+            true => "changes of nodes, slots, users and functions may be MISSING".to_owned(),
+            false => format!(
+                "writes to the slots {slots} may be MISSING, and so are ALL keys of a slot that has migrated to the \
+                 shard since"
+            ),
         };
-        format!("continue {name} from the copy on {}: {end}. Later {lost} may be MISSING", copy.address)
+        format!("continue {name} from the copy on {}: {end}. Later {lost}", copy.address)
     }
 }
