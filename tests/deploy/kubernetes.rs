@@ -15,12 +15,11 @@ const PRELOADED: usize = 20_000;
 #[test]
 #[ignore = "long: `cargo xtask verify` runs it"]
 fn the_chart_is_operated_under_load_without_a_failed_write() {
-    let Some(kube) = Kubernetes::start() else { return };
-    install(&kube);
-    lose_a_volume(&kube);
-    upgrade_while_a_pod_is_down(&kube);
-    grow_by_one_shard(&kube);
-    shrink_by_one_shard(&kube);
+    let Some(kube) = Kubernetes::start_or_skip() else { return };
+    for step in [install, lose_a_volume, upgrade_while_a_pod_is_down, grow_by_one_shard, shrink_by_one_shard] {
+        step(&kube);
+        assert_all_acknowledged(&kube.run("kubectl logs application"));
+    }
     let written = check_writes(&kube);
     let count = PRELOADED + written;
     kube.until(&format!("{ADMIN} status | grep 'shards: 3; keys: {count}$'"));
@@ -31,6 +30,20 @@ fn the_chart_is_operated_under_load_without_a_failed_write() {
     kube.run(&format!("helm upgrade {HELM} --set podAnnotations.revision=2,users.shop=null"));
     assert!(!kube.run(&format!("{ADMIN} users")).contains("shop"));
     assert_no_restarts(&kube);
+    restore_into_a_new_installation(&kube, count);
+}
+
+/// The volumes and the Secret are lost. The commands are those of the manual.
+fn restore_into_a_new_installation(kube: &Kubernetes, key_count: usize) {
+    let without_tls = kube.fails(&format!("helm upgrade {HELM} --set tls.secretName="));
+    assert!(without_tls.contains("cannot switch TLS"), "{without_tls}");
+    kube.run("helm uninstall cairn --wait; kubectl delete secret cairn");
+    kube.run("kubectl delete pvc -l app.kubernetes.io/name=cairn");
+    kube.run(&format!("helm install {HELM} --set 'replicas=0,backup.schedule=0 0 29 2 *' --wait"));
+    let manual = include_str!("../../docs/kubernetes.md");
+    let recipe = manual.split("```").find_map(|block| block.strip_prefix("sh").filter(|sh| sh.contains("job restore")));
+    kube.run(&recipe.expect("the manual has it").replace("1h", "2m"));
+    kube.until(&format!("{ADMIN} status | grep 'keys: {key_count}$'"));
 }
 
 fn install(kube: &Kubernetes) {
@@ -98,11 +111,19 @@ fn shrink_by_one_shard(kube: &Kubernetes) {
         assert!(kube.run("kubectl logs job/cairn-shrink-check").ends_with("first for each of: cairn-6 cairn-7"));
     }
     for pod in ["cairn-7", "cairn-6"] {
-        kube.run(&format!(
-            "{ADMIN} drain {pod}; kubectl wait --for condition=Ready=false pod/{pod}; {ADMIN} remove {pod}"
-        ));
+        let ip = kube.run(&format!("kubectl get pod {pod} -o jsonpath='{{.status.podIP}}'"));
+        let rules = format!("iptables-save -t nat | grep -c 'cairn-proxy.*to-destination {ip}:'");
+        kube.run(&format!("{rules}; {ADMIN} drain {pod}; kubectl wait --for condition=Ready=false pod/{pod}"));
+        // The manual sleeps here, until kube-proxy has updated its rules.
+        kube.until(&format!(r#"test "$({rules})" = 0"#));
+        kube.run(&format!("{ADMIN} remove {pod}"));
     }
     kube.run("helm rollback cairn 2 --wait");
+}
+
+fn assert_all_acknowledged(log: &str) {
+    let failed: Vec<&str> = log.lines().filter(|line| !line.trim_end().ends_with(" OK")).collect();
+    assert!(failed.is_empty(), "of {} writes: {failed:#?}", log.lines().count());
 }
 
 /// Stops the application, and checks that each of its writes was acknowledged and is there. Returns their number.
@@ -110,8 +131,7 @@ fn check_writes(kube: &Kubernetes) -> usize {
     kube.run("kubectl exec application -- touch /tmp/stop");
     kube.until("kubectl logs --tail 1 application | grep stopped");
     let log = kube.run("kubectl logs application | head -n -1");
-    let failed: Vec<&str> = log.lines().filter(|line| !line.trim_end().ends_with(" OK")).collect();
-    assert!(failed.is_empty(), "{failed:#?}");
+    assert_all_acknowledged(&log);
     let count = log.lines().count();
     let read = kube.run(&format!("seq {count} | sed 's/^/GET shop:/' | {}", as_application("")));
     assert!(count > 500 && read.lines().eq((1..=count).map(|number| number.to_string())), "{read}");
@@ -121,7 +141,7 @@ fn check_writes(kube: &Kubernetes) -> usize {
 #[test]
 #[ignore = "long: `cargo xtask verify` runs it"]
 fn the_manifests_keep_serving_while_pods_are_evicted_as_fast_as_the_budget_allows() {
-    let Some(kube) = Kubernetes::start() else { return };
+    let Some(kube) = Kubernetes::start_or_skip() else { return };
     kube.run("kubectl create secret generic cairn --from-literal password=sesame --from-literal cluster-secret=secret");
     let for_this_machine =
         r#"sed -E 's/cpu: "1"/cpu: 50m/; s/3Gi/1Gi/; s/^( *)image: cairn.*/&\n\1imagePullPolicy: Never/'"#;

@@ -28,7 +28,7 @@ pub(super) struct Kubernetes {
 
 impl Kubernetes {
     /// Starts Kubernetes with the image `cairn`. `None` if the test is skipped.
-    pub(super) fn start() -> Option<Self> {
+    pub(super) fn start_or_skip() -> Option<Self> {
         if !make_image_or_skip() || !xtask_or_skip(&["kubernetes"]) {
             return None;
         }

@@ -2,6 +2,7 @@
 {{- define "cairn.name" -}}
 {{- $name := contains "cairn" .Release.Name | ternary .Release.Name (printf "%s-cairn" .Release.Name) -}}
 {{- if gt (len $name) 45 }}{{ fail "the name of the release is too long: use at most 39 characters" }}{{ end -}}
+{{- if not (regexMatch "^[a-z][-a-z0-9]*$" $name) }}{{ fail "the name of the release must begin with a letter and have no dots, because Services are named after it" }}{{ end -}}
 {{- $name -}}
 {{- end }}
 

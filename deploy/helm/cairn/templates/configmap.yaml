@@ -1,3 +1,8 @@
+{{- with lookup "v1" "ConfigMap" .Release.Namespace (include "cairn.name" .) | dig "data" "cairn.conf" "" }}
+{{- if eq (contains "\ntls-cluster yes" .) (empty $.Values.tls.secretName) }}
+{{- fail "a rollout cannot switch TLS on or off, because old and new pods cannot talk: run helm uninstall, which keeps the volumes, and install again" }}
+{{- end }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -6,7 +11,7 @@ metadata:
 data:
   cairn.conf: |
     {{- include "cairn.conf" . | nindent 4 }}
-  # Only a node with an empty volume uses these lines, so the cluster grows without a restart.
+  # Only a node with an empty volume joins these members, so the cluster grows without a restart.
   members.conf: |
     cluster-replicas {{ .Values.replicas }}
     initial-members {{ include "cairn.addresses" (list . 6379 " ") }}
