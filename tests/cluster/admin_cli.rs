@@ -59,8 +59,11 @@ fn a_cluster_grows_and_shrinks_without_a_failed_request() {
 
 #[test]
 fn grow_gives_spare_nodes_their_roles_and_ok_to_stop_protects_majorities() {
-    let mut nodes = Nodes::create_with(3, 2, &["admin-port FREE-PORT"]);
-    let admin = Admin::of(&nodes.list);
+    let mut nodes = Nodes::launch_with(3, &["admin-port FREE-PORT"]);
+    assert_eq!(nodes.client(0).run("CLUSTER ADDSLOTSRANGE 0 16383"), Value::ok());
+    let admin = Admin::of(&nodes.list[..1]);
+    nodes.list[1..].iter().for_each(|spare| admin.does(&format!("join {}", address(spare.port))));
+    admin.does("grow --shards 1 --replicas 2");
     admin.await_well();
     admin.says("grow --shards 1 --replicas 2", 0, "nothing to do");
     admin.says("grow --shards 2 --replicas 1 --timeout 0", 1, "the cluster has 3 nodes");
