@@ -325,11 +325,22 @@ fn is_equal(command: &Command, expected: &Value, found: &Value) -> bool {
     Rule::of(&command.words()).is_equal(expected, found) || families::reason(command.name(), expected, found).is_some()
 }
 
+/// The names of all commands except those of modules, which valkey-server lacks. Golden scripts hold Redis's replies to
+/// those.
+fn core_commands(cairn: &mut Client) -> Vec<Value> {
+    let mut names = cairn.run("COMMAND LIST").elements();
+    for module in cairn.run("MODULE LIST").elements() {
+        let of_module = cairn.run(&format!("COMMAND LIST FILTERBY MODULE {}", module.elements()[1].text())).elements();
+        names.retain(|name| !of_module.contains(name));
+    }
+    names
+}
+
 #[test]
 fn every_command_is_compared_or_excused() {
     let cairn = Server::start(&[]);
     let names: Vec<String> =
-        cairn.client().run("COMMAND LIST").elements().iter().map(|name| name.text().to_ascii_uppercase()).collect();
+        core_commands(&mut cairn.client()).iter().map(|name| name.text().to_ascii_uppercase()).collect();
     assert!(names.len() > 100, "{names:?}");
     let is_covered = |name: &str| {
         FAMILIES.iter().any(|family| {
@@ -346,7 +357,7 @@ fn command_info_agrees() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     let (mut valkey, mut cairn) = (valkey.client(), cairn.client());
     let mut differences = Vec::new();
-    for name in cairn.run("COMMAND LIST").elements() {
+    for name in core_commands(&mut cairn) {
         let Value::Bulk(name) = name else { panic!("{name:?}") };
         let info =
             |client: &mut Client| client.call(&[b"COMMAND", b"INFO", &name]).elements().first().map(Value::elements);

@@ -12,6 +12,7 @@
 //! compare       random commands, sent to Cairn and to Valkey or Redis
 //! deploy        the container image, the package and the manifests
 //! durability    kills, power cuts, full disks, copied directories
+//! modules       every type of a module in every mechanism; JSON with redis-py
 //! operations    configuration, limits, INFO, metrics, cairn-admin
 //! proxy         proxy-port: standalone clients, and failovers that they do not notice
 //! released      the data and the interfaces of earlier releases
@@ -37,6 +38,7 @@ mod commands;
 mod compare;
 mod deploy;
 mod durability;
+mod modules;
 mod operations;
 mod proxy;
 mod released;

@@ -5,7 +5,7 @@
 
 use std::sync::OnceLock;
 
-use commands::{CATEGORIES, Flags, Handler, PubSubCommand, SessionCommand, Spec};
+use commands::{Flags, Handler, PubSubCommand, SessionCommand, Spec};
 
 use crate::channels::ChannelUse;
 use crate::databases::DatabaseUse;
@@ -57,7 +57,7 @@ pub(crate) struct Row {
 pub(crate) struct Catalog {
     /// One element for each row of the command table, indexed by the row number.
     rows: Vec<Row>,
-    /// The commands of each ACL category, indexed like [`CATEGORIES`].
+    /// The commands of each ACL category, indexed like [`commands::categories`].
     categories: Vec<CommandSet>,
     /// All commands.
     pub(crate) all: CommandSet,
@@ -74,7 +74,7 @@ impl Catalog {
         let rows: Vec<Row> = commands::rows().enumerate().map(|(number, spec)| Row::new(number, spec)).collect();
         assert!(rows.len() <= WORD_COUNT * 64, "a set has a bit for each of {} commands", rows.len());
         let mut catalog = Self { rows, categories: Vec::new(), all: CommandSet::EMPTY };
-        catalog.categories = CATEGORIES.iter().map(|category| catalog.members(category)).collect();
+        catalog.categories = commands::categories().map(|category| catalog.members(category)).collect();
         catalog.rows.iter().for_each(|row| catalog.all.insert(row.number));
         catalog
     }
@@ -107,8 +107,8 @@ impl Catalog {
 
     /// The commands of a category, whose name is given without its `@`.
     pub(crate) fn category(&self, name: &[u8]) -> Option<&CommandSet> {
-        let is_it = |category: &&str| category.as_bytes()[1..].eq_ignore_ascii_case(name);
-        Some(&self.categories[CATEGORIES.iter().position(is_it)?])
+        let is_it = |category: &str| category.as_bytes()[1..].eq_ignore_ascii_case(name);
+        Some(&self.categories[commands::categories().position(is_it)?])
     }
 
     /// Builds the set of a command and its subcommands.

@@ -23,14 +23,14 @@ const COMMANDS: &[&str] = &[
 
 const SUBCOMMANDS: &[&str] = &["cluster|flushslot", "cluster|syncslots"];
 
-/// The prefixes, before the dot, of module commands. No command of Cairn has a dot.
+/// The prefixes, before the dot, of the commands of modules that Cairn lacks.
 #[rustfmt::skip]
 const MODULES: &[&str] = &[
-    "json", "ft", "_ft", "search", "ts", "timeseries", "bf", "cf", "cms", "topk", "tdigest", "graph", "ai", "rg",
+    "ft", "_ft", "search", "ts", "timeseries", "bf", "cf", "cms", "topk", "tdigest", "graph", "ai", "rg",
     "redisgears_2", "ldap",
 ];
 
-const CATEGORIES: &[&str] = &["array", "json", "search", "timeseries", "bloom", "cuckoo", "cms", "topk", "tdigest"];
+const CATEGORIES: &[&str] = &["array", "search", "timeseries", "bloom", "cuckoo", "cms", "topk", "tdigest"];
 
 /// Whether a rule names a command or category that only Redis, Valkey or their modules have. `name` is in lower case
 /// and has no sign.
@@ -53,7 +53,7 @@ mod tests {
     /// When Cairn gains one of these commands, remove it from the lists.
     #[test]
     fn nothing_of_cairn_is_foreign() {
-        for name in commands::rows().map(|row| row.name).chain(commands::CATEGORIES.iter().copied()) {
+        for name in commands::rows().map(|row| row.name).chain(commands::categories()) {
             assert!(!is_foreign(name.to_ascii_lowercase().as_bytes()), "{name}");
         }
     }

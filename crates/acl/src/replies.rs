@@ -3,7 +3,7 @@
 //!
 //! [`User`]: crate::User
 
-use commands::{CATEGORIES, CommandError, resolve};
+use commands::{CommandError, categories, resolve};
 use keyspace::parse_integer;
 use resp::{ArgumentRanges, Arguments, Reply, parse_stored, write_command};
 
@@ -20,15 +20,15 @@ const PASSWORD_BITS: i64 = 256;
 /// Writes the reply to `ACL CAT [category]`: the categories, or the commands of one.
 pub fn write_categories(category: Option<&[u8]>, reply: &mut Reply) {
     let Some(category) = category else {
-        reply.array(CATEGORIES.len());
-        return CATEGORIES.iter().for_each(|category| reply.bulk(&category[1..]));
+        reply.array(categories().count());
+        return categories().for_each(|category| reply.bulk(&category[1..]));
     };
-    let is_it = |known: &&&str| known.as_bytes()[1..].eq_ignore_ascii_case(category);
-    let Some(category) = CATEGORIES.iter().find(is_it) else {
+    let is_it = |known: &&str| known.as_bytes()[1..].eq_ignore_ascii_case(category);
+    let Some(category) = categories().find(is_it) else {
         let shown = String::from_utf8_lossy(&category[..category.len().min(SHOWN_BYTES_MAX)]);
         return reply.error(format!("ERR Unknown category '{shown}'"));
     };
-    let members = catalog().commands().filter(|row| row.spec.categories().contains(category));
+    let members = catalog().commands().filter(|row| row.spec.categories().contains(&category));
     let names: Vec<String> = members.map(|row| row.spec.name.to_ascii_lowercase()).collect();
     reply.array(names.len());
     names.iter().for_each(|name| reply.bulk(name));

@@ -135,7 +135,7 @@ fn a_login_needs_the_right_password_of_a_user_who_is_on() {
 
 #[test]
 fn rules_about_what_cairn_lacks_are_kept_and_change_no_permission() {
-    let foreign = "+json.get -ft.config|set +@search -@json -cluster|flushslot +cluster|syncslots +vadd -_ft.debug";
+    let foreign = "+graph.query -ft.config|set +@search -@array -cluster|flushslot +cluster|syncslots +vadd -_ft.debug";
     for base in ["-@all", "+@all", "-@all +cluster", "+@all -cluster"] {
         let (plain, ann) = (user(base), user(&format!("{base} {}", foreign.to_uppercase())));
         assert_eq!(text(&ann), format!("{} {foreign}", text(&plain)));
@@ -143,10 +143,19 @@ fn rules_about_what_cairn_lacks_are_kept_and_change_no_permission() {
         assert_eq!(ann.script_line(), plain.script_line(), "the same commands are allowed");
         assert_eq!(User::stored(&ann.line()), Ok(ann));
     }
-    assert_eq!(user("+get (~a +json.get)").foreign_rules(), ["+json.get"]);
-    let typos =
-        ["-flushal", "-flush.all", "-@dangerus", "-@jsn", "-cluster|flushslt", "-jsn.get", "-json.", "+json.a)"];
-    for typo in typos.into_iter().chain(["-sentinel|failover", "-get|json.get"]) {
+    assert_eq!(user("+get (~a +graph.query)").foreign_rules(), ["+graph.query"]);
+    let typos = [
+        "-flushal",
+        "-flush.all",
+        "-@dangerus",
+        "-@jsn",
+        "-cluster|flushslt",
+        "-jsn.get",
+        "-ft.",
+        "+ft.a)",
+        "+json.gett",
+    ];
+    for typo in typos.into_iter().chain(["-sentinel|failover", "-get|ft.search"]) {
         let refused = changed(&Users::default(), "ann", typo);
         assert!(matches!(refused, Err(SetUserError::Rule(error)) if error.fault == Fault::UnknownName), "{typo}");
     }

@@ -64,6 +64,22 @@ fn run(command: NodeCommand, arguments: Arguments<'_>, reply: &mut Reply) -> Com
     Ok(())
 }
 
+/// Writes the reply to MODULE LIST, which HELLO has too.
+pub fn write_modules(reply: &mut Reply) {
+    reply.array(modules::MODULES.len());
+    for module in modules::MODULES {
+        reply.map(4);
+        reply.bulk("name");
+        reply.bulk(module.name);
+        reply.bulk("ver");
+        reply.integer(module.version.into());
+        reply.bulk("path");
+        reply.bulk("");
+        reply.bulk("args");
+        reply.array(0);
+    }
+}
+
 fn top_level() -> impl Iterator<Item = &'static Spec> {
     rows().filter(|spec| spec.container_name().is_none())
 }
@@ -83,9 +99,11 @@ fn list(args: &mut Args<'_>, reply: &mut Reply) -> CommandResult {
     let is_in = |spec: &Spec, category: &[u8]| {
         spec.categories().iter().any(|name| name.as_bytes()[1..].eq_ignore_ascii_case(category))
     };
-    // Subcommands are listed as well. Cairn has no modules, so a MODULE filter matches nothing.
+    let is_of = |spec: &Spec, module: &[u8]| spec.origin.is_some_and(|origin| origin.module.name.as_bytes() == module);
+    // Subcommands are listed as well.
     let names: Vec<_> = rows()
-        .filter(|spec| module.is_none() && category.is_none_or(|category| is_in(spec, category)))
+        .filter(|spec| module.is_none_or(|module| is_of(spec, module)))
+        .filter(|spec| category.is_none_or(|category| is_in(spec, category)))
         .map(|spec| spec.name.to_ascii_lowercase())
         .filter(|name| pattern.is_none_or(|pattern| matches_glob(pattern, name.as_bytes(), true)))
         .collect();

@@ -65,6 +65,10 @@ pub enum CommandError {
     Timeout(TimeoutError),
     /// A stream command failed.
     Stream(StreamError),
+    /// A command of a module failed.
+    Module(module_api::Error),
+    /// A command of a module ran under [`keyspace::Semantics::V1`]. Holds the module's name.
+    ModuleNeedsUpgrade(&'static str),
     /// There is no such key.
     NoSuchKey,
     /// The argument is not an integer, or out of range.
@@ -242,6 +246,13 @@ impl fmt::Display for CommandError {
             Self::Drawing => f.write_str("ERR Syntax error. Use: LOLWUT [columns rows] [real imaginary]"),
             Self::Timeout(error) => error.fmt(f),
             Self::Stream(error) => error.fmt(f),
+            Self::Module(line) => line.fmt(f),
+            Self::ModuleNeedsUpgrade(name) => {
+                write!(
+                    f,
+                    "ERR the commands of {name} need a newer data format: upgrade all nodes, and unset hold-formats"
+                )
+            }
             Self::NoSuchKey => f.write_str(data_error(DataError::NoSuchKey)),
             Self::NotInteger => f.write_str("ERR value is not an integer or out of range"),
             Self::OutOfRange => f.write_str("ERR value is out of range"),

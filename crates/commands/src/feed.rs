@@ -15,7 +15,7 @@
 //!                     SUNIONSTORE d a b                 DEL d, SADD d ...
 //! ```
 //!
-//! FLUSHALL is propagated verbatim too. A command that `Propagation::of` does not list is propagated as whole values.
+//! FLUSHALL and the writes of modules are propagated verbatim too. A command that `Propagation::of` does not list is propagated as whole values.
 //!
 //! The propagated bytes must be identical on all replicas, and in all versions that know the format of the feed. So a
 //! code change that alters these bytes needs a new feed format, or a new version of the [`Semantics`].
@@ -203,8 +203,7 @@ impl FeedEncoder {
     /// Propagates the changes of a command.
     pub fn propagate(&mut self, keyspace: &Keyspace, change: &Change<'_>) {
         let is_error = change.reply.first() == Some(&b'-');
-        let how =
-            if is_error { Propagation::Nothing } else { Propagation::of(change.spec.name, change.context.semantics) };
+        let how = if is_error { Propagation::Nothing } else { Propagation::of(change.spec, change.context.semantics) };
         if !matches!(how, Propagation::Value) {
             self.propagate_expired(change.expired);
         }
@@ -394,9 +393,9 @@ enum Propagation {
 }
 
 impl Propagation {
-    fn of(name: &str, semantics: Semantics) -> Self {
-        match name {
-            _ if depends_on_data_alone(name) => Self::Verbatim,
+    fn of(spec: &Spec, semantics: Semantics) -> Self {
+        match spec.name {
+            name if depends_on_data_alone(name) || spec.origin.is_some() => Self::Verbatim,
             "FLUSHALL" | "FLUSHDB" | "SWAPDB" => Self::Always,
             "EXPIRE" | "EXPIREAT" | "PERSIST" | "PEXPIRE" | "PEXPIREAT" | "GETEX" => Self::Expiry,
             "BLMOVE" => Self::Renamed("LMOVE", 5),

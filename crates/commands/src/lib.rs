@@ -47,6 +47,8 @@
 //! }
 //! ```
 //!
+//! The commands of modules, such as JSON, are in crates of their own: see `module_api`.
+//!
 //! A new command family is a file with a `COMMANDS` slice, plus one line in `table.rs`. `cargo test -p commands` checks
 //! every row: its name, that its arity covers its keys, that it has a golden script, that COMMAND describes it as
 //! Valkey does, and that invalid arguments do not change the keyspace.
@@ -77,7 +79,7 @@ pub use blocking::{
 };
 pub use data::hashes::{FieldsetCommand, Fieldsets};
 pub use data::keys::{MigrateArgs, swapped_databases, target_database};
-pub use describe::describe;
+pub use describe::{describe, write_modules};
 pub use error::{
     BitmapError, CommandError, CommandResult, DebugError, GeoError, HashError, HyperLogLogError, KeyError, StreamError,
     StringError, TimeoutError,
@@ -85,6 +87,7 @@ pub use error::{
 pub use feed::{Change, FeedEncoder, FeedMark, StreamState, without_stream_state};
 pub use key_scope::{sort_patterns, uses_all_keys, uses_unnamed_keys};
 pub use keyspace::Context;
+pub use modules::MODULES;
 pub use node::acl::AclCommand;
 pub use node::admin::AdminCommand;
 pub use node::cluster::ClusterCommand;
@@ -96,11 +99,12 @@ pub use node::session::SessionCommand;
 pub use node::shard_copy::ShardCopyCommand;
 pub use run::{run_read, run_write};
 pub use secrets::{REDACTED, secrets};
-pub use semantics::{depends_on_semantics, replays_wrongly_with_v1};
+pub use semantics::{depends_on_semantics, payload_needs_v2, replays_wrongly_with_v1, resolve_under};
 pub use slots::{CLUSTER_DOWN, CROSS_SLOT, NOT_SERVED, slot_of};
 pub use sort_pattern::key_of_pattern;
 pub use spec::{
-    Arity, CATEGORIES, Flags, Handler, KeyPositions, KeySpecFlags, Keys, KeywordKeys, ReadFn, Spec, WriteFn,
+    Arity, Flags, Handler, KeyPositions, KeySpecFlags, Keys, KeywordKeys, Origin, ReadFn, Reader, Spec, WriteFn,
+    Writer, categories,
 };
 pub use table::{
     Family, Group, RowNumber, families, group_of, lookup, resolve, row_number, rows, subcommands, unknown_command,

@@ -4,8 +4,8 @@ use keyspace::{Context, Keyspace};
 use resp::{Arguments, Reply};
 
 use crate::args::Args;
-use crate::error::CommandResult;
-use crate::spec::{Handler, Spec};
+use crate::error::{CommandError, CommandResult};
+use crate::spec::{Handler, Reader, Spec, Writer};
 
 /// Runs a read command. Writes exactly one reply, which is the error if the command fails.
 ///
@@ -13,7 +13,13 @@ use crate::spec::{Handler, Spec};
 pub fn run_read(spec: &Spec, keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context, reply: &mut Reply) {
     let Handler::Read(read) = spec.handler else { unreachable!("{} does not read", spec.name) };
     let mark = reply.mark();
-    let result = read(keyspace, &mut args_of(spec, arguments), context, reply);
+    let at = first_argument(spec, arguments);
+    let result = match read {
+        Reader::Core(read) => read(keyspace, &mut Args::new(arguments, at), context, reply),
+        Reader::Module(read) => {
+            read(keyspace, &mut module_api::Args::new(arguments, at), context, reply).map_err(CommandError::Module)
+        }
+    };
     finish(result, mark, reply);
 }
 
@@ -28,12 +34,17 @@ pub fn run_write(spec: &Spec, keyspace: &mut Keyspace, arguments: Arguments<'_>,
         context.ignore_missed();
         Some(write)
     } else {
-        spec.stores_result
+        spec.stores_result.map(Writer::Core)
     };
     match write {
         Some(write) => {
             let mark = reply.mark();
-            let result = write(keyspace, &mut args_of(spec, arguments), context, reply);
+            let at = first_argument(spec, arguments);
+            let result = match write {
+                Writer::Core(write) => write(keyspace, &mut Args::new(arguments, at), context, reply),
+                Writer::Module(write) => write(keyspace, &mut module_api::Args::new(arguments, at), context, reply)
+                    .map_err(CommandError::Module),
+            };
             finish(result, mark, reply);
         }
         None => run_read(spec, keyspace, arguments, context, reply),
@@ -41,9 +52,10 @@ pub fn run_write(spec: &Spec, keyspace: &mut Keyspace, arguments: Arguments<'_>,
     keyspace.end_command(context);
 }
 
-fn args_of<'a>(spec: &Spec, arguments: Arguments<'a>) -> Args<'a> {
+/// The position after the command's name, and after its subcommand's name.
+fn first_argument(spec: &Spec, arguments: Arguments<'_>) -> usize {
     debug_assert!(spec.arity.accepts(arguments.len()), "resolve checks the arity");
-    Args::new(arguments, if spec.container_name().is_some() { 2 } else { 1 })
+    if spec.container_name().is_some() { 2 } else { 1 }
 }
 
 fn finish(result: CommandResult, mark: resp::Mark, reply: &mut Reply) {

@@ -7,6 +7,7 @@
 //! | --- | --- | --- |
 //! | AGGREGATE COUNT | is a syntax error | adds up the weights |
 //! | RESTORE of RDB types 26 and 27 | fails | creates the stream |
+//! | Commands of modules, and RESTORE of their values | fail | run |
 //! | DUMP of a stream | omits producers and released entries | includes them |
 //! | XACKDEL of an entry that is not pending | deletes the entry | does nothing |
 //! | XACKDEL of a deleted entry | replies -1 | replies 1 |
@@ -26,7 +27,12 @@
 //! | Lua code | runs as `scripting::Dialect::V1` | runs as `scripting::Dialect::V2` |
 //! | A command form that only AOFs and replication streams have | fails | runs if `Context::is_replayed` is set |
 
+use keyspace::Semantics;
 use resp::{ArgumentRanges, Arguments};
+
+use crate::error::CommandError;
+use crate::spec::Spec;
+use crate::table::{lookup, resolve};
 
 /// A function that decides from the arguments whether a call depends on the semantics version.
 type Test = fn(Arguments<'_>) -> bool;
@@ -47,8 +53,8 @@ const DIFFERENT: [(&str, Test); 21] = [
     ("XIDMPRECORD", |_| true),
     ("TRIMSLOTS", |_| true),
     ("DUMP", |_| true),
-    ("RESTORE", has_redis_8_stream),
-    ("RESTORE-ASKING", has_redis_8_stream),
+    ("RESTORE", has_newer_payload),
+    ("RESTORE-ASKING", has_newer_payload),
     ("ZUNION", has_count),
     ("ZINTER", has_count),
     ("ZUNIONSTORE", has_count),
@@ -60,7 +66,7 @@ const DIFFERENT: [(&str, Test); 21] = [
 pub fn depends_on_semantics(raw: &[u8]) -> bool {
     let name = name_of(raw);
     let Some((_, test)) = DIFFERENT.iter().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes())) else {
-        return false;
+        return module_of(name).is_some();
     };
     resp::parse_stored(raw, &mut ArgumentRanges::default()).is_ok_and(test)
 }
@@ -70,6 +76,28 @@ pub fn depends_on_semantics(raw: &[u8]) -> bool {
 pub fn replays_wrongly_with_v1(raw: &[u8]) -> bool {
     let name = name_of(raw);
     ["XDELEX", "XACKDEL", "XIDMPRECORD"].iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
+}
+
+/// Like [`resolve`], for a command in a log entry. The releases that have only `Semantics::V1` know no module.
+pub fn resolve_under(semantics: Semantics, arguments: Arguments<'_>) -> Result<&'static Spec, CommandError> {
+    if semantics == Semantics::V1
+        && let Some(module) = module_of(arguments.name())
+    {
+        return Err(CommandError::ModuleNeedsUpgrade(module));
+    }
+    resolve(arguments)
+}
+
+/// Whether a DUMP payload has an RDB type that only `Semantics::V2` restores.
+pub fn payload_needs_v2(payload: &[u8]) -> bool {
+    rdb::is_redis_8_stream(payload) || rdb::is_module_value(payload)
+}
+
+/// The name of the module that adds a command.
+fn module_of(command: &[u8]) -> Option<&'static str> {
+    // Spare the core commands the lookup. A test checks that every command of a module has a dot.
+    let spec = command.contains(&b'.').then(|| lookup(command))??;
+    spec.origin.map(|origin| origin.module.name)
 }
 
 /// Extracts the command name from a RESP array. This runs for every write, so it avoids parsing the whole array.
@@ -89,6 +117,6 @@ fn has_count(arguments: Arguments<'_>) -> bool {
     has_any(arguments, &["COUNT"])
 }
 
-fn has_redis_8_stream(arguments: Arguments<'_>) -> bool {
-    arguments.get(3).is_some_and(rdb::is_redis_8_stream)
+fn has_newer_payload(arguments: Arguments<'_>) -> bool {
+    arguments.get(3).is_some_and(payload_needs_v2)
 }

@@ -4,11 +4,13 @@ mod describe;
 mod facts;
 mod history;
 mod key_use;
+mod module;
 mod since;
 mod syntax;
 
-pub use describe::CATEGORIES;
+pub use describe::categories;
 pub use key_use::KeySpecFlags;
+pub use module::Origin;
 
 use keyspace::{Context, Keyspace};
 use resp::{Arguments, Reply};
@@ -26,14 +28,32 @@ pub type ReadFn = fn(&Keyspace, &mut Args<'_>, &Context, &mut Reply) -> CommandR
 /// The handler of a command that can change the keyspace.
 pub type WriteFn = fn(&mut Keyspace, &mut Args<'_>, &Context, &mut Reply) -> CommandResult;
 
+/// The function of a read.
+#[derive(Clone, Copy)]
+pub enum Reader {
+    /// A function of this crate.
+    Core(ReadFn),
+    /// A function of a module.
+    Module(module_api::ReadFn),
+}
+
+/// The function of a write.
+#[derive(Clone, Copy)]
+pub enum Writer {
+    /// A function of this crate.
+    Core(WriteFn),
+    /// A function of a module.
+    Module(module_api::WriteFn),
+}
+
 /// Who runs a command. The type of the function limits what the command can touch.
 #[derive(Clone, Copy)]
 pub enum Handler {
     /// Runs on any replica that may serve reads. Cannot change the keyspace.
-    Read(ReadFn),
+    Read(Reader),
     /// Becomes a log entry, or a part of one. Every replica runs it when it applies the entry, with the entry's
     /// context.
-    Write(WriteFn),
+    Write(Writer),
     /// Runs a script, or manages scripts and functions. The shard runs the commands that go through its log.
     Script(ScriptCommand),
     /// Touches only this client's session: HELLO, MULTI, ...
@@ -242,6 +262,8 @@ impl Flags {
     /// The reply does not depend on data, so it may be produced before the replies to earlier commands of the same
     /// connection.
     pub const ORDER_FREE: Self = Self(1 << 11);
+    /// A module adds the command.
+    pub(crate) const MODULE: Self = Self(1 << 25);
 
     /// Whether all of these flags are set.
     pub const fn contains(self, flags: Self) -> bool {
@@ -280,22 +302,37 @@ pub struct Spec {
     pub waits: Option<Waits>,
     /// The command tips of COMMAND INFO: hints for proxies and tests.
     pub tips: &'static [&'static str],
+    /// Set if a module adds the command.
+    pub origin: Option<Origin>,
 }
 
 impl Spec {
     const fn new(name: &'static str, arity: Arity, keys: Keys, handler: Handler, summary: &'static str) -> Self {
         let (flags, key_uses, variable_use, stores_result, waits) = (Flags(0), &[], None, None, None);
-        Self { name, arity, keys, handler, summary, flags, key_uses, variable_use, stores_result, waits, tips: &[] }
+        Self {
+            name,
+            arity,
+            keys,
+            handler,
+            summary,
+            flags,
+            key_uses,
+            variable_use,
+            stores_result,
+            waits,
+            tips: &[],
+            origin: None,
+        }
     }
 
     /// Creates the row of a read command.
     pub(crate) const fn read(n: &'static str, arity: Arity, keys: Keys, f: ReadFn, summary: &'static str) -> Self {
-        Self::new(n, arity, keys, Handler::Read(f), summary)
+        Self::new(n, arity, keys, Handler::Read(Reader::Core(f)), summary)
     }
 
     /// Creates the row of a write command.
     pub(crate) const fn write(n: &'static str, arity: Arity, keys: Keys, f: WriteFn, summary: &'static str) -> Self {
-        Self::new(n, arity, keys, Handler::Write(f), summary)
+        Self::new(n, arity, keys, Handler::Write(Writer::Core(f)), summary)
     }
 
     /// Creates the row of a command about the session.

@@ -50,6 +50,8 @@ pub enum Group {
     Scripting,
     /// `pubsub`
     PubSub,
+    /// `module`
+    Module,
 }
 
 impl Group {
@@ -72,6 +74,7 @@ impl Group {
             Self::Cluster => "cluster",
             Self::Scripting => "scripting",
             Self::PubSub => "pubsub",
+            Self::Module => "module",
         }
     }
 
@@ -96,6 +99,7 @@ impl Group {
 }
 
 /// The rows of one command family, such as the list commands.
+#[derive(Clone, Copy)]
 pub struct Family {
     /// The family's group in COMMAND DOCS.
     pub group: Group,
@@ -103,8 +107,20 @@ pub struct Family {
     pub rows: &'static [Spec],
 }
 
-/// All command families. Add a line here for a new family.
+/// All command families: those of this crate, and one for each module.
 pub fn families() -> &'static [Family] {
+    static FAMILIES: OnceLock<Vec<Family>> = OnceLock::new();
+    FAMILIES.get_or_init(|| {
+        let of_module = |module: &&'static module_api::Module| {
+            let rows: Vec<Spec> = module.commands.iter().map(|command| Spec::of_module(module, command)).collect();
+            Family { group: Group::Module, rows: rows.leak() }
+        };
+        core_families().iter().copied().chain(modules::MODULES.iter().map(of_module)).collect()
+    })
+}
+
+/// Add a line here for a new family.
+fn core_families() -> &'static [Family] {
     &[
         Family { group: Group::Connection, rows: connection::COMMANDS },
         Family { group: Group::Transactions, rows: transactions::COMMANDS },

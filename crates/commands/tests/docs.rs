@@ -53,11 +53,16 @@ fn rendered() -> String {
     let mut groups: BTreeMap<&str, BTreeMap<&str, &Spec>> = BTreeMap::new();
     for family in commands::families() {
         let rows = family.rows.iter().filter(|row| !matches!(row.handler, Handler::Container));
-        groups.entry(family.group.name()).or_default().extend(rows.map(|row| (row.name, row)));
+        let module = family.rows[0].origin.map(|origin| origin.module.name);
+        groups
+            .entry(module.unwrap_or_else(|| family.group.name()))
+            .or_default()
+            .extend(rows.map(|row| (row.name, row)));
     }
     let mut out = String::new();
-    for (group, heading) in HEADINGS {
-        let rows = groups.remove(group.name()).expect("every group has commands");
+    let of_modules = commands::MODULES.iter().map(|module| (module.name, module.title));
+    for (group, heading) in HEADINGS.map(|(group, heading)| (group.name(), heading)).into_iter().chain(of_modules) {
+        let rows = groups.remove(group).expect("every group has commands");
         let _ = write!(out, "\n## {heading}\n\n| command | what it does |\n| --- | --- |\n");
         for row in rows.values() {
             let call = format!("{} {}", row.name.replace('|', " "), row.usage());

@@ -1,4 +1,5 @@
-//! Runs the golden scripts: every file below `scripts/` documents one command by an example.
+//! Runs the golden scripts: every file below `scripts/` documents one command by an example. A module has its scripts in
+//! its own crate.
 //!
 //! ```text
 //! # prose
@@ -31,9 +32,10 @@ use resp::{Protocol, Value};
 use support::Client;
 
 fn scripts() -> Vec<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts");
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let list = |folder: &Path| fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect::<Vec<_>>();
-    let mut scripts: Vec<_> = list(&root).iter().flat_map(|family| list(family)).collect();
+    let roots = list(crates).into_iter().map(|folder| folder.join("scripts")).filter(|root| root.is_dir());
+    let mut scripts: Vec<_> = roots.flat_map(|root| list(&root)).flat_map(|family| list(&family)).collect();
     if let Some(name) = std::env::var_os("CAIRN_TEST_SCRIPT") {
         scripts.retain(|script| script.ends_with(&name));
         assert!(!scripts.is_empty(), "there is no script {}", name.display());
@@ -67,12 +69,18 @@ fn every_script_holds_whatever_the_thresholds() {
 /// Every data command has a golden script that is named after it.
 #[test]
 fn every_row_has_a_script() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts");
+    let scripts = scripts();
     for family in commands::families() {
         for row in family.rows {
             if matches!(row.handler, commands::Handler::Read(_) | commands::Handler::Write(_)) {
-                let path = root.join(family.group.name()).join(row.name.to_ascii_lowercase().replace('|', "-"));
-                assert!(path.exists(), "{} has no script {}", row.name, path.display());
+                let folder = row.origin.map_or_else(|| family.group.name(), |origin| &origin.module.category[1..]);
+                let path = Path::new(folder).join(row.name.to_ascii_lowercase().replace('|', "-"));
+                assert!(
+                    scripts.iter().any(|found| found.ends_with(&path)),
+                    "{} has no script {}",
+                    row.name,
+                    path.display()
+                );
             }
         }
     }

@@ -25,6 +25,7 @@ fn names_are_unique_and_in_upper_case() {
         if let Some(container) = row.container_name() {
             assert!(lookup(container.as_bytes()).is_some(), "{} has no container", row.name);
         }
+        assert_eq!(row.name.contains('.'), row.origin.is_some(), "`semantics.rs` knows a module's command by its dot");
         assert!(row.summary.ends_with('.'), "{}'s summary is a sentence", row.name);
         let found = lookup(row.name.to_ascii_lowercase().as_bytes()).expect("every row is found");
         assert_eq!(found.name, row.name);
@@ -80,7 +81,11 @@ fn garbage(row: &Spec, count: usize, random: &mut Random) -> Vec<Vec<u8>> {
     let mut words: Vec<Vec<u8>> = row.name.split('|').map(|word| word.as_bytes().to_vec()).collect();
     let is_of_streams = commands::group_of(row) == commands::Group::Stream;
     while words.len() < count {
-        let pool = if is_of_streams && random.below(4) > 0 { STREAM_POOL } else { &POOL };
+        let pool = match random.below(4) {
+            1.. if is_of_streams => STREAM_POOL,
+            1.. if row.name.starts_with("JSON.") => JSON_POOL,
+            _ => &POOL,
+        };
         words.push(pool[random.below(pool.len())].as_bytes().to_vec());
     }
     words
@@ -132,6 +137,12 @@ const STREAM_POOL: &[&str] = &[
     "FULL",
 ];
 
+/// The same for the JSON commands.
+#[rustfmt::skip]
+const JSON_POOL: &[&str] = &[
+    "json", "json", "json", "$", ".", "$..*", "$.a", "$.a[*]", "$.n", "$.new", "1", "-1", "1e308", "9223372036854775807", "\"a\"", "{}",
+];
+
 fn populated() -> Client {
     let mut client = Client::new(Settings::new([7, 11]));
     let setup = [
@@ -145,6 +156,7 @@ fn populated() -> Client {
         "XADD stream 2-1 f v",
         "XGROUP CREATE stream group 0",
         "XREADGROUP GROUP group anna COUNT 1 STREAMS stream >",
+        r#"JSON.SET json $ {"a":[0,2,[],"s",[true,3]],"n":1.5}"#,
     ];
     for line in setup {
         let words: Vec<_> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();

@@ -317,6 +317,7 @@ impl<'a> Loader<'a> {
                     self.user_lines.add(values, (origin.clone(), shown));
                     Ok(())
                 }
+                ("loadmodule", [path]) if refused::is_built_in(path) => Ok(()),
                 ("sentinel", [_, ..]) if self.defer_sentinel_line(values, origin) => Ok(()),
                 (name, _) => Err(fail(refused::reason(name))),
             };

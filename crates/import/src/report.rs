@@ -110,7 +110,7 @@ impl Report {
             lines.push(format!("{unlisted} more keys that Cairn cannot load"));
         }
         for module in self.module_data.keys() {
-            lines.push(format!("data of the module type {module} that belongs to no key: there are no modules"));
+            lines.push(format!("data of the module type {module} that belongs to no key: that module is not built in"));
         }
         for (name, count) in &self.unknown {
             lines.push(format!("{count} commands {name}: this server does not know them"));

@@ -1,10 +1,13 @@
 //! The `Keyspace` type and the location of a key in it. The submodules read, write and restore keys.
 
+mod modules;
 mod reading;
 mod restoring;
 mod writing;
 
 use slot::Slot;
+
+pub use self::modules::ModuleEdit;
 
 use crate::changes::deletions::Deletions;
 use crate::changes::effects::Effects;
@@ -21,6 +24,7 @@ use crate::removal::pinned::PinnedKeys;
 use crate::settings::Settings;
 use crate::values::collection::{Collection, CollectionValue, StoredOutOfLine, Value};
 use crate::values::hash::{HashValue, HashView};
+use crate::values::module::ModuleValue;
 
 /// All keys of one shard replica. The crate documentation shows the layout.
 pub struct Keyspace {
@@ -63,6 +67,11 @@ impl<'a> Found<'a> {
     pub(crate) fn value<T: StoredOutOfLine>(self) -> Result<&'a T, DataError> {
         let location = self.record.location().ok_or(DataError::WrongType)?;
         T::of_collection(self.part.value(location)).ok_or(DataError::WrongType)
+    }
+
+    /// The name of the value's type, as TYPE replies it.
+    pub(crate) fn type_name(self) -> &'static str {
+        self.value::<ModuleValue>().map_or_else(|_| self.record.value_type().name(), |value| value.module_type().name)
     }
 
     /// Returns the key's value as an owned [`Value`]. An out-of-line value is shared, not copied.

@@ -22,10 +22,12 @@
 //! * The replicated state depends on nothing outside of it. LRU/LFU data, byte counts and [`Effects`] are not part of
 //!   that state or of its digest.
 //!
-//! # How a type of value is added
+//! # How values are used
 //!
-//! Each value type is a module with a struct that implements [`CollectionValue`]. It needs a variant in [`Collection`]
-//! and a name in [`ValueType`]. The keyspace handles keys, and the value's methods handle elements:
+//! Each of Redis's six core types is a struct that implements [`CollectionValue`]. All further types share the variant
+//! [`Collection::Module`], and implement [`ModuleData`] in a crate of their own.
+//!
+//! The keyspace handles keys, and the value's methods handle elements:
 //!
 //! ```text
 //! // read:    WrongType, or None if there is no such key
@@ -76,7 +78,7 @@ pub use changes::watch::WatchMark;
 pub use context::{Context, DATABASE_COUNT, Semantics};
 pub use digest::Digest;
 pub use error::DataError;
-pub use keyspace::Keyspace;
+pub use keyspace::{Keyspace, ModuleEdit};
 pub use layout::database::Database;
 pub use layout::fetch::{FETCHED_MAX, Spot};
 pub use random::Random;
@@ -95,6 +97,7 @@ pub use values::geo::{Found, Position, Search, Shape};
 pub use values::hash::{HashValue, LiveHash, Pair, PairPicker, Timed};
 pub use values::hyperloglog::{HyperLogLog, Registers};
 pub use values::list::{ListEnd, ListValue};
+pub use values::module::{Field, ModuleData, ModuleType, ModuleValue};
 pub use values::set::{Member, SetEncoding, SetValue};
 pub use values::sorted_set::SortedSetValue;
 pub use values::stream::{

@@ -105,8 +105,8 @@ pub struct ScanPage<'a> {
 pub struct ScannedKey<'a> {
     /// Its name.
     pub name: &'a [u8],
-    /// The type of its value.
-    pub value_type: ValueType,
+    /// The name of its type, as TYPE replies it.
+    pub type_name: &'static str,
 }
 
 impl Keyspace {
@@ -179,7 +179,15 @@ impl Keyspace {
             }
             last = Some(this);
             seen += 1;
-            let key = ScannedKey { name: record.key, value_type: record.value_type() };
+            let type_name = match record.value_type() {
+                // The record does not say which module's type this is.
+                ValueType::Module => {
+                    let found = self.find(self.location(context.database, record.key), record.key);
+                    found.expect("the key was just listed").type_name()
+                }
+                value_type => value_type.name(),
+            };
+            let key = ScannedKey { name: record.key, type_name };
             if is_wanted(key) && !self.is_expired_for_read(context, &record) {
                 page.keys.push(key);
             }

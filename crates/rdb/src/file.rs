@@ -52,8 +52,6 @@ const NEWER: u8 = 243;
 
 /// The old type of module values, which only the module itself can read or skip.
 const MODULE_OLD: u8 = 6;
-/// The type of module values that consist of tagged items, so that they can be skipped without the module.
-const MODULE: u8 = 7;
 
 /// Whether these are the first bytes of an RDB file. `None`: there are too few of them to say.
 pub fn is_file(first: &[u8]) -> Option<bool> {

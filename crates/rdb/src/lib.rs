@@ -8,6 +8,7 @@
 //! - `number` encodes lengths and doubles. `string` encodes strings as bytes, as integers or compressed (`lzf`).
 //! - `listpack` stores a small collection in one string, and `integers` does the same for a set of integers. `ziplist`
 //!   and `zipmap` read the formats that small collections had before Redis 7.
+//! - `module` encodes the values of all module types.
 //! - `save` and `load` encode and decode a whole value in standard RDB. `payload` adds the footer for DUMP and RESTORE.
 //! - `write` and `read` encode and decode a value of a snapshot, incrementally.
 //! - `snapshot` writes and reads a whole keyspace, and `file` a whole RDB file of Redis or Valkey. Both work in chunks.
@@ -26,6 +27,7 @@ mod integers;
 mod listpack;
 mod load;
 mod lzf;
+mod module;
 mod number;
 mod payload;
 mod read;
@@ -45,7 +47,7 @@ pub use file::{
 };
 pub use load::loaded;
 pub use payload::{
-    PayloadError, dump, dump_libraries, dump_with_producers, dumped_bytes, is_redis_8_stream, restore,
+    PayloadError, dump, dump_libraries, dump_with_producers, dumped_bytes, is_module_value, is_redis_8_stream, restore,
     restore_libraries, with_checksum,
 };
 pub use snapshot::{FIRST_FORMAT, FORMAT, Restored, SnapshotReader, SnapshotWriter};

@@ -19,12 +19,12 @@ use crate::stream::StreamReader;
 use crate::string::{WriteString, read_string, write_string};
 use crate::value_type::{
     HASH, HASH_EXPIRING, HASH_EXPIRING_FROM, HASH_PACKED, HASH_PACKED_EXPIRING, HASH_PACKED_EXPIRING_CANDIDATE,
-    HASH_ZIPLIST, HASH_ZIPMAP, LIST, LIST_PIECES, LIST_ZIPLIST, LIST_ZIPLISTS, PIECE_PACKED, PIECE_PLAIN, SET,
+    HASH_ZIPLIST, HASH_ZIPMAP, LIST, LIST_PIECES, LIST_ZIPLIST, LIST_ZIPLISTS, MODULE, PIECE_PACKED, PIECE_PLAIN, SET,
     SET_INTEGERS, SET_PACKED, SORTED_SET, SORTED_SET_OLD, SORTED_SET_PACKED, SORTED_SET_ZIPLIST, STREAM, STREAM_5,
     STREAM_7, STREAM_8_6, STREAM_8_8, STRING,
 };
 use crate::write::{ValueOutput, write_value};
-use crate::{integers, ziplist, zipmap};
+use crate::{integers, module, ziplist, zipmap};
 
 /// A collection with more bytes than this does not keep the `listpack` encoding, however few elements it has.
 const BLOCK_BYTES_MAX: usize = 1 << 20;
@@ -46,8 +46,8 @@ pub(crate) struct Source<'a> {
 
 /// Re-encodes a key's value as saving and loading an RDB file would: it gets the encoding that the settings require.
 pub fn loaded(key: &FrozenKey<'_>, settings: &Settings) -> Value {
-    if let Some(Collection::Stream(_)) = key.collection.as_deref() {
-        // A stream has only one encoding.
+    if let Some(Collection::Stream(_) | Collection::Module(_)) = key.collection.as_deref() {
+        // These have only one encoding.
         return key.to_value();
     }
     let mut bytes = Vec::new();
@@ -87,6 +87,7 @@ pub(crate) fn load_value(input: &mut Input<'_>, source: &Source<'_>) -> Read<Opt
             while !stream.read(input)? {}
             Ok(Value::of(stream.finish()))
         }
+        MODULE => module::load(input),
         _ => bad("a value of an unknown type"),
     };
     value.map(Some)

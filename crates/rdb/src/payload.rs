@@ -18,7 +18,7 @@ use crate::input::{Input, Stop, bad};
 use crate::load::{Source, load_value};
 use crate::save::{save_value, save_with_producers};
 use crate::string::{read_string, write_compressed, write_string};
-use crate::value_type::{STREAM_8_6, STREAM_8_8};
+use crate::value_type::{MODULE, STREAM_8_6, STREAM_8_8};
 
 /// The version of RDB that is written: that of Redis 7.0.
 const VERSION: u16 = 10;
@@ -68,6 +68,11 @@ pub fn dump_with_producers(value: &Value, now_ms: u64) -> Vec<u8> {
 /// Whether a payload begins with the stream type of Redis 8.6 or later.
 pub fn is_redis_8_stream(payload: &[u8]) -> bool {
     matches!(payload.first(), Some(&(STREAM_8_6 | STREAM_8_8)))
+}
+
+/// Whether a payload begins with the RDB type of module values.
+pub fn is_module_value(payload: &[u8]) -> bool {
+    payload.first() == Some(&MODULE)
 }
 
 /// Fills in the checksum of a payload that has zeros in its place; `None` for any other payload. Redis 8.4 and later

@@ -8,12 +8,13 @@ use keyspace::{
 };
 
 use crate::input::{Input, Read, Stop, bad};
+use crate::module::ModuleReader;
 use crate::number::read_length;
 use crate::stream::StreamReader;
 use crate::string::{Head, read_head, read_string};
 use crate::value_type::{
-    HASH, HASH_EXPIRING, HASH_PACKED, LIST_PIECES, NO_EXPIRY, PIECE_PACKED, PIECE_PLAIN, SET, SET_INTEGERS, SET_PACKED,
-    SORTED_SET, SORTED_SET_PACKED, STREAM_WHOLE, STRING,
+    HASH, HASH_EXPIRING, HASH_PACKED, LIST_PIECES, MODULE, NO_EXPIRY, PIECE_PACKED, PIECE_PLAIN, SET, SET_INTEGERS,
+    SET_PACKED, SORTED_SET, SORTED_SET_PACKED, STREAM_WHOLE, STRING,
 };
 use crate::write::Shape;
 use crate::{integers, listpack};
@@ -63,6 +64,7 @@ enum PartialValue {
     SortedSet(SortedSetValue),
     Hash(HashValue),
     Stream(Box<StreamReader>),
+    Module(ModuleReader),
 }
 
 impl ValueReader {
@@ -80,6 +82,9 @@ impl ValueReader {
         let taken = match &mut self.state {
             PartialValue::Begin => return self.begin(input),
             PartialValue::Stream(stream) => return Ok(if stream.read(input)? { self.finish() } else { None }),
+            PartialValue::Module(module) => {
+                return Ok(module.read(input)?.inspect(|_| self.state = PartialValue::Begin));
+            }
             PartialValue::String(big) => read_piece_of_string(input, big, left)?,
             PartialValue::List(list) => {
                 read_piece_of_list(input, list)?;
@@ -109,7 +114,7 @@ impl ValueReader {
 
     fn finish(&mut self) -> Option<Value> {
         match std::mem::replace(&mut self.state, PartialValue::Begin) {
-            PartialValue::Begin => None,
+            PartialValue::Begin | PartialValue::Module(_) => None,
             PartialValue::String(big) => Some(Value::of(big)),
             PartialValue::List(list) => Some(Value::of(list)),
             PartialValue::Set(set) => Some(Value::of(set)),
@@ -143,6 +148,10 @@ impl ValueReader {
             }
             STREAM_WHOLE => {
                 self.state = PartialValue::Stream(Box::new(StreamReader::new(STREAM_WHOLE, input)?));
+                return Ok(None);
+            }
+            MODULE => {
+                self.state = PartialValue::Module(ModuleReader::new(input)?);
                 return Ok(None);
             }
             packed @ (SET_INTEGERS | SET_PACKED | SORTED_SET_PACKED | HASH_PACKED) => {

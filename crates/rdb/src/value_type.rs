@@ -12,6 +12,8 @@ pub(crate) const SORTED_SET_OLD: u8 = 3;
 pub(crate) const HASH: u8 = 4;
 /// A sorted set: each member is a string, with its score in binary.
 pub(crate) const SORTED_SET: u8 = 5;
+/// A value of a module's type. It consists of tagged fields, so it can be skipped without the module.
+pub(crate) const MODULE: u8 = 7;
 /// A hash in one zipmap.
 pub(crate) const HASH_ZIPMAP: u8 = 9;
 /// A list in one ziplist.

@@ -11,7 +11,7 @@ use crate::value_type::{
     HASH, HASH_EXPIRING, HASH_EXPIRING_FROM, HASH_PACKED, LIST_PIECES, NO_EXPIRY, PIECE_PACKED, PIECE_PLAIN, SET,
     SET_INTEGERS, SET_PACKED, SORTED_SET, SORTED_SET_PACKED, STREAM_WHOLE, STRING,
 };
-use crate::{integers, listpack, stream};
+use crate::{integers, listpack, module, stream};
 
 /// A packed collection whose listpack or intset would be longer than this is written element by element. Its [`Shape`]
 /// still records the packed encoding.
@@ -50,7 +50,7 @@ impl Shape {
                 Some(Collection::Set(set)) => set.set_encoding() == SetEncoding::Packed,
                 Some(Collection::SortedSet(set)) => set.is_packed(),
                 Some(Collection::Hash(hash)) => hash.is_packed(),
-                Some(Collection::String(_) | Collection::Stream(_)) | None => false,
+                Some(Collection::String(_) | Collection::Stream(_) | Collection::Module(_)) | None => false,
             },
             integers: match key.collection.as_deref() {
                 Some(Collection::Set(set)) => set.set_encoding() == SetEncoding::Integers,
@@ -120,6 +120,10 @@ pub(crate) fn write_value(key: &FrozenKey<'_>, from: usize, output: &mut ValueOu
         (None, Some(Collection::SortedSet(set))) => write_sorted_set(set, from, output),
         (None, Some(Collection::Hash(hash))) => write_hash(hash, from, output),
         (None, Some(Collection::Stream(stream))) => write_stream(stream, from, output),
+        (None, Some(Collection::Module(value))) => {
+            module::save(output.out, value, output.string);
+            None
+        }
         (None, None) => unreachable!("a value is a string or a collection"),
     }
 }

@@ -62,6 +62,7 @@ fn describe(value: &Value) -> (&'static str, &'static str, Vec<Vec<u8>>) {
             pairs.flat_map(|(member, score)| [member.to_vec(), format_double(score).into_bytes()]).collect()
         }
         Collection::Stream(stream) => describe_stream(stream),
+        Collection::Module(_) => unreachable!("tests/modules has the values of modules"),
         Collection::Hash(hash) => {
             let expiry = |found: &Timed<'_>| found.expires_at_ms.map(|at| format!("@{at}").into_bytes());
             let fields = hash.fields();

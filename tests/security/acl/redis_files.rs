@@ -9,7 +9,7 @@ use crate::harness::tools::Valkey;
 use crate::harness::{Client, Directory, Server, Value, wait_for};
 use crate::replication::replicaof::{SOURCE, fill};
 
-const RULES: &str = "-@all +get +json.get +@search -@json -cluster|flushslot";
+const RULES: &str = "-@all +get +ft.search +@search -@array -cluster|flushslot";
 
 fn line_of(client: &mut Client, user: &str) -> String {
     let lines = client.run("ACL LIST").elements();
@@ -36,11 +36,11 @@ fn files_with_comments_and_foreign_rules_load_and_are_saved() {
     let mut client = server.client();
     fill(&mut client, &["ACL SETUSER other -ft.dropindex", "ACL SAVE", "ACL DELUSER shop", "ACL LOAD"]);
     assert_shop(server.client());
-    for rules in ["+json.get +@search -@json -cluster|flushslot", "-ft.dropindex"] {
+    for rules in ["+ft.search +@search -@array -cluster|flushslot", "-ft.dropindex"] {
         let warning = format!("have no effect, because Cairn lacks their commands: {rules}");
         wait_for(&warning, || server.process().output().contains(&warning).then_some(()));
     }
-    fs::write(&path, "# a typo\nuser shop on nopass ~* +@all -json.set -flushal\n").expect("it is writable");
+    fs::write(&path, "# a typo\nuser shop on nopass ~* +@all -ft.create -flushal\n").expect("it is writable");
     let refused = client.run("ACL LOAD").text();
     assert!(refused.contains("users.acl:2: Error in applying operation '-flushal'"), "{refused}");
 

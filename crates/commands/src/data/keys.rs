@@ -14,7 +14,7 @@ mod transfer;
 
 pub use migrate::MigrateArgs;
 
-use keyspace::{Context, DATABASE_COUNT, EventClass, Keyspace, ValueType};
+use keyspace::{Context, DATABASE_COUNT, EventClass, Keyspace};
 use resp::{Arguments, Reply};
 
 use crate::args::Args;
@@ -104,7 +104,7 @@ fn touch(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mu
 fn value_type(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let key = args.bytes()?;
     args.end()?;
-    reply.simple(keyspace.value_type(context, key).map_or("none", ValueType::name));
+    reply.simple(keyspace.type_name(context, key).unwrap_or("none"));
     Ok(())
 }
 

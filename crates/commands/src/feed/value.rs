@@ -25,9 +25,11 @@ impl FeedEncoder {
             }
             Value::Collection(collection) => collection,
         };
-        if let Collection::Stream(stream) = &collection {
-            // No simple commands recreate the consumer groups of a stream, so a stream is sent by RESTORE.
-            let (has_state, value) = (rdb::needs_redis_8(stream, context.now_ms), Value::Collection(collection));
+        if let Collection::Stream(_) | Collection::Module(_) = &collection {
+            // No simple commands recreate the consumer groups of a stream, or any value of a module.
+            let has_state =
+                matches!(&collection, Collection::Stream(stream) if rdb::needs_redis_8(stream, context.now_ms));
+            let value = Value::Collection(collection);
             let payload = rdb::dump(&value);
             let expiry = expiry.unwrap_or_else(|| "0".to_owned());
             let mut words: [&[u8]; 6] = [b"RESTORE", name, expiry.as_bytes(), &payload, b"REPLACE", b"ABSTTL"];
@@ -59,7 +61,9 @@ impl FeedEncoder {
                     self.propagate_field_expiries(database, name, expiring.collect());
                 }
             }
-            Collection::String(_) | Collection::Stream(_) => unreachable!("strings and streams were propagated above"),
+            Collection::String(_) | Collection::Stream(_) | Collection::Module(_) => {
+                unreachable!("these were propagated above")
+            }
         }
         if let Some(expiry) = expiry {
             self.push(database, [b"PEXPIREAT", name, expiry.as_bytes()]);

@@ -163,8 +163,8 @@ pub(crate) const COMMANDS: &[Spec] = &[
     )
     .flags(ABOUT),
     Spec::node("COMMAND|HELP", Exactly(2), NodeCommand::CommandHelp, "Lists the subcommands.").flags(ABOUT),
-    Spec::container("MODULE", "Modules, which cannot be loaded."),
-    Spec::node("MODULE|LIST", Exactly(2), NodeCommand::ModuleList, "Lists the modules: there are none.")
+    Spec::container("MODULE", "Modules, which are built in."),
+    Spec::node("MODULE|LIST", Exactly(2), NodeCommand::ModuleList, "Lists the modules.")
         .flags(Flags::NOSCRIPT.with(Flags::ADMIN))
         .tips(IN_ANY_ORDER),
     Spec::node("MODULE|LOAD", AtLeast(3), NodeCommand::ModuleChange, "Is refused.").flags(SAVING),

@@ -2,7 +2,7 @@
 
 use resp::{Arguments, Reply};
 
-use super::facts::{DEPRECATED, INTERNAL, facts_of};
+use super::facts::{DEPRECATED, Facts, INTERNAL, facts_of};
 use super::history::history_of;
 use super::syntax::{usage, write_arguments};
 use super::{Flags, Handler, KeySpecFlags, Keys, Spec};
@@ -10,8 +10,9 @@ use crate::node::scripting::ScriptCommand;
 use crate::table::{Group, group_of, subcommands};
 
 /// The flags that COMMAND INFO shows, in its order.
-const SHOWN: [(Flags, &str); 17] = [
+const SHOWN: [(Flags, &str); 18] = [
     (Flags::DENYOOM, "denyoom"),
+    (Flags::MODULE, "module"),
     (Flags::ADMIN, "admin"),
     (Flags::PUBSUB, "pubsub"),
     (Flags::NOSCRIPT, "noscript"),
@@ -30,8 +31,12 @@ const SHOWN: [(Flags, &str); 17] = [
     (Flags::MOVABLE_KEYS, "movablekeys"),
 ];
 
-/// The ACL categories, in the order in which COMMAND INFO shows them.
-pub const CATEGORIES: [&str; 21] = [
+/// The ACL categories, each with its `@`, in the order in which COMMAND INFO shows them.
+pub fn categories() -> impl Iterator<Item = &'static str> {
+    CORE_CATEGORIES.into_iter().chain(modules::MODULES.iter().map(|module| module.category))
+}
+
+const CORE_CATEGORIES: [&str; 21] = [
     "@keyspace",
     "@read",
     "@write",
@@ -77,7 +82,7 @@ impl Spec {
     /// The ACL categories, each with its `@`.
     pub fn categories(&self) -> Vec<&'static str> {
         let group = group_of(self);
-        CATEGORIES.into_iter().filter(|category| self.is_in(category, group)).collect()
+        categories().filter(|category| self.is_in(category, group)).collect()
     }
 
     /// Whether the command is in an ACL category. Most categories follow from the handler, the COMMAND DOCS group and
@@ -97,10 +102,11 @@ impl Spec {
             "@admin" => has(Flags::ADMIN) || has(Flags::ADMIN_CATEGORY),
             "@dangerous" => has(Flags::ADMIN) || has(Flags::DANGEROUS),
             "@fast" => has(Flags::FAST),
-            "@slow" => !has(Flags::FAST),
+            "@slow" => !has(Flags::FAST) && !has(Flags::MODULE),
             "@blocking" => has(Flags::BLOCKING),
             "@list" | "@set" | "@sortedset" if has(Flags::COLLECTIONS) => true,
             "@connection" if has(Flags::CONNECTION) => true,
+            _ if let Some(origin) = self.origin => !is_container && origin.module.category == category,
             _ => !is_container && group.category() == Some(category),
         }
     }
@@ -145,12 +151,17 @@ impl Spec {
 
     /// Whether the command takes about the same short time whatever its arguments are.
     pub(crate) fn is_quick(&self) -> bool {
-        self.flags.contains(Flags::FAST) || facts_of(self.name).is_some_and(|facts| facts.complexity == "O(1)")
+        self.flags.contains(Flags::FAST) || self.facts().is_some_and(|facts| facts.complexity == "O(1)")
+    }
+
+    fn facts(&self) -> Option<Facts> {
+        let Some(origin) = self.origin else { return facts_of(self.name) };
+        Some(Facts { since: origin.command.since, complexity: "", syntax: origin.command.syntax })
     }
 
     /// The arguments as HELP shows them.
     pub fn usage(&self) -> String {
-        facts_of(self.name).map(|facts| usage(facts.syntax)).unwrap_or_default()
+        self.facts().map(|facts| usage(facts.syntax)).unwrap_or_default()
     }
 
     /// First key, last key and step, as COMMAND INFO shows them; zeros if the positions depend on the arguments.
@@ -259,7 +270,7 @@ impl Spec {
 
     /// Writes the row's name and description, as one pair of the reply to COMMAND DOCS.
     pub fn write_docs(&self, reply: &mut Reply) {
-        let facts = facts_of(self.name);
+        let facts = self.facts();
         let facts = facts.as_ref();
         let subcommands: Vec<_> = subcommands(self).collect();
         let deprecation = DEPRECATED.iter().find(|(name, ..)| *name == self.name);
@@ -272,6 +283,7 @@ impl Spec {
             ("since", facts.map(|facts| facts.since)),
             ("group", Some(group_of(self).name())),
             ("complexity", facts.map(|facts| facts.complexity).filter(|text| !text.is_empty())),
+            ("module", self.origin.map(|origin| origin.module.name)),
         ];
         let texts = texts.iter().filter_map(|(name, text)| Some((*name, (*text)?)));
         let syntax = facts.map(|facts| facts.syntax).filter(|syntax| !syntax.is_empty());

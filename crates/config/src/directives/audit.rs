@@ -8,7 +8,7 @@
 //! A rule without commands applies to all commands, and a rule without patterns applies to any key. If a command has
 //! several keys, one matching key is enough.
 
-use commands::{CATEGORIES, Handler, ScriptCommand, Spec};
+use commands::{Handler, ScriptCommand, Spec};
 use resp::Arguments;
 
 use crate::params::{DirectiveScope, Param, ParamKind};
@@ -177,11 +177,13 @@ fn is_named(row: &Spec, name: &str) -> bool {
         let container = row.container_name().is_some_and(|container| container.eq_ignore_ascii_case(name));
         return container || row.name.eq_ignore_ascii_case(name);
     }
-    let Some(category) = CATEGORIES.iter().find(|category| category.eq_ignore_ascii_case(name)) else { return false };
+    let Some(category) = commands::categories().find(|category| category.eq_ignore_ascii_case(name)) else {
+        return false;
+    };
     // A script may do anything with its keys, so it also matches `@read`, and `@write` if it may write.
     let is_script = matches!(row.handler, Handler::Script(ScriptCommand::Run(_)));
-    row.categories().contains(category)
-        || is_script && (*category == "@read" || *category == "@write" && row.may_write_by_script())
+    row.categories().contains(&category)
+        || is_script && (category == "@read" || category == "@write" && row.may_write_by_script())
 }
 
 /// Checks that the directives of the audit log are consistent.

@@ -1,10 +1,13 @@
 //! Lines of Redis's configuration files that are refused, and why.
 
+const NO_LIBRARIES: &str =
+    "this module is not built in, or takes no arguments, and no library can be loaded: leave the line out";
+
 /// The refused directives, each with its error message.
 const REASONS: &[(&str, &str)] = &[
     ("user", "a user has a name: user NAME rule ..."),
-    ("loadmodule", "there are no modules: leave the line out"),
-    ("loadmodule-ex", "there are no modules: leave the line out"),
+    ("loadmodule", NO_LIBRARIES),
+    ("loadmodule-ex", NO_LIBRARIES),
     ("sentinel", "this server is no Sentinel: start it with --sentinel, or leave the line out"),
     ("backupdirname", "cairn-admin backup takes backups: leave the line out"),
     ("backup-sealed-ttl", "cairn-admin backup takes backups: leave the line out"),
@@ -14,6 +17,12 @@ const REASONS: &[(&str, &str)] = &[
 /// The name prefixes of the directives of Redis's own modules.
 const OF_MODULES: &[&str] = &["search-", "ts-", "bf-", "cf-", "vset-", "json-"];
 
+/// Whether `path` names the library of a module that is built in.
+pub(crate) fn is_built_in(path: &[u8]) -> bool {
+    let file = path.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
+    commands::MODULES.iter().any(|module| module.library.as_bytes() == file)
+}
+
 /// Builds the error for a refused or unknown directive. `name` is in lower case.
 pub(crate) fn reason(name: &str) -> String {
     if let Some((_, why)) = REASONS.iter().find(|(refused, _)| *refused == name) {
@@ -21,7 +30,7 @@ pub(crate) fn reason(name: &str) -> String {
     }
     // A module's directive begins with the module's name and a dot, or with a prefix in `OF_MODULES`.
     if name.contains('.') || OF_MODULES.iter().any(|start| name.starts_with(start)) {
-        return format!("{name} is a directive of a module, and there are no modules: leave the line out");
+        return format!("{name} is a directive of a module that is not built in: leave the line out");
     }
     "Bad directive or wrong number of arguments".to_owned()
 }

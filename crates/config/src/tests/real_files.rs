@@ -182,7 +182,7 @@ fn users_of_a_file_are_defined() {
 #[test]
 fn a_refusal_names_what_is_refused_and_why() {
     for (line, expected_error) in [
-        ("loadmodule ./search.so", "there are no modules"),
+        ("loadmodule ./search.so", "this module is not built in"),
         ("search-workers 4", "search-workers is a directive of a module"),
         ("bf.error-rate 1", "bf.error-rate is a directive of a module"),
         ("tls-replication yes", "TLS needs a certificate"),

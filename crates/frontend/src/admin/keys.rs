@@ -58,8 +58,7 @@ fn scan(data: &Data, database: usize, cursor: u64, biggest: &mut Vec<Key>, count
     for key in page.keys {
         let amount = data.key_bytes(&context, key.name).unwrap_or(0) as u64;
         if biggest.len() < count || biggest.last().is_some_and(|least| least.amount < amount) {
-            let (kind, database) =
-                (key.value_type.name().to_owned(), u32::try_from(database).expect("databases are few"));
+            let (kind, database) = (key.type_name.to_owned(), u32::try_from(database).expect("databases are few"));
             biggest.push(Key { name: shown(key.name), amount, node: String::new(), kind, database });
             biggest.sort_by_key(|key| Reverse(key.amount));
             biggest.truncate(count);

@@ -23,7 +23,7 @@ use crate::service::Service;
 type Section = (&'static str, fn(&Service, &mut Lines));
 
 /// The sections, in the order in which they are shown.
-const SECTIONS: [Section; 15] = [
+const SECTIONS: [Section; 16] = [
     ("Server", server::server),
     ("TLS", server::tls),
     ("Clients", clients::clients),
@@ -32,6 +32,7 @@ const SECTIONS: [Section; 15] = [
     ("Stats", stats::stats),
     ("Replication", replication::replication),
     ("CPU", server::cpu),
+    ("Modules", server::modules),
     ("Commandstats", stats::command_stats),
     ("Errorstats", stats::error_stats),
     ("Latencystats", stats::latency_stats),

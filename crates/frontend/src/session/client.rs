@@ -265,7 +265,7 @@ fn introduce(node: &Service, client: &Client, proxy: &ProxyState, protocol: Prot
         "replica"
     });
     reply.bulk("modules");
-    reply.array(0);
+    commands::write_modules(reply);
     if !zone.is_empty() {
         reply.bulk("availability_zone");
         reply.bulk(zone);

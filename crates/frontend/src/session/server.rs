@@ -70,7 +70,7 @@ impl Session {
             NodeCommand::Admin(command) => return admin::begin(command, arguments, reply),
             NodeCommand::AdminHelp => commands::write_help("ADMIN", reply),
             NodeCommand::ModuleHelp => commands::write_help("MODULE", reply),
-            NodeCommand::ModuleList => reply.array(0),
+            NodeCommand::ModuleList => commands::write_modules(reply),
             NodeCommand::ModuleChange => reply.error(MODULES_FORBIDDEN),
             NodeCommand::Role => role(&self.node, &self.client, &self.routing, &self.proxy, reply),
             NodeCommand::Failover => failover_command(&self.node, arguments, reply),

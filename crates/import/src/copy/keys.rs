@@ -234,7 +234,8 @@ impl<'a> KeyCopier<'a> {
 
 /// Takes a reply to TYPE, and returns the reason if Cairn does not support that type.
 pub(super) fn unsupported_type(name: &str) -> Option<String> {
-    let is_known = ["string", "list", "set", "zset", "hash", "stream", "none"].contains(&name);
+    let is_known = ["string", "list", "set", "zset", "hash", "stream", "none"].contains(&name)
+        || commands::MODULES.iter().flat_map(|module| module.types).any(|of| of.module_type.name == name);
     (!is_known).then(|| format!("Cairn does not have its type, {name}"))
 }
 

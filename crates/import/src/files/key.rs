@@ -87,6 +87,8 @@ fn push_more(batch: &mut Batch, (database, offset): (u8, u64), name: &[u8], more
                 }
             }
         }
-        Collection::String(_) | Collection::Stream(_) => unreachable!("only collections of elements come in parts"),
+        Collection::String(_) | Collection::Stream(_) | Collection::Module(_) => {
+            unreachable!("only collections of elements come in parts")
+        }
     }
 }

@@ -31,10 +31,11 @@ pub enum EventClass {
     New,
     /// `m`: a read has not found its key. `A` does not include it.
     KeyMiss,
+    /// `d`: commands of modules.
+    Module,
 }
 
-/// The letters of the classes, in the order in which Valkey shows them. The last three are not event classes of Cairn:
-/// `d` stands for module events, which never occur, and `K` and `E` select channels.
+/// The letters of the classes, in the order in which Valkey shows them. The last two select channels.
 const LETTERS: &[u8; 14] = b"g$lshzxetnmdKE";
 /// The bits of `K` and `E`.
 const CHANNELS: u16 = 0b11 << 12;

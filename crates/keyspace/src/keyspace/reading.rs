@@ -111,6 +111,11 @@ impl Keyspace {
         Some(self.peek(context, key)?.record.value_type())
     }
 
+    /// The name of a key's type, as TYPE replies it.
+    pub fn type_name(&self, context: &Context, key: &[u8]) -> Option<&'static str> {
+        self.peek(context, key).map(Found::type_name)
+    }
+
     /// The expiry time of a key. `None`: no such key; `Some(None)`: the key has no TTL.
     pub fn expires_at_ms(&self, context: &Context, key: &[u8]) -> Option<Option<u64>> {
         Some(self.peek(context, key)?.record.expires_at_ms)

@@ -12,6 +12,7 @@ use crate::digest::Digest;
 use crate::values::big_string::BigString;
 use crate::values::hash::HashValue;
 use crate::values::list::ListValue;
+use crate::values::module::ModuleValue;
 use crate::values::set::SetValue;
 use crate::values::sorted_set::SortedSetValue;
 use crate::values::stream::StreamValue;
@@ -32,10 +33,12 @@ pub enum ValueType {
     Hash = 4,
     /// Entries with ids, and consumer groups that read them.
     Stream = 5,
+    /// Any type of a module.
+    Module = 6,
 }
 
 impl ValueType {
-    /// The name that TYPE replies and `SCAN TYPE` takes.
+    /// The name that TYPE replies, except that each type of a module has its own.
     pub fn name(self) -> &'static str {
         match self {
             Self::String => "string",
@@ -44,6 +47,7 @@ impl ValueType {
             Self::SortedSet => "zset",
             Self::Hash => "hash",
             Self::Stream => "stream",
+            Self::Module => "module",
         }
     }
 
@@ -56,6 +60,7 @@ impl ValueType {
             Self::SortedSet => EventClass::SortedSet,
             Self::Hash => EventClass::Hash,
             Self::Stream => EventClass::Stream,
+            Self::Module => EventClass::Module,
         }
     }
 
@@ -67,7 +72,8 @@ impl ValueType {
             3 => Self::SortedSet,
             4 => Self::Hash,
             5 => Self::Stream,
-            _ => unreachable!("only `as u8` of the six types is ever stored"),
+            6 => Self::Module,
+            _ => unreachable!("only `as u8` of a type is ever stored"),
         }
     }
 }
@@ -87,6 +93,8 @@ pub enum Collection {
     Hash(Arc<HashValue>),
     /// A stream.
     Stream(Arc<StreamValue>),
+    /// A value of a module's type.
+    Module(Arc<ModuleValue>),
 }
 
 /// The functions that every type of value must have. All of them are O(1), except `digest`.
@@ -160,6 +168,7 @@ macro_rules! with_value {
             Collection::SortedSet($value) => $body,
             Collection::Hash($value) => $body,
             Collection::Stream($value) => $body,
+            Collection::Module($value) => $body,
         }
     };
 }

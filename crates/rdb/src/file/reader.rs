@@ -389,7 +389,7 @@ impl Progress {
         // Store the name BEFORE the value is read, so that an error names the key.
         (self.key.name, self.key.value_type) = (read_string(input)?.into_owned(), value_type);
         self.is_within_key = true;
-        let form = form_of(value_type)?;
+        let form = form_of(value_type, input)?;
         let start = input.taken();
         let (mut head, mut left) = (Vec::new(), 0);
         let found = match form {

@@ -1,12 +1,13 @@
 //! Skips RDB values: finds the end of a value without decoding it.
 
-use super::{MODULE, MODULE_OLD, NEWER};
+use super::{MODULE_OLD, NEWER};
 use crate::input::{Input, Read, bad};
+use crate::module::ModuleId;
 use crate::number::read_length;
 use crate::string::skip_string;
 use crate::value_type::{
     ARRAY, HASH, HASH_EXPIRING, HASH_EXPIRING_FROM, HASH_PACKED, HASH_PACKED_EXPIRING, HASH_PACKED_EXPIRING_CANDIDATE,
-    HASH_ZIPLIST, HASH_ZIPMAP, LIST, LIST_PIECES, LIST_ZIPLIST, LIST_ZIPLISTS, SET, SET_INTEGERS, SET_PACKED,
+    HASH_ZIPLIST, HASH_ZIPMAP, LIST, LIST_PIECES, LIST_ZIPLIST, LIST_ZIPLISTS, MODULE, SET, SET_INTEGERS, SET_PACKED,
     SORTED_SET, SORTED_SET_OLD, SORTED_SET_PACKED, SORTED_SET_ZIPLIST, STREAM, STREAM_5, STREAM_7, STREAM_8_6,
     STREAM_8_8, STRING,
 };
@@ -27,8 +28,8 @@ pub(super) enum Form {
     Unsupported,
 }
 
-/// Returns the layout of the values of this RDB type.
-pub(super) fn form_of(value_type: u8) -> Read<Form> {
+/// Returns the layout of the value of this RDB type that begins at `input`.
+pub(super) fn form_of(value_type: u8, input: &Input<'_>) -> Read<Form> {
     Ok(match value_type {
         LIST | SET | SORTED_SET | SORTED_SET_OLD | HASH | HASH_EXPIRING | LIST_ZIPLISTS | LIST_PIECES => {
             Form::Elements { head_bytes: 0 }
@@ -50,6 +51,7 @@ pub(super) fn form_of(value_type: u8) -> Read<Form> {
         | STREAM
         | STREAM_8_6
         | STREAM_8_8 => Form::Whole,
+        MODULE if ModuleId::read(&mut input.clone())?.module_type().is_ok() => Form::Whole,
         MODULE | ARRAY => Form::Unsupported,
         MODULE_OLD => return bad("a value of a module from before Redis 4, which only the module can read"),
         _ => return bad("a value of an unknown type: a newer server wrote it"),
@@ -100,6 +102,7 @@ pub(super) fn skip_whole(value_type: u8, input: &mut Input<'_>) -> Read<()> {
             skip_string(input)
         }
         STREAM_5 | STREAM_7 | STREAM | STREAM_8_6 | STREAM_8_8 => skip_stream(value_type, input),
+        MODULE => ModuleId::read(input).and_then(|_| skip_pieces(input)).map(drop),
         _ => skip_string(input),
     }
 }
@@ -162,8 +165,9 @@ pub fn unsupported_type(payload: &[u8]) -> Option<String> {
     let mut input = Input::new(payload);
     match input.byte().ok()? {
         NEWER => Some(HAS_METADATA.to_owned()),
-        value_type @ (MODULE | ARRAY) => skip_unsupported(value_type, &mut input).ok(),
-        value_type => form_of(value_type).is_err().then(|| format!("its RDB type {value_type} is unknown")),
+        MODULE => ModuleId::read(&mut input).ok()?.module_type().err(),
+        ARRAY => skip_unsupported(ARRAY, &mut input).ok(),
+        value_type => form_of(value_type, &input).is_err().then(|| format!("its RDB type {value_type} is unknown")),
     }
 }
 
@@ -173,9 +177,9 @@ pub(super) fn skip_unsupported(value_type: u8, input: &mut Input<'_>) -> Read<St
         skip_array(input)?;
         return Ok("its type array is not supported".to_owned());
     }
-    let name = module_name(read_length(input)?);
+    let id = ModuleId::read(input)?;
     skip_pieces(input)?;
-    Ok(format!("its module type {name} is not supported"))
+    Ok(id.module_type().err().expect("`form_of` has found no type"))
 }
 
 /// Skips a Redis 8.8 array: `count | 0, or 1 and the index for ARINSERT | index, tag, value ...`
@@ -209,7 +213,7 @@ pub(super) fn skip_metadata(input: &mut Input<'_>) -> Read<()> {
 /// Skips auxiliary module data, which belongs to no key. Returns the name of the module's type, and whether the data
 /// has anything but zeros. A module that has no indexes or scripts writes only their count, which is zero.
 pub(super) fn skip_module_data(input: &mut Input<'_>) -> Read<(String, bool)> {
-    let name = module_name(read_length(input)?);
+    let name = ModuleId::read(input)?.name();
     // An unsigned integer that says whether the data comes before or after the keys.
     skip_lengths(2, input)?;
     Ok((name, skip_pieces(input)?))
@@ -229,26 +233,5 @@ fn skip_pieces(input: &mut Input<'_>) -> Read<bool> {
             5 => skip_string(input).map(|()| true)?,
             _ => return bad("data of a module of an unknown form"),
         };
-    }
-}
-
-/// Decodes the name from the id of a module's type. The id holds nine characters of six bits, followed by a version of
-/// ten bits.
-fn module_name(id: u64) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    (0..9).rev().map(|position| char::from(LETTERS[(id >> (10 + 6 * position) & 63) as usize])).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ids_of_modules_are_names() {
-        // RedisJSON's type in version 3.
-        let letters = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-        let position = |letter: u8| letters.iter().position(|known| *known == letter).unwrap() as u64;
-        let id = b"ReJSON-RL".iter().fold(0, |id, letter| id << 6 | position(*letter)) << 10 | 3;
-        assert_eq!(module_name(id), "ReJSON-RL");
     }
 }

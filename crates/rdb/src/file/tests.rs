@@ -181,7 +181,7 @@ fn what_belongs_to_modules_is_named() {
     let mut file = b"REDIS0009".to_vec();
     let id = [0x81, 0x46, 0x97, 0x89, 0x3f, 0xd6, 0x51, 0x8c, 0x00];
     let pieces = [2, 5, 1, 7, 3, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 5, 2, b'a', b'b', 0];
-    file.extend([&[MODULE_DATA][..], &id, &pieces, &[MODULE, 1, b'k'], &id, &pieces].concat());
+    file.extend([&[MODULE_DATA][..], &id, &pieces, &[crate::value_type::MODULE, 1, b'k'], &id, &pieces].concat());
     file.extend_from_slice(&[SIZES, 1, 0, 0, 1, b's', 1, b'v', 1, 1, b'l', 0, END, 0, 0, 0, 0, 0, 0, 0, 0]);
     let found = read(&file, 1).unwrap();
     assert_eq!(found.keys.len(), 1);

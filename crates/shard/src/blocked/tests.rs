@@ -28,7 +28,7 @@ fn blocked_commands_keep_their_arrival_order() {
     let mut blocked = waiting(&["BLPOP a b 0", "BRPOP b 0", "BLMOVE b a LEFT LEFT 0"]);
     assert_eq!(blocked.launchable(0, b"b", 9, |_| true), [1, 2, 3]);
     assert_eq!(blocked.launchable(0, b"b", 2, |wants| wants == ValueType::List), [1, 2]);
-    assert_eq!(blocked.launchable(0, b"b", 9, |wants| wants == ValueType::Stream), []);
+    assert!(blocked.launchable(0, b"b", 9, |wants| wants == ValueType::Stream).is_empty());
     // BLMOVE does not wait for its destination list.
     assert_eq!(blocked.launchable(0, b"a", 9, |_| true), [1]);
     assert!(blocked.launch(1).is_some() && blocked.launch(1).is_none());

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use commands::{
     ClusterCommand, Flags, Handler, NodeCommand, PubSubCommand, ScriptCall, ScriptName, ScriptRun, SessionCommand, Spec,
 };
+use keyspace::Semantics;
 use resp::{Arguments, ErrorLine, Reply};
 use scripting::{Code, Header, Libraries, ScriptFlags};
 use slot::Slot;
@@ -141,6 +142,7 @@ pub(crate) struct ScriptRules {
     pub(crate) database: u8,
     /// How many databases the script may use.
     databases: u8,
+    semantics: Semantics,
     /// The Pub/Sub messages of the script. They are sent when the script has ended.
     published: Vec<PubSubMessage>,
     published_bytes: usize,
@@ -177,6 +179,7 @@ impl ScriptRules {
             slot,
             database,
             databases,
+            semantics: Semantics::V2,
             published,
             published_bytes: 0,
         })
@@ -192,12 +195,17 @@ impl ScriptRules {
         Self { databases, ..self }
     }
 
+    /// Sets the semantics of the script's log entry, which decide whether the commands of modules exist.
+    pub(crate) fn under(self, semantics: Semantics) -> Self {
+        Self { semantics, ..self }
+    }
+
     /// Resolves a command that the script calls, and checks that the script may call it.
     ///
     /// # Errors
     /// If the script must not call the command. The script gets the error text.
     pub(crate) fn check(&mut self, fence: &Fence, command: Arguments<'_>) -> Result<&'static Spec, ErrorLine> {
-        let spec = commands::resolve(command).map_err(|error| match error {
+        let spec = commands::resolve_under(self.semantics, command).map_err(|error| match error {
             commands::CommandError::WrongArity(_) => "ERR Wrong number of args calling command from script",
             _ => "ERR Unknown command called from script",
         })?;
@@ -240,10 +248,10 @@ impl ScriptRules {
     /// Implements `redis.acl_check_cmd`: whether the script's user may call a command. The command's arguments may be
     /// incomplete. Returns `None` if there is no such command.
     pub(crate) fn may_run(&self, command: Arguments<'_>) -> Option<bool> {
-        use commands::CommandError::{UnknownCommand, UnknownSubcommand, WrongArity};
-        let spec = match commands::resolve(command) {
+        use commands::CommandError::{ModuleNeedsUpgrade, UnknownCommand, UnknownSubcommand, WrongArity};
+        let spec = match commands::resolve_under(self.semantics, command) {
             Ok(spec) => Some(spec),
-            Err(UnknownCommand { .. } | UnknownSubcommand { .. }) => return None,
+            Err(UnknownCommand { .. } | UnknownSubcommand { .. } | ModuleNeedsUpgrade(_)) => return None,
             Err(WrongArity(name)) => commands::lookup(name.as_bytes()),
             Err(_) => None,
         };
@@ -392,6 +400,7 @@ mod tests {
             slot: None,
             database: 0,
             databases: ALL_DATABASES,
+            semantics: Semantics::V2,
             published: Vec::new(),
             published_bytes: 0,
         };

@@ -2,7 +2,7 @@
 //! diagram of the cursors.
 
 use commands::{Handler, Spec};
-use keyspace::{Context, Keyspace};
+use keyspace::{Context, Keyspace, Semantics};
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply};
 use slot::Slot;
@@ -144,8 +144,12 @@ fn run_untagged<C: Clock>(
             let fence = &turn.data.fence;
             let is_served = |watched: &PreconditionRef<'_>| fence.serves(Slot::of_key(watched.key));
             let served = *fence == Fence::All
-                || admits_all(fence, reader.fork(&mut ArgumentRanges::default()), commands)?
-                    && (position.header.version < REQUESTS_FORMAT || preconditions.iter().all(is_served));
+                || admits_all(
+                    fence,
+                    position.header.semantics(),
+                    reader.fork(&mut ArgumentRanges::default()),
+                    commands,
+                )? && (position.header.version < REQUESTS_FORMAT || preconditions.iter().all(is_served));
             if served && preconditions.iter().all(|condition| holds(&turn.data, condition)) {
                 reply.array(commands as usize);
                 run_transaction(turn, reader, position, commands, reply)?;
@@ -229,10 +233,10 @@ fn slot_of(spec: &Spec, arguments: Arguments<'_>) -> Option<Slot> {
 }
 
 /// Whether the shard serves the slots of all these commands. A transaction runs as a whole or not at all.
-fn admits_all(fence: &Fence, mut reader: Reader<'_>, commands: u32) -> Result<bool, EntryError> {
+fn admits_all(fence: &Fence, semantics: Semantics, mut reader: Reader<'_>, commands: u32) -> Result<bool, EntryError> {
     for _ in 0..commands {
         let (_, arguments) = reader.command()?;
-        if commands::resolve(arguments).is_ok_and(|spec| !fence.admits(spec, arguments)) {
+        if commands::resolve_under(semantics, arguments).is_ok_and(|spec| !fence.admits(spec, arguments)) {
             return Ok(false);
         }
     }
@@ -255,7 +259,7 @@ pub(super) fn run_command<C: Clock>(
     if head.has_rules {
         return users::run_with_rules(turn, head, arguments, context, reply);
     }
-    match commands::resolve(arguments) {
+    match commands::resolve_under(context.semantics, arguments) {
         Ok(spec) if !turn.data.fence.admits(spec, arguments) => {
             return turn.write_not_served(slot_of(spec, arguments), reply);
         }
@@ -271,7 +275,7 @@ pub(super) fn run_command<C: Clock>(
             turn.handle_effects();
             return turn.record_uses(spec, arguments, context);
         }
-        // Not expected: the same command table resolved the command before it was sealed.
+        // The command belongs to a module, and a member of the group runs an older release.
         Err(error) => reply.error(error.to_string()),
     }
     turn.handle_effects();

@@ -28,7 +28,7 @@ const SLOW_NS: u64 = 2_000_000;
 const TOO_MANY: &str = "ERR SCRIPT LOAD keeps 64mb of scripts at most: SCRIPT FLUSH makes room";
 /// Commands whose replies differ between replicas, because they depend on the memory layout or on the reads that a
 /// replica has served.
-const LOCAL_READS: [&str; 3] = ["MEMORY|USAGE", "OBJECT|IDLETIME", "OBJECT|FREQ"];
+const LOCAL_READS: [&str; 4] = ["MEMORY|USAGE", "JSON.DEBUG|MEMORY", "OBJECT|IDLETIME", "OBJECT|FREQ"];
 
 const WRITE_AFTER_LOCAL_READ: &str = "ERR a script cannot write after MEMORY USAGE, OBJECT IDLETIME or OBJECT FREQ, because \
     their replies differ between replicas: call them outside of the script, and pass the result as an argument";
@@ -95,8 +95,9 @@ impl<C: Clock> Turn<'_, C> {
             found => found?,
         };
         let databases = if self.conflicts.is_proxied { ALL_DATABASES } else { self.databases };
-        let rules =
-            ScriptRules::new(run, &found, self.scope().rules_fence(), call, head.database)?.limited_to(databases);
+        let rules = ScriptRules::new(run, &found, self.scope().rules_fence(), call, head.database)?
+            .limited_to(databases)
+            .under(context.semantics);
         let rules = rules.of_caller(self.caller.clone());
         if context.semantics == Semantics::V2 {
             self.data.scripts.inputs.advance_time(context.wall_ms);

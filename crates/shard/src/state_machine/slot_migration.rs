@@ -123,7 +123,7 @@ fn put(data: &mut Data, words: Arguments<'_>, semantics: Semantics) -> Option<()
     let number = |index| std::str::from_utf8(words.get(index)?).ok()?.parse::<u64>().ok();
     let database = usize::try_from(number(0)?).ok().filter(|database| *database < keyspace::DATABASE_COUNT)?;
     let key = words.get(1)?;
-    if semantics == Semantics::V1 && words.get(3).is_some_and(rdb::is_redis_8_stream) {
+    if semantics == Semantics::V1 && words.get(3).is_some_and(commands::payload_needs_v2) {
         return None;
     }
     let Some(payload) = words.get(3) else {

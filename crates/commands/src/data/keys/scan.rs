@@ -51,7 +51,8 @@ impl<'a> ScanOptions<'a> {
                 options.pattern = Some(args.bytes()?);
             } else if args.keyword("TYPE") {
                 let name = args.bytes()?;
-                if !TYPES.iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes())) {
+                let of_modules = modules::data_types().map(|found| found.module_type.name);
+                if !TYPES.into_iter().chain(of_modules).any(|known| name.eq_ignore_ascii_case(known.as_bytes())) {
                     return Err(CommandError::UnknownType(String::from_utf8_lossy(name).into_owned()));
                 }
                 options.value_type = Some(name);
@@ -65,7 +66,7 @@ impl<'a> ScanOptions<'a> {
     /// Whether a key passes the MATCH and TYPE filters.
     pub(super) fn wants(&self, key: &ScannedKey<'_>) -> bool {
         self.pattern.is_none_or(|pattern| matches_glob(pattern, key.name, false))
-            && self.value_type.is_none_or(|name| name.eq_ignore_ascii_case(key.value_type.name().as_bytes()))
+            && self.value_type.is_none_or(|name| name.eq_ignore_ascii_case(key.type_name.as_bytes()))
     }
 }
 

@@ -66,7 +66,7 @@ pub(super) fn restore(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
         PayloadError::Footer => KeyError::PayloadFooter,
         PayloadError::Value(_) => KeyError::PayloadValue,
     })?;
-    if context.semantics == Semantics::V1 && rdb::is_redis_8_stream(payload) {
+    if context.semantics == Semantics::V1 && (rdb::is_redis_8_stream(payload) || rdb::is_module_value(payload)) {
         return Err(KeyError::PayloadValue.into());
     }
     let base_ms = if options.is_absolute { 0 } else { context.now_ms };

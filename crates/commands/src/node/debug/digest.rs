@@ -76,6 +76,12 @@ impl Fingerprint {
                     }
                 }
             }
+            // Redis leaves the content of most module values out, so its digest differs.
+            Value::Collection(module @ Collection::Module(_)) => {
+                let mut digest = keyspace::Digest::new();
+                module.digest(&mut digest);
+                self.mix(&digest.finish().to_be_bytes());
+            }
         }
         if expires {
             self.xor(b"!!expire!!");
@@ -103,6 +109,7 @@ fn type_number(value_type: ValueType) -> u32 {
         ValueType::Set => 2,
         ValueType::SortedSet => 3,
         ValueType::Hash => 4,
+        ValueType::Module => 5,
         ValueType::Stream => 6,
     }
 }

@@ -55,3 +55,10 @@ pub(super) fn tls(node: &Service, lines: &mut Lines) {
 pub(super) fn cluster(node: &Service, lines: &mut Lines) {
     lines.add("cluster_enabled", u8::from(node.control.cluster().is_some() && !lines.asker.is_proxy_client));
 }
+
+pub(super) fn modules(_: &Service, lines: &mut Lines) {
+    for module in commands::MODULES {
+        let (name, version) = (module.name, module.version);
+        lines.add("module", format!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]"));
+    }
+}

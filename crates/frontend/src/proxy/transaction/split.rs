@@ -50,14 +50,15 @@ fn with_keys(command: Command<'_>, positions: &[usize]) -> Operation {
     command.derive(head.chain(keys).chain(arguments.between(end..arguments.len())))
 }
 
-/// Runs MGET, MSET, DEL, UNLINK, EXISTS or TOUCH.
+/// Runs MGET, MSET, DEL, UNLINK, EXISTS, TOUCH or JSON.MGET.
 pub(super) async fn run_on_each_shard(attempt: &mut Attempt<'_, '_>, command: Command<'_>) -> Result<Bytes, Stop> {
     let shares = by_shard(attempt, command)?;
     let indexes = |(_, positions): &Share| positions.iter().map(|position| position - 1).collect();
     let merge = match command.spec.name {
         "MSET" if command.arguments.len().is_multiple_of(2) => return Ok(command.reply_without_keys(attempt)),
         "MSET" => Merge::Last,
-        "MGET" => Merge::Positions(shares.iter().map(indexes).collect()),
+        "JSON.MGET" if is_error(&command.reply_without_keys(attempt)) => return Ok(command.reply_without_keys(attempt)),
+        "MGET" | "JSON.MGET" => Merge::Positions(shares.iter().map(indexes).collect()),
         _ => Merge::Sum,
     };
     let replies = attempt.run(shares.iter().map(|(shard, at)| (*shard, with_keys(command, at))).collect()).await?;
@@ -78,6 +79,21 @@ pub(super) async fn run_if_all_succeed(attempt: &mut Attempt<'_, '_>, command: C
         replies = attempt.run(parts).await?;
     }
     Ok(encode(command.operation, |reply| Merge::Least.write(&replies, 0, reply)))
+}
+
+/// Runs JSON.MSET, which changes nothing if one of its triples fails.
+pub(super) async fn run_unless_any_fails(attempt: &mut Attempt<'_, '_>, command: Command<'_>) -> Result<Bytes, Stop> {
+    if command.arguments.len() % 3 != 1 {
+        return Ok(command.reply_without_keys(attempt));
+    }
+    let parts: Vec<_> =
+        by_shard(attempt, command)?.iter().map(|(shard, at)| (*shard, with_keys(command, at))).collect();
+    let trials = parts.iter().map(|(shard, part)| (*shard, Operation { is_trial: true, ..part.clone() })).collect();
+    if let Some(error) = attempt.run(trials).await?.into_iter().find(|reply| is_error(reply)) {
+        return Ok(error);
+    }
+    let replies = attempt.run(parts).await?;
+    Ok(encode(command.operation, |reply| Merge::Last.write(&replies, 0, reply)))
 }
 
 /// Runs a command that pops from the first of its keys that has an element. Does not use the keys after that one.

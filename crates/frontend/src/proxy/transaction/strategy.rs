@@ -18,6 +18,7 @@ pub(super) enum Strategy {
     Split,
     /// As `Split`, if a trial succeeds on every shard.
     SplitIfAllSucceed,
+    SplitUnlessAnyFails,
     /// The command runs on one key after the other, until one has an element.
     FirstPop,
     /// A pop from one list, and a push to another.
@@ -31,7 +32,8 @@ pub(super) enum Strategy {
 impl Strategy {
     pub(super) fn of(spec: &Spec) -> Self {
         match spec.name {
-            "MGET" | "MSET" | "DEL" | "UNLINK" | "EXISTS" | "TOUCH" => Self::Split,
+            "MGET" | "MSET" | "DEL" | "UNLINK" | "EXISTS" | "TOUCH" | "JSON.MGET" => Self::Split,
+            "JSON.MSET" => Self::SplitUnlessAnyFails,
             "MSETNX" | "MSETEX" => Self::SplitIfAllSucceed,
             "LMPOP" | "BLMPOP" | "BLPOP" | "BRPOP" | "ZMPOP" | "BZMPOP" | "BZPOPMIN" | "BZPOPMAX" => Self::FirstPop,
             "LMOVE" | "BLMOVE" | "LMOVEM" | "BLMOVEM" | "RPOPLPUSH" | "BRPOPLPUSH" => Self::ListMove,
@@ -74,6 +76,7 @@ pub(super) async fn execute_on_data(attempt: &mut Attempt<'_, '_>, command: Comm
     match Strategy::of(spec) {
         Strategy::Split => split::run_on_each_shard(attempt, command).await,
         Strategy::SplitIfAllSucceed => split::run_if_all_succeed(attempt, command).await,
+        Strategy::SplitUnlessAnyFails => split::run_unless_any_fails(attempt, command).await,
         Strategy::FirstPop => split::pop_first(attempt, command).await,
         Strategy::ListMove => moves::move_elements(attempt, command).await,
         Strategy::SetMove => moves::move_member(attempt, command).await,

@@ -1,0 +1,45 @@
+//! Paths: Redis's dialect of JSONPath, and its legacy paths.
+//!
+//! A JSONPath is `$`, or begins with `$.` or `$[`. A command replies with an array for all its matches. Any other path is
+//! a *legacy* path: it has the same syntax without the `$`, and a command replies for one match.
+
+mod filter;
+mod parser;
+mod select;
+mod syntax;
+
+use module_api::Outcome;
+
+pub(crate) use select::{Match, clamped, locations, values};
+pub(crate) use syntax::Selector;
+
+/// A path as the client has written it. As in Redis, it is parsed only if the key exists.
+#[derive(Clone, Copy)]
+pub(crate) struct Path<'a>(pub(crate) &'a str);
+
+impl Path<'_> {
+    /// The path of a command that names none.
+    pub(crate) const DEFAULT: Self = Self(".");
+
+    pub(crate) fn is_legacy(self) -> bool {
+        !matches!(self.0.as_bytes(), [b'$'] | [b'$', b'.' | b'[', ..])
+    }
+
+    pub(crate) fn is_root(self) -> bool {
+        matches!(self.0, "$" | ".")
+    }
+
+    /// Whether the path has a name such as `[' a']`, which Redis reads as `['a']`.
+    pub(crate) fn has_name_with_leading_space(self) -> bool {
+        self.0.split(['[', ',']).skip(1).any(|name| matches!(name.trim_start().as_bytes(), [b'\'' | b'"', b' ', ..]))
+    }
+
+    pub(crate) fn parse(self) -> Outcome<Vec<Selector>> {
+        match self.0 {
+            _ if self.is_root() => Ok(Vec::new()),
+            text if !self.is_legacy() => parser::parse(text),
+            text if text.starts_with('.') => parser::parse(&format!("${text}")),
+            text => parser::parse(&format!("$.{text}")),
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Evaluates a path on a document, depth first. Matches come in the order in which Redis finds them.
+
+use module_api::Outcome;
+
+use super::filter::Comparer;
+use super::syntax::{Condition, Operator, Selector, Term};
+use crate::limits::{Budget, MATCHES_MAX, RECURSION_MAX, RESULT_TOO_LARGE, TOO_DEEP};
+use crate::value::{Items, Kind, Step, Value};
+
+/// The steps that changing a match costs, for each level above the match.
+const EDIT_STEPS: usize = 16;
+
+/// A value that a path has selected.
+pub(crate) struct Match<'a> {
+    pub(crate) value: Value<'a>,
+    /// The way from the root to the value.
+    pub(crate) location: Vec<Step<'a>>,
+}
+
+/// The values that a path selects.
+pub(crate) fn values<'a>(path: &'a [Selector], root: Value<'a>, budget: &mut Budget) -> Outcome<Vec<Value<'a>>> {
+    Query::new(root, budget).values(path, root)
+}
+
+/// The values that a path selects, with their locations. The budget also pays for changing each.
+pub(crate) fn locations<'a>(path: &'a [Selector], root: Value<'a>, budget: &mut Budget) -> Outcome<Vec<Match<'a>>> {
+    let (mut matches, mut count) = (Vec::new(), 0);
+    Query::new(root, budget).walk(path, root, &mut |query, value| {
+        count += 1 + query.location.len();
+        query.budget.spend(EDIT_STEPS * query.location.len())?;
+        matches.push(Match { value, location: query.location.clone() });
+        if count > MATCHES_MAX { Err(RESULT_TOO_LARGE.into()) } else { Ok(()) }
+    })?;
+    Ok(matches)
+}
+
+struct Query<'a, 'b> {
+    root: Value<'a>,
+    budget: &'b mut Budget,
+    /// The way to the current value. In a filter, it continues with the steps of the filter's path.
+    location: Vec<Step<'a>>,
+    comparer: Comparer,
+}
+
+/// Takes each match.
+type Found<'f, 'a, 'b> = &'f mut dyn FnMut(&mut Query<'a, 'b>, Value<'a>) -> Outcome;
+
+impl<'a, 'b> Query<'a, 'b> {
+    fn new(root: Value<'a>, budget: &'b mut Budget) -> Self {
+        Self { root, budget, location: Vec::new(), comparer: Comparer::default() }
+    }
+
+    fn values(&mut self, path: &'a [Selector], from: Value<'a>) -> Outcome<Vec<Value<'a>>> {
+        let mut values = Vec::new();
+        self.walk(path, from, &mut |_, value| {
+            values.push(value);
+            if values.len() > MATCHES_MAX { Err(RESULT_TOO_LARGE.into()) } else { Ok(()) }
+        })?;
+        Ok(values)
+    }
+
+    fn walk(&mut self, path: &'a [Selector], value: Value<'a>, found: Found<'_, 'a, 'b>) -> Outcome {
+        self.budget.spend(1)?;
+        let Some((selector, rest)) = path.split_first() else { return found(self, value) };
+        match (selector, value) {
+            (Selector::Keys(keys), Value::Object(items)) => keys.iter().try_for_each(|key| {
+                self.budget.spend(4 + key.len() / 32)?;
+                let Some((_, member)) = items.find(key.as_bytes()) else { return Ok(()) };
+                self.descend(Step::Key(key.as_bytes()), |query| query.walk(rest, member, found))
+            }),
+            (Selector::Indexes(indexes), Value::Array(items)) => {
+                let length = items.len();
+                self.elements(items, &mut indexes.iter().map(|index| clamped(*index, length)), rest, found)
+            }
+            (&Selector::Slice { start, end, step }, Value::Array(items)) => {
+                let length = items.len();
+                self.elements(items, &mut (clamped(start, length)..clamped(end, length)).step_by(step), rest, found)
+            }
+            (Selector::Children, _) => self.children(value, &mut |query, child| query.walk(rest, child, found)),
+            (Selector::Descendants, _) => {
+                self.walk(rest, value, found)?;
+                self.children(value, &mut |query, child| query.walk(path, child, found))
+            }
+            (Selector::Filter(condition), _) => self.children(value, &mut |query, child| {
+                if query.meets(condition, child)? { query.walk(rest, child, found) } else { Ok(()) }
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    fn descend(&mut self, step: Step<'a>, visit: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
+        if self.location.len() == RECURSION_MAX {
+            return Err(TOO_DEEP.into());
+        }
+        self.location.push(step);
+        visit(self)?;
+        self.location.pop();
+        Ok(())
+    }
+
+    fn elements(
+        &mut self,
+        items: Items<'a>,
+        indexes: &mut dyn Iterator<Item = usize>,
+        rest: &'a [Selector],
+        found: Found<'_, 'a, 'b>,
+    ) -> Outcome {
+        for index in indexes {
+            self.budget.spend(8)?;
+            if let Some(element) = items.at(index) {
+                self.descend(Step::Index(index), |query| query.walk(rest, element, found))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn children(&mut self, value: Value<'a>, visit: Found<'_, 'a, 'b>) -> Outcome {
+        let Some(items) = value.items() else { return Ok(()) };
+        for (index, (key, child)) in items.iter().enumerate() {
+            let step = if items.kind() == Kind::Object { Step::Key(key) } else { Step::Index(index) };
+            self.descend(step, |query| visit(query, child))?;
+        }
+        Ok(())
+    }
+
+    /// A comparison holds if it holds for any two values of its terms. So `!=` holds if a term has no value.
+    fn meets(&mut self, condition: &'a Condition, current: Value<'a>) -> Outcome<bool> {
+        self.budget.spend(1)?;
+        match condition {
+            Condition::Any(parts) | Condition::All(parts) => {
+                let decisive = matches!(condition, Condition::Any(_));
+                for part in parts {
+                    if self.meets(part, current)? == decisive {
+                        return Ok(decisive);
+                    }
+                }
+                Ok(!decisive)
+            }
+            Condition::Exists(term) => Ok(!self.term(term, current)?.is_empty()),
+            Condition::Compare(left, operator, right) => {
+                let (left, right) = (self.term(left, current)?, self.term(right, current)?);
+                let is_negated = *operator == Operator::NotEqual;
+                let operator = if is_negated { Operator::Equal } else { *operator };
+                for (left, right) in left.iter().flat_map(|left| right.iter().map(move |right| (*left, *right))) {
+                    if self.comparer.holds(left, operator, right, self.budget)? {
+                        return Ok(!is_negated);
+                    }
+                }
+                Ok(is_negated)
+            }
+        }
+    }
+
+    fn term(&mut self, term: &'a Term, current: Value<'a>) -> Outcome<Vec<Value<'a>>> {
+        match term {
+            Term::Relative(path) => self.values(path, current),
+            Term::Absolute(path) => self.values(path, self.root),
+            Term::Literal(node) => Ok(vec![node.value()]),
+        }
+    }
+}
+
+/// An index from 0 to `length`. A negative index counts from the end; as in Redis, one before the start means the start.
+pub(crate) fn clamped(index: i64, length: usize) -> usize {
+    let distance = usize::try_from(index.unsigned_abs()).unwrap_or(usize::MAX);
+    if index < 0 { length.saturating_sub(distance) } else { length.min(distance) }
+}

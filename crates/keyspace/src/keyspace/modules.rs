@@ -1,0 +1,85 @@
+//! Stores, reads and edits the values of modules.
+
+use std::marker::PhantomData;
+use std::ops::{Deref, DerefMut};
+
+use super::Keyspace;
+use crate::changes::edit::Edit;
+use crate::context::Context;
+use crate::digest::Digest;
+use crate::error::DataError;
+use crate::values::collection::{CollectionValue, StoredOutOfLine, Value, ValueType, collection_variant};
+use crate::values::module::{Field, ModuleData, ModuleValue};
+
+impl StoredOutOfLine for ModuleValue {}
+
+impl CollectionValue for ModuleValue {
+    const TYPE: ValueType = ValueType::Module;
+
+    fn empty() -> Self {
+        Self::ABSENT
+    }
+
+    fn is_empty(&self) -> bool {
+        self.is_absent()
+    }
+
+    fn allocated_bytes(&self) -> usize {
+        size_of::<(usize, Self)>() + self.data_bytes()
+    }
+
+    fn encoding(&self) -> &'static str {
+        "raw"
+    }
+
+    fn digest(&self, digest: &mut Digest) {
+        digest.bytes(self.module_type().name.as_bytes());
+        self.save(&mut |field| match field {
+            Field::Integer(number) => digest.number(number),
+            Field::Float(number) => digest.number(number.to_bits().into()),
+            Field::Double(number) => digest.number(number.to_bits()),
+            Field::Bytes(bytes) => digest.bytes(&bytes),
+        });
+    }
+
+    collection_variant!(Module);
+}
+
+/// An [`Edit`] of a value of the module type `T`.
+pub struct ModuleEdit<'a, T>(Edit<'a, ModuleValue>, PhantomData<T>);
+
+impl<T: ModuleData> Deref for ModuleEdit<'_, T> {
+    type Target = T;
+    fn deref(&self) -> &T {
+        self.0.downcast().expect("`edit_module` has checked the type")
+    }
+}
+
+impl<T: ModuleData> DerefMut for ModuleEdit<'_, T> {
+    fn deref_mut(&mut self) -> &mut T {
+        self.0.downcast_mut().expect("`edit_module` has checked the type")
+    }
+}
+
+impl Keyspace {
+    /// The value of the module type `T` at a key. `None`: no such key.
+    pub fn read_module<T: ModuleData>(&self, context: &Context, key: &[u8]) -> Result<Option<&T>, DataError> {
+        self.read(context, key)?.map(ModuleValue::downcast).transpose()
+    }
+
+    /// Borrows the value of the module type `T` at a key, to change it. `None`: no such key.
+    pub fn edit_module<'a, T: ModuleData>(
+        &'a mut self,
+        context: &Context,
+        key: &'a [u8],
+    ) -> Result<Option<ModuleEdit<'a, T>>, DataError> {
+        let Some(edit) = self.edit::<ModuleValue>(context, key)? else { return Ok(None) };
+        edit.downcast::<T>()?;
+        Ok(Some(ModuleEdit(edit, PhantomData)))
+    }
+
+    /// Stores a value at a key, without a TTL. It replaces any previous value.
+    pub fn put_module(&mut self, context: &Context, key: &[u8], data: impl ModuleData) {
+        self.put(context, key, Value::of(ModuleValue::new(data)), None);
+    }
+}

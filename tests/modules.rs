@@ -1,0 +1,4 @@
+//! The data types and commands that modules add.
+
+mod every_type;
+mod json;
