@@ -2,6 +2,7 @@
 //! names the commands that create, change and read a value.
 
 use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::server::{Process, answers};
@@ -28,9 +29,15 @@ fn samples() -> Vec<Sample> {
     samples
 }
 
+/// Replaces the placeholders of a sample's command.
+fn filled(command: &str, key: &str) -> String {
+    static NUMBER: AtomicU64 = AtomicU64::new(1000);
+    command.replace("KEY", key).replace("NUMBER", &NUMBER.fetch_add(1, Ordering::Relaxed).to_string())
+}
+
 #[track_caller]
 fn run(client: &mut Client, command: &str, key: &str) -> Value {
-    let reply = client.run(&command.replace("KEY", key));
+    let reply = client.run(&filled(command, key));
     assert!(!reply.is_error(""), "{command}: {reply:?}");
     reply
 }
@@ -72,8 +79,7 @@ fn the_commands_for_keys_handle_every_type() {
         let content = sample.fill(client, "key");
         assert_eq!(client.run("SET string x"), Value::ok());
         assert!(
-            client.run("GET key").is_error("WRONGTYPE")
-                && client.run(&sample.change.replace("KEY", "string")).is_error("")
+            client.run("GET key").is_error("WRONGTYPE") && client.run(&filled(sample.change, "string")).is_error("")
         );
         assert_eq!(client.run(&format!("SCAN 0 TYPE {}", sample.name)).elements()[1].elements(), [Value::bulk("key")]);
         assert!(matches!(client.run("MEMORY USAGE key"), Value::Integer(40..)));
@@ -96,8 +102,7 @@ fn a_script_that_exceeds_its_budget_is_undone_and_eviction_frees_every_type() {
         let server = Server::start(&DEBUG);
         let client = &mut server.client();
         let content = sample.fill(client, "key");
-        let call =
-            |command: &str, key| format!("redis.call([=[{}]=]) ", command.replace("KEY", key).replace(' ', "]=],[=["));
+        let call = |command: &str, key| format!("redis.call([=[{}]=]) ", filled(command, key).replace(' ', "]=],[=["));
         let script = call(sample.change, "key") + &call(sample.create, "new") + EXHAUST_MEMORY;
         assert!(client.call(&[b"EVAL", script.as_bytes(), b"0"]).is_error("ERR"));
         assert_eq!((sample.content(client, "key"), client.run("DBSIZE")), (content, Value::Integer(1)));

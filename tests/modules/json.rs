@@ -1,18 +1,11 @@
 //! JSON on a running server. The replies of each command are in the golden scripts of the crate `json`.
 
-use crate::harness::nodes::{FREE_PORT, Nodes};
-use crate::harness::tools::run_python;
-use crate::harness::{Client, Server, Value};
+use super::{refuses, run_redis_py};
+use crate::harness::{Server, Value};
 
 #[test]
 fn redis_py_uses_json_on_one_server_in_a_cluster_and_through_the_proxy() {
-    let server = Server::start(&["--loadmodule", "/usr/lib/redis/modules/rejson.so"]);
-    let nodes = Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}")]);
-    for (port, mode) in [(server.port, "server"), (nodes.list[0].port, "cluster"), (nodes.proxy_port(0), "proxy")] {
-        for protocol in ["2", "3"] {
-            run_python("json_documents.py", port, &[mode, protocol]);
-        }
-    }
+    run_redis_py("json_documents.py", "rejson.so");
 }
 
 #[test]
@@ -38,12 +31,6 @@ fn json_has_its_events_and_its_acl_category() {
 
 fn nested(depth: usize) -> String {
     "[".repeat(depth) + &"]".repeat(depth)
-}
-
-#[track_caller]
-fn refuses(client: &mut Client, line: &str, why: &str) {
-    let reply = client.run(line);
-    assert!(reply.is_error("") && reply.text().contains(why), "{:.80}: {:.80}", line, reply.text());
 }
 
 #[test]

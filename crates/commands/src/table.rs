@@ -107,15 +107,15 @@ pub struct Family {
     pub rows: &'static [Spec],
 }
 
-/// All command families: those of this crate, and one for each module.
+/// All command families: those of this crate, and those of the modules.
 pub fn families() -> &'static [Family] {
     static FAMILIES: OnceLock<Vec<Family>> = OnceLock::new();
     FAMILIES.get_or_init(|| {
-        let of_module = |module: &&'static module_api::Module| {
-            let rows: Vec<Spec> = module.commands.iter().map(|command| Spec::of_module(module, command)).collect();
-            Family { group: Group::Module, rows: rows.leak() }
+        let of_module = |(module, family): (_, &'static module_api::Family)| {
+            let rows = family.commands.iter().map(|command| Spec::of_module(module, family, command));
+            Family { group: Group::Module, rows: rows.collect::<Vec<_>>().leak() }
         };
-        core_families().iter().copied().chain(modules::MODULES.iter().map(of_module)).collect()
+        core_families().iter().copied().chain(modules::families().map(of_module)).collect()
     })
 }
 

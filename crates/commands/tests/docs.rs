@@ -53,14 +53,14 @@ fn rendered() -> String {
     let mut groups: BTreeMap<&str, BTreeMap<&str, &Spec>> = BTreeMap::new();
     for family in commands::families() {
         let rows = family.rows.iter().filter(|row| !matches!(row.handler, Handler::Container));
-        let module = family.rows[0].origin.map(|origin| origin.module.name);
+        let module = family.rows[0].origin.map(|origin| origin.family.category);
         groups
             .entry(module.unwrap_or_else(|| family.group.name()))
             .or_default()
             .extend(rows.map(|row| (row.name, row)));
     }
     let mut out = String::new();
-    let of_modules = commands::MODULES.iter().map(|module| (module.name, module.title));
+    let of_modules = commands::MODULES.iter().flat_map(|module| module.families).map(|of| (of.category, of.title));
     for (group, heading) in HEADINGS.map(|(group, heading)| (group.name(), heading)).into_iter().chain(of_modules) {
         let rows = groups.remove(group).expect("every group has commands");
         let _ = write!(out, "\n## {heading}\n\n| command | what it does |\n| --- | --- |\n");

@@ -73,7 +73,7 @@ fn every_row_has_a_script() {
     for family in commands::families() {
         for row in family.rows {
             if matches!(row.handler, commands::Handler::Read(_) | commands::Handler::Write(_)) {
-                let folder = row.origin.map_or_else(|| family.group.name(), |origin| &origin.module.category[1..]);
+                let folder = row.origin.map_or_else(|| family.group.name(), |origin| &origin.family.category[1..]);
                 let path = Path::new(folder).join(row.name.to_ascii_lowercase().replace('|', "-"));
                 assert!(
                     scripts.iter().any(|found| found.ends_with(&path)),

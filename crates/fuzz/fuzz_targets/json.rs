@@ -46,9 +46,6 @@ fn load_cbor(bytes: &[u8]) {
 
 fn fields(value: &ModuleValue) -> Vec<Field<'static>> {
     let mut fields = Vec::new();
-    value.save(&mut |field| match field {
-        Field::Bytes(text) => fields.push(Field::Bytes(text.into_owned().into())),
-        other => panic!("{other:?}"),
-    });
+    value.save(&mut |field| fields.push(field.into_owned()));
     fields
 }

@@ -11,7 +11,7 @@ use keyspace::{Field, ModuleData, ModuleType, ModuleValue};
 use crate::value::Node;
 use crate::{cbor, parse, print};
 
-pub(crate) static TYPE: ModuleType = ModuleType { name: "ReJSON-RL", version: 3, versions: &[2, 3, 4], load };
+pub(crate) static TYPE: ModuleType = ModuleType::new("ReJSON-RL", 3, &[2, 3, 4], load);
 
 #[derive(Clone)]
 pub(crate) struct Document {

@@ -27,20 +27,18 @@ mod properties;
 mod reply;
 mod value;
 
-use module_api::{DataType, Module};
+use module_api::{DataType, Family, Module};
 
 /// The module.
 pub static MODULE: Module = Module {
     name: "ReJSON",
     version: 80800,
     library: "rejson.so",
-    title: "JSON",
-    category: "@json",
     types: &[DataType {
         module_type: &document::TYPE,
         create: r#"JSON.SET KEY $ {"name":"Zoë","tags":[1,2.5,null,true],"nested":{"empty":[]}}"#,
         change: "JSON.ARRAPPEND KEY $.tags 0.1",
         read: "JSON.GET KEY",
     }],
-    commands: commands::COMMANDS,
+    families: &[Family { title: "JSON", category: "@json", commands: commands::COMMANDS }],
 };

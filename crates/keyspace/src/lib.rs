@@ -58,6 +58,7 @@ mod error;
 mod keyspace;
 mod layout;
 pub mod listpack;
+mod murmur;
 #[cfg(test)]
 mod properties;
 mod random;
@@ -81,6 +82,7 @@ pub use error::DataError;
 pub use keyspace::{Keyspace, ModuleEdit};
 pub use layout::database::Database;
 pub use layout::fetch::{FETCHED_MAX, Spot};
+pub use murmur::murmur64;
 pub use random::Random;
 pub use removal::access::Accesses;
 pub use removal::eviction::{EvictionOrder, EvictionPool, EvictionRule, Victim};

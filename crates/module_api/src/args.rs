@@ -1,6 +1,8 @@
 //! The cursor with which a module's handler consumes its arguments.
 
-use keyspace::parse_integer;
+use std::ops::RangeInclusive;
+
+use keyspace::{parse_double, parse_integer};
 use resp::Arguments;
 
 use crate::{Error, Outcome};
@@ -42,7 +44,27 @@ impl<'a> Args<'a> {
 
     /// Takes a 64-bit integer.
     pub fn integer(&mut self) -> Outcome<i64> {
-        parse_integer(self.bytes()?).ok_or_else(|| "Couldn't parse as integer".into())
+        self.integer_or("Couldn't parse as integer")
+    }
+
+    /// Takes a 64-bit integer, or fails with `error`.
+    pub fn integer_or(&mut self, error: &'static str) -> Outcome<i64> {
+        Ok(parse_integer(self.bytes()?).ok_or(error)?)
+    }
+
+    /// Takes an integer in a range, or fails with `error`.
+    pub fn integer_in(&mut self, range: RangeInclusive<i64>, error: &'static str) -> Outcome<i64> {
+        Ok(parse_integer(self.bytes()?).filter(|number| range.contains(number)).ok_or(error)?)
+    }
+
+    /// Takes a float that is not NaN, or fails with `error`.
+    pub fn double_or(&mut self, error: &'static str) -> Outcome<f64> {
+        Ok(parse_double(self.bytes()?).ok_or(error)?)
+    }
+
+    /// Takes one remaining argument after the other.
+    pub fn rest(&mut self) -> impl Iterator<Item = &'a [u8]> {
+        (0..self.remaining()).map_while(|_| self.bytes().ok())
     }
 
     /// Takes the next argument if it equals `keyword`, ignoring case.
@@ -57,7 +79,8 @@ impl<'a> Args<'a> {
         if self.is_empty() { Ok(()) } else { Err(self.wrong_arity()) }
     }
 
-    fn wrong_arity(&self) -> Error {
+    /// The error for a wrong number of arguments.
+    pub fn wrong_arity(&self) -> Error {
         let name = String::from_utf8_lossy(self.arguments.name()).to_ascii_lowercase();
         Error::err(format!("wrong number of arguments for '{name}' command"))
     }

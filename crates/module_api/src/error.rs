@@ -3,6 +3,11 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use keyspace::DataError;
+
+/// What a handler returns. `Ok`: its reply is written. `Err`: nothing was changed.
+pub type Outcome<T = ()> = Result<T, Error>;
+
 /// The text of an error reply. Unlike a [`resp::ErrorLine`] it need not begin with a code, because many errors of Redis's
 /// modules do not.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +28,13 @@ impl Error {
 impl From<&'static str> for Error {
     fn from(text: &'static str) -> Self {
         Self(text.into())
+    }
+}
+
+impl From<DataError> for Error {
+    fn from(error: DataError) -> Self {
+        debug_assert_eq!(error, DataError::WrongType, "no other error comes from a key of a module");
+        "WRONGTYPE Operation against a key holding the wrong kind of value".into()
     }
 }
 

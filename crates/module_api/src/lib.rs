@@ -1,6 +1,6 @@
 //! What a module declares: its data types and its commands.
 //!
-//! A *module* is a family of commands that Redis implements as one, such as JSON. In Cairn it is a pure crate that is
+//! A *module* is a set of types and commands that Redis implements as one, such as JSON. In Cairn it is a pure crate that is
 //! compiled in. It exports one [`Module`], which the crate `modules` lists. `commands` makes rows of its commands, and
 //! `rdb` finds its types by name.
 //!
@@ -8,15 +8,20 @@
 //! its keys, not on the time or the seed, because the change feed carries it verbatim.
 
 mod args;
+mod command;
 mod error;
+mod fields;
+mod reply;
 
-use keyspace::{Context, Keyspace, ModuleType};
-use resp::Reply;
+use keyspace::ModuleType;
 
 pub use args::Args;
-pub use error::Error;
+pub use command::{Command, Handler, Keys, ReadFn, WriteFn};
+pub use error::{Error, Outcome};
+pub use fields::Fields;
+pub use reply::write_fields;
 
-/// A family of data types and commands.
+/// Data types and their commands.
 pub struct Module {
     /// The name in MODULE LIST, by which clients recognise the module.
     pub name: &'static str,
@@ -24,12 +29,18 @@ pub struct Module {
     pub version: u32,
     /// The file of Redis's module. A `loadmodule` line for that file is accepted.
     pub library: &'static str,
-    /// The heading in the list of commands.
-    pub title: &'static str,
-    /// The ACL category of the commands, with its `@`.
-    pub category: &'static str,
     /// The data types.
     pub types: &'static [DataType],
+    /// The commands.
+    pub families: &'static [Family],
+}
+
+/// The commands of one ACL category.
+pub struct Family {
+    /// The heading in the list of commands.
+    pub title: &'static str,
+    /// The ACL category, with its `@`.
+    pub category: &'static str,
     /// The commands.
     pub commands: &'static [Command],
 }
@@ -40,47 +51,8 @@ pub struct DataType {
     pub module_type: &'static ModuleType,
     /// Creates the key `KEY`. Here and below, the words are separated by spaces.
     pub create: &'static str,
-    /// Changes the value, each time that it runs.
+    /// Changes the value. `NUMBER` stands for a number that is higher each time.
     pub change: &'static str,
     /// Replies with the content.
     pub read: &'static str,
-}
-
-/// What a handler returns. `Ok`: its reply is written. `Err`: nothing was changed.
-pub type Outcome<T = ()> = Result<T, Error>;
-
-/// The handler of a command that cannot change the keyspace.
-pub type ReadFn = fn(&Keyspace, &mut Args<'_>, &Context, &mut Reply) -> Outcome;
-/// The handler of a command that can change the keyspace.
-pub type WriteFn = fn(&mut Keyspace, &mut Args<'_>, &Context, &mut Reply) -> Outcome;
-
-/// What runs a command.
-#[derive(Clone, Copy)]
-pub enum Handler {
-    /// A read.
-    Read(ReadFn),
-    /// A write that frees memory or needs little.
-    Write(WriteFn),
-    /// A write that is refused when the shard is out of memory.
-    Grow(WriteFn),
-    /// Nothing: the command only has subcommands.
-    Container,
-}
-
-/// A row of a module's command table.
-pub struct Command {
-    /// The name in upper case. A subcommand is named `CONTAINER|NAME`.
-    pub name: &'static str,
-    /// The number of arguments with the name; negative for "at least".
-    pub arity: i8,
-    /// The position of the first key, of the last key and their distance, as in COMMAND INFO. Zeros if there is no key.
-    pub keys: (usize, isize, usize),
-    /// What runs the command.
-    pub handler: Handler,
-    /// The first version of Redis's module that has the command.
-    pub since: &'static str,
-    /// The arguments, in the notation of `commands/spec/syntax.rs`.
-    pub syntax: &'static str,
-    /// What the command does, in one sentence.
-    pub summary: &'static str,
 }

@@ -6,8 +6,6 @@
 //! field:   1 or 2 | integer as a length      3 | f32      4 | f64      5 | string
 //! ```
 
-use std::borrow::Cow;
-
 use keyspace::{Field, ModuleType, ModuleValue, Value};
 
 use crate::error::Error;
@@ -101,13 +99,8 @@ impl ModuleReader {
 
     /// Reads the next field. Returns the value after its last one. If bytes are missing, nothing changes.
     pub(crate) fn read(&mut self, input: &mut Input<'_>) -> Read<Option<Value>> {
-        self.fields.push(match read_field(input)? {
-            None => return build(self.id, &self.fields).map(Some),
-            Some(Field::Integer(number)) => Field::Integer(number),
-            Some(Field::Float(number)) => Field::Float(number),
-            Some(Field::Double(number)) => Field::Double(number),
-            Some(Field::Bytes(bytes)) => Field::Bytes(Cow::Owned(bytes.into_owned())),
-        });
+        let Some(field) = read_field(input)? else { return build(self.id, &self.fields).map(Some) };
+        self.fields.push(field.into_owned());
         Ok(None)
     }
 }

@@ -178,7 +178,8 @@ fn categories_have_the_same_commands() {
     let mut valkey = server.client();
     let categories = valkey.call(["ACL", "CAT"]);
     let list = |reply: &[u8]| parse_reply(reply).unwrap().unwrap().0.as_array().unwrap().to_vec();
-    let of_modules = commands::MODULES.iter().map(|module| Value::Bulk(module.category[1..].into()));
+    let of_modules =
+        commands::MODULES.iter().flat_map(|module| module.families).map(|of| Value::Bulk(of.category[1..].into()));
     assert_eq!(list(&ours(|reply| write_categories(None, reply))), [list(&categories), of_modules.collect()].concat());
     let known = names(&valkey.call(["COMMAND", "LIST"]));
     for category in names(&categories) {

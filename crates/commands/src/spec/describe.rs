@@ -33,7 +33,7 @@ const SHOWN: [(Flags, &str); 18] = [
 
 /// The ACL categories, each with its `@`, in the order in which COMMAND INFO shows them.
 pub fn categories() -> impl Iterator<Item = &'static str> {
-    CORE_CATEGORIES.into_iter().chain(modules::MODULES.iter().map(|module| module.category))
+    CORE_CATEGORIES.into_iter().chain(modules::families().map(|(_, family)| family.category))
 }
 
 const CORE_CATEGORIES: [&str; 21] = [
@@ -106,7 +106,7 @@ impl Spec {
             "@blocking" => has(Flags::BLOCKING),
             "@list" | "@set" | "@sortedset" if has(Flags::COLLECTIONS) => true,
             "@connection" if has(Flags::CONNECTION) => true,
-            _ if let Some(origin) = self.origin => !is_container && origin.module.category == category,
+            _ if let Some(origin) = self.origin => !is_container && origin.family.category == category,
             _ => !is_container && group.category() == Some(category),
         }
     }
@@ -151,7 +151,9 @@ impl Spec {
 
     /// Whether the command takes about the same short time whatever its arguments are.
     pub(crate) fn is_quick(&self) -> bool {
-        self.flags.contains(Flags::FAST) || self.facts().is_some_and(|facts| facts.complexity == "O(1)")
+        // Modules call commands fast that take long on a large value.
+        self.flags.contains(Flags::FAST) && self.origin.is_none()
+            || self.facts().is_some_and(|facts| facts.complexity == "O(1)")
     }
 
     fn facts(&self) -> Option<Facts> {

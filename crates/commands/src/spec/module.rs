@@ -1,6 +1,6 @@
 //! Makes rows of the commands of modules.
 
-use module_api::{Command, Module};
+use module_api::{Command, Family, Module};
 
 use super::{Arity, Flags, Handler, KeySpecFlags, Keys, Reader, Spec, Writer};
 
@@ -9,27 +9,33 @@ use super::{Arity, Flags, Handler, KeySpecFlags, Keys, Reader, Spec, Writer};
 pub struct Origin {
     /// The module.
     pub module: &'static Module,
+    /// The family within the module.
+    pub family: &'static Family,
     pub(super) command: &'static Command,
 }
 
 impl Spec {
-    pub(crate) fn of_module(module: &'static Module, command: &'static Command) -> Self {
+    pub(crate) fn of_module(module: &'static Module, family: &'static Family, command: &'static Command) -> Self {
         let count = usize::from(command.arity.unsigned_abs());
         let arity = if command.arity < 0 { Arity::AtLeast(count) } else { Arity::Exactly(count) };
         let keys = match command.keys {
-            (0, ..) => Keys::None,
-            (first, last, _) if last == first.cast_signed() => Keys::One(first),
-            (first, last, step) => Keys::Range { first, last, step },
+            module_api::Keys::None => Keys::None,
+            module_api::Keys::One(position) => Keys::One(position),
+            module_api::Keys::Range(first, last, step) => Keys::Range { first, last, step },
+            module_api::Keys::Merge => Keys::Counted { count: 2, also: Some(1) },
         };
         // A write may reply with what it has read, so ACL rules demand both permissions.
-        const WRITE: &[KeySpecFlags] = &[KeySpecFlags::RW.with(KeySpecFlags::ACCESS).with(KeySpecFlags::UPDATE)];
+        const WRITE: KeySpecFlags = KeySpecFlags::RW.with(KeySpecFlags::ACCESS).with(KeySpecFlags::UPDATE);
+        const READ: KeySpecFlags = KeySpecFlags::RO.with(KeySpecFlags::ACCESS);
+        let written: &[_] = if matches!(keys, Keys::Counted { .. }) { &[WRITE, READ] } else { &[WRITE] };
         let (handler, flags, key_uses) = match command.handler {
             module_api::Handler::Read(read) => (Handler::Read(Reader::Module(read)), Flags::default(), &[][..]),
-            module_api::Handler::Write(write) => (Handler::Write(Writer::Module(write)), Flags::default(), WRITE),
-            module_api::Handler::Grow(write) => (Handler::Write(Writer::Module(write)), Flags::DENYOOM, WRITE),
+            module_api::Handler::Write(write) => (Handler::Write(Writer::Module(write)), Flags::default(), written),
+            module_api::Handler::Grow(write) => (Handler::Write(Writer::Module(write)), Flags::DENYOOM, written),
             module_api::Handler::Container => (Handler::Container, Flags::default(), &[][..]),
         };
-        let (flags, origin) = (flags.with(Flags::MODULE), Some(Origin { module, command }));
+        let flags = if command.is_fast { flags.with(Flags::FAST) } else { flags };
+        let (flags, origin) = (flags.with(Flags::MODULE), Some(Origin { module, family, command }));
         Self { flags, key_uses, origin, ..Self::new(command.name, arity, keys, handler, command.summary) }
     }
 }

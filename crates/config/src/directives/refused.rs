@@ -14,8 +14,10 @@ const REASONS: &[(&str, &str)] = &[
     ("preload-file", "files are not loaded at start: leave the line out"),
 ];
 
-/// The name prefixes of the directives of Redis's own modules.
-const OF_MODULES: &[&str] = &["search-", "ts-", "bf-", "cf-", "vset-", "json-"];
+/// The name prefixes of the directives of the modules that Cairn lacks.
+const OF_MODULES: &[&str] = &["search-", "ts-", "vset-"];
+/// The name prefixes of the directives that set the defaults of a built-in module.
+const OF_BUILT_IN: &[&str] = &["bf-", "cf-", "json-"];
 
 /// Whether `path` names the library of a module that is built in.
 pub(crate) fn is_built_in(path: &[u8]) -> bool {
@@ -27,6 +29,9 @@ pub(crate) fn is_built_in(path: &[u8]) -> bool {
 pub(crate) fn reason(name: &str) -> String {
     if let Some((_, why)) = REASONS.iter().find(|(refused, _)| *refused == name) {
         return (*why).to_owned();
+    }
+    if OF_BUILT_IN.iter().any(|start| name.starts_with(start)) {
+        return format!("{name} is fixed at Redis's default: leave the line out, and give the option to the command");
     }
     // A module's directive begins with the module's name and a dot, or with a prefix in `OF_MODULES`.
     if name.contains('.') || OF_MODULES.iter().any(|start| name.starts_with(start)) {

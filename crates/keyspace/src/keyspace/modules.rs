@@ -78,6 +78,12 @@ impl Keyspace {
         Ok(Some(ModuleEdit(edit, PhantomData)))
     }
 
+    /// Stores a value at a key, and keeps the key's TTL.
+    pub fn replace_module(&mut self, context: &Context, key: &[u8], data: impl ModuleData) {
+        let expires_at_ms = self.expiry_for_write(context, key).flatten();
+        self.put(context, key, Value::of(ModuleValue::new(data)), expires_at_ms);
+    }
+
     /// Stores a value at a key, without a TTL. It replaces any previous value.
     pub fn put_module(&mut self, context: &Context, key: &[u8], data: impl ModuleData) {
         self.put(context, key, Value::of(ModuleValue::new(data)), None);

@@ -18,8 +18,17 @@ pub struct ModuleType {
     /// The encoding versions that `load` reads. They include every version that a release has written.
     pub versions: &'static [u16],
     /// Rebuilds a value from its encoding version and its fields, which may be arbitrary.
-    pub load: fn(u16, &[Field<'_>]) -> Result<ModuleValue, &'static str>,
+    pub load: LoadFn,
 }
+
+impl ModuleType {
+    /// Describes a type. The arguments are the fields of the same names.
+    pub const fn new(name: &'static str, version: u16, versions: &'static [u16], load: LoadFn) -> Self {
+        Self { name, version, versions, load }
+    }
+}
+
+type LoadFn = fn(u16, &[Field<'_>]) -> Result<ModuleValue, &'static str>;
 
 /// One item of a saved value, as `RedisModule_SaveUnsigned` and its siblings write it.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,6 +41,18 @@ pub enum Field<'a> {
     Double(f64),
     /// A string of at most [`crate::STRING_BYTES_MAX`] bytes.
     Bytes(Cow<'a, [u8]>),
+}
+
+impl Field<'_> {
+    /// Copies the bytes of a string, if the field has borrowed them.
+    pub fn into_owned(self) -> Field<'static> {
+        match self {
+            Self::Integer(number) => Field::Integer(number),
+            Self::Float(number) => Field::Float(number),
+            Self::Double(number) => Field::Double(number),
+            Self::Bytes(bytes) => Field::Bytes(Cow::Owned(bytes.into_owned())),
+        }
+    }
 }
 
 /// What the value of a module's type must offer. `clone` must be cheap however large the value is, because the first

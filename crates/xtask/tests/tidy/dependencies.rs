@@ -62,7 +62,20 @@ const ROWS: &[Row] = &[
         libraries: &["serde", "serde_json", "ryu", "regex", "libm"],
         pure: true,
     },
-    Row { name: "modules", uses: &["keyspace", "module_api", "json"], tests_use: &[], libraries: &[], pure: true },
+    Row {
+        name: "probabilistic",
+        uses: &["keyspace", "module_api", "resp"],
+        tests_use: &[],
+        libraries: &["libm"],
+        pure: true,
+    },
+    Row {
+        name: "modules",
+        uses: &["keyspace", "module_api", "json", "probabilistic"],
+        tests_use: &[],
+        libraries: &[],
+        pure: true,
+    },
     Row { name: "rdb", uses: &["keyspace", "modules"], tests_use: &[], libraries: &["crc"], pure: true },
     Row {
         name: "commands",

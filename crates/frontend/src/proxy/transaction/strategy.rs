@@ -18,6 +18,7 @@ pub(super) enum Strategy {
     Split,
     /// As `Split`, if a trial succeeds on every shard.
     SplitIfAllSucceed,
+    /// As `Split`, unless a trial fails on some shard.
     SplitUnlessAnyFails,
     /// The command runs on one key after the other, until one has an element.
     FirstPop,
@@ -125,9 +126,9 @@ mod tests {
         names.sort_unstable();
         assert_eq!(
             names.join(" "),
-            "BITOP COPY GEORADIUS GEORADIUSBYMEMBER GEOSEARCHSTORE LCS PFCOUNT PFMERGE RENAME RENAMENX SDIFF SDIFFCARD \
-             SDIFFSTORE SINTER SINTERCARD SINTERSTORE SORT SORT_RO SUNION SUNIONCARD SUNIONSTORE ZDIFF ZDIFFSTORE ZINTER \
-             ZINTERCARD ZINTERSTORE ZRANGESTORE ZUNION ZUNIONSTORE"
+            "BITOP CMS.MERGE COPY GEORADIUS GEORADIUSBYMEMBER GEOSEARCHSTORE LCS PFCOUNT PFMERGE RENAME RENAMENX SDIFF SDIFFCARD \
+             SDIFFSTORE SINTER SINTERCARD SINTERSTORE SORT SORT_RO SUNION SUNIONCARD SUNIONSTORE TDIGEST.MERGE ZDIFF \
+             ZDIFFSTORE ZINTER ZINTERCARD ZINTERSTORE ZRANGESTORE ZUNION ZUNIONSTORE"
         );
     }
 }

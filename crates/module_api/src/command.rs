@@ -1,0 +1,83 @@
+//! A row of a module's command table.
+
+use keyspace::{Context, Keyspace};
+use resp::Reply;
+
+use crate::{Args, Outcome};
+
+/// The handler of a command that cannot change the keyspace.
+pub type ReadFn = fn(&Keyspace, &mut Args<'_>, &Context, &mut Reply) -> Outcome;
+/// The handler of a command that can change the keyspace.
+pub type WriteFn = fn(&mut Keyspace, &mut Args<'_>, &Context, &mut Reply) -> Outcome;
+
+/// What runs a command.
+#[derive(Clone, Copy)]
+pub enum Handler {
+    /// A read.
+    Read(ReadFn),
+    /// A write that frees memory or needs little.
+    Write(WriteFn),
+    /// A write that is refused when the shard is out of memory.
+    Grow(WriteFn),
+    /// Nothing: the command only has subcommands.
+    Container,
+}
+
+/// Which arguments of a command are keys.
+#[derive(Clone, Copy)]
+pub enum Keys {
+    /// None.
+    None,
+    /// The argument at this position.
+    One(usize),
+    /// The first position, the last position and the distance. A negative last position counts from the end.
+    Range(usize, isize, usize),
+    /// A destination, a count, and that many sources, which are only read.
+    Merge,
+}
+
+/// A row of a module's command table.
+pub struct Command {
+    /// The name in upper case. A subcommand is named `CONTAINER|NAME`.
+    pub name: &'static str,
+    /// The number of arguments with the name; negative for "at least".
+    pub arity: i8,
+    /// Which arguments are keys.
+    pub keys: Keys,
+    /// Whether the command is in the ACL category `@fast`.
+    pub is_fast: bool,
+    /// What runs the command.
+    pub handler: Handler,
+    /// The first version of Redis's module that has the command.
+    pub since: &'static str,
+    /// The arguments, in the notation of `commands/spec/syntax.rs`.
+    pub syntax: &'static str,
+    /// What the command does, in one sentence.
+    pub summary: &'static str,
+}
+
+impl Command {
+    /// A command whose first argument is its only key.
+    pub const fn new(
+        name: &'static str,
+        arity: i8,
+        handler: Handler,
+        since: &'static str,
+        syntax: &'static str,
+        summary: &'static str,
+    ) -> Self {
+        Self { name, arity, keys: Keys::One(1), is_fast: false, handler, since, syntax, summary }
+    }
+
+    /// Sets [`Self::keys`].
+    pub const fn with_keys(mut self, keys: Keys) -> Self {
+        self.keys = keys;
+        self
+    }
+
+    /// Sets [`Self::is_fast`].
+    pub const fn fast(mut self) -> Self {
+        self.is_fast = true;
+        self
+    }
+}

@@ -1,0 +1,298 @@
+//! The `BF.*` commands.
+
+use keyspace::{Context, Keyspace};
+use module_api::Handler::{Grow, Read};
+use module_api::{Args, Command, Error, Outcome, write_fields};
+use resp::{Protocol, Reply};
+
+use super::{BloomFilter, HASH_64, Refusal};
+use crate::dump::{Misplaced, place_chunk, read_chunk};
+
+const RESERVE: &str = "key error_rate:double capacity:integer [EXPANSION expansion:integer] [NONSCALING]";
+const INSERT: &str = "key [CAPACITY capacity:integer] [ERROR error:double] [EXPANSION expansion:integer] [NOCREATE] \
+                      [NONSCALING] ITEMS item...";
+
+#[rustfmt::skip]
+pub(crate) const COMMANDS: &[Command] = &[
+    Command::new("BF.RESERVE",  -4, Grow(reserve),     "1.0.0", RESERVE,                     "Creates an empty Bloom filter.").fast(),
+    Command::new("BF.ADD",       3, Grow(add),         "1.0.0", "key item",                  "Adds an item to a Bloom filter."),
+    Command::new("BF.MADD",     -3, Grow(add_many),    "1.0.0", "key item...",               "Adds items to a Bloom filter."),
+    Command::new("BF.INSERT",   -4, Grow(insert),      "1.0.0", INSERT,                      "Adds items, with options for a new filter."),
+    Command::new("BF.EXISTS",    3, Read(exists),      "1.0.0", "key item",                  "Tells whether an item may have been added."),
+    Command::new("BF.MEXISTS",  -3, Read(exists_many), "1.0.0", "key item...",               "Tells for each item whether it may have been added."),
+    Command::new("BF.CARD",      2, Read(count),       "2.4.4", "key",                       "Returns how many items were added as new.").fast(),
+    Command::new("BF.INFO",     -2, Read(info),        "1.0.0", "key [field=(CAPACITY|SIZE|FILTERS|ITEMS|EXPANSION)]", "Describes a Bloom filter.").fast(),
+    Command::new("BF.DEBUG",     2, Read(debug),       "1.0.0", "key",                       "Describes the layers of a Bloom filter."),
+    Command::new("BF.SCANDUMP",  3, Read(scan_dump),   "1.0.0", "key iterator:integer",      "Returns the next chunk of a Bloom filter."),
+    Command::new("BF.LOADCHUNK", 4, Grow(load_chunk),  "1.0.0", "key iterator:integer data", "Restores a chunk that BF.SCANDUMP has returned."),
+];
+
+const CAPACITY_MAX: i64 = 1 << 30;
+const EXPANSION_MAX: i64 = 32768;
+/// A higher error rate is lowered to this one.
+const ERROR_RATE_MAX: f64 = 0.25;
+
+const NOT_FOUND: &str = "ERR not found";
+const BAD_DATA: &str = "ERR received bad data";
+const TOO_LARGE: &str = "ERR Insufficient memory to create filter: the limit is 500 MiB";
+
+/// The options of a new filter.
+#[derive(Clone, Copy)]
+struct Options {
+    capacity: i64,
+    error_rate: f64,
+    expansion: i64,
+    scales: bool,
+}
+
+impl Options {
+    const DEFAULT: Self = Self { capacity: 100, error_rate: 0.01, expansion: 2, scales: true };
+
+    fn create(self) -> Outcome<BloomFilter> {
+        let (error_rate, scales) = (self.error_rate.min(ERROR_RATE_MAX), self.scales && self.expansion > 0);
+        BloomFilter::new(self.capacity as u64, error_rate, self.expansion as u32, scales)
+            .map_err(|why| if why == Refusal::TooLarge { TOO_LARGE } else { "ERR could not create filter" }.into())
+    }
+}
+
+fn is_rate(rate: &f64) -> bool {
+    *rate > 0.0 && *rate < 1.0
+}
+
+fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    let key = args.bytes()?;
+    let error_rate = Some(args.double_or("ERR bad error rate")?).filter(is_rate);
+    let error_rate = error_rate.ok_or("ERR error rate must be in the range (0.000000, 1.000000)")?;
+    let capacity = args.integer_or("ERR bad capacity")?;
+    if !(1..=CAPACITY_MAX).contains(&capacity) {
+        return Err("ERR capacity must be in the range [1, 1073741824]".into());
+    }
+    let (mut expansion, mut scales) = (None, true);
+    while !args.is_empty() {
+        if args.keyword("NONSCALING") {
+            scales = false;
+        } else if !args.keyword("EXPANSION") {
+            return Err("ERR syntax error".into());
+        } else if args.is_empty() {
+            return Err("ERR no expansion".into());
+        } else {
+            expansion = Some(args.integer_or("ERR bad expansion")?);
+        }
+    }
+    if !scales && expansion.is_some_and(|expansion| expansion != 0) {
+        return Err("Nonscaling filters cannot expand".into());
+    }
+    let expansion = expansion.unwrap_or(Options::DEFAULT.expansion);
+    if !(0..=EXPANSION_MAX).contains(&expansion) {
+        return Err("ERR expansion must be in the range [0, 32768]".into());
+    }
+    if keyspace.read_module::<BloomFilter>(context, key)?.is_some() {
+        return Err("ERR item exists".into());
+    }
+    keyspace.put_module(context, key, Options { capacity, error_rate, expansion, scales }.create()?);
+    reply.ok();
+    Ok(())
+}
+
+fn add(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    let key = args.bytes()?;
+    match add_items(keyspace, context, key, args, Some(Options::DEFAULT))?[0] {
+        // Redis replicates the command although it fails.
+        Err(_) if context.is_replayed => reply.boolean(false),
+        added => reply.boolean(added.map_err(error_of)?),
+    }
+    Ok(())
+}
+
+fn add_many(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    let key = args.bytes()?;
+    write_results(&add_items(keyspace, context, key, args, Some(Options::DEFAULT))?, reply);
+    Ok(())
+}
+
+fn insert(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    let (key, mut options, mut creates) = (args.bytes()?, Options::DEFAULT, true);
+    while !args.keyword("ITEMS") {
+        if args.keyword("CAPACITY") {
+            options.capacity = args.integer_in(1..=CAPACITY_MAX, "Bad capacity")?;
+        } else if args.keyword("ERROR") {
+            options.error_rate = Some(args.double_or("Bad error rate")?).filter(is_rate).ok_or("Bad error rate")?;
+        } else if args.keyword("EXPANSION") {
+            options.expansion = args.integer_in(0..=EXPANSION_MAX, "Bad expansion")?;
+        } else if args.keyword("NOCREATE") {
+            creates = false;
+        } else if args.keyword("NONSCALING") {
+            options.scales = false;
+        } else {
+            args.bytes()?;
+            return Err("Unknown argument received".into());
+        }
+    }
+    if args.is_empty() {
+        return Err(args.wrong_arity());
+    }
+    write_results(&add_items(keyspace, context, key, args, creates.then_some(options))?, reply);
+    Ok(())
+}
+
+/// Adds the remaining arguments. Returns for each item whether it is new. A filter that is full ends the list, as in
+/// Redis. A filter that would become too large fails the whole command.
+fn add_items(
+    keyspace: &mut Keyspace,
+    context: &Context,
+    key: &[u8],
+    items: &mut Args<'_>,
+    options: Option<Options>,
+) -> Outcome<Vec<Result<bool, Refusal>>> {
+    let mut filter = match keyspace.edit_module::<BloomFilter>(context, key)? {
+        // No item can fail, so the filter is changed in place, and only if an item is new.
+        Some(mut filter) if filter.room() >= items.remaining() as u64 => {
+            let add = |item| if filter.contains(item) { Ok(false) } else { filter.insert(item).map(|()| true) };
+            return Ok(items.rest().map(add).collect());
+        }
+        Some(filter) => BloomFilter::clone(&filter),
+        None => options.ok_or(NOT_FOUND)?.create()?,
+    };
+    let mut results = Vec::with_capacity(items.remaining());
+    for item in items.rest() {
+        results.push(if filter.contains(item) { Ok(false) } else { filter.insert(item).map(|()| true) });
+        match results.last() {
+            Some(Err(Refusal::TooLarge)) => return Err(error_of(Refusal::TooLarge).into()),
+            Some(Err(Refusal::Full)) => break,
+            _ => (),
+        }
+    }
+    if results.contains(&Ok(true)) {
+        keyspace.replace_module(context, key, filter);
+    }
+    Ok(results)
+}
+
+fn write_results(results: &[Result<bool, Refusal>], reply: &mut Reply) {
+    reply.array(results.len());
+    for result in results {
+        match result {
+            Ok(is_new) => reply.boolean(*is_new),
+            Err(why) => reply.error(error_of(*why)),
+        }
+    }
+}
+
+fn error_of(why: Refusal) -> &'static str {
+    match why {
+        Refusal::Full => "ERR non scaling filter is full",
+        Refusal::Exhausted => "ERR problem inserting into filter",
+        Refusal::TooLarge => "ERR problem inserting into filter: it would grow beyond 500 MiB",
+    }
+}
+
+/// As in Redis, a key of another type contains nothing.
+fn exists(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    let filter = keyspace.read_module::<BloomFilter>(context, args.bytes()?).unwrap_or_default();
+    args.rest().for_each(|item| reply.boolean(filter.is_some_and(|filter| filter.contains(item))));
+    Ok(())
+}
+
+fn exists_many(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    reply.array(args.remaining() - 1);
+    exists(keyspace, args, context, reply)
+}
+
+fn count(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    reply.count(keyspace.read_module(context, args.bytes()?)?.map_or(0, BloomFilter::item_count) as usize);
+    Ok(())
+}
+
+fn read<'a>(keyspace: &'a Keyspace, args: &mut Args<'_>, context: &Context) -> Outcome<&'a BloomFilter> {
+    Ok(keyspace.read_module(context, args.bytes()?)?.ok_or(NOT_FOUND)?)
+}
+
+fn info(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    if args.remaining() > 2 {
+        return Err(args.wrong_arity());
+    }
+    let filter = read(keyspace, args, context)?;
+    let layer_count = filter.layers.len() as u64;
+    let fields = [
+        ("Capacity", Some(filter.layers.iter().map(|layer| layer.capacity).sum())),
+        // The size that the filter has in Redis.
+        ("Size", Some(32 + 64 * layer_count + filter.table_bytes() as u64)),
+        ("Number of filters", Some(layer_count)),
+        ("Number of items inserted", Some(filter.item_count())),
+        ("Expansion rate", filter.scales().then_some(filter.expansion.into())),
+    ];
+    if args.is_empty() {
+        write_fields(&fields, reply);
+        return Ok(());
+    }
+    let at = ["CAPACITY", "SIZE", "FILTERS", "ITEMS", "EXPANSION"].iter().position(|name| args.keyword(name));
+    match (fields[at.ok_or("Invalid information value")?], reply.protocol()) {
+        (field, Protocol::Resp3) => write_fields(&[field], reply),
+        ((_, value), Protocol::Resp2) => {
+            reply.array(1);
+            match value {
+                Some(value) => reply.count(value as usize),
+                None => reply.null(),
+            }
+        }
+    }
+    Ok(())
+}
+
+fn debug(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    let filter = read(keyspace, args, context)?;
+    let hash_bits = if filter.flags & HASH_64 == 0 { 32 } else { 64 };
+    reply.array(1 + filter.layers.len());
+    reply.bulk(format!("size:{}", filter.item_count()));
+    for layer in &filter.layers {
+        let (bytes, ratio) = (layer.bits.len(), format_rate(layer.error_rate));
+        reply.bulk(format!(
+            "bytes:{bytes} bits:{} hashes:{} hashwidth:{hash_bits} capacity:{} size:{} ratio:{ratio}",
+            bytes * 8,
+            layer.hash_count,
+            layer.capacity,
+            layer.item_count
+        ));
+    }
+    Ok(())
+}
+
+/// Formats a number between 0 and 1 as C's `%g` does.
+fn format_rate(rate: f64) -> String {
+    let rounded: f64 = format!("{rate:.5e}").parse().expect("a formatted number");
+    match format!("{rounded:e}").split_once("e-") {
+        Some((digits, exponent)) if rounded < 1e-4 => format!("{digits}e-{exponent:0>2}"),
+        _ => rounded.to_string(),
+    }
+}
+
+fn scan_dump(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    let filter = read(keyspace, args, context)?;
+    let (cursor, chunk) = match args.integer_or("Second argument must be numeric")? {
+        0 => (1, filter.header()),
+        cursor => read_chunk(filter.tables(), cursor).unwrap_or_default(),
+    };
+    reply.array(2);
+    reply.integer(cursor);
+    reply.bulk(chunk);
+    Ok(())
+}
+
+fn load_chunk(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    let (key, cursor, chunk) = (args.bytes()?, args.integer_or("ERR Second argument must be numeric")?, args.bytes()?);
+    if cursor == 1 && !keyspace.exists(context, key) {
+        keyspace.put_module(context, key, BloomFilter::from_header(chunk).ok_or(BAD_DATA)?);
+    } else {
+        let mut filter = keyspace.edit_module::<BloomFilter>(context, key)?.ok_or(NOT_FOUND)?;
+        let (number, offset) = place_chunk(filter.tables(), cursor, chunk).map_err(|why| {
+            Error::from(match why {
+                Misplaced::BeforeStart => BAD_DATA,
+                Misplaced::PastEnd => "ERR invalid offset - no link found",
+                Misplaced::TooLong => "ERR invalid chunk - Too big for current filter",
+            })
+        })?;
+        filter.layers[number].bits.write(offset, chunk);
+    }
+    reply.ok();
+    Ok(())
+}
