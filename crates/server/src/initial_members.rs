@@ -37,6 +37,7 @@ pub(crate) async fn await_local_index(settings: &Settings) -> anyhow::Result<usi
                 }
                 tokio::time::sleep(RESOLVE_EVERY).await;
             }
+            Err(why) if !may_appear => bail!(systemd::BadConfiguration(why.to_string())),
             found => return found,
         }
     }

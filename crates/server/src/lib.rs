@@ -107,6 +107,7 @@ fn print_result(done: anyhow::Result<Vec<String>>) -> ExitCode {
 fn end(done: anyhow::Result<()>) -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
+        Err(error) if error.is::<systemd::BadConfiguration>() => fail_for_good(&format!("cairn-server: {error:#}")),
         Err(error) => fail(&format!("cairn-server: {error:#}")),
     }
 }

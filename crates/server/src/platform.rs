@@ -93,7 +93,10 @@ pub type StoreOptions = fn(String) -> storage::Options;
 
 /// Opens a data directory.
 pub(crate) fn open(dir: &str, store_options: StoreOptions) -> anyhow::Result<Opened> {
-    storage::open(&store_options(dir.to_owned())).map_err(|error| anyhow!(error.to_string()))
+    storage::open(&store_options(dir.to_owned())).map_err(|error| match error {
+        storage::Error::NotWritable { .. } => anyhow!(crate::process::systemd::BadConfiguration(error.to_string())),
+        _ => anyhow!(error.to_string()),
+    })
 }
 
 /// Starts the node on its data directory. `member_index` is the node's position in `initial-members`; `tls` decides who

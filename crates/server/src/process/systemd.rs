@@ -9,6 +9,16 @@ use std::time::Duration;
 use node::config::Supervised;
 use rustix::net::{AddressFamily, SendFlags, SocketAddrUnix, SocketFlags, SocketType, sendto, socket_with};
 
+/// An error at the start that only the operator can mend, so systemd must not restart the server.
+#[derive(Debug)]
+pub(crate) struct BadConfiguration(pub(crate) String);
+
+impl std::fmt::Display for BadConfiguration {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
 /// The variable in which systemd gives the path of its socket.
 const VARIABLE: &str = "NOTIFY_SOCKET";
 
