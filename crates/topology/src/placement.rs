@@ -13,6 +13,9 @@
 //! picked if there are too few others, because a voter that may come back is better than none. A node that is being
 //! removed does not come back, so each group gets only as many voters as it will have without that node.
 //!
+//! If all nodes whose home is a shard are draining, the live ones are not lost: they serve the shard's slots until the
+//! slots have migrated.
+//!
 //! A replica that is not picked becomes a learner if it is a home replica, and is removed if it is hidden from clients.
 //! The group's leader makes these changes with [`next_step`](crate::next_step), so no replica is removed before its
 //! successor has caught up.
@@ -145,6 +148,8 @@ struct Planner<'a> {
     /// Whether draining nodes are replaced as voters. This is false for a shard without slots or keys, which stays
     /// where it is.
     respects_drains: bool,
+    /// Whether the shard is migrating its slots away, because all its home nodes are draining.
+    is_emptying: bool,
 }
 
 /// How suitable a node is as a voter; lower is better.
@@ -181,14 +186,16 @@ impl Candidate<'_> {
 
 impl<'a> Planner<'a> {
     fn new(topology: &'a Topology, liveness: &'a Liveness) -> Self {
-        Self { topology, liveness, locations: Locations::new(topology), load: load(topology), respects_drains: true }
+        let (locations, load) = (Locations::new(topology), load(topology));
+        Self { topology, liveness, locations, load, respects_drains: true, is_emptying: false }
     }
 
     /// Ranks a replica as a possible voter. Returns `None` if it is not suitable.
     fn rank(&self, replica: &Replica) -> Option<Rank> {
         let is_lost = self.liveness.is_lost(replica.node, self.topology.voter_replace_after_ms());
-        let is_lost = is_lost || self.respects_drains && self.topology.is_draining(replica.node);
         let is_live = self.liveness.is_live(replica.node);
+        let must_serve = self.is_emptying && !replica.hidden && is_live;
+        let is_lost = is_lost || self.respects_drains && self.topology.is_draining(replica.node) && !must_serve;
         if replica.wanted == Standing::Absent {
             return None;
         }
@@ -249,6 +256,8 @@ impl<'a> Planner<'a> {
 
     fn shard(&mut self, id: ShardId, shard: &Shard, draw: &mut dyn FnMut() -> ReplicaId) -> Vec<Change> {
         self.respects_drains = self.topology.is_in_use(id);
+        let has_slots = !shard.slots.is_empty() || !shard.closing.is_empty();
+        self.is_emptying = has_slots && self.topology.homes(id).all(|home| self.topology.is_draining(home));
         let factor = usize::from(self.topology.replication_factor());
         let wanted = if self.respects_drains { factor.min(self.staying_count()) } else { 1 };
         let mut candidates = self.ranked(&shard.replicas, shard.leader.map(|leader| leader.node));

@@ -12,7 +12,7 @@
 //! | this node's hidden replica, for less than 2 s | nobody | to a home voter, with retries |
 //! | this node's hidden replica, for longer | everybody | to a home voter that has caught up, every 2 s |
 //!
-//! If all nodes whose home is the shard are stopping, a hidden leader does not wait for the 2 s.
+//! If all nodes whose home is the shard are leaving, a hidden leader does not wait for the 2 s.
 
 use raft::{Role, Status};
 use topology::NodeId;
@@ -29,8 +29,8 @@ pub(super) struct ShardView {
     pub(super) is_ready: bool,
     /// The nodes that have this shard as their home.
     pub(super) homes: Vec<NodeId>,
-    /// The nodes that have announced that they are stopping.
-    pub(super) stopping: Vec<NodeId>,
+    /// The nodes that have announced that they are stopping, or that are being replaced as voters.
+    pub(super) leaving: Vec<NodeId>,
 }
 
 /// The state of a hidden leader between two calls of [`decide`].
@@ -98,9 +98,9 @@ fn lead_hidden(
     now_ns: u64,
 ) -> (Action, HiddenLeaderState) {
     let since_ns = hidden.since_ns.unwrap_or(now_ns);
-    let successors: Vec<NodeId> = view.homes.iter().filter(|home| !view.stopping.contains(home)).copied().collect();
-    let are_all_stopping = successors.is_empty() && !view.homes.is_empty();
-    let stays_hidden = now_ns.saturating_sub(since_ns) < HIDDEN_FOR_NS && !are_all_stopping;
+    let successors: Vec<NodeId> = view.homes.iter().filter(|home| !view.leaving.contains(home)).copied().collect();
+    let are_all_leaving = successors.is_empty() && !view.homes.is_empty();
+    let stays_hidden = now_ns.saturating_sub(since_ns) < HIDDEN_FOR_NS && !are_all_leaving;
     let is_due = now_ns.saturating_sub(hidden.tried_ns) >= HIDDEN_FOR_NS;
     let transfers = stays_hidden || is_due && has_caught_up_voter(status, &successors);
     let announce = if stays_hidden { Announce::Nobody } else { Announce::Everybody };
@@ -151,7 +151,7 @@ mod tests {
     }
 
     fn view(home: NodeId, is_ready: bool) -> ShardView {
-        ShardView { me: ME, is_ready, homes: vec![home], stopping: Vec::new() }
+        ShardView { me: ME, is_ready, homes: vec![home], leaving: Vec::new() }
     }
 
     fn transfer(announce: Announce) -> Action {
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_hidden_leader_does_not_wait_for_nodes_that_are_stopping() {
-        let view = ShardView { stopping: vec![HOME], ..view(HOME, true) };
+        let view = ShardView { leaving: vec![HOME], ..view(HOME, true) };
         assert_eq!(decide(&led_by(Some(ME), 9), &view, HiddenLeaderState::default(), 5 * S).0, ANNOUNCE);
         let unknown = ShardView { homes: Vec::new(), ..view };
         let (action, _) = decide(&led_by(Some(ME), 9), &unknown, HiddenLeaderState::default(), 5 * S);

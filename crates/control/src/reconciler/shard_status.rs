@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft::{Clock, Group, Status};
 use shard::{BatchOwner, Replica, ServingState};
-use topology::{NodeId, ShardId};
+use topology::{NodeId, ShardId, Standing};
 
 use super::Reconciler;
 use super::leadership::{Announce, HiddenLeaderState, ShardView, decide, leader};
@@ -51,7 +51,7 @@ pub(super) async fn watch(reconciler: Reconciler, shard: ShardId, replica: Arc<R
             me: cluster.me(),
             is_ready: replica.leads(),
             homes: homes(&reconciler, shard),
-            stopping: cluster.stopping(now_ns),
+            leaving: [cluster.stopping(now_ns), demoted(&reconciler, shard)].concat(),
         };
         let (action, hidden_next) = decide(&now, &view, hidden, now_ns);
         hidden = hidden_next;
@@ -107,6 +107,14 @@ fn homes(reconciler: &Reconciler, shard: ShardId) -> Vec<NodeId> {
         .topology()
         .map(|topology| topology.homes(shard).filter(is_promotable).collect())
         .unwrap_or_default()
+}
+
+/// The nodes whose voters in this shard are being replaced. Such a voter would transfer the leadership straight back.
+fn demoted(reconciler: &Reconciler, shard: ShardId) -> Vec<NodeId> {
+    let topology = reconciler.cluster().topology();
+    let replicas = topology.iter().flat_map(|topology| topology.shard(shard)).flat_map(|shard| &shard.replicas);
+    let demoted = replicas.filter(|replica| replica.is == Standing::Voter && replica.wanted != Standing::Voter);
+    demoted.map(|replica| replica.node).collect()
 }
 
 /// Announces that this node leads a shard: in its own routes, and to every other node. `reconcile_shard` updates the

@@ -48,6 +48,8 @@ fn a_master_without_replicas_gives_its_slots_and_votes_away() {
     assert_eq!(world.topology.apply(&drain(4, false)), Ok(Outcome::Unchanged));
     let before = world.topology.remaining(node(4));
     assert!(before.slots == 4096 && before.votes > 1, "{before:?}");
+    world.converge();
+    assert!(world.voters(Group::Shard(shard(4))).contains(&node(4)), "the master serves its slots until they migrate");
     let given = run_operations(&mut world);
     assert_eq!(given.iter().map(|(_, count)| count).sum::<usize>(), 4096);
     assert!(given.iter().all(|(_, count)| (1364..=1367).contains(count)), "{given:?}");
