@@ -5,7 +5,8 @@ use crate::harness::nodes::{Nodes, address};
 use crate::harness::server::answers;
 use crate::harness::tools::Valkey;
 use crate::harness::{Directory, Server, Value, wait_for};
-use crate::operations::admin_cli::Admin;
+use crate::operations::admin_cli::{Admin, port_of};
+use crate::operations::metrics::page;
 
 fn cluster(further: &str) -> (Nodes, Admin) {
     let nodes = Nodes::create_with(6, 1, &["admin-port FREE-PORT", further]);
@@ -38,7 +39,7 @@ fn a_rebalance_needs_room(nodes: &Nodes, admin: &Admin) {
 
 #[test]
 fn a_cluster_grows_and_shrinks_without_a_failed_request() {
-    let (mut nodes, admin) = cluster("");
+    let (mut nodes, admin) = cluster("http-port FREE-PORT");
     let (load, new) = (Load::start(&nodes, "defaults"), new_node(&mut nodes));
     admin.says("drain nobody", 1, "`cairn-admin nodes`");
     admin.says(&format!("move 99999 {new}"), 1, "up to 16383");
@@ -53,6 +54,8 @@ fn a_cluster_grows_and_shrinks_without_a_failed_request() {
     admin.does(&format!("move 16000-16009,8000 {new}"));
     admin.does(&format!("remove {new}"));
     admin.await_status(0, "6 of 6 nodes answer; shards: 3");
+    let (status, why) = page(port_of(&nodes.list[6], "http-port"), "/readyz");
+    assert!(status.contains("503"), "a removed node must get no clients: {why}");
     let said = load.finish();
     assert!(said.contains(" failed 0 ") && said.contains(" twice 0 "), "{said}");
 }

@@ -23,10 +23,13 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
     let missing = node.control.cluster().map(control::Cluster::missing_members).unwrap_or_default();
     let awaited = node.control.quarantined().concat();
     let topology = node.control.cluster().and_then(control::Cluster::topology);
-    let is_drained = topology.is_some_and(|topology| topology.is_draining(topology::NodeId(node.control.id().0)));
+    let me = topology::NodeId(node.control.id().0);
+    let is_drained = topology.as_ref().is_some_and(|topology| topology.is_draining(me));
+    let is_member = topology.is_none_or(|topology| topology.node(me).is_some());
     let why = match assigned_and_unavailable_slots(node) {
         // Load balancers must send clients elsewhere BEFORE the node is removed, because it then serves nobody.
         _ if is_drained => "this node is drained",
+        _ if !is_member => "this node is not a member of its cluster",
         _ if !missing.is_empty() => &format!("waiting for the initial members {}", missing.join(" ")),
         _ if !node.is_serving() && !awaited.is_empty() => &format!("waiting for the voters {}", awaited.join(" ")),
         _ if !node.control.is_loaded() && node.control.has_peers() => "loading data, or waiting for other nodes",
