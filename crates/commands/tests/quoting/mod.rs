@@ -15,6 +15,8 @@ pub(crate) fn words(line: &str) -> Vec<Vec<u8>> {
                         b'n' => word.push(b'\n'),
                         b'r' => word.push(b'\r'),
                         b't' => word.push(b'\t'),
+                        b'a' => word.push(7),
+                        b'b' => word.push(8),
                         b'x' => {
                             let digits = [bytes.next().unwrap(), bytes.next().unwrap()];
                             word.push(u8::from_str_radix(std::str::from_utf8(&digits).unwrap(), 16).unwrap());
