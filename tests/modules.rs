@@ -3,6 +3,7 @@
 mod every_type;
 mod json;
 mod probabilistic;
+mod timeseries;
 
 use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::tools::run_python;

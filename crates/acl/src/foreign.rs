@@ -26,10 +26,10 @@ const SUBCOMMANDS: &[&str] = &["cluster|flushslot", "cluster|syncslots"];
 /// The prefixes, before the dot, of the commands of modules that Cairn lacks.
 #[rustfmt::skip]
 const MODULES: &[&str] = &[
-    "ft", "_ft", "search", "ts", "timeseries", "graph", "ai", "rg", "redisgears_2", "ldap",
+    "ft", "_ft", "search", "timeseries", "graph", "ai", "rg", "redisgears_2", "ldap",
 ];
 
-const CATEGORIES: &[&str] = &["array", "search", "timeseries"];
+const CATEGORIES: &[&str] = &["array", "search"];
 
 /// Whether a rule names a command or category that only Redis, Valkey or their modules have. `name` is in lower case
 /// and has no sign.

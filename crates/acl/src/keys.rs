@@ -114,6 +114,12 @@ impl Keys {
         patterns.iter().any(|known| known.access.contains(access) && known.pattern.text() == b"*")
     }
 
+    /// The patterns of the keys that may be read.
+    pub(crate) fn readable(&self) -> Vec<&[u8]> {
+        let Self::Matching(patterns) = self else { return vec![b"*"] };
+        patterns.iter().filter(|known| known.access.contains(Access::READ)).map(|known| known.pattern.text()).collect()
+    }
+
     /// Returns the argument position of the first key that the call may not access. Call it only for commands with real
     /// keys, not sharded channels.
     pub(crate) fn refused(&self, spec: &Spec, arguments: Arguments<'_>) -> Option<usize> {

@@ -109,6 +109,11 @@ impl Selector {
         self.keys.allows_all(Access::READ)
     }
 
+    /// The patterns of the keys that the selector allows reading.
+    pub(crate) fn readable_keys(&self) -> Vec<&[u8]> {
+        self.keys.readable()
+    }
+
     /// Whether the selector allows subscribing to a channel or a pattern.
     pub(crate) fn may_subscribe(&self, kind: Subscribed, channel: &[u8]) -> bool {
         self.channels.allows(kind, channel)

@@ -235,6 +235,12 @@ impl User {
         self.is_unrestricted || self.selectors.iter().any(allows)
     }
 
+    /// The patterns of the keys that the user may read with this command.
+    pub fn readable_keys(&self, spec: &Spec, arguments: Arguments<'_>, database: usize) -> Vec<&[u8]> {
+        let allows = |selector: &&Selector| selector.check(catalog().row(spec), arguments, database).is_ok();
+        self.selectors.iter().filter(allows).flat_map(Selector::readable_keys).collect()
+    }
+
     /// Whether the user may subscribe to a channel or a pattern. When a user's rules change, the server disconnects the
     /// clients whose subscriptions are no longer allowed.
     pub fn may_subscribe(&self, kind: Subscribed, channel: &[u8]) -> bool {

@@ -218,6 +218,11 @@ impl FeedEncoder {
             Propagation::Verbatim | Propagation::Always => {
                 self.begin(database).extend_from_slice(arguments.raw());
             }
+            Propagation::Rewritten(rewrite) => {
+                let mut words = arguments.iter().map(<[u8]>::to_vec).collect();
+                rewrite(&mut words, change.context);
+                self.push(database, words);
+            }
             Propagation::First(count) => self.push(database, arguments.between(0..count.min(arguments.len()))),
             Propagation::Renamed(name, count) => {
                 self.push(
@@ -382,6 +387,8 @@ enum Propagation {
         left: &'static str,
         right: &'static str,
     },
+    /// With the arguments that a module has changed.
+    Rewritten(module_api::Rewrite),
     /// As an SREM of the members that the reply lists.
     Members,
     Fields(Fields),
@@ -395,6 +402,7 @@ enum Propagation {
 impl Propagation {
     fn of(spec: &Spec, semantics: Semantics) -> Self {
         match spec.name {
+            _ if let Some(rewrite) = spec.origin.and_then(|origin| origin.command.rewrite) => Self::Rewritten(rewrite),
             name if depends_on_data_alone(name) || spec.origin.is_some() => Self::Verbatim,
             "FLUSHALL" | "FLUSHDB" | "SWAPDB" => Self::Always,
             "EXPIRE" | "EXPIREAT" | "PERSIST" | "PEXPIRE" | "PEXPIREAT" | "GETEX" => Self::Expiry,

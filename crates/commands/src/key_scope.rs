@@ -14,7 +14,7 @@ pub fn uses_all_keys(spec: &Spec) -> bool {
 
 /// Whether the command may use keys that are not among its arguments, apart from those that a script uses.
 pub fn uses_unnamed_keys(spec: &Spec, arguments: Arguments<'_>) -> bool {
-    uses_all_keys(spec) || !sort_patterns(spec, arguments).is_empty()
+    uses_all_keys(spec) || spec.is_query() || !sort_patterns(spec, arguments).is_empty()
 }
 
 /// The BY and GET patterns of SORT that form key names. Empty for any other command.

@@ -63,6 +63,7 @@ mod error;
 mod feed;
 mod key_scope;
 mod node;
+mod query;
 mod run;
 mod secrets;
 mod semantics;
@@ -97,6 +98,7 @@ pub use node::scripting::{ScriptCall, ScriptCommand, ScriptName, ScriptRun, scri
 pub use node::server::{FeedCommand, NodeCommand};
 pub use node::session::SessionCommand;
 pub use node::shard_copy::ShardCopyCommand;
+pub use query::{merge_parts, query_part, restrict_query, slots_of_part};
 pub use run::{run_read, run_write};
 pub use secrets::{REDACTED, secrets};
 pub use semantics::{depends_on_semantics, payload_needs_v2, replays_wrongly_with_v1, resolve_under};

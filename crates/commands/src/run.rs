@@ -19,6 +19,9 @@ pub fn run_read(spec: &Spec, keyspace: &Keyspace, arguments: Arguments<'_>, cont
         Reader::Module(read) => {
             read(keyspace, &mut module_api::Args::new(arguments, at), context, reply).map_err(CommandError::Module)
         }
+        Reader::Query(query) => {
+            crate::query::run(query, keyspace, arguments, context, reply).map_err(CommandError::Module)
+        }
     };
     finish(result, mark, reply);
 }

@@ -35,6 +35,8 @@ pub enum Reader {
     Core(ReadFn),
     /// A function of a module.
     Module(module_api::ReadFn),
+    /// A module's query, which covers all shards.
+    Query(&'static module_api::Query),
 }
 
 /// The function of a write.

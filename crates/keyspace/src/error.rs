@@ -28,4 +28,6 @@ pub enum DataError {
     NoSuchKey,
     /// The index is outside the list.
     IndexOutOfRange,
+    /// In a cluster, the key would be linked with a key of another slot.
+    LinkAcrossSlots,
 }

@@ -44,6 +44,8 @@ pub struct Keyspace {
     pub(crate) reported: EventClasses,
     pub(crate) expires_actively: bool,
     pub(crate) pinned: PinnedKeys,
+    /// See [`Keyspace::served_slots`].
+    pub(crate) served_slots: Option<std::sync::Arc<slot::SlotSet>>,
     scratch: Vec<u8>,
 }
 
@@ -113,6 +115,7 @@ impl Keyspace {
             reported: EventClasses::NONE,
             expires_actively: true,
             pinned: PinnedKeys::default(),
+            served_slots: None,
             scratch: Vec::new(),
         }
     }

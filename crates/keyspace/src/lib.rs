@@ -56,7 +56,9 @@ mod context;
 mod digest;
 mod error;
 mod keyspace;
+mod labels;
 mod layout;
+mod links;
 pub mod listpack;
 mod murmur;
 #[cfg(test)]
@@ -80,6 +82,7 @@ pub use context::{Context, DATABASE_COUNT, Semantics};
 pub use digest::Digest;
 pub use error::DataError;
 pub use keyspace::{Keyspace, ModuleEdit};
+pub use labels::Labels;
 pub use layout::database::Database;
 pub use layout::fetch::{FETCHED_MAX, Spot};
 pub use murmur::murmur64;

@@ -167,6 +167,9 @@ fn move_span(from: &mut Database, to: &mut Database, number: usize, hash_key: [u
     if from.expiries.count() + from.field_expiries.count() > 0 {
         move_expiries(from, to, &span, hash_key);
     }
+    if !from.labels.is_empty() {
+        span.labelled().for_each(|(key, labels)| move_labels(from, to, key, labels));
+    }
     to.spans[number] = Some(span);
 }
 
@@ -186,6 +189,11 @@ fn move_expiries(from: &mut Database, to: &mut Database, span: &SlotSpan, hash_k
     }
 }
 
+fn move_labels(from: &mut Database, to: &mut Database, key: &[u8], labels: &crate::Labels) {
+    from.labels.change(key, Some(labels), None);
+    to.labels.change(key, None, Some(labels));
+}
+
 /// Moves one key to a database that does not have it.
 fn move_key(from: &mut Database, to: &mut Database, hash_key: [u64; 2], (slot, hash, key): (Slot, u64, &[u8])) {
     let part = from.part_mut(slot, hash).expect("the key is there");
@@ -197,6 +205,9 @@ fn move_key(from: &mut Database, to: &mut Database, hash_key: [u64; 2], (slot, h
         Value::Collection(collection) => collection.next_expiry_ms(),
         Value::String(..) => None,
     };
+    if let Value::Collection(collection) = &value {
+        collection.labels().into_iter().for_each(|labels| move_labels(from, to, key, labels));
+    }
     let number = slot.number();
     from.expiries.change(expires_at_ms, None, number, hash);
     from.field_expiries.change(field_expiry_ms, None, number, hash);

@@ -9,6 +9,7 @@ use crate::{Error, Outcome};
 
 /// A cursor over the arguments that follow a command's name. As in Redis's modules, a missing or a surplus argument is
 /// an error of the arity, not of the syntax.
+#[derive(Clone)]
 pub struct Args<'a> {
     arguments: Arguments<'a>,
     at: usize,

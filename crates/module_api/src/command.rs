@@ -3,18 +3,23 @@
 use keyspace::{Context, Keyspace};
 use resp::Reply;
 
-use crate::{Args, Outcome};
+use crate::{Args, Outcome, Query};
 
 /// The handler of a command that cannot change the keyspace.
 pub type ReadFn = fn(&Keyspace, &mut Args<'_>, &Context, &mut Reply) -> Outcome;
 /// The handler of a command that can change the keyspace.
 pub type WriteFn = fn(&mut Keyspace, &mut Args<'_>, &Context, &mut Reply) -> Outcome;
 
+/// Changes the words of a write, which has succeeded, for the change feed.
+pub type Rewrite = fn(&mut Vec<Vec<u8>>, &Context);
+
 /// What runs a command.
 #[derive(Clone, Copy)]
 pub enum Handler {
     /// A read.
     Read(ReadFn),
+    /// A read that covers all shards.
+    Query(&'static Query),
     /// A write that frees memory or needs little.
     Write(WriteFn),
     /// A write that is refused when the shard is out of memory.
@@ -48,6 +53,8 @@ pub struct Command {
     pub is_fast: bool,
     /// What runs the command.
     pub handler: Handler,
+    /// `None` if the change feed carries the command as it is.
+    pub rewrite: Option<Rewrite>,
     /// The first version of Redis's module that has the command.
     pub since: &'static str,
     /// The arguments, in the notation of `commands/spec/syntax.rs`.
@@ -66,12 +73,18 @@ impl Command {
         syntax: &'static str,
         summary: &'static str,
     ) -> Self {
-        Self { name, arity, keys: Keys::One(1), is_fast: false, handler, since, syntax, summary }
+        Self { name, arity, keys: Keys::One(1), is_fast: false, handler, rewrite: None, since, syntax, summary }
     }
 
     /// Sets [`Self::keys`].
     pub const fn with_keys(mut self, keys: Keys) -> Self {
         self.keys = keys;
+        self
+    }
+
+    /// Sets [`Self::rewrite`].
+    pub const fn propagated_as(mut self, rewrite: Rewrite) -> Self {
+        self.rewrite = Some(rewrite);
         self
     }
 

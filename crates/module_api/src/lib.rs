@@ -4,21 +4,23 @@
 //! compiled in. It exports one [`Module`], which the crate `modules` lists. `commands` makes rows of its commands, and
 //! `rdb` finds its types by name.
 //!
-//! A command of a module obeys the rules of apply. In addition, a write must depend on nothing but its arguments and
-//! its keys, not on the time or the seed, because the change feed carries it verbatim.
+//! A command of a module obeys the rules of apply. The change feed carries a write verbatim, so a write must not
+//! depend on the seed. If it depends on the time, [`Command::propagated_as`] must put that time into its arguments.
 
 mod args;
 mod command;
 mod error;
 mod fields;
+mod query;
 mod reply;
 
 use keyspace::ModuleType;
 
 pub use args::Args;
-pub use command::{Command, Handler, Keys, ReadFn, WriteFn};
+pub use command::{Command, Handler, Keys, ReadFn, Rewrite, WriteFn};
 pub use error::{Error, Outcome};
 pub use fields::Fields;
+pub use query::{Query, Record, Records};
 pub use reply::write_fields;
 
 /// Data types and their commands.

@@ -4,7 +4,7 @@ use keyspace::ModuleType;
 use module_api::{DataType, Family, Module};
 
 /// All modules. Add a line here for a new one.
-pub static MODULES: &[&Module] = &[&json::MODULE, &probabilistic::MODULE];
+pub static MODULES: &[&Module] = &[&json::MODULE, &probabilistic::MODULE, &timeseries::MODULE];
 
 /// The command families of all modules, each with its module.
 pub fn families() -> impl Iterator<Item = (&'static Module, &'static Family)> {

@@ -58,8 +58,8 @@ impl ModuleId {
     }
 }
 
-/// Writes the RDB type and the value.
-pub(crate) fn save(out: &mut Vec<u8>, value: &ModuleValue, string: WriteString) {
+/// Writes the RDB type and the value. Only a file needs the `key`.
+pub(crate) fn save(out: &mut Vec<u8>, key: &[u8], value: &ModuleValue, string: WriteString) {
     out.push(MODULE);
     write_length(out, ModuleId::of(value.module_type()).0);
     value.save(&mut |field| match field {
@@ -72,6 +72,10 @@ pub(crate) fn save(out: &mut Vec<u8>, value: &ModuleValue, string: WriteString) 
         Field::Bytes(bytes) => {
             out.push(STRING);
             string(out, &bytes);
+        }
+        Field::KeyName => {
+            out.push(STRING);
+            string(out, key);
         }
     });
     out.push(END);

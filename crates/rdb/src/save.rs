@@ -22,7 +22,7 @@ pub(crate) fn save_value(out: &mut Vec<u8>, value: &Value, string: WriteString) 
         Value::Collection(Collection::SortedSet(set)) => save_sorted_set(out, set, string),
         Value::Collection(Collection::Stream(stream)) => crate::stream::save(out, stream, string),
         Value::Collection(Collection::Hash(hash)) => save_hash(out, hash, string),
-        Value::Collection(Collection::Module(value)) => crate::module::save(out, value, string),
+        Value::Collection(Collection::Module(value)) => crate::module::save(out, b"", value, string),
     }
 }
 

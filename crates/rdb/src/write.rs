@@ -121,7 +121,7 @@ pub(crate) fn write_value(key: &FrozenKey<'_>, from: usize, output: &mut ValueOu
         (None, Some(Collection::Hash(hash))) => write_hash(hash, from, output),
         (None, Some(Collection::Stream(stream))) => write_stream(stream, from, output),
         (None, Some(Collection::Module(value))) => {
-            module::save(output.out, value, output.string);
+            module::save(output.out, key.key, value, output.string);
             None
         }
         (None, None) => unreachable!("a value is a string or a collection"),

@@ -115,7 +115,9 @@ impl Replica {
 
     /// Sets the hash function key of the keyspace. Call it before the Raft group is opened, while there is no data.
     pub fn begin(&self, hash_key: [u64; 2]) {
-        self.shard.data.write().keyspace = Keyspace::new(KeyspaceSettings::new(hash_key));
+        let mut data = self.shard.data.write();
+        data.keyspace = Keyspace::new(KeyspaceSettings::new(hash_key));
+        data.publish_fence();
     }
 
     /// Stores the Raft group after it was opened.

@@ -291,7 +291,8 @@ impl<C: Clock> Apply<C> {
         // The snapshot may or may not contain the entries of this replica's sealed batches.
         self.shard.abandon();
         self.shard.backlog.restart(feed.as_ref());
-        let data = Data { keyspace, fence, scripts, migrations, import, feed, transactions };
+        let mut data = Data { keyspace, fence, scripts, migrations, import, feed, transactions };
+        data.publish_fence();
         let old = std::mem::replace(&mut *self.shard.data.write(), data);
         self.shard.renew_interest();
         self.shard.report_all_changed();

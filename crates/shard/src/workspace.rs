@@ -100,11 +100,26 @@ impl Workspace {
         let positions = spec.keys(arguments).filter(|_| spec.has_keys()).into_iter().flatten();
         for (number, key) in positions.filter_map(|position| arguments.get(position)).enumerate() {
             self.open_key(data, database, key)?;
+            self.open_linked_keys(data, database, key)?;
             if let Some(target) = commands::target_database(spec, arguments) {
                 self.open_key(data, target, key)?;
             }
             if touches && spec.key_use(number, arguments).contains(KeySpecFlags::READ) || spec.name == "TOUCH" {
                 data.touch(&Context::of_entry(usize::from(database), self.part.time_ms, self.seed), key);
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies the keys that are linked with a key, directly or not. A transaction thus locks both ends of each link, and
+    /// a command that names neither end cannot reach a locked key.
+    fn open_linked_keys(&mut self, data: &Data, database: u8, key: &[u8]) -> Result<(), KeyRefusal> {
+        let context = Context::of_entry(usize::from(database), self.part.time_ms, 0);
+        let (mut pending, mut seen) = (self.keyspace.linked_keys(&context, key), BTreeSet::new());
+        while let Some(linked) = pending.pop() {
+            if data.serves(Slot::of_key(&linked)) && seen.insert(linked.clone()) {
+                self.open_key(data, database, &linked)?;
+                pending.extend(self.keyspace.linked_keys(&context, &linked));
             }
         }
         Ok(())

@@ -114,6 +114,7 @@ fn rename(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply
     if !keyspace.finds(context, from) {
         return Err(CommandError::NoSuchKey);
     }
+    keyspace.rename_links(context, from, to)?;
     move_value(keyspace, (context, from), (context, to), ["rename_from", "rename_to"]);
     reply.ok();
     Ok(())
@@ -127,6 +128,7 @@ fn renamenx(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, rep
     }
     let is_free = !keyspace.exists(context, to);
     if is_free {
+        keyspace.rename_links(context, from, to)?;
         move_value(keyspace, (context, from), (context, to), ["rename_from", "rename_to"]);
     }
     reply.integer(i64::from(is_free));
@@ -178,6 +180,7 @@ fn copy(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: 
     reply.integer(i64::from(found.is_some()));
     if let Some((value, expires_at_ms)) = found {
         keyspace.put_as_new(&target, to, value, expires_at_ms);
+        keyspace.clear_links(&target, to);
         keyspace.notify(&target, EventClass::Generic, "copy_to", to);
     }
     Ok(())

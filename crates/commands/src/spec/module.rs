@@ -11,7 +11,7 @@ pub struct Origin {
     pub module: &'static Module,
     /// The family within the module.
     pub family: &'static Family,
-    pub(super) command: &'static Command,
+    pub(crate) command: &'static Command,
 }
 
 impl Spec {
@@ -30,6 +30,7 @@ impl Spec {
         let written: &[_] = if matches!(keys, Keys::Counted { .. }) { &[WRITE, READ] } else { &[WRITE] };
         let (handler, flags, key_uses) = match command.handler {
             module_api::Handler::Read(read) => (Handler::Read(Reader::Module(read)), Flags::default(), &[][..]),
+            module_api::Handler::Query(query) => (Handler::Read(Reader::Query(query)), Flags::default(), &[][..]),
             module_api::Handler::Write(write) => (Handler::Write(Writer::Module(write)), Flags::default(), written),
             module_api::Handler::Grow(write) => (Handler::Write(Writer::Module(write)), Flags::DENYOOM, written),
             module_api::Handler::Container => (Handler::Container, Flags::default(), &[][..]),

@@ -15,9 +15,9 @@ const REASONS: &[(&str, &str)] = &[
 ];
 
 /// The name prefixes of the directives of the modules that Cairn lacks.
-const OF_MODULES: &[&str] = &["search-", "ts-", "vset-"];
+const OF_MODULES: &[&str] = &["search-", "vset-"];
 /// The name prefixes of the directives that set the defaults of a built-in module.
-const OF_BUILT_IN: &[&str] = &["bf-", "cf-", "json-"];
+const OF_BUILT_IN: &[&str] = &["bf-", "cf-", "json-", "ts-"];
 
 /// Whether `path` names the library of a module that is built in.
 pub(crate) fn is_built_in(path: &[u8]) -> bool {

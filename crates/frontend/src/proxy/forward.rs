@@ -109,12 +109,18 @@ impl Forwarder {
         let patience = &Patience::new(if needs_shards { self.timeout } else { self.timeout.min(INFO_TIMEOUT) });
         loop {
             let begun = Instant::now();
-            let round = match self.forward_queue.items.iter().position(|item| !item.is_answered()) {
+            let mut round = match self.forward_queue.items.iter().position(|item| !item.is_answered()) {
                 Some(next) if self.forward_queue.items[next].awaits_coordinator() => {
                     Box::pin(self.transact(next)).await
                 }
                 _ => self.round(patience).await,
             };
+            if let [query] = &mut self.forward_queue.items[..]
+                && query.spec.is_query()
+                && query.restart_incomplete_query(self.node.control.shard_map().as_ref())
+            {
+                round.has_progressed = false;
+            }
             if self.forward_queue.is_answered() {
                 break;
             }

@@ -35,6 +35,8 @@ pub(crate) enum Merge {
     Random,
     /// A page of SCAN. Its cursor stops at `bound`, the first slot of another shard.
     Page { bound: Option<Slot> },
+    /// The reply to this query, from the records that each shard has found.
+    Query(Vec<u8>),
     /// The end of a SCAN, which needs no shard.
     EndOfScan,
     /// The reply to EXEC, taken from the replies to MULTI, the queued commands and EXEC.
@@ -73,6 +75,16 @@ impl Merge {
             (Self::Info(text), None) => {
                 let shards: Vec<&[u8]> = replies.iter().map(|one| &one[..]).collect();
                 reply.verbatim(b"txt", key_counts::filled(text, &shards));
+            }
+            (Self::Query(raw), None) => {
+                let mut ranges = resp::ArgumentRanges::default();
+                let arguments = resp::parse_stored(raw, &mut ranges).expect("it was written as a command");
+                commands::merge_parts(
+                    commands::resolve(arguments).expect("it was resolved"),
+                    arguments,
+                    replies,
+                    reply,
+                );
             }
             (Self::EndOfScan, None) => {
                 reply.array(2);

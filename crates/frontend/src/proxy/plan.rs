@@ -58,6 +58,15 @@ impl Plan {
         Self { parts: vec![Part { raw: raw.to_vec(), to, replies: 1 }], merge: Merge::First }
     }
 
+    /// Plans a query, which has a part on each shard.
+    pub(crate) fn of_query(arguments: Arguments<'_>, shard_map: &ShardMap) -> Self {
+        let (part, merge) = (commands::query_part(arguments), Merge::Query(arguments.raw().to_vec()));
+        match shard_map.shards().is_empty() {
+            true => Self { merge, ..Self::whole(&part, anywhere(shard_map)) },
+            false => Self::on_all(&part, shard_map, merge),
+        }
+    }
+
     pub(crate) fn on_all(raw: &[u8], shard_map: &ShardMap, merge: Merge) -> Self {
         let part = |shard| Part { raw: raw.to_vec(), to: Destination::Shard(shard), replies: 1 };
         Self { parts: shard_map.shards().into_iter().map(part).collect(), merge }

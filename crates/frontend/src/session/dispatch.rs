@@ -50,8 +50,10 @@ impl Session {
         }
         let audit = self.audit_before(spec, sent, exchange);
         let mut rewritten = None;
-        let arguments =
-            databases::hide_unconfigured_databases(spec, sent, self.context.open_databases(), &mut rewritten);
+        let arguments = match spec.is_query() {
+            true => self.restrict_query(spec, sent, &mut rewritten),
+            false => databases::hide_unconfigured_databases(spec, sent, self.context.open_databases(), &mut rewritten),
+        };
 
         let next = if let Some(next) = self.route(spec, arguments, reading, exchange) {
             next
@@ -74,6 +76,23 @@ impl Session {
         next
     }
 
+    /// Limits a query to the keys that the user may read, which no check of the arguments can do.
+    fn restrict_query<'a>(
+        &self,
+        spec: &Spec,
+        arguments: Arguments<'a>,
+        rewritten: &'a mut Option<(Vec<u8>, resp::ArgumentRanges)>,
+    ) -> Arguments<'a> {
+        let (user, database) = (self.login.user(), self.context.database());
+        // The proxy has limited the query of a backend connection.
+        if self.client.is_backend() || user.may_read_all_keys(spec, arguments, database) {
+            return arguments;
+        }
+        let restricted = commands::restrict_query(arguments, &user.readable_keys(spec, arguments, database));
+        let (raw, ranges) = rewritten.insert((restricted, resp::ArgumentRanges::default()));
+        resp::parse_stored(raw, ranges).expect("just written")
+    }
+
     /// Routes a command in a cluster or through the proxy. `None`: the command continues on the current replica.
     fn route(
         &mut self,
@@ -88,6 +107,9 @@ impl Session {
             self.route_proxy(spec, arguments, exchange)?
         } else {
             self.node.control.cluster()?;
+            if spec.is_query() && !self.multi.is_open() {
+                return Some(self.forward_query(spec, arguments, exchange));
+            }
             self.route_command(spec, arguments, reading, exchange)?
         };
         if let Next::Deferred(_) = next {

@@ -48,7 +48,8 @@ const ALL_KEYS_IN_TRANSACTION: &str =
 /// A session's proxy state. The session belongs to a proxy client, to a backend connection, or to an ordinary client,
 /// which needs none of it.
 pub(crate) struct ProxyState {
-    /// For a proxy client: its backend connections to the leaders.
+    is_proxy_client: bool,
+    /// The backend connections to the leaders. An ordinary client of a cluster gets them with its first query.
     links: Option<Box<BackendLinks>>,
     /// An earlier part of the client's current pipeline has waited for `proxy-timeout` in vain. The rest does not wait
     /// again for a shard without a leader.
@@ -66,7 +67,7 @@ impl ProxyState {
         let is_proxy_client = proxy_port != 0 && client.backend_context.is_none() && port == Some(proxy_port);
         let links = (is_proxy_client && node.control.has_peers() || node.control.upstream().is_some())
             .then(|| Box::new(BackendLinks::new(node, client.id)));
-        Self { links, has_waited: false, splits: false, backend_session: None }
+        Self { is_proxy_client: links.is_some(), links, has_waited: false, splits: false, backend_session: None }
     }
 
     fn forget_watch(&mut self) {
@@ -75,7 +76,7 @@ impl ProxyState {
 
     /// Whether the client is a proxy client, which does not see the cluster.
     pub(crate) fn is_proxy_client(&self) -> bool {
-        self.links.is_some()
+        self.is_proxy_client
     }
 
     /// Whether the client is a proxy client, and the cluster has data outside of this node's home shard. A copy of the
@@ -133,6 +134,7 @@ impl Session {
             Handler::Node(NodeCommand::Save | NodeCommand::BackgroundSave | NodeCommand::LastSave) => {
                 self.proxy.is_proxy_of_other_shards(&self.node).then(|| self.forward_command(spec, arguments, exchange))
             }
+            _ if spec.is_query() => Some(self.forward_query(spec, arguments, exchange)),
             Handler::Session(SessionCommand::Watch) | Handler::Read(_) | Handler::Write(_) => {
                 Some(self.forward_command(spec, arguments, exchange))
             }
@@ -178,6 +180,25 @@ impl Session {
         }
         self.show(spec, arguments);
         Next::Command
+    }
+
+    /// Sends a query to all shards, also for a client of a cluster's normal port. The query is forwarded alone, because
+    /// it may have to run again, and must not see the client's later writes.
+    pub(super) fn forward_query(
+        &mut self,
+        spec: &'static Spec,
+        arguments: Arguments<'_>,
+        exchange: &mut Exchange,
+    ) -> Next {
+        if exchange.must_wait() {
+            return Next::Replies;
+        }
+        let Some(shard_map) = self.shard_map() else { return self.multi.refuse(DOWN.to_owned(), false, exchange) };
+        self.proxy.links.get_or_insert_with(|| Box::new(BackendLinks::new(&self.node, self.client.id)));
+        exchange.commands += 1;
+        self.profile.set_last_command(Some(spec));
+        exchange.forward_queue.push(spec, Plan::of_query(arguments, &shard_map), Effect::None);
+        Next::Deferred(Deferred::Blocking(Box::new(BlockingCommand { spec, timeout: None, reads: None })))
     }
 
     /// Whether a command runs a script that goes to the coordinator whatever its declared keys are. Only the coordinator

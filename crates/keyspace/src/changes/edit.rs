@@ -8,6 +8,7 @@ use crate::changes::events::EventClass;
 use crate::context::Context;
 use crate::error::DataError;
 use crate::keyspace::{KeyLocation, Keyspace};
+use crate::labels::Labels;
 use crate::layout::part::NewBody;
 use crate::layout::record::Body;
 use crate::values::collection::CollectionValue;
@@ -45,7 +46,7 @@ enum ValueStorage {
     Record,
     /// Out of line, at index `location` among the values of the key's partition. `bytes` is the memory that was counted
     /// for the value.
-    OutOfLine { location: u32, bytes: usize, expires_at_ms: Option<u64> },
+    OutOfLine { location: u32, bytes: usize, expires_at_ms: Option<u64>, labels: Option<Labels> },
 }
 
 impl Keyspace {
@@ -103,9 +104,11 @@ impl Keyspace {
         };
         let (value, home) = match found.record.body {
             Body::OutOfLine { value_type, location: at } if value_type == T::TYPE => {
-                let value = T::from_collection(self.part_mut(location).lift(at)).expect("the key's tag names the type");
+                let lifted = self.part_mut(location).lift(at);
+                let labels = lifted.labels().cloned();
+                let value = T::from_collection(lifted).expect("the key's tag names the type");
                 let (bytes, expires_at_ms) = (value.allocated_bytes(), value.next_expiry_ms());
-                (value, ValueStorage::OutOfLine { location: at, bytes, expires_at_ms })
+                (value, ValueStorage::OutOfLine { location: at, bytes, expires_at_ms, labels })
             }
             Body::PackedHash { block } => {
                 (Arc::new(T::of_block(block).ok_or(DataError::WrongType)?), ValueStorage::Record)
@@ -209,7 +212,8 @@ impl<T: CollectionValue> Edit<'_, T> {
                     return true;
                 }
             }
-            Some(ValueStorage::OutOfLine { location: at, bytes, expires_at_ms: before_ms }) => {
+            Some(ValueStorage::OutOfLine { location: at, bytes, expires_at_ms: before_ms, labels }) => {
+                self.keyspace.database_mut(location).labels.change(key, labels.as_ref(), collection.labels());
                 self.keyspace.part_mut(location).put_back(at, collection);
                 let database = self.keyspace.database_mut(location);
                 database.account(location.slot, bytes, after);

@@ -8,6 +8,7 @@ use crate::changes::edit::Edit;
 use crate::context::Context;
 use crate::digest::Digest;
 use crate::error::DataError;
+use crate::labels::Labels;
 use crate::values::collection::{CollectionValue, StoredOutOfLine, Value, ValueType, collection_variant};
 use crate::values::module::{Field, ModuleData, ModuleValue};
 
@@ -39,6 +40,7 @@ impl CollectionValue for ModuleValue {
             Field::Float(number) => digest.number(number.to_bits().into()),
             Field::Double(number) => digest.number(number.to_bits()),
             Field::Bytes(bytes) => digest.bytes(&bytes),
+            Field::KeyName => (),
         });
     }
 
@@ -76,6 +78,32 @@ impl Keyspace {
         let Some(edit) = self.edit::<ModuleValue>(context, key)? else { return Ok(None) };
         edit.downcast::<T>()?;
         Ok(Some(ModuleEdit(edit, PhantomData)))
+    }
+
+    /// Like [`Self::read_module`], but does not count as an access. `None` also for a key of another type.
+    pub fn peek_module<T: ModuleData>(&self, context: &Context, key: &[u8]) -> Option<&T> {
+        self.peek(context, key)?.value::<ModuleValue>().ok()?.downcast().ok()
+    }
+
+    /// The keys whose label `name` has one of these values, in ascending order. Keys that have expired are among them.
+    pub fn labelled_keys(&self, context: &Context, name: &[u8], values: &[&[u8]]) -> Vec<&[u8]> {
+        let Some(database) = &self.databases[context.database] else { return Vec::new() };
+        let mut keys: Vec<&[u8]> = if database.labels.is_absent {
+            let has_label = |labels: &Labels| labels.iter().any(|label| label.0 == name && values.contains(&label.1));
+            let labelled = database.spans().flat_map(|(_, span)| span.labelled());
+            labelled.filter(|(_, labels)| has_label(labels)).map(|(key, _)| key).collect()
+        } else {
+            database.labels.sets(name, values).into_iter().flatten().map(|key| &key[..]).collect()
+        };
+        keys.sort_unstable();
+        keys.dedup();
+        keys
+    }
+
+    /// A quick estimate of how many keys [`Self::labelled_keys`] returns.
+    pub fn count_labelled(&self, context: &Context, name: &[u8], values: &[&[u8]]) -> usize {
+        let sets = self.databases[context.database].iter().flat_map(|database| database.labels.sets(name, values));
+        sets.map(|keys| keys.len()).sum()
     }
 
     /// Stores a value at a key, and keeps the key's TTL.

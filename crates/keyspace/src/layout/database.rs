@@ -3,6 +3,7 @@
 use slot::Slot;
 use triomphe::Arc;
 
+use crate::labels::LabelIndex;
 use crate::layout::expiry_index::ExpiryIndex;
 use crate::layout::part::{HashedRecord, Partition};
 use crate::layout::span::{SPAN_COUNT, SlotSpan, position, span_of};
@@ -17,6 +18,7 @@ pub struct Database {
     pub(crate) expiries: ExpiryIndex,
     /// For each hash with expiring fields, the earliest of their expiry times.
     pub(crate) field_expiries: ExpiryIndex,
+    pub(crate) labels: LabelIndex,
     /// The memory of the key records, the pointers to them, and the out-of-line values, in bytes.
     pub(crate) allocated_bytes: usize,
     /// The allocated bytes of each span, so that a span can move to another database without reading its keys.
@@ -30,6 +32,7 @@ impl Database {
             counts: Counts::zeros(usize::from(slot::SLOT_COUNT)),
             expiries: ExpiryIndex::default(),
             field_expiries: ExpiryIndex::default(),
+            labels: LabelIndex::default(),
             allocated_bytes: 0,
             span_bytes: vec![0; SPAN_COUNT],
         }
@@ -42,6 +45,7 @@ impl Database {
             counts: self.counts.clone(),
             expiries: self.expiries.totals(),
             field_expiries: self.field_expiries.totals(),
+            labels: LabelIndex::ABSENT,
             allocated_bytes: self.allocated_bytes,
             span_bytes: self.span_bytes.clone(),
         }

@@ -17,6 +17,7 @@
 use slot::{SLOT_COUNT, Slot};
 use triomphe::Arc;
 
+use crate::labels::Labels;
 use crate::layout::part::Partition;
 use crate::layout::records::StoredRecord;
 
@@ -70,6 +71,14 @@ struct PartitionRange {
 }
 
 impl SlotSpan {
+    /// The keys that have labels. This reads every key of the span.
+    pub(crate) fn labelled(&self) -> impl Iterator<Item = (&[u8], &Labels)> {
+        self.parts_from(0).flat_map(|part| {
+            let records = (0..part.len()).map(|index| part.record(index));
+            records.filter_map(|record| Some((record.key, part.value(record.location()?).labels()?)))
+        })
+    }
+
     /// A span without keys.
     pub(crate) fn new() -> Self {
         Self { parts: vec![PartitionRange { start: 0, part: Arc::default() }] }

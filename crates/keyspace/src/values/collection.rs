@@ -174,6 +174,11 @@ macro_rules! with_value {
 }
 
 impl Collection {
+    /// The labels of the value, if its type has any.
+    pub(crate) fn labels(&self) -> Option<&crate::labels::Labels> {
+        if let Self::Module(value) = self { value.labels() } else { None }
+    }
+
     /// Copies a packed hash out of the bytes in its key's record.
     pub(crate) fn of_block(block: &[u8]) -> Self {
         Self::Hash(Arc::new(HashValue::of_block(block).expect("only small hashes are stored as blocks")))

@@ -8,6 +8,7 @@ use std::any::Any;
 use std::borrow::Cow;
 
 use crate::error::DataError;
+use crate::labels::Labels;
 
 /// A module's data type, as RDB identifies it.
 pub struct ModuleType {
@@ -41,6 +42,8 @@ pub enum Field<'a> {
     Double(f64),
     /// A string of at most [`crate::STRING_BYTES_MAX`] bytes.
     Bytes(Cow<'a, [u8]>),
+    /// The name of the value's key, which Redis needs in a file. Elsewhere it is an empty string. It loads as `Bytes`.
+    KeyName,
 }
 
 impl Field<'_> {
@@ -51,6 +54,7 @@ impl Field<'_> {
             Self::Float(number) => Field::Float(number),
             Self::Double(number) => Field::Double(number),
             Self::Bytes(bytes) => Field::Bytes(Cow::Owned(bytes.into_owned())),
+            Self::KeyName => Field::KeyName,
         }
     }
 }
@@ -65,6 +69,19 @@ pub trait ModuleData: Clone + Send + Sync + 'static {
     /// Lists the fields from which [`ModuleType::load`] rebuilds the value. No command may be able to tell the two
     /// values apart, except by their memory usage: one replica has the first, and a restarted one has the second.
     fn save(&self, write: &mut dyn FnMut(Field<'_>));
+
+    /// The labels by which [`crate::Keyspace::labelled_keys`] finds the value.
+    fn labels(&self) -> Option<&Labels> {
+        None
+    }
+
+    /// The other keys that commands on this value may use: see `links.rs`.
+    fn linked_keys(&self) -> Vec<&[u8]> {
+        Vec::new()
+    }
+
+    /// Replaces one of the [`Self::linked_keys`], or removes it.
+    fn relink(&mut self, _from: &[u8], _to: Option<&[u8]>) {}
 }
 
 /// The object-safe form of [`ModuleData`].
@@ -73,6 +90,9 @@ trait Erased: Any + Send + Sync {
     fn module_type(&self) -> &'static ModuleType;
     fn allocated_bytes(&self) -> usize;
     fn save(&self, write: &mut dyn FnMut(Field<'_>));
+    fn labels(&self) -> Option<&Labels>;
+    fn linked_keys(&self) -> Vec<&[u8]>;
+    fn relink(&mut self, from: &[u8], to: Option<&[u8]>);
 }
 
 impl<T: ModuleData> Erased for T {
@@ -90,6 +110,18 @@ impl<T: ModuleData> Erased for T {
 
     fn save(&self, write: &mut dyn FnMut(Field<'_>)) {
         ModuleData::save(self, write);
+    }
+
+    fn labels(&self) -> Option<&Labels> {
+        ModuleData::labels(self)
+    }
+
+    fn linked_keys(&self) -> Vec<&[u8]> {
+        ModuleData::linked_keys(self)
+    }
+
+    fn relink(&mut self, from: &[u8], to: Option<&[u8]>) {
+        ModuleData::relink(self, from, to);
     }
 }
 
@@ -124,6 +156,18 @@ impl ModuleValue {
 
     pub(crate) fn data_bytes(&self) -> usize {
         self.0.as_deref().map_or(0, Erased::allocated_bytes)
+    }
+
+    pub(crate) fn labels(&self) -> Option<&Labels> {
+        self.0.as_deref()?.labels()
+    }
+
+    pub(crate) fn linked_keys(&self) -> Vec<&[u8]> {
+        self.data().linked_keys()
+    }
+
+    pub(crate) fn relink(&mut self, from: &[u8], to: Option<&[u8]>) {
+        self.0.iter_mut().for_each(|data| data.relink(from, to));
     }
 
     pub(crate) fn downcast<T: ModuleData>(&self) -> Result<&T, DataError> {

@@ -252,7 +252,8 @@ fn write_key(
     }
     // In a file, the key's name goes between the value's type byte and the rest of the value.
     let type_at = output.out.len();
-    if !is_big(key) && (output.field_ttls == FieldTtls::Valkey || !has_field_expiries(key)) {
+    let is_of_module = matches!(key.collection.as_deref(), Some(Collection::Module(_)));
+    if !is_of_module && !is_big(key) && (output.field_ttls == FieldTtls::Valkey || !has_field_expiries(key)) {
         if let Some(now_ms) = producers_ms {
             save_with_producers(output.out, &key.to_value(), now_ms, string);
         } else {

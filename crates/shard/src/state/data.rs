@@ -40,7 +40,7 @@ impl Data {
     /// The data of a new shard.
     pub(crate) fn new(keyspace: Keyspace, fence: Fence) -> Self {
         let (scripts, migrations) = (Scripts::default(), SlotMigrations::default());
-        Self {
+        let mut data = Self {
             keyspace,
             fence,
             scripts,
@@ -48,7 +48,14 @@ impl Data {
             migrations,
             feed: None,
             transactions: TransactionTable::default(),
-        }
+        };
+        data.publish_fence();
+        data
+    }
+
+    /// Tells the keyspace which slots are served. Call it after the fence or the keyspace was replaced.
+    pub(crate) fn publish_fence(&mut self) {
+        self.keyspace.set_served_slots(self.fence.version().map(|_| self.open_slots()));
     }
 
     /// The version of the libraries of functions; 0 if there never were any.
@@ -144,6 +151,7 @@ pub(crate) fn change_fence(data: &mut Data, words: Arguments<'_>) -> bool {
         let Some(mut next) = FencedSlots::parse(words) else { return false };
         data.migrations.subtract_closed(&mut next.slots);
         data.fence.change(next);
+        data.publish_fence();
         return true;
     }
     let number = |index| std::str::from_utf8(words.get(index)?).ok()?.parse().ok();
@@ -153,6 +161,7 @@ pub(crate) fn change_fence(data: &mut Data, words: Arguments<'_>) -> bool {
         let accesses = data.keyspace.accesses();
         settings.hash_key = [first, second];
         data.keyspace = Keyspace::new(settings);
+        data.publish_fence();
         data.keyspace.set_accesses(accesses);
         data.keyspace.remove_expired(clock_ms, 0);
     }

@@ -47,6 +47,7 @@ fn take_slots<C: Clock>(turn: &mut Turn<'_, C>, next: SlotAssignment) {
     data.migrations.running = running.map(|(number, _)| *number).collect();
     data.migrations.subtract_closed(&mut slots);
     data.fence = Fence::Slots(Box::new(FencedSlots { version, slots }));
+    data.publish_fence();
     if has_moved {
         turn.end_feed();
     }
@@ -90,6 +91,7 @@ fn close(data: &mut Data, words: Arguments<'_>) -> Applied {
         && fenced.slots.contains_all(&slots)
     {
         fenced.slots.subtract(&slots);
+        data.publish_fence();
         data.migrations.closed.insert(number, slots);
     }
     Ok(())

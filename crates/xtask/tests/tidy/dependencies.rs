@@ -69,9 +69,10 @@ const ROWS: &[Row] = &[
         libraries: &["libm"],
         pure: true,
     },
+    Row { name: "timeseries", uses: &["keyspace", "module_api", "resp"], tests_use: &[], libraries: &[], pure: true },
     Row {
         name: "modules",
-        uses: &["keyspace", "module_api", "json", "probabilistic"],
+        uses: &["keyspace", "module_api", "json", "probabilistic", "timeseries"],
         tests_use: &[],
         libraries: &[],
         pure: true,

@@ -80,6 +80,7 @@ pub(super) fn restore(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
             k.delete(context, key);
         }
         Some(value) => {
+            k.check_links(key, &value)?;
             k.put_as_new(context, key, value, expires_at_ms);
             k.notify(context, EventClass::Generic, "restore", key);
         }

@@ -52,7 +52,9 @@ impl<'a> Command<'a> {
 /// Creates an empty keyspace on this node.
 pub(super) fn scratch_keyspace(attempt: &Attempt<'_, '_>) -> Keyspace {
     let random = &attempt.sender.node.control.random;
-    Keyspace::new(Settings::new([random.next_u64(), random.next_u64()]))
+    let mut keyspace = Keyspace::new(Settings::new([random.next_u64(), random.next_u64()]));
+    keyspace.set_served_slots(attempt.sender.node.control.serves_cluster().then(slot::SlotSet::new));
+    keyspace
 }
 
 pub(super) fn is_error(reply: &[u8]) -> bool {

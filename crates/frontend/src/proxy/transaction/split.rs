@@ -50,15 +50,17 @@ fn with_keys(command: Command<'_>, positions: &[usize]) -> Operation {
     command.derive(head.chain(keys).chain(arguments.between(end..arguments.len())))
 }
 
-/// Runs MGET, MSET, DEL, UNLINK, EXISTS, TOUCH or JSON.MGET.
+/// Runs MGET, MSET, DEL, UNLINK, EXISTS, TOUCH, JSON.MGET or TS.MADD.
 pub(super) async fn run_on_each_shard(attempt: &mut Attempt<'_, '_>, command: Command<'_>) -> Result<Bytes, Stop> {
     let shares = by_shard(attempt, command)?;
-    let indexes = |(_, positions): &Share| positions.iter().map(|position| position - 1).collect();
+    let step = command.spec.keys(command.arguments).expect("the command has keys").step;
+    let indexes = |(_, positions): &Share| positions.iter().map(|position| (position - 1) / step).collect();
     let merge = match command.spec.name {
         "MSET" if command.arguments.len().is_multiple_of(2) => return Ok(command.reply_without_keys(attempt)),
         "MSET" => Merge::Last,
         "JSON.MGET" if is_error(&command.reply_without_keys(attempt)) => return Ok(command.reply_without_keys(attempt)),
-        "MGET" | "JSON.MGET" => Merge::Positions(shares.iter().map(indexes).collect()),
+        "TS.MADD" if command.arguments.len() % 3 != 1 => return Ok(command.reply_without_keys(attempt)),
+        "MGET" | "JSON.MGET" | "TS.MADD" => Merge::Positions(shares.iter().map(indexes).collect()),
         _ => Merge::Sum,
     };
     let replies = attempt.run(shares.iter().map(|(shard, at)| (*shard, with_keys(command, at))).collect()).await?;

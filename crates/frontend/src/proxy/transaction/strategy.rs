@@ -33,7 +33,7 @@ pub(super) enum Strategy {
 impl Strategy {
     pub(super) fn of(spec: &Spec) -> Self {
         match spec.name {
-            "MGET" | "MSET" | "DEL" | "UNLINK" | "EXISTS" | "TOUCH" | "JSON.MGET" => Self::Split,
+            "MGET" | "MSET" | "DEL" | "UNLINK" | "EXISTS" | "TOUCH" | "JSON.MGET" | "TS.MADD" => Self::Split,
             "JSON.MSET" => Self::SplitUnlessAnyFails,
             "MSETNX" | "MSETEX" => Self::SplitIfAllSucceed,
             "LMPOP" | "BLMPOP" | "BLPOP" | "BRPOP" | "ZMPOP" | "BZMPOP" | "BZPOPMIN" | "BZPOPMAX" => Self::FirstPop,
@@ -127,8 +127,9 @@ mod tests {
         assert_eq!(
             names.join(" "),
             "BITOP CMS.MERGE COPY GEORADIUS GEORADIUSBYMEMBER GEOSEARCHSTORE LCS PFCOUNT PFMERGE RENAME RENAMENX SDIFF SDIFFCARD \
-             SDIFFSTORE SINTER SINTERCARD SINTERSTORE SORT SORT_RO SUNION SUNIONCARD SUNIONSTORE TDIGEST.MERGE ZDIFF \
-             ZDIFFSTORE ZINTER ZINTERCARD ZINTERSTORE ZRANGESTORE ZUNION ZUNIONSTORE"
+             SDIFFSTORE SINTER SINTERCARD SINTERSTORE SORT SORT_RO SUNION SUNIONCARD SUNIONSTORE TDIGEST.MERGE \
+             TS.CREATERULE TS.DELETERULE ZDIFF ZDIFFSTORE ZINTER ZINTERCARD \
+             ZINTERSTORE ZRANGESTORE ZUNION ZUNIONSTORE"
         );
     }
 }

@@ -42,6 +42,8 @@ pub(super) async fn run_on_copies(attempt: &mut Attempt<'_, '_>, command: Comman
     copies.fetch(attempt, needs_value).await?;
     let of_patterns = copies.keys_of_patterns()?;
     copies.fetch(attempt, of_patterns.into_iter().map(|key| (key, true)).collect()).await?;
+    let linked = copies.linked_keys();
+    copies.fetch(attempt, linked).await?;
 
     copies.keyspace.track_changes(true);
     copies.keyspace.report_events(EventClasses::parse(b"AE").expect("these are letters of the directive"));
@@ -89,6 +91,14 @@ impl Copies<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The keys that are linked with the command's keys, and are not copied yet.
+    fn linked_keys(&self) -> BTreeMap<Key, bool> {
+        let database = self.command.operation.database;
+        let context = Context::of_entry(usize::from(database), NOW_MS, 0);
+        let linked = self.command.keys().flat_map(|(_, key)| self.keyspace.linked_keys(&context, key));
+        linked.filter(|key| !self.keyspace.exists(&context, key)).map(|key| ((database, key), true)).collect()
     }
 
     /// The keys that the patterns of SORT form from its elements.
