@@ -1,5 +1,6 @@
 //! The data types and commands that modules add.
 
+mod arrays_and_vectors;
 mod every_type;
 mod json;
 mod probabilistic;

@@ -103,10 +103,10 @@ fn a_missing_right_refuses_the_import_by_name() {
 
 #[test]
 fn a_type_that_cairn_lacks_refuses_the_import_or_is_listed() {
-    let (tool, source, target) = (Tool::new(), Valkey::start_redis_8(&SOURCE), Server::start(&DEBUG));
-    fill(&mut source.client(), &["SET a 1", "ARSET seats 3 taken", "HSETEX h EX 1000 FIELDS 1 f v"]);
+    let (tool, source, target) = (Tool::new(), Valkey::start_with_foreign_module(&SOURCE), Server::start(&DEBUG));
+    fill(&mut source.client(), &["SET a 1", "FOREIGN.SET seats", "HSETEX h EX 1000 FIELDS 1 f v"]);
     let import = format!("import redis://{} --into {}", address(source.port), address(target.port));
-    tool.fails(&import, &["\"seats\" in database 0", "array", "--skip-unsupported", "Nothing was changed"]);
+    tool.fails(&import, &["\"seats\" in database 0", "foreign00", "--skip-unsupported", "Nothing was changed"]);
     assert_eq!(size(&target), Value::Integer(0));
     tool.does(
         &format!("{import} --skip-unsupported"),

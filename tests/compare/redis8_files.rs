@@ -87,19 +87,21 @@ fn a_stream_keeps_its_producers_when_its_slot_migrates() {
 
 #[test]
 fn a_type_that_cairn_lacks_is_refused_by_key_or_listed() {
-    let redis = Valkey::start_redis_8(&LOGGING);
+    let redis = Valkey::start_with_foreign_module(&LOGGING);
     let mut there = redis.client();
-    fill(&mut there, &["SET kept 1", "SELECT 2", "ARINSERT cells a 1 2.5 a-string-that-is-not-short", "SAVE"]);
+    fill(&mut there, &["SET kept 1", "SELECT 2", "FOREIGN.SET cells", "SAVE"]);
     let (dump, log) = (redis.directory().join("dump.rdb"), redis.directory().join("appendonlydir"));
     let said = refusal(&dump);
-    for part in ["key \"cells\" in database 2", "type array", "--skip-unsupported", "import-skip-unsupported yes"] {
+    for part in
+        ["key \"cells\" in database 2", "module type foreign00", "--skip-unsupported", "import-skip-unsupported yes"]
+    {
         assert!(said.contains(part), "{said}");
     }
-    assert!(refusal(&log).contains("key \"cells\" in database 2: the command ARINSERT"));
-    fill(&mut there, &["DEL cells", "VADD vectors VALUES 2 1 2 element", "SAVE"]);
-    assert!(refusal(&dump).contains("key \"vectors\" in database 2: its module type vectorset"));
+    assert!(refusal(&log).contains("key \"cells\" in database 2: the command FOREIGN.SET"));
+    fill(&mut there, &["DEL cells", "FOREIGN.SET vectors", "SAVE"]);
+    assert!(refusal(&dump).contains("key \"vectors\" in database 2: its module type foreign00"));
 
-    fill(&mut there, &["ARSET sparse 100000 x", "RENAME sparse renamed", "SET also 2", "SAVE"]);
+    fill(&mut there, &["FOREIGN.SET sparse", "RENAME sparse renamed", "SET also 2", "SAVE"]);
     for file in [dump, log] {
         let mut cairn = load(&file, &SKIP);
         assert_eq!(contents(&mut cairn.client()).keys().collect::<Vec<_>>(), ["0 kept", "2 also"]);

@@ -82,6 +82,16 @@ impl Valkey {
         Self::start_binary(&redis_8_binary(), arguments)
     }
 
+    /// Starts a real redis-server 8.8 with `foreign_module.c`, whose type and command Cairn lacks.
+    pub(crate) fn start_with_foreign_module(arguments: &[&str]) -> Self {
+        let (directory, source) =
+            (Directory::new(), concat!(env!("CARGO_MANIFEST_DIR"), "/tests/harness/foreign_module.c"));
+        let library = directory.join("foreign.so").display().to_string();
+        let built = Command::new("cc").args(["-shared", "-fPIC", "-o", &library, source]).status();
+        assert!(built.expect("a C compiler is installed").success());
+        Self::start_redis_8(&[arguments, &["--loadmodule", &library]].concat())
+    }
+
     fn start_binary(binary: &Path, arguments: &[&str]) -> Self {
         let (port, directory) = (free_port(), Directory::new());
         let mut command = Command::new(binary);

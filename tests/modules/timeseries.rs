@@ -49,9 +49,11 @@ fn a_query_has_each_series_once_while_slots_migrate_and_fails_without_a_shard() 
                 assert_eq!(client.run("TS.QUERYINDEX kind=sensor"), expected);
             }
         });
-        let codes = moves.map(|line| operator.run(&line).0);
+        // A migration is settled a moment after it is done.
+        let settled = |line: &str| Some(operator.run(line)).filter(|outcome| !outcome.2.contains("is being moved"));
+        let outcomes = moves.map(|line| wait_for("the previous migration", || settled(&line)));
         is_done.store(true, Ordering::Relaxed);
-        assert!(reader.join().is_ok() && codes == [0; 4], "{codes:?}");
+        assert!(reader.join().is_ok() && outcomes.iter().all(|outcome| outcome.0 == 0), "{outcomes:?}");
     });
     for client in [&mut client, &mut proxy] {
         let replies = ["MULTI", "TS.QUERYINDEX kind=sensor", "EXEC"].map(|line| client.run(line));
@@ -115,7 +117,8 @@ fn the_change_feed_has_the_times_that_the_server_has_chosen_and_the_rules() {
     let mut import = std::process::Command::new(env!("CARGO_BIN_EXE_cairn-admin"));
     import.args(["import", &format!("redis://{}", address(source.port)), "--into", &address(target.port), "--follow"]);
     let _import = Process::start(import, &directory.join("log"));
-    for _ in 0..2 {
+    for line in ["PING", "PING", "RENAME mean average"] {
+        run_all(here, &[line]);
         for _ in 0..20 {
             run_all(
                 here,
@@ -129,6 +132,16 @@ fn the_change_feed_has_the_times_that_the_server_has_chosen_and_the_rules() {
         }
         wait_for("equal data", || (here.run("DEBUG DIGEST") == there.run("DEBUG DIGEST")).then_some(()));
     }
+}
+
+#[test]
+fn a_replayed_increment_without_a_time_gets_the_time_of_its_arrival() {
+    let (directory, target) = (Directory::new(), Server::start(&[]));
+    let log = directory.join("appendonly.aof");
+    std::fs::write(&log, "*3\r\n$9\r\nTS.INCRBY\r\n$1\r\nc\r\n$1\r\n1\r\n").expect("it is writable");
+    let mut import = std::process::Command::new(env!("CARGO_BIN_EXE_cairn-admin"));
+    assert!(import.arg("import").arg(log).args(["--into", &address(target.port)]).status().expect("it runs").success());
+    assert_eq!(target.client().run("TS.RANGE c 1700000000000 +").elements().len(), 1);
 }
 
 #[test]

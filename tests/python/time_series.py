@@ -1,5 +1,6 @@
 """redis-py's interface for time series. Arguments: port, `server`, `cluster` or `proxy`, and the protocol."""
 
+import functools
 import sys
 
 import redis
@@ -31,11 +32,14 @@ assert pairs(series.revrange("{t}raw", 0, 19, aggregation_type="max", bucket_siz
 assert series.delete("{t}raw", 0, 9) == 10
 assert pairs(series.range("{t}mean", "-", "+")) == [(10, 7.25)]
 assert series.incrby("visits", 2) > 0 and series.get("visits")[1] == 2
-assert series.info("{t}raw")["total_samples"] == 15
+assert series.info("{t}raw")["totalSamples" if PROTOCOL == 3 else "total_samples"] == 15
 
 keys = [f"sensor:{number}" for number in range(12)]
 for number, key in enumerate(keys):
     series.add(key, 1000, number, labels={"kind": "sensor", "floor": number % 2})
+if MODE == "cluster":
+    # redis-py cannot route a command without keys.
+    series.execute_command = functools.partial(client.execute_command, target_nodes=client.get_random_node())
 assert sorted(series.queryindex(["kind=sensor"])) == sorted(keys)
 assert len(series.mget(["kind=sensor", "floor!=1"])) == 6
 sums = by_key(series.mrange("-", "+", ["kind=sensor"], groupby="floor", reduce="sum"))

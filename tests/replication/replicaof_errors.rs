@@ -36,15 +36,15 @@ fn assert_not_acknowledged(here: &mut Client, there: &mut Client) {
 
 #[test]
 fn an_unknown_command_halts_replication_until_the_operator_acts() {
-    let (source, mut server) = (Valkey::start_redis_8(&SOURCE), Server::start(&DEBUG));
+    let (source, mut server) = (Valkey::start_with_foreign_module(&SOURCE), Server::start(&DEBUG));
     let (mut here, mut there) = (server.client(), source.client());
     let follow = format!("REPLICAOF 127.0.0.1 {}", source.port);
     fill(&mut there, &["SET before 1"]);
     fill(&mut here, &[&follow]);
     await_equal(&mut here, &mut there);
     assert!(server.process().output().contains("as many keys as its file: 1 in database 0"));
-    fill(&mut there, &["MULTI", "SET beside 1", "ARSET seats 3 taken", "EXEC", "SET after 1"]);
-    await_halt(&mut here, "ARSET");
+    fill(&mut there, &["MULTI", "SET beside 1", "FOREIGN.SET seats", "EXEC", "SET after 1"]);
+    await_halt(&mut here, "FOREIGN.SET");
     assert_not_acknowledged(&mut here, &mut there);
     assert_eq!(here.run("KEYS *").elements(), [Value::bulk("before")]);
     wait_for("the log line", || server.process().output().contains("has halted").then_some(()));
@@ -54,8 +54,8 @@ fn an_unknown_command_halts_replication_until_the_operator_acts() {
     await_equal(&mut here, &mut there);
     assert_eq!([info(&mut here, "cairn_replication_halted"), info(&mut there, "sync_full")], ["0", "2"]);
 
-    fill(&mut there, &["ARSET seats 3 taken"]);
-    await_halt(&mut here, "ARSET");
+    fill(&mut there, &["FOREIGN.SET seats"]);
+    await_halt(&mut here, "FOREIGN.SET");
     fill(&mut here, &["REPLICAOF NO ONE", "SET mine 1"]);
     assert_eq!(info(&mut here, "cairn_replication_halted"), "0");
     assert!(server.process().output().contains("LACKS writes of the source"));

@@ -11,12 +11,6 @@
 const COMMANDS: &[&str] = &[
     // Redis 6.
     "stralgo",
-    // Arrays of Redis 8.
-    "arcount", "ardel", "ardelrange", "arget", "argetrange", "argrep", "arinfo", "arinsert", "arlastitems", "arlen",
-    "armget", "armset", "arnext", "arop", "arring", "arscan", "arseek", "arset",
-    // Vector sets of Redis 8.
-    "vadd", "vcard", "vdim", "vemb", "vgetattr", "vinfo", "vismember", "vlinks", "vrandmember", "vrange", "vrem",
-    "vsetattr", "vsim",
     // RedisGears.
     "tfcall", "tfcallasync", "tfunction",
 ];
@@ -29,7 +23,7 @@ const MODULES: &[&str] = &[
     "ft", "_ft", "search", "timeseries", "graph", "ai", "rg", "redisgears_2", "ldap",
 ];
 
-const CATEGORIES: &[&str] = &["array", "search"];
+const CATEGORIES: &[&str] = &["search"];
 
 /// Whether a rule names a command or category that only Redis, Valkey or their modules have. `name` is in lower case
 /// and has no sign.

@@ -66,13 +66,13 @@ fn run(command: NodeCommand, arguments: Arguments<'_>, reply: &mut Reply) -> Com
 
 /// Writes the reply to MODULE LIST, which HELLO has too.
 pub fn write_modules(reply: &mut Reply) {
-    reply.array(modules::MODULES.len());
-    for module in modules::MODULES {
+    reply.array(modules::listed().count());
+    for (name, version) in modules::listed() {
         reply.map(4);
         reply.bulk("name");
-        reply.bulk(module.name);
+        reply.bulk(name);
         reply.bulk("ver");
-        reply.integer(module.version.into());
+        reply.integer(version.into());
         reply.bulk("path");
         reply.bulk("");
         reply.bulk("args");
@@ -99,7 +99,7 @@ fn list(args: &mut Args<'_>, reply: &mut Reply) -> CommandResult {
     let is_in = |spec: &Spec, category: &[u8]| {
         spec.categories().iter().any(|name| name.as_bytes()[1..].eq_ignore_ascii_case(category))
     };
-    let is_of = |spec: &Spec, module: &[u8]| spec.origin.is_some_and(|origin| origin.module.name.as_bytes() == module);
+    let is_of = |spec: &Spec, module: &[u8]| spec.module_name().is_some_and(|name| name.as_bytes() == module);
     // Subcommands are listed as well.
     let names: Vec<_> = rows()
         .filter(|spec| module.is_none_or(|module| is_of(spec, module)))

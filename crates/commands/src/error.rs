@@ -342,7 +342,7 @@ fn data_error(error: DataError) -> &'static str {
         DataError::NoSuchKey => "ERR no such key",
         DataError::IndexOutOfRange => "ERR index out of range",
         DataError::LinkAcrossSlots => {
-            "CROSSSLOT the key would be in another slot than a key that its compaction rule names"
+            "CROSSSLOT the key would be in another slot than a key that its compaction rule names: give both the same hash tag"
         }
     }
 }

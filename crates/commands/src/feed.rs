@@ -24,7 +24,7 @@ mod stream_state;
 mod streams;
 mod value;
 
-use keyspace::{Context, Expired, Keyspace, Semantics, TouchedKey};
+use keyspace::{Collection, Context, Expired, Keyspace, Semantics, TouchedKey};
 use resp::{Arguments, Value, parse_reply, write_command};
 
 use crate::spec::Spec;
@@ -213,8 +213,16 @@ impl FeedEncoder {
         }
         let (database, arguments) = (change.context.database, change.arguments);
         let put = |encoder: &mut Self, words: &[&[u8]]| encoder.push(database, words);
+        let is_of_module = |key: &TouchedKey| {
+            let found = keyspace.inspect_value(&quiet(change.context, key.database), &key.key);
+            matches!(found, Some((keyspace::Value::Collection(Collection::Module(_)), _)))
+        };
         match how {
             Propagation::Nothing => (),
+            // Redis cannot copy the values of most modules.
+            Propagation::Verbatim if change.spec.name == "COPY" && change.keys().any(is_of_module) => {
+                change.keys().for_each(|key| self.propagate_value(keyspace, change.context, key));
+            }
             Propagation::Verbatim | Propagation::Always => {
                 self.begin(database).extend_from_slice(arguments.raw());
             }

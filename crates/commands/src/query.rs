@@ -15,21 +15,12 @@ use module_api::{Args, Outcome, Query, Record, Records};
 use resp::{Arguments, Reply, Value};
 use slot::{Slot, SlotSet};
 
-use crate::spec::{Handler, Reader, Spec};
-
 const PART: &[u8] = b"\0part";
 const KEYS: &[u8] = b"\0keys";
 
 const NOT_READABLE: &str =
     "NOPERM current user doesn't have read permission to one or more keys that match the specified filter";
 const ONLY_A_PART: &str = "ERR Can not run multi sharded command inside a multi exec or lua";
-
-impl Spec {
-    /// Whether the command is a query.
-    pub fn is_query(&self) -> bool {
-        matches!(self.handler, Handler::Read(Reader::Query(_)))
-    }
-}
 
 /// Encodes a query so that it fails at a key that matches none of the patterns, which have no zero bytes.
 pub fn restrict_query(arguments: Arguments<'_>, patterns: &[&[u8]]) -> Vec<u8> {
@@ -49,8 +40,7 @@ pub fn slots_of_part(part: &[u8]) -> Option<SlotSet> {
 }
 
 /// Writes the reply to a query from the parts of all shards.
-pub fn merge_parts(spec: &Spec, arguments: Arguments<'_>, parts: &[impl AsRef<[u8]>], reply: &mut Reply) {
-    let Handler::Read(Reader::Query(query)) = spec.handler else { unreachable!("{} is no query", spec.name) };
+pub(crate) fn merge(query: &Query, arguments: Arguments<'_>, parts: &[impl AsRef<[u8]>], reply: &mut Reply) {
     let (mut args, mark) = (Args::new(arguments, 1 + instructions(arguments).count()), reply.mark());
     let result = match parts.iter().map(|part| records_of(part.as_ref())).collect::<Option<Vec<_>>>() {
         Some(parts) => write(query, &mut args, parts.into_iter().flatten().collect(), reply),

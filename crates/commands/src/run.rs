@@ -67,3 +67,9 @@ fn finish(result: CommandResult, mark: resp::Mark, reply: &mut Reply) {
         reply.error(error.to_string());
     }
 }
+
+/// Writes the reply to a query from the parts of all shards.
+pub fn merge_parts(spec: &Spec, arguments: Arguments<'_>, parts: &[impl AsRef<[u8]>], reply: &mut Reply) {
+    let Handler::Read(Reader::Query(query)) = spec.handler else { unreachable!("{} is no query", spec.name) };
+    crate::query::merge(query, arguments, parts, reply);
+}

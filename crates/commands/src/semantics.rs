@@ -95,8 +95,9 @@ pub fn payload_needs_v2(payload: &[u8]) -> bool {
 
 /// The name of the module that adds a command.
 fn module_of(command: &[u8]) -> Option<&'static str> {
-    // Spare the core commands the lookup. A test checks that every command of a module has a dot.
-    let spec = command.contains(&b'.').then(|| lookup(command))??;
+    // Spare the core commands the lookup. A test checks that every command of a module has such a name.
+    let has_prefix = matches!(command, [b'V' | b'v', ..] | [b'A' | b'a', b'R' | b'r', ..]);
+    let spec = (has_prefix || command.contains(&b'.')).then(|| lookup(command))??;
     spec.origin.map(|origin| origin.module.name)
 }
 

@@ -32,7 +32,7 @@ use support::Client;
 use valkey_events::Valkey;
 
 /// The letters of all keyspace event classes, in the order of [`EventClass`].
-const LETTERS: &[u8] = b"g$lshzxetnmd";
+const LETTERS: &[u8] = b"g$lshzxetnmda";
 
 /// A line of the file, or a command with its events.
 enum Step {

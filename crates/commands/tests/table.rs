@@ -25,7 +25,8 @@ fn names_are_unique_and_in_upper_case() {
         if let Some(container) = row.container_name() {
             assert!(lookup(container.as_bytes()).is_some(), "{} has no container", row.name);
         }
-        assert_eq!(row.name.contains('.'), row.origin.is_some(), "`semantics.rs` knows a module's command by its dot");
+        let call = format!("*1\r\n$0\r\n{}\r\n", row.container_name().unwrap_or(row.name));
+        assert!(row.origin.is_none() || commands::depends_on_semantics(call.as_bytes()), "{}", row.name);
         assert!(row.summary.ends_with('.'), "{}'s summary is a sentence", row.name);
         let found = lookup(row.name.to_ascii_lowercase().as_bytes()).expect("every row is found");
         assert_eq!(found.name, row.name);

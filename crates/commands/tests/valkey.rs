@@ -73,7 +73,7 @@ fn every_row_says_what_valkey_says() {
     let mut unused = DEVIATIONS.to_vec();
     for (name, ours) in &ours {
         assert!(!ours[6].is_empty(), "{name} has no line in spec/facts.rs");
-        let is_ours = OURS.iter().any(|(row, _)| name.starts_with(row)) || ours[7] == "module";
+        let is_ours = OURS.iter().any(|(row, _)| name.starts_with(row)) || ["module", "array"].contains(&&*ours[7]);
         assert_eq!(theirs.contains_key(name), !is_ours, "{name}: a row of ours alone is listed as such");
         let Some(theirs) = theirs.get(name) else { continue };
         for ((column, ours), theirs) in COLUMNS.iter().zip(ours).zip(theirs) {

@@ -238,7 +238,7 @@ pub const PARAMS: &[Param] = &[
         },
         "normal 0 0 0 slave 256mb 64mb 60 pubsub 32mb 8mb 60",
         "Output buffer limits for each class of client: normal, pubsub, and replica (consumers of the change feed). A \
-         client is disconnected at once above the hard limit, or after soft-seconds above the soft limit. 0 is no \
+         client is disconnected after a command that passes the hard limit, or after soft-seconds above the soft limit. 0 is no \
          limit.",
     ),
     Param::new(

@@ -9,6 +9,7 @@
 //! MIGRATE.
 
 mod checks;
+mod gaps;
 mod keys;
 mod origin;
 mod streamed;

@@ -27,13 +27,12 @@ mod properties;
 mod reply;
 mod value;
 
-use module_api::{DataType, Family, Module};
+use module_api::{DataType, Family, Module, Packaging, RedisGaps};
 
 /// The module.
 pub static MODULE: Module = Module {
     name: "ReJSON",
-    version: 80800,
-    library: "rejson.so",
+    packaging: Packaging::Module { version: 80800, library: "rejson.so" },
     types: &[DataType {
         module_type: &document::TYPE,
         create: r#"JSON.SET KEY $ {"name":"Zoë","tags":[1,2.5,null,true],"nested":{"empty":[]}}"#,
@@ -41,4 +40,5 @@ pub static MODULE: Module = Module {
         read: "JSON.GET KEY",
     }],
     families: &[Family { title: "JSON", category: "@json", commands: commands::COMMANDS }],
+    redis_gaps: RedisGaps::NONE,
 };

@@ -92,6 +92,7 @@ pub use removal::eviction::{EvictionOrder, EvictionPool, EvictionRule, Victim};
 pub use scan::{SCAN_DONE, ScanPage, ScannedKey, scan_from, scan_slot};
 pub use settings::{PackedLimits, Settings};
 pub use snapshot::frozen::{Frozen, FrozenKey};
+pub use structures::ordered::{OrderedMap, Pairs};
 pub use text::float::{Extended, Parsed, format_digits, format_double, parse_double};
 pub use text::glob::matches_glob;
 pub use text::integer::{Digits, INTEGER_BYTES_MAX, format_integer, parse_integer, parse_memory};

@@ -14,7 +14,7 @@ mod fields;
 mod query;
 mod reply;
 
-use keyspace::ModuleType;
+use keyspace::{ModuleType, ModuleValue};
 
 pub use args::Args;
 pub use command::{Command, Handler, Keys, ReadFn, Rewrite, WriteFn};
@@ -27,14 +27,51 @@ pub use reply::write_fields;
 pub struct Module {
     /// The name in MODULE LIST, by which clients recognise the module.
     pub name: &'static str,
-    /// The version of Redis's module whose behaviour this one has, as `major * 10000 + minor * 100 + patch`.
-    pub version: u32,
-    /// The file of Redis's module. A `loadmodule` line for that file is accepted.
-    pub library: &'static str,
+    /// How Redis provides these types and commands.
+    pub packaging: Packaging,
     /// The data types.
     pub types: &'static [DataType],
     /// The commands.
     pub families: &'static [Family],
+    /// What the import of a running Redis must make up for.
+    pub redis_gaps: RedisGaps,
+}
+
+/// What Redis's DUMP and replication stream do not carry.
+#[derive(Clone, Copy)]
+pub struct RedisGaps {
+    /// Set if values link to other keys, and DUMP omits the links.
+    pub omitted_links: Option<OmittedLinks>,
+    /// Whether a value can change without a command in the replication stream.
+    pub has_unreplicated_writes: bool,
+}
+
+impl RedisGaps {
+    /// DUMP and the stream are complete.
+    pub const NONE: Self = Self { omitted_links: None, has_unreplicated_writes: false };
+}
+
+/// How an import completes a value that it has read with DUMP.
+#[derive(Clone, Copy)]
+pub struct OmittedLinks {
+    /// The command that describes a key with its links.
+    pub command: &'static str,
+    /// Adds the links from that command's RESP2 reply to a value without links. `None` if the reply is not understood.
+    pub restore: fn(&ModuleValue, &resp::Value) -> Option<ModuleValue>,
+}
+
+/// How Redis provides a module's types and commands.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Packaging {
+    /// In its core. MODULE LIST and COMMAND show no module.
+    Core,
+    /// As a module.
+    Module {
+        /// The version whose behaviour this module has, usually as `major * 10000 + minor * 100 + patch`.
+        version: u32,
+        /// The module's file. A `loadmodule` line for that file is accepted.
+        library: &'static str,
+    },
 }
 
 /// The commands of one ACL category.

@@ -1,10 +1,24 @@
-//! The list of modules. It is the only place outside a module's own crate that names the module.
+//! The list of modules. Outside a module's own crate, only this list names the module, and `rdb` the arrays.
 
 use keyspace::ModuleType;
-use module_api::{DataType, Family, Module};
+use module_api::{DataType, Family, Module, Packaging};
 
 /// All modules. Add a line here for a new one.
-pub static MODULES: &[&Module] = &[&json::MODULE, &probabilistic::MODULE, &timeseries::MODULE];
+pub static MODULES: &[&Module] =
+    &[&json::MODULE, &probabilistic::MODULE, &timeseries::MODULE, &array::MODULE, &vector_set::MODULE];
+
+/// The names and versions that MODULE LIST and INFO show.
+pub fn listed() -> impl Iterator<Item = (&'static str, u32)> {
+    MODULES.iter().filter_map(|module| match module.packaging {
+        Packaging::Module { version, .. } => Some((module.name, version)),
+        Packaging::Core => None,
+    })
+}
+
+/// Whether a file name is that of Redis's library for one of the modules.
+pub fn is_library(file: &[u8]) -> bool {
+    MODULES.iter().any(|of| matches!(of.packaging, Packaging::Module { library, .. } if library.as_bytes() == file))
+}
 
 /// The command families of all modules, each with its module.
 pub fn families() -> impl Iterator<Item = (&'static Module, &'static Family)> {

@@ -16,7 +16,7 @@ mod properties;
 mod t_digest;
 mod top_k;
 
-use module_api::{DataType, Family, Module};
+use module_api::{DataType, Family, Module, Packaging, RedisGaps};
 
 /// The largest size of a value's tables. With its header, the DUMP of such a value still fits into one argument.
 const VALUE_BYTES_MAX: usize = 500 << 20;
@@ -24,8 +24,7 @@ const VALUE_BYTES_MAX: usize = 500 << 20;
 /// The module.
 pub static MODULE: Module = Module {
     name: "bf",
-    version: 80800,
-    library: "redisbloom.so",
+    packaging: Packaging::Module { version: 80800, library: "redisbloom.so" },
     types: &[
         DataType {
             module_type: &bloom::TYPE,
@@ -65,6 +64,7 @@ pub static MODULE: Module = Module {
         Family { title: "Top-k", category: "@topk", commands: top_k::commands::COMMANDS },
         Family { title: "t-digests", category: "@tdigest", commands: t_digest::commands::COMMANDS },
     ],
+    redis_gaps: RedisGaps::NONE,
 };
 
 /// The number of elements of a table with these dimensions; `None` if the table would exceed [`VALUE_BYTES_MAX`].

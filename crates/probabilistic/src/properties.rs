@@ -100,11 +100,13 @@ fn a_top_k_finds_the_most_frequent_items() {
         let (mut top, mut random) = (TopK::new(8, 200, 5, 0.9).unwrap(), Random::new(1));
         (0..50_000).for_each(|_| drop(top.add(&item(skewed(&mut random)), increment)));
         assert!((0..8).all(|number| top.contains(&item(number))), "{:?}", top.list());
-        top.add(b"", 100_000_000);
-        top.add(b"zero\0byte", 90_000_000);
-        assert_eq!([top.list()[0].0, top.list()[1].0], [&b""[..], b"zero\0byte"]);
         check_saved(top);
     }
+    let mut top = TopK::new(8, 200, 5, 0.9).unwrap();
+    top.add(b"", 100_000_000);
+    top.add(b"zero\0byte", 90_000_000);
+    assert_eq!(top.list(), [(&b""[..], 100_000_000), (b"zero\0byte", 90_000_000)]);
+    check_saved(top);
 }
 
 /// One draw stands for many trials, so a large increment must wear a count down as fast as many small ones.
@@ -115,7 +117,7 @@ fn a_large_increment_of_a_top_k_acts_like_its_single_occurrences() {
             let mut top = TopK::new(1, 1, 1, 0.9).unwrap();
             top.add(b"first", 20);
             (0..70 / increment).for_each(|_| drop(top.add(&item(*number), increment)));
-            top.count(b"first") == 0
+            top.count(&item(*number)) > 0
         };
         (0..2000).filter(takes_over).count()
     };

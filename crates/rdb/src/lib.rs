@@ -20,6 +20,7 @@
 
 #![warn(clippy::cast_possible_truncation)]
 
+mod array;
 mod error;
 mod file;
 mod input;
@@ -47,8 +48,8 @@ pub use file::{
 };
 pub use load::loaded;
 pub use payload::{
-    PayloadError, dump, dump_libraries, dump_with_producers, dumped_bytes, is_module_value, is_redis_8_stream, restore,
-    restore_libraries, with_checksum,
+    PayloadError, dump, dump_libraries, dump_with_producers, dumped_bytes, is_module_value, is_redis_8_stream,
+    module_type_name, restore, restore_libraries, with_checksum,
 };
 pub use snapshot::{FIRST_FORMAT, FORMAT, Restored, SnapshotReader, SnapshotWriter};
 pub use stream::redis8::needs_redis_8;

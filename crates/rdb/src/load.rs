@@ -18,7 +18,7 @@ use crate::read::read_expiry;
 use crate::stream::StreamReader;
 use crate::string::{WriteString, read_string, write_string};
 use crate::value_type::{
-    HASH, HASH_EXPIRING, HASH_EXPIRING_FROM, HASH_PACKED, HASH_PACKED_EXPIRING, HASH_PACKED_EXPIRING_CANDIDATE,
+    ARRAY, HASH, HASH_EXPIRING, HASH_EXPIRING_FROM, HASH_PACKED, HASH_PACKED_EXPIRING, HASH_PACKED_EXPIRING_CANDIDATE,
     HASH_ZIPLIST, HASH_ZIPMAP, LIST, LIST_PIECES, LIST_ZIPLIST, LIST_ZIPLISTS, MODULE, PIECE_PACKED, PIECE_PLAIN, SET,
     SET_INTEGERS, SET_PACKED, SORTED_SET, SORTED_SET_OLD, SORTED_SET_PACKED, SORTED_SET_ZIPLIST, STREAM, STREAM_5,
     STREAM_7, STREAM_8_6, STREAM_8_8, STRING,
@@ -88,6 +88,7 @@ pub(crate) fn load_value(input: &mut Input<'_>, source: &Source<'_>) -> Read<Opt
             Ok(Value::of(stream.finish()))
         }
         MODULE => module::load(input),
+        ARRAY => crate::array::load(input),
         _ => bad("a value of an unknown type"),
     };
     value.map(Some)

@@ -16,9 +16,10 @@ use keyspace::{Collection, Settings, Value};
 use crate::error::Error;
 use crate::input::{Input, Stop, bad};
 use crate::load::{Source, load_value};
+use crate::module::ModuleId;
 use crate::save::{save_value, save_with_producers};
 use crate::string::{read_string, write_compressed, write_string};
-use crate::value_type::{MODULE, STREAM_8_6, STREAM_8_8};
+use crate::value_type::{ARRAY, MODULE, STREAM_8_6, STREAM_8_8};
 
 /// The version of RDB that is written: that of Redis 7.0.
 const VERSION: u16 = 10;
@@ -50,7 +51,8 @@ pub fn dump(value: &Value) -> Vec<u8> {
     let mut out = Vec::new();
     save_value(&mut out, value, write_compressed);
     let is_expiring = matches!(value, Value::Collection(Collection::Hash(hash)) if hash.expiring_count() > 0);
-    finished(out, if is_expiring { VALKEY_VERSION } else { VERSION })
+    let version = if out[0] == ARRAY { VERSION_8_8 } else { VERSION };
+    finished(out, if is_expiring { VALKEY_VERSION } else { version })
 }
 
 /// Like [`dump`], but a stream keeps its IDMP limits, the entries that XNACK has released, and the idempotent ids that
@@ -70,9 +72,14 @@ pub fn is_redis_8_stream(payload: &[u8]) -> bool {
     matches!(payload.first(), Some(&(STREAM_8_6 | STREAM_8_8)))
 }
 
-/// Whether a payload begins with the RDB type of module values.
+/// Whether a payload begins with the RDB type of module values or of arrays.
 pub fn is_module_value(payload: &[u8]) -> bool {
-    payload.first() == Some(&MODULE)
+    matches!(payload.first(), Some(&(MODULE | ARRAY)))
+}
+
+/// The name of the module type that a payload begins with.
+pub fn module_type_name(payload: &[u8]) -> Option<String> {
+    ModuleId::read(&mut Input::new(payload.strip_prefix(&[MODULE])?)).ok().map(ModuleId::name)
 }
 
 /// Fills in the checksum of a payload that has zeros in its place; `None` for any other payload. Redis 8.4 and later

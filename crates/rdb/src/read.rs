@@ -7,14 +7,15 @@ use keyspace::{
     SetValue, Settings, SortedSetValue, Value, format_integer,
 };
 
+use crate::array::ArrayReader;
 use crate::input::{Input, Read, Stop, bad};
 use crate::module::ModuleReader;
 use crate::number::read_length;
 use crate::stream::StreamReader;
 use crate::string::{Head, read_head, read_string};
 use crate::value_type::{
-    HASH, HASH_EXPIRING, HASH_PACKED, LIST_PIECES, MODULE, NO_EXPIRY, PIECE_PACKED, PIECE_PLAIN, SET, SET_INTEGERS,
-    SET_PACKED, SORTED_SET, SORTED_SET_PACKED, STREAM_WHOLE, STRING,
+    ARRAY, HASH, HASH_EXPIRING, HASH_PACKED, LIST_PIECES, MODULE, NO_EXPIRY, PIECE_PACKED, PIECE_PLAIN, SET,
+    SET_INTEGERS, SET_PACKED, SORTED_SET, SORTED_SET_PACKED, STREAM_WHOLE, STRING,
 };
 use crate::write::Shape;
 use crate::{integers, listpack};
@@ -65,6 +66,7 @@ enum PartialValue {
     Hash(HashValue),
     Stream(Box<StreamReader>),
     Module(ModuleReader),
+    Array(ArrayReader),
 }
 
 impl ValueReader {
@@ -85,6 +87,7 @@ impl ValueReader {
             PartialValue::Module(module) => {
                 return Ok(module.read(input)?.inspect(|_| self.state = PartialValue::Begin));
             }
+            PartialValue::Array(array) => return Ok(array.read(input)?.inspect(|_| self.state = PartialValue::Begin)),
             PartialValue::String(big) => read_piece_of_string(input, big, left)?,
             PartialValue::List(list) => {
                 read_piece_of_list(input, list)?;
@@ -114,7 +117,7 @@ impl ValueReader {
 
     fn finish(&mut self) -> Option<Value> {
         match std::mem::replace(&mut self.state, PartialValue::Begin) {
-            PartialValue::Begin | PartialValue::Module(_) => None,
+            PartialValue::Begin | PartialValue::Module(_) | PartialValue::Array(_) => None,
             PartialValue::String(big) => Some(Value::of(big)),
             PartialValue::List(list) => Some(Value::of(list)),
             PartialValue::Set(set) => Some(Value::of(set)),
@@ -152,6 +155,10 @@ impl ValueReader {
             }
             MODULE => {
                 self.state = PartialValue::Module(ModuleReader::new(input)?);
+                return Ok(None);
+            }
+            ARRAY => {
+                self.state = PartialValue::Array(ArrayReader::new(input)?);
                 return Ok(None);
             }
             packed @ (SET_INTEGERS | SET_PACKED | SORTED_SET_PACKED | HASH_PACKED) => {

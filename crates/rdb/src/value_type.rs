@@ -56,7 +56,7 @@ pub(crate) const STREAM: u8 = 21;
 pub(crate) const STREAM_8_6: u8 = 26;
 /// A stream, as Redis 8.8 writes it: also with the entries that XNACK has released.
 pub(crate) const STREAM_8_8: u8 = 27;
-/// An array of Redis 8.8. Cairn has no such type.
+/// An array of Redis 8.8.
 pub(crate) const ARRAY: u8 = 28;
 
 /// A stream with all state that Cairn stores. Used only in snapshots, because Redis and Valkey do not know this type.

@@ -6,21 +6,12 @@
 //! The functions here change only the source, and return the changes for the destination.
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
-use crate::aggregator::{Aggregator, Buckets, Kind, PreciseAggregator, State};
+use crate::aggregator::{Aggregator, PreciseAggregator, State};
+use crate::rule::Rule;
 use crate::series::Series;
 use crate::time_weighted::TimeWeighted;
 use crate::{Sample, TIME_MAX};
-
-#[derive(Clone)]
-pub(crate) struct Rule {
-    pub(crate) destination: Arc<[u8]>,
-    pub(crate) buckets: Buckets,
-    /// The start of the open bucket. `None` until the rule has seen a sample.
-    pub(crate) open: Option<u64>,
-    pub(crate) aggregator: Aggregator,
-}
 
 /// A change to the destination of a rule.
 pub(crate) enum Change {
@@ -32,11 +23,6 @@ pub(crate) enum Change {
 }
 
 impl Rule {
-    pub(crate) fn new(destination: &[u8], kind: Kind, buckets: Buckets) -> Self {
-        let aggregator = Aggregator::new(kind, TimeWeighted::default);
-        Self { destination: destination.into(), buckets, open: None, aggregator }
-    }
-
     /// The result of the open bucket so far.
     pub(crate) fn latest(&self, source: &Series) -> Option<Sample> {
         self.result(source, None)
@@ -97,7 +83,8 @@ impl Rule {
         is_whole.then(|| self.recompute(source, time)).flatten().or(Some(plain))
     }
 
-    fn reopen(&mut self, source: &Series, time: u64) {
+    /// Makes the bucket of a time the open one.
+    pub(crate) fn reopen(&mut self, source: &Series, time: u64) {
         (self.open, self.aggregator) = (Some(self.buckets.around(time).0), self.aggregate(source, time).plain);
     }
 

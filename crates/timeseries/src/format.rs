@@ -16,7 +16,7 @@ use module_api::Fields;
 
 use crate::aggregator::{Aggregator, Buckets, Kind, State};
 use crate::chunk::Chunk;
-use crate::compaction::Rule;
+use crate::rule::Rule;
 use crate::samples::{ChunkSize, PLAIN_SAMPLE_BYTES, Samples};
 use crate::series::{DuplicatePolicy, Series};
 use crate::time_weighted::TimeWeighted;

@@ -16,17 +16,18 @@ mod format;
 #[cfg(test)]
 mod properties;
 mod range;
+mod relink;
+mod rule;
 mod samples;
 mod series;
 mod time_weighted;
 
-use module_api::{DataType, Family, Module};
+use module_api::{DataType, Family, Module, OmittedLinks, Packaging, RedisGaps};
 
 /// The module.
 pub static MODULE: Module = Module {
     name: "timeseries",
-    version: 80800,
-    library: "redistimeseries.so",
+    packaging: Packaging::Module { version: 80800, library: "redistimeseries.so" },
     types: &[DataType {
         module_type: &format::TYPE,
         create: "TS.ADD KEY 7 0.1 CHUNK_SIZE 48 DUPLICATE_POLICY SUM LABELS room hall",
@@ -34,6 +35,10 @@ pub static MODULE: Module = Module {
         read: "TS.RANGE KEY - +",
     }],
     families: &[Family { title: "Time series", category: "@timeseries", commands: commands::COMMANDS }],
+    redis_gaps: RedisGaps {
+        omitted_links: Some(OmittedLinks { command: "TS.INFO", restore: relink::with_rules }),
+        ..RedisGaps::NONE
+    },
 };
 
 /// A value and its time.

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use keyspace::{ModuleValue, Random};
 
 use crate::aggregator::{Buckets, Kind};
-use crate::compaction::{Change, Rule};
+use crate::compaction::Change;
 use crate::range::{Aggregation, RangeQuery};
+use crate::rule::Rule;
 use crate::samples::ChunkSize;
 use crate::series::Series;
 use crate::{Sample, TIME_MAX};
@@ -81,7 +82,7 @@ fn a_rule_keeps_its_destination_equal_to_an_aggregation_of_its_source() {
             for change in changes {
                 match change {
                     Change::Add(sample) | Change::Replace(sample) => {
-                        drop(destination.insert(sample.time, sample.value))
+                        destination.insert(sample.time, sample.value);
                     }
                     Change::Remove(times) => destination.retain(|time, _| !times.contains(time)),
                 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use keyspace::Labels;
 
-use crate::compaction::Rule;
+use crate::rule::Rule;
 use crate::samples::{ChunkSize, Samples};
 use crate::{Sample, TIME_MAX};
 

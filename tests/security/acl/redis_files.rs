@@ -36,7 +36,7 @@ fn files_with_comments_and_foreign_rules_load_and_are_saved() {
     let mut client = server.client();
     fill(&mut client, &["ACL SETUSER other -ft.dropindex", "ACL SAVE", "ACL DELUSER shop", "ACL LOAD"]);
     assert_shop(server.client());
-    for rules in ["+ft.search +@search -@array -cluster|flushslot", "-ft.dropindex"] {
+    for rules in ["+ft.search +@search -cluster|flushslot", "-ft.dropindex"] {
         let warning = format!("have no effect, because Cairn lacks their commands: {rules}");
         wait_for(&warning, || server.process().output().contains(&warning).then_some(()));
     }

@@ -152,7 +152,7 @@ impl Spec {
     /// Whether the command takes about the same short time whatever its arguments are.
     pub(crate) fn is_quick(&self) -> bool {
         // Modules call commands fast that take long on a large value.
-        self.flags.contains(Flags::FAST) && self.origin.is_none()
+        self.flags.contains(Flags::FAST) && !self.flags.contains(Flags::MODULE)
             || self.facts().is_some_and(|facts| facts.complexity == "O(1)")
     }
 
@@ -280,12 +280,13 @@ impl Spec {
             Some(_) => Some("deprecated"),
             None => INTERNAL.contains(&self.name).then_some("syscmd"),
         };
+        let core_group = self.origin.filter(|_| self.module_name().is_none());
         let texts = [
             ("summary", Some(self.summary)),
             ("since", facts.map(|facts| facts.since)),
-            ("group", Some(group_of(self).name())),
+            ("group", Some(core_group.map_or_else(|| group_of(self).name(), |origin| origin.module.name))),
             ("complexity", facts.map(|facts| facts.complexity).filter(|text| !text.is_empty())),
-            ("module", self.origin.map(|origin| origin.module.name)),
+            ("module", self.module_name()),
         ];
         let texts = texts.iter().filter_map(|(name, text)| Some((*name, (*text)?)));
         let syntax = facts.map(|facts| facts.syntax).filter(|syntax| !syntax.is_empty());

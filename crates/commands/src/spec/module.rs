@@ -1,6 +1,6 @@
 //! Makes rows of the commands of modules.
 
-use module_api::{Command, Family, Module};
+use module_api::{Command, Family, Module, Packaging};
 
 use super::{Arity, Flags, Handler, KeySpecFlags, Keys, Reader, Spec, Writer};
 
@@ -15,6 +15,16 @@ pub struct Origin {
 }
 
 impl Spec {
+    /// Whether the command is a query.
+    pub fn is_query(&self) -> bool {
+        matches!(self.handler, Handler::Read(Reader::Query(_)))
+    }
+
+    /// The name of the module that COMMAND shows for this row.
+    pub(crate) fn module_name(&self) -> Option<&'static str> {
+        self.origin.filter(|_| self.flags.contains(Flags::MODULE)).map(|origin| origin.module.name)
+    }
+
     pub(crate) fn of_module(module: &'static Module, family: &'static Family, command: &'static Command) -> Self {
         let count = usize::from(command.arity.unsigned_abs());
         let arity = if command.arity < 0 { Arity::AtLeast(count) } else { Arity::Exactly(count) };
@@ -27,7 +37,12 @@ impl Spec {
         // A write may reply with what it has read, so ACL rules demand both permissions.
         const WRITE: KeySpecFlags = KeySpecFlags::RW.with(KeySpecFlags::ACCESS).with(KeySpecFlags::UPDATE);
         const READ: KeySpecFlags = KeySpecFlags::RO.with(KeySpecFlags::ACCESS);
-        let written: &[_] = if matches!(keys, Keys::Counted { .. }) { &[WRITE, READ] } else { &[WRITE] };
+        let is_core = module.packaging == Packaging::Core;
+        let written: &[_] = match keys {
+            _ if is_core => &[],
+            Keys::Counted { .. } => &[WRITE, READ],
+            _ => &[WRITE],
+        };
         let (handler, flags, key_uses) = match command.handler {
             module_api::Handler::Read(read) => (Handler::Read(Reader::Module(read)), Flags::default(), &[][..]),
             module_api::Handler::Query(query) => (Handler::Read(Reader::Query(query)), Flags::default(), &[][..]),
@@ -36,7 +51,8 @@ impl Spec {
             module_api::Handler::Container => (Handler::Container, Flags::default(), &[][..]),
         };
         let flags = if command.is_fast { flags.with(Flags::FAST) } else { flags };
-        let (flags, origin) = (flags.with(Flags::MODULE), Some(Origin { module, family, command }));
+        let flags = if is_core { flags } else { flags.with(Flags::MODULE) };
+        let origin = Some(Origin { module, family, command });
         Self { flags, key_uses, origin, ..Self::new(command.name, arity, keys, handler, command.summary) }
     }
 }

@@ -29,7 +29,7 @@ const NO_SESSIONS: &str = "has no effect: clients store their own TLS sessions, 
 const NO_SYSLOG: &str = "has no effect: the log goes to logfile, or to standard output";
 const NO_FORMAT: &str = "has no effect: there is only one log format";
 const NO_ENCODING: &str = "has no effect: there is no such encoding";
-const NO_ARRAYS: &str = "has no effect: there are no arrays";
+const NO_SLICES: &str = "has no effect: arrays have one encoding";
 const NO_WIRE: &str = "has no effect: connections use plain TCP";
 const ANNOUNCED: &str =
     "clients are shown what cluster-announce-ip, cluster-announce-port and cluster-announce-hostname say: set those";
@@ -106,9 +106,10 @@ pub(crate) const IGNORED: &[Param] = &[
     // Encodings in other versions of Redis and Valkey.
     number("list-max-ziplist-entries", 0, i64::MAX, "512", NO_ENCODING).hidden(),
     memory("list-max-ziplist-value", "64", NO_ENCODING).hidden(),
-    number("array-slice-size", 0, INT_MAX, "4096", NO_ARRAYS),
-    number("array-sparse-kmax", 0, INT_MAX, "10", NO_ARRAYS),
-    number("array-sparse-kmin", 0, INT_MAX, "5", NO_ARRAYS),
+    number("array-slice-size", 0, INT_MAX, "4096", NO_SLICES),
+    number("array-sparse-kmax", 0, INT_MAX, "10", NO_SLICES),
+    number("array-sparse-kmin", 0, INT_MAX, "5", NO_SLICES),
+    flag("vset-force-single-threaded-execution", "no", "has no effect: vector sets start no threads"),
     // Streams.
     only(
         "stream-idmp-duration",

@@ -15,14 +15,14 @@ const REASONS: &[(&str, &str)] = &[
 ];
 
 /// The name prefixes of the directives of the modules that Cairn lacks.
-const OF_MODULES: &[&str] = &["search-", "vset-"];
+const OF_MODULES: &[&str] = &["search-"];
 /// The name prefixes of the directives that set the defaults of a built-in module.
 const OF_BUILT_IN: &[&str] = &["bf-", "cf-", "json-", "ts-"];
 
 /// Whether `path` names the library of a module that is built in.
 pub(crate) fn is_built_in(path: &[u8]) -> bool {
     let file = path.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
-    commands::MODULES.iter().any(|module| module.library.as_bytes() == file)
+    commands::is_module_library(file)
 }
 
 /// Builds the error for a refused or unknown directive. `name` is in lower case.

@@ -1,10 +1,11 @@
 //! Copies the keys of a running source one by one, and records what it has sent to the target for each key.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use keyspace::Settings;
 use rdb::PayloadError;
 
+use super::gaps;
 use super::origin::{DumpedValue, Origin};
 use crate::batch::Batch;
 use crate::contents::push_restore;
@@ -23,7 +24,7 @@ const PTTL_ERROR_MS: u64 = 1000;
 /// What a SCAN pass compares between the source and the keys already copied.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Depth {
-    /// Only which keys exist.
+    /// Which keys exist, and the values whose changes the replication stream may omit.
     Names,
     /// The keys with their values and expiry times.
     Values,
@@ -37,6 +38,8 @@ pub(super) struct CopiedKey {
     pub(super) expiry_ms: Option<u64>,
     /// The number of the last SCAN pass that saw the key.
     pass: u64,
+    /// Whether the value can change without a command in the replication stream.
+    has_unreplicated_writes: bool,
 }
 
 /// Writes keys of the source to the target.
@@ -91,7 +94,8 @@ impl<'a> KeyCopier<'a> {
             command.with_arguments(|arguments| {
                 match effect(arguments) {
                     Effect::Creates(key) | Effect::Extends(key) => {
-                        let copied = CopiedKey { checksum: None, expiry_ms: expiry_ms(arguments), pass: self.pass };
+                        let payload = arguments.get(3).filter(|_| arguments.name() == b"RESTORE").unwrap_or_default();
+                        let copied = CopiedKey { checksum: None, ..self.record_of(payload, expiry_ms(arguments)) };
                         self.copied.insert((command.database, key.to_vec()), copied);
                     }
                     Effect::Drops(key) => drop(self.copied.remove(&(command.database, key.to_vec()))),
@@ -105,7 +109,7 @@ impl<'a> KeyCopier<'a> {
     }
 
     /// Scans all keys of the source, and updates the target to match. Returns how many keys differed; with
-    /// [`Depth::Names`], how many were new. Calls `tick` often, so that the caller can keep connections alive.
+    /// [`Depth::Names`], how many were sent. Calls `tick` often, so that the caller can keep connections alive.
     pub(super) fn pass(
         &mut self,
         origin: &mut Origin<'_>,
@@ -133,12 +137,17 @@ impl<'a> KeyCopier<'a> {
         Ok(if depth == Depth::Names { sent } else { self.changed - changed_before })
     }
 
-    /// Records that the current SCAN pass has seen the key. Returns whether the key was copied before.
+    /// Records that the current SCAN pass has seen the key. Returns whether the key was copied before, and the
+    /// replication stream would name any change.
     fn mark_seen(&mut self, name: &KeyName) -> bool {
-        self.copied.get_mut(name).map(|copied| copied.pass = self.pass).is_some()
+        self.copied.get_mut(name).is_some_and(|copied| {
+            copied.pass = self.pass;
+            !copied.has_unreplicated_writes
+        })
     }
 
-    /// Reads these keys from the source, and sends those that differ from what the target has.
+    /// Reads these keys from the source, and sends those that differ from what the target has. A write may also have
+    /// changed the keys that their values link to, so those follow.
     pub(super) fn copy(
         &mut self,
         origin: &mut Origin<'_>,
@@ -146,15 +155,31 @@ impl<'a> KeyCopier<'a> {
         database: u8,
         keys: &[Vec<u8>],
     ) -> Result<(), String> {
-        let mut batch = Batch::default();
+        let linked = self.copy_values(origin, master, database, keys)?;
+        if !linked.is_empty() {
+            self.copy_values(origin, master, database, &Vec::from_iter(linked))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the keys that the changed values link to.
+    fn copy_values(
+        &mut self,
+        origin: &mut Origin<'_>,
+        master: usize,
+        database: u8,
+        keys: &[Vec<u8>],
+    ) -> Result<BTreeSet<Vec<u8>>, String> {
+        let (mut batch, mut linked) = (Batch::default(), BTreeSet::new());
         for keys in keys.chunks(VALUES_AT_ONCE) {
             for (key, dumped) in keys.iter().zip(origin.dump(master, database, keys, self.environment.now_ms())?) {
                 let name = (database, key.clone());
                 self.skipped.remove(&name);
-                let Some(dumped) = dumped else {
+                let Some(mut dumped) = dumped else {
                     self.delete(&name, &mut batch);
                     continue;
                 };
+                let links = gaps::add_links(&mut origin.masters[master], &name, &mut dumped.payload)?;
                 if self.is_current(&name, &dumped, origin.has_exact_expiry) {
                     self.mark_seen(&name);
                 } else if let Err(why) = rdb::restore(&dumped.payload, &Settings::new([0; 2]), 0) {
@@ -168,13 +193,14 @@ impl<'a> KeyCopier<'a> {
                     self.skip(name, reason)?;
                 } else {
                     self.send(name, &dumped, &mut batch);
+                    linked.extend(links);
                 }
             }
             if batch.bytes() >= BATCH_BYTES {
                 self.writer.write(&std::mem::take(&mut batch))?;
             }
         }
-        self.writer.write(&batch)
+        self.writer.write(&batch).map(|()| linked)
     }
 
     fn is_current(&self, name: &KeyName, dumped: &DumpedValue, has_exact_expiry: bool) -> bool {
@@ -190,9 +216,13 @@ impl<'a> KeyCopier<'a> {
     fn send(&mut self, name: KeyName, DumpedValue { payload, expiry_ms }: &DumpedValue, batch: &mut Batch) {
         let replaces = self.writer.existing == ExistingKeyPolicy::Replace || self.copied.contains_key(&name);
         push_restore(batch, (name.0, &name.1), *expiry_ms, payload, replaces);
-        self.copied
-            .insert(name, CopiedKey { checksum: Some(checksum(payload)), expiry_ms: *expiry_ms, pass: self.pass });
+        self.copied.insert(name, self.record_of(payload, *expiry_ms));
         self.changed += 1;
+    }
+
+    fn record_of(&self, payload: &[u8], expiry_ms: Option<u64>) -> CopiedKey {
+        let has_unreplicated_writes = gaps::of(payload).has_unreplicated_writes;
+        CopiedKey { checksum: Some(checksum(payload)), expiry_ms, pass: self.pass, has_unreplicated_writes }
     }
 
     /// Deletes a key from the target, if this copy has written it.

@@ -33,14 +33,16 @@ pub enum EventClass {
     KeyMiss,
     /// `d`: commands of modules.
     Module,
+    /// `a`: commands for arrays.
+    Array,
 }
 
-/// The letters of the classes, in the order in which Valkey shows them. The last two select channels.
-const LETTERS: &[u8; 14] = b"g$lshzxetnmdKE";
+/// The letters of the classes, in the order of [`EventClass`]. The last two select channels.
+const LETTERS: &[u8; 15] = b"g$lshzxetnmdaKE";
 /// The bits of `K` and `E`.
-const CHANNELS: u16 = 0b11 << 12;
+const CHANNELS: u16 = 0b11 << 13;
 /// The event classes that the letter `A` (all) stands for.
-const ALL: &[u8] = b"g$lshzxetd";
+const ALL: &[u8] = b"g$lshzxetda";
 
 /// A value of `notify-keyspace-events`: classes of events, and the kinds of channels on which they are published.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -92,7 +94,7 @@ fn bit(letter: u8) -> Option<u16> {
 impl Display for EventClasses {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> std::fmt::Result {
         let all = Self::of(ALL);
-        let classes = if self.0 & all.0 == all.0 { &b"A"[..] } else { b"g$lshzxetdn" };
+        let classes = if self.0 & all.0 == all.0 { &b"A"[..] } else { b"g$lshzxetdna" };
         let shown = classes.iter().chain(b"KEm").filter(|letter| **letter == b'A' || self.has(**letter));
         shown.copied().try_for_each(|letter| write!(formatter, "{}", char::from(letter)))
     }
@@ -115,7 +117,7 @@ pub struct Event {
 mod tests {
     use super::*;
 
-    /// The expected texts are what valkey-server 9.1 shows after CONFIG SET.
+    /// The expected texts are what valkey-server 9.1 shows after CONFIG SET. Only `a` is from Redis 8.8, whose `A` needs it.
     #[test]
     fn letters_are_read_and_shown_as_by_valkey() {
         for (given, shown) in [
@@ -123,7 +125,8 @@ mod tests {
             ("AKEn", "AKE"),
             ("KEn", "nKE"),
             ("g$lshzxet", "g$lshzxet"),
-            ("g$lshzxetd", "A"),
+            ("g$lshzxetd", "g$lshzxetd"),
+            ("g$lshzxetda", "A"),
             ("mEKnA", "AKEm"),
             ("xxe", "xe"),
             ("d", "d"),
@@ -133,7 +136,7 @@ mod tests {
                 Some(shown)
             );
         }
-        for unknown in ["q", "Aq", "A K", "a"] {
+        for unknown in ["q", "Aq", "A K", "D"] {
             assert_eq!(EventClasses::parse(unknown.as_bytes()), None);
         }
     }

@@ -30,7 +30,7 @@ impl CollectionValue for ModuleValue {
     }
 
     fn encoding(&self) -> &'static str {
-        "raw"
+        self.module_type().encoding
     }
 
     fn digest(&self, digest: &mut Digest) {

@@ -23,7 +23,7 @@ const MERGED_MAX: usize = 48;
 
 /// A copy-on-write B-tree map with lookup by key and by rank.
 #[derive(Clone)]
-pub(crate) struct OrderedMap<K, V> {
+pub struct OrderedMap<K, V> {
     root: Option<Arc<Node<K, V>>>,
     count: usize,
 }
@@ -74,16 +74,22 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
     }
 
     /// The approximate size of the nodes in bytes, without the heap memory of keys and values.
-    pub(crate) fn allocated_bytes(&self) -> usize {
+    pub fn allocated_bytes(&self) -> usize {
         self.root_bytes() + self.count * Self::PAIR_BYTES
     }
 
-    pub(crate) fn len(&self) -> usize {
+    /// The number of pairs.
+    pub fn len(&self) -> usize {
         self.count
     }
 
+    /// Whether the map has no pairs.
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
     /// Returns how many keys are smaller than `key`, and whether the map contains `key`.
-    pub(crate) fn rank<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, bool)
+    pub fn rank<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, bool)
     where
         K: Borrow<Q>,
     {
@@ -126,7 +132,7 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
     }
 
     /// The pair with a rank, if there is one.
-    pub(crate) fn at(&self, rank: usize) -> Option<(&K, &V)> {
+    pub fn at(&self, rank: usize) -> Option<(&K, &V)> {
         if rank >= self.count {
             return None;
         }
@@ -140,11 +146,12 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
     }
 
     /// The last pair.
-    pub(crate) fn last(&self) -> Option<(&K, &V)> {
+    pub fn last(&self) -> Option<(&K, &V)> {
         self.at(self.count.checked_sub(1)?)
     }
 
-    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    /// The value of a key.
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
@@ -177,7 +184,7 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
     }
 
     /// The pairs with these ranks. The range must end at or before `len()`.
-    pub(crate) fn range(&self, ranks: Range<usize>) -> Pairs<'_, K, V> {
+    pub fn range(&self, ranks: Range<usize>) -> Pairs<'_, K, V> {
         debug_assert!(ranks.end <= self.count);
         Pairs { map: self, ranks, front: [].iter(), back: [].iter() }
     }
@@ -211,7 +218,7 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
     }
 
     /// Sets the value of a key, and returns the previous value.
-    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
+    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let Some(root) = &mut self.root else {
             (self.root, self.count) = (Some(Arc::new(Node::Leaf(vec![(key, value)]))), 1);
             return None;
@@ -230,7 +237,7 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
     }
 
     /// Removes a key and returns its value.
-    pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
+    pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
@@ -422,7 +429,7 @@ fn child_first<K: Clone, V>(node: &Node<K, V>) -> K {
 }
 
 /// An iterator over pairs in key order, from both ends.
-pub(crate) struct Pairs<'a, K, V> {
+pub struct Pairs<'a, K, V> {
     map: &'a OrderedMap<K, V>,
     ranks: Range<usize>,
     /// The unread pairs of the leaf at each end. They may overlap; the ranks say where the iteration ends.

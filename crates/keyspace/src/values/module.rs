@@ -12,8 +12,10 @@ use crate::labels::Labels;
 
 /// A module's data type, as RDB identifies it.
 pub struct ModuleType {
-    /// The reply to TYPE: nine letters, digits, `-` or `_`.
+    /// The reply to TYPE. RDB type 7 needs nine letters, digits, `-` or `_`.
     pub name: &'static str,
+    /// The reply to OBJECT ENCODING.
+    pub encoding: &'static str,
     /// The encoding version of [`ModuleData::save`], below 1024.
     pub version: u16,
     /// The encoding versions that `load` reads. They include every version that a release has written.
@@ -25,7 +27,7 @@ pub struct ModuleType {
 impl ModuleType {
     /// Describes a type. The arguments are the fields of the same names.
     pub const fn new(name: &'static str, version: u16, versions: &'static [u16], load: LoadFn) -> Self {
-        Self { name, version, versions, load }
+        Self { name, encoding: "raw", version, versions, load }
     }
 }
 
@@ -162,7 +164,8 @@ impl ModuleValue {
         self.0.as_deref()?.labels()
     }
 
-    pub(crate) fn linked_keys(&self) -> Vec<&[u8]> {
+    /// See [`ModuleData::linked_keys`].
+    pub fn linked_keys(&self) -> Vec<&[u8]> {
         self.data().linked_keys()
     }
 
@@ -170,7 +173,8 @@ impl ModuleValue {
         self.0.iter_mut().for_each(|data| data.relink(from, to));
     }
 
-    pub(crate) fn downcast<T: ModuleData>(&self) -> Result<&T, DataError> {
+    /// The value, if it has the type `T`.
+    pub fn downcast<T: ModuleData>(&self) -> Result<&T, DataError> {
         (self.data() as &dyn Any).downcast_ref().ok_or(DataError::WrongType)
     }
 

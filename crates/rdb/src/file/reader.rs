@@ -394,7 +394,7 @@ impl Progress {
         let (mut head, mut left) = (Vec::new(), 0);
         let found = match form {
             Form::Unsupported => {
-                self.label = skip_unsupported(value_type, input)?;
+                self.label = skip_unsupported(input)?;
                 Found::Unsupported
             }
             Form::Whole => {

@@ -50,9 +50,10 @@ pub(super) fn form_of(value_type: u8, input: &Input<'_>) -> Read<Form> {
         | STREAM_7
         | STREAM
         | STREAM_8_6
-        | STREAM_8_8 => Form::Whole,
+        | STREAM_8_8
+        | ARRAY => Form::Whole,
         MODULE if ModuleId::read(&mut input.clone())?.module_type().is_ok() => Form::Whole,
-        MODULE | ARRAY => Form::Unsupported,
+        MODULE => Form::Unsupported,
         MODULE_OLD => return bad("a value of a module from before Redis 4, which only the module can read"),
         _ => return bad("a value of an unknown type: a newer server wrote it"),
     })
@@ -103,6 +104,7 @@ pub(super) fn skip_whole(value_type: u8, input: &mut Input<'_>) -> Read<()> {
         }
         STREAM_5 | STREAM_7 | STREAM | STREAM_8_6 | STREAM_8_8 => skip_stream(value_type, input),
         MODULE => ModuleId::read(input).and_then(|_| skip_pieces(input)).map(drop),
+        ARRAY => crate::array::skip(input),
         _ => skip_string(input),
     }
 }
@@ -166,39 +168,15 @@ pub fn unsupported_type(payload: &[u8]) -> Option<String> {
     match input.byte().ok()? {
         NEWER => Some(HAS_METADATA.to_owned()),
         MODULE => ModuleId::read(&mut input).ok()?.module_type().err(),
-        ARRAY => skip_unsupported(ARRAY, &mut input).ok(),
         value_type => form_of(value_type, &input).is_err().then(|| format!("its RDB type {value_type} is unknown")),
     }
 }
 
 /// Skips a value with the form [`Form::Unsupported`], and returns why Cairn cannot load it.
-pub(super) fn skip_unsupported(value_type: u8, input: &mut Input<'_>) -> Read<String> {
-    if value_type == ARRAY {
-        skip_array(input)?;
-        return Ok("its type array is not supported".to_owned());
-    }
+pub(super) fn skip_unsupported(input: &mut Input<'_>) -> Read<String> {
     let id = ModuleId::read(input)?;
     skip_pieces(input)?;
     Ok(id.module_type().err().expect("`form_of` has found no type"))
-}
-
-/// Skips a Redis 8.8 array: `count | 0, or 1 and the index for ARINSERT | index, tag, value ...`
-fn skip_array(input: &mut Input<'_>) -> Read<()> {
-    let count = read_length(input)?;
-    if read_length(input)? != 0 {
-        read_length(input)?;
-    }
-    for _ in 0..count {
-        read_length(input)?;
-        match read_length(input)? {
-            // Tags 0 and 3: a long and a short string.
-            0 | 3 => skip_string(input)?,
-            // Tags 1 and 2: an integer and a double.
-            1 | 2 => drop(input.bytes(8)?),
-            _ => return bad("an element of an array of an unknown form"),
-        }
-    }
-    Ok(())
 }
 
 /// Skips the data that modules attach to a key.

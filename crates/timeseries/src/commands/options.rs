@@ -10,6 +10,9 @@ use crate::series::{DuplicatePolicy, Series};
 
 const LABELS_MAX: usize = 1024;
 const LABELS_BYTES_MAX: usize = 1 << 20;
+const WITH_ARGUMENTS: [&str; 6] = ["RETENTION", "CHUNK_SIZE", "ENCODING", "DUPLICATE_POLICY", "ON_DUPLICATE", "IGNORE"];
+const NAMED_LIKE_OPTION: &str =
+    "ERR TSDB: a label is named like an option, such as retention: rename the label, or put the option before LABELS";
 
 #[derive(Default)]
 pub(super) struct Options<'a> {
@@ -28,15 +31,20 @@ impl<'a> Options<'a> {
     /// Takes all remaining arguments.
     ///
     /// Everything after LABELS is a label. But redis-py sends some options after the labels, and Redis obeys them. So a
-    /// label whose name is an option in upper case is that option too.
+    /// label whose name is an option in upper case is that option too. Any other spelling is refused, because the user
+    /// means a label, and a Redis that follows the change feed would change the series.
     pub(super) fn parse(args: &mut Args<'a>, context: &Context) -> Outcome<Self> {
         let mut options = Self::default();
         while !args.is_empty() {
             let word = args.bytes()?;
             if let Some(labels) = &mut options.labels {
                 labels.push(word);
-                if context.is_replayed || !word.iter().any(u8::is_ascii_lowercase) {
-                    let _is_a_plain_label = options.set(word, &mut args.clone());
+                let is_option = WITH_ARGUMENTS.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()));
+                match (context.is_replayed, word.iter().any(u8::is_ascii_lowercase)) {
+                    (false, true) if is_option => return Err(NAMED_LIKE_OPTION.into()),
+                    (false, true) => (),
+                    (false, false) if is_option => options.set(word, &mut args.clone())?,
+                    _ => drop(options.set(word, &mut args.clone())),
                 }
             } else if word.eq_ignore_ascii_case(b"LABELS") {
                 options.labels = Some(Vec::with_capacity(args.remaining()));

@@ -8,8 +8,9 @@ use super::range_options::{parse_aggregators, parse_timestamp};
 use super::{edit, series};
 use crate::Sample;
 use crate::aggregator::Buckets;
-use crate::compaction::{Change, Rule};
+use crate::compaction::Change;
 use crate::format::RULES_MAX;
+use crate::rule::Rule;
 use crate::series::{DuplicatePolicy, Series};
 
 const CROSS_SLOT: &str = "CROSSSLOT TSDB: in a cluster, the keys of a compaction rule must hash to the same slot";

@@ -84,11 +84,8 @@ pub(super) fn increment<const SIGN: i8>(
     let last = if exists { series(keyspace, context, key)?.samples.last() } else { None }.unwrap_or_default();
     let amount = args.double_or("ERR TSDB: invalid increase/decrease value")?;
     let options = Options::parse(args, context)?;
-    let time = match options.time.unwrap_or(b"*") {
-        // Redis replicates the command without its time, and its clock may be ahead.
-        b"*" if context.is_replayed => context.now_ms.max(last.time),
-        time => parse_time(time, context)?,
-    };
+    // Redis replicates the command without its time, and its clock may be ahead.
+    let time = parse_time(options.time.unwrap_or(b"*"), context)?.max(if context.is_replayed { last.time } else { 0 });
     if time < last.time {
         return Err("TSDB: timestamp must be equal to or higher than the maximum existing timestamp".into());
     }
@@ -155,15 +152,20 @@ fn parse_sample(args: &mut Args<'_>, context: &Context) -> Outcome<Sample> {
 
 fn parse_time(text: &[u8], context: &Context) -> Outcome<u64> {
     if text == b"*" {
-        return Ok(context.now_ms);
+        // This is the time of the log entry, also for a replayed command, whose `now_ms` is 0.
+        return Ok(context.wall_ms);
     }
     let time = parse_integer(text).ok_or(BAD_TIME)?;
     Ok(u64::try_from(time).map_err(|_| "ERR TSDB: invalid timestamp, must be a nonnegative integer")?)
 }
 
-/// Parses a finite number or NaN.
+/// Parses NaN, or a finite number in the notation of JSON. A Redis that follows the change feed takes no other.
 fn parse_value(text: &[u8]) -> Option<f64> {
-    str::from_utf8(text).ok()?.parse().ok().filter(|value: &f64| !value.is_infinite())
+    let digits = text.strip_prefix(b"-").unwrap_or(text);
+    let is_plain = digits.first().is_some_and(u8::is_ascii_digit)
+        && !matches!(digits, [b'0', b'0'..=b'9', ..])
+        && digits.split(|byte| *byte == b'.').all(|part| part.first().is_some_and(u8::is_ascii_digit));
+    str::from_utf8(text).ok()?.parse().ok().filter(|value: &f64| value.is_nan() || is_plain && value.is_finite())
 }
 
 // The change feed must carry the time that `*` stood for.
@@ -185,12 +187,12 @@ pub(super) fn increment_with_time(words: &mut Vec<Vec<u8>>, context: &Context) {
     let names_time = |at: usize| is(&words[at], "TIMESTAMP") && (at < labels || words[at] == b"TIMESTAMP");
     match (4..words.len()).find(|at| names_time(at - 1) && is_time(&words[*at])) {
         Some(at) => set_time(&mut words[at], context),
-        None => drop(words.splice(3..3, [b"TIMESTAMP".to_vec(), context.now_ms.to_string().into_bytes()])),
+        None => drop(words.splice(3..3, [b"TIMESTAMP".to_vec(), context.wall_ms.to_string().into_bytes()])),
     }
 }
 
 fn set_time(word: &mut Vec<u8>, context: &Context) {
     if word == b"*" {
-        *word = context.now_ms.to_string().into_bytes();
+        *word = context.wall_ms.to_string().into_bytes();
     }
 }

@@ -57,8 +57,7 @@ pub(super) fn cluster(node: &Service, lines: &mut Lines) {
 }
 
 pub(super) fn modules(_: &Service, lines: &mut Lines) {
-    for module in commands::MODULES {
-        let (name, version) = (module.name, module.version);
+    for (name, version) in commands::listed_modules() {
         lines.add("module", format!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]"));
     }
 }

@@ -5,8 +5,8 @@ use crate::files::replay::Replay;
 
 /// An RDB list with a quicklist node of the unknown container type 9.
 const DAMAGED_LIST: &[u8] = b"\x12\x03bad\x01\x09\x01x";
-/// An array with one short string.
-const ARRAY: &[u8] = b"\x1c\x03arr\x01\x00\x00\x03\x01x";
+/// A value of the module type `graphdata`.
+const FOREIGN: &[u8] = b"\x07\x05graph\x81\x82\xb6\xa9\x85\xd6\xad\x68\x00\x02\x07\x00";
 const STRING: &[u8] = b"\x00\x04good\x01v";
 const MODULE_ID: &[u8] = b"\x81\xbd\xe7-\xa2\xbb\x1e\xb4\x00";
 
@@ -50,7 +50,7 @@ fn a_value_that_cannot_be_loaded_is_named() {
     for (part, name, reason) in [
         (DAMAGED_LIST, "bad", "damaged"),
         (damaged_string, "lzf", "damaged"),
-        (ARRAY, "arr", "type array"),
+        (FOREIGN, "graph", "module type graphdata"),
         (with_metadata, "meta", "metadata"),
     ] {
         let bytes = file(&[part, STRING]);
@@ -117,7 +117,7 @@ fn later_commands_on_a_skipped_key_leave_no_wrong_value() {
 
 #[test]
 fn the_list_of_skipped_keys_is_bounded() {
-    let lines: Vec<String> = (0..1003).map(|number| format!("ARSET k{number} 0 x")).collect();
+    let lines: Vec<String> = (0..1003).map(|number| format!("NEWER k{number} 0 x")).collect();
     let report = load(&log(&lines.iter().map(String::as_str).collect::<Vec<_>>()), true).unwrap().2;
     assert_eq!((report.skipped_keys.len(), report.skipped[&0]), (1000, 1003));
     assert!(report.left_out().contains(&"3 more keys that Cairn cannot load".to_owned()));

@@ -233,6 +233,41 @@ impl Extended {
         let point = if places.is_empty() { "" } else { "." };
         format!("{sign}{whole}{point}{places}")
     }
+
+    /// Formats the number as `%.17Lg` does: with 17 significant digits, and with an exponent unless it is near 1.
+    pub fn to_general(self) -> String {
+        let sign = if self.negative { "-" } else { "" };
+        if self.mantissa == 0 {
+            return format!("{sign}0");
+        }
+        // 2^-n is 5^n * 10^-n.
+        let mut exact = Natural::from(self.mantissa);
+        exact.shift_left(self.exponent.max(0).unsigned_abs());
+        (self.exponent..0).for_each(|_| exact.multiply_add(5, 0));
+        let exact = exact.to_decimal();
+        let (kept, dropped) = exact.split_at(exact.len().min(PLACES));
+        let kept: u64 = kept.parse().expect("at most 17 digits");
+        let against_half = dropped.trim_end_matches('0').cmp("5");
+        let digits = (kept + u64::from(against_half.is_gt() || against_half.is_eq() && kept % 2 == 1)).to_string();
+        let power = (digits.len() + dropped.len() - 1) as i64 + self.exponent.min(0);
+        let with_point = |digits: &str, at: usize| {
+            let digits = format!("{digits:0<at$}");
+            format!("{sign}{}.{}", &digits[..at], &digits[at..]).trim_end_matches('0').trim_end_matches('.').to_owned()
+        };
+        let places = usize::try_from(power.unsigned_abs()).expect("a power has 16 bits");
+        match power {
+            0..17 => with_point(&digits, places + 1),
+            -4..0 => with_point(&("0".repeat(places) + &digits), 1),
+            _ => format!("{}e{power:+03}", with_point(&digits, 1)),
+        }
+    }
+}
+
+impl From<i64> for Extended {
+    fn from(integer: i64) -> Self {
+        let magnitude = round(integer.unsigned_abs().into(), 0, false).expect("64 bits fit");
+        Self { negative: integer < 0, ..magnitude }
+    }
 }
 
 /// Splits a text like `12.50e3` into its digits without the point, and the exponent by which they are scaled. That is a

@@ -248,7 +248,7 @@ impl Producers {
         let Some(of) = self.producers.value_mut(&record.producer[..]) else { return };
         of.orders.remove(&order);
         of.by_id.remove(&record.idempotent_id[..]);
-        if of.orders.len() == 0 {
+        if of.orders.is_empty() {
             self.producers.remove(&record.producer[..]);
             self.name_bytes -= name_bytes(&record.producer);
         }

@@ -1,0 +1,107 @@
+//! VSIM: finds the elements that are most similar to a vector.
+
+use keyspace::{Context, Keyspace};
+use module_api::{Args, Outcome};
+use resp::{Protocol, Reply};
+
+use super::{EFFORT_MAX, take_components, to_vector, write_float, write_optional};
+use crate::filter::Filter;
+use crate::graph::{Filtering, Link};
+use crate::set::VectorSet;
+use crate::vector::Vector;
+
+#[derive(Default)]
+struct Options<'a> {
+    with_scores: bool,
+    with_attributes: bool,
+    is_exact: bool,
+    count: usize,
+    /// 1 minus the lowest score.
+    epsilon: f32,
+    effort: usize,
+    filter: Option<Filter<'a>>,
+    filter_effort: Option<usize>,
+}
+
+impl<'a> Options<'a> {
+    fn parse(args: &mut Args<'a>) -> Outcome<Self> {
+        let mut options = Self { count: 10, epsilon: 1.0, effort: 100, ..Self::default() };
+        let positive = |args: &mut Args<'_>, max, error| args.integer_in(1..=max, error).map(|number| number as usize);
+        while !args.is_empty() {
+            match (&args.bytes()?.to_ascii_uppercase()[..], args.is_empty()) {
+                (b"WITHSCORES", _) => options.with_scores = true,
+                (b"WITHATTRIBS", _) => options.with_attributes = true,
+                (b"TRUTH", _) => options.is_exact = true,
+                (b"NOTHREAD", _) => (),
+                (b"COUNT", false) => options.count = positive(args, i64::MAX, "ERR invalid COUNT")?,
+                (b"EF", false) => options.effort = positive(args, EFFORT_MAX, "ERR invalid EF")?,
+                (b"FILTER-EF", false) => {
+                    options.filter_effort = Some(positive(args, i64::MAX, "ERR invalid FILTER-EF")?)
+                }
+                (b"FILTER", false) => options.filter = Some(Filter::parse(args.bytes()?)?),
+                (b"EPSILON", false) => {
+                    let epsilon = args.double_or("").ok().filter(|epsilon| *epsilon > 0.0);
+                    options.epsilon = epsilon.ok_or("ERR invalid EPSILON")? as f32;
+                }
+                _ => return Err("ERR syntax error in VSIM command".into()),
+            }
+        }
+        Ok(options)
+    }
+
+    fn search(&self, set: &VectorSet, query: &Vector) -> Vec<Link> {
+        let passes =
+            |filter: &Filter<'_>, slot| set.elements[slot].attributes.as_ref().is_some_and(|of| filter.accepts(of));
+        let accepts = &mut |slot| self.filter.as_ref().is_none_or(|filter| passes(filter, slot));
+        if self.is_exact {
+            return set.graph.scan(query, self.count, accepts);
+        }
+        let filter_effort = self.filter_effort.unwrap_or_else(|| self.count.saturating_mul(100));
+        let effort = if self.filter.is_some() { filter_effort } else { usize::MAX };
+        set.graph.search(query, self.effort.max(self.count), &mut Filtering { accepts, effort })
+    }
+}
+
+pub(super) fn similar(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    let Some(set) = keyspace.read_module::<VectorSet>(context, args.bytes()?)? else {
+        reply.array(0);
+        return Ok(());
+    };
+    let (query, options) = (take_query(set, args)?, Options::parse(args)?);
+    let mut found = options.search(set, &query);
+    found.truncate(found.partition_point(|link| link.distance() / 2.0 <= options.epsilon).min(options.count));
+    let extra_count = usize::from(options.with_scores) + usize::from(options.with_attributes);
+    let is_map = extra_count > 0 && reply.protocol() == Protocol::Resp3;
+    if is_map {
+        reply.map(found.len());
+    } else {
+        reply.array(found.len() * (1 + extra_count));
+    }
+    for link in found {
+        let element = &set.elements[link.slot];
+        reply.bulk(&element.name);
+        if is_map && extra_count == 2 {
+            reply.array(2);
+        }
+        if options.with_scores {
+            write_float(1.0 - f64::from(link.distance()) / 2.0, reply);
+        }
+        if options.with_attributes {
+            write_optional(element.attributes.as_deref(), reply);
+        }
+    }
+    Ok(())
+}
+
+/// A set with REDUCE takes a query with its input dimensions, or one that is reduced already.
+fn take_query(set: &VectorSet, args: &mut Args<'_>) -> Outcome<Vector> {
+    let space = set.graph.space;
+    if args.keyword("ELE") {
+        let stored = &set.graph.nodes[set.slot(args.bytes()?).ok_or("ERR element not found in set")?].vector;
+        // Redis quantizes the vector again, which may change the last digits of the scores.
+        return Ok(space.quantize(&space.components(stored).collect::<Vec<_>>()).unwrap_or_else(|| stored.clone()));
+    }
+    let components = take_components(args)?;
+    let is_input = |input_dimensions| components.len() == input_dimensions || components.len() != space.dimensions;
+    to_vector(space, set.projection.as_ref().filter(|projection| is_input(projection.input_dimensions)), &components)
+}

@@ -1,0 +1,96 @@
+//! The value of a key: named elements with attributes, and the graph of their vectors.
+
+use std::sync::Arc;
+
+use keyspace::OrderedMap;
+
+use crate::graph::{Graph, Slot};
+use crate::projection::Projection;
+use crate::table::Table;
+use crate::vector::Vector;
+
+/// The counters of an `Arc`, and on average the allocator's rounding.
+const STRING_OVERHEAD_BYTES: usize = 24;
+
+#[derive(Clone)]
+pub(crate) struct VectorSet {
+    pub(crate) graph: Graph,
+    pub(crate) projection: Option<Projection>,
+    /// The element of each slot of the graph.
+    pub(crate) elements: Table<Element>,
+    pub(crate) slots: OrderedMap<Arc<[u8]>, Slot>,
+    /// How many elements have attributes.
+    pub(crate) attributed_count: usize,
+    string_bytes: usize,
+}
+
+#[derive(Clone)]
+pub(crate) struct Element {
+    pub(crate) name: Arc<[u8]>,
+    /// Not empty. Filters expect a JSON object.
+    pub(crate) attributes: Option<Arc<[u8]>>,
+}
+
+impl VectorSet {
+    /// A set without elements. The caller must [`Self::push`] one for each node that the graph has already.
+    pub(crate) fn new(graph: Graph, projection: Option<Projection>) -> Self {
+        let (elements, slots) = (Table::new(), OrderedMap::default());
+        Self { graph, projection, elements, slots, attributed_count: 0, string_bytes: 0 }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    pub(crate) fn slot(&self, name: &[u8]) -> Option<Slot> {
+        self.slots.get(name).copied()
+    }
+
+    pub(crate) fn allocated_bytes(&self) -> usize {
+        let matrix_bytes = self.projection.as_ref().map_or(0, |projection| size_of_val(&*projection.matrix));
+        let element_bytes = self.len() * size_of::<Element>() + self.slots.allocated_bytes() + self.string_bytes;
+        self.graph.allocated_bytes() + matrix_bytes + element_bytes
+    }
+
+    /// Adds an element, or replaces its vector. It keeps its attributes unless others are given. Returns whether it is
+    /// new.
+    pub(crate) fn put(&mut self, name: &[u8], vector: Vector, attributes: Option<&[u8]>, effort: usize) -> bool {
+        let old = self.slot(name).map(|slot| self.remove(slot));
+        self.graph.insert(name, vector, effort);
+        let kept = old.as_ref().and_then(Option::as_deref);
+        self.push(name, attributes.or(kept).unwrap_or_default());
+        old.is_none()
+    }
+
+    /// Adds the element of the next slot.
+    pub(crate) fn push(&mut self, name: &[u8], attributes: &[u8]) {
+        let (slot, name) = (self.elements.len(), Arc::<[u8]>::from(name));
+        self.string_bytes += name.len() + STRING_OVERHEAD_BYTES;
+        self.slots.insert(Arc::clone(&name), slot);
+        self.elements.push(Element { name, attributes: None });
+        self.replace_attributes(slot, attributes);
+    }
+
+    /// Removes an element, and returns its attributes.
+    pub(crate) fn remove(&mut self, slot: Slot) -> Option<Arc<[u8]>> {
+        let attributes = self.replace_attributes(slot, b"");
+        self.graph.remove(slot);
+        let name = self.elements.swap_remove(slot).name;
+        self.slots.remove(&name);
+        self.string_bytes -= name.len() + STRING_OVERHEAD_BYTES;
+        if slot < self.elements.len() {
+            self.slots.insert(Arc::clone(&self.elements[slot].name), slot);
+        }
+        attributes
+    }
+
+    /// An empty string removes the attributes.
+    pub(crate) fn replace_attributes(&mut self, slot: Slot, attributes: &[u8]) -> Option<Arc<[u8]>> {
+        let bytes = |text: &Option<Arc<[u8]>>| text.as_ref().map_or(0, |text| text.len() + STRING_OVERHEAD_BYTES);
+        let new = (!attributes.is_empty()).then(|| attributes.into());
+        let old = &mut self.elements[slot].attributes;
+        self.string_bytes = self.string_bytes + bytes(&new) - bytes(old);
+        self.attributed_count = self.attributed_count + usize::from(new.is_some()) - usize::from(old.is_some());
+        std::mem::replace(old, new)
+    }
+}
