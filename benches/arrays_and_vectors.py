@@ -48,11 +48,11 @@ def measure_vectors(server: Server, count: int, option: str) -> Figures:
     queries: list[tuple[object, ...]] = [("VSIM", option, "FP32", vector) for vector in vectors(1000, 1001)]
     searches, found = timed(server, queries)
     _, exact = timed(server, [(*query, "TRUTH") for query in queries[:200]])
+    hits = sum(len(set(one) & set(other)) for one, other in zip(found, exact, strict=False))
     return {
         f"`VADD`, {option}": additions,
         f"`VSIM`, {option}": searches,
-        f"recall of the ten nearest, {option}": sum(len(set(one) & set(other)) for one, other in zip(found, exact))
-        / 2000,
+        f"recall of the ten nearest, {option}": hits / 2000,
         f"bytes a vector, {option}": server.client.memory_usage(option) / count,
     }
 

@@ -1,4 +1,4 @@
-"""redis-py's interfaces for arrays and vector sets. Arguments: port, `server`, `cluster` or `proxy`, and the protocol."""
+"""redis-py with arrays and vector sets. Arguments: port, `server`, `cluster` or `proxy`, and the protocol."""
 
 import struct
 import sys
