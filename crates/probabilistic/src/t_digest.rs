@@ -2,7 +2,7 @@
 //! near the extremes stay small, so extreme quantiles are the most accurate.
 //!
 //! An observation becomes a centroid of its own. When the digest is full, one pass merges neighbours. A query makes the
-//! same pass on a copy, because a read must not change the value.
+//! same pass on a copy, because a read must not change the value. That copy serves until the next write.
 //!
 //! The centroids are always sorted. So the RDB form, which has no place for unmerged observations, holds the whole
 //! state:
@@ -16,7 +16,7 @@ pub(crate) mod commands;
 mod distribution;
 
 use std::f64::consts::PI;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use keyspace::{Field, ModuleData, ModuleType, ModuleValue};
 use module_api::Fields;
@@ -40,6 +40,7 @@ pub(crate) struct TDigest {
     min: f64,
     max: f64,
     compression_count: u64,
+    distribution: OnceLock<Arc<Distribution>>,
 }
 
 #[derive(Clone, Copy)]
@@ -59,6 +60,7 @@ impl TDigest {
             min: f64::MAX,
             max: f64::MIN,
             compression_count: 0,
+            distribution: OnceLock::new(),
         })
     }
 
@@ -80,9 +82,10 @@ impl TDigest {
     }
 
     /// `None` if there are no observations.
-    pub(crate) fn distribution(&self) -> Option<Distribution> {
+    pub(crate) fn distribution(&self) -> Option<&Distribution> {
         let Self { min, max, .. } = *self;
-        (self.weight > 0).then(|| Distribution { centroids: self.compressed(), weight: self.weight as f64, min, max })
+        let new = || Arc::new(Distribution { centroids: self.compressed(), weight: self.weight as f64, min, max });
+        (self.weight > 0).then(|| &**self.distribution.get_or_init(new))
     }
 
     /// How many centroids Redis allocates. It keeps one of them free.
@@ -90,7 +93,9 @@ impl TDigest {
         6 * self.compression as usize + 10
     }
 
+    /// Every write calls this.
     fn add_centroids(&mut self, mut added: &[Centroid]) {
+        self.distribution.take();
         while !added.is_empty() {
             if self.centroids.len() >= self.capacity() - 1 {
                 self.compress();

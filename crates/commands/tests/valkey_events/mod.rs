@@ -134,7 +134,8 @@ impl Valkey {
     /// Generates the content of `events.txt`: these steps, with the events that the server sends for them.
     pub(crate) fn record(&mut self, steps: &[Step]) -> String {
         // An event message does not name its class. So run the steps once for each class, and see which events arrive.
-        let letters = LETTERS.iter().map(|letter| char::from(*letter));
+        // Valkey has no arrays.
+        let letters = LETTERS.iter().map(|letter| char::from(*letter)).filter(|letter| *letter != 'a');
         let mut by_class: Vec<_> = letters.map(|letter| (letter, self.run(&letter.to_string(), steps))).collect();
         let mut file = String::new();
         for (number, (step, sent)) in steps.iter().zip(self.run("Anm", steps)).enumerate() {

@@ -131,7 +131,7 @@ fn write_estimates(digest: &TDigest, inputs: &[f64], estimate: impl Fn(&Distribu
     let distribution = digest.distribution();
     reply.array(inputs.len());
     for input in inputs {
-        reply.double(format_double(distribution.as_ref().map_or(f64::NAN, |known| estimate(known, *input))));
+        reply.double(format_double(distribution.map_or(f64::NAN, |known| estimate(known, *input))));
     }
 }
 
@@ -168,7 +168,7 @@ fn rank<const REVERSE: bool>(
     let values = doubles(args, "ERR T-Digest: error parsing value")?;
     reply.array(values.len());
     for value in values {
-        let rank = match &distribution {
+        let rank = match distribution {
             None => -2.0,
             Some(known) if value < known.min => {
                 if REVERSE {
