@@ -325,10 +325,12 @@ fn is_equal(command: &Command, expected: &Value, found: &Value) -> bool {
     Rule::of(&command.words()).is_equal(expected, found) || families::reason(command.name(), expected, found).is_some()
 }
 
-/// The names of all commands except those of modules, which valkey-server lacks. Golden scripts hold Redis's replies to
-/// those.
+/// The names of all commands except those of modules and arrays, which valkey-server lacks. Golden scripts hold Redis's
+/// replies to those.
 fn core_commands(cairn: &mut Client) -> Vec<Value> {
     let mut names = cairn.run("COMMAND LIST").elements();
+    let of_arrays = cairn.run("COMMAND LIST FILTERBY ACLCAT array").elements();
+    names.retain(|name| !of_arrays.contains(name));
     for module in cairn.run("MODULE LIST").elements() {
         let of_module = cairn.run(&format!("COMMAND LIST FILTERBY MODULE {}", module.elements()[1].text())).elements();
         names.retain(|name| !of_module.contains(name));
