@@ -137,8 +137,8 @@ impl<'a> KeyCopier<'a> {
         Ok(if depth == Depth::Names { sent } else { self.changed - changed_before })
     }
 
-    /// Records that the current SCAN pass has seen the key. Returns whether the key was copied before, and the
-    /// replication stream would name any change.
+    /// Records that the current SCAN pass has seen the key. Returns false if the key must be read: it is new, or it
+    /// can change without a command in the replication stream.
     fn mark_seen(&mut self, name: &KeyName) -> bool {
         self.copied.get_mut(name).is_some_and(|copied| {
             copied.pass = self.pass;
@@ -162,7 +162,7 @@ impl<'a> KeyCopier<'a> {
         Ok(())
     }
 
-    /// Returns the keys that the changed values link to.
+    /// Returns the keys that the values link to.
     fn copy_values(
         &mut self,
         origin: &mut Origin<'_>,
@@ -179,7 +179,8 @@ impl<'a> KeyCopier<'a> {
                     self.delete(&name, &mut batch);
                     continue;
                 };
-                let links = gaps::add_links(&mut origin.masters[master], &name, &mut dumped.payload)?;
+                // An unchanged value counts too: it may have been sent as a linked key, whose own links were not followed.
+                linked.extend(gaps::add_links(&mut origin.masters[master], &name, &mut dumped.payload)?);
                 if self.is_current(&name, &dumped, origin.has_exact_expiry) {
                     self.mark_seen(&name);
                 } else if let Err(why) = rdb::restore(&dumped.payload, &Settings::new([0; 2]), 0) {
@@ -193,7 +194,6 @@ impl<'a> KeyCopier<'a> {
                     self.skip(name, reason)?;
                 } else {
                     self.send(name, &dumped, &mut batch);
-                    linked.extend(links);
                 }
             }
             if batch.bytes() >= BATCH_BYTES {
