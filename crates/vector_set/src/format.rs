@@ -10,10 +10,10 @@
 
 use std::collections::BTreeMap;
 
+use hnsw::{Graph, LEVEL_MAX, Node, Slot};
 use keyspace::{Field, ModuleData, ModuleType, ModuleValue};
 use module_api::Fields;
 
-use crate::graph::{Graph, LEVEL_MAX, Node, Slot};
 use crate::projection::Projection;
 use crate::set::VectorSet;
 use crate::vector::{DIMENSIONS_MAX, Quantization, Space, Vector};
@@ -56,7 +56,7 @@ impl ModuleData for VectorSet {
     }
 }
 
-fn integers_of(slot: Slot, node: &Node, degree: usize) -> Vec<u64> {
+fn integers_of(slot: Slot, node: &Node<Vector>, degree: usize) -> Vec<u64> {
     let id = |slot: Slot| u64::from(slot) + 1;
     let pair = |high: f32, low: u32| u64::from(high.to_bits()) << 32 | u64::from(low);
     let mut integers = vec![id(slot), NODE_VERSION << 24 | node.level() as u64];

@@ -10,12 +10,10 @@
 mod commands;
 mod filter;
 mod format;
-mod graph;
 mod projection;
 #[cfg(test)]
 mod properties;
 mod set;
-mod table;
 mod vector;
 
 use module_api::{DataType, Family, Module, Packaging, RedisGaps};

@@ -1,9 +1,9 @@
 //! The guarantees of the graph, on seeded random vectors.
 
+use hnsw::{Filtering, Graph};
 use keyspace::{Field, ModuleValue, Random};
 
 use crate::filter::Filter;
-use crate::graph::{Filtering, Graph};
 use crate::set::VectorSet;
 use crate::vector::{Quantization, Space, Vector};
 

@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
+use hnsw::{Graph, Slot, Table};
 use keyspace::OrderedMap;
 
-use crate::graph::{Graph, Slot};
 use crate::projection::Projection;
-use crate::table::Table;
-use crate::vector::Vector;
+use crate::vector::{Space, Vector};
 
 /// The counters of an `Arc`, and on average the allocator's rounding.
 const STRING_OVERHEAD_BYTES: usize = 24;
 
 #[derive(Clone)]
 pub(crate) struct VectorSet {
-    pub(crate) graph: Graph,
+    pub(crate) graph: Graph<Space>,
     pub(crate) projection: Option<Projection>,
     /// The element of each slot of the graph.
     pub(crate) elements: Table<Element>,
@@ -33,7 +32,7 @@ pub(crate) struct Element {
 
 impl VectorSet {
     /// A set without elements. The caller must [`Self::push`] one for each node that the graph has already.
-    pub(crate) fn new(graph: Graph, projection: Option<Projection>) -> Self {
+    pub(crate) fn new(graph: Graph<Space>, projection: Option<Projection>) -> Self {
         let (elements, slots) = (Table::new(), OrderedMap::default());
         Self { graph, projection, elements, slots, attributed_count: 0, string_bytes: 0 }
     }

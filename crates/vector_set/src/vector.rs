@@ -103,6 +103,22 @@ impl Space {
     }
 }
 
+impl hnsw::Space for Space {
+    type Vector = Vector;
+
+    fn distance(&self, _: hnsw::Origin, one: &Vector, other: &Vector) -> f32 {
+        Self::distance(*self, one, other)
+    }
+
+    fn vector_bytes(&self) -> usize {
+        Self::vector_bytes(*self)
+    }
+
+    fn elements<'a>(&self, vector: &'a Vector) -> &'a [u8] {
+        &vector.bytes
+    }
+}
+
 /// Sums in Redis's order, so that both servers store the same bytes.
 fn norm(components: &[f32]) -> f32 {
     let (fours, rest) = components.as_chunks::<4>();

@@ -2,12 +2,12 @@
 
 use std::ops::Bound;
 
+use hnsw::Slot;
 use keyspace::{Context, Keyspace, Random};
 use module_api::{Args, Outcome};
 use resp::Reply;
 
 use super::{write_float, write_optional};
-use crate::graph::Slot;
 use crate::set::VectorSet;
 use crate::vector::Quantization;
 

@@ -1,12 +1,12 @@
 //! VSIM: finds the elements that are most similar to a vector.
 
+use hnsw::{Filtering, Link};
 use keyspace::{Context, Keyspace};
 use module_api::{Args, Outcome};
 use resp::{Protocol, Reply};
 
 use super::{EFFORT_MAX, take_components, to_vector, write_float, write_optional};
 use crate::filter::Filter;
-use crate::graph::{Filtering, Link};
 use crate::set::VectorSet;
 use crate::vector::Vector;
 

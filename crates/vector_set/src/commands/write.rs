@@ -1,12 +1,12 @@
 //! The commands that change a vector set. As in Redis, they send no keyspace events of their own.
 
+use hnsw::Graph;
 use keyspace::{Context, Keyspace};
 use module_api::{Args, Outcome};
 use resp::Reply;
 
 use super::{BAD_VECTOR, EFFORT_MAX, dimension_mismatch, take_components, to_vector};
 use crate::format::DEFAULT_DEGREE;
-use crate::graph::Graph;
 use crate::projection::Projection;
 use crate::set::VectorSet;
 use crate::vector::{DIMENSIONS_MAX, Quantization, Space};

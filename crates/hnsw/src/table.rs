@@ -14,22 +14,49 @@ const GROUP_LEN: usize = 256 * PAGE_LEN;
 
 type Page<T> = Arc<Vec<T>>;
 
+/// A copy-on-write vector in pages, with `u32` indexes.
 #[derive(Clone)]
-pub(crate) struct Table<T> {
+pub struct Table<T> {
     groups: Vec<Arc<Vec<Page<T>>>>,
     len: u32,
 }
 
-impl<T: Clone> Table<T> {
-    pub(crate) fn new() -> Self {
+impl<T> Default for Table<T> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<T> Table<T> {
+    /// An empty table.
+    pub fn new() -> Self {
         Self { groups: Vec::new(), len: 0 }
     }
 
-    pub(crate) fn len(&self) -> u32 {
+    /// The number of items.
+    pub fn len(&self) -> u32 {
         self.len
     }
 
-    pub(crate) fn push(&mut self, item: T) {
+    /// Whether the table has no items.
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// The item at an index, if there is one.
+    pub fn get(&self, at: u32) -> Option<&T> {
+        (at < self.len).then(|| &self[at])
+    }
+
+    /// The items in the order of their indexes.
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + Clone {
+        self.groups.iter().flat_map(|group| group.iter()).flat_map(|page| page.iter())
+    }
+}
+
+impl<T: Clone> Table<T> {
+    /// Appends an item.
+    pub fn push(&mut self, item: T) {
         let at = self.len as usize;
         if at.is_multiple_of(GROUP_LEN) {
             self.groups.push(Arc::default());
@@ -42,7 +69,7 @@ impl<T: Clone> Table<T> {
     }
 
     /// Removes an item, and moves the last one into its place.
-    pub(crate) fn swap_remove(&mut self, removed: u32) -> T {
+    pub fn swap_remove(&mut self, removed: u32) -> T {
         self.len -= 1;
         let at = self.len as usize;
         let last = self.page_mut(at).pop().expect("no page is empty");
@@ -91,5 +118,6 @@ mod tests {
             assert_eq!(table.swap_remove(at as u32), model.swap_remove(at));
         }
         assert!(table.groups.is_empty() && (0..clone.len()).all(|at| clone[at] == at as usize));
+        assert!(clone.iter().copied().eq(0..clone.len() as usize) && clone.get(clone.len()).is_none());
     }
 }
