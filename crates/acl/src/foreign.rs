@@ -1,4 +1,4 @@
-//! The commands and categories that Redis, Valkey and their modules have, and Cairn lacks.
+//! The commands that Redis, Valkey and their modules have, and Cairn lacks.
 //!
 //! A rule may name them, so that ACL files of those servers load. Such a rule is retained, but it neither allows nor
 //! denies anything. Any other unknown name is refused, because it may be a typo in a rule that was meant to deny a
@@ -17,26 +17,23 @@ const COMMANDS: &[&str] = &[
 
 const SUBCOMMANDS: &[&str] = &["cluster|flushslot", "cluster|syncslots"];
 
-/// The prefixes, before the dot, of the commands of modules that Cairn lacks.
+/// The prefixes, before the dot, of the commands of modules that Cairn lacks, wholly or in part.
 #[rustfmt::skip]
 const MODULES: &[&str] = &[
     "ft", "_ft", "search", "timeseries", "graph", "ai", "rg", "redisgears_2", "ldap",
 ];
 
-const CATEGORIES: &[&str] = &["search"];
-
-/// Whether a rule names a command or category that only Redis, Valkey or their modules have. `name` is in lower case
+/// Whether a rule names a command that only Redis, Valkey or their modules have. `name` is in lower case
 /// and has no sign.
 pub(crate) fn is_foreign(name: &[u8]) -> bool {
-    let is_plain = |name: &&str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"@|._-".contains(&byte));
+    let is_plain = |name: &&str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"|._-".contains(&byte));
     let Some(name) = str::from_utf8(name).ok().filter(is_plain) else { return false };
-    if let Some(category) = name.strip_prefix('@') {
-        return CATEGORIES.contains(&category);
-    }
     let command = name.split_once('|').map_or(name, |(command, _)| command);
     let is_of_module =
         command.split_once('.').is_some_and(|(module, rest)| MODULES.contains(&module) && !rest.is_empty());
-    is_of_module || COMMANDS.contains(&command) || SUBCOMMANDS.contains(&name)
+    is_of_module && commands::lookup(name.as_bytes()).is_none()
+        || COMMANDS.contains(&command)
+        || SUBCOMMANDS.contains(&name)
 }
 
 #[cfg(test)]

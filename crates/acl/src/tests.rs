@@ -135,7 +135,7 @@ fn a_login_needs_the_right_password_of_a_user_who_is_on() {
 
 #[test]
 fn rules_about_what_cairn_lacks_are_kept_and_change_no_permission() {
-    let foreign = "+graph.query -ft.config|set +@search -cluster|flushslot +cluster|syncslots +tfcall -_ft.debug";
+    let foreign = "+graph.query -ft.sugadd -cluster|flushslot +cluster|syncslots +tfcall -_ft.debug";
     for base in ["-@all", "+@all", "-@all +cluster", "+@all -cluster"] {
         let (plain, ann) = (user(base), user(&format!("{base} {}", foreign.to_uppercase())));
         assert_eq!(text(&ann), format!("{} {foreign}", text(&plain)));

@@ -174,6 +174,12 @@ impl FeedEncoder {
         self.end();
     }
 
+    /// Propagates a command that changes the definitions of search indexes.
+    pub fn index_change(&mut self, command: Arguments<'_>) {
+        self.push(0, command.iter().collect::<Vec<_>>());
+        self.end();
+    }
+
     /// Marks a point at which a feed consumer may start: the next command is preceded by a SELECT.
     pub fn begin_entry(&mut self) {
         self.selected = None;

@@ -89,6 +89,7 @@ pub use feed::{Change, FeedEncoder, FeedMark, StreamState, without_stream_state}
 pub use key_scope::{sort_patterns, uses_all_keys, uses_unnamed_keys};
 pub use keyspace::Context;
 pub use module_api::RedisGaps;
+pub use module_api::{Cursor, Outcome as QueryOutcome, QueryHost};
 pub use modules::{MODULES, is_library as is_module_library, listed as listed_modules};
 pub use node::acl::AclCommand;
 pub use node::admin::AdminCommand;
@@ -99,8 +100,8 @@ pub use node::scripting::{ScriptCall, ScriptCommand, ScriptName, ScriptRun, scri
 pub use node::server::{FeedCommand, NodeCommand};
 pub use node::session::SessionCommand;
 pub use node::shard_copy::ShardCopyCommand;
-pub use query::{query_part, restrict_query, slots_of_part};
-pub use run::{merge_parts, run_read, run_write};
+pub use query::{InPlace, query_part, restrict_query, slots_of_part};
+pub use run::{merge_parts, run_query, run_read, run_write};
 pub use secrets::{REDACTED, secrets};
 pub use semantics::{depends_on_semantics, payload_needs_v2, replays_wrongly_with_v1, resolve_under};
 pub use slots::{CLUSTER_DOWN, CROSS_SLOT, NOT_SERVED, slot_of};

@@ -1,28 +1,30 @@
-//! Runs the queries of modules: reads without key arguments that cover all shards, such as TS.MRANGE.
+//! Runs the queries of modules: reads without key arguments that cover all shards, such as TS.MRANGE and FT.SEARCH.
 //!
 //! A node passes two kinds of instructions to a query, each as an argument before the client's own. So they reach every
 //! place where a command runs, also a log entry. A client gains nothing by sending one.
 //!
 //! ```text
 //! \0part                        reply with this shard's part: [ the slots served, key, record, key, record ... ]
-//! \0keys \0 pattern \0 ...      fail at a key that matches none of these ACL patterns
+//! \0keys \0 pattern \0 ...      read only the keys that match one of these ACL patterns
 //! ```
 //!
 //! A shard that lacks a slot answers only with a part. So a query never passes a part off as the whole result.
 
 use keyspace::{Context, Keyspace, matches_glob};
-use module_api::{Args, Outcome, Query, Record, Records};
+use module_api::{Args, Outcome, Query, QueryHost, Record, Records, Scope};
 use resp::{Arguments, Reply, Value};
-use slot::{Slot, SlotSet};
+use slot::SlotSet;
 
 const PART: &[u8] = b"\0part";
 const KEYS: &[u8] = b"\0keys";
 
-const NOT_READABLE: &str =
-    "NOPERM current user doesn't have read permission to one or more keys that match the specified filter";
+/// About two seconds of work, during which the shard applies nothing else.
+const IN_PLACE_STEPS_MAX: u64 = 100_000_000;
+
+const TOO_SLOW_IN_PLACE: &str = "ERR the query is too slow for MULTI or a script: send it on its own";
 const ONLY_A_PART: &str = "ERR Can not run multi sharded command inside a multi exec or lua";
 
-/// Encodes a query so that it fails at a key that matches none of the patterns, which have no zero bytes.
+/// Encodes a query so that it reads only the keys that match one of the patterns, which have no zero bytes.
 pub fn restrict_query(arguments: Arguments<'_>, patterns: &[&[u8]]) -> Vec<u8> {
     with_instruction(arguments, &[&[KEYS], patterns].concat().join(&0))
 }
@@ -39,17 +41,26 @@ pub fn slots_of_part(part: &[u8]) -> Option<SlotSet> {
     str::from_utf8(slots).ok()?.trim_end().parse().ok()
 }
 
-/// Writes the reply to a query from the parts of all shards.
-pub(crate) fn merge(query: &Query, arguments: Arguments<'_>, parts: &[impl AsRef<[u8]>], reply: &mut Reply) {
-    let (mut args, mark) = (Args::new(arguments, 1 + instructions(arguments).count()), reply.mark());
-    let result = match parts.iter().map(|part| records_of(part.as_ref())).collect::<Option<Vec<_>>>() {
-        Some(parts) => write(query, &mut args, parts.into_iter().flatten().collect(), reply),
-        None => Err("ERR a shard has sent an invalid part of the result".into()),
-    };
-    if let Err(error) = result {
-        reply.rollback(mark);
-        reply.error(error.to_string());
+/// Runs a query that cannot leave its thread, as in a transaction or a script.
+pub struct InPlace;
+
+impl QueryHost for InPlace {
+    fn check(&self, steps: u64, _timeout_ms: Option<u64>) -> Outcome {
+        if steps > IN_PLACE_STEPS_MAX { Err(TOO_SLOW_IN_PLACE.into()) } else { Ok(()) }
     }
+}
+
+/// Writes the reply to a query from the parts of all shards.
+pub(crate) fn merge(
+    query: &Query,
+    arguments: Arguments<'_>,
+    parts: &[impl AsRef<[u8]>],
+    host: &dyn QueryHost,
+    reply: &mut Reply,
+) -> Outcome {
+    let parts = parts.iter().map(|part| records_of(part.as_ref())).collect::<Option<Vec<_>>>();
+    let records = parts.ok_or("ERR a shard has sent an invalid part of the result")?.into_iter().flatten().collect();
+    write(query, arguments, records, host, reply)
 }
 
 pub(crate) fn run(
@@ -57,37 +68,47 @@ pub(crate) fn run(
     keyspace: &Keyspace,
     arguments: Arguments<'_>,
     context: &Context,
+    host: &dyn QueryHost,
     reply: &mut Reply,
 ) -> Outcome {
     let (is_part, all) = (instructions(arguments).any(|word| word == PART), SlotSet::all());
-    let served = keyspace.served_slots().unwrap_or(&all);
-    if !is_part && *served != all {
+    let slots = keyspace.served_slots().filter(|served| **served != all);
+    if !is_part && slots.is_some() {
         return Err(ONLY_A_PART.into());
     }
     let restrictions: Vec<&[u8]> = instructions(arguments).filter(|word| *word != PART).collect();
-    let admits = |key: &[u8]| {
-        let allows =
-            |patterns: &&[u8]| patterns.split(|byte| *byte == 0).skip(2).any(|one| matches_glob(one, key, false));
-        match served.contains(Slot::of_key(key)) {
-            true if !restrictions.iter().all(allows) => Err(NOT_READABLE.into()),
-            is_served => Ok(is_served),
-        }
+    let may_read = |key: &[u8]| {
+        restrictions
+            .iter()
+            .all(|patterns| patterns.split(|byte| *byte == 0).skip(2).any(|one| matches_glob(one, key, false)))
     };
-    let (mut args, mut records) = (Args::new(arguments, 1 + instructions(arguments).count()), Records::new(&admits));
-    (query.collect)(keyspace, &mut args.clone(), context, &mut records)?;
+    let scope = Scope { slots, may_read: if restrictions.is_empty() { None } else { Some(&may_read) } };
+    let mut records = Records::new(scope, host);
+    (query.collect)(keyspace, &mut own_args(arguments), context, &mut records)?;
     let records = records.into_vec();
     if !is_part {
-        return write(query, &mut args, records, reply);
+        return write(query, arguments, records, host, reply);
     }
     reply.array(1 + 2 * records.len());
-    reply.bulk(served.to_string());
+    reply.bulk(slots.unwrap_or(&all).to_string());
     records.iter().flat_map(|record| [&record.key, &record.bytes]).for_each(|bytes| reply.bulk(bytes));
     Ok(())
 }
 
-fn write(query: &Query, args: &mut Args<'_>, mut records: Vec<Record>, reply: &mut Reply) -> Outcome {
+fn write(
+    query: &Query,
+    arguments: Arguments<'_>,
+    mut records: Vec<Record>,
+    host: &dyn QueryHost,
+    reply: &mut Reply,
+) -> Outcome {
     records.sort_by(|one, other| one.key.cmp(&other.key));
-    (query.write)(args, &records, reply)
+    (query.write)(&mut own_args(arguments), &records, host, reply)
+}
+
+/// The arguments that the client has given.
+fn own_args(arguments: Arguments<'_>) -> Args<'_> {
+    Args::new(arguments, 1 + instructions(arguments).count())
 }
 
 fn instructions(arguments: Arguments<'_>) -> impl Iterator<Item = &[u8]> {

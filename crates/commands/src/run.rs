@@ -1,6 +1,7 @@
 //! Runs a command on the keyspace. These are the entry points for client calls, scripts and EXEC.
 
 use keyspace::{Context, Keyspace};
+use module_api::{Query, QueryHost};
 use resp::{Arguments, Reply};
 
 use crate::args::Args;
@@ -19,9 +20,8 @@ pub fn run_read(spec: &Spec, keyspace: &Keyspace, arguments: Arguments<'_>, cont
         Reader::Module(read) => {
             read(keyspace, &mut module_api::Args::new(arguments, at), context, reply).map_err(CommandError::Module)
         }
-        Reader::Query(query) => {
-            crate::query::run(query, keyspace, arguments, context, reply).map_err(CommandError::Module)
-        }
+        Reader::Query(query) => crate::query::run(query, keyspace, arguments, context, &crate::query::InPlace, reply)
+            .map_err(CommandError::Module),
     };
     finish(result, mark, reply);
 }
@@ -68,8 +68,34 @@ fn finish(result: CommandResult, mark: resp::Mark, reply: &mut Reply) {
     }
 }
 
+/// Like [`run_read`], for a query that `host` may stop.
+pub fn run_query(
+    spec: &Spec,
+    keyspace: &Keyspace,
+    arguments: Arguments<'_>,
+    context: &Context,
+    host: &dyn QueryHost,
+    reply: &mut Reply,
+) {
+    let mark = reply.mark();
+    let result = crate::query::run(query_of(spec), keyspace, arguments, context, host, reply);
+    finish(result.map_err(CommandError::Module), mark, reply);
+}
+
 /// Writes the reply to a query from the parts of all shards.
-pub fn merge_parts(spec: &Spec, arguments: Arguments<'_>, parts: &[impl AsRef<[u8]>], reply: &mut Reply) {
+pub fn merge_parts(
+    spec: &Spec,
+    arguments: Arguments<'_>,
+    parts: &[impl AsRef<[u8]>],
+    host: &dyn QueryHost,
+    reply: &mut Reply,
+) {
+    let mark = reply.mark();
+    let result = crate::query::merge(query_of(spec), arguments, parts, host, reply);
+    finish(result.map_err(CommandError::Module), mark, reply);
+}
+
+fn query_of(spec: &Spec) -> &'static Query {
     let Handler::Read(Reader::Query(query)) = spec.handler else { unreachable!("{} is no query", spec.name) };
-    crate::query::merge(query, arguments, parts, reply);
+    query
 }

@@ -17,6 +17,7 @@ pub(crate) mod ports;
 pub(crate) mod proxy_only;
 pub(crate) mod refused;
 pub(crate) mod replication;
+pub(crate) mod search;
 pub(crate) mod sentinel;
 pub(crate) mod shared;
 pub(crate) mod tls;

@@ -60,6 +60,8 @@ pub struct Settings {
     pub proxy_port: u16,
     /// How long a proxy client waits for a shard without a leader.
     pub proxy_timeout_ms: u64,
+    /// `search-timeout`; 0 for no limit.
+    pub search_timeout_ms: u64,
     /// Whether the proxy runs MGET, MSET and the like on each shard separately, and not as transactions.
     pub proxy_split_commands: bool,
     /// Whether a connection is closed instead of getting an error that says that its shard is unavailable.

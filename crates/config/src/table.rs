@@ -15,7 +15,7 @@ use super::{users, words};
 use crate::command_line::backups;
 use crate::directives::{
     allowed, audit, ciphers, data_files, encodings, eviction, feed, location, notifications, observability, ports,
-    replication, sentinel, tls,
+    replication, search, sentinel, tls,
 };
 
 /// The largest C int, which is the maximum of many directives of Redis.
@@ -156,6 +156,7 @@ pub const PARAMS: &[Param] = &[
          ends.",
     )
     .alias("lua-time-limit"),
+    search::TIMEOUT,
     observability::SLOW_FROM,
     observability::SLOW_COUNT,
     observability::LARGE_REQUEST_FROM,

@@ -11,6 +11,7 @@ mod blocked;
 mod deferred;
 mod feed;
 mod functions;
+mod indexes;
 mod latency;
 mod locks;
 mod migrate;
@@ -199,7 +200,7 @@ impl Connection {
                     self.await_replies().await;
                     Box::pin(self.session.routing.take_slot(&self.io.node, slot)).await;
                 }
-                Next::Start | Next::GoodReplicas => tokio::time::sleep(START_POLL_EVERY).await,
+                Next::Start | Next::GoodReplicas | Next::Index => tokio::time::sleep(START_POLL_EVERY).await,
                 Next::Busy => Box::pin(self.wait_for_script()).await,
                 Next::Locked(keys) => Box::pin(self.wait_to_read(*keys)).await,
                 Next::Formats => Box::pin(self.wait_for_formats()).await,

@@ -39,6 +39,7 @@ use crate::proxy::message::Run;
 use crate::proxy::request_ids::RequestIds;
 use crate::proxy::transaction_state::TransactionState;
 use crate::pubsub::SubscriberIndex;
+use crate::queries::NodeQueries;
 use crate::replication::state::ReplicationState;
 use crate::routing::table::RoutingTable;
 use crate::scripts::NodeScripts;
@@ -205,6 +206,7 @@ impl Frontend {
             replication: ReplicationState::new(Spawner::new(threads, |_| NodeThread::Load)),
             persistence,
             scripts: NodeScripts::new(Spawner::new(threads, NodeThread::Script)),
+            queries: NodeQueries::new(Spawner::new(threads, NodeThread::Query)),
             process: Process {
                 run_id,
                 started_ms: control.clock().wall_ms(),

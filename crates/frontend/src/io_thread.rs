@@ -77,6 +77,7 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
             tokio::join!(
                 node.backend.close_idle_connections(),
                 node.request_ids.release_idle_sessions(),
+                node.queries.cursors.expire_regularly(&node.clock),
                 recover_transactions(&node)
             );
         })

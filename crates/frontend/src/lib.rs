@@ -48,6 +48,7 @@ mod peers;
 mod persistence;
 mod proxy;
 mod pubsub;
+mod queries;
 mod replication;
 mod routing;
 mod scripts;

@@ -21,6 +21,7 @@ use crate::persistence::state::PersistenceState;
 use crate::proxy::backend::Backend;
 use crate::proxy::request_ids::RequestIds;
 use crate::proxy::transaction_state::TransactionState;
+use crate::queries::NodeQueries;
 use crate::replication::state::ReplicationState;
 use crate::routing::table::RoutingTable;
 use crate::scripts::NodeScripts;
@@ -51,6 +52,7 @@ pub(crate) struct Service {
     pub(crate) replication: ReplicationState,
     pub(crate) persistence: PersistenceState,
     pub(crate) scripts: NodeScripts,
+    pub(crate) queries: NodeQueries,
     pub(crate) process: Process,
     pub(crate) shutdown: Shutdown,
     /// The past events and load of the cluster, for the admin API.

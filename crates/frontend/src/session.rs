@@ -27,6 +27,7 @@ mod deferred;
 mod dispatch;
 mod exchange;
 mod exec;
+mod indexes;
 mod info;
 mod limits;
 mod next;
@@ -96,6 +97,8 @@ pub(crate) struct Session {
     pub(crate) limits: WriteLimits,
     pub(crate) replication: ReplicationState,
     pub(crate) record: Recorders,
+    /// Since when the current query waits for its index, by the monotonic clock.
+    awaits_index_since_ns: Option<u64>,
 }
 
 impl Session {
@@ -127,6 +130,7 @@ impl Session {
             limits: WriteLimits::default(),
             replication: ReplicationState::default(),
             record: Recorders::new(tally, client.id),
+            awaits_index_since_ns: None,
             node,
             client,
         }

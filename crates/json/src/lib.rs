@@ -17,6 +17,7 @@ mod builder;
 mod cbor;
 mod commands;
 mod document;
+mod indexing;
 mod limits;
 mod parse;
 mod path;
@@ -28,6 +29,8 @@ mod reply;
 mod value;
 
 use module_api::{DataType, Family, Module, Packaging, RedisGaps};
+
+pub use indexing::{JsonKind, JsonPath, JsonValue};
 
 /// The module.
 pub static MODULE: Module = Module {

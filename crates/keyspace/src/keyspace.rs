@@ -15,6 +15,7 @@ use crate::changes::events::EventClasses;
 use crate::changes::undo_log::UndoLog;
 use crate::context::DATABASE_COUNT;
 use crate::error::DataError;
+use crate::indexing::Indexing;
 use crate::layout::database::Database;
 use crate::layout::part::{Partition, hash_of};
 use crate::layout::record::Body;
@@ -46,6 +47,7 @@ pub struct Keyspace {
     pub(crate) pinned: PinnedKeys,
     /// See [`Keyspace::served_slots`].
     pub(crate) served_slots: Option<std::sync::Arc<slot::SlotSet>>,
+    pub(crate) indexing: Indexing,
     scratch: Vec<u8>,
 }
 
@@ -116,6 +118,7 @@ impl Keyspace {
             expires_actively: true,
             pinned: PinnedKeys::default(),
             served_slots: None,
+            indexing: Indexing::default(),
             scratch: Vec::new(),
         }
     }
@@ -179,6 +182,7 @@ impl Keyspace {
     /// Takes the effects since the last call. Must be called after every command, or after every batch if changes are
     /// not tracked. Keyspace events are held back while the undo log is on.
     pub fn take_effects(&mut self) -> Effects {
+        self.maybe_update_indexes();
         let mut effects = std::mem::take(&mut self.effects);
         if self.undo_log.is_running() {
             self.effects.events = std::mem::take(&mut effects.events);

@@ -60,6 +60,9 @@ impl Keyspace {
     pub fn reveal_importing(&mut self, slots: &SlotSet) {
         let hash_key = self.settings().hash_key;
         self.assign_revision();
+        if !self.indexes_importing_keys() {
+            self.indexing.record_replaced(0);
+        }
         for (from, to) in self.importing.iter_mut().zip(&mut self.databases) {
             if let Some(from) = from.as_deref_mut().filter(|from| from.key_count() > 0) {
                 move_slots(from, to.get_or_insert_with(|| Box::new(Database::new())), slots, hash_key);
@@ -73,6 +76,9 @@ impl Keyspace {
         let mut importing = std::mem::take(&mut self.importing);
         self.drop_from(&mut importing, slots);
         self.importing = importing;
+        if self.indexes_importing_keys() {
+            self.record_dropped_slots(slots);
+        }
         self.free_empty_importing();
     }
 
@@ -81,6 +87,7 @@ impl Keyspace {
         let mut databases = std::mem::take(&mut self.databases);
         self.drop_from(&mut databases, slots);
         self.databases = databases;
+        self.record_dropped_slots(slots);
     }
 
     /// Makes every absent key count as changed for WATCH. Called when a slot migrates back: its keys may have been
@@ -110,7 +117,9 @@ impl Keyspace {
         let tracks_changes = std::mem::take(&mut self.tracks_changes);
         let reported = std::mem::replace(&mut self.reported, EventClasses::NONE);
         std::mem::swap(&mut self.databases, &mut self.importing);
+        self.indexing.is_swapped = true;
         let result = change(self);
+        self.indexing.is_swapped = false;
         std::mem::swap(&mut self.databases, &mut self.importing);
         (self.tracks_changes, self.reported) = (tracks_changes, reported);
         result

@@ -31,6 +31,11 @@ impl<'a> Args<'a> {
         self.remaining() == 0
     }
 
+    /// The next argument, which stays.
+    pub fn peek(&self) -> Option<&'a [u8]> {
+        self.arguments.get(self.at)
+    }
+
     /// Takes the next argument as raw bytes.
     pub fn bytes(&mut self) -> Outcome<&'a [u8]> {
         let bytes = self.arguments.get(self.at).ok_or_else(|| self.wrong_arity())?;

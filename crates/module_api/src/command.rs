@@ -24,6 +24,10 @@ pub enum Handler {
     Write(WriteFn),
     /// A write that is refused when the shard is out of memory.
     Grow(WriteFn),
+    /// The node: the command changes the definitions of search indexes, which belong to the cluster.
+    IndexChange,
+    /// The node: the command reads or closes one of its [`crate::Cursor`]s.
+    Cursor,
     /// Nothing: the command only has subcommands.
     Container,
 }

@@ -8,6 +8,7 @@
 //! depend on the seed. If it depends on the time, [`Command::propagated_as`] must put that time into its arguments.
 
 mod args;
+mod budget;
 mod command;
 mod error;
 mod fields;
@@ -17,10 +18,11 @@ mod reply;
 use keyspace::{ModuleType, ModuleValue};
 
 pub use args::Args;
+pub use budget::{Budget, BudgetCheck};
 pub use command::{Command, Handler, Keys, ReadFn, Rewrite, WriteFn};
 pub use error::{Error, Outcome};
 pub use fields::Fields;
-pub use query::{Query, Record, Records};
+pub use query::{Cursor, Query, QueryHost, Record, Records, Scope};
 pub use reply::write_fields;
 
 /// Data types and their commands.

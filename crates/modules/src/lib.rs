@@ -1,11 +1,12 @@
-//! The list of modules. Outside a module's own crate, only this list names the module, and `rdb` the arrays.
+//! The list of modules. Outside a module's own crate, only this list names the module, `rdb` the arrays, and
+//! the crates that keep search indexes `search`.
 
 use keyspace::ModuleType;
 use module_api::{DataType, Family, Module, Packaging};
 
 /// All modules. Add a line here for a new one.
 pub static MODULES: &[&Module] =
-    &[&json::MODULE, &probabilistic::MODULE, &timeseries::MODULE, &array::MODULE, &vector_set::MODULE];
+    &[&json::MODULE, &probabilistic::MODULE, &timeseries::MODULE, &array::MODULE, &vector_set::MODULE, &search::MODULE];
 
 /// The names and versions that MODULE LIST and INFO show.
 pub fn listed() -> impl Iterator<Item = (&'static str, u32)> {

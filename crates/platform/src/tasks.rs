@@ -128,6 +128,7 @@ impl Threads for OsThreads {
             NodeThread::Apply(number) => format!("apply-{number}"),
             NodeThread::Reclaim => "reclaim".to_owned(),
             NodeThread::Script(number) => format!("script-{number}"),
+            NodeThread::Query(number) => format!("query-{number}"),
             NodeThread::Save(number) => format!("save-{number}"),
             NodeThread::Admin => "admin".to_owned(),
             NodeThread::Load => "load".to_owned(),

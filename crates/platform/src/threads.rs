@@ -14,6 +14,8 @@ pub enum NodeThread {
     Apply(usize),
     /// Runs one slow script that only reads; numbered from 0.
     Script(usize),
+    /// Runs one slow query; numbered from 0.
+    Query(usize),
     /// Encodes snapshots and frees large values, so that no other thread has to wait.
     Reclaim,
     /// Writes one RDB file; numbered from 0.

@@ -29,6 +29,9 @@ pub use skip::unsupported_type;
 pub use value::{FileValue, Part};
 pub use writer::{FileContents, FileOptions, FileWriter};
 
+/// The auxiliary field that has a command for a search index, as a RESP array. Redis and Valkey ignore it.
+const INDEX_FIELD: &str = "cairn-search";
+
 const REDIS: &[u8; 5] = b"REDIS";
 const VALKEY: &[u8; 6] = b"VALKEY";
 /// The length of the magic word with its version.

@@ -4,11 +4,10 @@
 //! ```text
 //! value:      type and value as in RDB | version u16 | CRC-64
 //! libraries:  245 | code | 245 | code ... | version u16 | CRC-64
+//! definitions: 250 | command ... | 245 | code ... | version u16 | CRC-64         only within a cluster
 //! ```
 //!
 //! The version and the CRC are little-endian. The CRC covers all bytes before it.
-
-use std::borrow::Cow;
 
 use crc::{CRC_64_REDIS, Crc, Table};
 use keyspace::{Collection, Settings, Value};
@@ -142,14 +141,67 @@ const LIBRARY: u8 = 245;
 /// The library opcode of Redis 7.0's release candidates, whose contents differ.
 const LIBRARY_BEFORE_7: u8 = 246;
 
+/// The opcode that precedes the definition of a search index. In a file it is that of an auxiliary field.
+const INDEX: u8 = 250;
+
+/// What belongs to a whole server besides its keys.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Definitions {
+    /// The source code of each library of functions.
+    pub libraries: Vec<Vec<u8>>,
+    /// The commands that create the search indexes and their aliases, as RESP arrays.
+    pub indexes: Vec<Vec<u8>>,
+}
+
+impl Definitions {
+    /// Encodes the definitions. Without indexes, the result is a FUNCTION DUMP payload.
+    pub fn dump(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        for (opcode, texts) in [(INDEX, &self.indexes), (LIBRARY, &self.libraries)] {
+            for text in texts {
+                out.push(opcode);
+                write_string(&mut out, text);
+            }
+        }
+        finished(out, VERSION)
+    }
+
+    /// Whether a result of [`Self::dump`] has indexes.
+    pub fn has_indexes(payload: &[u8]) -> bool {
+        payload.first() == Some(&INDEX)
+    }
+
+    /// Decodes a result of [`Self::dump`]. An empty payload has no definitions.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the bytes are no such payload.
+    pub fn restore(payload: &[u8]) -> Result<Self, PayloadError> {
+        if payload.is_empty() { Ok(Self::default()) } else { Self::read(payload, true) }
+    }
+
+    fn read(payload: &[u8], allows_indexes: bool) -> Result<Self, PayloadError> {
+        let (content, _) = opened(payload)?;
+        let (mut input, mut all) = (Input::new(content), Self::default());
+        while input.left() > 0 {
+            let read = match input.byte() {
+                Ok(LIBRARY) => read_string(&mut input).map(|code| all.libraries.push(code.into_owned())),
+                Ok(INDEX) if allows_indexes => read_string(&mut input).map(|raw| all.indexes.push(raw.into_owned())),
+                Ok(LIBRARY_BEFORE_7) => bad("Pre-GA function format not supported"),
+                _ => bad("given type is not a function"),
+            };
+            read.map_err(|stop| match stop {
+                Stop::Bad(error) => PayloadError::Value(error),
+                Stop::Short => PayloadError::Value(Error::Malformed("failed loading the given functions payload")),
+            })?;
+        }
+        Ok(all)
+    }
+}
+
 /// Builds a FUNCTION DUMP payload from the source code of each library.
 pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
-    let mut out = Vec::new();
-    for code in codes {
-        out.push(LIBRARY);
-        write_string(&mut out, code);
-    }
-    finished(out, VERSION)
+    Definitions { libraries: codes.map(Vec::from).collect(), indexes: Vec::new() }.dump()
 }
 
 /// Decodes a FUNCTION DUMP payload into the source code of each library.
@@ -158,20 +210,7 @@ pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
 ///
 /// Fails if the bytes are not a valid FUNCTION DUMP payload.
 pub fn restore_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, PayloadError> {
-    let (content, _) = opened(payload)?;
-    let (mut input, mut codes) = (Input::new(content), Vec::new());
-    while input.left() > 0 {
-        let code = match input.byte() {
-            Ok(LIBRARY) => read_string(&mut input).map(Cow::into_owned),
-            Ok(LIBRARY_BEFORE_7) => bad("Pre-GA function format not supported"),
-            _ => bad("given type is not a function"),
-        };
-        codes.push(code.map_err(|stop| match stop {
-            Stop::Bad(error) => PayloadError::Value(error),
-            Stop::Short => PayloadError::Value(Error::Malformed("failed loading the given functions payload")),
-        })?);
-    }
-    Ok(codes)
+    Definitions::read(payload, false).map(|all| all.libraries)
 }
 
 #[cfg(test)]

@@ -80,6 +80,7 @@ pub use scripts::{
     parse_hash, restore_libraries, restore_library, run_as_read, show_hash,
 };
 pub use sealer::seal_batches;
+pub use search::{Catalog, IndexStats};
 pub use shard::key_waiters::PlaceInLine;
 pub use shard::refusals::{MISCONF, NO_SWAPDB, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN, WriteRefusal};
 pub use shard::{

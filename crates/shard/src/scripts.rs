@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use resp::ErrorLine;
 use scripting::{Dialect, Libraries, Library};
+use search::Catalog;
 
 use crate::entry::{SCRIPTS_FORMAT, SEMANTICS_FORMAT};
 
@@ -53,15 +54,17 @@ pub struct Scripts {
 /// The reply when proposed functions are not newer than the shard's, because another client has changed them.
 pub const FUNCTIONS_CHANGED: &str = "TRYAGAIN the functions have changed";
 
-/// All libraries of functions. They are replaced as a whole.
+/// All libraries of functions, and the definitions of all search indexes. They share a version, and are replaced as a whole.
 #[derive(Clone, Default)]
 pub struct Functions {
     /// Increases by one with each change; 0 if there never was a library.
     pub version: u64,
-    /// The libraries as FUNCTION DUMP returns them.
+    /// The libraries and the indexes, as [`rdb::Definitions`] encodes them.
     pub payload: Bytes,
     /// The loaded libraries, ready to be called.
     pub libraries: Libraries,
+    /// The definitions of the search indexes.
+    pub indexes: Catalog,
     /// The lower-case names of functions that have written data on this replica. The leader tries other functions as
     /// reads first, without a log entry. The names are not replicated state.
     writers: BTreeSet<Vec<u8>>,
@@ -77,8 +80,30 @@ impl Functions {
     /// Builds the next version of the functions, with these libraries. No shard has loaded that version yet.
     #[must_use]
     pub fn changed(&self, libraries: Libraries) -> Self {
-        let payload = rdb::dump_libraries(libraries.iter().map(|library| &library.code[..])).into();
-        Self { version: self.version + 1, payload, libraries, ..Self::default() }.after(self)
+        self.next(libraries, self.indexes.clone())
+    }
+
+    /// Like [`Self::changed`], with these search indexes.
+    #[must_use]
+    pub fn with_indexes(&self, indexes: Catalog) -> Self {
+        self.next(self.libraries.clone(), indexes)
+    }
+
+    /// Like [`Self::changed`], with no libraries and no indexes.
+    #[must_use]
+    pub fn emptied(&self) -> Self {
+        self.next(Libraries::default(), Catalog::default())
+    }
+
+    fn next(&self, libraries: Libraries, indexes: Catalog) -> Self {
+        let codes = libraries.iter().map(|library| library.code.to_vec()).collect();
+        let payload = rdb::Definitions { libraries: codes, indexes: indexes.commands() }.dump().into();
+        Self { version: self.version + 1, payload, libraries, indexes, ..Self::default() }.after(self)
+    }
+
+    /// The libraries as FUNCTION DUMP returns them.
+    pub fn dump_libraries(&self) -> Vec<u8> {
+        rdb::dump_libraries(self.libraries.iter().map(|library| &library.code[..]))
     }
 
     /// Fills in `changed_in` by comparing the libraries with those of `earlier`.
@@ -100,10 +125,15 @@ impl Functions {
         self
     }
 
-    /// The oldest entry format whose readers can load these libraries.
+    /// The oldest entry format whose readers can load these libraries and indexes.
     pub fn format(&self) -> u8 {
         let needs_v2 = self.libraries.iter().any(|library| library.only_dialect == Some(Dialect::V2));
-        if needs_v2 { SEMANTICS_FORMAT } else { SCRIPTS_FORMAT }
+        if needs_v2 { SEMANTICS_FORMAT } else { Self::format_of(&self.payload) }
+    }
+
+    /// The oldest entry format whose readers can decode a payload.
+    pub fn format_of(payload: &[u8]) -> u8 {
+        if rdb::Definitions::has_indexes(payload) { SEMANTICS_FORMAT } else { SCRIPTS_FORMAT }
     }
 
     /// Whether this function has written before, on this replica.
@@ -118,14 +148,17 @@ impl Functions {
         }
     }
 
-    /// Loads the libraries from a FUNCTION DUMP payload.
+    /// Loads the libraries and the indexes from a payload.
     ///
     /// # Errors
     /// If the payload is invalid, or a library does not load.
     pub fn load(version: u64, payload: Bytes) -> Result<Self, ErrorLine> {
-        let libraries = if payload.is_empty() { Vec::new() } else { restore_libraries(&payload)? };
+        let definitions =
+            rdb::Definitions::restore(&payload).map_err(|_| ErrorLine::err("the functions are damaged"))?;
+        let libraries = definitions.libraries.iter().map(|code| restore_library(code)).collect::<Result<_, _>>()?;
+        let indexes = Catalog::load(&definitions.indexes).map_err(ErrorLine::err)?;
         let libraries = Libraries::default().restored(libraries, scripting::RestorePolicy::Append)?;
-        Ok(Self { version, payload, libraries, ..Self::default() })
+        Ok(Self { version, payload, libraries, indexes, ..Self::default() })
     }
 }
 

@@ -22,6 +22,7 @@ mod conflicts;
 mod eviction;
 mod feed;
 mod import;
+mod indexing;
 mod inline;
 mod items;
 mod prefetch;
@@ -114,12 +115,13 @@ impl StateMachine {
         let reclaiming = async move {
             tokio::join!(freeing, encoding);
         };
+        let indexed = Arc::clone(&shard);
         let reclaim = Reclaim { queue: garbage, shard: Arc::clone(&shard) };
         let apply = Box::new(Apply::new(shard, clock, on_settings, reclaim, encoder));
         let idle = Arc::new(IdleApply(Mutex::new(Some(apply))));
         let inline = Arc::<IdleApply<C>>::downgrade(&idle);
         let work = async move {
-            while let Some(job) = queue.recv().await {
+            while let Some(job) = indexing::until_next_job(&indexed, &mut queue).await {
                 let mut apply = idle.0.lock().take().expect("only this loop takes the state");
                 apply.run(job).await;
                 *idle.0.lock() = Some(apply);
@@ -293,6 +295,7 @@ impl<C: Clock> Apply<C> {
         self.shard.backlog.restart(feed.as_ref());
         let mut data = Data { keyspace, fence, scripts, migrations, import, feed, transactions };
         data.publish_fence();
+        data.define_indexes();
         let old = std::mem::replace(&mut *self.shard.data.write(), data);
         self.shard.renew_interest();
         self.shard.report_all_changed();
@@ -386,8 +389,7 @@ impl<C: Clock> Apply<C> {
             }
             (EntryKind::SlotMigrations, _) => slot_migration::step(turn, &mut reader, header),
             (EntryKind::Feed, _) => feed::apply_feed_entry(turn, &mut reader),
-            (EntryKind::Functions, _) => rules::replace_functions(&mut turn.data, &mut reader).map(|is_news| {
-                turn.propagate_functions(is_news);
+            (EntryKind::Functions, _) => rules::replace_functions(turn, &mut reader).map(|is_news| {
                 let result = if is_news { Ok(()) } else { Err(FUNCTIONS_CHANGED) };
                 batch.iter().for_each(|batch| acknowledge(batch, &mut self.deliveries, result));
             }),

@@ -63,6 +63,10 @@ pub enum NodeCommand {
     ModuleList,
     /// `MODULE LOAD`, `MODULE LOADEX` and `MODULE UNLOAD`, which are always refused
     ModuleChange,
+    /// FT.CREATE, and the other commands that change the definitions of search indexes
+    IndexChange,
+    /// `FT.CURSOR READ | DEL index id [COUNT count]`
+    Cursor,
     /// `MODULE HELP`
     ModuleHelp,
     /// `ROLE`

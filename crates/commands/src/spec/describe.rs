@@ -91,6 +91,7 @@ impl Spec {
         let has = |flag| self.flags.contains(flag);
         let is_container = matches!(self.handler, Handler::Container);
         match category {
+            "@read" if matches!(self.handler, Handler::Node(crate::NodeCommand::Cursor)) => true,
             "@read" => matches!(self.handler, Handler::Read(_)) && self.is_about_data(),
             "@write" => self.changes_data(),
             "@keyspace" => {

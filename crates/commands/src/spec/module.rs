@@ -3,6 +3,7 @@
 use module_api::{Command, Family, Module, Packaging};
 
 use super::{Arity, Flags, Handler, KeySpecFlags, Keys, Reader, Spec, Writer};
+use crate::NodeCommand;
 
 /// Where the row of a module's command comes from.
 #[derive(Clone, Copy)]
@@ -18,6 +19,11 @@ impl Spec {
     /// Whether the command is a query.
     pub fn is_query(&self) -> bool {
         matches!(self.handler, Handler::Read(Reader::Query(_)))
+    }
+
+    /// Whether the command reads a search index. Its result may then differ between replicas.
+    pub fn reads_index(&self) -> bool {
+        self.is_query() && self.origin.is_some_and(|origin| origin.family.category == "@search")
     }
 
     /// The name of the module that COMMAND shows for this row.
@@ -48,6 +54,11 @@ impl Spec {
             module_api::Handler::Query(query) => (Handler::Read(Reader::Query(query)), Flags::default(), &[][..]),
             module_api::Handler::Write(write) => (Handler::Write(Writer::Module(write)), Flags::default(), written),
             module_api::Handler::Grow(write) => (Handler::Write(Writer::Module(write)), Flags::DENYOOM, written),
+            module_api::Handler::IndexChange => {
+                let flags = Flags::WRITES.with(Flags::NOSCRIPT).with(Flags::NO_MULTI);
+                (Handler::Node(NodeCommand::IndexChange), flags, &[][..])
+            }
+            module_api::Handler::Cursor => (Handler::Node(NodeCommand::Cursor), Flags::NOSCRIPT, &[][..]),
             module_api::Handler::Container => (Handler::Container, Flags::default(), &[][..]),
         };
         let flags = if command.is_fast { flags.with(Flags::FAST) } else { flags };

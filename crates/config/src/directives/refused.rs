@@ -14,10 +14,8 @@ const REASONS: &[(&str, &str)] = &[
     ("preload-file", "files are not loaded at start: leave the line out"),
 ];
 
-/// The name prefixes of the directives of the modules that Cairn lacks.
-const OF_MODULES: &[&str] = &["search-"];
 /// The name prefixes of the directives that set the defaults of a built-in module.
-const OF_BUILT_IN: &[&str] = &["bf-", "cf-", "json-", "ts-"];
+const OF_BUILT_IN: &[&str] = &["bf-", "cf-", "json-", "search-", "ts-"];
 
 /// Whether `path` names the library of a module that is built in.
 pub(crate) fn is_built_in(path: &[u8]) -> bool {
@@ -33,8 +31,8 @@ pub(crate) fn reason(name: &str) -> String {
     if OF_BUILT_IN.iter().any(|start| name.starts_with(start)) {
         return format!("{name} is fixed at Redis's default: leave the line out, and give the option to the command");
     }
-    // A module's directive begins with the module's name and a dot, or with a prefix in `OF_MODULES`.
-    if name.contains('.') || OF_MODULES.iter().any(|start| name.starts_with(start)) {
+    // A module's directive begins with the module's name and a dot.
+    if name.contains('.') {
         return format!("{name} is a directive of a module that is not built in: leave the line out");
     }
     "Bad directive or wrong number of arguments".to_owned()

@@ -183,7 +183,7 @@ fn users_of_a_file_are_defined() {
 fn a_refusal_names_what_is_refused_and_why() {
     for (line, expected_error) in [
         ("loadmodule ./search.so", "this module is not built in"),
-        ("search-workers 4", "search-workers is a directive of a module"),
+        ("search-workers 4", "search-workers"),
         ("bf.error-rate 1", "bf.error-rate is a directive of a module"),
         ("tls-replication yes", "TLS needs a certificate"),
         ("notify-keyspace-events KEy", "Invalid event class character"),

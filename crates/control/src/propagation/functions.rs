@@ -1,4 +1,5 @@
-//! The function libraries of the cluster: how they are changed, and how they get into the log of every shard.
+//! The function libraries of the cluster: how they are changed, and how they get into the log of every shard. The
+//! definitions of search indexes are a part of the same payload.
 //!
 //! 1. `change_functions` stores the new libraries in the topology.
 //! 2. On each shard's leader, the reconciler proposes the new libraries to the shard's log (`FunctionsProposer`).
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft::{Class, Clock, GroupId, Transport};
-use shard::{Replica, SCRIPTS_FORMAT};
+use shard::Replica;
 use topology::{Change, Functions, ShardId};
 
 use crate::cluster::{Cluster, Decision, Undecided};
@@ -145,7 +146,7 @@ impl FunctionsProposer {
         if !self.is_due(next, now_ns) || !has_older() {
             return;
         }
-        let is_agreed = || replica.shard.formats.allows(SCRIPTS_FORMAT);
+        let is_agreed = || replica.shard.formats.allows(shard::Functions::format_of(&functions.payload));
         if !is_agreed() {
             negotiation::agree_now(node, replica).await;
         }

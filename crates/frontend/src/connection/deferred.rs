@@ -5,6 +5,7 @@ use std::rc::Rc;
 use platform::DynStream;
 
 use super::Connection;
+use crate::routing::fan_out::FanOut;
 use crate::session::{Deferred, config_set_by_leader};
 
 impl Connection {
@@ -52,15 +53,18 @@ impl Connection {
                 }
                 self.exchange.reply.raw(&replies);
             }
-            Deferred::FanOut(mut fan_out) => {
-                while let Some(replica) = fan_out.next() {
-                    self.session.replica = replica;
-                    fan_out.stage(&mut self.exchange.staged);
-                    let reply = self.run_staged().await;
-                    fan_out.answered(reply);
-                }
-                fan_out.write(&mut self.exchange.reply);
+            Deferred::FanOut(fan_out) => {
+                let reply = self.fan_out(*fan_out).await;
+                self.exchange.reply.raw(&reply);
             }
+            Deferred::Flush(fan_out) => {
+                let reply = match fan_out {
+                    Some(fan_out) => self.fan_out(*fan_out).await,
+                    None => self.run_staged().await,
+                };
+                Box::pin(self.finish_flush(&reply)).await;
+            }
+            Deferred::IndexChange(raw) => Box::pin(self.change_indexes(&raw)).await,
             Deferred::Migrate(migration) => self.migrate(&migration).await,
             Deferred::Functions(change) => self.change_functions(&change).await,
             Deferred::FailedLogin(delay) => {
@@ -69,6 +73,19 @@ impl Connection {
             }
             other => self.session.finish(other, &mut self.exchange).await,
         }
+    }
+
+    /// Runs a command on each shard that this node leads, and returns the merged reply.
+    async fn fan_out(&mut self, mut fan_out: FanOut) -> Vec<u8> {
+        while let Some(replica) = fan_out.next() {
+            self.session.replica = replica;
+            fan_out.stage(&mut self.exchange.staged);
+            let reply = self.run_staged().await;
+            fan_out.answered(reply);
+        }
+        let mut reply = resp::Reply::new(self.exchange.reply.protocol());
+        fan_out.write(&mut reply);
+        reply.into_bytes()
     }
 
     /// Submits the staged commands, and returns their replies instead of sending them, so that the caller can build its

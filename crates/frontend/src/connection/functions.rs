@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use shard::{FUNCTIONS_CHANGED, Functions, SCRIPTS_FORMAT};
+use shard::{FUNCTIONS_CHANGED, Functions};
 use topology::Refusal;
 
 use super::Connection;
@@ -11,13 +11,13 @@ use crate::error_reply::ErrorKind;
 use crate::session::{FunctionChange, SCRIPTS_NOT_YET, current_functions};
 
 /// How often a change of the libraries is attempted if concurrent changes keep winning.
-const TRIES_MAX: usize = 20;
+pub(super) const TRIES_MAX: usize = 20;
 
 const NEEDS_UPGRADE: &str =
     "ERR an earlier release cannot compile this library: upgrade all nodes first, and set hold-formats to no";
 
 /// The outcome of a proposed version.
-enum ProposalOutcome {
+pub(super) enum ProposalOutcome {
     Accepted,
     /// Another client has changed the libraries meanwhile.
     Changed,
@@ -43,11 +43,7 @@ impl Connection {
             if next.format() > current.format() && !self.io.node.control.all_read_entries_of(next.format()).await {
                 return self.exchange.reply.error(NEEDS_UPGRADE);
             }
-            let proposed = match self.io.node.control.cluster() {
-                Some(_) => self.propose_to_cluster(&next).await,
-                None => self.propose_to_shard(&next).await,
-            };
-            match proposed {
+            match self.propose_functions(&next).await {
                 ProposalOutcome::Accepted => {
                     self.io.node.scripts.function_changes.acknowledge(&change.names(&next), &next.changed_in);
                     return change.write(&mut self.exchange.reply);
@@ -69,8 +65,15 @@ impl Connection {
             && self.io.node.scripts.function_changes.acknowledge(&change.names(current), &current.changed_in)
     }
 
+    pub(super) async fn propose_functions(&mut self, next: &Functions) -> ProposalOutcome {
+        match self.io.node.control.cluster() {
+            Some(_) => self.propose_to_cluster(next).await,
+            None => self.propose_to_shard(next).await,
+        }
+    }
+
     async fn propose_to_shard(&mut self, next: &Functions) -> ProposalOutcome {
-        if !self.session.replica.shard.formats.allows(SCRIPTS_FORMAT) {
+        if !self.session.replica.shard.formats.allows(Functions::format_of(&next.payload)) {
             return ProposalOutcome::Refused(format!("-{SCRIPTS_NOT_YET}\r\n").into_bytes());
         }
         self.exchange.staged.functions(next.version, &next.payload);
@@ -94,7 +97,8 @@ impl Connection {
             Ok(Err(Refusal::FunctionsChanged(_))) => ProposalOutcome::Changed,
             Ok(Err(refusal)) => ProposalOutcome::Refused(format!("-ERR {refusal}\r\n").into_bytes()),
             Err(_) => {
-                ProposalOutcome::Refused(b"-UNCERTAIN the functions may or may not have been changed\r\n".to_vec())
+                let reply = b"-UNCERTAIN the functions or the indexes may or may not have been changed\r\n";
+                ProposalOutcome::Refused(reply.to_vec())
             }
         }
     }

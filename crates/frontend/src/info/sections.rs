@@ -23,7 +23,7 @@ use crate::service::Service;
 type Section = (&'static str, fn(&Service, &mut Lines));
 
 /// The sections, in the order in which they are shown.
-const SECTIONS: [Section; 16] = [
+const SECTIONS: [Section; 17] = [
     ("Server", server::server),
     ("TLS", server::tls),
     ("Clients", clients::clients),
@@ -33,6 +33,7 @@ const SECTIONS: [Section; 16] = [
     ("Replication", replication::replication),
     ("CPU", server::cpu),
     ("Modules", server::modules),
+    ("Search", stats::search),
     ("Commandstats", stats::command_stats),
     ("Errorstats", stats::error_stats),
     ("Latencystats", stats::latency_stats),
@@ -43,7 +44,7 @@ const SECTIONS: [Section; 16] = [
 ];
 
 /// The sections that INFO shows only if they are named, or with `all` or `everything`.
-const ON_REQUEST: [&str; 3] = ["TLS", "Commandstats", "Latencystats"];
+const ON_REQUEST: [&str; 4] = ["TLS", "Search", "Commandstats", "Latencystats"];
 
 /// Runs `INFO [section ...]`. Without arguments, or with `default`, it shows the default sections. `all` and
 /// `everything` select every section.

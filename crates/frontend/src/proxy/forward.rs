@@ -26,6 +26,7 @@ use adapters::DOWN;
 use bytes::{Bytes, BytesMut};
 use commands::{Handler, SessionCommand};
 use platform::tasks::{self, LocalFuture};
+use raft::Clock;
 use resp::Reply;
 use shard::{Caller, Marker, NOREPLICAS, PubSubMessage, UNCERTAIN};
 use tokio::time::Instant;
@@ -42,6 +43,7 @@ use super::request_ids::Dialect;
 use super::transaction::Work;
 use crate::client::registry::{Client, ClientContext};
 use crate::error_reply::MASTERDOWN;
+use crate::queries::Attempt;
 use crate::service::Service;
 
 const SELECT_IN_TRANSACTION: &str =
@@ -142,9 +144,10 @@ impl Forwarder {
                     .for_each(|item| item.plan_again(&shard_map, passed, protocol, self.splits));
             }
         }
+        let merging = Attempt::until_timeout(&self.node, &self.client, self.node.clock.monotonic_ns());
         for item in std::mem::take(&mut self.forward_queue.items) {
             let replies: Vec<Bytes> = item.replies.into_iter().flatten().collect();
-            item.plan.merge.write(&replies, seed, reply);
+            item.plan.merge.write_for(&merging, &replies, seed, reply);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Merges the shards' replies to a command that the proxy has split into parts (see `plan.rs`).
 
 use bytes::Bytes;
+use commands::{InPlace, QueryHost};
 use keyspace::Random;
 use resp::{Reply, ReplyEnds};
 use slot::Slot;
@@ -49,6 +50,11 @@ pub(crate) enum Merge {
 impl Merge {
     /// Writes the merged reply. `replies` has one element for each part of the command.
     pub(crate) fn write(&self, replies: &[Bytes], seed: u64, reply: &mut Reply) {
+        self.write_for(&InPlace, replies, seed, reply);
+    }
+
+    /// Like [`Self::write`]. `host` bounds the merge of a query, and keeps its cursor.
+    pub(crate) fn write_for(&self, host: &dyn QueryHost, replies: &[Bytes], seed: u64, reply: &mut Reply) {
         let error = replies.iter().find(|one| one.starts_with(b"-"));
         match (self, error) {
             (Self::Transaction, _) => write_transaction(replies.first().map_or(b"", |all| all), reply),
@@ -83,6 +89,7 @@ impl Merge {
                     commands::resolve(arguments).expect("it was resolved"),
                     arguments,
                     replies,
+                    host,
                     reply,
                 );
             }

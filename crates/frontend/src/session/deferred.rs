@@ -26,6 +26,7 @@ impl Session {
             Deferred::Unblock(unblock) => unblock.finish(&mut exchange.reply).await,
             Deferred::Cluster(work) => self.finish_cluster(work, exchange).await,
             Deferred::Script(slow) => self.finish_script(*slow, exchange).await,
+            Deferred::Query(slow) => self.finish_query(*slow, exchange).await,
             Deferred::ShardCopy(command, words) => {
                 Box::pin(self.replication.shard_copy.finish(
                     &self.node,
@@ -48,6 +49,8 @@ impl Session {
             | Deferred::Feed(_)
             | Deferred::Step(_)
             | Deferred::Functions(_)
+            | Deferred::IndexChange(_)
+            | Deferred::Flush(_)
             | Deferred::Blocking(_)
             | Deferred::FailedLogin(_)
             | Deferred::Wait(_) => unreachable!("the connection does these"),

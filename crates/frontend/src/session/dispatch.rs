@@ -5,6 +5,7 @@ mod databases;
 mod execute;
 mod http;
 mod pause;
+pub(super) mod query;
 mod read;
 mod startup;
 mod write;
@@ -13,6 +14,7 @@ use commands::{CommandError, Handler, Spec};
 use config::Renamed;
 use resp::Arguments;
 
+use super::indexes::then_drop_indexes;
 use super::{Exchange, Next, ReadAccess, Session};
 use crate::client::registry::Client;
 use crate::proxy::transaction::step::STEP_COMMAND;
@@ -48,6 +50,10 @@ impl Session {
         if let Err(stop) = self.admit(spec, sent, reading, exchange) {
             return self.stop(stop, Some(spec), sent, exchange);
         }
+        let flushes_indexes = self.flushes_indexes(spec);
+        if flushes_indexes && exchange.must_wait() {
+            return Next::Replies;
+        }
         let audit = self.audit_before(spec, sent, exchange);
         let mut rewritten = None;
         let arguments = match spec.is_query() {
@@ -69,6 +75,11 @@ impl Session {
                 _ => self.execute_and_record(spec, arguments, reading, exchange),
             }
         };
+
+        let next = if flushes_indexes { then_drop_indexes(next, exchange) } else { next };
+        if !matches!(next, Next::Index | Next::ReadBarrier | Next::Busy | Next::Locked(_)) {
+            self.awaits_index_since_ns = None;
+        }
 
         if let Some(audit) = audit {
             self.record.audit.after_command(&self.node, &self.client, &self.login, audit, &next, exchange);

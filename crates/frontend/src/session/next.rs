@@ -20,6 +20,7 @@ use slot::Slot;
 
 use super::auth::users::UserChange;
 use super::blocking::Unblock;
+use super::dispatch::query::SlowQuery;
 use super::scripts::slow::SlowScript;
 use super::server::config::ConfigChange;
 use super::transaction::Transaction;
@@ -63,6 +64,8 @@ pub(crate) enum Next {
     /// Wait a moment for the replicas' first answers to a new leader, for `min-replicas-to-write`; then dispatch the
     /// command again.
     GoodReplicas,
+    /// Wait a moment for a search index that is being built; then dispatch the command again.
+    Index,
     /// Wait until CLIENT PAUSE ends; then dispatch the command again.
     PauseEnd,
     /// Finish the command, which has to await something.
@@ -87,6 +90,7 @@ impl Next {
                 | Self::Formats
                 | Self::Memory(_)
                 | Self::GoodReplicas
+                | Self::Index
                 | Self::Replica(_)
                 | Self::Leader
                 | Self::OpenSlot(_)
@@ -127,6 +131,12 @@ pub(crate) enum Deferred {
     Script(Box<SlowScript>),
     /// FUNCTION LOAD, DELETE, FLUSH and RESTORE.
     Functions(Box<FunctionChange>),
+    /// A query that is too slow to run on the connection's thread.
+    Query(Box<SlowQuery>),
+    /// FT.CREATE, or another command that changes the search indexes.
+    IndexChange(Vec<u8>),
+    /// FLUSHALL or FLUSHDB while there are search indexes. It is staged or queued, unless it is for several shards.
+    Flush(Option<Box<FanOut>>),
     /// ACL SETUSER, DELUSER and LOAD.
     Users(Box<UserChange>),
     /// CLIENT UNBLOCK, if the target client's blocking command is in a log entry that is not applied yet.

@@ -50,7 +50,7 @@ const ALL_KEYS_IN_TRANSACTION: &str =
 pub(crate) struct ProxyState {
     is_proxy_client: bool,
     /// The backend connections to the leaders. An ordinary client of a cluster gets them with its first query.
-    links: Option<Box<BackendLinks>>,
+    pub(super) links: Option<Box<BackendLinks>>,
     /// An earlier part of the client's current pipeline has waited for `proxy-timeout` in vain. The rest does not wait
     /// again for a shard without a leader.
     pub(crate) has_waited: bool,
@@ -210,7 +210,7 @@ impl Session {
     }
 
     /// The shards as the session knows them.
-    fn shard_map(&self) -> Option<ShardMap> {
+    pub(super) fn shard_map(&self) -> Option<ShardMap> {
         self.routing.snapshot().view().cloned().map(ShardMap::Cluster).or_else(|| self.node.control.shard_map())
     }
 

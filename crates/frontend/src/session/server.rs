@@ -35,7 +35,7 @@ use crate::routing::node_facts::Facts;
 use crate::service::Service;
 use config::{ConfigChange, config_get, config_rewrite, config_set};
 use diagnostics::diagnostics_command;
-use memory::{malloc_stats, memory_doctor, memory_stats};
+use memory::{malloc_stats, memory_doctor, memory_purge, memory_stats};
 use save::{HIDDEN_LEADER, background_save, begin_save, snapshot_in_background};
 
 impl Session {
@@ -72,6 +72,8 @@ impl Session {
             NodeCommand::ModuleHelp => commands::write_help("MODULE", reply),
             NodeCommand::ModuleList => commands::write_modules(reply),
             NodeCommand::ModuleChange => reply.error(MODULES_FORBIDDEN),
+            NodeCommand::IndexChange => return self.begin_index_change(arguments, reply),
+            NodeCommand::Cursor => self.cursor_command(arguments, reply),
             NodeCommand::Role => role(&self.node, &self.client, &self.routing, &self.proxy, reply),
             NodeCommand::Failover => failover_command(&self.node, arguments, reply),
             NodeCommand::ReplicaOf => match parse_source(&self.node, arguments) {
@@ -99,10 +101,7 @@ impl Session {
             NodeCommand::MemoryDoctor => memory_doctor(&self.node, reply),
             NodeCommand::MemoryStats => memory_stats(&self.node, reply),
             NodeCommand::MemoryMallocStats => malloc_stats(&self.node, reply),
-            NodeCommand::MemoryPurge => {
-                (self.node.process.memory.probe.purge)();
-                reply.ok();
-            }
+            NodeCommand::MemoryPurge => memory_purge(&self.node, reply),
             NodeCommand::MemoryHelp => commands::write_help("MEMORY", reply),
             NodeCommand::DebugSleep => return debug_sleep(arguments),
             NodeCommand::Shutdown => return shutdown(&self.node, arguments, reply),

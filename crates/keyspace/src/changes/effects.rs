@@ -32,6 +32,8 @@ pub struct Effects {
     pub swapped: bool,
     /// Databases that were emptied. Another thread should drop them.
     pub flushed: Vec<Box<Database>>,
+    /// Secondary indexes that are no longer used. Another thread should drop them.
+    pub indexes: Vec<crate::Garbage>,
 }
 
 /// A key or a hash field that was removed because it had expired.

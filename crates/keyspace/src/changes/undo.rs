@@ -67,9 +67,9 @@ impl Keyspace {
         self.tracks_changes = was_tracking;
         (self.revision, self.has_revision) = (start.revision, start.has_revision);
         (self.clock_ms, self.expires_actively) = (start.clock_ms, start.expires_actively);
-        let Effects { discarded, mut flushed, .. } = self.take_effects();
+        let Effects { discarded, mut flushed, indexes, .. } = self.take_effects();
         flushed.extend(emptied);
-        self.effects = Effects { discarded, flushed, ..Effects::default() };
+        self.effects = Effects { discarded, flushed, indexes, ..Effects::default() };
     }
 
     /// Restores a key to its saved state.

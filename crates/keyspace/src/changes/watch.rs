@@ -65,6 +65,7 @@ impl Keyspace {
             let revision = self.assign_revision();
             self.remember_deletion(revision, Deleted::Database(database));
         }
+        self.indexing.record_replaced(database);
         let emptied = self.databases[database].take();
         self.discard_database(database, emptied);
         held
@@ -83,6 +84,7 @@ impl Keyspace {
             self.remember_deletion(revision, Deleted::Database(left));
             self.remember_deletion(revision, Deleted::Database(right));
         }
+        self.indexing.record_replaced(left.min(right));
         self.effects.swapped = true;
         self.databases.swap(left, right);
         self.undo_log.swap(left, right);

@@ -49,6 +49,7 @@ impl Keyspace {
             }
         }
         self.report_misses(context);
+        self.maybe_update_indexes();
     }
 
     /// Looks up a key for a read, and updates its LRU/LFU data. An expired key counts as absent.

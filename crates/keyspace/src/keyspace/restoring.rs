@@ -89,6 +89,7 @@ impl Keyspace {
             assert!(is_sound, "a value was there");
         }
         let old = std::mem::replace(&mut self.databases, loaded.databases);
+        self.indexing.record_replaced(0);
         old.into_iter().enumerate().for_each(|(database, held)| self.discard_database(database, held));
         self.effects.flushed.extend(read_back.databases.into_iter().flatten());
         true

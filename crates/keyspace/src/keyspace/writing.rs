@@ -59,6 +59,7 @@ impl Keyspace {
     }
 
     fn record_touched(&mut self, location: KeyLocation, key: &[u8]) {
+        self.indexing.record_key(location.database, key);
         if self.tracks_changes {
             self.effects.touched.push(TouchedKey { database: location.database, key: key.into() });
         }

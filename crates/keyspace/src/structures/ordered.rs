@@ -190,12 +190,12 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
     }
 
     /// All pairs.
-    pub(crate) fn iter(&self) -> Pairs<'_, K, V> {
+    pub fn iter(&self) -> Pairs<'_, K, V> {
         self.range(0..self.count)
     }
 
     /// The value of a key, to be changed. Copies nothing if the key is missing.
-    pub(crate) fn value_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
+    pub fn value_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
@@ -462,6 +462,8 @@ impl<'a, K: Ord + Clone, V: Clone> Iterator for Pairs<'a, K, V> {
         (self.ranks.len(), Some(self.ranks.len()))
     }
 }
+
+impl<K: Ord + Clone, V: Clone> ExactSizeIterator for Pairs<'_, K, V> {}
 
 impl<K: Ord + Clone, V: Clone> DoubleEndedIterator for Pairs<'_, K, V> {
     fn next_back(&mut self) -> Option<Self::Item> {

@@ -210,7 +210,8 @@ impl Collection {
         with_value!(self, value => value.is_empty())
     }
 
-    pub(crate) fn next_expiry_ms(&self) -> Option<u64> {
+    /// The earliest expiry time of a field, in ms since 1970.
+    pub fn next_expiry_ms(&self) -> Option<u64> {
         with_value!(self, value => value.next_expiry_ms())
     }
 

@@ -8,9 +8,9 @@
 use crc::{Digest, Table};
 use keyspace::{Collection, DATABASE_COUNT, Frozen, FrozenKey, Keyspace, SetEncoding, Settings};
 
-use super::{ABOUT, DATABASE, END, EXPIRETIME_MS, LIBRARY, SIZES};
+use super::{ABOUT, DATABASE, END, EXPIRETIME_MS, INDEX_FIELD, LIBRARY, SIZES};
 use crate::number::write_length;
-use crate::payload::{CHECKSUM, restore_libraries};
+use crate::payload::{CHECKSUM, Definitions};
 use crate::save::{save_value, save_with_producers};
 use crate::stream::redis8::needs_redis_8;
 use crate::string::{WriteString, write_compressed, write_string};
@@ -31,8 +31,7 @@ pub struct FileContents {
     sizes: [(usize, usize); DATABASE_COUNT],
     /// Whether any field of a hash expires.
     has_field_expiries: bool,
-    /// The code of each library of functions.
-    libraries: Vec<Vec<u8>>,
+    definitions: Definitions,
 }
 
 /// The options for writing an RDB file.
@@ -75,26 +74,25 @@ struct ResumePoint {
 }
 
 impl FileContents {
-    /// Freezes the keyspace, and takes the function libraries from `libraries`, a FUNCTION DUMP payload. Copies no keys
-    /// or values.
-    pub fn of(keyspace: &Keyspace, libraries: &[u8]) -> Self {
+    /// Freezes the keyspace, and takes the result of [`Definitions::dump`]. Copies no keys or values.
+    pub fn of(keyspace: &Keyspace, definitions: &[u8]) -> Self {
         let size = |database| (keyspace.key_count(database), keyspace.expiring(database).0);
         Self {
             frozen: keyspace.freeze(),
             sizes: std::array::from_fn(size),
             has_field_expiries: (0..DATABASE_COUNT).any(|database| keyspace.expiring_hash_count(database) > 0),
-            libraries: match libraries {
-                [] => Vec::new(),
-                payload => restore_libraries(payload).expect("the shard has loaded its functions from this payload"),
-            },
+            definitions: Definitions::restore(definitions).expect("the shard has loaded this payload"),
         }
     }
 
     /// Drops all keys from the contents. Keeps the function libraries only if `has_functions` is set.
     #[must_use]
     pub fn without_keys(self, has_functions: bool) -> Self {
-        let libraries = if has_functions { self.libraries } else { Vec::new() };
-        Self { libraries, ..Self::of(&Keyspace::new(Settings::new([0; 2])), &[]) }
+        let libraries = if has_functions { self.definitions.libraries } else { Vec::new() };
+        Self {
+            definitions: Definitions { libraries, indexes: Vec::new() },
+            ..Self::of(&Keyspace::new(Settings::new([0; 2])), &[])
+        }
     }
 
     /// Whether any field of a hash has a TTL.
@@ -122,8 +120,13 @@ impl FileWriter {
             write_string(&mut out, name.as_bytes());
             write_string(&mut out, text.as_bytes());
         }
+        for command in &contents.definitions.indexes {
+            out.push(ABOUT);
+            write_string(&mut out, INDEX_FIELD.as_bytes());
+            write_string(&mut out, command);
+        }
         let string = if options.compresses { write_compressed } else { write_string };
-        for code in &contents.libraries {
+        for code in &contents.definitions.libraries {
             out.push(LIBRARY);
             string(&mut out, code);
         }

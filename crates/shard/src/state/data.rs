@@ -58,6 +58,17 @@ impl Data {
         self.keyspace.set_served_slots(self.fence.version().map(|_| self.open_slots()));
     }
 
+    /// Makes the search indexes match their definitions. Call it after those or the keyspace were replaced. Returns the
+    /// indexes that were dropped.
+    pub(crate) fn define_indexes(&mut self) -> Option<keyspace::Garbage> {
+        search::define_indexes(&mut self.keyspace, &self.scripts.functions.indexes)
+    }
+
+    /// Figures about the search indexes.
+    pub fn index_stats(&self) -> search::IndexStats {
+        search::index_stats(&self.keyspace)
+    }
+
     /// The version of the libraries of functions; 0 if there never were any.
     pub fn functions_version(&self) -> u64 {
         self.scripts.functions.version
@@ -164,6 +175,7 @@ pub(crate) fn change_fence(data: &mut Data, words: Arguments<'_>) -> bool {
         data.publish_fence();
         data.keyspace.set_accesses(accesses);
         data.keyspace.remove_expired(clock_ms, 0);
+        data.define_indexes();
     }
     true
 }

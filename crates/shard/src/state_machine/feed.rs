@@ -13,6 +13,7 @@ use super::{Applied, Job, StateMachine, Turn};
 use crate::entry::{EntryError, Reader};
 use crate::feed::Feed;
 use crate::feed::backlog::FeedConsumer;
+use crate::scripts::Functions;
 use crate::shard::Shard;
 
 /// The changes that apply has collected for the change feed during the current [`Turn`].
@@ -106,11 +107,22 @@ impl<C: Clock> Turn<'_, C> {
         }
     }
 
-    /// Propagates new function libraries to the change feed. Consumers that do not support functions log an error and
-    /// continue.
-    pub(super) fn propagate_functions(&mut self, is_news: bool) {
-        if is_news && self.data.feed.is_some() {
-            self.propagation.told.functions(&self.data.scripts.functions.payload);
+    /// Propagates the changes of the function libraries and the search indexes. Consumers that do not support them log an
+    /// error and continue.
+    pub(super) fn propagate_functions(&mut self, earlier: &Functions) {
+        if self.data.feed.is_none() {
+            return;
+        }
+        let functions = &self.data.scripts.functions;
+        let (libraries, commands) = (functions.dump_libraries(), functions.indexes.commands_since(&earlier.indexes));
+        if commands.is_empty() || libraries != earlier.dump_libraries() {
+            self.propagation.told.functions(if functions.payload.is_empty() { &[] } else { &libraries });
+        }
+        for raw in commands {
+            let mut ranges = resp::ArgumentRanges::default();
+            self.propagation
+                .told
+                .index_change(resp::parse_stored(&raw, &mut ranges).expect("it was written as a command"));
         }
     }
 

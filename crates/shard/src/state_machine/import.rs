@@ -3,7 +3,6 @@
 use keyspace::DATABASE_COUNT;
 use raft::Clock;
 use resp::{Protocol, Reply};
-use scripting::Libraries;
 use slot::SlotSet;
 
 use super::items::run_item;
@@ -71,8 +70,8 @@ fn begin_stage<C: Clock>(turn: &mut Turn<'_, C>, next: &Import) {
     if next.number == 0 && next.is_copying() {
         empty(turn);
         let functions = &turn.data.scripts.functions;
-        if functions.libraries.iter().len() > 0 {
-            turn.data.scripts.functions = functions.changed(Libraries::default());
+        if functions.libraries.iter().len() > 0 || !functions.indexes.is_empty() {
+            turn.set_functions(functions.emptied());
         }
     }
 }

@@ -61,7 +61,9 @@ impl<C: Clock> InlineApply for IdleApply<C> {
             entry.owner.as_ref().is_none_or(|owner| !owner.has_reads())
                 && entry.payload.as_ref().is_none_or(|payload| is_cheap(payload, next_expiry_ms, &mut apply.ranges))
         };
-        let Some(data) = entries.iter().all(is_cheap).then(|| shard.data.try_write()).flatten() else {
+        let data = entries.iter().all(is_cheap).then(|| shard.data.try_write()).flatten();
+        // Indexing a key may be slow, and leaves background work for the apply thread.
+        let Some(data) = data.filter(|data| !data.has_indexes()) else {
             return Err(entries);
         };
         let mut turn = Turn::with_lock(&shard, data, &clock, &reclaim);

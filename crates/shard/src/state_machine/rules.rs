@@ -4,7 +4,10 @@ use bytes::Bytes;
 use keyspace::Keyspace;
 use resp::Reply;
 
+use raft::Clock;
+
 use super::Applied;
+use super::turn::Turn;
 use crate::batch::Batch;
 use crate::entry::{EntryError, Header, Reader};
 use crate::inbox::Delivery;
@@ -43,19 +46,20 @@ pub(super) fn apply_fence_entry(data: &mut Data, reader: &mut Reader<'_>, header
     Ok(())
 }
 
-/// Applies an entry with all function libraries. Returns whether the shard accepted them.
-pub(super) fn replace_functions(data: &mut Data, reader: &mut Reader<'_>) -> Result<bool, EntryError> {
+/// Applies an entry with all function libraries and search indexes. Returns whether the shard accepted them.
+pub(super) fn replace_functions<C: Clock>(turn: &mut Turn<'_, C>, reader: &mut Reader<'_>) -> Result<bool, EntryError> {
     let words = reader.array()?;
     let version = std::str::from_utf8(words.name()).ok().and_then(|text| text.parse().ok());
     let (Some(version), Some(payload)) = (version, words.get(1)) else {
         return Err(EntryError::Malformed("functions without a version"));
     };
-    if version <= data.functions_version() {
+    if version <= turn.data.functions_version() {
         return Ok(false);
     }
     let loaded = Functions::load(version, Bytes::copy_from_slice(payload));
     let loaded = loaded.map_err(|_| EntryError::Malformed("functions that do not load"))?;
-    data.scripts.functions = loaded.after(&data.scripts.functions);
+    let earlier = turn.set_functions(loaded.after(&turn.data.scripts.functions));
+    turn.propagate_functions(&earlier);
     Ok(true)
 }
 

@@ -19,7 +19,7 @@ use crate::entry::{ALL_DATABASES, Header};
 use crate::exactly_once::marker::Marker;
 use crate::inbox::Route;
 use crate::pubsub::message::PubSubMessage;
-use crate::scripts::Caller;
+use crate::scripts::{Caller, Functions};
 use crate::shard::Shard;
 use crate::state::data::Data;
 use crate::stats::ExecutedCommand;
@@ -135,10 +135,17 @@ impl<'a, C: Clock> Turn<'a, C> {
             }
             self.record_touched(&mut effects);
         }
-        if !effects.discarded.is_empty() || !effects.flushed.is_empty() {
+        if !effects.discarded.is_empty() || !effects.flushed.is_empty() || !effects.indexes.is_empty() {
             let flushed: usize = effects.flushed.iter().map(|database| database.key_count()).sum();
-            self.reclaim.free(effects.discarded.len() + flushed, (effects.discarded, effects.flushed));
+            self.reclaim.free(effects.discarded.len() + flushed, (effects.discarded, effects.flushed, effects.indexes));
         }
+    }
+
+    /// Replaces the function libraries and the definitions of the search indexes. Returns the earlier ones.
+    pub(super) fn set_functions(&mut self, functions: Functions) -> Functions {
+        let earlier = std::mem::replace(&mut self.data.scripts.functions, functions);
+        self.data.define_indexes().into_iter().for_each(|dropped| self.reclaim.free(0, dropped));
+        earlier
     }
 
     /// Starts the undo log. [`Keyspace::keep_changes`] or [`Self::undo`] must follow.

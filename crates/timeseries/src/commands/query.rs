@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use keyspace::{Context, Keyspace};
-use module_api::{Args, Outcome, Query, Record, Records};
+use module_api::{Args, Outcome, Query, QueryHost, Record, Records};
 use resp::{Protocol, Reply};
 
 use super::range_options::RangeOptions;
@@ -151,7 +151,7 @@ fn collect_keys(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, rec
     for_each_match(&Filter::parse(args.rest())?, keyspace, context, records, |_, _| Ok(Vec::new()))
 }
 
-fn write_keys(_args: &mut Args<'_>, records: &[Record], reply: &mut Reply) -> Outcome {
+fn write_keys(_args: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &mut Reply) -> Outcome {
     reply.set(records.len());
     records.iter().for_each(|record| reply.bulk(&record.key));
     Ok(())
@@ -179,7 +179,7 @@ fn collect_last_samples(
     })
 }
 
-fn write_last_samples(args: &mut Args<'_>, records: &[Record], reply: &mut Reply) -> Outcome {
+fn write_last_samples(args: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &mut Reply) -> Outcome {
     let (selection, _) = parse_last_samples(args)?;
     begin_entries(records.len(), reply);
     for record in records {
@@ -223,7 +223,12 @@ fn collect_ranges<const REVERSE: bool>(
     })
 }
 
-fn write_ranges<const REVERSE: bool>(args: &mut Args<'_>, records: &[Record], reply: &mut Reply) -> Outcome {
+fn write_ranges<const REVERSE: bool>(
+    args: &mut Args<'_>,
+    records: &[Record],
+    _: &dyn QueryHost,
+    reply: &mut Reply,
+) -> Outcome {
     let (selection, query) = parse_ranges(args, REVERSE)?;
     let all = records.iter().map(|record| decode(record, kinds(&query).len().max(1)));
     if let Some(group) = selection.group {

@@ -20,7 +20,7 @@ pub const FUNCTIONS_BYTES_MAX: usize = 64 << 20;
 pub struct Functions {
     /// Rises with every change; 0 if there was none.
     pub version: u64,
-    /// All libraries, as FUNCTION DUMP returns them. The topology does not parse them. Empty if there are none.
+    /// All libraries, and the definitions of search indexes. The topology does not parse them. Empty if there are none.
     pub payload: Arc<[u8]>,
 }
 

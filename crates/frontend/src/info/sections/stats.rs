@@ -1,4 +1,4 @@
-//! The sections Stats, Commandstats, Errorstats, Latencystats and Keyspace of INFO: what the node has counted.
+//! The sections Stats, Commandstats, Errorstats, Latencystats, Keyspace and Search of INFO: what the node has counted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use commands::Subscribed;
 use keyspace::DATABASE_COUNT;
 use raft::Clock;
+use shard::IndexStats;
 
 use super::{Asker, Lines};
 use crate::service::Service;
@@ -122,4 +123,17 @@ pub(super) fn keyspace(node: &Service, lines: &mut Lines) {
             ));
         }
     }
+}
+
+/// The search indexes of all replicas on this node.
+pub(super) fn search(node: &Service, lines: &mut Lines) {
+    let replicas = node.control.replicas();
+    let all: Vec<_> =
+        replicas.iter().filter_map(|replica| Some(replica.shard.try_read_data()?.index_stats())).collect();
+    let sum = |figure: fn(&IndexStats) -> usize| all.iter().map(figure).sum::<usize>();
+    lines.add("search_number_of_indexes", all.iter().map(|stats| stats.index_count).max().unwrap_or(0));
+    lines.add("search_indexes_building", sum(|stats| stats.building_count));
+    lines.add("search_vectors_waiting", sum(|stats| stats.waiting_vector_count));
+    lines.add("search_used_memory_indexes", sum(|stats| stats.allocated_bytes));
+    lines.add("search_open_cursors", node.queries.cursors.len());
 }

@@ -33,11 +33,8 @@ impl Session {
         let wait = spec.waits.and_then(|_| commands::wait_of(spec, arguments));
         let scanned = self.proxy.scanned_slot(&self.node, spec, arguments);
         if exchange.must_wait() {
-            return if wait.is_some() || scanned.is_some() {
-                Next::Replies
-            } else {
-                self.stage_behind_writes(spec, arguments, exchange)
-            };
+            let runs_alone = wait.is_some() || scanned.is_some() || spec.reads_index();
+            return if runs_alone { Next::Replies } else { self.stage_behind_writes(spec, arguments, exchange) };
         }
         if let Some(why) = exchange.denied.take() {
             exchange.reply.error(why);
@@ -71,7 +68,11 @@ impl Session {
             return Next::Command;
         }
         let mark = exchange.reply.mark();
-        commands::run_read(spec, keyspace, arguments, &context, &mut exchange.reply);
+        if !spec.is_query() {
+            commands::run_read(spec, keyspace, arguments, &context, &mut exchange.reply);
+        } else if let Some(next) = self.try_query(spec, arguments, keyspace, &context, &mut exchange.reply) {
+            return next;
+        }
         if let Some(wait) = wait
             && (context.expired_by_wall_clock.get() || commands::is_null(exchange.reply.since(mark)))
         {

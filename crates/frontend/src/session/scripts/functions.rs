@@ -172,10 +172,7 @@ pub(super) fn about_functions(
 ) -> Next {
     match (command, current_functions(node, replica)) {
         (ScriptCommand::FunctionList, Ok(functions)) => list(&functions.libraries, arguments, reply),
-        (ScriptCommand::FunctionDump, Ok(functions)) => {
-            let functions = functions.changed(functions.libraries.clone());
-            reply.bulk(&functions.payload);
-        }
+        (ScriptCommand::FunctionDump, Ok(functions)) => reply.bulk(functions.dump_libraries()),
         (ScriptCommand::FunctionStats, functions) => function_stats(node, &functions.unwrap_or_default(), reply),
         (ScriptCommand::FunctionList | ScriptCommand::FunctionDump, Err(why)) => reply.error(why),
         _ => match FunctionChange::parse(command, arguments) {

@@ -62,6 +62,11 @@ pub(crate) fn memory_stats(node: &Service, reply: &mut Reply) {
     }
 }
 
+pub(crate) fn memory_purge(node: &Service, reply: &mut Reply) {
+    (node.process.memory.probe.purge)();
+    reply.ok();
+}
+
 pub(crate) fn memory_doctor(node: &Service, reply: &mut Reply) {
     let usage = node.memory_usage();
     let text = if usage.data_bytes < LITTLE_BYTES {

@@ -1,0 +1,62 @@
+//! The primitives with which a shard encodes its part. Each `take_` function returns `None` for damaged input.
+//!
+//! ```text
+//! count    7 bits per byte, lowest first; the high bit is set if a byte follows
+//! double   8 bytes, little-endian
+//! bytes    count, then the bytes
+//! ```
+
+use module_api::Outcome;
+
+pub(crate) fn put_count(out: &mut Vec<u8>, mut count: usize) {
+    while count >= 0x80 {
+        out.push(count as u8 | 0x80);
+        count >>= 7;
+    }
+    out.push(count as u8);
+}
+
+pub(crate) fn take_count(input: &mut &[u8]) -> Option<usize> {
+    let mut count = 0;
+    for shift in (0..usize::BITS).step_by(7) {
+        let byte = *input.split_off_first()?;
+        count |= usize::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(count);
+        }
+    }
+    None
+}
+
+pub(crate) fn put_double(out: &mut Vec<u8>, number: f64) {
+    // The bits of a computed NaN depend on the processor.
+    out.extend((if number.is_nan() { f64::NAN } else { number }).to_le_bytes());
+}
+
+pub(crate) fn take_double(input: &mut &[u8]) -> Option<f64> {
+    Some(f64::from_le_bytes(input.split_off(..8)?.try_into().ok()?))
+}
+
+pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_count(out, bytes.len());
+    out.extend_from_slice(bytes);
+}
+
+pub(crate) fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let length = take_count(input)?;
+    input.split_off(..length)
+}
+
+/// Takes a count and that many items. The count is not trusted, so nothing is allocated in advance.
+pub(crate) fn take_list<'a, T>(
+    input: &mut &'a [u8],
+    mut take: impl FnMut(&mut &'a [u8]) -> Option<T>,
+) -> Option<Vec<T>> {
+    let count = take_count(input).filter(|count| *count <= input.len())?;
+    (0..count).map(|_| take(input)).collect()
+}
+
+/// Turns the `None` of a `take_` function into an error.
+pub(crate) fn intact<T>(taken: Option<T>) -> Outcome<T> {
+    taken.ok_or_else(|| "A shard sent a damaged part of the aggregation".into())
+}

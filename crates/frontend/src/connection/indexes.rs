@@ -1,0 +1,159 @@
+//! Changes the definitions of search indexes. They share their version with the function libraries, and are proposed
+//! in the same way.
+
+use commands::Spec;
+use control::ShardMap;
+use resp::{ArgumentRanges, Arguments, Value, parse_stored};
+use shard::{Catalog, FUNCTIONS_CHANGED};
+
+use super::Connection;
+use super::functions::{ProposalOutcome, TRIES_MAX};
+use crate::proxy::merge::Merge;
+use crate::proxy::plan::{self, Plan};
+use crate::proxy::queue::Effect;
+use crate::session::current_functions;
+
+/// FT.DROPINDEX DD lists this many documents at a time, and deletes this many with one command.
+const LISTED_KEYS: usize = 200_000;
+const DELETED_KEYS: usize = 1000;
+
+const NEEDS_UPGRADE: &str = "ERR search needs a newer version on some node, or hold-formats is set";
+const NOT_DELETABLE: &str = "NOPERM this user may not delete all documents of the index";
+
+/// `Err` has the encoded error reply.
+type Step<T = ()> = Result<T, Vec<u8>>;
+
+impl Connection {
+    /// Runs FT.CREATE, FT.ALTER, FT.DROPINDEX, FT.DROP or a command about an alias.
+    pub(super) async fn change_indexes(&mut self, raw: &[u8]) {
+        let mut ranges = ArgumentRanges::default();
+        let command = parse_stored(raw, &mut ranges).expect("it was a command that decoded");
+        let outcome = match command.get(1).filter(|_| Catalog::deletes_documents(command)) {
+            Some(index) => self.drop_with_documents(index).await,
+            None => self.change_catalog(&command.iter().collect::<Vec<_>>()).await,
+        };
+        match outcome {
+            Ok(()) => self.exchange.reply.ok(),
+            Err(reply) => self.exchange.reply.raw(&reply),
+        }
+    }
+
+    async fn change_catalog(&mut self, words: &[&[u8]]) -> Step {
+        if self.session.forwards_index_changes() {
+            return value_of(self.session.call_shards(words, plan::without_keys, Effect::Unstored).await).map(drop);
+        }
+        let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
+        resp::write_command(&mut raw, words.to_vec());
+        let command = parse_stored(&raw, &mut ranges).expect("just written");
+        self.propose_catalog(|catalog| catalog.changed(command).map_err(error)).await
+    }
+
+    async fn propose_catalog(&mut self, change: impl Fn(&Catalog) -> Step<Catalog>) -> Step {
+        for _ in 0..TRIES_MAX {
+            let control = &self.io.node.control;
+            let current = current_functions(&self.io.node, &self.session.replica).map_err(error)?;
+            let next = current.with_indexes(change(&current.indexes)?);
+            if next.format() > current.format() {
+                control.all_read_entries_of(next.format()).await.then_some(()).ok_or_else(|| error(NEEDS_UPGRADE))?;
+                control.agree_on_formats(&self.session.replica).await;
+            }
+            match self.propose_functions(&next).await {
+                ProposalOutcome::Accepted => return Ok(()),
+                ProposalOutcome::Changed => (),
+                ProposalOutcome::Refused(reply) => return Err(reply),
+            }
+        }
+        Err(error(FUNCTIONS_CHANGED))
+    }
+
+    /// Deletes the documents with ordinary commands, so that no shard is blocked. The index goes last, so the client can
+    /// repeat a command that has failed.
+    async fn drop_with_documents(&mut self, index: &[u8]) -> Step {
+        if !self.session.proxy.is_proxy_client() && self.io.node.control.cluster().is_none() {
+            self.session.replica.shard.refusal().map_or(Ok(()), |why| Err(error(why.error())))?;
+        }
+        let count = LISTED_KEYS.to_string();
+        let search = [b"FT.SEARCH", index, b"*", b"NOCONTENT", b"TIMEOUT", b"0", b"LIMIT", b"0", count.as_bytes()];
+        loop {
+            let found = value_of(self.session.call_shards(&search, plan_query, Effect::None).await)?;
+            let keys: Vec<&[u8]> = elements(&found).collect();
+            let deletions: Vec<Vec<&[u8]>> =
+                keys.chunks(DELETED_KEYS).map(|keys| [&[&b"DEL"[..]], keys].concat()).collect();
+            deletions.iter().all(|words| self.may_run(words)).then_some(()).ok_or_else(|| error(NOT_DELETABLE))?;
+            for words in &deletions {
+                let split =
+                    |spec: &Spec, arguments: Arguments<'_>, map: &ShardMap| plan::plan(spec, arguments, map, true);
+                value_of(self.session.call_shards(words, split, Effect::Stored).await)?;
+            }
+            if keys.len() < LISTED_KEYS {
+                return self.change_catalog(&[b"FT.DROPINDEX", index]).await;
+            }
+        }
+    }
+
+    fn may_run(&self, words: &[&[u8]]) -> bool {
+        let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
+        resp::write_command(&mut raw, words.to_vec());
+        let command = parse_stored(&raw, &mut ranges).expect("just written");
+        commands::resolve(command).is_ok_and(|spec| self.session.login.user().check(spec, command, 0).is_ok())
+    }
+
+    /// Passes the reply to a flush on. If the flush has succeeded, drops all indexes first.
+    pub(super) async fn finish_flush(&mut self, reply: &[u8]) {
+        let dropped = if reply.starts_with(b"+") { self.drop_indexes().await } else { Ok(()) };
+        match dropped {
+            Ok(()) => self.exchange.reply.raw(reply),
+            Err(why) => {
+                let why = String::from_utf8_lossy(&why[1..]);
+                self.exchange
+                    .reply
+                    .error(format!("ERR the keys were deleted, but not the search indexes: {}", why.trim_end()));
+            }
+        }
+    }
+
+    async fn drop_indexes(&mut self) -> Step {
+        if self.session.forwards_index_changes() {
+            let names = match value_of(self.session.call_shards(&[b"FT._LIST"], plan_query, Effect::None).await) {
+                Err(why) if why.starts_with(b"-ERR unknown command") => return Ok(()),
+                listed => listed?,
+            };
+            for name in elements(&names) {
+                self.change_catalog(&[b"FT.DROPINDEX", name]).await?;
+            }
+            return Ok(());
+        }
+        // A client of the normal port flushes one master at a time. The other shards still need the indexes.
+        if !self.session.proxy.is_proxy_client() && self.io.node.control.cluster().is_some() {
+            let on_all =
+                |_: &Spec, arguments: Arguments<'_>, map: &ShardMap| Plan::on_all(arguments.raw(), map, Merge::Sum);
+            if self.session.call_shards(&[b"DBSIZE"], on_all, Effect::None).await != b":0\r\n" {
+                return Ok(());
+            }
+        }
+        self.propose_catalog(|_| Ok(Catalog::default())).await
+    }
+}
+
+fn plan_query(_: &Spec, arguments: Arguments<'_>, shard_map: &ShardMap) -> Plan {
+    Plan::of_query(arguments, shard_map)
+}
+
+fn error(line: impl std::fmt::Display) -> Vec<u8> {
+    let mut reply = resp::Reply::new(resp::Protocol::Resp2);
+    reply.error(line.to_string());
+    reply.into_bytes()
+}
+
+fn value_of(reply: Vec<u8>) -> Step<Value> {
+    match resp::parse_reply(&reply) {
+        Ok(Some((value, _))) if !reply.starts_with(b"-") => Ok(value),
+        _ => Err(reply),
+    }
+}
+
+/// The texts in an array.
+fn elements(reply: &Value) -> impl Iterator<Item = &[u8]> {
+    let all = if let Value::Array(all) = reply { &all[..] } else { &[] };
+    all.iter().filter_map(Value::as_bytes)
+}

@@ -1,0 +1,64 @@
+//! The commands that change the definitions of search indexes, as far as the session handles them.
+//! `connection/indexes.rs` makes the changes.
+
+use commands::Spec;
+use resp::{Arguments, Protocol, Reply};
+
+use super::{Deferred, Exchange, Next, Session, current_functions};
+use crate::proxy::connections::BackendLinks;
+use crate::proxy::plan::Plan;
+use crate::proxy::queue::{Effect, ForwardQueue};
+
+impl Session {
+    /// Accepts FT.CREATE and the like.
+    pub(super) fn begin_index_change(&self, arguments: Arguments<'_>, reply: &mut Reply) -> Next {
+        if self.context.database() != 0 {
+            reply.error("Cannot create index on db != 0");
+            return Next::Command;
+        }
+        Next::Deferred(Deferred::IndexChange(arguments.raw().to_vec()))
+    }
+
+    /// Whether a command is a FLUSHALL or a FLUSHDB after which indexes may have to be dropped, as in Redis.
+    pub(super) fn flushes_indexes(&self, spec: &Spec) -> bool {
+        let has_indexes = || current_functions(&self.node, &self.replica).is_ok_and(|all| !all.indexes.is_empty());
+        (spec.name == "FLUSHALL" || spec.name == "FLUSHDB" && self.context.database() == 0)
+            && !self.multi.is_open()
+            && !self.client.is_backend()
+            && (self.forwards_index_changes() || has_indexes())
+    }
+
+    /// Whether another node changes the indexes for this client: the leader of the only shard, or a member.
+    pub(crate) fn forwards_index_changes(&self) -> bool {
+        self.proxy.is_proxy_client() && self.node.control.cluster().is_none()
+    }
+
+    /// Runs a command of this node's own on the leaders of the shards, and returns its reply in RESP2.
+    pub(crate) async fn call_shards(
+        &mut self,
+        words: &[&[u8]],
+        plan: fn(&Spec, Arguments<'_>, &control::ShardMap) -> Plan,
+        effect: Effect,
+    ) -> Vec<u8> {
+        let Some(shard_map) = self.shard_map() else { return format!("-{}\r\n", adapters::DOWN).into_bytes() };
+        let (mut raw, mut ranges, mut queue) = (Vec::new(), resp::ArgumentRanges::default(), ForwardQueue::default());
+        resp::write_command(&mut raw, words.to_vec());
+        let arguments = resp::parse_stored(&raw, &mut ranges).expect("just written");
+        let spec = commands::resolve(arguments).expect("the caller has a valid command");
+        queue.push(spec, plan(spec, arguments, &shard_map), effect);
+        self.proxy.links.get_or_insert_with(|| Box::new(BackendLinks::new(&self.node, self.client.id)));
+        let (mut forwarder, mut reply) = (self.begin_forwarding(queue, Protocol::Resp2), Reply::new(Protocol::Resp2));
+        forwarder.run(0, &mut reply).await;
+        self.proxy.end_forwarding(forwarder);
+        reply.into_bytes()
+    }
+}
+
+/// Makes the connection drop the indexes after a flush that the session has accepted.
+pub(super) fn then_drop_indexes(next: Next, exchange: &Exchange) -> Next {
+    match next {
+        Next::Command if exchange.must_wait() => Next::Deferred(Deferred::Flush(None)),
+        Next::Deferred(Deferred::FanOut(fan_out)) => Next::Deferred(Deferred::Flush(Some(fan_out))),
+        next => next,
+    }
+}

@@ -1,0 +1,190 @@
+//! Turns text into terms: splits it into words, folds their case, drops stop words, and finds stems.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use module_api::Outcome;
+use rust_stemmers::{Algorithm, Stemmer};
+
+use crate::error::{bad_query, unsupported};
+
+/// A shorter word of a document gets no stem.
+const STEMMED_BYTES_MIN: usize = 4;
+/// A longer word is no natural word, and some stemmers take quadratic time.
+const STEMMED_BYTES_MAX: usize = 128;
+
+/// In ascending order.
+const DEFAULT_STOP_WORDS: [&str; 33] = [
+    "a", "an", "and", "are", "as", "at", "be", "but", "by", "for", "if", "in", "into", "is", "it", "no", "not", "of",
+    "on", "or", "such", "that", "the", "their", "then", "there", "these", "they", "this", "to", "was", "will", "with",
+];
+
+const LANGUAGES: [(&str, Algorithm); 18] = [
+    ("english", Algorithm::English),
+    ("arabic", Algorithm::Arabic),
+    ("danish", Algorithm::Danish),
+    ("dutch", Algorithm::Dutch),
+    ("finnish", Algorithm::Finnish),
+    ("french", Algorithm::French),
+    ("german", Algorithm::German),
+    ("greek", Algorithm::Greek),
+    ("hungarian", Algorithm::Hungarian),
+    ("italian", Algorithm::Italian),
+    ("norwegian", Algorithm::Norwegian),
+    ("portuguese", Algorithm::Portuguese),
+    ("romanian", Algorithm::Romanian),
+    ("russian", Algorithm::Russian),
+    ("spanish", Algorithm::Spanish),
+    ("swedish", Algorithm::Swedish),
+    ("tamil", Algorithm::Tamil),
+    ("turkish", Algorithm::Turkish),
+];
+
+const UNSUPPORTED_LANGUAGES: [&str; 11] = [
+    "armenian",
+    "basque",
+    "catalan",
+    "chinese",
+    "hindi",
+    "indonesian",
+    "irish",
+    "lithuanian",
+    "nepali",
+    "serbian",
+    "yiddish",
+];
+
+/// The language of a stemmer. The default is English.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Language(usize);
+
+impl Language {
+    pub(crate) fn parse(name: &[u8]) -> Outcome<Self> {
+        let is_named = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
+        if let Some(known) = UNSUPPORTED_LANGUAGES.iter().find(|known| is_named(known)) {
+            return Err(unsupported(format!("the language {known}")));
+        }
+        LANGUAGES.iter().position(|(known, _)| is_named(known)).map(Self).ok_or_else(|| bad_query("No such language"))
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        LANGUAGES[self.0].0
+    }
+
+    /// The stem of a word of a query. It may be the word itself.
+    pub(crate) fn stem(self, word: &[u8]) -> Cow<'_, [u8]> {
+        let text = str::from_utf8(word).ok().filter(|text| text.len() <= STEMMED_BYTES_MAX);
+        match text.map(|text| Stemmer::create(LANGUAGES[self.0].1).stem(text)) {
+            Some(Cow::Owned(stem)) if !stem.is_empty() => stem.into_bytes().into(),
+            _ => word.into(),
+        }
+    }
+
+    /// The stem under which a word of a document is indexed besides the word itself.
+    pub(crate) fn indexed_stem(self, word: &[u8]) -> Option<Cow<'_, [u8]>> {
+        (word.len() >= STEMMED_BYTES_MIN).then(|| self.stem(word)).filter(|stem| **stem != *word)
+    }
+}
+
+/// The words that are neither indexed nor searched.
+#[derive(Clone, Default)]
+pub(crate) enum StopWords {
+    #[default]
+    English,
+    Listed(BTreeSet<Vec<u8>>),
+}
+
+impl StopWords {
+    pub(crate) const NONE: &'static Self = &Self::Listed(BTreeSet::new());
+
+    pub(crate) fn contains(&self, word: &[u8]) -> bool {
+        match self {
+            Self::English => DEFAULT_STOP_WORDS.binary_search_by(|known| known.as_bytes().cmp(word)).is_ok(),
+            Self::Listed(words) => words.contains(word),
+        }
+    }
+}
+
+/// A word of a text.
+pub(crate) struct Token<'a> {
+    /// The word in lower case, without its escapes.
+    pub(crate) word: Cow<'a, [u8]>,
+    pub(crate) range: Range<usize>,
+}
+
+/// The words of a text, without the stop words.
+pub(crate) fn tokens<'a>(text: &'a [u8], stop_words: &StopWords) -> impl Iterator<Item = Token<'a>> {
+    let mut at = 0;
+    let all = std::iter::from_fn(move || {
+        while at < text.len() && word_length(&text[at..]) == 0 {
+            at += 1;
+        }
+        let range = at..at + word_length(&text[at..]);
+        at = range.end;
+        (!range.is_empty()).then(|| Token { word: lowercase(unescape(&text[range.clone()])), range })
+    });
+    all.filter(|token| !stop_words.contains(&token.word))
+}
+
+/// The length of the word at the start of a text. A backslash makes a separator a part of the word.
+pub(crate) fn word_length(text: &[u8]) -> usize {
+    let mut at = 0;
+    loop {
+        match text[at..] {
+            [b'\\', next, ..] if is_escapable(next) => at += 2,
+            [byte, ..] if is_word_byte(byte) => at += 1,
+            _ => return at,
+        }
+    }
+}
+
+pub(crate) fn is_word_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
+}
+
+fn is_escapable(byte: u8) -> bool {
+    byte.is_ascii_punctuation() || byte.is_ascii_whitespace()
+}
+
+/// Removes the backslashes before punctuation and white space.
+pub(crate) fn unescape(text: &[u8]) -> Cow<'_, [u8]> {
+    if !text.contains(&b'\\') {
+        return text.into();
+    }
+    let (mut bytes, mut plain) = (text.iter().copied().peekable(), Vec::with_capacity(text.len()));
+    while let Some(byte) = bytes.next() {
+        plain.push(bytes.next_if(|next| byte == b'\\' && is_escapable(*next)).unwrap_or(byte));
+    }
+    plain.into()
+}
+
+/// Converts each character on its own, so that a prefix of a word stays a prefix. Invalid UTF-8 is kept.
+pub(crate) fn lowercase<'a>(text: impl Into<Cow<'a, [u8]>>) -> Cow<'a, [u8]> {
+    let text = text.into();
+    if text.iter().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
+        return text;
+    }
+    let mut lower = Vec::with_capacity(text.len());
+    for chunk in text.utf8_chunks() {
+        lower.extend(chunk.valid().chars().flat_map(char::to_lowercase).collect::<String>().into_bytes());
+        lower.extend(chunk.invalid());
+    }
+    lower.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_split_folded_and_stemmed() {
+        let text = "The Éclair\\-shop, snake_case\nand a\\b 1.5 \\".as_bytes();
+        let words: Vec<_> = tokens(text, &StopWords::English).map(|token| token.word.into_owned()).collect();
+        assert_eq!(words, ["éclair-shop", "snake_case", "b", "1", "5"].map(str::as_bytes));
+        assert!(DEFAULT_STOP_WORDS.is_sorted());
+        assert_eq!(Language::default().indexed_stem(b"running").as_deref(), Some(&b"run"[..]));
+        assert_eq!(Language::parse(b"German").unwrap().stem("häuser".as_bytes()), &b"haus"[..]);
+        assert_eq!(lowercase(&b"A\xffB"[..]), &b"a\xffb"[..]);
+    }
+}

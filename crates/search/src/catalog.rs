@@ -1,0 +1,231 @@
+//! The definitions of all indexes and their aliases. They belong to the cluster, and are replaced as a whole.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use module_api::{Args, Error, Outcome};
+use resp::{ArgumentRanges, Arguments, parse_stored, write_command};
+
+use crate::arguments::keyword;
+use crate::definition::Definition;
+use crate::error::{no_index, over_limit, unknown_argument, unsupported};
+
+const INDEXES_MAX: usize = 4096;
+const ALIASES_MAX: usize = 4 * INDEXES_MAX;
+const NAME_BYTES_MAX: usize = 1024;
+/// The total size of all definitions.
+const CATALOG_BYTES_MAX: usize = 16 << 20;
+
+const INDEX_EXISTS: &str = "SEARCH_INDEX_EXISTS Index already exists";
+
+/// The definitions of all indexes, and their aliases. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Catalog {
+    definitions: Arc<BTreeMap<Vec<u8>, Arc<Definition>>>,
+    /// The name of the index for each alias.
+    aliases: Arc<BTreeMap<Vec<u8>, Vec<u8>>>,
+}
+
+/// What a command does to the catalog.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Change {
+    Create,
+    Alter,
+    DropIndex,
+    /// The older form of `DropIndex`, which deletes the documents unless it has KEEPDOCS.
+    Drop,
+    AddAlias,
+    UpdateAlias,
+    DeleteAlias,
+}
+
+impl Change {
+    /// Also returns whether the command has the form of Redis's replication stream, which may find its change made.
+    fn of(name: &[u8]) -> Option<(Self, bool)> {
+        let (prefix, name) = name.strip_prefix(b"_").unwrap_or(name).split_at_checked(3)?;
+        prefix.eq_ignore_ascii_case(b"FT.").then_some(())?;
+        Some(match keyword(name).as_str() {
+            "CREATE" => (Self::Create, false),
+            "_CREATEIFNX" => (Self::Create, true),
+            "ALTER" => (Self::Alter, false),
+            "_ALTERIFNX" => (Self::Alter, true),
+            "DROPINDEX" => (Self::DropIndex, false),
+            "_DROPINDEXIFX" => (Self::DropIndex, true),
+            "DROP" => (Self::Drop, false),
+            "_DROPIFX" => (Self::Drop, true),
+            "ALIASADD" => (Self::AddAlias, false),
+            "_ALIASADDIFNX" => (Self::AddAlias, true),
+            "ALIASUPDATE" => (Self::UpdateAlias, false),
+            "ALIASDEL" => (Self::DeleteAlias, false),
+            "_ALIASDELIFX" => (Self::DeleteAlias, true),
+            _ => return None,
+        })
+    }
+}
+
+impl Catalog {
+    /// Whether a command with this name changes the catalog. That includes the forms in Redis's replication stream and
+    /// append-only file, such as `_FT._CREATEIFNX`.
+    pub fn is_changed_by(name: &[u8]) -> bool {
+        Change::of(name).is_some()
+    }
+
+    /// Whether a command drops an index together with its documents. The caller deletes the documents.
+    pub fn deletes_documents(command: Arguments<'_>) -> bool {
+        match Change::of(command.name()) {
+            Some((Change::DropIndex, _)) => command.len() == 3 && keyword(command.get(2).unwrap_or_default()) == "DD",
+            Some((Change::Drop, _)) => command.len() == 2 || command.len() == 3 && command.get(2) == Some(b""),
+            _ => false,
+        }
+    }
+
+    /// Builds a catalog from the result of [`Self::commands`].
+    pub fn load(commands: &[impl AsRef<[u8]>]) -> Outcome<Self> {
+        let (mut catalog, mut ranges) = (Self::default(), ArgumentRanges::default());
+        for raw in commands {
+            catalog.apply(parse_stored(raw.as_ref(), &mut ranges).map_err(Error::err)?)?;
+        }
+        Ok(catalog)
+    }
+
+    /// Whether there is no index.
+    pub fn is_empty(&self) -> bool {
+        self.definitions.is_empty()
+    }
+
+    /// The names of the indexes, in ascending order.
+    pub fn names(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        self.definitions.keys().map(Vec::as_slice)
+    }
+
+    /// The commands that create this catalog, as RESP arrays: FT.CREATE and FT.ALIASUPDATE.
+    pub fn commands(&self) -> Vec<Vec<u8>> {
+        self.commands_since(&Self::default())
+    }
+
+    /// The commands that turn `earlier` into this catalog, as RESP arrays. An altered index is dropped and created.
+    pub fn commands_since(&self, earlier: &Self) -> Vec<Vec<u8>> {
+        let is_kept = |name: &[u8]| {
+            let both = self.definitions.get(name).zip(earlier.definitions.get(name));
+            both.is_some_and(|(now, before)| now.command == before.command)
+        };
+        let dropped = earlier.names().filter(|name| !is_kept(name)).map(|name| encode([b"FT.DROPINDEX", name]));
+        let deleted =
+            earlier.aliases.iter().filter(|(alias, name)| is_kept(name) && !self.aliases.contains_key(*alias));
+        let deleted = deleted.map(|(alias, _)| encode([b"FT.ALIASDEL", alias]));
+        let created = self.definitions().filter(|new| !is_kept(&new.name)).map(|new| new.command.clone());
+        let added =
+            self.aliases.iter().filter(|(alias, name)| !is_kept(name) || earlier.aliases.get(*alias) != Some(name));
+        let added = added.map(|(alias, name)| encode([b"FT.ALIASUPDATE", alias, name]));
+        dropped.chain(deleted).chain(created).chain(added).collect()
+    }
+
+    /// The catalog after a command for which [`Self::is_changed_by`] holds.
+    pub fn changed(&self, command: Arguments<'_>) -> Outcome<Self> {
+        let mut next = self.clone();
+        next.apply(command)?;
+        let bytes: usize = next.definitions().map(|definition| definition.command.len()).sum();
+        if next.definitions.len() > INDEXES_MAX || next.aliases.len() > ALIASES_MAX || bytes > CATALOG_BYTES_MAX {
+            let limits = format!("{INDEXES_MAX} indexes, {ALIASES_MAX} aliases and 16 MiB of definitions");
+            return Err(over_limit(format!("A cluster is limited to {limits}")));
+        }
+        Ok(next)
+    }
+
+    fn apply(&mut self, command: Arguments<'_>) -> Outcome {
+        let (change, may_repeat) = Change::of(command.name()).ok_or_else(|| unknown_argument(command.name()))?;
+        let mut args = Args::new(command, 1);
+        let name = args.bytes()?;
+        if name.len() > NAME_BYTES_MAX {
+            return Err(over_limit(format!("A name is limited to {NAME_BYTES_MAX} bytes")));
+        }
+        match change {
+            Change::Create if self.definitions.contains_key(name) && may_repeat => Ok(()),
+            Change::Create if self.get(name).is_ok() => Err(INDEX_EXISTS.into()),
+            Change::Create => self.define([&b"FT.CREATE"[..]].into_iter().chain(command.iter().skip(1))),
+            Change::Alter => self.alter(name, &mut args, may_repeat),
+            Change::DropIndex | Change::Drop if may_repeat && self.get(name).is_err() => Ok(()),
+            Change::DropIndex | Change::Drop => self.remove(name, change, &mut args),
+            Change::AddAlias if self.aliases.contains_key(name) && may_repeat => Ok(()),
+            Change::AddAlias if self.aliases.contains_key(name) => {
+                Err("SEARCH_INDEX_EXISTS Alias already exists".into())
+            }
+            Change::AddAlias | Change::UpdateAlias => self.set_alias(name, args.bytes()?),
+            Change::DeleteAlias => match Arc::make_mut(&mut self.aliases).remove(name) {
+                None if !may_repeat => Err("Alias does not exist".into()),
+                _ => Ok(()),
+            },
+        }
+    }
+
+    fn define<'a>(&mut self, words: impl Iterator<Item = &'a [u8]>) -> Outcome {
+        let mut command = Vec::new();
+        write_command(&mut command, words.collect::<Vec<_>>());
+        let definition = Definition::parse(command)?;
+        Arc::make_mut(&mut self.definitions).insert(definition.name.clone(), Arc::new(definition));
+        Ok(())
+    }
+
+    fn alter(&mut self, name: &[u8], args: &mut Args<'_>, may_repeat: bool) -> Outcome {
+        let old = Arc::clone(self.get(name)?);
+        if args.keyword("SKIPINITIALSCAN") {
+            return Err(unsupported("the option SKIPINITIALSCAN of FT.ALTER"));
+        }
+        args.keyword("SCHEMA").then_some(()).ok_or("ALTER must be followed by SCHEMA")?;
+        args.keyword("ADD").then_some(()).ok_or("Unknown action passed to ALTER SCHEMA")?;
+        let mut first = args.clone();
+        let identifier = first.bytes().map_err(|_| "No fields provided")?;
+        if may_repeat && old.field(if first.keyword("AS") { first.bytes()? } else { identifier }).is_some() {
+            return Ok(());
+        }
+        let mut ranges = ArgumentRanges::default();
+        let created = parse_stored(&old.command, &mut ranges).expect("it was parsed before");
+        let added: Vec<&[u8]> = args.rest().collect();
+        self.define(created.iter().chain(added))?;
+        // The new words must not have become options of the last field.
+        let is_extended = self.get(name)?.fields.get(old.fields.len());
+        let is_extended = is_extended.is_some_and(|field| field.location.text.as_bytes() == identifier);
+        is_extended.then_some(()).ok_or_else(|| unknown_argument(identifier))
+    }
+
+    fn remove(&mut self, name: &[u8], change: Change, args: &mut Args<'_>) -> Outcome {
+        let name = self.get(name)?.name.clone();
+        let options =
+            if change == Change::Drop { &["_FORCEKEEPDOCS", "KEEPDOCS", ""][..] } else { &["_FORCEKEEPDOCS", "DD"] };
+        if let Ok(word) = args.bytes()
+            && !options.contains(&keyword(word).as_str())
+        {
+            return Err(unknown_argument(word));
+        }
+        args.end()?;
+        Arc::make_mut(&mut self.definitions).remove(&name);
+        Arc::make_mut(&mut self.aliases).retain(|_, index| *index != name);
+        Ok(())
+    }
+
+    fn set_alias(&mut self, alias: &[u8], name: &[u8]) -> Outcome {
+        if !self.definitions.contains_key(name) {
+            return Err("SEARCH_INDEX_NOT_FOUND Unknown index name (or name is an alias itself)".into());
+        }
+        if self.definitions.contains_key(alias) {
+            return Err("SEARCH_ALIAS_CONFLICT Alias conflicts with an existing index name".into());
+        }
+        Arc::make_mut(&mut self.aliases).insert(alias.to_vec(), name.to_vec());
+        Ok(())
+    }
+
+    /// The index with this name or alias.
+    pub(crate) fn get(&self, name: &[u8]) -> Outcome<&Arc<Definition>> {
+        self.definitions.get(self.aliases.get(name).map_or(name, Vec::as_slice)).ok_or_else(|| no_index(name))
+    }
+
+    pub(crate) fn definitions(&self) -> impl Iterator<Item = &Arc<Definition>> {
+        self.definitions.values()
+    }
+}
+
+fn encode<const N: usize>(words: [&[u8]; N]) -> Vec<u8> {
+    let mut raw = Vec::new();
+    write_command(&mut raw, words);
+    raw
+}

@@ -1,0 +1,165 @@
+//! The table of the `FT.*` commands. A command that reads is a [`Query`]: each shard sends one record, its *part*.
+
+mod aggregate;
+mod highlight;
+mod hybrid;
+mod info;
+mod inspect;
+mod options;
+mod part;
+mod rows;
+mod search;
+mod view;
+
+use keyspace::{Context, Keyspace};
+use module_api::{Args, Command, Handler, Keys, Outcome, Query};
+use resp::Reply;
+
+use crate::error::unsupported;
+
+const fn row(
+    name: &'static str,
+    arity: i8,
+    handler: Handler,
+    since: &'static str,
+    syntax: &'static str,
+    summary: &'static str,
+) -> Command {
+    Command::new(name, arity, handler, since, syntax, summary).with_keys(Keys::None)
+}
+
+const fn query(
+    name: &'static str,
+    arity: i8,
+    query: &'static Query,
+    since: &'static str,
+    syntax: &'static str,
+    summary: &'static str,
+) -> Command {
+    row(name, arity, Handler::Query(query), since, syntax, summary)
+}
+
+pub(crate) const COMMANDS: &[Command] = &[
+    query("FT._LIST", 1, &inspect::LIST, "2.0.0", "", "Lists the indexes."),
+    query(
+        "FT.AGGREGATE",
+        -3,
+        &aggregate::AGGREGATE,
+        "1.1.0",
+        "index query [step...]",
+        "Searches an index, and groups, transforms and sorts the results.",
+    ),
+    row("FT.ALIASADD", 3, Handler::IndexChange, "1.0.0", "alias index", "Adds an alias to an index."),
+    row("FT.ALIASDEL", 2, Handler::IndexChange, "1.0.0", "alias", "Deletes an alias."),
+    row(
+        "FT.ALIASUPDATE",
+        3,
+        Handler::IndexChange,
+        "1.0.0",
+        "alias index",
+        "Adds an alias, or moves it to another index.",
+    ),
+    row("FT.ALTER", -5, Handler::IndexChange, "1.0.0", "index SCHEMA ADD field...", "Adds fields to an index."),
+    row("FT.CONFIG", -3, Handler::Read(config), "1.0.0", "GET option", "Returns the fixed settings of search."),
+    row(
+        "FT.CREATE",
+        -5,
+        Handler::IndexChange,
+        "1.0.0",
+        "index [ON data-type=(HASH|JSON)] [PREFIX prefixes=(count:integer prefix...)] [FILTER filter] \
+         [LANGUAGE language] [LANGUAGE_FIELD language-field] [SCORE score:double] [SCORE_FIELD score-field] \
+         [STOPWORDS stop-words=(count:integer [word...])] SCHEMA field...",
+        "Creates an index over hashes or JSON documents.",
+    ),
+    row(
+        "FT.CURSOR",
+        -4,
+        Handler::Cursor,
+        "1.1.0",
+        "action=(READ|DEL) index cursor:integer [COUNT count:integer]",
+        "Reads or deletes a cursor of FT.AGGREGATE.",
+    ),
+    row("FT.DROP", -2, Handler::IndexChange, "1.0.0", "index [KEEPDOCS]", "Deletes an index and its documents."),
+    row(
+        "FT.DROPINDEX",
+        -2,
+        Handler::IndexChange,
+        "2.0.0",
+        "index [DD]",
+        "Deletes an index, and with DD its documents.",
+    ),
+    query(
+        "FT.EXPLAIN",
+        -3,
+        &inspect::EXPLAIN,
+        "1.0.0",
+        "index query [DIALECT dialect:integer]",
+        "Shows how a query is parsed.",
+    ),
+    query(
+        "FT.EXPLAINCLI",
+        -3,
+        &inspect::EXPLAIN_CLI,
+        "1.0.0",
+        "index query [DIALECT dialect:integer]",
+        "Shows how a query is parsed, line by line.",
+    ),
+    query(
+        "FT.HYBRID",
+        -7,
+        &hybrid::HYBRID,
+        "8.4.0",
+        "index SEARCH query VSIM vectors=(field vector) [option...]",
+        "Searches by text and by vector, and fuses both rankings.",
+    ),
+    query("FT.INFO", 2, &info::INFO, "1.0.0", "index", "Returns the definition and the statistics of an index."),
+    query(
+        "FT.SEARCH",
+        -3,
+        &search::SEARCH,
+        "1.0.0",
+        "index query [NOCONTENT] [VERBATIM] [WITHSCORES] [RETURN fields=(count:integer field...)] \
+         [SORTBY sorting=(field [order=(ASC|DESC)])] [LIMIT page=(offset:integer count:integer)] \
+         [PARAMS parameters=(count:integer pairs=(name value)...)] [TIMEOUT timeout:integer] [DIALECT dialect:integer]",
+        "Searches an index.",
+    ),
+    query("FT.TAGVALS", 3, &inspect::TAG_VALUES, "1.0.0", "index field", "Returns the distinct tags of a field."),
+];
+
+/// The settings of Redis that have a fixed value here.
+const SETTINGS: [(&str, &str); 9] = [
+    ("DEFAULT_DIALECT", "1"),
+    ("DEFAULT_SCORER", "BM25STD"),
+    ("MAXAGGREGATERESULTS", "unlimited"),
+    ("MAXPREFIXEXPANSIONS", "100000"),
+    ("MAXSEARCHRESULTS", "1000000"),
+    ("MINPREFIX", "1"),
+    ("MINSTEMLEN", "4"),
+    ("MULTI_TEXT_SLOP", "100"),
+    ("ON_TIMEOUT", "fail"),
+];
+
+/// FT.CONFIG GET. SET succeeds only if it changes nothing.
+fn config(_: &Keyspace, args: &mut Args<'_>, _: &Context, reply: &mut Reply) -> Outcome {
+    let (is_get, is_set, name) = (args.keyword("GET"), args.keyword("SET"), args.text()?);
+    let found: Vec<_> = SETTINGS.iter().filter(|(known, _)| name == "*" || name.eq_ignore_ascii_case(known)).collect();
+    match found[..] {
+        _ if is_get => args.end()?,
+        [(_, value)] if is_set && args.keyword(value) => return args.end().map(|()| reply.ok()),
+        _ => return Err(unsupported("changing a setting with FT.CONFIG")),
+    }
+    let is_resp3 = reply.protocol() == resp::Protocol::Resp3;
+    if is_resp3 {
+        reply.map(found.len())
+    } else {
+        reply.array(found.len())
+    }
+    for (name, value) in found {
+        if !is_resp3 {
+            reply.array(2);
+        }
+        reply.simple(name);
+        reply.bulk(value);
+    }
+    Ok(())
+}

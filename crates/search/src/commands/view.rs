@@ -1,0 +1,76 @@
+//! Opens an index for a query on one shard.
+
+use keyspace::{Context, IndexedKey, Keyspace};
+use module_api::{Budget, Error, Outcome, Records};
+
+use super::options::QueryOptions;
+use crate::error::{no_index, shown};
+use crate::execution::Searcher;
+use crate::index::Index;
+use crate::indexes::{Entry, Indexes};
+
+/// The steps of the budget for indexing a document again.
+const REINDEX_STEPS: usize = 1000;
+
+/// Checks that a command may read the indexes.
+pub(super) fn check_caller(keyspace: &Keyspace, context: &Context) -> Outcome {
+    // The result can differ between replicas, and a script could write it.
+    if context.is_in_script && context.is_in_entry || keyspace.has_unindexed_changes() {
+        return Err(
+            "ERR a search command cannot run in a script that writes, nor in a script inside MULTI with writes".into(),
+        );
+    }
+    Ok(())
+}
+
+/// The index with this name or alias, complete or not.
+pub(super) fn find<'a>(keyspace: &'a Keyspace, context: &Context, name: &[u8]) -> Outcome<&'a Entry> {
+    check_caller(keyspace, context)?;
+    // Indexes cover database 0, as in Redis.
+    Indexes::find(keyspace, name).ok().filter(|_| context.database == 0).ok_or_else(|| no_index(name))
+}
+
+/// The share of the keys that the scan of an index has visited.
+pub(super) fn progress(keyspace: &Keyspace, entry: &Entry) -> f64 {
+    entry.build.map_or(1.0, |build| (build.scanned_count as f64 / keyspace.count_to_index().max(1) as f64).min(0.99))
+}
+
+/// Calls `run` with a complete index, and with a context for reading its documents.
+pub(super) fn with_searcher<T>(
+    (keyspace, context, records): (&Keyspace, &Context, &Records<'_>),
+    name: &[u8],
+    options: &QueryOptions<'_>,
+    run: impl FnOnce(Searcher<'_>, &Context) -> Outcome<T>,
+) -> Outcome<T> {
+    let entry = find(keyspace, context, name)?;
+    if entry.build.is_some() {
+        records.host.await_index(options.timeout_ms);
+        let (name, percent) = (shown(name), (100.0 * progress(keyspace, entry)).floor());
+        return Err(Error::new(format!(
+            "TRYAGAIN the index {name} is being built: {percent}% of the keys are indexed"
+        )));
+    }
+    let check = |steps, timeout_ms| records.host.check(steps, timeout_ms);
+    let (budget, now_ms) = (Budget::new(&check), context.wall_ms);
+    budget.set_timeout_ms(options.timeout_ms);
+    let current = without_expired_fields(&entry.index, now_ms, &budget)?;
+    let index = current.as_ref().unwrap_or(&entry.index);
+    let (language, proximity) = (options.language(&index.definition), options.proximity);
+    run(
+        Searcher { index, scope: records.scope, now_ms, budget: &budget, language, proximity },
+        &Context::of_entry(0, now_ms, 0),
+    )
+}
+
+/// A private copy of an index, without the hash fields that have expired and that apply has not removed yet. `None` if
+/// there are no such fields.
+fn without_expired_fields(index: &Index, now_ms: u64, budget: &Budget<'_>) -> Outcome<Option<Index>> {
+    let mut copy = None;
+    for document in index.with_expired_fields(now_ms) {
+        budget.spend(REINDEX_STEPS)?;
+        let (expires_at_ms, revision) = (Some(document.expires_at_ms), document.revision);
+        let stored = IndexedKey { value: document.value.clone(), expires_at_ms, revision };
+        copy.get_or_insert_with(|| index.clone()).update(&document.key, Some(&stored), now_ms);
+    }
+    Ok(copy)
+}

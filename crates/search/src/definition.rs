@@ -1,0 +1,159 @@
+//! The definition of an index: the arguments of FT.CREATE.
+//!
+//! A definition is stored as that command, and every replica parses it. So a later release must accept every definition
+//! that this one accepts.
+
+mod field;
+
+use aggregation::Expression;
+use module_api::{Args, Error, Outcome};
+use resp::{ArgumentRanges, parse_stored};
+
+pub(crate) use self::field::{Field, FieldKind, Location};
+use crate::analysis::{Language, StopWords, lowercase};
+use crate::arguments::{OptionValues, keyword};
+use crate::error::{bad_arguments, bad_query, over_limit, shown, unknown_argument, unsupported};
+
+const DEFINITION_BYTES_MAX: usize = 1 << 20;
+const FIELDS_MAX: usize = 1024;
+const TEXT_FIELDS_MAX: usize = FieldMask::BITS as usize;
+const PREFIXES_MAX: usize = 1024;
+const STOP_WORDS_MAX: usize = 16 << 10;
+
+/// A set of TEXT fields, by their numbers among the TEXT fields.
+pub(crate) type FieldMask = u128;
+
+/// The type of the keys in an index.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum KeyType {
+    #[default]
+    Hash,
+    Json,
+}
+
+impl KeyType {
+    pub(crate) fn name(self) -> &'static str {
+        ["HASH", "JSON"][self as usize]
+    }
+}
+
+/// Which keys an index has, and how it indexes them.
+#[derive(Default)]
+pub(crate) struct Definition {
+    /// FT.CREATE as a RESP array. Two definitions are the same if their commands are.
+    pub(crate) command: Vec<u8>,
+    pub(crate) name: Vec<u8>,
+    pub(crate) key_type: KeyType,
+    pub(crate) prefixes: Vec<Vec<u8>>,
+    pub(crate) filter: Option<KeyFilter>,
+    pub(crate) language: Language,
+    pub(crate) language_field: Option<Location>,
+    pub(crate) score: f64,
+    pub(crate) score_field: Option<Location>,
+    pub(crate) stop_words: StopWords,
+    /// NOHL and MAXTEXTFIELDS, if they were given.
+    pub(crate) options: Vec<&'static str>,
+    pub(crate) indexes_all: bool,
+    pub(crate) fields: Vec<Field>,
+    /// The weight of each TEXT field: how many times an occurrence counts.
+    pub(crate) text_weights: Vec<f64>,
+}
+
+/// The option FILTER.
+pub(crate) struct KeyFilter {
+    pub(crate) text: Vec<u8>,
+    pub(crate) expression: Expression,
+}
+
+impl Definition {
+    /// Parses FT.CREATE, given as a RESP array.
+    pub(crate) fn parse(command: Vec<u8>) -> Outcome<Self> {
+        if command.len() > DEFINITION_BYTES_MAX {
+            return Err(over_limit("The definition of an index is limited to 1 MiB"));
+        }
+        let mut ranges = ArgumentRanges::default();
+        let arguments = parse_stored(&command, &mut ranges).map_err(Error::err)?;
+        let mut args = Args::new(arguments, 1);
+        let mut definition = Self { name: args.bytes()?.to_vec(), score: 1.0, ..Self::default() };
+        definition.parse_options(&mut args)?;
+        if args.is_empty() {
+            return Err(bad_arguments("Fields arguments are missing"));
+        }
+        while !args.is_empty() {
+            definition.add(Field::parse(&mut args, definition.key_type, definition.text_weights.len())?)?;
+        }
+        Ok(Self { command, ..definition })
+    }
+
+    fn parse_options(&mut self, args: &mut Args<'_>) -> Outcome {
+        let (mut language_field, mut score_field) = (None, None);
+        loop {
+            let word = args.bytes().map_err(|_| bad_arguments("No schema found"))?;
+            match keyword(word).as_str() {
+                "SCHEMA" => break,
+                "ON" => self.key_type = args.choice_of("ON", &[KeyType::Hash, KeyType::Json], KeyType::name)?,
+                "PREFIX" => self.prefixes = args.list_of("PREFIX", PREFIXES_MAX)?.into_iter().map(Vec::from).collect(),
+                "FILTER" => {
+                    let text = args.word_of("FILTER")?;
+                    self.filter = Some(KeyFilter { text: text.to_vec(), expression: Expression::parse(text)? });
+                }
+                "LANGUAGE" => self.language = Language::parse(args.word_of("LANGUAGE")?)?,
+                "LANGUAGE_FIELD" => language_field = Some(args.name_of("LANGUAGE_FIELD")?),
+                "SCORE" => self.score = args.number_of("SCORE", 0.0..=1.0)?,
+                "SCORE_FIELD" => score_field = Some(args.name_of("SCORE_FIELD")?),
+                "STOPWORDS" => {
+                    let words = args.list_of("STOPWORDS", STOP_WORDS_MAX)?;
+                    self.stop_words = StopWords::Listed(words.into_iter().map(|word| lowercase(word).into()).collect());
+                }
+                "INDEXALL" => {
+                    let name = |is_on| if is_on { "ENABLE" } else { "DISABLE" };
+                    self.indexes_all = args.choice_of("INDEXALL", &[true, false], name)?;
+                }
+                "NOHL" => self.options.push("NOHL"),
+                "MAXTEXTFIELDS" => self.options.push("MAXTEXTFIELDS"),
+                "ASYNC" | "NOSCOREIDX" => (),
+                option @ ("PAYLOAD_FIELD" | "TEMPORARY" | "SKIPINITIALSCAN" | "NOOFFSETS" | "NOFIELDS" | "NOFREQS") => {
+                    return Err(unsupported(format!("the option {option} of FT.CREATE")));
+                }
+                _ => return Err(unknown_argument(word)),
+            }
+        }
+        let locate = |name: Option<&str>| name.map(|name| Location::parse(name, self.key_type)).transpose();
+        (self.language_field, self.score_field) = (locate(language_field)?, locate(score_field)?);
+        if self.prefixes.is_empty() {
+            self.prefixes.push(Vec::new());
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, field: Field) -> Outcome {
+        if self.field(field.name.as_bytes()).is_some() {
+            return Err(bad_query(format!("Duplicate field in schema - {}", shown(field.name.as_bytes()))));
+        }
+        if let FieldKind::Text { weight, .. } = field.kind {
+            self.text_weights.push(weight);
+        }
+        self.fields.push(field);
+        if self.fields.len() > FIELDS_MAX {
+            return Err(over_limit(format!("Schema is limited to {FIELDS_MAX} fields")));
+        }
+        if self.text_weights.len() > TEXT_FIELDS_MAX {
+            return Err(over_limit(format!("Schema is limited to {TEXT_FIELDS_MAX} TEXT fields")));
+        }
+        Ok(())
+    }
+
+    /// The field with this name, and its position in the schema.
+    pub(crate) fn field(&self, name: &[u8]) -> Option<(usize, &Field)> {
+        self.fields.iter().enumerate().find(|(_, field)| field.name.as_bytes() == name)
+    }
+
+    pub(crate) fn has_prefix_of(&self, key: &[u8]) -> bool {
+        self.prefixes.iter().any(|prefix| key.starts_with(prefix))
+    }
+
+    /// The TEXT fields that pass a test.
+    pub(crate) fn text_fields(&self, test: impl Fn(&Field) -> bool) -> FieldMask {
+        self.fields.iter().filter(|field| test(field)).fold(0, |mask, field| mask | field.mask())
+    }
+}

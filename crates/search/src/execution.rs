@@ -1,0 +1,110 @@
+//! Runs a query on one index.
+//!
+//! 1. `matching` turns the syntax tree into a tree of document sets. `expansion` finds the terms of a pattern, and
+//!    `proximity` checks phrases.
+//! 2. The documents that have expired, or that are outside the query's scope, are dropped.
+//! 3. KNN keeps the nearest of the rest.
+//! 4. `scoring` ranks a document by the nodes of the tree that contain it.
+
+mod expansion;
+mod matching;
+mod proximity;
+mod scoring;
+
+use std::collections::BTreeSet;
+
+use module_api::{Budget, Outcome, Scope};
+
+use self::matching::Match;
+pub(crate) use self::scoring::{Scorer, Scoring};
+use crate::analysis::Language;
+use crate::index::text::TermId;
+use crate::index::{DocumentId, Index};
+use crate::query::{Clause, Proximity, Query, VectorQuery};
+use crate::vector::{Filter, VectorIndex};
+
+/// The steps of the budget for reading one document, which is rarely in the CPU cache.
+pub(crate) const DOCUMENT_STEPS: usize = 3;
+
+/// An index as one query sees it.
+#[derive(Clone, Copy)]
+pub(crate) struct Searcher<'a> {
+    pub(crate) index: &'a Index,
+    pub(crate) scope: Scope<'a>,
+    pub(crate) now_ms: u64,
+    pub(crate) budget: &'a Budget<'a>,
+    /// `None` with VERBATIM.
+    pub(crate) language: Option<Language>,
+    /// SLOP and INORDER.
+    pub(crate) proximity: Proximity,
+}
+
+/// A document of a result.
+#[derive(Clone, Copy)]
+pub(crate) struct Hit {
+    pub(crate) id: DocumentId,
+    /// 0 until the result is scored.
+    pub(crate) score: f64,
+}
+
+/// The result of a query on one index.
+pub(crate) struct Found<'a> {
+    pub(crate) hits: Vec<Hit>,
+    root: Match<'a>,
+}
+
+impl<'a> Searcher<'a> {
+    pub(crate) fn run(self, query: &'a Query) -> Outcome<Found<'a>> {
+        let root = self.evaluate(&query.filter, None)?;
+        let mut hits = Vec::new();
+        if let Some((count, vectors)) = &query.nearest {
+            let candidates = (!matches!(query.filter.clause, Clause::All)).then_some(&*root.documents);
+            let filter = Filter { candidates, accepts: &|id| self.sees(id), is_exact: vectors.is_exact };
+            let nearest =
+                self.vectors(vectors).nearest(&vectors.vector, *count, vectors.ef_runtime, &filter, self.budget)?;
+            hits.extend(nearest.into_iter().map(|(id, _)| Hit { id, score: 0.0 }));
+        } else {
+            for id in root.documents.iter() {
+                self.budget.spend(DOCUMENT_STEPS)?;
+                hits.extend(self.sees(id).then_some(Hit { id, score: 0.0 }));
+            }
+        }
+        Ok(Found { hits, root })
+    }
+
+    /// Whether a document belongs to the results of this query.
+    #[inline]
+    pub(crate) fn sees(self, id: DocumentId) -> bool {
+        let document = self.index.document(id);
+        document.expires_at_ms > self.now_ms
+            && self.scope.contains(document.slot, &document.key)
+            && (!self.index.has_dropped() || self.index.live.contains(id))
+    }
+
+    pub(crate) fn distance(self, id: DocumentId, query: &VectorQuery) -> Option<f64> {
+        self.vectors(query).distance(id, &query.vector)
+    }
+
+    fn vectors(self, query: &VectorQuery) -> &'a VectorIndex {
+        self.index.fields[query.field].vectors().expect("the parser has checked the field")
+    }
+}
+
+impl Found<'_> {
+    /// Computes the score of each hit.
+    pub(crate) fn score(&mut self, searcher: Searcher<'_>, scorer: Scorer) -> Outcome {
+        let scoring = Scoring::new(searcher, scorer);
+        for hit in &mut self.hits {
+            hit.score = scoring.score(&self.root, hit.id)?;
+        }
+        scorer.normalize(&mut self.hits);
+        Ok(())
+    }
+
+    /// The terms that HIGHLIGHT and SUMMARIZE look for.
+    pub(crate) fn terms(&self) -> BTreeSet<TermId> {
+        let mut terms = BTreeSet::new();
+        self.root.collect_terms(&mut terms);
+        terms
+    }
+}

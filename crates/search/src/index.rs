@@ -1,0 +1,265 @@
+//! One index on one replica.
+//!
+//! ```text
+//! ids        key -> id
+//! documents  id -> key, value, occurrences of terms
+//! text       term -> ids                      for all TEXT fields
+//! fields     tag, number, position, vector -> ids      one for each field
+//! ```
+//!
+//! Every part is copy-on-write, so a clone is a snapshot for a long query.
+
+mod document;
+mod field;
+mod numeric;
+mod postings;
+mod slab;
+mod tag;
+pub(crate) mod text;
+
+use std::sync::Arc;
+
+use keyspace::{Collection, Context, IndexedKey, OrderedMap};
+use roaring::RoaringBitmap;
+use slot::{Slot, SlotSet};
+
+pub(crate) use self::document::Document;
+use self::document::{Content, passes_filter};
+pub(crate) use self::field::{FieldIndex, ValueIndex};
+pub(crate) use self::numeric::Ordered;
+pub(crate) use self::postings::Postings;
+use self::slab::Slab;
+pub(crate) use self::tag::normalized;
+use self::text::{Occurrence, TextIndex, Words};
+use crate::definition::{Definition, FieldKind};
+use crate::source::{Source, Unfit};
+
+pub(crate) type DocumentId = u32;
+
+/// Estimates for FT.INFO: what a posting takes in its bitmap, and a shared text besides its bytes.
+const POSTING_BYTES: usize = 4;
+const TEXT_OVERHEAD_BYTES: usize = 24;
+
+/// The keys that could not be indexed because of one field.
+#[derive(Clone)]
+pub(crate) struct Failures {
+    pub(crate) count: u64,
+    pub(crate) last_error: Unfit,
+    pub(crate) last_key: Arc<[u8]>,
+    pub(crate) last_revision: u64,
+}
+
+#[derive(Clone)]
+pub(crate) struct Index {
+    pub(crate) definition: Arc<Definition>,
+    ids: OrderedMap<Arc<[u8]>, DocumentId>,
+    documents: Slab<Document>,
+    /// The documents that queries see.
+    pub(crate) live: Arc<RoaringBitmap>,
+    /// The documents of dropped slots. They are removed in the background.
+    dropped: Arc<RoaringBitmap>,
+    /// The hashes with fields that expire, by the earliest of those times.
+    field_expiries: OrderedMap<(u64, DocumentId), ()>,
+    pub(crate) text: TextIndex,
+    pub(crate) fields: Vec<FieldIndex>,
+    /// By the position of the field.
+    pub(crate) failures: OrderedMap<usize, Failures>,
+    /// The memory of the keys, and of the values that the keyspace does not share.
+    document_bytes: usize,
+}
+
+impl Index {
+    pub(crate) fn new(definition: Arc<Definition>) -> Self {
+        Self {
+            fields: definition.fields.iter().map(FieldIndex::new).collect(),
+            definition,
+            ids: OrderedMap::default(),
+            documents: Slab::default(),
+            live: Arc::default(),
+            dropped: Arc::default(),
+            field_expiries: OrderedMap::default(),
+            text: TextIndex::default(),
+            failures: OrderedMap::default(),
+            document_bytes: 0,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn document(&self, id: DocumentId) -> &Document {
+        self.documents.get(id)
+    }
+
+    pub(crate) fn id_of(&self, key: &[u8]) -> Option<DocumentId> {
+        self.ids.get(key).copied()
+    }
+
+    /// Makes the index reflect a key that has one of its prefixes. `stored` is `None` if the key is gone.
+    pub(crate) fn update(&mut self, key: &[u8], stored: Option<&IndexedKey>, now_ms: u64) {
+        let (definition, context) = (Arc::clone(&self.definition), Context::of_entry(0, now_ms, 0));
+        let source = stored.and_then(|stored| Source::of(&stored.value, definition.key_type, &context));
+        let source = source.filter(|source| !source.is_empty() && passes_filter(&definition, key, *source));
+        let is_indexed = stored.zip(source).is_some_and(|(stored, source)| {
+            let put = Content::read(&definition, source).and_then(|content| self.put(key, stored, &content, now_ms));
+            put.map_err(|(field, why)| self.record_failure(field, why, key, stored.revision)).is_ok()
+        });
+        if let Some(id) = (!is_indexed).then(|| self.id_of(key)).flatten() {
+            self.remove(id);
+        }
+    }
+
+    /// Adds or replaces a document. Only the fields that have changed are indexed again.
+    fn put(
+        &mut self,
+        key: &[u8],
+        stored: &IndexedKey,
+        content: &Content<'_>,
+        now_ms: u64,
+    ) -> Result<(), (usize, Unfit)> {
+        let (definition, known) = (Arc::clone(&self.definition), self.id_of(key));
+        let (id, old) = (known.unwrap_or_else(|| self.documents.next_id()), known.map(|id| self.document(id).clone()));
+        let then = Context::of_entry(0, old.as_ref().map_or(0, |old| old.indexed_at_ms), 0);
+        let before = old.as_ref().map(|old| indexed_content(&definition, old, &then));
+
+        let is_text = |at: &usize| matches!(definition.fields[*at].kind, FieldKind::Text { .. });
+        let mut texts = (0..definition.fields.len()).filter(is_text);
+        let first_text = texts.clone().next().unwrap_or(0);
+        let has_same_text = |before: &Content<'_>| {
+            before.language == content.language && texts.all(|at| before.values[at] == content.values[at])
+        };
+        let occurrences = match &old {
+            Some(old) if before.as_ref().is_some_and(has_same_text) => old.occurrences.clone(),
+            _ => {
+                let words = Words::of(&definition, &content.values).map_err(|why| (first_text, why))?;
+                old.iter().for_each(|old| self.text.remove(id, &old.occurrences));
+                self.text.insert(id, &definition, &words, content.language)
+            }
+        };
+        self.change_fields(id, before.as_ref(), Some(content));
+
+        let document = Document {
+            key: old.as_ref().map_or_else(|| key.into(), |old| Arc::clone(&old.key)),
+            value: stored.value.clone(),
+            revision: stored.revision,
+            expires_at_ms: stored.expires_at_ms.unwrap_or(u64::MAX),
+            indexed_at_ms: now_ms,
+            occurrences,
+            score: content.score,
+            slot: Slot::of_key(key),
+        };
+        match &old {
+            Some(old) => self.unregister(id, old),
+            None => drop(self.ids.insert(Arc::clone(&document.key), id)),
+        }
+        self.register(id, &document);
+        self.documents.put(id, document);
+        Ok(())
+    }
+
+    fn remove(&mut self, id: DocumentId) {
+        let (definition, old) = (Arc::clone(&self.definition), self.documents.remove(id));
+        let then = Context::of_entry(0, old.indexed_at_ms, 0);
+        self.change_fields(id, Some(&indexed_content(&definition, &old, &then)), None);
+        self.text.remove(id, &old.occurrences);
+        self.ids.remove(&old.key);
+        self.unregister(id, &old);
+    }
+
+    fn change_fields(&mut self, id: DocumentId, before: Option<&Content<'_>>, after: Option<&Content<'_>>) {
+        for (at, (index, field)) in self.fields.iter_mut().zip(&self.definition.fields).enumerate() {
+            index.change(id, field, before.map(|old| &old.values[at]), after.map(|new| &new.values[at]));
+        }
+    }
+
+    fn register(&mut self, id: DocumentId, document: &Document) {
+        Arc::make_mut(&mut self.live).insert(id);
+        self.document_bytes += own_bytes(document);
+        if let Some(expires_at_ms) = document.value.next_expiry_ms() {
+            self.field_expiries.insert((expires_at_ms, id), ());
+        }
+    }
+
+    fn unregister(&mut self, id: DocumentId, document: &Document) {
+        if !Arc::make_mut(&mut self.live).remove(id) {
+            Arc::make_mut(&mut self.dropped).remove(id);
+        }
+        self.document_bytes -= own_bytes(document);
+        if let Some(expires_at_ms) = document.value.next_expiry_ms() {
+            self.field_expiries.remove(&(expires_at_ms, id));
+        }
+    }
+
+    fn record_failure(&mut self, field: usize, last_error: Unfit, key: &[u8], last_revision: u64) {
+        let count = self.failures.get(&field).map_or(0, |earlier| earlier.count) + 1;
+        self.failures.insert(field, Failures { count, last_error, last_key: key.into(), last_revision });
+    }
+
+    /// Hides the documents of these slots.
+    pub(crate) fn drop_slots(&mut self, slots: &SlotSet) {
+        let ids = self.live.iter().filter(|id| slots.contains(self.document(*id).slot));
+        let ids = RoaringBitmap::from_sorted_iter(ids).expect("a bitmap is sorted");
+        *Arc::make_mut(&mut self.live) -= &ids;
+        *Arc::make_mut(&mut self.dropped) |= ids;
+    }
+
+    pub(crate) fn has_dropped(&self) -> bool {
+        !self.dropped.is_empty()
+    }
+
+    /// Removes one document of a dropped slot. Returns the size of its value.
+    pub(crate) fn remove_dropped(&mut self) -> Option<usize> {
+        let id = self.dropped.min()?;
+        let bytes = self.document(id).value.allocated_bytes();
+        self.remove(id);
+        Some(bytes)
+    }
+
+    /// The hashes that are indexed with a field that has expired. Apply removes such fields a moment later.
+    pub(crate) fn with_expired_fields(&self, now_ms: u64) -> impl Iterator<Item = &Document> {
+        let expired = self.field_expiries.iter().take_while(move |((expires_at_ms, _), ())| *expires_at_ms <= now_ms);
+        expired.filter(|((_, id), ())| self.live.contains(*id)).map(|((_, id), ())| self.document(*id))
+    }
+
+    pub(crate) fn id_count(&self) -> u32 {
+        self.documents.capacity()
+    }
+
+    pub(crate) fn memory(&self) -> Memory {
+        let bytes_of = |is_vector| {
+            let fields = self.fields.iter().filter(|field| field.vectors().is_some() == is_vector);
+            fields.map(FieldIndex::allocated_bytes).sum::<usize>()
+        };
+        Memory {
+            inverted: self.text.allocated_bytes() + bytes_of(false),
+            vectors: bytes_of(true),
+            occurrences: self.text.occurrence_count * size_of::<Occurrence>(),
+            documents: self.documents.allocated_bytes() + self.document_bytes,
+            keys: self.ids.allocated_bytes(),
+        }
+    }
+}
+
+/// An estimate of the memory of an index's parts, in bytes.
+pub(crate) struct Memory {
+    pub(crate) inverted: usize,
+    pub(crate) vectors: usize,
+    pub(crate) occurrences: usize,
+    pub(crate) documents: usize,
+    pub(crate) keys: usize,
+}
+
+impl Memory {
+    pub(crate) fn total(&self) -> usize {
+        self.inverted + self.vectors + self.occurrences + self.documents + self.keys
+    }
+}
+
+/// `then` has the time at which the document was indexed.
+fn indexed_content<'a>(definition: &'a Definition, document: &'a Document, then: &'a Context) -> Content<'a> {
+    Content::read(definition, document.source(definition, then)).expect("the value was read before")
+}
+
+/// The keyspace stores a small hash inside its key's record, so the index has a copy.
+fn own_bytes(document: &Document) -> usize {
+    let is_copy = matches!(&document.value, Collection::Hash(hash) if hash.is_packed());
+    document.key.len() + TEXT_OVERHEAD_BYTES + if is_copy { document.value.allocated_bytes() } else { 0 }
+}

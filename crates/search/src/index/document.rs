@@ -1,0 +1,77 @@
+//! A key in an index, and whether a key belongs into an index.
+
+use std::sync::Arc;
+
+use aggregation::Value;
+use keyspace::{Collection, Context, parse_double};
+use slot::Slot;
+
+use super::text::Occurrences;
+use crate::analysis::Language;
+use crate::definition::{Definition, Location};
+use crate::source::{FieldValues, Source, Unfit, typed};
+
+#[derive(Clone)]
+pub(crate) struct Document {
+    pub(crate) key: Arc<[u8]>,
+    /// The value that was indexed. Queries read their fields here, so they need no keyspace.
+    pub(crate) value: Collection,
+    /// The revision of the key's last write. Equal results are in this order, which all replicas share.
+    pub(crate) revision: u64,
+    /// `u64::MAX` if the key has no TTL.
+    pub(crate) expires_at_ms: u64,
+    /// The log clock when the value was indexed. Hash fields that had expired by then are not in the index.
+    pub(super) indexed_at_ms: u64,
+    pub(crate) occurrences: Occurrences,
+    pub(crate) score: f32,
+    pub(crate) slot: Slot,
+}
+
+impl Document {
+    pub(crate) fn source<'a>(&'a self, definition: &Definition, context: &'a Context) -> Source<'a> {
+        Source::of(&self.value, definition.key_type, context).expect("the value has the type of its index")
+    }
+}
+
+/// What an index takes from a key.
+pub(super) struct Content<'a> {
+    /// For each field of the definition.
+    pub(super) values: Vec<FieldValues<'a>>,
+    pub(super) language: Language,
+    pub(super) score: f32,
+}
+
+impl<'a> Content<'a> {
+    /// The error names the position of the field in the schema.
+    pub(super) fn read(definition: &'a Definition, source: Source<'a>) -> Result<Self, (usize, Unfit)> {
+        let values =
+            definition.fields.iter().enumerate().map(|(at, field)| source.values(field).map_err(|why| (at, why)));
+        let load = |location: &Option<Location>| source.load(location.as_ref()?);
+        let language = match load(&definition.language_field) {
+            Some(Value::Text(name)) => Language::parse(&name).ok(),
+            _ => None,
+        };
+        let score = match load(&definition.score_field) {
+            Some(Value::Text(text)) => parse_double(&text),
+            Some(Value::Number(score)) => Some(score),
+            _ => None,
+        };
+        Ok(Self {
+            values: values.collect::<Result<_, _>>()?,
+            language: language.unwrap_or(definition.language),
+            score: score.unwrap_or(definition.score) as f32,
+        })
+    }
+}
+
+/// Whether a key passes the FILTER of an index. A filter that cannot be evaluated does not pass.
+pub(crate) fn passes_filter(definition: &Definition, key: &[u8], source: Source<'_>) -> bool {
+    let Some(filter) = &definition.filter else { return true };
+    let value = |name: &String| match definition.field(name.as_bytes()) {
+        Some((_, field)) => source.load(&field.location).map(|value| typed(value, field)),
+        None if name == "__key" => Some(Value::text(key)),
+        None => source.load(&Location::parse(name, definition.key_type).ok()?),
+    };
+    let values: Vec<_> = filter.expression.properties().iter().map(value).collect();
+    filter.expression.is_true(&values).unwrap_or(false)
+}

@@ -1,0 +1,212 @@
+//! The index of all TEXT fields: the documents for each term, and the occurrences of terms in each document.
+//!
+//! The postings of a term say only which documents have it. Fields, positions and frequencies are in the document's
+//! [`Occurrences`], which also list what a removal must undo. The stem of a word is a term of its own.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use keyspace::OrderedMap;
+
+use super::postings::Postings;
+use super::slab::Slab;
+use super::{DocumentId, POSTING_BYTES, TEXT_OVERHEAD_BYTES};
+use crate::analysis::{Language, tokens};
+use crate::definition::{Definition, FieldKind, FieldMask};
+use crate::source::{FieldValues, Unfit};
+
+/// The first byte of a stem's term. No word has it.
+const STEM_MARK: u8 = 0;
+/// The distance between the positions of two values of one JSON field.
+const MULTI_VALUE_GAP: u32 = 100;
+const FIELD_BITS: u32 = FieldMask::BITS.ilog2();
+const POSITION_MAX: u32 = u32::MAX >> FIELD_BITS;
+/// The weight of a stem, relative to its word.
+const STEM_WEIGHT: f64 = 0.2;
+
+pub(crate) type TermId = u32;
+
+#[derive(Clone)]
+pub(crate) struct Term {
+    pub(crate) text: Arc<[u8]>,
+    pub(crate) postings: Postings,
+}
+
+impl Term {
+    pub(crate) fn is_stem(&self) -> bool {
+        is_stem(&self.text)
+    }
+}
+
+/// A term in a document.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Occurrence {
+    pub(crate) term: TermId,
+    /// The position, and in the lowest bits the number of the field.
+    place: u32,
+}
+
+impl Occurrence {
+    /// Positions count the words of all TEXT fields, without stop words.
+    pub(crate) fn position(self) -> u32 {
+        self.place >> FIELD_BITS
+    }
+
+    pub(crate) fn is_in(self, fields: FieldMask) -> bool {
+        fields >> self.field() & 1 == 1
+    }
+
+    fn field(self) -> usize {
+        (self.place % FieldMask::BITS) as usize
+    }
+}
+
+/// The terms of one document, sorted by term and position.
+#[derive(Clone, Default)]
+pub(crate) struct Occurrences {
+    all: Option<Arc<[Occurrence]>>,
+    /// The sum of the frequencies of the words.
+    pub(crate) length: f32,
+    pub(crate) frequency_max: f32,
+}
+
+impl Occurrences {
+    /// The occurrences of each of these terms that the document has. The terms are sorted, and may be very many.
+    pub(crate) fn of_terms<'a>(&'a self, mut terms: &[TermId]) -> impl Iterator<Item = &'a [Occurrence]> {
+        let mut rest = self.all();
+        std::iter::from_fn(move || {
+            loop {
+                let wanted = *terms.first()?;
+                rest = &rest[rest.partition_point(|other| other.term < wanted)..];
+                let next = rest.first()?.term;
+                terms = &terms[terms.partition_point(|term| *term < next)..];
+                if terms.first() == Some(&next) {
+                    return rest.split_off(..rest.partition_point(|other| other.term == next));
+                }
+            }
+        })
+    }
+
+    fn all(&self) -> &[Occurrence] {
+        self.all.as_deref().unwrap_or_default()
+    }
+}
+
+/// How often a term occurs, where each occurrence counts with the weight of its field.
+pub(crate) fn frequency(definition: &Definition, occurrences: &[Occurrence], is_stem: bool) -> f64 {
+    let factor = if is_stem { STEM_WEIGHT } else { 1.0 };
+    occurrences.iter().map(|one| (definition.text_weights[one.field()] * factor).trunc().clamp(1.0, 1e9)).sum()
+}
+
+/// The words of a document, each with its place and whether its field is stemmed.
+pub(super) struct Words<'a>(Vec<(Cow<'a, [u8]>, u32, bool)>);
+
+impl<'a> Words<'a> {
+    /// `values` has the values of each field of the definition.
+    pub(super) fn of(definition: &Definition, values: &[FieldValues<'a>]) -> Result<Self, Unfit> {
+        let (mut words, mut position) = (Vec::new(), 0);
+        for (field, values) in definition.fields.iter().zip(values).filter(|(field, _)| field.is_indexed) {
+            let (FieldKind::Text { number, .. }, FieldValues::Texts(texts)) = (field.kind, values) else { continue };
+            for (at, text) in texts.iter().enumerate() {
+                position += if at == 0 { 0 } else { MULTI_VALUE_GAP - 1 };
+                let empty = (text.is_empty() && field.indexes_empty).then(Cow::default);
+                for word in tokens(text, &definition.stop_words).map(|token| token.word).chain(empty) {
+                    position += 1;
+                    words.push((word, position << FIELD_BITS | number as u32, field.is_stemmed));
+                }
+                if position > POSITION_MAX {
+                    return Err("The document has more than 32 million positions of words".into());
+                }
+            }
+        }
+        words.sort_unstable();
+        Ok(Self(words))
+    }
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct TextIndex {
+    pub(crate) ids: OrderedMap<Arc<[u8]>, TermId>,
+    terms: Slab<Term>,
+    /// The sum of the lengths of all documents.
+    pub(crate) total_length: f64,
+    pub(crate) posting_count: usize,
+    pub(crate) occurrence_count: usize,
+    text_bytes: usize,
+}
+
+impl TextIndex {
+    pub(crate) fn term(&self, id: TermId) -> &Term {
+        self.terms.get(id)
+    }
+
+    pub(super) fn insert(
+        &mut self,
+        id: DocumentId,
+        definition: &Definition,
+        words: &Words<'_>,
+        language: Language,
+    ) -> Occurrences {
+        let mut all = Vec::with_capacity(words.0.len());
+        for same in words.0.chunk_by(|one, next| one.0 == next.0) {
+            let (word, term) = (&same[0].0, self.add_posting(&same[0].0, id));
+            all.extend(same.iter().map(|&(_, place, _)| Occurrence { term, place }));
+            let mut stemmed = same.iter().filter(|(.., is_stemmed)| *is_stemmed).peekable();
+            if let Some(stem) = stemmed.peek().and_then(|_| language.indexed_stem(word)) {
+                let term = self.add_posting(&stem_term(&stem), id);
+                all.extend(stemmed.map(|&(_, place, _)| Occurrence { term, place }));
+            }
+        }
+        all.sort_unstable();
+        let (mut length, mut frequency_max) = (0.0, 0.0);
+        for same in all.chunk_by(|one, next| one.term == next.term) {
+            let is_stem = self.term(same[0].term).is_stem();
+            let frequency = frequency(definition, same, is_stem) as f32;
+            length += if is_stem { 0.0 } else { frequency };
+            frequency_max = frequency.max(frequency_max);
+        }
+        self.total_length += f64::from(length);
+        self.occurrence_count += all.len();
+        Occurrences { all: (!all.is_empty()).then(|| all.into()), length, frequency_max }
+    }
+
+    pub(super) fn remove(&mut self, id: DocumentId, occurrences: &Occurrences) {
+        self.total_length -= f64::from(occurrences.length);
+        self.occurrence_count -= occurrences.all().len();
+        for same in occurrences.all().chunk_by(|one, next| one.term == next.term) {
+            self.posting_count -= 1;
+            if self.terms.get_mut(same[0].term).postings.remove(id) {
+                let text = self.terms.remove(same[0].term).text;
+                self.text_bytes -= text.len() + TEXT_OVERHEAD_BYTES;
+                self.ids.remove(&text);
+            }
+        }
+    }
+
+    fn add_posting(&mut self, text: &[u8], id: DocumentId) -> TermId {
+        if let Some(&term) = self.ids.get(text) {
+            self.posting_count += usize::from(self.terms.get_mut(term).postings.insert(id));
+            return term;
+        }
+        let (term, text) = (self.terms.next_id(), Arc::<[u8]>::from(text));
+        self.posting_count += 1;
+        self.text_bytes += text.len() + TEXT_OVERHEAD_BYTES;
+        self.ids.insert(Arc::clone(&text), term);
+        self.terms.put(term, Term { text, postings: Postings::One(id) });
+        term
+    }
+
+    /// The memory of the terms and their postings.
+    pub(super) fn allocated_bytes(&self) -> usize {
+        self.ids.allocated_bytes() + self.terms.allocated_bytes() + self.text_bytes + self.posting_count * POSTING_BYTES
+    }
+}
+
+/// The term for a stem.
+pub(crate) fn stem_term(stem: &[u8]) -> Vec<u8> {
+    [&[STEM_MARK], stem].concat()
+}
+
+pub(crate) fn is_stem(term: &[u8]) -> bool {
+    term.first() == Some(&STEM_MARK)
+}

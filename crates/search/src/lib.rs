@@ -1,0 +1,44 @@
+//! Search: the `FT.*` commands of Redis 8.8, over hashes and JSON documents.
+//!
+//! ```text
+//! FT.CREATE -> catalog -----> indexes <---- the keyspace's changes
+//!              (replicated)   (derived)
+//!                                |
+//! FT.SEARCH -> query ------> execution -> a part from each shard -> the reply
+//! ```
+//!
+//! The [`Catalog`] has the definitions. It belongs to the cluster, and travels with the function libraries. Each replica
+//! derives its indexes from the catalog and its keys, so they are in no snapshot and no digest.
+//!
+//! Invariants:
+//!
+//! * A complete index reflects the keyspace after every command. An index that is being built answers no query.
+//! * No write depends on an index. Graphs and scores may differ between replicas.
+//! * A query counts its work against a budget, and fails rather than return a part of its result.
+
+mod analysis;
+mod arguments;
+mod catalog;
+mod commands;
+mod definition;
+mod error;
+mod execution;
+mod index;
+mod indexes;
+mod query;
+mod source;
+mod vector;
+
+use module_api::{Family, Module, Packaging, RedisGaps};
+
+pub use catalog::Catalog;
+pub use indexes::{IndexStats, IndexWork, define_indexes, index_stats};
+
+/// The module.
+pub static MODULE: Module = Module {
+    name: "search",
+    packaging: Packaging::Module { version: 80800, library: "redisearch.so" },
+    types: &[],
+    families: &[Family { title: "Search", category: "@search", commands: commands::COMMANDS }],
+    redis_gaps: RedisGaps::NONE,
+};

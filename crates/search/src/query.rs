@@ -1,0 +1,177 @@
+//! The query language: its syntax tree, and the parser for dialects 1 and 2. Dialects 3 and 4 have the grammar of 2.
+//!
+//! The parser substitutes parameters and checks fields against the schema, so a tree needs only an index to run.
+
+mod clauses;
+mod explain;
+mod parser;
+mod scanner;
+mod vectors;
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use keyspace::Position;
+
+pub(crate) use self::clauses::{circle, numeric_range};
+pub(crate) use self::explain::explain;
+pub(crate) use self::parser::parse;
+use crate::analysis::StopWords;
+use crate::definition::{Definition, FieldMask};
+use crate::vector::Vector;
+
+/// The values of PARAMS, by name.
+pub(crate) type Parameters<'a> = BTreeMap<&'a [u8], &'a [u8]>;
+
+/// What the meaning of a query's text depends on.
+#[derive(Clone, Copy)]
+pub(crate) struct Grammar<'a> {
+    pub(crate) definition: &'a Definition,
+    pub(crate) dialect: usize,
+    pub(crate) parameters: &'a Parameters<'a>,
+    pub(crate) stop_words: &'a StopWords,
+    /// INFIELDS.
+    pub(crate) fields: FieldMask,
+}
+
+pub(crate) struct Query {
+    pub(crate) filter: Node,
+    /// KNN: keeps this many of the filter's documents.
+    pub(crate) nearest: Option<(usize, VectorQuery)>,
+}
+
+pub(crate) struct Node {
+    pub(crate) clause: Clause,
+    pub(crate) weight: f64,
+    pub(crate) proximity: Proximity,
+}
+
+/// How near to each other the words of an intersection must be.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Proximity {
+    /// How many other words may lie between them.
+    pub(crate) slop: Option<u32>,
+    pub(crate) is_in_order: Option<bool>,
+}
+
+/// A `usize` is the position of a field in the schema.
+pub(crate) enum Clause {
+    Nothing,
+    All,
+    /// A word, which also matches by its stem.
+    Word(Vec<u8>, FieldMask),
+    Pattern(Pattern, FieldMask),
+    /// Words that follow each other.
+    Phrase(Vec<Vec<u8>>, FieldMask),
+    And(Vec<Node>),
+    Or(Vec<Node>),
+    Not(Box<Node>),
+    /// Matches every document, and raises the score of those that match the node.
+    Optional(Box<Node>),
+    Tags(usize, Vec<Pattern>),
+    Numeric(usize, NumericRange),
+    Geo(usize, Circle),
+    Missing(usize),
+    /// The vectors within this distance.
+    VectorRange(f64, VectorQuery),
+    /// INKEYS.
+    Keys(Vec<Vec<u8>>),
+}
+
+/// Selects terms or tags.
+pub(crate) struct Pattern {
+    pub(crate) kind: PatternKind,
+    pub(crate) text: Vec<u8>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PatternKind {
+    Exact,
+    Prefix,
+    Suffix,
+    Infix,
+    /// With `*` and `?`.
+    Wildcard,
+    /// Within this Levenshtein distance.
+    Fuzzy(usize),
+}
+
+/// Each bound has a number, and whether the number is excluded.
+#[derive(Clone, Copy)]
+pub(crate) struct NumericRange {
+    pub(crate) min: (f64, bool),
+    pub(crate) max: (f64, bool),
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Circle {
+    pub(crate) centre: Position,
+    pub(crate) radius: f64,
+    /// The unit of the radius, and its length in metres.
+    pub(crate) unit: (&'static str, f64),
+}
+
+pub(crate) struct VectorQuery {
+    pub(crate) field: usize,
+    pub(crate) vector: Vector,
+    /// The name of the parameter that has the vector.
+    pub(crate) parameter: String,
+    /// The name under which results have their distance.
+    pub(crate) alias: Option<String>,
+    pub(crate) ef_runtime: Option<usize>,
+    pub(crate) epsilon: Option<f64>,
+    /// HYBRID_POLICY ADHOC_BF.
+    pub(crate) is_exact: bool,
+}
+
+impl From<Clause> for Node {
+    fn from(clause: Clause) -> Self {
+        Self { clause, weight: 1.0, proximity: Proximity::default() }
+    }
+}
+
+impl Node {
+    pub(crate) fn children(&self) -> &[Self] {
+        match &self.clause {
+            Clause::And(children) | Clause::Or(children) => children,
+            Clause::Not(child) | Clause::Optional(child) => std::slice::from_ref(child),
+            _ => &[],
+        }
+    }
+
+    /// Whether the node has no attributes.
+    fn is_plain(&self) -> bool {
+        self.weight == 1.0 && self.proximity.slop.is_none() && self.proximity.is_in_order.is_none()
+    }
+}
+
+impl Query {
+    /// The vector clauses: KNN, then the ranges.
+    pub(crate) fn vector_queries(&self) -> Vec<&VectorQuery> {
+        let mut found: Vec<_> = self.nearest.iter().map(|(_, query)| query).collect();
+        let mut nodes = vec![&self.filter];
+        while let Some(node) = nodes.pop() {
+            if let Clause::VectorRange(_, query) = &node.clause {
+                found.push(query);
+            }
+            nodes.extend(node.children().iter().rev());
+        }
+        found
+    }
+}
+
+impl NumericRange {
+    /// `None` if no number is in the range.
+    pub(crate) fn inclusive(self) -> Option<RangeInclusive<f64>> {
+        let is_beyond_infinity = self.min == (f64::INFINITY, true) || self.max == (f64::NEG_INFINITY, true);
+        let min = if self.min.1 { self.min.0.next_up() } else { self.min.0 };
+        let max = if self.max.1 { self.max.0.next_down() } else { self.max.0 };
+        (min <= max && !is_beyond_infinity).then_some(min..=max)
+    }
+}
+
+impl Circle {
+    pub(crate) fn radius_m(self) -> f64 {
+        self.radius * self.unit.1
+    }
+}

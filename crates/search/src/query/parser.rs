@@ -1,0 +1,286 @@
+//! Parses the operators and the text clauses of a query, by precedence climbing.
+//!
+//! | dialect | from the loosest to the tightest |
+//! | --- | --- |
+//! | 1 | `~`, `-`, `@field:`, intersection, union, a run of words |
+//! | 2 | union, intersection, `~` and `-` and `@field:` |
+//!
+//! A stop word gives no node. An operator whose operand has no node gives none either.
+
+use module_api::{Error, Outcome};
+
+use super::scanner::{Scanner, Text, TextKind, Token};
+use super::{Clause, Grammar, Node, Pattern, PatternKind, Query};
+use crate::analysis::{lowercase, tokens, unescape};
+use crate::definition::FieldMask;
+use crate::error::{over_limit, shown, syntax};
+
+const QUERY_BYTES_MAX: usize = 8 << 20;
+const DEPTH_MAX: usize = 100;
+/// The most words, tags and other clauses in a query.
+const TERMS_MAX: usize = 100_000;
+const FUZZY_DISTANCE_MAX: usize = 3;
+
+pub(super) const NEEDS_INDEXEMPTY: &str =
+    "SEARCH_SYNTAX Use `INDEXEMPTY` in field creation in order to index and query for empty strings";
+
+/// How tightly a token binds to what precedes it. An operand takes the tokens that bind more tightly than its operator.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Binding {
+    Loosest,
+    Tilde,
+    /// A phrase in dialect 1, and `|` in dialect 2.
+    Quote,
+    Minus,
+    Word,
+    Field,
+    And,
+    /// `|` in dialect 1.
+    Or,
+}
+
+pub(super) struct Parser<'a> {
+    pub(super) grammar: Grammar<'a>,
+    pub(super) scanner: Scanner<'a>,
+    /// The TEXT fields to which words apply here.
+    pub(super) fields: FieldMask,
+    depth: usize,
+    term_count: usize,
+}
+
+pub(crate) fn parse<'a>(text: &'a [u8], grammar: Grammar<'a>) -> Outcome<Query> {
+    if text.len() > QUERY_BYTES_MAX {
+        return Err(over_limit("A query is limited to 8 MiB"));
+    }
+    let scanner = Scanner::new(text, grammar.dialect == 1);
+    let mut parser = Parser { grammar, scanner, fields: grammar.fields, depth: 0, term_count: 0 };
+    let filter = if scanner.token == Token::End { None } else { parser.expression(Binding::Loosest)? };
+    let nearest = (parser.scanner.token == Token::Arrow).then(|| parser.nearest()).transpose()?;
+    if parser.scanner.token != Token::End {
+        return Err(parser.unexpected());
+    }
+    Ok(Query { filter: filter.unwrap_or_else(|| Clause::Nothing.into()), nearest })
+}
+
+impl<'a> Parser<'a> {
+    pub(super) fn is_dialect_1(&self) -> bool {
+        self.grammar.dialect == 1
+    }
+
+    pub(super) fn unexpected(&self) -> Error {
+        syntax(format!("Syntax error at offset {} near {}", self.scanner.offset, shown(self.scanner.near)))
+    }
+
+    pub(super) fn needs_dialect_2(&self) -> Outcome {
+        match self.is_dialect_1() {
+            true => Err(Error::new(format!("{}: this syntax needs DIALECT 2", self.unexpected()))),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn expect(&mut self, symbol: u8) -> Outcome {
+        self.scanner.take(symbol).then_some(()).ok_or_else(|| self.unexpected())
+    }
+
+    pub(super) fn count_terms(&mut self, count: usize) -> Outcome {
+        self.term_count += count;
+        if self.term_count > TERMS_MAX {
+            Err(over_limit(format!("A query is limited to {TERMS_MAX} terms")))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Takes a text without stars. A parameter gives its value.
+    pub(super) fn value(&mut self) -> Outcome<&'a [u8]> {
+        match self.scanner.token {
+            Token::Text(text) if !text.has_star() => self.take_text(text),
+            _ => Err(self.unexpected()),
+        }
+    }
+
+    /// Takes the next token, which is this text.
+    pub(super) fn take_text(&mut self, text: Text<'a>) -> Outcome<&'a [u8]> {
+        let bytes = if text.kind == TextKind::Parameter { self.parameter(text.bytes)? } else { text.bytes };
+        self.scanner.advance();
+        // A long value must not be multiplied without a limit.
+        self.count_terms(bytes.len() / 1024)?;
+        Ok(bytes)
+    }
+
+    pub(super) fn parameter(&self, name: &[u8]) -> Outcome<&'a [u8]> {
+        self.needs_dialect_2()?;
+        let not_found = || Error::new(format!("SEARCH_PARAM_NOT_FOUND Parameter not found `{}`", shown(name)));
+        self.grammar.parameters.get(name).copied().ok_or_else(not_found)
+    }
+
+    /// Parses the operand of an operator with this binding.
+    pub(super) fn expression(&mut self, operator: Binding) -> Outcome<Option<Node>> {
+        self.depth += 1;
+        if self.depth > DEPTH_MAX {
+            return Err(over_limit(format!("A query is limited to {DEPTH_MAX} levels of operators and parentheses")));
+        }
+        let mut left = self.atom()?;
+        while self.scanner.token == Token::Arrow && self.scanner.second() == Token::Symbol(b'{') {
+            let mut node = left.unwrap_or_else(|| Clause::Nothing.into());
+            self.attributes(&mut node)?;
+            left = Some(node).filter(|node| !matches!(node.clause, Clause::Nothing));
+        }
+        while let Some(binding) = self.next_binding().filter(|binding| *binding > operator) {
+            let is_union = self.scanner.take(b'|');
+            let right = self.expression(if is_union { binding } else { Binding::And })?;
+            left = combine(left, right, is_union);
+        }
+        self.depth -= 1;
+        Ok(left)
+    }
+
+    /// `None` if the next token ends an expression.
+    fn next_binding(&self) -> Option<Binding> {
+        let binding = match self.scanner.token {
+            Token::Symbol(b'|') => return Some(if self.is_dialect_1() { Binding::Or } else { Binding::Quote }),
+            Token::Symbol(b'~') => Binding::Tilde,
+            Token::Text(Text { kind: TextKind::Quoted, .. }) => Binding::Quote,
+            Token::Symbol(b'-') => Binding::Minus,
+            Token::Text(_) | Token::Wildcard(_) | Token::Symbol(b'(' | b'%') => Binding::Word,
+            Token::Field(_) => Binding::Field,
+            Token::End | Token::Arrow | Token::Symbol(_) => return None,
+        };
+        Some(if self.is_dialect_1() { binding } else { Binding::And })
+    }
+
+    /// Parses the operand of a prefix operator, which has this binding in dialect 1.
+    pub(super) fn operand(&mut self, binding: Binding) -> Outcome<Option<Node>> {
+        self.expression(if self.is_dialect_1() { binding } else { Binding::Or })
+    }
+
+    fn atom(&mut self) -> Outcome<Option<Node>> {
+        self.count_terms(1)?;
+        let clause = match self.scanner.token {
+            Token::Field(_) => return self.field_clause(),
+            Token::Text(text) if text.has_star() => Clause::Pattern(self.lowercase_pattern()?, self.fields),
+            Token::Text(text) if text.kind == TextKind::Quoted => return self.phrase(text),
+            Token::Text(text) if text.bytes.eq_ignore_ascii_case(b"ismissing") && self.is_ismissing() => {
+                self.missing()?
+            }
+            Token::Text(_) => return self.words(),
+            Token::Wildcard(_) => Clause::Pattern(self.lowercase_pattern()?, self.fields),
+            Token::Symbol(b'%') => Clause::Pattern(self.fuzzy()?, self.fields),
+            Token::Symbol(symbol @ (b'*' | b'(' | b'-' | b'~')) => {
+                self.scanner.advance();
+                return match symbol {
+                    b'*' => Ok(Some(Clause::All.into())),
+                    b'(' => self.expression(Binding::Loosest).and_then(|inner| self.expect(b')').map(|()| inner)),
+                    b'-' => Ok(self.operand(Binding::Minus)?.map(negate)),
+                    _ => Ok(self.operand(Binding::Tilde)?.map(|node| Clause::Optional(node.into()).into())),
+                };
+            }
+            _ => return Err(self.unexpected()),
+        };
+        Ok(Some(clause.into()))
+    }
+
+    fn is_ismissing(&self) -> bool {
+        let mut ahead = self.scanner;
+        ahead.advance();
+        ahead.take(b'(') && matches!(ahead.token, Token::Field(_)) && ahead.second() == Token::Symbol(b')')
+    }
+
+    /// Parses one word; in dialect 1, a run of words.
+    fn words(&mut self) -> Outcome<Option<Node>> {
+        let mut run = self.word()?;
+        while self.is_dialect_1()
+            && matches!(self.scanner.token, Token::Text(text) if text.kind == TextKind::Word && !text.has_star())
+        {
+            self.count_terms(1)?;
+            run = combine(run, self.word()?, false);
+        }
+        Ok(run)
+    }
+
+    fn word(&mut self) -> Outcome<Option<Node>> {
+        let is_parameter = matches!(self.scanner.token, Token::Text(text) if text.kind == TextKind::Parameter);
+        let word = lowercase(unescape(self.value()?)).into_owned();
+        if word.is_empty() {
+            return self.empty_text().map(Some);
+        }
+        let is_stop_word = !is_parameter && self.grammar.stop_words.contains(&word);
+        Ok((!is_stop_word).then(|| Clause::Word(word, self.fields).into()))
+    }
+
+    fn phrase(&mut self, text: Text<'a>) -> Outcome<Option<Node>> {
+        if self.take_text(text)?.is_empty() {
+            return self.empty_text().map(Some);
+        }
+        let words = tokens(text.bytes, self.grammar.stop_words).take(TERMS_MAX + 1);
+        let words: Vec<Vec<u8>> = words.map(|token| token.word.into_owned()).collect();
+        self.count_terms(words.len())?;
+        Ok((!words.is_empty()).then(|| Clause::Phrase(words, self.fields).into()))
+    }
+
+    fn empty_text(&self) -> Outcome<Node> {
+        match self.grammar.definition.text_fields(|field| field.indexes_empty) & self.fields {
+            0 => Err(NEEDS_INDEXEMPTY.into()),
+            fields => Ok(Clause::Phrase(vec![Vec::new()], fields).into()),
+        }
+    }
+
+    /// Parses a text with or without stars, or a wildcard pattern.
+    pub(super) fn pattern(&mut self) -> Outcome<Pattern> {
+        match self.scanner.token {
+            Token::Wildcard(text) => {
+                let text = match text.strip_prefix(b"$") {
+                    Some(name) if self.grammar.parameters.contains_key(name) => self.parameter(name)?,
+                    _ => text,
+                };
+                self.scanner.advance();
+                self.count_terms(text.len() / 1024)?;
+                Ok(Pattern { kind: PatternKind::Wildcard, text: text.to_vec() })
+            }
+            Token::Text(text) => {
+                let kind = match (text.star_before, text.star_after) {
+                    (false, false) => PatternKind::Exact,
+                    (false, true) => PatternKind::Prefix,
+                    (true, false) => PatternKind::Suffix,
+                    (true, true) => PatternKind::Infix,
+                };
+                Ok(Pattern { kind, text: unescape(self.take_text(text)?).into_owned() })
+            }
+            _ => Err(self.unexpected()),
+        }
+    }
+
+    fn lowercase_pattern(&mut self) -> Outcome<Pattern> {
+        self.pattern().map(|Pattern { kind, text }| Pattern { kind, text: lowercase(text).into_owned() })
+    }
+
+    fn fuzzy(&mut self) -> Outcome<Pattern> {
+        let distance = (0..FUZZY_DISTANCE_MAX).take_while(|_| self.scanner.take(b'%')).count();
+        let text = lowercase(unescape(self.value()?)).into_owned();
+        (0..distance).try_for_each(|_| self.expect(b'%'))?;
+        Ok(Pattern { kind: PatternKind::Fuzzy(distance), text })
+    }
+}
+
+fn negate(node: Node) -> Node {
+    match node {
+        Node { clause: Clause::Not(inner), .. } => *inner,
+        node => Clause::Not(node.into()).into(),
+    }
+}
+
+/// Joins two nodes into a union or an intersection. A side of the same kind gives its children.
+fn combine(left: Option<Node>, right: Option<Node>, is_union: bool) -> Option<Node> {
+    let (left, right) = match (left, right) {
+        (Some(left), Some(right)) => (left, right),
+        (left, right) => return left.or(right),
+    };
+    let operands = |node: Node| match (node.is_plain(), is_union, node) {
+        (true, true, Node { clause: Clause::Or(children), .. })
+        | (true, false, Node { clause: Clause::And(children), .. }) => children,
+        (.., node) => vec![node],
+    };
+    let mut children = operands(left);
+    children.extend(operands(right));
+    Some(if is_union { Clause::Or(children) } else { Clause::And(children) }.into())
+}
