@@ -9,3 +9,4 @@ mod migrate;
 mod monitor;
 pub(crate) mod pubsub;
 pub(crate) mod tracking;
+mod ttl;

@@ -65,14 +65,12 @@ pub struct Context {
     pub is_replayed: bool,
     /// Whether a script calls the command.
     pub is_in_script: bool,
-    /// Whether the command runs in a log entry, and so must have the same result on every replica.
-    pub is_in_entry: bool,
 }
 
 impl Context {
     /// Creates the context of a command that runs when a log entry is applied.
     pub fn of_entry(database: usize, now_ms: u64, seed: u64) -> Self {
-        Self { is_in_entry: true, ..Self::of_read(database, now_ms, now_ms, seed) }
+        Self::of_read(database, now_ms, now_ms, seed)
     }
 
     /// Creates the context of a read that runs between log entries.
@@ -100,7 +98,6 @@ impl Context {
             semantics: Semantics::V2,
             is_replayed: false,
             is_in_script: false,
-            is_in_entry: false,
         }
     }
 
@@ -139,7 +136,6 @@ impl Context {
             records_missed,
             semantics,
             is_replayed,
-            is_in_entry: self.is_in_entry,
             ..Self::of_read(database, self.now_ms, self.wall_ms, self.seed)
         }
     }

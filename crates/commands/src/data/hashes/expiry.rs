@@ -125,11 +125,11 @@ pub(super) fn hpersist(
 }
 
 pub(super) fn httl(k: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
-    show(k, args, Unit::Seconds, context.now_ms, context, reply)
+    show(k, args, Unit::Seconds, context.wall_ms, context, reply)
 }
 
 pub(super) fn hpttl(k: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
-    show(k, args, Unit::Ms, context.now_ms, context, reply)
+    show(k, args, Unit::Ms, context.wall_ms, context, reply)
 }
 
 pub(super) fn hexpiretime(k: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {

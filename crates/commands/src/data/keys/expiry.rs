@@ -112,11 +112,11 @@ pub(super) fn persist(
 }
 
 pub(super) fn ttl(k: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
-    show(k, args, Unit::Seconds, context.now_ms, context, reply)
+    show(k, args, Unit::Seconds, context.wall_ms, context, reply)
 }
 
 pub(super) fn pttl(k: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
-    show(k, args, Unit::Ms, context.now_ms, context, reply)
+    show(k, args, Unit::Ms, context.wall_ms, context, reply)
 }
 
 pub(super) fn expiretime(k: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {

@@ -13,7 +13,6 @@ use crate::session::transaction::MultiState;
 const NO_MIGRATE: &str = "ERR MIGRATE is not available on proxy-port: use the normal port";
 const NO_SYNC: &str = "ERR SYNC and PSYNC on proxy-port would copy only one shard of the cluster: copy all shards with \
     cairn-admin backup or cairn-admin import, or replicate one node of each shard on its normal port";
-const NO_SEARCH_IN_TRANSACTION: &str = "ERR a search command cannot be part of a transaction on proxy-port";
 const NO_DIGEST: &str =
     "ERR DEBUG DIGEST on proxy-port would cover only one shard of the cluster: ask each master on its normal port";
 
@@ -27,10 +26,6 @@ impl ProxyState {
         spec: &Spec,
         arguments: Arguments<'_>,
     ) -> Option<&'static str> {
-        // The shard would store the replies of the transaction, which must be the same on every replica.
-        if multi.is_open() && spec.reads_index() {
-            return Some(NO_SEARCH_IN_TRANSACTION);
-        }
         node.control.serves_cluster().then_some(())?;
         match spec.handler {
             Handler::Node(NodeCommand::Migrate) => Some(NO_MIGRATE),
