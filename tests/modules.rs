@@ -4,6 +4,8 @@ mod arrays_and_vectors;
 mod every_type;
 mod json;
 mod probabilistic;
+mod search;
+mod search_libraries;
 mod timeseries;
 
 use crate::harness::nodes::{FREE_PORT, Nodes};
@@ -19,6 +21,14 @@ fn run_redis_py(program: &str, library: &str) {
         for protocol in ["2", "3"] {
             run_python(program, port, &[mode, protocol]);
         }
+    }
+}
+
+#[track_caller]
+fn run_all(client: &mut Client, lines: &[&str]) {
+    for line in lines {
+        let reply = client.run(line);
+        assert!(!reply.is_error(""), "{line}: {reply:?}");
     }
 }
 

@@ -2,21 +2,13 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::{refuses, run_redis_py};
+use super::{refuses, run_all, run_redis_py};
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::server::Process;
 use crate::harness::{Client, Directory, Server, Value, wait_for};
 use crate::operations::admin_cli::Admin;
 
 const SERIES_COUNT: usize = 200;
-
-#[track_caller]
-fn run_all(client: &mut Client, lines: &[&str]) {
-    for line in lines {
-        let reply = client.run(line);
-        assert!(!reply.is_error(""), "{line}: {reply:?}");
-    }
-}
 
 /// Three masters, an operator, and a proxy client that has created labelled series.
 fn cluster() -> (Nodes, Admin, Client) {

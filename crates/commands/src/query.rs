@@ -71,6 +71,8 @@ pub(crate) fn run(
     host: &dyn QueryHost,
     reply: &mut Reply,
 ) -> Outcome {
+    let indexed = keyspace.indexed_copy();
+    let keyspace = indexed.as_ref().unwrap_or(keyspace);
     let (is_part, all) = (instructions(arguments).any(|word| word == PART), SlotSet::all());
     let slots = keyspace.served_slots().filter(|served| **served != all);
     if !is_part && slots.is_some() {

@@ -14,8 +14,8 @@
 //!
 //! `CAIRN_TEST_SCRIPT=hash/hset` runs only that script.
 //!
-//! Each script runs on an empty keyspace. The replies were taken from a real Redis or Valkey. `@ ours` before a command
-//! says that our reply differs on purpose; the prose says why.
+//! Each script runs on an empty keyspace. The replies were taken from a real Redis or Valkey; those of search follow
+//! Redis's documents and tests. `@ ours` before a command says that our reply differs on purpose; the prose says why.
 
 #![allow(clippy::unwrap_used, reason = "tests may fail by panicking")]
 

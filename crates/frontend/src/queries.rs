@@ -67,8 +67,7 @@ impl<'a> Attempt<'a> {
 
     fn has_time(&self, timeout_ms: Option<u64>) -> bool {
         let timeout_ms = timeout_ms.unwrap_or_else(|| self.node.config.current().search_timeout_ms);
-        let passed_ms = self.node.clock.monotonic_ns().saturating_sub(self.began_ns) / 1_000_000;
-        (timeout_ms == 0 || passed_ms < timeout_ms) && !self.client.is_killed()
+        (timeout_ms == 0 || self.elapsed_ms() < timeout_ms as f64) && !self.client.is_killed()
     }
 }
 
@@ -81,6 +80,10 @@ impl QueryHost for Attempt<'_> {
             false => (),
         }
         Err(TIMED_OUT.into())
+    }
+
+    fn elapsed_ms(&self) -> f64 {
+        self.node.clock.monotonic_ns().saturating_sub(self.began_ns) as f64 / 1e6
     }
 
     fn await_index(&self, timeout_ms: Option<u64>) {

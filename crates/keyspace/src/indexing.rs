@@ -98,9 +98,11 @@ impl Keyspace {
         self.indexing.indexes.is_some()
     }
 
-    /// Whether the indexes lack changes. That is so only within a script that has written.
-    pub fn has_unindexed_changes(&self) -> bool {
-        self.indexing.changes.is_some()
+    /// A copy whose indexes also have the changes that may still be undone. `None` if there are no such changes.
+    pub fn indexed_copy(&self) -> Option<Self> {
+        let mut copy = self.indexing.changes.is_some().then(|| self.copy_to_read())?;
+        copy.update_indexes();
+        Some(copy)
     }
 
     /// Takes the secondary indexes out of the keyspace, to change them. They miss every write until they are put back.

@@ -18,7 +18,7 @@ pub type Rewrite = fn(&mut Vec<Vec<u8>>, &Context);
 pub enum Handler {
     /// A read.
     Read(ReadFn),
-    /// A read that covers all shards.
+    /// A read that covers all shards. Its arity must be negative, because a node adds arguments.
     Query(&'static Query),
     /// A write that frees memory or needs little.
     Write(WriteFn),
@@ -55,6 +55,8 @@ pub struct Command {
     pub keys: Keys,
     /// Whether the command is in the ACL category `@fast`.
     pub is_fast: bool,
+    /// Whether the command is in the ACL category `@dangerous`.
+    pub is_dangerous: bool,
     /// What runs the command.
     pub handler: Handler,
     /// `None` if the change feed carries the command as it is.
@@ -77,7 +79,18 @@ impl Command {
         syntax: &'static str,
         summary: &'static str,
     ) -> Self {
-        Self { name, arity, keys: Keys::One(1), is_fast: false, handler, rewrite: None, since, syntax, summary }
+        Self {
+            name,
+            arity,
+            keys: Keys::One(1),
+            is_fast: false,
+            is_dangerous: false,
+            handler,
+            rewrite: None,
+            since,
+            syntax,
+            summary,
+        }
     }
 
     /// Sets [`Self::keys`].
@@ -89,6 +102,12 @@ impl Command {
     /// Sets [`Self::rewrite`].
     pub const fn propagated_as(mut self, rewrite: Rewrite) -> Self {
         self.rewrite = Some(rewrite);
+        self
+    }
+
+    /// Sets [`Self::is_dangerous`].
+    pub const fn dangerous(mut self) -> Self {
+        self.is_dangerous = true;
         self
     }
 

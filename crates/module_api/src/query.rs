@@ -37,6 +37,11 @@ pub trait QueryHost {
     /// own limit.
     fn check(&self, steps: u64, timeout_ms: Option<u64>) -> Outcome;
 
+    /// How long the query has run.
+    fn elapsed_ms(&self) -> f64 {
+        0.0
+    }
+
     /// Records that the query fails only because its index is being built. The node may run the query again.
     fn await_index(&self, _timeout_ms: Option<u64>) {}
 

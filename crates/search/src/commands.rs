@@ -40,7 +40,7 @@ const fn query(
 }
 
 pub(crate) const COMMANDS: &[Command] = &[
-    query("FT._LIST", 1, &inspect::LIST, "2.0.0", "", "Lists the indexes."),
+    query("FT._LIST", -1, &inspect::LIST, "2.0.0", "", "Lists the indexes."),
     query(
         "FT.AGGREGATE",
         -3,
@@ -79,7 +79,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         "action=(READ|DEL) index cursor:integer [COUNT count:integer]",
         "Reads or deletes a cursor of FT.AGGREGATE.",
     ),
-    row("FT.DROP", -2, Handler::IndexChange, "1.0.0", "index [KEEPDOCS]", "Deletes an index and its documents."),
+    row("FT.DROP", -2, Handler::IndexChange, "1.0.0", "index [KEEPDOCS]", "Deletes an index and its documents.")
+        .dangerous(),
     row(
         "FT.DROPINDEX",
         -2,
@@ -87,7 +88,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         "2.0.0",
         "index [DD]",
         "Deletes an index, and with DD its documents.",
-    ),
+    )
+    .dangerous(),
     query(
         "FT.EXPLAIN",
         -3,
@@ -112,7 +114,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         "index SEARCH query VSIM vectors=(field vector) [option...]",
         "Searches by text and by vector, and fuses both rankings.",
     ),
-    query("FT.INFO", 2, &info::INFO, "1.0.0", "index", "Returns the definition and the statistics of an index."),
+    query("FT.INFO", -2, &info::INFO, "1.0.0", "index", "Returns the definition and the statistics of an index."),
     query(
         "FT.SEARCH",
         -3,
@@ -123,7 +125,7 @@ pub(crate) const COMMANDS: &[Command] = &[
          [PARAMS parameters=(count:integer pairs=(name value)...)] [TIMEOUT timeout:integer] [DIALECT dialect:integer]",
         "Searches an index.",
     ),
-    query("FT.TAGVALS", 3, &inspect::TAG_VALUES, "1.0.0", "index field", "Returns the distinct tags of a field."),
+    query("FT.TAGVALS", -3, &inspect::TAG_VALUES, "1.0.0", "index field", "Returns the distinct tags of a field."),
 ];
 
 /// The settings of Redis that have a fixed value here.

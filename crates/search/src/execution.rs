@@ -11,6 +11,7 @@ mod matching;
 mod proximity;
 mod scoring;
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use module_api::{Budget, Outcome, Scope};
@@ -33,10 +34,14 @@ pub(crate) struct Searcher<'a> {
     pub(crate) scope: Scope<'a>,
     pub(crate) now_ms: u64,
     pub(crate) budget: &'a Budget<'a>,
+    /// The memory of the sets of documents and terms that the query has built.
+    pub(crate) built_bytes: &'a Cell<usize>,
     /// `None` with VERBATIM.
     pub(crate) language: Option<Language>,
     /// SLOP and INORDER.
     pub(crate) proximity: Proximity,
+    /// Whether a matching tag raises the score. In FT.HYBRID it does not.
+    pub(crate) scores_tags: bool,
 }
 
 /// A document of a result.
@@ -54,6 +59,26 @@ pub(crate) struct Found<'a> {
 }
 
 impl<'a> Searcher<'a> {
+    /// A searcher that does not stem.
+    pub(crate) fn new(
+        index: &'a Index,
+        scope: Scope<'a>,
+        now_ms: u64,
+        budget: &'a Budget<'a>,
+        built_bytes: &'a Cell<usize>,
+    ) -> Self {
+        Self {
+            index,
+            scope,
+            now_ms,
+            budget,
+            built_bytes,
+            language: None,
+            proximity: Proximity::default(),
+            scores_tags: true,
+        }
+    }
+
     pub(crate) fn run(self, query: &'a Query) -> Outcome<Found<'a>> {
         let root = self.evaluate(&query.filter, None)?;
         let mut hits = Vec::new();

@@ -6,12 +6,15 @@
 //! 2. The documents of slots that have migrated away are removed.
 //! 3. Vectors are linked into their HNSW graph, or unlinked. A query searches the waiting vectors exactly.
 
-use std::collections::BTreeMap;
+mod prefixes;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use keyspace::{Garbage, IndexChanges, Keyspace, ScanPosition, SecondaryIndexes};
 use module_api::Outcome;
 
+use self::prefixes::Prefixes;
 use crate::catalog::Catalog;
 use crate::index::{Index, ValueIndex};
 use crate::vector::GraphChange;
@@ -40,7 +43,10 @@ pub(crate) struct Entry {
 #[derive(Clone, Default)]
 pub(crate) struct Indexes {
     pub(crate) catalog: Catalog,
+    prefixes: Arc<Prefixes>,
     entries: BTreeMap<Arc<[u8]>, Arc<Entry>>,
+    /// The names of the indexes that have background work.
+    busy: BTreeSet<Arc<[u8]>>,
 }
 
 /// The next step of background work.
@@ -72,7 +78,8 @@ pub struct IndexStats {
 /// Makes the indexes of a keyspace match a catalog. Returns the indexes that were dropped.
 pub fn define_indexes(keyspace: &mut Keyspace, catalog: &Catalog) -> Option<Garbage> {
     let mut old = keyspace.take_indexes::<Indexes>().unwrap_or_default();
-    let mut indexes = Indexes { catalog: catalog.clone(), entries: BTreeMap::new() };
+    let mut indexes =
+        Indexes { catalog: catalog.clone(), prefixes: Prefixes::of(catalog).into(), ..Indexes::default() };
     for definition in catalog.definitions() {
         let name = &definition.name[..];
         let is_same = old.entries.get(name).is_some_and(|old| old.index.definition.command == definition.command);
@@ -80,6 +87,7 @@ pub fn define_indexes(keyspace: &mut Keyspace, catalog: &Catalog) -> Option<Garb
         let new = || Entry::new(Index::new(Arc::clone(definition)), keyspace, catalog);
         indexes.entries.insert(name.into(), kept.unwrap_or_else(new));
     }
+    indexes.find_busy();
     if !catalog.is_empty() {
         keyspace.put_indexes(Box::new(indexes));
     }
@@ -89,7 +97,8 @@ pub fn define_indexes(keyspace: &mut Keyspace, catalog: &Catalog) -> Option<Garb
 /// Figures about the indexes of a keyspace.
 pub fn index_stats(keyspace: &Keyspace) -> IndexStats {
     let mut stats = IndexStats::default();
-    for Entry { index, build } in entries(keyspace).map(|(_, entry)| entry) {
+    for entry in keyspace.indexes::<Indexes>().into_iter().flat_map(|indexes| indexes.entries.values()) {
+        let Entry { index, build } = &**entry;
         stats.index_count += 1;
         stats.building_count += usize::from(build.is_some());
         let vectors = index.fields.iter().filter_map(|field| field.vectors());
@@ -99,16 +108,13 @@ pub fn index_stats(keyspace: &Keyspace) -> IndexStats {
     stats
 }
 
-fn entries(keyspace: &Keyspace) -> impl Iterator<Item = (&Arc<[u8]>, &Entry)> {
-    let all = keyspace.indexes::<Indexes>().into_iter().flat_map(|indexes| &indexes.entries);
-    all.map(|(name, entry)| (name, &**entry))
-}
-
 impl IndexWork {
     /// Chooses the next step, and does the part of it that only reads. `None` if there is no work.
     pub fn plan(keyspace: &Keyspace) -> Option<Self> {
+        let indexes = keyspace.indexes::<Indexes>()?;
         let first = |step_of: &dyn Fn(&Entry) -> Option<Step>| {
-            entries(keyspace).find_map(|(name, entry)| Some(Self { step: step_of(entry)?, index: Arc::clone(name) }))
+            let work = |name| Some(Self { step: step_of(&indexes.entries[name])?, index: Arc::clone(name) });
+            indexes.busy.iter().find_map(work)
         };
         let link = |entry: &Entry| {
             let mut fields = entry.index.fields.iter().enumerate();
@@ -136,11 +142,19 @@ impl IndexWork {
                 _ => unreachable!("only a vector field has a graph"),
             },
         }
+        if !entry.has_work() {
+            indexes.busy.remove(&self.index);
+        }
         keyspace.put_indexes(indexes);
     }
 }
 
 impl Entry {
+    fn has_work(&self) -> bool {
+        let mut vectors = self.index.fields.iter().filter_map(|field| field.vectors());
+        self.build.is_some() || self.index.has_dropped() || vectors.any(|vectors| vectors.has_work())
+    }
+
     fn new(index: Index, keyspace: &Keyspace, catalog: &Catalog) -> Arc<Self> {
         let mut entry = Self { index, build: Some(Build { next: ScanPosition::START, scanned_count: 0 }) };
         if keyspace.count_to_index() * catalog.names().len() <= FIRST_STEPS * STEP_KEYS {
@@ -172,6 +186,11 @@ impl Entry {
 }
 
 impl Indexes {
+    fn find_busy(&mut self) {
+        self.busy =
+            self.entries.iter().filter(|(_, entry)| entry.has_work()).map(|(name, _)| Arc::clone(name)).collect();
+    }
+
     /// The index with this name or alias.
     pub(crate) fn find<'a>(keyspace: &'a Keyspace, name: &[u8]) -> Outcome<&'a Entry> {
         let indexes = keyspace.indexes::<Self>().ok_or_else(|| crate::error::no_index(name))?;
@@ -181,7 +200,7 @@ impl Indexes {
 
 impl SecondaryIndexes for Indexes {
     fn covers(&self, key: &[u8]) -> bool {
-        self.entries.values().any(|entry| entry.index.definition.has_prefix_of(key))
+        self.prefixes.indexes_of(key).next().is_some()
     }
 
     fn update(&mut self, keyspace: &Keyspace, changes: &IndexChanges) -> Option<Garbage> {
@@ -190,15 +209,23 @@ impl SecondaryIndexes for Indexes {
             for entry in self.entries.values_mut() {
                 *entry = Entry::new(Index::new(Arc::clone(&entry.index.definition)), keyspace, &self.catalog);
             }
+            self.find_busy();
             return Some(Box::new(old));
         }
         if let Some(slots) = &changes.dropped_slots {
             self.entries.values_mut().for_each(|entry| Arc::make_mut(entry).index.drop_slots(slots));
+            self.find_busy();
         }
         for key in &changes.keys {
             let stored = keyspace.key_to_index(key);
-            for entry in self.entries.values_mut().filter(|entry| entry.index.definition.has_prefix_of(key)) {
-                Arc::make_mut(entry).index.update(key, stored.as_ref(), keyspace.clock_ms());
+            for name in self.prefixes.indexes_of(key) {
+                let entry = Arc::make_mut(self.entries.get_mut(name).expect("each definition has an index"));
+                entry.index.update(key, stored.as_ref(), keyspace.clock_ms());
+                if entry.has_work() {
+                    self.busy.insert(Arc::clone(name));
+                } else {
+                    self.busy.remove(name);
+                }
             }
         }
         None

@@ -73,6 +73,11 @@ impl VectorIndex {
         self.documents.set(document, vectors);
     }
 
+    /// Whether [`Self::plan`] has a change.
+    pub(crate) fn has_work(&self) -> bool {
+        self.graph.as_ref().is_some_and(GraphIndex::has_work)
+    }
+
     /// Prepares to link one waiting vector or to unlink one removed vector. This is the slow part.
     pub(crate) fn plan(&self) -> Option<GraphChange> {
         self.graph.as_ref()?.plan()

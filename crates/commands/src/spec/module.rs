@@ -62,6 +62,7 @@ impl Spec {
             module_api::Handler::Container => (Handler::Container, Flags::default(), &[][..]),
         };
         let flags = if command.is_fast { flags.with(Flags::FAST) } else { flags };
+        let flags = if command.is_dangerous { flags.with(Flags::DANGEROUS) } else { flags };
         let flags = if is_core { flags } else { flags.with(Flags::MODULE) };
         let origin = Some(Origin { module, family, command });
         Self { flags, key_uses, origin, ..Self::new(command.name, arity, keys, handler, command.summary) }

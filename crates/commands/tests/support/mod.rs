@@ -1,8 +1,9 @@
 //! A client that calls commands directly on a keyspace, without a server.
 
-use commands::{Context, Fieldsets, Flags, Handler, SessionCommand, resolve, run_read, run_write};
+use commands::{Context, Fieldsets, Flags, Handler, NodeCommand, SessionCommand, resolve, run_read, run_write};
 use keyspace::{Keyspace, Settings};
 use resp::{ArgumentRanges, Protocol, Reply, Value, parse_reply, parse_stored, write_command};
+use search::{Catalog, IndexWork};
 
 pub(crate) struct Client {
     pub(crate) keyspace: Keyspace,
@@ -11,6 +12,9 @@ pub(crate) struct Client {
     pub(crate) protocol: Protocol,
     /// The keys that reads did not find, if misses are reported.
     pub(crate) missed: Vec<Box<[u8]>>,
+    /// The most steps of background work that search indexes get after each command.
+    pub(crate) index_steps: usize,
+    catalog: Catalog,
     fieldsets: Fieldsets,
     seed: u64,
 }
@@ -24,13 +28,15 @@ impl Client {
             database: 0,
             protocol: Protocol::Resp2,
             missed: Vec::new(),
+            index_steps: usize::MAX,
+            catalog: Catalog::default(),
             fieldsets: Fieldsets::default(),
             seed: 0,
         }
     }
 
-    /// Runs one command, as a log entry of its own or as a read. SELECT and HIMPORT are the only session or node
-    /// commands that it supports.
+    /// Runs one command, as a log entry of its own or as a read. Of the session and node commands it supports only
+    /// SELECT, HIMPORT and those that change search indexes.
     pub(crate) fn call(&mut self, words: &[Vec<u8>]) -> Value {
         let (mut bytes, mut ranges) = (Vec::new(), ArgumentRanges::new());
         write_command(&mut bytes, words.iter().map(Vec::as_slice));
@@ -68,8 +74,20 @@ impl Client {
                     }
                     run_write(spec, &mut self.keyspace, arguments, &context, &mut reply);
                 }
+                Handler::Node(NodeCommand::IndexChange) => match self.catalog.changed(arguments) {
+                    Ok(catalog) => {
+                        search::define_indexes(&mut self.keyspace, &catalog);
+                        self.catalog = catalog;
+                        reply.ok();
+                    }
+                    Err(error) => reply.error(error.to_string()),
+                },
                 _ => panic!("{} is not about data", spec.name),
             },
+        }
+        for _ in 0..self.index_steps {
+            let Some(work) = IndexWork::plan(&self.keyspace) else { break };
+            work.apply(&mut self.keyspace);
         }
         let (value, length) = parse_reply(reply.as_bytes()).expect("a well-formed reply").expect("a whole reply");
         assert_eq!(length, reply.len(), "one reply to {}", arguments.name().escape_ascii());

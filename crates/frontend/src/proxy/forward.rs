@@ -107,6 +107,7 @@ impl Round {
 impl Forwarder {
     /// Forwards all commands, and writes their replies. `seed` is for the choice of RANDOMKEY.
     pub(crate) async fn run(&mut self, seed: u64, reply: &mut Reply) {
+        let began_ns = self.node.clock.monotonic_ns();
         let needs_shards = self.forward_queue.items.iter().any(|item| !item.works_without_shards());
         let patience = &Patience::new(if needs_shards { self.timeout } else { self.timeout.min(INFO_TIMEOUT) });
         loop {
@@ -144,7 +145,7 @@ impl Forwarder {
                     .for_each(|item| item.plan_again(&shard_map, passed, protocol, self.splits));
             }
         }
-        let merging = Attempt::until_timeout(&self.node, &self.client, self.node.clock.monotonic_ns());
+        let merging = Attempt::until_timeout(&self.node, &self.client, began_ns);
         for item in std::mem::take(&mut self.forward_queue.items) {
             let replies: Vec<Bytes> = item.replies.into_iter().flatten().collect();
             item.plan.merge.write_for(&merging, &replies, seed, reply);

@@ -38,9 +38,11 @@ fn collect(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records:
     let request = Request::parse(args)?;
     let part = with_searcher((keyspace, context, records), request.index, &request.options, |searcher, context| {
         let found = search_both(&request, searcher)?;
-        let given =
-            request.given_names().map(|name| (name, if name == "__key" { Property::Key } else { Property::Absent }));
-        let mut rows = ShardRows::new(Loader { searcher, context, vectors: &[] }, given.collect());
+        let (shown, hidden) = request.own_names();
+        let property = |name| (name, if name == "__key" { Property::Key } else { Property::Absent });
+        let mut rows =
+            ShardRows::new(Loader { searcher, context, vectors: &[] }, shown.into_iter().map(property).collect());
+        rows.hidden = hidden.into_iter().map(property).collect();
         // Without rows, the pipeline only asks for its columns.
         request.pipeline.run_on_shard(&mut rows, searcher.budget)?;
         let mut part = PartWriter::default();
@@ -62,7 +64,7 @@ fn search_both(request: &Request<'_>, searcher: Searcher<'_>) -> Outcome<BTreeMa
 
     let text_query = parse_without_vectors(request, request.text, definition, "SEARCH")?;
     let mut found = searcher.run(&text_query)?;
-    found.score(searcher, request.options.scorer)?;
+    found.score(Searcher { scores_tags: false, ..searcher }, request.options.scorer)?;
     searcher.budget.spend(10 * found.hits.len())?;
     found.hits.sort_by_cached_key(|hit| (Ordered::of(-hit.score), rank(hit.id)));
     for hit in found.hits.iter().take(request.window) {
@@ -147,9 +149,8 @@ fn write(args: &mut Args<'_>, records: &[Record], host: &dyn QueryHost, reply: &
     }
     reply.simple("warnings");
     reply.array(0);
-    // A query has no clock.
     reply.simple("execution_time");
-    reply.double("0");
+    reply.double(keyspace::format_double(host.elapsed_ms()));
     Ok(())
 }
 

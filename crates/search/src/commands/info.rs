@@ -2,6 +2,7 @@
 
 mod schema;
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use keyspace::{Context, Keyspace, format_double};
@@ -15,7 +16,6 @@ use crate::analysis::StopWords;
 use crate::definition::{Definition, FieldKind};
 use crate::error::invalid_part;
 use crate::execution::{DOCUMENT_STEPS, Searcher};
-use crate::query::Proximity;
 
 pub(super) const INFO: Query = Query { collect, write };
 
@@ -61,10 +61,13 @@ struct FieldState {
 }
 
 fn collect(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records: &mut Records<'_>) -> Outcome {
-    let (entry, scope) = (find(keyspace, context, args.bytes()?)?, records.scope);
+    let name = args.bytes()?;
+    args.end()?;
+    let (entry, scope) = (find(keyspace, context, name)?, records.scope);
     let check = |steps, timeout_ms| records.host.check(steps, timeout_ms);
     let (index, budget, now_ms) = (&entry.index, &Budget::new(&check), context.wall_ms);
-    let searcher = Searcher { index, scope, now_ms, budget, language: None, proximity: Proximity::default() };
+    let built_bytes = &Cell::new(0);
+    let searcher = Searcher::new(index, scope, now_ms, budget, built_bytes);
     let mut document_count = index.live.len() as usize;
     if !scope.is_all() {
         budget.spend(document_count * DOCUMENT_STEPS)?;

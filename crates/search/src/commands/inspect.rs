@@ -10,7 +10,7 @@ use resp::Reply;
 use super::options::QueryOptions;
 use super::part::{PartReader, PartWriter};
 use super::search::Request;
-use super::view::{check_caller, find, with_searcher};
+use super::view::{find, with_searcher};
 use crate::execution::DOCUMENT_STEPS;
 use crate::index::ValueIndex;
 use crate::indexes::Indexes;
@@ -21,8 +21,8 @@ pub(super) const TAG_VALUES: Query = Query { collect: collect_tags, write: write
 pub(super) const EXPLAIN: Query = Query { collect: collect_lines, write: write_text };
 pub(super) const EXPLAIN_CLI: Query = Query { collect: collect_lines, write: write_lines };
 
-fn collect_names(keyspace: &Keyspace, _: &mut Args<'_>, context: &Context, records: &mut Records<'_>) -> Outcome {
-    check_caller(keyspace, context)?;
+fn collect_names(keyspace: &Keyspace, args: &mut Args<'_>, _: &Context, records: &mut Records<'_>) -> Outcome {
+    args.end()?;
     let mut part = PartWriter::default();
     keyspace.indexes::<Indexes>().iter().flat_map(|indexes| indexes.catalog.names()).for_each(|name| part.text(name));
     records.push(part.into_record())
@@ -37,6 +37,7 @@ fn write_names(_: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &
 
 fn collect_tags(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records: &mut Records<'_>) -> Outcome {
     let (name, field) = (args.bytes()?, args.bytes()?);
+    args.end()?;
     let part = with_searcher((keyspace, context, records), name, &QueryOptions::default(), |searcher, _| {
         let (at, _) = searcher.index.definition.field(field).ok_or("SEARCH_ATTR_BAD No such field")?;
         let ValueIndex::Tag(index) = &searcher.index.fields[at].values else {

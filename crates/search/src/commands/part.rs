@@ -44,10 +44,6 @@ impl PartWriter {
         Records::check_size(self.0.len())
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.0.len()
-    }
-
     pub(super) fn into_record(self) -> Record {
         Record { key: Vec::new(), bytes: self.0 }
     }

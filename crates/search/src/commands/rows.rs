@@ -111,13 +111,15 @@ pub(super) struct ShardRows<'a> {
     pub(super) hits: Vec<Hit>,
     /// The properties that every row has without LOAD, besides the distances.
     given: Vec<(&'a str, Property<'a>)>,
+    /// Further properties that a step may name.
+    pub(super) hidden: Vec<(&'a str, Property<'a>)>,
     columns: Vec<(Heading, Property<'a>)>,
 }
 
 impl<'a> ShardRows<'a> {
     /// No rows yet.
     pub(super) fn new(loader: Loader<'a>, given: Vec<(&'a str, Property<'a>)>) -> Self {
-        Self { loader, hits: Vec::new(), given, columns: Vec::new() }
+        Self { loader, hits: Vec::new(), given, hidden: Vec::new(), columns: Vec::new() }
     }
 
     /// Writes the columns that a pipeline has asked for, for [`MergedRows::read_headings`].
@@ -137,7 +139,10 @@ impl<'a> ShardRows<'a> {
     pub(super) fn write_row(&self, hit: Hit, has_all_fields: bool, part: &mut PartWriter) -> Outcome {
         self.loader.searcher.budget.spend(LOAD_STEPS * (1 + self.columns.len()))?;
         part.text(self.loader.rank(hit.id));
-        self.columns.iter().for_each(|(_, property)| part.optional(self.loader.value(hit, property).as_ref()));
+        for (_, property) in &self.columns {
+            part.optional(self.loader.value(hit, property).as_ref());
+            part.check_size()?;
+        }
         part.fields(&if has_all_fields { self.loader.source(hit.id).all_fields(false) } else { Vec::new() });
         part.check_size()
     }
@@ -149,7 +154,12 @@ impl Documents for ShardRows<'_> {
     }
 
     fn column(&mut self, name: &str, is_loaded: bool) -> Option<Column> {
-        let given = self.given.iter().find(|(given, _)| *given == name).map(|(_, property)| property.clone());
+        let given = self
+            .given
+            .iter()
+            .chain(&self.hidden)
+            .find(|(given, _)| *given == name)
+            .map(|(_, property)| property.clone());
         let property = match (given, self.loader.sortable(name)) {
             (Some(given), _) => given,
             (None, _) if is_loaded => self.loader.loaded(name),

@@ -86,9 +86,8 @@ fn search_shard(request: &Request<'_>, searcher: Searcher<'_>, context: &Context
         part.number(place.score);
         part.number(query.nearest.as_ref().and_then(|(_, vectors)| searcher.distance(hit.id, vectors)).unwrap_or(0.0));
         part.optional(place.sort_value.as_ref());
-        let before = part.len();
-        part.fields(&if request.has_content { content.fields(hit) } else { Vec::new() });
-        searcher.budget.spend(content.steps() + (part.len() - before) / 16)?;
+        part.fields(&if request.has_content { content.fields(hit)? } else { Vec::new() });
+        searcher.budget.spend(LOAD_STEPS * (2 + content.named.len()))?;
         part.check_size()?;
     }
     Ok(part)
@@ -143,21 +142,21 @@ impl<'a> Content<'a> {
         let mut names = request.returned.clone().unwrap_or_else(|| leading.iter().map(|name| (*name, *name)).collect());
         names.sort_by_key(|(_, name)| leading.iter().position(|first| first == name).unwrap_or(usize::MAX));
         names.dedup();
-        let named =
-            names.into_iter().map(|(path, name)| (name, path, loader.loaded(path.strip_prefix('@').unwrap_or(path))));
+        let named = names.into_iter().map(|(path, name)| (name, path, loader.loaded(path)));
         let wraps_json = request.options.dialect() > 2 && loader.searcher.index.definition.key_type == KeyType::Json;
         Self { loader, named: named.collect(), has_all_fields: request.returned.is_none(), wraps_json, highlighter }
     }
 
-    fn steps(&self) -> usize {
-        LOAD_STEPS * (4 + self.named.len())
-    }
-
-    fn fields(&self, hit: Hit) -> Fields {
-        let (source, mut fields) = (self.loader.source(hit.id), Fields::new());
+    fn fields(&self, hit: Hit) -> Outcome<Fields> {
+        let (source, mut fields, mut bytes) = (self.loader.source(hit.id), Fields::new(), 0);
         let mut add = |name: &[u8], path: &[u8], value: Value| {
             let marked = self.highlighter.as_ref().and_then(|highlighter| highlighter.mark(path, &value));
-            fields.push((name.to_vec(), marked.unwrap_or(value)));
+            let value = marked.unwrap_or(value);
+            let size = if let Value::Text(text) = &value { text.len() } else { 0 };
+            fields.push((name.to_vec(), value));
+            bytes += size;
+            self.loader.searcher.budget.spend(LOAD_STEPS + size / if self.highlighter.is_some() { 1 } else { 32 })?;
+            Records::check_size(bytes)
         };
         for (name, path, property) in &self.named {
             let location = match property {
@@ -170,14 +169,14 @@ impl<'a> Content<'a> {
                 Some(location) => source.load(location),
                 None => self.loader.value(hit, property),
             };
-            value.into_iter().for_each(|value| add(name.as_bytes(), path.as_bytes(), value));
+            value.into_iter().try_for_each(|value| add(name.as_bytes(), path.as_bytes(), value))?;
         }
         if self.has_all_fields {
             let is_named = |field: &[u8]| self.named.iter().any(|(name, ..)| name.as_bytes() == field);
-            let others = source.all_fields(self.wraps_json).into_iter().filter(|(name, _)| !is_named(name));
-            others.for_each(|(name, value)| add(&name, &name, value));
+            let mut others = source.all_fields(self.wraps_json).into_iter().filter(|(name, _)| !is_named(name));
+            others.try_for_each(|(name, value)| add(&name, &name, value))?;
         }
-        fields
+        Ok(fields)
     }
 }
 

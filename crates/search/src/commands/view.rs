@@ -1,5 +1,7 @@
 //! Opens an index for a query on one shard.
 
+use std::cell::Cell;
+
 use keyspace::{Context, IndexedKey, Keyspace};
 use module_api::{Budget, Error, Outcome, Records};
 
@@ -12,20 +14,8 @@ use crate::indexes::{Entry, Indexes};
 /// The steps of the budget for indexing a document again.
 const REINDEX_STEPS: usize = 1000;
 
-/// Checks that a command may read the indexes.
-pub(super) fn check_caller(keyspace: &Keyspace, context: &Context) -> Outcome {
-    // The result can differ between replicas, and a script could write it.
-    if context.is_in_script && context.is_in_entry || keyspace.has_unindexed_changes() {
-        return Err(
-            "ERR a search command cannot run in a script that writes, nor in a script inside MULTI with writes".into(),
-        );
-    }
-    Ok(())
-}
-
 /// The index with this name or alias, complete or not.
 pub(super) fn find<'a>(keyspace: &'a Keyspace, context: &Context, name: &[u8]) -> Outcome<&'a Entry> {
-    check_caller(keyspace, context)?;
     // Indexes cover database 0, as in Redis.
     Indexes::find(keyspace, name).ok().filter(|_| context.database == 0).ok_or_else(|| no_index(name))
 }
@@ -56,10 +46,10 @@ pub(super) fn with_searcher<T>(
     let current = without_expired_fields(&entry.index, now_ms, &budget)?;
     let index = current.as_ref().unwrap_or(&entry.index);
     let (language, proximity) = (options.language(&index.definition), options.proximity);
-    run(
-        Searcher { index, scope: records.scope, now_ms, budget: &budget, language, proximity },
-        &Context::of_entry(0, now_ms, 0),
-    )
+    let built_bytes = Cell::new(0);
+    let searcher =
+        Searcher { language, proximity, ..Searcher::new(index, records.scope, now_ms, &budget, &built_bytes) };
+    run(searcher, &Context::of_entry(0, now_ms, 0))
 }
 
 /// A private copy of an index, without the hash fields that have expired and that apply has not removed yet. `None` if

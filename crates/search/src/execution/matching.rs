@@ -13,6 +13,7 @@ use super::expansion::expand;
 use super::proximity::are_near;
 use super::{DOCUMENT_STEPS, Searcher};
 use crate::definition::FieldMask;
+use crate::error::over_limit;
 use crate::index::text::{Occurrence, TermId, is_stem, stem_term};
 use crate::index::{DocumentId, Postings, ValueIndex};
 use crate::query::{Circle, Clause, Node, NumericRange, PatternKind, Proximity};
@@ -20,6 +21,7 @@ use crate::vector::Filter;
 
 /// How many documents a step of the budget combines in an operation on bitmaps.
 const DOCUMENTS_PER_STEP: u64 = 32;
+const BUILT_BYTES_MAX: usize = 512 << 20;
 
 type Within<'w> = Option<&'w RoaringBitmap>;
 
@@ -72,6 +74,7 @@ impl<'a> Searcher<'a> {
                 if let ValueIndex::Tag(index) = &self.index.fields[*field].values {
                     for pattern in patterns {
                         tags.extend(expand(&index.tags, pattern, |_| true, self.budget)?);
+                        self.check_built(size_of_val(&tags[..]))?;
                     }
                 }
                 (self.union(&tags, within)?, MatchKind::Tags(tags))
@@ -92,7 +95,17 @@ impl<'a> Searcher<'a> {
                 (self.restrict(Cow::Owned(ids), within)?, MatchKind::Not)
             }
         };
-        Ok(Match { documents, weight: node.weight, kind })
+        let found = Match { documents, weight: node.weight, kind };
+        self.built_bytes.update(|bytes| bytes + found.own_bytes());
+        self.check_built(0).map(|()| found)
+    }
+
+    /// Fails if the query would hold too much memory with these further bytes.
+    fn check_built(self, bytes: usize) -> Outcome {
+        match self.built_bytes.get() + bytes {
+            ..=BUILT_BYTES_MAX => Ok(()),
+            _ => Err(over_limit("The clauses of the query need more than 512 MiB for their documents")),
+        }
     }
 
     /// A quick guess of how many documents a node has. A node that is slow to evaluate guesses high.
@@ -296,6 +309,16 @@ impl<'a> Searcher<'a> {
 }
 
 impl Match<'_> {
+    /// The memory of the node, without that of its children.
+    fn own_bytes(&self) -> usize {
+        let documents = if let Cow::Owned(documents) = &self.documents { documents.serialized_size() } else { 0 };
+        match &self.kind {
+            MatchKind::Terms(terms, ..) => documents + size_of_val(&terms[..]),
+            MatchKind::Tags(tags) => documents + size_of_val(&tags[..]),
+            _ => documents,
+        }
+    }
+
     pub(super) fn children(&self) -> &[Self] {
         if let MatchKind::All(children) | MatchKind::Any(children) = &self.kind { children } else { &[] }
     }

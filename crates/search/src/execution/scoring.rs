@@ -100,6 +100,7 @@ impl<'a> Scoring<'a> {
                 });
                 if *is_pattern { scores.fold(0.0, f64::max) } else { scores.fold(0.0, any) }
             }
+            MatchKind::Tags(_) if !self.searcher.scores_tags => 0.0,
             MatchKind::Tags(tags) => {
                 tags.iter().filter(|tag| tag.contains(id)).map(|tag| self.leaf(id, 1.0, Some(tag.len()))).fold(0.0, any)
             }
@@ -139,7 +140,7 @@ impl<'a> Scoring<'a> {
     fn slop(&self, root: &Match<'_>, id: DocumentId) -> f64 {
         let matching: Vec<_> = root.children().iter().filter(|child| child.documents.contains(id)).collect();
         let words: Vec<_> = matching.iter().filter_map(|child| child.positions(self.searcher, id)).collect();
-        let distances = words.as_chunks::<2>().0.iter().map(|[one, next]| f64::from(least_distance(one, next)));
+        let distances = words.windows(2).map(|pair| f64::from(least_distance(&pair[0], &pair[1])));
         match distances.map(|distance| distance * distance).sum::<f64>().sqrt().trunc() {
             distance if distance >= 1.0 => distance,
             _ => matching.len().saturating_sub(1).max(1) as f64,

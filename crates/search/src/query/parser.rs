@@ -269,18 +269,27 @@ fn negate(node: Node) -> Node {
     }
 }
 
-/// Joins two nodes into a union or an intersection. A side of the same kind gives its children.
+/// Joins two nodes into a union or an intersection. As in Redis, at most one side of the same kind is extended.
 fn combine(left: Option<Node>, right: Option<Node>, is_union: bool) -> Option<Node> {
-    let (left, right) = match (left, right) {
+    let (mut left, mut right) = match (left, right) {
         (Some(left), Some(right)) => (left, right),
         (left, right) => return left.or(right),
     };
-    let operands = |node: Node| match (node.is_plain(), is_union, node) {
-        (true, true, Node { clause: Clause::Or(children), .. })
-        | (true, false, Node { clause: Clause::And(children), .. }) => children,
-        (.., node) => vec![node],
-    };
-    let mut children = operands(left);
-    children.extend(operands(right));
-    Some(if is_union { Clause::Or(children) } else { Clause::And(children) }.into())
+    if let Some(children) = operands(&mut left, is_union) {
+        children.push(right);
+        return Some(left);
+    }
+    if let Some(children) = operands(&mut right, is_union) {
+        children.insert(0, left);
+        return Some(right);
+    }
+    Some(if is_union { Clause::Or(vec![left, right]) } else { Clause::And(vec![left, right]) }.into())
+}
+
+/// The children of a union or of an intersection that has no attributes.
+fn operands(node: &mut Node, is_union: bool) -> Option<&mut Vec<Node>> {
+    match (node.is_plain(), is_union, &mut node.clause) {
+        (true, true, Clause::Or(children)) | (true, false, Clause::And(children)) => Some(children),
+        _ => None,
+    }
 }

@@ -127,6 +127,10 @@ impl GraphIndex {
         }
     }
 
+    pub(super) fn has_work(&self) -> bool {
+        !self.waiting.is_empty() || !self.removed.is_empty()
+    }
+
     pub(super) fn plan(&self) -> Option<GraphChange> {
         let has_few_removed = self.removed.len() * NODES_PER_REMOVED_MIN <= self.slots.len();
         let (task, change) = if let Some((vector, _)) = self.waiting.last().filter(|_| has_few_removed) {

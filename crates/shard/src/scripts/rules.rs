@@ -235,7 +235,9 @@ impl ScriptRules {
             return Err(ErrorLine::new(refusal.error(user, spec, Asker::Script)));
         }
         if spec.is_query() && !user.may_read_all_keys(spec, command, database) {
-            return Err("NOPERM a script may run a query by label only for a user who may read all keys".into());
+            return Err(
+                "NOPERM a script may run a query by label or a search only for a user who may read all keys".into()
+            );
         }
         user.sort_refusal(spec, command, database).map_or(Ok(()), |why| Err(why.into()))
     }

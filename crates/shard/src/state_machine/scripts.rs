@@ -30,7 +30,7 @@ const TOO_MANY: &str = "ERR SCRIPT LOAD keeps 64mb of scripts at most: SCRIPT FL
 /// replica has served.
 const LOCAL_READS: [&str; 4] = ["MEMORY|USAGE", "JSON.DEBUG|MEMORY", "OBJECT|IDLETIME", "OBJECT|FREQ"];
 
-const WRITE_AFTER_LOCAL_READ: &str = "ERR a script cannot write after MEMORY USAGE, OBJECT IDLETIME or OBJECT FREQ, because \
+const WRITE_AFTER_LOCAL_READ: &str = "ERR a script cannot write after MEMORY USAGE, OBJECT IDLETIME or OBJECT FREQ, nor after a search, because \
     their replies differ between replicas: call them outside of the script, and pass the result as an argument";
 const OVER_BUDGET: &str = "ERR the script was undone: it took more steps than a script may";
 const OUT_OF_MEMORY: &str = "ERR the script was undone: it needs more memory than a script may use";
@@ -263,8 +263,8 @@ struct ApplyHost<'t, 'a, C> {
     has_written: bool,
     /// The script has used `math.random`.
     has_used_random: bool,
-    /// The script has called one of [`LOCAL_READS`]. Its further execution may differ between replicas, so it must not
-    /// change data any more.
+    /// The script has called one of [`LOCAL_READS`], or has searched. Its further execution may differ between
+    /// replicas, so it must not change data any more.
     has_read_locally: bool,
 }
 
@@ -275,7 +275,8 @@ impl<C: Clock> ApplyHost<'_, '_, C> {
         let mut context = Context::of_entry(usize::from(self.rules.database), self.context.now_ms, seed);
         (context.no_touch, context.semantics) = (self.context.no_touch, self.context.semantics);
         context.is_in_script = true;
-        self.has_read_locally |= context.semantics == Semantics::V2 && LOCAL_READS.contains(&spec.name);
+        self.has_read_locally |=
+            context.semantics == Semantics::V2 && LOCAL_READS.contains(&spec.name) || spec.reads_index();
         self.turn.count(spec, command, &context, reply, |turn, reply| match self.has_read_locally {
             // Use `run_read` here. Under `run_write` even a read may change data: PFCOUNT stores its estimate.
             true => commands::run_read(spec, &turn.data, command, &context, reply),

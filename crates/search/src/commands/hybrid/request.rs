@@ -120,17 +120,12 @@ impl<'a> Request<'a> {
         if self.vectors.radius.is_some() { self.window } else { self.window.min(self.vectors.count) }
     }
 
-    /// The properties that each row has. With LOAD, the key and the fused score are there only if they are named.
-    pub(super) fn given_names(&self) -> impl Iterator<Item = &'a str> {
+    /// The properties that each row shows, and those that it shows only if a step names them. LOAD hides the key, and the
+    /// fused score unless that has an alias.
+    pub(super) fn own_names(&self) -> (Vec<&'a str>, Vec<&'a str>) {
         let (loaded, loads_all) = self.pipeline.loads();
-        let is_shown = |name: &&str| {
-            loaded.is_empty() && !loads_all
-                || *name == self.score_name && *name != "__score"
-                || self.pipeline.uses(name)
-                || loaded.contains(name)
-        };
-        let own: Vec<&'a str> = ["__key", self.score_name].into_iter().filter(is_shown).collect();
-        own.into_iter().chain(self.text_alias).chain(self.vectors.alias)
+        let names = ["__key", self.score_name].into_iter().chain(self.text_alias).chain(self.vectors.alias);
+        names.partition(|name| loaded.is_empty() && !loads_all || !["__key", "__score"].contains(name))
     }
 }
 

@@ -1,0 +1,203 @@
+//! Search on running servers. The replies of each command are in the golden scripts of the crate `search`.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::{refuses, run_all};
+use crate::harness::nodes::{FREE_PORT, Nodes, address};
+use crate::harness::server::info;
+use crate::harness::trio::Trio;
+use crate::harness::wire::encode;
+use crate::harness::{Client, Server, Value, wait_for};
+use crate::operations::admin_cli::Admin;
+
+const CREATE: &str = "FT.CREATE items PREFIX 1 item: SCHEMA name TEXT kind TAG n NUMERIC SORTABLE \
+    v VECTOR HNSW 6 TYPE UINT8 DIM 2 DISTANCE_METRIC L2";
+const COUNT: &str = "FT.SEARCH items * LIMIT 0 0";
+
+/// Queries whose results do not depend on how the keys are divided among shards.
+const QUERIES: [&[&str]; 7] = [
+    &["FT.SEARCH", "items", "@kind:{k1|k2} @n:[10 150]", "SORTBY", "n", "DESC", "LIMIT", "5", "20"],
+    &["FT.SEARCH", "items", "*", "SORTBY", "n", "NOCONTENT", "LIMIT", "0", "1000"],
+    &["FT.SEARCH", "items", "-@kind:{k0}=>[KNN 7 @v $q EF_RUNTIME 500]", "SORTBY", "n", "LIMIT", "2", "9"],
+    &["FT.AGGREGATE", "items", "things", "GROUPBY", "1", "@kind", "REDUCE", "QUANTILE", "2", "@n", "0.5"],
+    &["FT.AGGREGATE", "items", "*=>[KNN 5 @v $q EF_RUNTIME 500 AS d]", "GROUPBY", "0", "REDUCE", "SUM", "1", "@d"],
+    &["FT.HYBRID", "items", "SEARCH", "w7", "VSIM", "@v", "$q", "KNN", "4", "K", "3", "EF_RUNTIME", "500"],
+    &["FT.TAGVALS", "items", "kind"],
+];
+
+/// Writes the keys `item:1` to `item:COUNT`. Up to 255 of them have vectors at different distances from zero.
+fn fill(client: &mut Client, count: usize) {
+    let script = "for n = 1, tonumber(ARGV[1]) do redis.call('HSET', 'item:' .. n, 'name', 'thing w' .. n, \
+        'kind', 'k' .. n % 5, 'n', n, 'v', string.char(n % 256, 0)) end";
+    assert_eq!(client.call(&[b"EVAL", script.as_bytes(), b"0", count.to_string().as_bytes()]), Value::Null);
+}
+
+fn results(client: &mut Client) -> [Value; 7] {
+    QUERIES.map(|query| {
+        let rest: &[&str] = match query[0] {
+            "FT.TAGVALS" => &[],
+            "FT.HYBRID" => &["PARAMS", "2", "q", "\0\0"],
+            _ => &["PARAMS", "2", "q", "\0\0", "DIALECT", "2"],
+        };
+        match client.call(&query.iter().chain(rest).map(|word| word.as_bytes()).collect::<Vec<_>>()) {
+            // Without the execution time.
+            Value::Array(all) if query[0] == "FT.HYBRID" => Value::Array(all[..4].to_vec()),
+            reply => reply,
+        }
+    })
+}
+
+#[track_caller]
+fn total(client: &mut Client, line: &str) -> i64 {
+    let reply = client.run(line);
+    assert!(!reply.is_error(""), "{line}: {reply:?}");
+    let Value::Integer(total) = reply.elements()[0] else { panic!("{line}: {reply:?}") };
+    total
+}
+
+/// Three masters, an operator, and a proxy client that has created the index and 200 documents.
+fn cluster() -> (Nodes, Admin, Client) {
+    let ports = ["admin", "proxy"].map(|name| format!("{name}-port {FREE_PORT}"));
+    let nodes = Nodes::create_with(3, 0, &[&ports[0], &ports[1], "proxy-timeout 3000"]);
+    let (operator, mut proxy) = (Admin::of(&nodes.list), Client::connect(nodes.proxy_port(0)));
+    operator.await_well();
+    run_all(&mut nodes.client(1), &[CREATE]);
+    fill(&mut proxy, 200);
+    (nodes, operator, proxy)
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "a client queries while the operator moves slots")]
+fn a_cluster_answers_as_one_server_does_while_slots_migrate_and_fails_without_a_shard() {
+    let ((mut nodes, operator, mut proxy), server) = (cluster(), Server::start(&[]));
+    run_all(&mut server.client(), &[CREATE]);
+    fill(&mut server.client(), 200);
+    let (expected, is_done, mut client) = (results(&mut server.client()), AtomicBool::new(false), nodes.client(2));
+    assert!(expected.iter().all(|reply| !reply.is_error("") && reply.elements().len() > 1), "{expected:?}");
+    std::thread::scope(|scope| {
+        let moves = [1, 2, 0].map(|target| format!("move 0-2000 {}", address(nodes.list[target].port)));
+        let reader = scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                assert_eq!(results(&mut client), expected);
+            }
+        });
+        // A migration is settled a moment after it is done.
+        let settled = |line: &str| Some(operator.run(line)).filter(|outcome| !outcome.2.contains("is being moved"));
+        let outcomes = moves.map(|line| wait_for("the previous migration", || settled(&line)));
+        is_done.store(true, Ordering::Relaxed);
+        assert!(reader.join().is_ok() && outcomes.iter().all(|outcome| outcome.0 == 0), "{outcomes:?}");
+    });
+    assert_eq!(results(&mut proxy), expected);
+    assert_eq!(proxy.run("FT.INFO items").elements()[9], Value::Integer(200));
+    refuses(&mut proxy, CREATE, "Index already exists");
+    run_all(&mut proxy, &["MULTI", COUNT]);
+    assert!(proxy.run("EXEC").elements()[0].text().contains("multi sharded"));
+    nodes.list[0].kill();
+    nodes.list[1].kill();
+    assert!(client.run(COUNT).is_error("CLUSTERDOWN"));
+}
+
+#[test]
+fn users_see_and_delete_only_their_keys_and_a_flush_of_all_shards_drops_the_indexes() {
+    let (nodes, _, mut proxy) = cluster();
+    run_all(&mut proxy, &["ACL SETUSER ann on >secret ~item:1? +@search +del"]);
+    for mut ann in [Client::connect(nodes.proxy_port(1)), nodes.client(2)] {
+        wait_for("the user", || (ann.run("AUTH ann secret") == Value::ok()).then_some(()));
+        assert_eq!((total(&mut ann, COUNT), total(&mut ann, "FT.AGGREGATE items *")), (10, 10));
+        assert_eq!(ann.run("FT.INFO items").elements()[9], Value::Integer(10));
+        let nearest = results(&mut ann)[4].elements()[1].elements()[1].text();
+        assert_eq!(nearest, (10..15).map(|n| n * n).sum::<i32>().to_string());
+        refuses(&mut ann, "FT.DROPINDEX items DD", "NOPERM");
+    }
+    let cursor = proxy.run("FT.AGGREGATE items * LOAD 1 n WITHCURSOR COUNT 150").elements();
+    let Value::Integer(id @ 1..) = cursor[1] else { panic!("{cursor:?}") };
+    let (read, mut ann) = (format!("FT.CURSOR READ items {id}"), nodes.client(0));
+    wait_for("the user", || (ann.run("AUTH ann secret") == Value::ok()).then_some(()));
+    refuses(&mut ann, &read, "Cursor not found");
+    let rest = proxy.run(&read).elements();
+    assert_eq!((cursor[0].elements().len(), rest[0].elements().len(), &rest[1]), (151, 51, &Value::Integer(0)));
+    refuses(&mut proxy, &read, "Cursor not found");
+
+    run_all(&mut proxy, &["SET other 1"]);
+    run_all(&mut nodes.client(1), &["FT.DROPINDEX items DD", CREATE]);
+    assert_eq!(proxy.run("DBSIZE"), Value::Integer(1));
+    fill(&mut proxy, 50);
+    for (at, count) in [(0, 1), (1, 1), (2, 0)] {
+        run_all(&mut nodes.client(at), &["FLUSHALL"]);
+        assert_eq!(proxy.run("FT._LIST").elements().len(), count);
+    }
+    run_all(&mut proxy, &[CREATE, "FLUSHDB", CREATE]);
+}
+
+#[test]
+fn a_query_waits_for_its_index_and_a_slow_one_ends_at_its_timeout() {
+    let mut server = Server::start(&[]);
+    let client = &mut server.client();
+    fill(client, 20_000);
+    run_all(client, &[CREATE]);
+    refuses(client, &format!("{COUNT} TIMEOUT 1"), "TRYAGAIN the index items is being built");
+    assert_eq!(total(client, COUNT), 20_000);
+
+    let slow = format!("FT.SEARCH items {}", vec!["*w1*"; 20_000].join("|"));
+    let mut waiting = server.client();
+    let words = format!("{slow} TIMEOUT 1500");
+    waiting.send(&encode(&words.split(' ').map(str::as_bytes).collect::<Vec<_>>())).expect("it is sent");
+    run_all(client, &["DEL item:1", "CONFIG SET search-timeout 20"]);
+    assert_eq!(total(client, "FT.SEARCH items w1 TIMEOUT 0"), 0);
+    refuses(client, &slow, "Timeout limit was reached");
+    assert!(waiting.reply().expect("a reply").is_error("SEARCH_TIMEOUT"));
+    refuses(client, &format!("FT.SEARCH items {}", "(".repeat(100_000)), "100 levels");
+    refuses(client, &format!("FT.SEARCH items @kind:{{{}}}", vec!["a"; 100_001].join("|")), "100000 terms");
+
+    server.kill();
+    server.restart();
+    let client = &mut server.client();
+    assert_eq!(total(client, &format!("{COUNT} TIMEOUT 60000")), 19_999);
+    run_all(client, &["FT.DROPINDEX items DD"]);
+    assert_eq!(client.run("DBSIZE"), Value::Integer(0));
+}
+
+#[test]
+fn indexes_follow_transactions_scripts_and_evictions() {
+    let server = Server::start(&[]);
+    let client = &mut server.client();
+    run_all(client, &[CREATE, "MULTI", "HSET item:1 name first", "FT.SEARCH items first NOCONTENT"]);
+    assert_eq!(client.run("EXEC").elements()[1].elements()[1].text(), "item:1");
+
+    let search = "redis.call('FT.SEARCH', 'items', 'first')[1]";
+    let mut eval = |script: String| client.call(&[b"EVAL", script.as_bytes(), b"0"]);
+    assert_eq!(eval(format!("return {search}")), Value::Integer(1));
+    assert!(eval(format!("redis.call('SET', 'count', {search})")).text().contains("cannot write after"));
+    assert_eq!(eval(format!("redis.call('HSET', 'item:2', 'name', 'first') return {search}")), Value::Integer(2));
+    assert!(
+        eval("redis.call('DEL', 'item:1') local t = {} while true do t[#t + 1] = ('x'):rep(2^20) .. #t end".into())
+            .is_error("")
+    );
+    assert_eq!(total(client, "FT.SEARCH items first"), 2, "the script was undone");
+
+    fill(client, 3000);
+    let used = info(client, "used_memory_dataset").parse::<u64>().expect("a number");
+    run_all(client, &[&format!("CONFIG SET maxmemory-policy allkeys-random maxmemory {}", used / 2)]);
+    wait_for("evictions", || {
+        run_all(client, &["MULTI", "DBSIZE", COUNT]);
+        let replies = client.run("EXEC").elements();
+        assert_eq!(replies[0], replies[1].elements()[0]);
+        matches!(replies[0], Value::Integer(..3000)).then_some(())
+    });
+}
+
+#[test]
+fn a_new_master_has_the_index_and_the_proxy_finds_it() {
+    let mut trio = Trio::start(&["--proxy-port", FREE_PORT]);
+    let leader = trio.leader();
+    let follower = trio.others(leader)[0];
+    refuses(&mut trio.nodes[follower].client(), CREATE, "READONLY");
+    let proxy = &mut Client::connect(trio.nodes[follower].proxy_port());
+    run_all(proxy, &[CREATE]);
+    fill(proxy, 200);
+    let expected = results(proxy);
+    refuses(&mut trio.nodes[follower].client(), "FT.DROPINDEX items DD", "READONLY");
+    trio.nodes[leader].kill();
+    assert_eq!(results(proxy), expected);
+    run_all(proxy, &["FLUSHALL", CREATE]);
+}
