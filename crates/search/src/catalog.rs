@@ -1,5 +1,7 @@
 //! The definitions of all indexes and their aliases. They belong to the cluster, and are replaced as a whole.
 
+mod comparison;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
