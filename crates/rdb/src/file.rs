@@ -20,6 +20,7 @@
 //! meaning.
 
 mod reader;
+mod search;
 mod skip;
 mod value;
 mod writer;

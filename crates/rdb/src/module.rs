@@ -43,7 +43,7 @@ impl ModuleId {
         (0..9).rev().map(|at| char::from(LETTERS[(self.0 >> (VERSION_BITS + 6 * at) & 63) as usize])).collect()
     }
 
-    fn version(self) -> u16 {
+    pub(crate) fn version(self) -> u16 {
         u16::try_from(self.0 % (1 << VERSION_BITS)).expect("ten bits")
     }
 
@@ -113,7 +113,7 @@ impl ModuleReader {
 }
 
 /// Reads one field; `None` at the end of the value.
-fn read_field<'a>(input: &mut Input<'a>) -> Read<Option<Field<'a>>> {
+pub(crate) fn read_field<'a>(input: &mut Input<'a>) -> Read<Option<Field<'a>>> {
     Ok(Some(match u8::try_from(read_length(input)?) {
         Ok(END) => return Ok(None),
         Ok(SIGNED | UNSIGNED) => Field::Integer(read_length(input)?),

@@ -6,13 +6,14 @@ use std::ops::Range;
 
 use crc::{Digest, Table};
 
+use super::search::index_commands;
 use super::skip::{
     Form, HAS_METADATA, form_of, skip_element, skip_metadata, skip_module_data, skip_unsupported, skip_whole,
 };
 use super::value::{FileValue, Part};
 use super::{
-    ABOUT, DATABASE, END, EXPIRETIME_MS, EXPIRETIME_S, FREQUENCY, IDLE, LIBRARY, LIBRARY_BEFORE_7, MAGIC_BYTES,
-    MODULE_DATA, NEWER, REDIS, SIZES, SLOT_SIZES, VALKEY,
+    ABOUT, DATABASE, END, EXPIRETIME_MS, EXPIRETIME_S, FREQUENCY, IDLE, INDEX_FIELD, LIBRARY, LIBRARY_BEFORE_7,
+    MAGIC_BYTES, MODULE_DATA, NEWER, REDIS, SIZES, SLOT_SIZES, VALKEY,
 };
 use crate::input::{Input, Read, Stop, bad};
 use crate::number::read_length;
@@ -56,6 +57,9 @@ pub enum FileItem<'a> {
     About(&'a [u8], &'a [u8]),
     /// The code of a library of functions.
     Library(&'a [u8]),
+    /// Commands that create search indexes and their aliases, as RESP arrays. Those from Cairn's auxiliary field are
+    /// not checked.
+    Indexes(&'a [Vec<u8>]),
     /// A key with its value, or with the next batch of elements of a large value.
     Key(FileKey<'a>),
     /// A key that Cairn cannot represent.
@@ -121,6 +125,8 @@ struct Progress {
     key: Key,
     /// The strings of the auxiliary field or function library that was read last.
     texts: [Vec<u8>; 2],
+    /// The commands for the search indexes that were read last.
+    indexes: Vec<Vec<u8>>,
     /// The name of the module type, or why the key is not supported.
     label: String,
     /// Whether the value of `key` is being read.
@@ -159,6 +165,7 @@ enum Found {
     Nothing,
     About,
     Library,
+    Indexes,
     Value { bytes: Range<usize>, elements: Option<u64>, part: Part },
     Unsupported,
     ModuleData,
@@ -296,6 +303,7 @@ impl FileReader {
             Found::Nothing => unreachable!("it is not returned"),
             Found::About => FileItem::About(&progress.texts[0], &progress.texts[1]),
             Found::Library => FileItem::Library(&progress.texts[0]),
+            Found::Indexes => FileItem::Indexes(&progress.indexes),
             Found::Unsupported => FileItem::Unsupported {
                 database: progress.database,
                 key: &progress.key.name,
@@ -358,18 +366,18 @@ impl Progress {
             FREQUENCY => self.next.frequency = Some(input.byte()?),
             ABOUT => {
                 self.texts = [read_string(input)?.into_owned(), read_string(input)?.into_owned()];
-                return Ok(Found::About);
+                if self.texts[0] != INDEX_FIELD.as_bytes() {
+                    return Ok(Found::About);
+                }
+                self.indexes = vec![std::mem::take(&mut self.texts[1])];
+                return Ok(Found::Indexes);
             }
             LIBRARY => {
                 self.texts[0] = read_string(input)?.into_owned();
                 return Ok(Found::Library);
             }
             LIBRARY_BEFORE_7 => return bad("a library of functions of a release candidate of Redis 7.0"),
-            MODULE_DATA => {
-                let (name, has_content) = skip_module_data(input)?;
-                self.label = name;
-                return Ok(if has_content { Found::ModuleData } else { Found::Nothing });
-            }
+            MODULE_DATA => return self.module_data(input),
             NEWER if version.is_valkey => {
                 return bad(
                     "a slot was moving to the server that wrote the file: finish or cancel that, and save again",
@@ -383,6 +391,17 @@ impl Progress {
             value_type => return self.begin_value(value_type, version, input),
         }
         Ok(Found::Nothing)
+    }
+
+    fn module_data(&mut self, input: &mut Input<'_>) -> Read<Found> {
+        let start = input.taken();
+        let (name, true) = skip_module_data(input)? else { return Ok(Found::Nothing) };
+        let Some(commands) = index_commands(&input.behind()[start..])? else {
+            self.label = name;
+            return Ok(Found::ModuleData);
+        };
+        self.indexes = commands;
+        Ok(Found::Indexes)
     }
 
     fn begin_value(&mut self, value_type: u8, version: Version, input: &mut Input<'_>) -> Read<Found> {
