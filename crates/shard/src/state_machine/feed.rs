@@ -23,6 +23,8 @@ pub(super) struct Propagation {
     /// The keys that the running command has changed, and the keys that it found expired.
     touched: Vec<TouchedKey>,
     expired: Vec<Expired>,
+    /// Whether the current command or transaction has flushed a database.
+    has_flushed: bool,
 }
 
 impl Propagation {
@@ -52,7 +54,8 @@ impl<C: Clock> Turn<'_, C> {
             return;
         }
         self.handle_effects();
-        let Propagation { told, touched, expired } = &mut self.propagation;
+        let Propagation { told, touched, expired, has_flushed } = &mut self.propagation;
+        *has_flushed |= matches!(spec.name, "FLUSHALL" | "FLUSHDB") && !reply.since(mark).starts_with(b"-");
         let change = Change { spec, arguments, context, reply: reply.since(mark), touched, expired };
         told.propagate(&self.data.keyspace, &change);
         self.propagation.forget();
@@ -87,7 +90,7 @@ impl<C: Clock> Turn<'_, C> {
         if self.data.feed.is_none() {
             return;
         }
-        let Propagation { told, touched, expired } = &mut self.propagation;
+        let Propagation { told, touched, expired, has_flushed } = &mut self.propagation;
         if !touched.is_empty() {
             let mut context = Context::of_entry(0, self.data.clock_ms(), 0);
             // Removed keys are propagated in the same way under all semantics. V1 guarantees the same bytes as older
@@ -96,6 +99,10 @@ impl<C: Clock> Turn<'_, C> {
             told.propagate_removed(&self.data.keyspace, &context, touched, expired);
         }
         told.end();
+        // As in Redis, a consumer drops all search indexes at any flush. Here they remain until an entry drops them.
+        if std::mem::take(has_flushed) {
+            propagate_indexes(told, &self.data.scripts.functions.indexes.commands());
+        }
         self.propagation.forget();
     }
 
@@ -118,12 +125,7 @@ impl<C: Clock> Turn<'_, C> {
         if commands.is_empty() || libraries != earlier.dump_libraries() {
             self.propagation.told.functions(if functions.payload.is_empty() { &[] } else { &libraries });
         }
-        for raw in commands {
-            let mut ranges = resp::ArgumentRanges::default();
-            self.propagation
-                .told
-                .index_change(resp::parse_stored(&raw, &mut ranges).expect("it was written as a command"));
-        }
+        propagate_indexes(&mut self.propagation.told, &commands);
     }
 
     /// Appends the collected changes to the replication backlog. `index` is the last log entry that they cover. Called
@@ -135,6 +137,13 @@ impl<C: Clock> Turn<'_, C> {
             feed.offset += bytes.len() as u64;
             self.shard.backlog.append(bytes, index, field_expiry_ms, stream_state);
         }
+    }
+}
+
+fn propagate_indexes(told: &mut FeedEncoder, commands: &[Vec<u8>]) {
+    let mut ranges = resp::ArgumentRanges::default();
+    for raw in commands {
+        told.index_change(resp::parse_stored(raw, &mut ranges).expect("it was written as a command"));
     }
 }
 
