@@ -21,6 +21,8 @@ pub enum ShardCopyCommand {
     Count,
     /// `SHARDCOPY SCRIPTS`
     Scripts,
+    /// `SHARDCOPY INDEXES`
+    Indexes,
     /// `SHARDCOPY DONE unix-time-milliseconds`
     Done,
     /// `SHARDCOPY HELP`
@@ -38,6 +40,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     row("SHARDCOPY|LOG", Exactly(4), Log, "Returns committed entries of a shard's log.").flags(COPYING),
     row("SHARDCOPY|COUNT", Exactly(3), Count, "Counts the keys of a shard in each database.").flags(COPYING),
     row("SHARDCOPY|SCRIPTS", Exactly(2), Scripts, "Returns the scripts that SCRIPT LOAD has loaded.").flags(COPYING),
+    row("SHARDCOPY|INDEXES", Exactly(2), Indexes, "Returns the definitions of the search indexes.").flags(COPYING),
     row("SHARDCOPY|DONE", Exactly(3), Done, "Reports a complete backup, for the metrics.").flags(COPYING),
     row("SHARDCOPY|HELP", Exactly(2), Help, "Lists the subcommands.").flags(READY),
 ];

@@ -432,6 +432,7 @@ pub(super) const FACTS: &[(&str, &str, &str, &str)] = &[
     ("SHARDCOPY|COUNT",                    "7.2.4",             "O(1)",              "shard"),
     ("SHARDCOPY|DONE",                     "7.2.4",             "O(1)",              "unix-time-milliseconds:integer"),
     ("SHARDCOPY|HELP",                     "7.2.4",             "O(1)",              ""),
+    ("SHARDCOPY|INDEXES",                  "7.2.4",             "O(N)",              ""),
     ("SHARDCOPY|LIST",                     "7.2.4",             "O(N)",              ""),
     ("SHARDCOPY|LOG",                      "7.2.4",             "O(N)",              "shard index:integer"),
     ("SHARDCOPY|SCRIPTS",                  "7.2.4",             "O(N)",              ""),

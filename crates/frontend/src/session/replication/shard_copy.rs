@@ -12,6 +12,7 @@
 //! - `COUNT shard` replies with a log index, the number of open slots, and pairs of a database and its key count. The
 //!   keys were counted at that index or at a later one.
 //! - `SCRIPTS` replies with the scripts that SCRIPT LOAD has loaded.
+//! - `INDEXES` replies with the commands that create the search indexes, each encoded as a RESP array.
 //! - `DONE time` reports that a backup is complete up to this time in ms. Any node takes it.
 //!
 //! Only the leader of a shard answers. So in a reply to LOG, every write that was acknowledged before the time
@@ -31,7 +32,7 @@ use slot::SlotSet;
 
 use crate::client::registry::Client;
 use crate::service::Service;
-use crate::session::{Deferred, Next};
+use crate::session::{Deferred, Next, current_functions};
 
 /// The most bytes of entries in a reply. A single longer entry is still returned.
 const LOG_BYTES_MAX: usize = 1 << 20;
@@ -90,6 +91,7 @@ impl ShardCopy {
                 list_scripts(node, reply);
                 Ok(())
             }
+            ShardCopyCommand::Indexes => list_indexes(node, reply),
             ShardCopyCommand::Done => record_backup(node, &words[0], reply),
             ShardCopyCommand::Help => unreachable!("it is answered at once"),
         };
@@ -256,4 +258,11 @@ fn led_replica(node: &Service, id: &[u8]) -> Result<Arc<Replica>, &'static str> 
     let mut replicas = node.control.replicas().into_iter();
     let is_it = |replica: &Arc<Replica>| replica.leads() && replica.group().map(|group| group.id().0) == id;
     replicas.find(is_it).ok_or(NOT_LEADING)
+}
+
+fn list_indexes(node: &Service, reply: &mut Reply) -> Result<(), ErrorLine> {
+    let commands = current_functions(node, &node.control.home())?.indexes.commands();
+    reply.array(commands.len());
+    commands.into_iter().for_each(|raw| reply.bulk(raw));
+    Ok(())
 }
