@@ -5,6 +5,7 @@ mod every_type;
 mod json;
 mod probabilistic;
 mod search;
+mod search_copies;
 mod search_libraries;
 mod timeseries;
 

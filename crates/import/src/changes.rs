@@ -3,15 +3,17 @@
 //!
 //! The commands of the stream are not forwarded to the target. A cluster would refuse commands with keys in several
 //! slots, and after a failover of the target it would be unknown whether a command has run. So the stream is only used
-//! to find the keys that must be copied again.
+//! to find the keys that must be copied again, and to follow the definitions of search indexes.
 
 use std::collections::BTreeSet;
 
+use rdb::{FileItem, FileReader};
 use resp::ArgumentRanges;
 
 use crate::batch::Batch;
 use crate::files::log::LogCommands;
 use crate::files::reader::{ReadStatus, Reader, ReaderOptions};
+use crate::indexes::Indexes;
 use crate::remote::link::{Failure, Link};
 use crate::report::Report;
 
@@ -67,6 +69,8 @@ pub(crate) struct ReplicationStream {
     offset: u64,
     unread: Vec<u8>,
     commands: LogCommands,
+    /// What the stream has besides its commands for keys.
+    report: Report,
 }
 
 impl ReplicationStream {
@@ -79,7 +83,38 @@ impl ReplicationStream {
         let position = position.and_then(|(id, offset)| Some((id.to_owned(), offset.parse().ok()?)));
         let (id, offset) =
             position.ok_or_else(|| format!("{} refuses PSYNC: {}", link.address(), line.trim_start_matches('-')))?;
-        Ok(Self { link, id, offset, unread: Vec::new(), commands: LogCommands::default() })
+        Ok(Self { link, id, offset, unread: Vec::new(), commands: LogCommands::default(), report: Report::default() })
+    }
+
+    /// The server's search indexes, as far as the stream was read.
+    pub(crate) fn indexes(&self) -> &Indexes {
+        &self.report.indexes
+    }
+
+    /// Reads the search indexes, which precede the keys in the RDB file, and closes the connection.
+    pub(crate) fn read_only_indexes(mut self) -> Result<Indexes, String> {
+        let (mut left, address) = (self.file_bytes()?, self.link.address().to_owned());
+        let (mut reader, mut indexes) = (FileReader::new(), Indexes::default());
+        loop {
+            match reader.next_item().map_err(|why| format!("the data of {address}, {why}"))? {
+                Some(FileItem::Indexes(commands)) => indexes.apply_stored(commands)?,
+                Some(FileItem::Key(_) | FileItem::End) => return Ok(indexes),
+                Some(_) => (),
+                None if left == 0 => reader.close(),
+                None => {
+                    let bytes = self.link.bytes(left)?;
+                    left -= bytes.len() as u64;
+                    reader.push(&bytes);
+                }
+            }
+        }
+    }
+
+    /// Reads the length that precedes the RDB file.
+    fn file_bytes(&mut self) -> Result<u64, String> {
+        let line = self.link.line()?;
+        let length = line.strip_prefix('$').and_then(|length| length.parse().ok());
+        length.ok_or_else(|| format!("{} sends no data: {line}", self.link.address()))
     }
 
     /// Reads the RDB file of the full resynchronization, and passes its keys to `take` as commands.
@@ -89,9 +124,7 @@ impl ReplicationStream {
         report: &mut Report,
         mut take: impl FnMut(&Batch) -> Result<(), String>,
     ) -> Result<(), String> {
-        let (line, address) = (self.link.line()?, self.link.address().to_owned());
-        let length = line.strip_prefix('$').and_then(|length| length.parse::<u64>().ok());
-        let mut left = length.ok_or_else(|| format!("{address} sends no data: {line}"))?;
+        let (mut left, address) = (self.file_bytes()?, self.link.address().to_owned());
         let (mut reader, mut batch) = (Reader::new(options), Batch::default());
         loop {
             let wants = reader.read(&mut batch, BATCH_BYTES, report);
@@ -100,6 +133,8 @@ impl ReplicationStream {
                     // The stream from a replica continues in the database that the replica's master has selected.
                     let database = report.stream_database.take().and_then(|database| u8::try_from(database).ok());
                     self.commands = LogCommands::new(database.unwrap_or(0));
+                    self.report.indexes = std::mem::take(&mut report.indexes);
+                    self.report.indexes.take_change();
                     return take(&batch);
                 }
                 ReadStatus::BatchFull => {
@@ -140,14 +175,15 @@ impl ReplicationStream {
         if end < self.offset {
             return Err(format!("{} has begun another stream", self.link.address()));
         }
-        let (mut batch, mut report) = (Batch::default(), Report::default());
+        let (mut batch, report) = (Batch::default(), &mut self.report);
         while let left @ 1.. = end.saturating_sub(self.offset + self.unread.len() as u64) {
             self.unread.extend(self.link.bytes(left)?);
-            let taken = self.commands.take(&self.unread, self.offset, &mut batch, usize::MAX, now_ms, &mut report);
+            let taken = self.commands.take(&self.unread, self.offset, &mut batch, usize::MAX, now_ms, report);
             let taken = taken.map_err(|(_, why)| format!("the stream of {}: {why}", self.link.address()))?;
             self.unread.drain(..taken);
             self.offset += taken as u64;
-            changed.everything |= !report.unknown.is_empty();
+            changed.everything |= !std::mem::take(&mut report.unknown).is_empty();
+            changed.has_writes |= report.indexes.take_change().is_some();
             changed.record(&batch);
             batch.clear();
         }

@@ -53,7 +53,7 @@ enum Part<'a> {
 }
 
 impl<'a> Contents<'a> {
-    /// Reads the files, and adds their functions and scripts to `definitions`.
+    /// Reads the files, and adds their functions, scripts and search indexes to `definitions`.
     pub(crate) fn read(
         files: &'a [FileSet],
         options: SourceOptions,
@@ -95,6 +95,7 @@ impl<'a> Contents<'a> {
                 )?;
             }
             contents.report = std::mem::take(&mut source.report);
+            definitions.add_indexes(&std::mem::take(&mut contents.report.indexes))?;
             let part = replay.map_or(Ok(Part::Dump(found)), |replay| contents.finish_log(replay, definitions))?;
             contents.parts.push(part);
         }

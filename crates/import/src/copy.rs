@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use crate::definitions::Definitions;
 use crate::environment::Environment;
+use crate::indexes::transfer;
 use crate::remote::layout::Endpoint;
 use crate::remote::target::Target;
 use crate::remote::writer::{ExistingKeyPolicy, Writer, unchanged};
@@ -92,7 +93,7 @@ struct LiveCopy<'a> {
     keys: KeyCopier<'a>,
     /// The replication streams; `None` if SCAN passes find the changes.
     streams: Option<Streams>,
-    /// The functions and scripts that were sent to the target, and the users that will be sent.
+    /// The functions, scripts and search indexes that were sent to the target, and the users that will be sent.
     definitions: Definitions,
     /// When the masters of the source were checked last.
     checked_ms: u64,
@@ -105,6 +106,7 @@ impl LiveCopy<'_> {
         let definitions = self.read_definitions()?;
         let preflight = checks::preflight(&mut self.origin, &mut self.keys, self.options.is_dry_run)?;
         if self.options.is_dry_run {
+            self.plan_indexes(&definitions)?;
             self.definitions = definitions;
             return Ok(self.summary(preflight));
         }
@@ -201,13 +203,31 @@ impl LiveCopy<'_> {
         let mut definitions =
             Definitions::read(&mut self.origin.masters, &self.keys.files.scripts, self.options.users)?;
         definitions.plan_users(&mut self.keys.writer.target, false, self.options.users)?;
+        match &self.streams {
+            Some(streams) => streams.indexes().try_for_each(|indexes| definitions.add_indexes(indexes))?,
+            None => {
+                for link in &mut self.origin.masters {
+                    let indexes = transfer::read(link, self.origin.endpoint, &mut definitions.left_out)?;
+                    definitions.add_indexes(&indexes)?;
+                }
+            }
+        }
+        definitions.indexes.check(self.options.skips_unsupported)?;
         Ok(definitions)
     }
 
+    /// Returns the commands that update the target's search indexes to those in `next`.
+    fn plan_indexes(&mut self, next: &Definitions) -> Result<Vec<Vec<u8>>, String> {
+        let Writer { target, existing, .. } = &mut self.keys.writer;
+        transfer::plan(target, (next.indexes.catalog(), self.definitions.indexes.catalog()), *existing, &mut Vec::new())
+    }
+
     fn write_code(&mut self, definitions: Definitions) -> Result<(), String> {
+        let indexes = self.plan_indexes(&definitions)?;
         let earlier = std::mem::replace(&mut self.definitions, definitions);
-        self.keys.writer.has_begun |= self.definitions.has_code();
-        self.definitions.write_code(&mut self.keys.writer.target, &earlier, true)
+        self.keys.writer.has_begun |= self.definitions.has_code() || !indexes.is_empty();
+        self.definitions.write_code(&mut self.keys.writer.target, &earlier, true)?;
+        transfer::write(&mut self.keys.writer.target, &indexes)
     }
 
     /// Tells the operator that the initial copy of all keys is complete.
@@ -226,7 +246,7 @@ impl LiveCopy<'_> {
             source_masters: layout.is_cluster.then_some(layout.masters.len()),
             definitions: self.definitions.counts(),
             report: self.keys.report(),
-            left_out: self.definitions.left_out.clone(),
+            left_out: self.definitions.not_copied(),
             is_dry_run: self.options.is_dry_run,
             warnings: surplus(&databases)
                 .filter(|_| !self.options.deletes_others && !self.options.is_dry_run)

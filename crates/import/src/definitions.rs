@@ -1,20 +1,22 @@
-//! The state of a server other than its keys: function libraries, loaded scripts, and users.
+//! The state of a server other than its keys: function libraries, search indexes, loaded scripts, and users.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::files::replay::name_of;
+use crate::indexes::Indexes;
 use crate::remote::info::InfoFields;
 use crate::remote::link::{Failure, Link};
 use crate::remote::target::Target;
 use crate::users::{UserCopy, UserRules};
 
-/// The functions, scripts and users of a source.
+/// The functions, search indexes, scripts and users of a source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Definitions {
     /// The code of each function library, by library name.
     libraries: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Whether the full list of libraries is known. If so, the libraries in files are ignored.
-    has_all_libraries: bool,
+    pub(crate) indexes: Indexes,
+    /// Whether all libraries and indexes are known. If so, those in files are ignored.
+    is_stored: bool,
     scripts: BTreeSet<Vec<u8>>,
     users: UserRules,
     /// Messages that say what is not copied, and why.
@@ -35,21 +37,36 @@ impl Definitions {
         self.users.add_file(file)
     }
 
-    /// Replaces the function libraries by those in a reply to FUNCTION DUMP. An empty payload has no libraries.
+    /// Replaces the function libraries and the search indexes by those that a shard stores ([`rdb::Definitions`]).
     ///
     /// # Errors
     /// If the payload is damaged.
-    pub fn set_libraries(&mut self, payload: &[u8]) -> Result<(), String> {
-        let codes = if payload.is_empty() { Ok(Vec::new()) } else { rdb::restore_libraries(payload) };
-        let codes = codes.map_err(|_| "the libraries of functions are damaged")?;
-        self.libraries = codes.into_iter().map(|code| (name_of(&code).to_vec(), code)).collect();
-        self.has_all_libraries = true;
+    pub fn set_stored(&mut self, payload: &[u8]) -> Result<(), String> {
+        let stored = rdb::Definitions::restore(payload).map_err(|_| "the functions or search indexes are damaged")?;
+        self.indexes = Indexes::new(search::Catalog::load(&stored.indexes).map_err(|why| why.to_string())?);
+        self.libraries = stored.libraries.into_iter().map(|code| (name_of(&code).to_vec(), code)).collect();
+        self.is_stored = true;
         Ok(())
+    }
+
+    /// The commands that create the search indexes, as RESP arrays.
+    pub fn index_commands(&self) -> Vec<Vec<u8>> {
+        self.indexes.catalog().commands()
+    }
+
+    /// Adds the search indexes of one shard. Fails if another shard defines one of them differently.
+    pub(crate) fn add_indexes(&mut self, indexes: &Indexes) -> Result<(), String> {
+        if self.is_stored { Ok(()) } else { self.indexes.add_shard(indexes) }
+    }
+
+    /// What is not copied, and why.
+    pub(crate) fn not_copied(&self) -> Vec<String> {
+        self.indexes.left_out().chain(self.left_out.iter().cloned()).collect()
     }
 
     /// Adds a function library. Fails if a library with the same name has different code.
     pub(crate) fn add_library(&mut self, code: &[u8]) -> Result<(), String> {
-        if self.has_all_libraries {
+        if self.is_stored {
             return Ok(());
         }
         match self.libraries.insert(name_of(code).to_vec(), code.to_vec()) {
@@ -61,9 +78,9 @@ impl Definitions {
         }
     }
 
-    /// How many libraries, scripts and users there are.
-    pub fn counts(&self) -> [usize; 3] {
-        [self.libraries.len(), self.scripts.len(), self.users.count()]
+    /// How many libraries, scripts, users and search indexes there are.
+    pub fn counts(&self) -> [usize; 4] {
+        [self.libraries.len(), self.scripts.len(), self.users.count(), self.indexes.catalog().names().len()]
     }
 
     /// Returns a warning if the copy replaces the user `default`, because the target's clients may then need another
@@ -79,7 +96,7 @@ impl Definitions {
     }
 
     /// Reads the definitions of every master of a running source, because each master of Redis has its own.
-    /// `known_scripts` are the scripts in the source's RDB files.
+    /// `known_scripts` are the scripts in the source's RDB files. The caller adds the search indexes.
     pub(crate) fn read(masters: &mut [Link], known_scripts: &[Vec<u8>], users: UserCopy) -> Result<Self, String> {
         let (mut all, mut unread_scripts) = (Self::default(), 0);
         all.scripts.extend(known_scripts.iter().cloned());
@@ -94,9 +111,6 @@ impl Definitions {
             {
                 unread_scripts = unread_scripts.max(cached);
             }
-        }
-        if let Some(link) = masters.first_mut() {
-            all.left_out.extend(search_indexes(link)?);
         }
         if unread_scripts > 0 {
             all.left_out.push(format!(
@@ -192,64 +206,5 @@ impl Definitions {
     /// step.
     pub(crate) fn write_users(&self, target: &mut Target<'_>) -> Result<(), String> {
         self.users.write(target)
-    }
-}
-
-/// Lists a server's search indexes as report lines, because no index is copied. If they cannot be listed, returns one
-/// line that says why.
-fn search_indexes(link: &mut Link) -> Result<Vec<String>, String> {
-    match link.call(&[b"FT._LIST"]) {
-        Ok(reply) => {
-            let line = |name: &Vec<u8>| format!("the search index {}: Cairn has none", name.escape_ascii());
-            Ok(link.texts(&reply)?.iter().map(line).collect())
-        }
-        // Only a server with the search module knows this command.
-        Err(Failure::Refused(why)) if why.to_ascii_lowercase().contains("unknown command") => Ok(Vec::new()),
-        Err(Failure::Refused(why)) => {
-            Ok(vec![format!("search indexes, if there are any: {} refuses FT._LIST: {why}", link.address())])
-        }
-        Err(Failure::Lost(why)) => Err(why),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::{self, Read, Write};
-
-    use super::*;
-
-    /// A mock server that ignores its input, sends these bytes, and closes.
-    struct Canned(&'static [u8]);
-
-    impl Read for Canned {
-        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-            self.0.read(buffer)
-        }
-    }
-
-    impl Write for Canned {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            Ok(bytes.len())
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
-
-    #[test]
-    fn only_an_unknown_command_means_that_there_are_no_indexes() {
-        let indexes = |reply: &'static str| {
-            let connect = move |_: &str| Ok(Box::new(Canned(reply.as_bytes())) as Box<dyn crate::Stream>);
-            search_indexes(&mut Link::open(&connect, "source", "", b"").unwrap())
-        };
-        assert_eq!(indexes("-ERR unknown command 'FT._LIST', with args beginning with: \r\n"), Ok(Vec::new()));
-        assert_eq!(indexes("*0\r\n"), Ok(Vec::new()));
-        assert_eq!(indexes("*1\r\n+books\r\n").unwrap(), ["the search index books: Cairn has none"]);
-        assert_eq!(
-            indexes("-NOPERM no\r\n").unwrap(),
-            ["search indexes, if there are any: source refuses FT._LIST: NOPERM no"]
-        );
-        assert!(indexes("").is_err() && indexes(":1\r\n").is_err());
     }
 }

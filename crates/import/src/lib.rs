@@ -5,6 +5,7 @@
 //! - `send` copies files, and `contents` iterates over the keys of those files.
 //! - `copy` copies a running server or cluster, and `changes` finds the keys that change there meanwhile.
 //! - `definitions` copies functions, scripts and users, and `users` decides which users the target gets.
+//! - `indexes` follows the search indexes of a source, and creates them in the target.
 //! - `summary` reports how the target compares with the source.
 //!
 //! The modules in `files/` read the files:
@@ -38,6 +39,7 @@ mod definitions;
 mod environment;
 mod error;
 mod files;
+mod indexes;
 mod key_command;
 mod remote;
 mod report;
@@ -57,6 +59,7 @@ pub use files::manifest::Manifest;
 pub use files::reader::{ReadStatus, Reader, ReaderOptions};
 pub use files::replay::Replay;
 pub use files::source::{Source, SourceOptions};
+pub use indexes::Indexes;
 pub use remote::layout::Endpoint;
 pub use remote::link::{Connect, Failure, Link, Stream};
 pub use remote::writer::ExistingKeyPolicy;

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
+use crate::indexes::Indexes;
+
 /// How many skipped keys a report names.
 const LISTED_MAX: usize = 1000;
 /// How many bytes of a key's name a message shows.
@@ -61,6 +63,8 @@ pub struct Report {
     pub unknown: BTreeMap<String, u64>,
     /// The number of function libraries in RDB files.
     pub libraries: u64,
+    /// The search indexes, after all that was read. No batch has commands for them.
+    pub indexes: Indexes,
     /// The scripts in RDB files. Redis writes them up to version 6.2.
     pub scripts: Vec<Vec<u8>>,
     /// The number of commands in append-only files.
@@ -109,8 +113,9 @@ impl Report {
         if unlisted > 0 {
             lines.push(format!("{unlisted} more keys that Cairn cannot load"));
         }
+        lines.extend(self.indexes.left_out());
         for module in self.module_data.keys() {
-            lines.push(format!("data of the module type {module} that belongs to no key: that module is not built in"));
+            lines.push(format!("data of the module type {module} that belongs to no key: Cairn cannot load it"));
         }
         for (name, count) in &self.unknown {
             lines.push(format!("{count} commands {name}: this server does not know them"));

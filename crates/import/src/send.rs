@@ -2,12 +2,13 @@
 //!
 //! 1. Read all files to their end, so that a damaged file changes nothing in the target.
 //! 2. Check that the target accepts writes, has the databases, and can take the users with their permissions. Unless
-//!    existing keys are replaced or kept, the target must have none of the keys.
-//! 3. Write the functions, the scripts and the keys.
+//!    existing keys are replaced or kept, the target must have none of the keys, and no other definition of an index.
+//! 3. Write the functions, the scripts, the search indexes and the keys.
 //! 4. Check that the target has every key, and then create the users.
 
 use std::collections::BTreeMap;
 
+use search::Catalog;
 use slot::{Slot, SlotSet};
 
 use crate::contents::Contents;
@@ -15,6 +16,7 @@ use crate::definitions::Definitions;
 use crate::environment::Environment;
 use crate::files::discovery::FileSet;
 use crate::files::source::SourceOptions;
+use crate::indexes::transfer;
 use crate::key_command::{Effect, KeyName, created, effect, expiry_ms, may_have_expired, show_key};
 use crate::remote::layout::Endpoint;
 use crate::remote::target::Target;
@@ -41,7 +43,7 @@ pub struct SendOptions {
     pub is_dry_run: bool,
 }
 
-/// Copies the keys and functions in `files`, and the scripts and users in `definitions`, to the target at `endpoint`.
+/// Copies the keys, functions and indexes in `files`, and the scripts and users in `definitions`, to the target at `endpoint`.
 ///
 /// # Errors
 /// The text says what went wrong, what was written, and how to continue.
@@ -64,8 +66,10 @@ pub fn send(
         Writer::new(Target::open(endpoint, options.is_direct, environment).map_err(|why| unchanged(&why))?, existing);
     let sent =
         check(&contents, &mut definitions, &mut writer, first_slot, options.is_dry_run).and_then(|mut databases| {
+            let catalogs = (definitions.indexes.catalog(), &Catalog::default());
+            let indexes = transfer::plan(&mut writer.target, catalogs, existing, &mut definitions.left_out)?;
             if !options.is_dry_run {
-                write(&contents, &definitions, &mut writer)?;
+                write(&contents, &definitions, &indexes, &mut writer)?;
                 compare(&contents, &mut writer, &mut databases, environment)?;
                 definitions.write_users(&mut writer.target)?;
             }
@@ -84,7 +88,7 @@ pub fn send(
             .chain(definitions.default_user_warning())
             .collect(),
         report: contents.report,
-        left_out: definitions.left_out,
+        left_out: definitions.not_copied(),
         is_dry_run: options.is_dry_run,
     })
 }
@@ -123,9 +127,15 @@ fn check(
     Ok(databases)
 }
 
-fn write(contents: &Contents<'_>, definitions: &Definitions, writer: &mut Writer<'_>) -> Result<(), String> {
-    writer.has_begun = definitions.has_code();
+fn write(
+    contents: &Contents<'_>,
+    definitions: &Definitions,
+    indexes: &[Vec<u8>],
+    writer: &mut Writer<'_>,
+) -> Result<(), String> {
+    writer.has_begun = definitions.has_code() || !indexes.is_empty();
     definitions.write_code(&mut writer.target, &Definitions::default(), writer.existing != ExistingKeyPolicy::Keep)?;
+    transfer::write(&mut writer.target, indexes)?;
     contents.pass_staged("writing keys", &mut |batch| writer.write(batch))
 }
 

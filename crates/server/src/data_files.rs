@@ -139,6 +139,7 @@ async fn load_files(node: &Node, found: &FileSet, options: SourceOptions) -> any
             tracing::info!("loading {name}: {} of {} bytes", source.read_bytes(), source.total_bytes());
         }
     }
+    loader.set_indexes(source.report.indexes.catalog()).map_err(|why| anyhow!("{name} was not loaded: {why}"))?;
     let keys = loader.finish().await.map_err(|why| stopped(&source, why))?;
     let report = &source.report;
     node.finish_loading(keys.iter().map(|(_, count)| count).sum(), report.expired);
@@ -150,8 +151,10 @@ async fn load_files(node: &Node, found: &FileSet, options: SourceOptions) -> any
 fn log_loaded(name: &Path, keys: &[(u8, u64)], report: &Report, took_ns: u64) {
     let (name, libraries) = (name.display(), report.libraries);
     let functions = if libraries == 0 { String::new() } else { format!(", {libraries} libraries of functions") };
+    let count = report.indexes.catalog().names().len();
+    let indexes = if count == 0 { String::new() } else { format!(", {count} search indexes") };
     tracing::info!(
-        "loaded {name} in {}.{:03} s: keys: {}{functions}. The file is not read again: this server has its own log now",
+        "loaded {name} in {}.{:03} s: keys: {}{functions}{indexes}. The file is not read again: this server has its own log now",
         took_ns / 1_000_000_000,
         took_ns / 1_000_000 % 1000,
         Report::show_keys(keys.iter().copied())

@@ -315,7 +315,7 @@ async fn switch_cluster(reconciler: &Reconciler, joining: &Joining) {
     tasks::spawn(log_replaced(reconciler.clone(), meta, own_functions, local_users));
 }
 
-/// Logs that the node's own function libraries and users were replaced, unless the cluster has the same ones.
+/// Logs that the node's own function libraries, search indexes and users were replaced, unless the cluster has the same ones.
 async fn log_replaced(reconciler: Reconciler, meta: Arc<Meta>, local: Functions, local_users: Arc<Users>) {
     // Wait for a current topology: the cluster's log also has topologies from before this node joined.
     let joined = meta.wait_for(|topology| reconciler.cluster().is_current(topology));
@@ -326,7 +326,7 @@ async fn log_replaced(reconciler: Reconciler, meta: Arc<Meta>, local: Functions,
         tracing::warn!(
             own_version = local.version,
             own_bytes = local.payload.len(),
-            "this node had function libraries of its own: the cluster's libraries have replaced them"
+            "this node had function libraries or search indexes of its own: those of the cluster have replaced them"
         );
     }
 }

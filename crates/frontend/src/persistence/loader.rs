@@ -7,9 +7,12 @@ use control::ControlPlane;
 use keyspace::DATABASE_COUNT;
 use platform::DynClock;
 use resp::{ArgumentRanges, ErrorLine};
-use shard::{Functions, ImportStopped, Importer, Libraries, ReplicaHost as _, RestorePolicy, SEMANTICS_FORMAT, Stage};
+use shard::{
+    Catalog, Functions, ImportStopped, Importer, Libraries, ReplicaHost as _, RestorePolicy, SEMANTICS_FORMAT, Stage,
+};
 
 const OLD_SEMANTICS: &str = "ERR XDELEX, XACKDEL and XIDMPRECORD of Redis 8 need a newer version on some node of the shard, or hold-formats is set";
+const OLD_SEARCH: &str = "search indexes need a newer version on some node of the shard, or hold-formats is set";
 
 /// Runs the commands that create the data. Clients do not see the data before [`Self::finish`] or `follow`.
 pub struct Loader {
@@ -71,6 +74,27 @@ impl Loader {
             }
             None => self.importer.push(database, raw, position),
         }
+        Ok(())
+    }
+
+    /// The search indexes that the loaded data has.
+    pub(crate) fn indexes(&self) -> &Catalog {
+        &self.functions.indexes
+    }
+
+    /// Replaces the search indexes. They are proposed with the functions.
+    ///
+    /// # Errors
+    /// If some replica of the shard could not read them.
+    pub fn set_indexes(&mut self, indexes: &Catalog) -> Result<(), &'static str> {
+        if indexes.commands() == self.functions.indexes.commands() {
+            return Ok(());
+        }
+        if !indexes.is_empty() && !self.control.home().shard.formats.allows(SEMANTICS_FORMAT) {
+            return Err(OLD_SEARCH);
+        }
+        self.functions = self.functions.with_indexes(indexes.clone());
+        self.are_functions_changed = true;
         Ok(())
     }
 

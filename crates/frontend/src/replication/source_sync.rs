@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use import::{Batch, LogCommands, ReadStatus, Reader, ReaderOptions, Report};
+use import::{Batch, Indexes, LogCommands, ReadStatus, Reader, ReaderOptions, Report};
 use keyspace::DATABASE_COUNT;
 use raft::Clock;
 use resp::ArgumentRanges;
@@ -195,6 +195,7 @@ impl Service {
         }
         link.end_transfer(&transfer, reader.behind()).await?;
         loader.applied().await?;
+        loader.set_indexes(report.indexes.catalog()).map_err(|why| SyncError::of_copy(end, why))?;
         report.left_out().iter().for_each(|line| tracing::warn!("not copied: {line}"));
         Ok(report)
     }
@@ -229,6 +230,7 @@ impl Service {
         let (mut commands, mut batch, mut report) = (LogCommands::new(database), Batch::default(), Report::default());
         let (mut unread, mut heard_ns) = (Vec::new(), self.clock.monotonic_ns());
         let mut messages = SourceMessages::default();
+        report.indexes = Indexes::new(loader.indexes().clone());
         loop {
             link.acknowledge(source.progress().offset).await?;
             match tokio::time::timeout(ACKNOWLEDGE_EVERY, link.take(None)).await {
@@ -248,13 +250,14 @@ impl Service {
                     let name = shown(name.as_bytes());
                     return Err(SyncError::Halted(format!("its stream has {name}, which this server does not know")));
                 }
+                let has_new_indexes = self.pass_indexes(&mut report.indexes, &mut loader).map_err(SyncError::Halted)?;
                 messages.read(&unread[..taken]);
                 unread.drain(..taken);
                 offset += taken as u64;
                 // An open transaction is not applied yet, so the position is before its MULTI.
                 let position = commands.position(offset);
                 let (is_drained, published) = (batch.is_empty(), messages.take());
-                if !is_drained || !published.is_empty() {
+                if !is_drained || has_new_indexes || !published.is_empty() {
                     apply_batch(&mut loader, &batch, id, position).await?;
                     batch.clear();
                     self.notifier.subscriber_index.publish_for_source(published).await;
@@ -266,6 +269,15 @@ impl Service {
             }
             heard_ns = self.clock.monotonic_ns();
         }
+    }
+
+    /// Gives the search indexes to the loader if the stream has changed them. Returns whether it has.
+    fn pass_indexes(&self, indexes: &mut Indexes, loader: &mut Loader) -> Result<bool, String> {
+        let Some(catalog) = indexes.take_change() else { return Ok(false) };
+        indexes.check(self.config.current().files.skips_unsupported)?;
+        indexes.take_left_out().iter().for_each(|line| tracing::warn!("not copied: {line}"));
+        loader.set_indexes(&catalog)?;
+        Ok(true)
     }
 }
 

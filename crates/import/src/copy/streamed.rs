@@ -5,6 +5,7 @@ use super::keys::{Depth, KeyCopier};
 use super::origin::Origin;
 use crate::changes::{DirtyKeys, ReplicationStream};
 use crate::files::reader::ReaderOptions;
+use crate::indexes::Indexes;
 use crate::remote::info::InfoFields;
 use crate::remote::link::Link;
 use crate::remote::writer::ExistingKeyPolicy;
@@ -41,6 +42,11 @@ impl Streams {
             streams.0.push(stream);
         }
         Ok(Some(streams))
+    }
+
+    /// The search indexes of each master.
+    pub(super) fn indexes(&self) -> impl Iterator<Item = &Indexes> {
+        self.0.iter().map(ReplicationStream::indexes)
     }
 
     /// Keeps the masters from closing their streams. A stream that has broken is resumed when it is read.

@@ -11,6 +11,7 @@ use crate::batch::Batch;
 use crate::files::absolute::absolute;
 use crate::files::normal::normal;
 use crate::files::unsupported::{LoggedCommand, Unsupported};
+use crate::indexes::Indexes;
 use crate::report::Report;
 
 /// Reads the commands of one file, or of a replication stream.
@@ -20,7 +21,7 @@ pub struct LogCommands {
     database: u8,
     transaction: Option<Transaction>,
     /// How unsupported commands are handled. Set only for a file; the consumer of a replication stream checks
-    /// [`Report::unknown`] itself.
+    /// [`Report::unknown`] and [`Report::indexes`] itself.
     unsupported: Option<Unsupported>,
 }
 
@@ -29,6 +30,8 @@ struct Transaction {
     /// The offset of the MULTI, and the database that was selected there.
     begins: (u64, u8),
     commands: Batch,
+    /// The search indexes after the transaction, if it changes them.
+    indexes: Option<Indexes>,
 }
 
 /// The commands in append-only files and replication streams that change no data.
@@ -123,16 +126,28 @@ impl LogCommands {
             if self.transaction.is_some() {
                 return Err("MULTI within a transaction".to_owned());
             }
-            self.transaction = Some(Transaction { begins: (offset, self.database), commands: Batch::default() });
+            let begins = (offset, self.database);
+            self.transaction = Some(Transaction { begins, commands: Batch::default(), indexes: None });
             return Ok(());
         }
         if name.eq_ignore_ascii_case(b"exec") {
             let mut transaction = self.transaction.take().ok_or("EXEC without MULTI")?;
             batch.append(&mut transaction.commands);
+            if let Some(indexes) = transaction.indexes {
+                report.indexes = indexes;
+            }
             return Ok(());
         }
         if WITHOUT_DATA.iter().any(|about| name.eq_ignore_ascii_case(about)) {
             return Ok(());
+        }
+        if Indexes::are_changed_by(name) {
+            let skips = self.unsupported.is_none_or(|unsupported| unsupported.skips);
+            let indexes = self.indexes(report);
+            return indexes.apply(arguments).and_then(|()| indexes.check(skips));
+        }
+        if name.eq_ignore_ascii_case(b"flushall") || name.eq_ignore_ascii_case(b"flushdb") {
+            self.indexes(report).clear();
         }
         let (normal, mut ranges) = (normal(arguments), ArgumentRanges::default());
         let arguments =
@@ -151,6 +166,14 @@ impl LogCommands {
             None => batch.push_raw(self.database, offset, arguments.raw()),
         }
         Ok(())
+    }
+
+    /// The search indexes that the next command changes. A transaction changes a copy until it ends.
+    fn indexes<'a>(&'a mut self, report: &'a mut Report) -> &'a mut Indexes {
+        match &mut self.transaction {
+            Some(transaction) => transaction.indexes.get_or_insert_with(|| report.indexes.clone()),
+            None => &mut report.indexes,
+        }
     }
 }
 
@@ -210,13 +233,13 @@ mod tests {
             "INCR a",
             "INCR b",
             "EXEC",
-            "FT.CREATE k SCHEMA t TEXT",
+            "FT.DICTADD k word",
         ];
         let bytes = log(&lines);
         for step in [1, 7, 10_000] {
             let (commands, report, open, at) = read(&bytes, step).unwrap();
             assert_eq!(commands, ["0 SET a 1", "3 PEXPIREAT a 2000", "3 INCR a", "3 INCR b"]);
-            assert_eq!((report.commands, report.unknown["FT.CREATE"], open, at), (8, 1, None, bytes.len()));
+            assert_eq!((report.commands, report.unknown["FT.DICTADD"], open, at), (8, 1, None, bytes.len()));
         }
     }
 

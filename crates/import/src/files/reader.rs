@@ -191,6 +191,12 @@ impl Reader {
                     report.libraries += 1;
                     batch.push(0, offset, [&b"FUNCTION"[..], b"LOAD", b"REPLACE", code]);
                 }
+                Some(FileItem::Indexes(commands)) => {
+                    let applied = report.indexes.apply_stored(commands);
+                    applied
+                        .and_then(|()| report.indexes.check(self.options.skips_unsupported))
+                        .map_err(|why| (offset, why))?;
+                }
                 Some(FileItem::Unsupported { expires_at_ms, .. }) if self.options.drops(expires_at_ms) => {
                     report.expired += 1
                 }
@@ -199,7 +205,7 @@ impl Reader {
                     self.options.skip(key, reason.to_owned(), report).map_err(|why| (offset, why))?;
                 }
                 Some(FileItem::ModuleData(module)) if !self.options.skips_unsupported => {
-                    let what = format!("data of the module type {module} that belongs to no key, such as an index");
+                    let what = format!("data of the module type {module} that belongs to no key");
                     return Err((offset, format!("cannot load {what}. {SKIP_HINT}")));
                 }
                 Some(FileItem::ModuleData(module)) => *report.module_data.entry(module.to_owned()).or_default() += 1,

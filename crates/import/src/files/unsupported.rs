@@ -37,7 +37,7 @@ impl Unsupported {
     pub(crate) fn unknown(self, command: &mut LoggedCommand<'_>) -> Result<(), String> {
         let name = String::from_utf8_lossy(command.arguments.name()).to_ascii_uppercase();
         // The commands of the search module name an index, not a key.
-        match command.arguments.get(1).filter(|_| !name.starts_with("FT.")) {
+        match command.arguments.get(1).filter(|_| !name.trim_start_matches('_').starts_with("FT.")) {
             Some(key) => self.skip(command, key, format!("the command {} is not supported", name.escape_debug())),
             None if self.skips => Ok(()),
             None => Err(format!("cannot load the command {}: it is not supported. {SKIP_HINT}", name.escape_debug())),

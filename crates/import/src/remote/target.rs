@@ -146,16 +146,23 @@ impl<'a> Target<'a> {
 
     /// Runs a command without a key on each master, one after the other.
     pub(crate) fn run_everywhere(&mut self, words: &[&[u8]]) -> Result<(), Failure> {
+        self.layout.owning().into_iter().try_for_each(|(master, _)| self.run_on(master, words))
+    }
+
+    /// Runs a command without a key on one of the masters.
+    pub(crate) fn run_once(&mut self, words: &[&[u8]]) -> Result<(), Failure> {
+        self.run_on(self.layout.owner(Slot::FIRST), words)
+    }
+
+    fn run_on(&mut self, master: usize, words: &[&[u8]]) -> Result<(), Failure> {
         let mut batch = Batch::default();
         batch.push(0, 0, words);
         let command = batch.iter().next().expect("just pushed");
-        for (master, _) in self.layout.owning() {
-            let reply = self.run_alone(master, &command, false).and_then(|reply| self.retry(master, &command, reply));
-            if let Value::Error(line) = reply.map_err(Failure::Lost)? {
-                return Err(Failure::Refused(String::from_utf8_lossy(&line).into_owned()));
-            }
+        let reply = self.run_alone(master, &command, false).and_then(|reply| self.retry(master, &command, reply));
+        match reply.map_err(Failure::Lost)? {
+            Value::Error(line) => Err(Failure::Refused(String::from_utf8_lossy(&line).into_owned())),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// Runs commands whose first argument is a key. `on_reply` sees every reply that arrives, also after an error.

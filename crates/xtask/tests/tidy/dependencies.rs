@@ -106,7 +106,13 @@ const ROWS: &[Row] = &[
         libraries: &[],
         pure: true,
     },
-    Row { name: "rdb", uses: &["keyspace", "modules", "array"], tests_use: &[], libraries: &["crc"], pure: true },
+    Row {
+        name: "rdb",
+        uses: &["keyspace", "modules", "array", "resp"],
+        tests_use: &[],
+        libraries: &["crc"],
+        pure: true,
+    },
     Row {
         name: "commands",
         uses: &["keyspace", "module_api", "modules", "rdb", "resp", "slot"],
@@ -117,7 +123,7 @@ const ROWS: &[Row] = &[
     Row { name: "acl", uses: &["commands", "keyspace", "resp"], tests_use: &[], libraries: &["sha2"], pure: true },
     Row {
         name: "import",
-        uses: &["hostport", "acl", "commands", "keyspace", "rdb", "resp", "slot"],
+        uses: &["hostport", "acl", "commands", "keyspace", "rdb", "resp", "search", "slot"],
         tests_use: &[],
         libraries: &[],
         pure: false,

@@ -49,7 +49,7 @@ pub(super) struct Rebuilt {
     pub(super) shards: Vec<RebuiltShard>,
     /// The slots that no shard had.
     pub(super) missing: SlotSet,
-    /// The newest function libraries that any shard has: their version, and their payload.
+    /// The newest function libraries and search indexes that any shard has: their version, and their payload.
     pub(super) functions: (u64, Bytes),
     /// The scripts that SCRIPT LOAD has loaded.
     pub(super) scripts: BTreeSet<Bytes>,

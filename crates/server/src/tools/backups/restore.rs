@@ -115,6 +115,13 @@ fn fetch(store: &Store, backup: &Backup, terminal: &Terminal) -> anyhow::Result<
     Ok(store.download(backup)?)
 }
 
+/// The function libraries and the search indexes at the restored point in time.
+fn stored_definitions(rebuilt: &Rebuilt) -> anyhow::Result<Definitions> {
+    let mut definitions = Definitions::default();
+    definitions.set_stored(&rebuilt.functions.1).map_err(anyhow::Error::msg)?;
+    Ok(definitions)
+}
+
 /// A restore of the shards that were chosen.
 struct Restore<'a> {
     arguments: &'a RestoreArguments,
@@ -216,16 +223,15 @@ impl Restore<'_> {
         Ok([rebuilt.lines(), compared, vec![self.conclusion(&endpoint.address, &rebuilt)]].concat())
     }
 
-    /// Sends the RDB files, the functions, the scripts and the users. Returns lines that compare the target with the
-    /// backup.
+    /// Sends the RDB files, the functions, the search indexes, the scripts and the users. Returns lines that compare
+    /// the target with the backup.
     fn send(
         &self,
         rebuilt: &Rebuilt,
         endpoint: &Endpoint,
         slots: Option<&RangeInclusive<u16>>,
     ) -> anyhow::Result<Vec<String>> {
-        let mut definitions = Definitions::default();
-        definitions.set_libraries(&rebuilt.functions.1).map_err(anyhow::Error::msg)?;
+        let mut definitions = stored_definitions(rebuilt)?;
         rebuilt.scripts.iter().for_each(|body| definitions.add_script(body));
         if !self.arguments.skip_users {
             definitions.add_users(&self.users(rebuilt)?).map_err(anyhow::Error::msg)?;
@@ -266,9 +272,15 @@ impl Restore<'_> {
                 [format!("*3\r\n$6\r\nSCRIPT\r\n$4\r\nLOAD\r\n${}\r\n", body.len()).as_bytes(), body, b"\r\n"].concat(),
             );
         }
+        let indexes = stored_definitions(&rebuilt)?.index_commands().concat();
         let others = [
             ("users.acl", self.users(&rebuilt)?, "users, for aclfile"),
             ("scripts.resp", scripts, "scripts, for redis-cli --pipe"),
+            (
+                "indexes.resp",
+                indexes,
+                "search indexes, which only Cairn reads from the RDB files, for redis-cli --pipe",
+            ),
         ];
         for (name, content, what) in others.into_iter().filter(|(_, content, _)| !content.is_empty()) {
             let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(staging.result().join(name));
@@ -291,7 +303,7 @@ impl Restore<'_> {
         if let Some(shard) = as_it_was {
             self.bootstrap(*shard, &staging.result(), settings)?;
             lines.push(format!(
-                "functions, {} scripts and the users that ACL SETUSER has made are part of it",
+                "functions, search indexes, {} scripts and the users that ACL SETUSER has made are part of it",
                 rebuilt.scripts.len()
             ));
             lines.extend(self.users_of_configuration(&rebuilt)?);
