@@ -65,6 +65,8 @@ fn begin_stage<C: Clock>(turn: &mut Turn<'_, C>, next: &Import) {
     if was_async_loading && matches!(next.stage, Stage::Following { .. }) {
         empty(turn);
         turn.data.keyspace.reveal_importing(&SlotSet::all());
+        // This also rebuilds the search indexes.
+        turn.handle_effects();
         turn.reporting.all_changed();
     }
     if next.number == 0 && next.is_copying() {
