@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use crate::definitions::Definitions;
 use crate::environment::Environment;
-use crate::indexes::transfer;
+use crate::index_transfer;
 use crate::remote::layout::Endpoint;
 use crate::remote::target::Target;
 use crate::remote::writer::{ExistingKeyPolicy, Writer, unchanged};
@@ -207,7 +207,7 @@ impl LiveCopy<'_> {
             Some(streams) => streams.indexes().try_for_each(|indexes| definitions.add_indexes(indexes))?,
             None => {
                 for link in &mut self.origin.masters {
-                    let indexes = transfer::read(link, self.origin.endpoint, &mut definitions.left_out)?;
+                    let indexes = index_transfer::read(link, self.origin.endpoint, &mut definitions.left_out)?;
                     definitions.add_indexes(&indexes)?;
                 }
             }
@@ -219,7 +219,12 @@ impl LiveCopy<'_> {
     /// Returns the commands that update the target's search indexes to those in `next`.
     fn plan_indexes(&mut self, next: &Definitions) -> Result<Vec<Vec<u8>>, String> {
         let Writer { target, existing, .. } = &mut self.keys.writer;
-        transfer::plan(target, (next.indexes.catalog(), self.definitions.indexes.catalog()), *existing, &mut Vec::new())
+        index_transfer::plan(
+            target,
+            (next.indexes.catalog(), self.definitions.indexes.catalog()),
+            *existing,
+            &mut Vec::new(),
+        )
     }
 
     fn write_code(&mut self, definitions: Definitions) -> Result<(), String> {
@@ -227,7 +232,7 @@ impl LiveCopy<'_> {
         let earlier = std::mem::replace(&mut self.definitions, definitions);
         self.keys.writer.has_begun |= self.definitions.has_code() || !indexes.is_empty();
         self.definitions.write_code(&mut self.keys.writer.target, &earlier, true)?;
-        transfer::write(&mut self.keys.writer.target, &indexes)
+        index_transfer::write(&mut self.keys.writer.target, &indexes)
     }
 
     /// Tells the operator that the initial copy of all keys is complete.

@@ -4,6 +4,10 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// The hint at the end of every error about unsupported data.
+pub(crate) const SKIP_HINT: &str = "To load the rest without it, use --skip-unsupported (cairn-admin import) or the \
+                                  directive import-skip-unsupported yes";
+
 /// An error that stops the reading of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImportError {

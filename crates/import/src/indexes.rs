@@ -3,14 +3,12 @@
 //! An index is either loaded whole, or refused with a reason. The commands follow the rules of Redis's replication
 //! stream: one whose change is already made, or whose index is gone, does nothing. So commands may arrive twice.
 
-pub(crate) mod transfer;
-
 use std::collections::BTreeMap;
 
 use resp::{ArgumentRanges, Arguments};
 use search::Catalog;
 
-use crate::report::SKIP_HINT;
+use crate::error::SKIP_HINT;
 
 const DAMAGED: &str = "the definition of a search index is damaged";
 
@@ -128,6 +126,13 @@ impl Indexes {
     fn delete_alias(&mut self, alias: &[u8]) {
         if self.catalog.resolve(alias) != Some(alias) {
             self.catalog.forget(alias);
+        }
+    }
+
+    /// Refuses an index of the source, unless its definition was read.
+    pub(crate) fn refuse_if_unread(&mut self, index: &[u8], why: &str) {
+        if self.catalog.resolve(index).is_none() && !self.refused.contains_key(index) {
+            self.refuse(index, why);
         }
     }
 

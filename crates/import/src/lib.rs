@@ -5,7 +5,7 @@
 //! - `send` copies files, and `contents` iterates over the keys of those files.
 //! - `copy` copies a running server or cluster, and `changes` finds the keys that change there meanwhile.
 //! - `definitions` copies functions, scripts and users, and `users` decides which users the target gets.
-//! - `indexes` follows the search indexes of a source, and creates them in the target.
+//! - `indexes` follows the search indexes of a source, and `index_transfer` creates them in the target.
 //! - `summary` reports how the target compares with the source.
 //!
 //! The modules in `files/` read the files:
@@ -39,6 +39,7 @@ mod definitions;
 mod environment;
 mod error;
 mod files;
+mod index_transfer;
 mod indexes;
 mod key_command;
 mod remote;

@@ -3,15 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
+use crate::error::SKIP_HINT;
 use crate::indexes::Indexes;
 
 /// How many skipped keys a report names.
 const LISTED_MAX: usize = 1000;
 /// How many bytes of a key's name a message shows.
 const NAME_BYTES_MAX: usize = 200;
-/// The hint at the end of every error about unsupported data.
-pub(crate) const SKIP_HINT: &str = "To load the rest without it, use --skip-unsupported (cairn-admin import) or the \
-                                  directive import-skip-unsupported yes";
 
 /// A key that Cairn cannot load.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use crate::definitions::Definitions;
 use crate::environment::Environment;
 use crate::files::discovery::FileSet;
 use crate::files::source::SourceOptions;
-use crate::indexes::transfer;
+use crate::index_transfer;
 use crate::key_command::{Effect, KeyName, created, effect, expiry_ms, may_have_expired, show_key};
 use crate::remote::layout::Endpoint;
 use crate::remote::target::Target;
@@ -67,7 +67,7 @@ pub fn send(
     let sent =
         check(&contents, &mut definitions, &mut writer, first_slot, options.is_dry_run).and_then(|mut databases| {
             let catalogs = (definitions.indexes.catalog(), &Catalog::default());
-            let indexes = transfer::plan(&mut writer.target, catalogs, existing, &mut definitions.left_out)?;
+            let indexes = index_transfer::plan(&mut writer.target, catalogs, existing, &mut definitions.left_out)?;
             if !options.is_dry_run {
                 write(&contents, &definitions, &indexes, &mut writer)?;
                 compare(&contents, &mut writer, &mut databases, environment)?;
@@ -135,7 +135,7 @@ fn write(
 ) -> Result<(), String> {
     writer.has_begun = definitions.has_code() || !indexes.is_empty();
     definitions.write_code(&mut writer.target, &Definitions::default(), writer.existing != ExistingKeyPolicy::Keep)?;
-    transfer::write(&mut writer.target, indexes)?;
+    index_transfer::write(&mut writer.target, indexes)?;
     contents.pass_staged("writing keys", &mut |batch| writer.write(batch))
 }
 

@@ -315,7 +315,7 @@ async fn switch_cluster(reconciler: &Reconciler, joining: &Joining) {
     tasks::spawn(log_replaced(reconciler.clone(), meta, own_functions, local_users));
 }
 
-/// Logs that the node's own function libraries, search indexes and users were replaced, unless the cluster has the same ones.
+/// Logs that the node's own functions, search indexes and users were replaced, unless the cluster has the same ones.
 async fn log_replaced(reconciler: Reconciler, meta: Arc<Meta>, local: Functions, local_users: Arc<Users>) {
     // Wait for a current topology: the cluster's log also has topologies from before this node joined.
     let joined = meta.wait_for(|topology| reconciler.cluster().is_current(topology));

@@ -4,10 +4,11 @@
 use rdb::{FileItem, FileKey, FileReader};
 
 use crate::batch::Batch;
+use crate::error::SKIP_HINT;
 use crate::files::key::push_key;
 use crate::files::log::LogCommands;
 use crate::files::unsupported::Unsupported;
-use crate::report::{Report, SKIP_HINT, SkippedKey, uncount};
+use crate::report::{Report, SkippedKey, uncount};
 
 /// How a file is read.
 #[derive(Clone, Copy, Debug)]

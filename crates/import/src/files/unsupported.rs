@@ -11,7 +11,8 @@ use rdb::PayloadError;
 use resp::Arguments;
 
 use crate::batch::Batch;
-use crate::report::{Report, SKIP_HINT, SkippedKey};
+use crate::error::SKIP_HINT;
+use crate::report::{Report, SkippedKey};
 
 /// The reason reported for a key that is skipped because its value depends on another skipped key.
 const DERIVED: &str = "a command has computed it from a key that was left out";

@@ -5,8 +5,8 @@
 
 use search::Catalog;
 
-use super::Indexes;
 use crate::changes::ReplicationStream;
+use crate::indexes::Indexes;
 use crate::remote::layout::Endpoint;
 use crate::remote::link::{Failure, Link};
 use crate::remote::target::Target;
@@ -36,11 +36,7 @@ fn read_from_file(link: Link, names: &[Vec<u8>]) -> Result<Indexes, String> {
         Ok(stream) => (stream.read_only_indexes()?, "its RDB file has no definition in a known format".to_owned()),
         Err(why) => (Indexes::default(), format!("its definition cannot be read, because {why}")),
     };
-    for name in names {
-        if indexes.catalog.resolve(name).is_none() && !indexes.refused.contains_key(name) {
-            indexes.refuse(name, why.trim_end_matches('.'));
-        }
-    }
+    names.iter().for_each(|name| indexes.refuse_if_unread(name, why.trim_end_matches('.')));
     Ok(indexes)
 }
 
