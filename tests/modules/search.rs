@@ -91,10 +91,38 @@ fn a_cluster_answers_as_one_server_does_while_slots_migrate_and_fails_without_a_
     assert_eq!(proxy.run("FT.INFO items").elements()[9], Value::Integer(200));
     refuses(&mut proxy, CREATE, "Index already exists");
     run_all(&mut proxy, &["MULTI", COUNT]);
-    assert!(proxy.run("EXEC").elements()[0].text().contains("multi sharded"));
+    assert_eq!(proxy.run("EXEC").elements()[0].elements(), [Value::Integer(200)]);
     nodes.list[0].kill();
     nodes.list[1].kill();
     assert!(client.run(COUNT).is_error("CLUSTERDOWN"));
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "a client queries while another writes")]
+fn a_query_sees_no_half_of_a_transaction_or_of_a_change_of_an_alias() {
+    let (nodes, _, mut proxy) = cluster();
+    run_all(&mut proxy, &["FT.CREATE few PREFIX 1 item:1 SCHEMA n NUMERIC", "FT.ALIASADD live few"]);
+    let (is_done, mut client) = (AtomicBool::new(false), nodes.client(2));
+    std::thread::scope(|scope| {
+        let reader = scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                let sum = client.run("FT.AGGREGATE items * GROUPBY 0 REDUCE SUM 1 @n");
+                assert_eq!(sum.elements()[1].elements()[1].text(), "20100", "{sum:?}");
+                let count = total(&mut client, "FT.SEARCH live * LIMIT 0 0");
+                assert!(count == 111 || count == 200, "{count}");
+            }
+        });
+        for number in 2..60 {
+            run_all(&mut proxy, &["MULTI", "HINCRBY item:1 n 7", &format!("HINCRBY item:{number} n -7"), "EXEC"]);
+        }
+        for index in ["items", "few"].repeat(8) {
+            run_all(&mut proxy, &[&format!("FT.ALIASUPDATE live {index}")]);
+        }
+        is_done.store(true, Ordering::Relaxed);
+        assert!(reader.join().is_ok());
+    });
+    run_all(&mut proxy, &["FT.DROPINDEX live DD"]);
+    assert_eq!(total(&mut proxy, COUNT), 89);
 }
 
 #[test]

@@ -47,11 +47,15 @@ fn a_query_has_each_series_once_while_slots_migrate_and_fails_without_a_shard() 
         is_done.store(true, Ordering::Relaxed);
         assert!(reader.join().is_ok() && outcomes.iter().all(|outcome| outcome.0 == 0), "{outcomes:?}");
     });
-    for client in [&mut client, &mut proxy] {
-        let replies = ["MULTI", "TS.QUERYINDEX kind=sensor", "EXEC"].map(|line| client.run(line));
-        assert!(replies[2].elements()[0].text().contains("multi sharded"), "{replies:?}");
-        assert!(client.call(&[b"EVAL", b"return redis.call('TS.QUERYINDEX', 'kind=sensor')", b"0"]).is_error(""));
-    }
+    let transaction = |client: &mut Client| {
+        let [.., replies] = ["MULTI", "TS.QUERYINDEX kind=sensor", "EXEC"].map(|line| client.run(line));
+        [
+            replies.elements()[0].clone(),
+            client.call(&[b"EVAL", b"return redis.call('TS.QUERYINDEX', 'kind=sensor')", b"0"]),
+        ]
+    };
+    assert!(transaction(&mut client).iter().all(|reply| reply.text().contains("multi sharded")));
+    assert_eq!(transaction(&mut proxy), [expected.clone(), expected]);
     nodes.list[0].kill();
     nodes.list[2].kill();
     assert!(client.run("TS.MGET FILTER kind=sensor").is_error("CLUSTERDOWN"));

@@ -13,6 +13,7 @@
 //! Invariant: the result does not depend on how the documents are spread over the shards. The exceptions are the
 //! rounding of SUM, AVG and STDDEV, and errors in rows that a LIMIT would have dropped.
 
+mod arguments;
 mod arrange;
 mod documents;
 mod expression;

@@ -5,8 +5,9 @@
 
 use module_api::{Args, Budget, Error, Outcome};
 
+use crate::arguments::check_properties;
 use crate::limits::STEPS_MAX;
-use crate::step::{Arrange, Step, check_properties};
+use crate::step::{Arrange, Step};
 use crate::{Documents, Rows, merge, shard};
 
 /// The steps of FT.AGGREGATE, in their order.

@@ -3,7 +3,7 @@
 use keyspace::{parse_double, parse_integer};
 use module_api::{Args, Error, Outcome};
 
-use crate::step::{MISSING, NOT_CONVERTIBLE, OUT_OF_BOUNDS, bad_arguments, counted_words, without_at};
+use crate::arguments::{MISSING, NOT_CONVERTIBLE, OUT_OF_BOUNDS, bad_arguments, counted_words, without_at};
 
 const SAMPLE_SIZE_MAX: usize = 1000;
 const RESOLUTION_MAX: usize = 1000;

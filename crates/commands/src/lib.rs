@@ -100,7 +100,7 @@ pub use node::scripting::{ScriptCall, ScriptCommand, ScriptName, ScriptRun, scri
 pub use node::server::{FeedCommand, NodeCommand};
 pub use node::session::SessionCommand;
 pub use node::shard_copy::ShardCopyCommand;
-pub use query::{InPlace, query_part, restrict_query, slots_of_part};
+pub use query::{InPlace, PartHead, is_query_part, query_part, restrict_query};
 pub use run::{merge_parts, run_query, run_read, run_write};
 pub use secrets::{REDACTED, secrets};
 pub use semantics::{depends_on_semantics, payload_needs_v2, replays_wrongly_with_v1, resolve_under};

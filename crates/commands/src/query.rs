@@ -4,11 +4,13 @@
 //! place where a command runs, also a log entry. A client gains nothing by sending one.
 //!
 //! ```text
-//! \0part                        reply with this shard's part: [ the slots served, key, record, key, record ... ]
+//! \0part                        reply with this shard's part: [ head, key, record, key, record ... ]
 //! \0keys \0 pattern \0 ...      read only the keys that match one of these ACL patterns
 //! ```
 //!
 //! A shard that lacks a slot answers only with a part. So a query never passes a part off as the whole result.
+
+use std::time::Duration;
 
 use keyspace::{Context, Keyspace, matches_glob};
 use module_api::{Args, Outcome, Query, QueryHost, Record, Records, Scope};
@@ -34,11 +36,33 @@ pub fn query_part(arguments: Arguments<'_>) -> Vec<u8> {
     with_instruction(arguments, PART)
 }
 
-/// The slots that a shard's part covers; `None` if the reply is no part.
-pub fn slots_of_part(part: &[u8]) -> Option<SlotSet> {
-    // Only the head is parsed, because a part may be large.
-    let slots = part.strip_prefix(b"*")?.split(|byte| *byte == b'\n').nth(2)?;
-    str::from_utf8(slots).ok()?.trim_end().parse().ok()
+/// Whether a query asks for a shard's part.
+pub fn is_query_part(arguments: Arguments<'_>) -> bool {
+    instructions(arguments).any(|word| word == PART)
+}
+
+/// What decides whether the parts of the shards add up to a result.
+pub struct PartHead {
+    /// See [`Records::definition`].
+    pub definition: u64,
+    /// See [`QueryHost::transaction_age`].
+    pub transaction_age: Option<Duration>,
+    /// The slots that the part covers.
+    pub slots: SlotSet,
+}
+
+impl PartHead {
+    /// `None` if the reply is no part.
+    pub fn of(part: &[u8]) -> Option<Self> {
+        // Only the head is parsed, because a part may be large.
+        let line = part.strip_prefix(b"*")?.split(|byte| *byte == b'\n').nth(2)?;
+        let mut words = str::from_utf8(line).ok()?.strip_suffix('\r')?.splitn(3, ' ');
+        Some(Self {
+            definition: words.next()?.parse().ok()?,
+            transaction_age: words.next()?.parse().ok().map(Duration::from_micros),
+            slots: words.next()?.parse().ok()?,
+        })
+    }
 }
 
 /// Runs a query that cannot leave its thread, as in a transaction or a script.
@@ -58,6 +82,10 @@ pub(crate) fn merge(
     host: &dyn QueryHost,
     reply: &mut Reply,
 ) -> Outcome {
+    let mut definitions = parts.iter().filter_map(|part| PartHead::of(part.as_ref())).map(|head| head.definition);
+    if definitions.next().is_some_and(|first| definitions.any(|other| other != first)) {
+        return Err("TRYAGAIN the definition of the index has just changed".into());
+    }
     let parts = parts.iter().map(|part| records_of(part.as_ref())).collect::<Option<Vec<_>>>();
     let records = parts.ok_or("ERR a shard has sent an invalid part of the result")?.into_iter().flatten().collect();
     write(query, arguments, records, host, reply)
@@ -73,7 +101,7 @@ pub(crate) fn run(
 ) -> Outcome {
     let indexed = keyspace.indexed_copy();
     let keyspace = indexed.as_ref().unwrap_or(keyspace);
-    let (is_part, all) = (instructions(arguments).any(|word| word == PART), SlotSet::all());
+    let (is_part, all) = (is_query_part(arguments), SlotSet::all());
     let slots = keyspace.served_slots().filter(|served| **served != all);
     if !is_part && slots.is_some() {
         return Err(ONLY_A_PART.into());
@@ -87,12 +115,13 @@ pub(crate) fn run(
     let scope = Scope { slots, may_read: if restrictions.is_empty() { None } else { Some(&may_read) } };
     let mut records = Records::new(scope, host);
     (query.collect)(keyspace, &mut own_args(arguments), context, &mut records)?;
-    let records = records.into_vec();
+    let (definition, records) = (records.definition.get(), records.into_vec());
     if !is_part {
         return write(query, arguments, records, host, reply);
     }
     reply.array(1 + 2 * records.len());
-    reply.bulk(slots.unwrap_or(&all).to_string());
+    let age_us = host.transaction_age().map_or_else(|| "-".to_owned(), |age| age.as_micros().to_string());
+    reply.bulk(format!("{definition} {age_us} {}", slots.unwrap_or(&all)));
     records.iter().flat_map(|record| [&record.key, &record.bytes]).for_each(|bytes| reply.bulk(bytes));
     Ok(())
 }

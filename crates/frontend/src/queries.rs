@@ -1,26 +1,17 @@
 //! What all sessions share to run queries: the threads for slow ones, and the cursors.
 
+pub(crate) mod attempt;
 mod cursors;
 
-use std::cell::Cell;
 use std::sync::Arc;
 
-use commands::{Cursor, QueryHost, QueryOutcome};
 use platform::tasks::Spawner;
-use raft::Clock;
 use tokio::sync::Semaphore;
 
-use crate::client::registry::Client;
-use crate::service::Service;
 use cursors::Cursors;
 
 /// The most queries that run on threads of their own. Further slow queries wait for their turn.
 const THREADS_MAX: usize = 8;
-/// The steps of its budget that a query may take under the shard's lock: about a millisecond.
-const BRIEF_STEPS_MAX: u64 = 50_000;
-
-pub(crate) const TIMED_OUT: &str =
-    "SEARCH_TIMEOUT Timeout limit was reached: narrow the query, or raise its TIMEOUT or search-timeout";
 
 pub(crate) struct NodeQueries {
     pub(crate) threads: Spawner,
@@ -32,66 +23,5 @@ pub(crate) struct NodeQueries {
 impl NodeQueries {
     pub(crate) fn new(threads: Spawner) -> Self {
         Self { threads, turns: Arc::new(Semaphore::new(THREADS_MAX)), cursors: Cursors::default() }
-    }
-}
-
-/// Why a query has failed, if it may succeed in another attempt.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Retry {
-    /// It is too slow for the connection's thread.
-    OnThread,
-    /// Its index is being built, and it has time left.
-    Later,
-}
-
-/// One attempt at a client's query.
-pub(crate) struct Attempt<'a> {
-    node: &'a Service,
-    client: &'a Client,
-    /// When the first attempt began, by the monotonic clock.
-    began_ns: u64,
-    /// Whether the attempt holds the shard's lock.
-    is_brief: bool,
-    pub(crate) retry: Cell<Option<Retry>>,
-}
-
-impl<'a> Attempt<'a> {
-    /// An attempt that ends after about a millisecond.
-    pub(crate) fn brief(node: &'a Service, client: &'a Client, began_ns: u64) -> Self {
-        Self { is_brief: true, ..Self::until_timeout(node, client, began_ns) }
-    }
-
-    pub(crate) fn until_timeout(node: &'a Service, client: &'a Client, began_ns: u64) -> Self {
-        Self { node, client, began_ns, is_brief: false, retry: Cell::new(None) }
-    }
-
-    fn has_time(&self, timeout_ms: Option<u64>) -> bool {
-        let timeout_ms = timeout_ms.unwrap_or_else(|| self.node.config.current().search_timeout_ms);
-        (timeout_ms == 0 || self.elapsed_ms() < timeout_ms as f64) && !self.client.is_killed()
-    }
-}
-
-impl QueryHost for Attempt<'_> {
-    fn check(&self, steps: u64, timeout_ms: Option<u64>) -> QueryOutcome {
-        match self.is_brief {
-            true if steps <= BRIEF_STEPS_MAX => return Ok(()),
-            true => self.retry.set(Some(Retry::OnThread)),
-            false if self.has_time(timeout_ms) => return Ok(()),
-            false => (),
-        }
-        Err(TIMED_OUT.into())
-    }
-
-    fn elapsed_ms(&self) -> f64 {
-        self.node.clock.monotonic_ns().saturating_sub(self.began_ns) as f64 / 1e6
-    }
-
-    fn await_index(&self, timeout_ms: Option<u64>) {
-        self.retry.set(self.has_time(timeout_ms).then_some(Retry::Later));
-    }
-
-    fn open_cursor(&self, cursor: Box<dyn Cursor>, idle_ms: u64) -> QueryOutcome<i64> {
-        let (user, now_ns) = (self.client.summary.lock().user.to_vec(), self.node.clock.monotonic_ns());
-        Ok(self.node.queries.cursors.open(cursor, user, idle_ms, now_ns, self.node.control.random.next_u64())?)
     }
 }

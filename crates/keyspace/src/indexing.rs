@@ -63,6 +63,8 @@ impl ScanPosition {
 pub(crate) struct Indexing {
     indexes: Option<Box<dyn SecondaryIndexes>>,
     changes: Option<Box<IndexChanges>>,
+    /// How often the indexes were updated.
+    update_count: u64,
     /// Set while [`Keyspace::with_importing`] has exchanged the databases.
     pub(crate) is_swapped: bool,
 }
@@ -83,7 +85,7 @@ impl Indexing {
 
     pub(crate) fn frozen(&self) -> Self {
         let indexes = self.indexes.as_ref().map(|indexes| indexes.frozen());
-        Self { indexes, changes: self.changes.clone(), is_swapped: false }
+        Self { indexes, changes: self.changes.clone(), ..Self::default() }
     }
 }
 
@@ -96,6 +98,11 @@ impl Keyspace {
     /// Whether there are secondary indexes.
     pub fn has_indexes(&self) -> bool {
         self.indexing.indexes.is_some()
+    }
+
+    /// A number that rises when a key with the prefix of an index changes.
+    pub fn index_update_count(&self) -> u64 {
+        self.indexing.update_count
     }
 
     /// A copy whose indexes also have the changes that may still be undone. `None` if there are no such changes.
@@ -131,6 +138,7 @@ impl Keyspace {
         changes.keys.sort_unstable();
         changes.keys.dedup();
         let garbage = indexes.update(self, &changes);
+        self.indexing.update_count += 1;
         self.effects.indexes.extend(garbage);
         self.indexing.indexes = Some(indexes);
     }

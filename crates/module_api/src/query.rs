@@ -3,6 +3,9 @@
 //! Each shard collects a [`Record`] for each of its keys that matches. The node that the client has asked gathers the
 //! records of all shards, and writes the reply. A server without a cluster does both steps itself.
 
+use std::cell::Cell;
+use std::time::Duration;
+
 use keyspace::{Context, Keyspace};
 use resp::Reply;
 use slot::{Slot, SlotSet};
@@ -40,6 +43,11 @@ pub trait QueryHost {
     /// How long the query has run.
     fn elapsed_ms(&self) -> f64 {
         0.0
+    }
+
+    /// How long ago a transaction across shards has last changed an index of this shard.
+    fn transaction_age(&self) -> Option<Duration> {
+        None
     }
 
     /// Records that the query fails only because its index is being built. The node may run the query again.
@@ -90,6 +98,9 @@ pub struct Records<'a> {
     pub scope: Scope<'a>,
     /// The node.
     pub host: &'a dyn QueryHost,
+    /// Identifies what the query has read besides keys, such as the definition of an index. Only the records of shards
+    /// with the same number may be merged.
+    pub definition: Cell<u64>,
     records: Vec<Record>,
     byte_count: usize,
 }
@@ -97,7 +108,7 @@ pub struct Records<'a> {
 impl<'a> Records<'a> {
     /// No records.
     pub fn new(scope: Scope<'a>, host: &'a dyn QueryHost) -> Self {
-        Self { scope, host, records: Vec::new(), byte_count: 0 }
+        Self { scope, host, definition: Cell::new(0), records: Vec::new(), byte_count: 0 }
     }
 
     /// Adds a record for a key, unless the shard does not serve the key. Fails if the user may not read the key.

@@ -167,7 +167,10 @@ pub(crate) fn lowercase<'a>(text: impl Into<Cow<'a, [u8]>>) -> Cow<'a, [u8]> {
     }
     let mut lower = Vec::with_capacity(text.len());
     for chunk in text.utf8_chunks() {
-        lower.extend(chunk.valid().chars().flat_map(char::to_lowercase).collect::<String>().into_bytes());
+        // Greek has two forms of the small sigma.
+        let folded =
+            chunk.valid().chars().flat_map(char::to_lowercase).map(|small| if small == 'ς' { 'σ' } else { small });
+        lower.extend(folded.collect::<String>().into_bytes());
         lower.extend(chunk.invalid());
     }
     lower.into()
@@ -185,6 +188,7 @@ mod tests {
         assert!(DEFAULT_STOP_WORDS.is_sorted());
         assert_eq!(Language::default().indexed_stem(b"running").as_deref(), Some(&b"run"[..]));
         assert_eq!(Language::parse(b"German").unwrap().stem("häuser".as_bytes()), &b"haus"[..]);
+        assert_eq!(lowercase("ΟΔΟΣ".as_bytes()), lowercase("οδος".as_bytes()));
         assert_eq!(lowercase(&b"A\xffB"[..]), &b"a\xffb"[..]);
     }
 }

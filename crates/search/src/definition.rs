@@ -42,6 +42,8 @@ impl KeyType {
 pub(crate) struct Definition {
     /// FT.CREATE as a RESP array. Two definitions are the same if their commands are.
     pub(crate) command: Vec<u8>,
+    /// A hash of the command.
+    pub(crate) fingerprint: u64,
     pub(crate) name: Vec<u8>,
     pub(crate) key_type: KeyType,
     pub(crate) prefixes: Vec<Vec<u8>>,
@@ -82,7 +84,7 @@ impl Definition {
         while !args.is_empty() {
             definition.add(Field::parse(&mut args, definition.key_type, definition.text_weights.len())?)?;
         }
-        Ok(Self { command, ..definition })
+        Ok(Self { fingerprint: keyspace::murmur64(&command, 0), command, ..definition })
     }
 
     fn parse_options(&mut self, args: &mut Args<'_>) -> Outcome {

@@ -190,6 +190,8 @@ pub struct Shard {
     /// The start time of the slow script that apply is running, by the monotonic clock; 0 if there is none. The script
     /// holds the data lock until it ends.
     pub(crate) slow_script_since_ns: Arc<AtomicU64>,
+    /// When a transaction across shards has last changed a search index, by the monotonic clock; 0 if none has.
+    indexed_transaction_ns: AtomicU64,
     /// Copies of the keyspace's revision and of the log's clock, readable without the data lock.
     pub revision: AtomicU64,
     pub(crate) clock_ms: AtomicU64,
@@ -299,6 +301,7 @@ impl Shard {
             open_databases: AtomicU8::new(ALL_DATABASES),
             closing: AtomicBool::new(false),
             slow_script_since_ns: Arc::default(),
+            indexed_transaction_ns: AtomicU64::new(0),
             revision: AtomicU64::new(0),
             clock_ms: AtomicU64::new(0),
             serves_any: AtomicBool::new(!in_cluster),

@@ -296,6 +296,8 @@ impl<C: Clock> Apply<C> {
         let mut data = Data { keyspace, fence, scripts, migrations, import, feed, transactions };
         data.publish_fence();
         data.define_indexes();
+        // The snapshot may contain one.
+        self.shard.record_indexed_transaction(self.clock.monotonic_ns());
         let old = std::mem::replace(&mut *self.shard.data.write(), data);
         self.shard.renew_interest();
         self.shard.report_all_changed();

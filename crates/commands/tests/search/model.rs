@@ -32,7 +32,7 @@ impl Document {
                 .flat_map(|text| text.split(", "))
                 .map(move |word| (field, word.to_lowercase()))
         };
-        of("t").chain(of("u")).filter(|(_, word)| word != "the").collect()
+        of("t").chain([("gap", String::new())]).chain(of("u")).filter(|(_, word)| word != "the").collect()
     }
 }
 
@@ -100,8 +100,11 @@ impl Filter {
     pub(crate) fn matches(&self, document: &Document) -> bool {
         let words = document.words();
         let positions = |wanted: &Option<&str>, test: &dyn Fn(&str, &str) -> bool| -> Vec<usize> {
-            let passes =
-                |at: &usize| wanted.is_none_or(|wanted| wanted == words[*at].0) && test(words[*at].0, &words[*at].1);
+            let passes = |at: &usize| {
+                words[*at].0 != "gap"
+                    && wanted.is_none_or(|wanted| wanted == words[*at].0)
+                    && test(words[*at].0, &words[*at].1)
+            };
             (0..words.len()).filter(passes).collect()
         };
         let has = |field, test: &dyn Fn(&str, &str) -> bool| !positions(field, test).is_empty();

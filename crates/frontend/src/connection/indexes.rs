@@ -18,6 +18,7 @@ const LISTED_KEYS: usize = 200_000;
 const DELETED_KEYS: usize = 1000;
 
 const NEEDS_UPGRADE: &str = "ERR search needs a newer version on some node, or hold-formats is set";
+const CHANGED: &str = "ERR another client has changed the index while its documents were deleted";
 const NOT_DELETABLE: &str = "NOPERM this user may not delete all documents of the index";
 
 /// `Err` has the encoded error reply.
@@ -72,10 +73,14 @@ impl Connection {
         if !self.session.proxy.is_proxy_client() && self.io.node.control.cluster().is_none() {
             self.session.replica.shard.refusal().map_or(Ok(()), |why| Err(error(why.error())))?;
         }
+        let definition = self.definition_of(index).await?;
+        // An alias may move to another index meanwhile.
+        let index = definition.get(1).and_then(Value::as_bytes).unwrap_or(index);
         let count = LISTED_KEYS.to_string();
         let search = [b"FT.SEARCH", index, b"*", b"NOCONTENT", b"TIMEOUT", b"0", b"LIMIT", b"0", count.as_bytes()];
         loop {
             let found = value_of(self.session.call_shards(&search, plan_query, Effect::None).await)?;
+            self.check_unchanged(index, &definition).await?;
             let keys: Vec<&[u8]> = elements(&found).collect();
             let deletions: Vec<Vec<&[u8]>> =
                 keys.chunks(DELETED_KEYS).map(|keys| [&[&b"DEL"[..]], keys].concat()).collect();
@@ -86,9 +91,21 @@ impl Connection {
                 value_of(self.session.call_shards(words, split, Effect::Stored).await)?;
             }
             if keys.len() < LISTED_KEYS {
+                self.check_unchanged(index, &definition).await?;
                 return self.change_catalog(&[b"FT.DROPINDEX", index]).await;
             }
         }
+    }
+
+    /// The name, the options, the rules and the fields of an index, as FT.INFO has them.
+    async fn definition_of(&mut self, index: &[u8]) -> Step<Vec<Value>> {
+        let info = value_of(self.session.call_shards(&[b"FT.INFO", index], plan_query, Effect::None).await)?;
+        let Value::Array(fields) = info else { return Err(error(CHANGED)) };
+        Ok(fields.into_iter().take(8).collect())
+    }
+
+    async fn check_unchanged(&mut self, index: &[u8], definition: &[Value]) -> Step {
+        (self.definition_of(index).await? == definition).then_some(()).ok_or_else(|| error(CHANGED))
     }
 
     fn may_run(&self, words: &[&[u8]]) -> bool {

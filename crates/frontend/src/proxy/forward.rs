@@ -16,6 +16,7 @@
 //! later commands for other shards wait for it.
 
 mod coordinate;
+mod query;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ use super::request_ids::Dialect;
 use super::transaction::Work;
 use crate::client::registry::{Client, ClientContext};
 use crate::error_reply::MASTERDOWN;
-use crate::queries::Attempt;
+use crate::queries::attempt::Attempt;
 use crate::service::Service;
 
 const SELECT_IN_TRANSACTION: &str =
@@ -110,6 +111,7 @@ impl Forwarder {
         let began_ns = self.node.clock.monotonic_ns();
         let needs_shards = self.forward_queue.items.iter().any(|item| !item.works_without_shards());
         let patience = &Patience::new(if needs_shards { self.timeout } else { self.timeout.min(INFO_TIMEOUT) });
+        let mut query_began = Instant::now();
         loop {
             let begun = Instant::now();
             let mut round = match self.forward_queue.items.iter().position(|item| !item.is_answered()) {
@@ -118,11 +120,8 @@ impl Forwarder {
                 }
                 _ => self.round(patience).await,
             };
-            if let [query] = &mut self.forward_queue.items[..]
-                && query.spec.is_query()
-                && query.restart_incomplete_query(self.node.control.shard_map().as_ref())
-            {
-                round.has_progressed = false;
+            if matches!(&self.forward_queue.items[..], [query] if query.spec.is_query()) {
+                round.has_progressed &= !Box::pin(self.check_query(&mut query_began)).await;
             }
             if self.forward_queue.is_answered() {
                 break;

@@ -142,40 +142,6 @@ impl QueuedForward {
         }
     }
 
-    /// Plans a query again if its parts cannot add up to the whole result: the shards have changed, or a slot has
-    /// migrated between the reads of two shards. Returns whether replies were dropped.
-    pub(super) fn restart_incomplete_query(&mut self, shard_map: Option<&ShardMap>) -> bool {
-        let Merge::Query(raw) = &self.plan.merge else { return false };
-        let has_failed = self.replies.iter().flatten().any(|reply| reply.starts_with(b"-"));
-        if self.is_answered() && (has_failed || self.covers_each_slot_once(shard_map)) {
-            return false;
-        }
-        let mut ranges = ArgumentRanges::default();
-        let arguments = parse_stored(raw, &mut ranges).expect("it was written as a command");
-        let renewed = shard_map.map(|map| Plan::of_query(arguments, map)).filter(|plan| *plan != self.plan);
-        if !self.is_answered() && renewed.is_none() {
-            return false;
-        }
-        if let Some(plan) = renewed {
-            self.plan = plan;
-        }
-        self.replies = vec![None; self.plan.parts.len()];
-        true
-    }
-
-    fn covers_each_slot_once(&self, shard_map: Option<&ShardMap>) -> bool {
-        let mut covered = slot::SlotSet::new();
-        for reply in self.replies.iter().flatten() {
-            let Some(slots) = commands::slots_of_part(reply).filter(|slots| !covered.overlaps(slots)) else {
-                return false;
-            };
-            covered.union_with(&slots);
-        }
-        covered == slot::SlotSet::all()
-            || shard_map
-                .is_some_and(|map| Slot::all().all(|slot| covered.contains(slot) || map.shard_of(slot).is_none()))
-    }
-
     /// Makes a new plan if the command has not run, because its slots may now be on different shards. `passed` is how
     /// long the last attempt took; it is subtracted from the timeout of a blocking command.
     pub(super) fn plan_again(&mut self, shard_map: &ShardMap, passed: Duration, protocol: Protocol, splits: bool) {

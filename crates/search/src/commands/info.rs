@@ -63,7 +63,7 @@ struct FieldState {
 fn collect(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records: &mut Records<'_>) -> Outcome {
     let name = args.bytes()?;
     args.end()?;
-    let (entry, scope) = (find(keyspace, context, name)?, records.scope);
+    let (entry, scope) = (find((keyspace, context, records), name)?, records.scope);
     let check = |steps, timeout_ms| records.host.check(steps, timeout_ms);
     let (index, budget, now_ms) = (&entry.index, &Budget::new(&check), context.wall_ms);
     let built_bytes = &Cell::new(0);
@@ -101,9 +101,7 @@ fn write(_: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &mut Re
     let (mut progress, mut figures) = (1.0_f64, [0; Figure::Keys as usize + 1]);
     let mut fields = vec![FieldState::default(); definition.fields.len()];
     for mut part in records.iter().map(PartReader::new) {
-        if part.text()? != command {
-            return Err("TRYAGAIN the definition of the index has just changed".into());
-        }
+        part.text()?;
         progress = progress.min(part.number()?);
         figures.iter_mut().try_for_each(|sum| part.count().map(|figure| *sum += figure))?;
         for field in &mut fields {

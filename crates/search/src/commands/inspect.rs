@@ -66,7 +66,7 @@ fn write_tags(_: &mut Args<'_>, records: &[Record], _: &dyn QueryHost, reply: &m
 
 fn collect_lines(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records: &mut Records<'_>) -> Outcome {
     let (request, mut part) = (Request::parse(args)?, PartWriter::default());
-    let definition = &find(keyspace, context, request.index)?.index.definition;
+    let definition = &find((keyspace, context, records), request.index)?.index.definition;
     let lines = explain(&request.query(definition)?, definition, request.options.language(definition));
     lines.iter().for_each(|line| part.text(line));
     records.push(part.into_record())

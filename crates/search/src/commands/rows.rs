@@ -9,7 +9,6 @@ use module_api::Outcome;
 
 use super::part::{PartReader, PartWriter};
 use crate::definition::{Field, KeyType, Location};
-use crate::error::invalid_part;
 use crate::execution::{Hit, Searcher};
 use crate::index::{DocumentId, ValueIndex};
 use crate::query::VectorQuery;
@@ -98,7 +97,6 @@ impl<'a> Loader<'a> {
 }
 
 /// A column that a pipeline has asked for.
-#[derive(Clone, PartialEq, Eq)]
 struct Heading {
     name: String,
     is_loaded: bool,
@@ -198,34 +196,32 @@ pub(super) struct SentRow {
 /// Rows from all shards.
 #[derive(Default)]
 pub(super) struct MergedRows {
-    headings: Option<Vec<Heading>>,
+    headings: Vec<Heading>,
     yielded: Vec<String>,
     /// In their default order.
     pub(super) rows: Vec<SentRow>,
 }
 
 impl MergedRows {
-    /// Reads the head of a part.
+    /// Reads the head of a part. It is the same in all parts.
     pub(super) fn read_headings(&mut self, part: &mut PartReader<'_>) -> Outcome {
         let headings = part.list(|part| {
             Ok(Heading { name: part.name()?, is_loaded: part.count()? == 1, is_sortable: part.count()? == 1 })
         })?;
         self.yielded = part.list(PartReader::name)?;
-        match *self.headings.get_or_insert_with(|| headings.clone()) == headings {
-            true => Ok(()),
-            false => Err("TRYAGAIN the definition of the index has just changed".into()),
-        }
+        self.headings = headings;
+        Ok(())
     }
 
     pub(super) fn read_row(&self, part: &mut PartReader<'_>) -> Outcome<SentRow> {
-        let (rank, headings) = (part.text()?.to_vec(), self.headings.as_ref().ok_or_else(invalid_part)?);
-        let values = headings.iter().map(|_| part.optional()).collect::<Outcome<_>>()?;
+        let rank = part.text()?.to_vec();
+        let values = self.headings.iter().map(|_| part.optional()).collect::<Outcome<_>>()?;
         Ok(SentRow { rank, values, all_fields: part.fields()? })
     }
 
     /// Sets a property that only the merge can compute.
     pub(super) fn set(&self, row: &mut SentRow, name: &str, number: Option<f64>) {
-        let columns = self.headings.iter().flatten().zip(&mut row.values);
+        let columns = self.headings.iter().zip(&mut row.values);
         columns.filter(|(heading, _)| heading.name == name).for_each(|(_, value)| *value = number.map(Value::Number));
     }
 }
@@ -236,7 +232,7 @@ impl Documents for MergedRows {
     }
 
     fn column(&mut self, name: &str, is_loaded: bool) -> Option<Column> {
-        let mut headings = self.headings.iter().flatten().enumerate();
+        let mut headings = self.headings.iter().enumerate();
         let (id, heading) = headings.find(|(_, heading)| heading.name == name && heading.is_loaded == is_loaded)?;
         Some(Column { id, is_sortable: heading.is_sortable })
     }

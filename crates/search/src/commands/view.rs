@@ -15,9 +15,14 @@ use crate::indexes::{Entry, Indexes};
 const REINDEX_STEPS: usize = 1000;
 
 /// The index with this name or alias, complete or not.
-pub(super) fn find<'a>(keyspace: &'a Keyspace, context: &Context, name: &[u8]) -> Outcome<&'a Entry> {
+pub(super) fn find<'a>(
+    (keyspace, context, records): (&'a Keyspace, &Context, &Records<'_>),
+    name: &[u8],
+) -> Outcome<&'a Entry> {
     // Indexes cover database 0, as in Redis.
-    Indexes::find(keyspace, name).ok().filter(|_| context.database == 0).ok_or_else(|| no_index(name))
+    let entry = Indexes::find(keyspace, name).ok().filter(|_| context.database == 0).ok_or_else(|| no_index(name))?;
+    records.definition.set(entry.index.definition.fingerprint);
+    Ok(entry)
 }
 
 /// The share of the keys that the scan of an index has visited.
@@ -32,7 +37,7 @@ pub(super) fn with_searcher<T>(
     options: &QueryOptions<'_>,
     run: impl FnOnce(Searcher<'_>, &Context) -> Outcome<T>,
 ) -> Outcome<T> {
-    let entry = find(keyspace, context, name)?;
+    let entry = find((keyspace, context, records), name)?;
     if entry.build.is_some() {
         records.host.await_index(options.timeout_ms);
         let (name, percent) = (shown(name), (100.0 * progress(keyspace, entry)).floor());

@@ -19,6 +19,8 @@ use crate::source::{FieldValues, Unfit};
 const STEM_MARK: u8 = 0;
 /// The distance between the positions of two values of one JSON field.
 const MULTI_VALUE_GAP: u32 = 100;
+/// The distance between the positions of two fields, so that no phrase spans them.
+const FIELD_GAP: u32 = 2;
 const FIELD_BITS: u32 = FieldMask::BITS.ilog2();
 const POSITION_MAX: u32 = u32::MAX >> FIELD_BITS;
 /// The weight of a stem, relative to its word.
@@ -108,7 +110,7 @@ impl<'a> Words<'a> {
         for (field, values) in definition.fields.iter().zip(values).filter(|(field, _)| field.is_indexed) {
             let (FieldKind::Text { number, .. }, FieldValues::Texts(texts)) = (field.kind, values) else { continue };
             for (at, text) in texts.iter().enumerate() {
-                position += if at == 0 { 0 } else { MULTI_VALUE_GAP - 1 };
+                position += if at == 0 { FIELD_GAP - 1 } else { MULTI_VALUE_GAP - 1 };
                 let empty = (text.is_empty() && field.indexes_empty).then(Cow::default);
                 for word in tokens(text, &definition.stop_words).map(|token| token.word).chain(empty) {
                     position += 1;

@@ -13,6 +13,17 @@ use crate::transaction::step::LogStep;
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl Shard {
+    /// How long ago a transaction across shards has last changed a search index on this replica.
+    pub fn indexed_transaction_age(&self, now_ns: u64) -> Option<Duration> {
+        let at_ns = Some(self.indexed_transaction_ns.load(Ordering::Relaxed)).filter(|at_ns| *at_ns > 0)?;
+        Some(Duration::from_nanos(now_ns.saturating_sub(at_ns)))
+    }
+
+    /// Call it before a query can see the change.
+    pub(crate) fn record_indexed_transaction(&self, now_ns: u64) {
+        self.indexed_transaction_ns.store(now_ns.max(1), Ordering::Relaxed);
+    }
+
     /// Stages a step, and ensures that the time of its entry is not before `after_ms`.
     pub fn stage_step(&self, step: &LogStep, after_ms: u64, staged: &mut Staged) {
         let of_part = match step {

@@ -83,6 +83,7 @@ fn record<C: Clock>(turn: &Turn<'_, C>, id: TransactionId, step: impl FnOnce() -
 /// Runs the writes of a committed part, as they ran in its workspace.
 fn run_writes<C: Clock>(turn: &mut Turn<'_, C>, part: &Part) -> Applied {
     let (settings, mut ranges, mut reply) = (*turn.data.settings(), ArgumentRanges::default(), turn.unread_reply());
+    let index_update_count = turn.data.index_update_count();
     turn.data.set_settings(Settings { hash_key: settings.hash_key, ..part.settings });
     for (seed, write) in &part.writes {
         let (spec, arguments) = write.parse(&mut ranges).ok_or(UNKNOWN)?;
@@ -100,5 +101,8 @@ fn run_writes<C: Clock>(turn: &mut Turn<'_, C>, part: &Part) -> Applied {
         reply.clear();
     }
     turn.data.set_settings(settings);
+    if turn.data.index_update_count() != index_update_count {
+        turn.shard.record_indexed_transaction(turn.clock.monotonic_ns());
+    }
     Ok(())
 }

@@ -31,13 +31,13 @@ const KNOWN: &[(&str, &str)] = &[
         "command_line/backups command_line/import command_line/sentinel_file directives/allowed \
          directives/audit directives/ciphers directives/data_files directives/encodings directives/eviction \
          directives/feed directives/ignored directives/listeners directives/location directives/notifications \
-         directives/observability directives/ports directives/replication directives/sentinel directives/tls \
-         load params rewrite settings table users warnings words",
+         directives/observability directives/ports directives/replication directives/search directives/sentinel \
+         directives/tls load params rewrite settings table users warnings words",
     ),
     // The keyspace knows every type of value, and values are edited through the keyspace.
     (
         "keyspace",
-        "changes/edit changes/effects keyspace layout/database layout/fetch layout/part layout/record \
+        "changes/edit changes/effects indexing keyspace layout/database layout/fetch layout/part layout/record \
          layout/records layout/span snapshot/frozen structures/big values/big_string values/collection \
          values/set values/sorted_set values/strings",
     ),

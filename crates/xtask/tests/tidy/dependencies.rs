@@ -116,7 +116,7 @@ const ROWS: &[Row] = &[
     Row {
         name: "commands",
         uses: &["keyspace", "module_api", "modules", "rdb", "resp", "slot"],
-        tests_use: &[],
+        tests_use: &["search"],
         libraries: &["sha1"],
         pure: true,
     },

@@ -8,6 +8,7 @@ use topology::ShardId;
 use super::attempt::Attempt;
 use super::command::{Command, each_command, encode};
 use super::{Stop, moves, split, streams, values};
+use crate::proxy::merge::Merge;
 use crate::proxy::plan::{self, Destination};
 use crate::proxy::queue::error;
 
@@ -71,6 +72,9 @@ pub(super) async fn execute_on_data(attempt: &mut Attempt<'_, '_>, command: Comm
     if commands::uses_all_keys(spec) {
         return run_on_all_keys(attempt, command).await;
     }
+    if spec.is_query() {
+        return run_query(attempt, command).await;
+    }
     if command.keys().next().is_none() {
         return Ok(command.reply_without_keys(attempt));
     }
@@ -108,6 +112,23 @@ async fn run_on_all_keys(attempt: &mut Attempt<'_, '_>, command: Command<'_>) ->
     let replies: Vec<Bytes> = plan.parts.iter().map(of_part).collect();
     let seed = attempt.sender.node.control.random.next_u64();
     Ok(encode(command.operation, |reply| plan.merge.write(&replies, seed, reply)))
+}
+
+/// Runs a query on all shards. If the query asks for parts, the reply is the array of them.
+async fn run_query(attempt: &mut Attempt<'_, '_>, command: Command<'_>) -> Result<Bytes, Stop> {
+    if !attempt.used.is_all {
+        return Err(Stop::NeedsAllKeys);
+    }
+    let part = Operation { raw: commands::query_part(command.arguments).into(), ..command.operation.clone() };
+    let operations = attempt.shard_map.shards().into_iter().map(|shard| (shard, part.clone())).collect();
+    let parts = attempt.run(operations).await?;
+    Ok(encode(command.operation, |reply| match commands::is_query_part(command.arguments) {
+        true => {
+            reply.array(parts.len());
+            parts.iter().for_each(|part| reply.raw(part));
+        }
+        false => Merge::Query(command.arguments.raw().to_vec()).write(&parts, 0, reply),
+    }))
 }
 
 #[cfg(test)]

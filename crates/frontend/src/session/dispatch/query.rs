@@ -11,7 +11,7 @@ use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply};
 use tokio::sync::oneshot;
 
-use crate::queries::{Attempt, Retry};
+use crate::queries::attempt::{Attempt, Retry};
 use crate::session::{Deferred, Exchange, Next, Session};
 
 /// A query with everything that it needs to run on another thread.
@@ -35,7 +35,7 @@ impl Session {
     ) -> Option<Next> {
         let mark = reply.mark();
         let began_ns = self.awaits_index_since_ns.unwrap_or_else(|| self.node.clock.monotonic_ns());
-        let attempt = Attempt::brief(&self.node, &self.client, began_ns);
+        let attempt = Attempt::brief(&self.node, &self.client, began_ns).on(&self.replica.shard);
         commands::run_query(spec, keyspace, arguments, context, &attempt, reply);
         let retry = attempt.retry.get()?;
         reply.rollback(mark);
@@ -59,11 +59,13 @@ impl Session {
     pub(crate) async fn finish_query(&self, query: SlowQuery, exchange: &mut Exchange) {
         let turn = Arc::clone(&self.node.queries.turns).acquire_owned().await;
         let (node, client, protocol) = (Arc::clone(&self.node), Arc::clone(&self.client), exchange.reply.protocol());
+        let shard = Arc::clone(&self.replica.shard);
         let (done, ended) = oneshot::channel();
         let run = async move {
             let (SlowQuery { spec, raw, keyspace, context, began_ns }, mut ranges) = (query, ArgumentRanges::default());
             let arguments = resp::parse_stored(&raw, &mut ranges).expect("it was a command that decoded");
-            let (attempt, mut reply) = (Attempt::until_timeout(&node, &client, began_ns), Reply::new(protocol));
+            let (attempt, mut reply) =
+                (Attempt::until_timeout(&node, &client, began_ns).on(&shard), Reply::new(protocol));
             commands::run_query(spec, &keyspace, arguments, &context, &attempt, &mut reply);
             // The client may have gone.
             drop((done.send(reply), turn));

@@ -92,6 +92,7 @@ impl Session {
         transaction.is_about_all_keys()
             || transaction.proposed().any(|(spec, raw)| match spec.name {
                 "SWAPDB" => true,
+                _ if spec.is_query() => true,
                 "SORT" | "SORT_RO" => sorts_by_keys_elsewhere(stored(raw, &mut ranges)).is_some(),
                 _ => tracks_reads && matches!(spec.handler, Handler::Script(_)),
             })
