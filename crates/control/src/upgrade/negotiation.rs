@@ -145,7 +145,7 @@ pub(crate) async fn forbids_joining(node: &ControlPlane, topology: &Topology, jo
     let said = formats_in(ask(node.transport()?, joiner, &Request::Formats).await)?;
     (said.reads.topology < topology.format()).then(|| {
         format!(
-            "the cluster has functions or users, which the node's version does not know: it needs Cairn {CAIRN_VERSION} or later"
+            "the cluster has functions, users or search indexes, which the node's version does not know: it needs Cairn {CAIRN_VERSION} or later"
         )
     })
 }

@@ -8,14 +8,15 @@
 //! ```
 //!
 //! Each value has exactly one encoding; other bytes are rejected. A batch is written in the oldest format that can
-//! express all its changes. That is format 4 for a recovery, format 3 if any change is about users, migrations or hosts,
-//! and format 2 if any is about functions. Otherwise it is format 1, which Cairn 0.1.0 reads.
+//! express all its changes. That is format 4 for a recovery or search indexes, format 3 if any change is about users,
+//! migrations or hosts, and format 2 if any is about functions. Otherwise it is format 1, which Cairn 0.1.0 reads.
 
 use std::fmt;
 
 use super::{Change, Joiner, Setting};
 use crate::codec::{
-    FIRST_FORMAT, Reader, WITH_FUNCTIONS, WITH_RECOVERIES, WITH_USERS_AND_MIGRATIONS, Writer, split_format,
+    FIRST_FORMAT, Reader, WITH_FUNCTIONS, WITH_RECOVERIES, WITH_USERS_AND_MIGRATIONS, Writer, has_search_indexes,
+    split_format,
 };
 use crate::{
     Endpoint, MigrationResult, MigrationSide, NewMigration, OperationKind, OperationState, Replica, ReplicaId, Standing,
@@ -52,7 +53,10 @@ impl std::error::Error for DecodeError {}
 /// The format in which [`encode_batch`] writes these commands: the oldest one that can express all their changes.
 pub fn batch_format<C: AsRef<[Change]>>(commands: &[C]) -> u8 {
     let newest = commands.iter().flat_map(AsRef::as_ref).map(kind).max();
+    let defines_indexes =
+        |change: &Change| matches!(change, Change::SetFunctions { payload, .. } if has_search_indexes(payload));
     match newest {
+        _ if commands.iter().flat_map(AsRef::as_ref).any(defines_indexes) => WITH_RECOVERIES,
         Some(newest) if newest > LAST_KIND_WITHOUT_RECOVERIES => WITH_RECOVERIES,
         Some(newest) if newest > LAST_KIND_WITHOUT_USERS => WITH_USERS_AND_MIGRATIONS,
         Some(newest) if newest > LAST_KIND_WITHOUT_FUNCTIONS => WITH_FUNCTIONS,

@@ -74,6 +74,14 @@ mod tests {
     }
 
     #[test]
+    fn search_indexes_need_a_format_that_no_earlier_release_reads() {
+        let (mut topology, change) = (single(1), set(1, &[250, 0]));
+        topology.apply(&change).unwrap();
+        assert_eq!((topology.format(), crate::batch_format(&[[change]])), (4, 4));
+        assert_eq!(Topology::decode(&topology.encode()).unwrap().functions(), topology.functions());
+    }
+
+    #[test]
     fn too_many_bytes_are_refused() {
         let mut topology = single(1);
         assert_eq!(topology.apply(&set(1, &vec![0; FUNCTIONS_BYTES_MAX + 1])), Err(Refusal::FunctionsTooLarge));
