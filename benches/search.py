@@ -16,7 +16,7 @@ from typing import Any
 import hnswlib  # type: ignore[import-not-found, import-untyped, unused-ignore]
 import numpy
 
-from servers import Server, command, started
+from servers import Server, command, p99, started
 
 DIMENSIONS = 384
 QUERY_COUNT = 2000
@@ -53,16 +53,20 @@ def pipelined(server: Server, commands: list[bytes]) -> tuple[float, bytes]:
         return time.monotonic() - start, bytes(replies)
 
 
-def wait_until_idle(server: Server, field: str) -> tuple[float, float, float]:
-    """Waits until a field of INFO is 0. Returns the seconds, and the longest GET and SET meanwhile in ms."""
-    start, longest = time.monotonic(), [0.0, 0.0]
+def wait_until_idle(server: Server, field: str) -> str:
+    """Waits until a field of INFO is 0. Says how long that took, and how long GET and SET took meanwhile."""
+    start = time.monotonic()
+    times: dict[str, list[float]] = {"GET probe": [0.0], "SET probe 1": [0.0]}
     while server.client.info("search")[field]:
-        for at in [0, 1] * 50:
+        for line in list(times) * 50:
             before = time.monotonic()
-            server.client.execute_command(*[("GET", "probe"), ("SET", "probe", "1")][at])
-            longest[at] = max(longest[at], 1000 * (time.monotonic() - before))
+            server.client.execute_command(*line.split())
+            times[line].append(1000 * (time.monotonic() - before))
             time.sleep(0.002)
-    return time.monotonic() - start, longest[0], longest[1]
+    delays = [
+        f"{line[:3]}: 99 % within {p99(all_ms):.1f} ms, at most {max(all_ms):.1f} ms" for line, all_ms in times.items()
+    ]
+    return f"{time.monotonic() - start:.0f} s ({'; '.join(delays)})"
 
 
 def cairn_searcher(server: Server, vectors: Any, queries: Any) -> Searcher:
@@ -70,10 +74,15 @@ def cairn_searcher(server: Server, vectors: Any, queries: Any) -> Searcher:
     field = f"v VECTOR HNSW 6 TYPE FLOAT32 DIM {DIMENSIONS} DISTANCE_METRIC COSINE"
     server.client.execute_command(*words(f"FT.CREATE vectors PREFIX 1 v: SCHEMA {field}"))
     wait_until_idle(server, "search_indexes_building")
-    print("linking the vectors: {:.0f} s, longest GET {:.1f} ms, longest SET {:.1f} ms".format(*wait_until_idle(server, "search_vectors_waiting")))
+    print("linking the vectors:", wait_until_idle(server, "search_vectors_waiting"))
 
     def search(ef: int) -> tuple[float, list[list[int]]]:
-        head = (b"FT.SEARCH", b"vectors", b"*=>[KNN 10 @v $q EF_RUNTIME %d AS d]" % ef, *words("NOCONTENT SORTBY d DIALECT 2 PARAMS 2 q"))
+        head = (
+            b"FT.SEARCH",
+            b"vectors",
+            b"*=>[KNN 10 @v $q EF_RUNTIME %d AS d]" % ef,
+            *words("NOCONTENT SORTBY d DIALECT 2 PARAMS 2 q"),
+        )
         seconds, replies = pipelined(server, [command(*head, query.tobytes()) for query in queries])
         keys = [int(line[2:]) for line in replies.split(b"\r\n") if line.startswith(b"v:")]
         return seconds, [keys[at : at + 10] for at in range(0, len(keys), 10)]
@@ -104,11 +113,16 @@ def measure_vectors(program: pathlib.Path, count: int) -> None:
 
     with started(program, *FLAGS) as server:
         sides = {"Cairn": cairn_searcher(server, vectors, queries), "hnswlib": hnswlib_searcher(vectors, queries)}
-        efs = {name: next(ef for ef in range(10, 1000, 2) if recall(search, ef) >= RECALL_MIN) for name, search in sides.items()}
+        efs = {
+            name: next(ef for ef in range(10, 1000, 2) if recall(search, ef) >= RECALL_MIN)
+            for name, search in sides.items()
+        }
         rounds = [{name: QUERY_COUNT / search(efs[name])[0] for name, search in sides.items()} for _ in range(ROUNDS)]
         for name, search in sides.items():
             rate = statistics.median(one[name] for one in rounds)
-            print(f"{name}: recall {recall(search, efs[name]):.3f} at EF_RUNTIME {efs[name]}, {rate:,.0f} queries a second")
+            print(
+                f"{name}: recall {recall(search, efs[name]):.3f} at EF_RUNTIME {efs[name]}, {rate:,.0f} queries a second"
+            )
         ratios = [one["Cairn"] / one["hnswlib"] for one in rounds]
         print(f"ratio: {statistics.median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f})")
 
@@ -117,19 +131,25 @@ def documents(count: int) -> Iterator[bytes]:
     source = random.Random(1)
     for at in range(count):
         title = " ".join(f"w{int(source.paretovariate(0.4)) % 50_000}" for _ in range(8))
-        yield command(*words(f"HSET d:{at} shop s{source.randrange(100)} price {source.random() * count} title"), title.encode())
+        yield command(
+            *words(f"HSET d:{at} shop s{source.randrange(100)} price {source.random() * count} title"), title.encode()
+        )
 
 
 def measure_documents(program: pathlib.Path, count: int) -> None:
     with started(program, *FLAGS) as server:
         server.load(documents(count))
+        # The load ends with a snapshot, which would delay clients too.
+        time.sleep(count / 100_000)
         before = server.client.info("memory")["allocator_allocated"]
         server.client.execute_command(*words("FT.CREATE shop PREFIX 1 d: SCHEMA shop TAG price NUMERIC title TEXT"))
-        built = "{:.1f} s, longest GET {:.1f} ms, longest SET {:.1f} ms".format(*wait_until_idle(server, "search_indexes_building"))
+        built = wait_until_idle(server, "search_indexes_building")
         index_bytes = server.client.info("memory")["allocator_allocated"] - before
         # The tag and the range each match 10,000 of a million documents.
         starts = random.Random(2).choices(range(count - 10_000), k=500)
-        queries = [command(b"FT.SEARCH", b"shop", b"@shop:{s%d} @price:[%d %d]" % (at % 100, at, at + 10_000)) for at in starts]
+        queries = [
+            command(b"FT.SEARCH", b"shop", b"@shop:{s%d} @price:[%d %d]" % (at % 100, at, at + 10_000)) for at in starts
+        ]
         times = sorted(1000 * pipelined(server, [query])[0] for query in queries)
         print(f"{count:,} documents: built in {built}; {index_bytes / count:.0f} bytes of index for each")
         print(f"a query that matches a hundred: median {times[250]:.2f} ms, 99 % within {times[495]:.2f} ms")

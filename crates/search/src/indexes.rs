@@ -20,10 +20,10 @@ use crate::index::{Index, ValueIndex};
 use crate::vector::GraphChange;
 
 /// A step of background work ends after this many keys, or after values of this size.
-const STEP_KEYS: usize = 64;
-const STEP_BYTES: usize = 16 << 10;
+const STEP_KEYS: usize = 16;
+const STEP_BYTES: usize = 4 << 10;
 /// A new index of a keyspace with few keys gets its first steps at once, so that a transaction can use it.
-const FIRST_STEPS: usize = 8;
+const FIRST_STEPS: usize = 32;
 
 /// The scan that builds an index.
 #[derive(Clone, Copy)]

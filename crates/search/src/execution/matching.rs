@@ -253,6 +253,13 @@ impl<'a> Searcher<'a> {
             Some(few) if index.is_single_valued() && few.len() < ids.len() as u64 / 2 => {
                 self.filter(few, |id| Ok(index.value(id).is_some_and(|value| range.contains(&value)))).map(Cow::Owned)
             }
+            // Plain bits answer many lookups much faster than a compressed bitmap does.
+            Some(some) if ids.len() > self.index.id_count() as usize / 1024 && some.len() < 8 * ids.len() as u64 => {
+                self.budget.spend(ids.len() / 4)?;
+                let mut bits = vec![0_u64; self.index.id_count().div_ceil(64) as usize];
+                some.iter().for_each(|id| bits[id as usize / 64] |= 1 << (id % 64));
+                Ok(Cow::Owned(bitmap(ids.filter(|id| bits[*id as usize / 64] >> (id % 64) & 1 == 1).collect())))
+            }
             _ => {
                 self.budget.spend(ids.len() / 2)?;
                 Ok(Cow::Owned(bitmap(ids.filter(|id| within.is_none_or(|within| within.contains(*id))).collect())))

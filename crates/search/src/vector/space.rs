@@ -36,8 +36,9 @@ impl Metric {
 /// A vector of a [`Space`]. It is cheap to clone. Vectors are equal if their bits are, and their order is arbitrary.
 #[derive(Clone)]
 pub(crate) struct Vector {
-    /// The sketch, if the space has sketches, and then the elements.
     bytes: Arc<[u8]>,
+    /// Empty unless the space has sketches. It is an allocation of its own, so that sketches lie close together.
+    sketch: Arc<[u8]>,
     /// Spares most comparisons a read of the bytes.
     hash: u32,
     /// The Euclidean length.
@@ -98,9 +99,8 @@ impl Space {
             _ => (blob.into(), dot_product(self.element_type, blob, blob).sqrt() as f32),
         };
         let hash = murmur64(&bytes, 0) as u32;
-        let bytes =
-            if self.sketch_bytes() == 0 { bytes } else { [&sketch::encode(&bytes)[..], &bytes].concat().into() };
-        Some(Vector { bytes, hash, norm })
+        let sketch = if self.sketch_bytes() == 0 { Arc::default() } else { sketch::encode(&bytes).into() };
+        Some(Vector { bytes, sketch, hash, norm })
     }
 
     /// Rounds numbers to the element type. `None` if their count is wrong.
@@ -140,7 +140,7 @@ impl Space {
 
     /// The heap memory of one vector.
     pub(super) fn allocated_bytes(&self) -> usize {
-        self.vector_bytes() + size_of::<[usize; 2]>()
+        self.vector_bytes() + 2 * size_of::<[usize; 2]>()
     }
 
     fn sketch_bytes(&self) -> usize {
@@ -189,11 +189,11 @@ impl hnsw::Space for Space {
     }
 
     fn elements<'a>(&self, vector: &'a Vector) -> &'a [u8] {
-        &vector.bytes[self.sketch_bytes()..]
+        &vector.bytes
     }
 
     fn sketch<'a>(&self, vector: &'a Vector) -> &'a [u8] {
-        &vector.bytes[..self.sketch_bytes()]
+        &vector.sketch
     }
 }
 
