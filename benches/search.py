@@ -15,7 +15,6 @@ from typing import Any
 
 import hnswlib  # type: ignore[import-not-found, import-untyped, unused-ignore]
 import numpy
-
 from servers import Server, command, p99, started
 
 DIMENSIONS = 384
@@ -120,9 +119,7 @@ def measure_vectors(program: pathlib.Path, count: int) -> None:
         rounds = [{name: QUERY_COUNT / search(efs[name])[0] for name, search in sides.items()} for _ in range(ROUNDS)]
         for name, search in sides.items():
             rate = statistics.median(one[name] for one in rounds)
-            print(
-                f"{name}: recall {recall(search, efs[name]):.3f} at EF_RUNTIME {efs[name]}, {rate:,.0f} queries a second"
-            )
+            print(f"{name}: recall {recall(search, efs[name]):.3f} at EF_RUNTIME {efs[name]}, {rate:,.0f} queries/s")
         ratios = [one["Cairn"] / one["hnswlib"] for one in rounds]
         print(f"ratio: {statistics.median(ratios):.2f} ({min(ratios):.2f}–{max(ratios):.2f})")
 
