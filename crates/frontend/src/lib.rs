@@ -49,6 +49,7 @@ mod persistence;
 mod proxy;
 mod pubsub;
 mod queries;
+mod query_attempt;
 mod replication;
 mod routing;
 mod scripts;

@@ -1,6 +1,5 @@
 //! What all sessions share to run queries: the threads for slow ones, and the cursors.
 
-pub(crate) mod attempt;
 mod cursors;
 
 use std::sync::Arc;

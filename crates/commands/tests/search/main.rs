@@ -193,7 +193,7 @@ fn every_query_finds_what_a_scan_finds() {
         test.client.index_steps = 0;
         test.run(&format!("FT.CREATE i PREFIX 1 d: {SCHEMA}"));
         for round in 0..if seed == 0 { 30 } else { 120 } {
-            test.client.index_steps = test.random.below(2);
+            test.client.index_steps = 4 * test.random.below(2);
             (0..4).for_each(|_| test.write());
             match test.random.below(8) {
                 0 => test.migrate(),

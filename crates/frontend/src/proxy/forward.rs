@@ -44,7 +44,7 @@ use super::request_ids::Dialect;
 use super::transaction::Work;
 use crate::client::registry::{Client, ClientContext};
 use crate::error_reply::MASTERDOWN;
-use crate::queries::attempt::Attempt;
+use crate::query_attempt::Attempt;
 use crate::service::Service;
 
 const SELECT_IN_TRANSACTION: &str =

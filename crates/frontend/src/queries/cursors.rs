@@ -31,7 +31,7 @@ pub(crate) struct Cursors(Mutex<BTreeMap<i64, OpenCursor>>);
 
 impl Cursors {
     /// The id derives from `random`, so that the id of another node or of an earlier process finds no cursor.
-    pub(super) fn open(
+    pub(crate) fn open(
         &self,
         rows: Box<dyn Cursor>,
         user: Vec<u8>,

@@ -250,7 +250,7 @@ impl Service {
                     let name = shown(name.as_bytes());
                     return Err(SyncError::Halted(format!("its stream has {name}, which this server does not know")));
                 }
-                let has_new_indexes = self.pass_indexes(&mut report.indexes, &mut loader).map_err(SyncError::Halted)?;
+                let has_new_indexes = self.pass_indexes(&mut report.indexes, &mut loader)?;
                 messages.read(&unread[..taken]);
                 unread.drain(..taken);
                 offset += taken as u64;
@@ -272,11 +272,11 @@ impl Service {
     }
 
     /// Gives the search indexes to the loader if the stream has changed them. Returns whether it has.
-    fn pass_indexes(&self, indexes: &mut Indexes, loader: &mut Loader) -> Result<bool, String> {
+    fn pass_indexes(&self, indexes: &mut Indexes, loader: &mut Loader) -> Result<bool, SyncError> {
         let Some(catalog) = indexes.take_change() else { return Ok(false) };
-        indexes.check(self.config.current().files.skips_unsupported)?;
+        indexes.check(self.config.current().files.skips_unsupported).map_err(SyncError::Halted)?;
         indexes.take_left_out().iter().for_each(|line| tracing::warn!("not copied: {line}"));
-        loader.set_indexes(&catalog)?;
+        loader.set_indexes(&catalog).map_err(|why| SyncError::Halted(why.to_owned()))?;
         Ok(true)
     }
 }

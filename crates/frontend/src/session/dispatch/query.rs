@@ -11,7 +11,7 @@ use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply};
 use tokio::sync::oneshot;
 
-use crate::queries::attempt::{Attempt, Retry};
+use crate::query_attempt::{Attempt, Retry};
 use crate::session::{Deferred, Exchange, Next, Session};
 
 /// A query with everything that it needs to run on another thread.
