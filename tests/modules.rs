@@ -3,6 +3,7 @@
 mod arrays_and_vectors;
 mod every_type;
 mod json;
+mod loaded;
 mod probabilistic;
 mod search;
 mod search_copies;

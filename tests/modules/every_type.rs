@@ -59,14 +59,14 @@ impl Sample {
     }
 }
 
-fn admin(line: &str) -> Command {
+pub(super) fn admin(line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_cairn-admin"));
     command.args(line.split(' '));
     command
 }
 
 #[track_caller]
-fn admin_does(line: &str) {
+pub(super) fn admin_does(line: &str) {
     let output = admin(line).output().expect("it is built");
     assert!(output.status.success(), "{line}: {output:?}");
 }

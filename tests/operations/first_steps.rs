@@ -1,4 +1,4 @@
-//! Follows the README and the tutorial as a reader does: in one shell, from the top of the page to its end.
+//! Follows the README and the tutorials as a reader does: in one shell, from the top of the page to its end.
 //!
 //! An `sh` block runs as a whole and must succeed. In a `console` block, a line that begins with `$ ` is a command, and
 //! the lines below it must appear in its output, in that order. Ids and timestamps may differ, and `...` stands for
@@ -39,6 +39,11 @@ fn the_commands_of_the_readme_print_what_it_shows() {
 #[test]
 fn the_commands_of_the_tutorial_print_what_it_shows() {
     follow("docs/tutorial.md");
+}
+
+#[test]
+fn the_commands_of_the_page_on_modules_print_what_it_shows() {
+    follow("docs/modules.md");
 }
 
 fn follow(page: &str) {
@@ -125,6 +130,8 @@ impl Shell {
         let binaries = Path::new(CAIRN).parent().expect("it lies in a folder");
         fs::create_dir(directory.join("target")).expect("it is writable");
         std::os::unix::fs::symlink(binaries, directory.join("target/release")).expect("it is writable");
+        std::os::unix::fs::symlink(concat!(env!("CARGO_MANIFEST_DIR"), "/docs"), directory.join("docs"))
+            .expect("it is writable");
         let mut command = network.command("bash");
         // With FAKETTY, redis-cli formats replies as it does in a terminal.
         command.env("FAKETTY", "1").env("TMPDIR", directory.path()).env("RESULTS", directory.path());

@@ -40,11 +40,12 @@ impl CommandSet {
 }
 
 /// What an ACL check needs to know about a row of the command table.
-pub(crate) struct Row {
-    pub(crate) spec: &'static Spec,
-    /// The command's bit in a [`CommandSet`].
+#[derive(Clone, Copy)]
+pub(crate) struct Row<'a> {
+    pub(crate) spec: &'a Spec,
+    /// The command's bit in a [`CommandSet`]. The command of a loaded module has none.
     pub(crate) number: usize,
-    /// Whether every user may call the command: AUTH, HELLO, QUIT, RESET.
+    /// Whether every user may call the command: AUTH, HELLO, QUIT, RESET, and what only the server itself sends.
     pub(crate) is_always_allowed: bool,
     pub(crate) has_subcommands: bool,
     /// Whether the command has keys. Channels are not keys.
@@ -56,7 +57,7 @@ pub(crate) struct Row {
 /// The ACL data of every command, and the members of every category.
 pub(crate) struct Catalog {
     /// One element for each row of the command table, indexed by the row number.
-    rows: Vec<Row>,
+    rows: Vec<Row<'static>>,
     /// The commands of each ACL category, indexed like [`commands::categories`].
     categories: Vec<CommandSet>,
     /// All commands.
@@ -71,7 +72,7 @@ pub(crate) fn catalog() -> &'static Catalog {
 
 impl Catalog {
     fn new() -> Self {
-        let rows: Vec<Row> = commands::rows().enumerate().map(|(number, spec)| Row::new(number, spec)).collect();
+        let rows: Vec<_> = commands::rows().enumerate().map(|(number, spec)| Row::new(number, spec)).collect();
         assert!(rows.len() <= WORD_COUNT * 64, "a set has a bit for each of {} commands", rows.len());
         let mut catalog = Self { rows, categories: Vec::new(), all: CommandSet::EMPTY };
         catalog.categories = commands::categories().map(|category| catalog.members(category)).collect();
@@ -90,18 +91,20 @@ impl Catalog {
     }
 
     /// Looks up the ACL data of a command.
-    pub(crate) fn row(&self, spec: &Spec) -> &Row {
-        &self.rows[commands::row_number(spec).number]
+    #[inline]
+    pub(crate) fn row<'a>(&self, spec: &'a Spec) -> Row<'a> {
+        let number = commands::row_number(spec).number;
+        self.rows.get(number).copied().unwrap_or_else(|| Row::new(number, spec))
     }
 
     /// The rows that have a permission of their own: all except the subcommands of DEBUG.
-    pub(crate) fn commands(&self) -> impl Iterator<Item = &Row> {
+    pub(crate) fn commands(&self) -> impl Iterator<Item = &Row<'static>> {
         self.rows.iter().filter(|row| row.spec.container_name() != Some(ONE_COMMAND))
     }
 
-    /// Finds a command, or a subcommand written as `container|name`. The lookup ignores case.
-    pub(crate) fn find(&self, name: &[u8]) -> Option<&Row> {
-        let row = self.row(commands::lookup(name)?);
+    /// Finds a built-in command, or a subcommand written as `container|name`. The lookup ignores case.
+    pub(crate) fn find(&self, name: &[u8]) -> Option<&Row<'static>> {
+        let row = &self.rows[commands::row_number(commands::lookup(name)?).number];
         (row.spec.container_name() != Some(ONE_COMMAND)).then_some(row)
     }
 
@@ -112,7 +115,7 @@ impl Catalog {
     }
 
     /// Builds the set of a command and its subcommands.
-    pub(crate) fn with_subcommands(&self, row: &Row) -> CommandSet {
+    pub(crate) fn with_subcommands(&self, row: &Row<'_>) -> CommandSet {
         let mut set = CommandSet::EMPTY;
         set.insert(row.number);
         if row.has_subcommands {
@@ -121,13 +124,13 @@ impl Catalog {
         set
     }
 
-    pub(crate) fn subcommands(&self, container: &Row) -> impl Iterator<Item = &Row> {
+    pub(crate) fn subcommands(&self, container: &Row<'_>) -> impl Iterator<Item = &Row<'static>> {
         self.rows.iter().filter(|row| row.spec.container_name() == Some(container.spec.name))
     }
 }
 
-impl Row {
-    fn new(own_number: usize, spec: &'static Spec) -> Self {
+impl<'a> Row<'a> {
+    fn new(own_number: usize, spec: &'a Spec) -> Self {
         let is_part = spec.container_name() == Some(ONE_COMMAND);
         let whole = if is_part { commands::lookup(ONE_COMMAND.as_bytes()) } else { None };
         // In Valkey, DEBUG has no key arguments.
@@ -135,8 +138,10 @@ impl Row {
         Self {
             spec,
             number: whole.map_or(own_number, |whole| commands::row_number(whole).number),
-            is_always_allowed: spec.flags.contains(Flags::NO_AUTH),
-            has_subcommands: spec.name != ONE_COMMAND && commands::subcommands(spec).next().is_some(),
+            is_always_allowed: spec.flags.contains(Flags::NO_AUTH) || spec.flags.contains(Flags::INTERNAL),
+            has_subcommands: spec.loaded.is_none()
+                && spec.name != ONE_COMMAND
+                && commands::subcommands(spec).next().is_some(),
             has_keys,
             databases: if is_part { DatabaseUse::Nothing } else { databases_of(spec, has_keys) },
             channels: channels_of(spec),

@@ -15,6 +15,7 @@ use resp::Arguments;
 use crate::catalog::{CommandSet, Row, catalog};
 use crate::error::Fault;
 use crate::foreign::is_foreign;
+use crate::loaded;
 use crate::text::has_blanks;
 
 /// What happens to a rule about a command that this version does not know.
@@ -22,6 +23,8 @@ use crate::text::has_blanks;
 pub(crate) enum UnknownNames {
     /// The rule is refused, unless Redis, Valkey or one of their modules has the command.
     Refused,
+    /// As `Refused`, but a name that a module may add later is retained.
+    InFile,
     /// The rule is retained, because another version of Cairn has accepted it. The rule has no effect.
     Retained,
 }
@@ -52,19 +55,23 @@ impl CommandRules {
 
     /// Whether the command is allowed with these arguments.
     #[inline]
-    pub(crate) fn allow(&self, row: &Row, arguments: Arguments<'_>) -> bool {
+    pub(crate) fn allow(&self, row: &Row<'_>, arguments: Arguments<'_>) -> bool {
+        if row.spec.loaded.is_some() {
+            let last = self.rules.iter().rfind(|rule| loaded::matches(&rule.name, row.spec, arguments));
+            return last.map_or(self.begins_with_all, |rule| rule.allows);
+        }
         self.allowed.contains(row.number) || self.allow_first_argument(row, arguments)
     }
 
     #[cold]
-    fn allow_first_argument(&self, row: &Row, arguments: Arguments<'_>) -> bool {
+    fn allow_first_argument(&self, row: &Row<'_>, arguments: Arguments<'_>) -> bool {
         let Some(given) = arguments.get(1) else { return false };
         self.first_arguments.iter().any(|(number, first)| *number == row.number && first.eq_ignore_ascii_case(given))
     }
 
-    /// Whether every command is allowed.
+    /// Whether every command is allowed, also of modules that are loaded later.
     pub(crate) fn allow_all(&self) -> bool {
-        self.allowed == catalog().all
+        self.begins_with_all && self.rules.iter().all(|rule| rule.allows)
     }
 
     /// Applies a rule. `name` is the rule without its `+` or `-`: `get`, `config|get`, `select|0` or `@read`.
@@ -79,11 +86,14 @@ impl CommandRules {
             _ => catalog().find(name).map(|row| self.change(&catalog().with_subcommands(row), allows)),
         };
         let name = name.to_ascii_lowercase();
-        let is_kept = || unknown == UnknownNames::Retained && !has_blanks(&name) || is_foreign(&name);
-        if done.is_none() && !is_kept() {
-            return Err(Fault::UnknownName);
-        }
-        self.record_rule(allows, name);
+        let name = match unknown {
+            _ if done.is_some() || is_foreign(&name) => Some(name),
+            _ if has_blanks(&name) => None,
+            UnknownNames::Retained => Some(name),
+            UnknownNames::InFile if loaded::is_acceptable_in_file(&name) => Some(name),
+            UnknownNames::InFile | UnknownNames::Refused => loaded::stored_name(&name),
+        };
+        self.record_rule(allows, name.ok_or(Fault::UnknownName)?);
         Ok(())
     }
 
@@ -138,7 +148,8 @@ impl CommandRules {
 
     /// The rules that have no effect, because Cairn lacks their command or category.
     pub(crate) fn foreign(&self) -> impl Iterator<Item = String> {
-        let foreign = self.rules.iter().filter(|rule| is_foreign(&rule.name));
+        let foreign =
+            self.rules.iter().filter(|rule| is_foreign(&rule.name) && loaded::stored_name(&rule.name).is_none());
         foreign.map(|rule| format!("{}{}", if rule.allows { '+' } else { '-' }, rule.name.escape_ascii()))
     }
 
@@ -146,7 +157,7 @@ impl CommandRules {
     /// category differ between versions.
     pub(crate) fn by_name(&self) -> Self {
         let mut named = Self::new(self.begins_with_all);
-        let mut agree = |row: &Row| {
+        let mut agree = |row: &Row<'_>| {
             let allows = self.allowed.contains(row.number);
             if named.allowed.contains(row.number) != allows {
                 named.change(&catalog().with_subcommands(row), allows);
@@ -165,6 +176,8 @@ impl CommandRules {
             let name = [command.spec.name.to_ascii_lowercase().as_bytes(), b"|", first].concat();
             named.rules.push(Rule { allows: true, name });
         }
+        let for_loaded = |rule: &Rule| Some(Rule { allows: rule.allows, name: loaded::only_for_loaded(&rule.name)? });
+        named.rules.extend(self.rules.iter().filter_map(for_loaded));
         named.first_arguments.clone_from(&self.first_arguments);
         named
     }

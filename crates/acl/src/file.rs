@@ -14,6 +14,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::command_rules::UnknownNames;
 use crate::error::{Fault, RuleError};
 use crate::text::{shown, words};
 use crate::user::{ParseOptions, PubSubDefault, User};
@@ -98,7 +99,8 @@ impl Definitions {
         if self.defined.contains_key(name) {
             return Err(fail(DefinitionFault::Duplicate));
         }
-        let user = User::new(name, self.default).with_or_errors(rules, ParseOptions::new(self.default));
+        let user = User::new(name, self.default)
+            .with_or_errors(rules, ParseOptions { default: self.default, unknown: UnknownNames::InFile });
         self.defined.insert(name.to_vec(), user.map_err(|errors| fail(DefinitionFault::Rules(errors)))?);
         Ok(())
     }

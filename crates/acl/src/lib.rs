@@ -32,6 +32,7 @@ mod error;
 mod file;
 mod foreign;
 mod keys;
+mod loaded;
 mod log;
 mod password;
 mod pattern;

@@ -3,7 +3,7 @@
 //!
 //! [`User`]: crate::User
 
-use commands::{CommandError, categories, resolve};
+use commands::{CommandError, ModuleTable, categories, resolve_with};
 use keyspace::parse_integer;
 use resp::{ArgumentRanges, Arguments, Reply, parse_stored, write_command};
 
@@ -18,7 +18,7 @@ const PASSWORD_BITS_MAX: i64 = 4096;
 const PASSWORD_BITS: i64 = 256;
 
 /// Writes the reply to `ACL CAT [category]`: the categories, or the commands of one.
-pub fn write_categories(category: Option<&[u8]>, reply: &mut Reply) {
+pub fn write_categories(category: Option<&[u8]>, modules: &ModuleTable, reply: &mut Reply) {
     let Some(category) = category else {
         reply.array(categories().count());
         return categories().for_each(|category| reply.bulk(&category[1..]));
@@ -28,15 +28,25 @@ pub fn write_categories(category: Option<&[u8]>, reply: &mut Reply) {
         let shown = String::from_utf8_lossy(&category[..category.len().min(SHOWN_BYTES_MAX)]);
         return reply.error(format!("ERR Unknown category '{shown}'"));
     };
-    let members = catalog().commands().filter(|row| row.spec.categories().contains(&category));
-    let names: Vec<String> = members.map(|row| row.spec.name.to_ascii_lowercase()).collect();
+    let members = catalog()
+        .commands()
+        .map(|row| row.spec)
+        .chain(modules.rows())
+        .filter(|spec| spec.categories().contains(&category));
+    let names: Vec<String> = members.map(|spec| spec.name.to_ascii_lowercase()).collect();
     reply.array(names.len());
     names.iter().for_each(|name| reply.bulk(name));
 }
 
 /// Writes the reply to `ACL DRYRUN username command [argument ...]`. `database` is the one that the calling client has
 /// selected.
-pub fn write_dry_run(users: &Users, arguments: Arguments<'_>, database: usize, reply: &mut Reply) {
+pub fn write_dry_run(
+    users: &Users,
+    modules: &ModuleTable,
+    arguments: Arguments<'_>,
+    database: usize,
+    reply: &mut Reply,
+) {
     let name = arguments.get(2).unwrap_or_default();
     let Some(user) = users.find(name) else {
         return reply.error(format!("ERR User '{}' not found", String::from_utf8_lossy(name)));
@@ -44,7 +54,7 @@ pub fn write_dry_run(users: &Users, arguments: Arguments<'_>, database: usize, r
     let (mut bytes, mut ranges) = (Vec::new(), ArgumentRanges::new());
     write_command(&mut bytes, arguments.between(3..arguments.len()));
     let call = parse_stored(&bytes, &mut ranges).expect("just written");
-    let spec = match resolve(call) {
+    let spec = match resolve_with(call, || modules.lookup(call.name())) {
         Ok(spec) => spec,
         Err(CommandError::UnknownCommand { .. } | CommandError::UnknownSubcommand { .. }) => {
             return reply.error(format!("ERR Command '{}' not found", String::from_utf8_lossy(call.name())));

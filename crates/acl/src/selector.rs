@@ -85,7 +85,7 @@ impl Selector {
     }
 
     /// Checks a call. The error says why the selector does not allow it.
-    pub(crate) fn check(&self, row: &Row, arguments: Arguments<'_>, database: usize) -> Result<(), Refusal> {
+    pub(crate) fn check(&self, row: &Row<'_>, arguments: Arguments<'_>, database: usize) -> Result<(), Refusal> {
         let refuse = |reason, position| Err(Refusal { reason, position });
         if let Some(position) = self.databases.refused(row.spec, row.databases, arguments, database) {
             return refuse(Reason::Database, position);

@@ -217,7 +217,7 @@ impl User {
         let row = catalog().row(spec);
         let mut refusal = None;
         for selector in &self.selectors {
-            match selector.check(row, arguments, database) {
+            match selector.check(&row, arguments, database) {
                 Ok(()) => return Ok(()),
                 // If several selectors refuse, report the reason that comes last in the order of the checks.
                 Err(other) => refusal = refusal.max(Some(other)),
@@ -230,14 +230,14 @@ impl User {
     /// not known in advance.
     pub fn may_read_all_keys(&self, spec: &Spec, arguments: Arguments<'_>, database: usize) -> bool {
         let allows = |selector: &Selector| {
-            selector.may_read_all() && selector.check(catalog().row(spec), arguments, database).is_ok()
+            selector.may_read_all() && selector.check(&catalog().row(spec), arguments, database).is_ok()
         };
         self.is_unrestricted || self.selectors.iter().any(allows)
     }
 
     /// The patterns of the keys that the user may read with this command.
     pub fn readable_keys(&self, spec: &Spec, arguments: Arguments<'_>, database: usize) -> Vec<&[u8]> {
-        let allows = |selector: &&Selector| selector.check(catalog().row(spec), arguments, database).is_ok();
+        let allows = |selector: &&Selector| selector.check(&catalog().row(spec), arguments, database).is_ok();
         self.selectors.iter().filter(allows).flat_map(Selector::readable_keys).collect()
     }
 

@@ -14,6 +14,7 @@ mod grow;
 mod jobs;
 mod local;
 mod meter;
+mod modules;
 mod progress;
 mod show;
 mod tls_files;
@@ -39,6 +40,7 @@ pub use jobs::{
     VerifyArguments,
 };
 pub use meter::Meter;
+pub use modules::{BuildArguments, ModuleCommand};
 pub use tls_files::TlsFiles;
 
 /// The exit codes other than 0 and clap's 2. The help text lists them.
@@ -70,7 +72,13 @@ pub fn run(run_job: RunJob) -> ExitCode {
         let Some(job) = job else { return runtime.block_on(Box::pin(operator.perform(task))) };
         let context = runtime.block_on(operator.context(&job))?;
         // Run the job outside the runtime, because a job blocks and starts its own runtimes.
-        operator.report(run_job(job, context).map_err(Status::aborted)?);
+        let is_header = matches!(job, Job::Module(ModuleCommand::Header));
+        let lines = run_job(job, context).map_err(Status::aborted)?;
+        if is_header {
+            print_lines(&lines.concat())
+        } else {
+            operator.report(lines)
+        }
         Ok(0)
     });
     ExitCode::from(done.unwrap_or_else(|why| {

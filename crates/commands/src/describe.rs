@@ -5,25 +5,28 @@ use resp::{ArgumentRanges, Arguments, Reply, parse_stored, write_command};
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult};
+use crate::loaded::module_table::ModuleTable;
 use crate::node::server::NodeCommand;
 use crate::spec::{Flags, KeySpecFlags, Keys, Spec};
-use crate::table::{lookup, resolve, rows, write_help};
+use crate::table::{self, resolve_with, rows, write_help};
 
 /// Runs COMMAND or one of its subcommands and writes exactly one reply, which may be an error. Must not be called with
-/// any other `NodeCommand`.
-pub fn describe(command: NodeCommand, arguments: Arguments<'_>, reply: &mut Reply) {
+/// any other `NodeCommand`. `loaded` has the commands of the loaded modules.
+pub fn describe(command: NodeCommand, arguments: Arguments<'_>, loaded: &ModuleTable, reply: &mut Reply) {
     let mark = reply.mark();
-    if let Err(error) = run(command, arguments, reply) {
+    if let Err(error) = run(command, arguments, loaded, reply) {
         reply.rollback(mark);
         reply.error(error.to_string());
     }
 }
 
-fn run(command: NodeCommand, arguments: Arguments<'_>, reply: &mut Reply) -> CommandResult {
+fn run(command: NodeCommand, arguments: Arguments<'_>, loaded: &ModuleTable, reply: &mut Reply) -> CommandResult {
+    let top_level = || rows().filter(|spec| spec.container_name().is_none()).chain(loaded.rows());
+    let lookup = |name| lookup(name, loaded);
     let mut args = Args::new(arguments, 2);
     match command {
         NodeCommand::CommandCount => reply.count(top_level().count()),
-        NodeCommand::CommandList => list(&mut args, reply)?,
+        NodeCommand::CommandList => list(&mut args, loaded, reply)?,
         NodeCommand::CommandInfo if !args.is_empty() => {
             reply.array(args.remaining());
             for name in args.take_rest() {
@@ -44,12 +47,12 @@ fn run(command: NodeCommand, arguments: Arguments<'_>, reply: &mut Reply) -> Com
             found.iter().for_each(|spec| spec.write_docs(reply));
         }
         NodeCommand::CommandGetKeys => {
-            let keys = keys_of(args.take_rest())?;
+            let keys = keys_of(args.take_rest(), loaded)?;
             reply.array(keys.len());
             keys.iter().for_each(|(key, _)| reply.bulk(key));
         }
         NodeCommand::CommandGetKeysAndFlags => {
-            let keys = keys_of(args.take_rest())?;
+            let keys = keys_of(args.take_rest(), loaded)?;
             reply.array(keys.len());
             for (key, key_use) in keys {
                 reply.array(2);
@@ -64,28 +67,12 @@ fn run(command: NodeCommand, arguments: Arguments<'_>, reply: &mut Reply) -> Com
     Ok(())
 }
 
-/// Writes the reply to MODULE LIST, which HELLO has too.
-pub fn write_modules(reply: &mut Reply) {
-    reply.array(modules::listed().count());
-    for (name, version) in modules::listed() {
-        reply.map(4);
-        reply.bulk("name");
-        reply.bulk(name);
-        reply.bulk("ver");
-        reply.integer(version.into());
-        reply.bulk("path");
-        reply.bulk("");
-        reply.bulk("args");
-        reply.array(0);
-    }
-}
-
-fn top_level() -> impl Iterator<Item = &'static Spec> {
-    rows().filter(|spec| spec.container_name().is_none())
+fn lookup(name: &[u8], loaded: &ModuleTable) -> Option<&'static Spec> {
+    table::lookup(name).or_else(|| loaded.lookup(name))
 }
 
 /// COMMAND LIST, with or without FILTERBY.
-fn list(args: &mut Args<'_>, reply: &mut Reply) -> CommandResult {
+fn list(args: &mut Args<'_>, loaded: &ModuleTable, reply: &mut Reply) -> CommandResult {
     let (mut module, mut category, mut pattern) = (None, None, None);
     if args.keyword("FILTERBY") {
         match () {
@@ -102,6 +89,7 @@ fn list(args: &mut Args<'_>, reply: &mut Reply) -> CommandResult {
     let is_of = |spec: &Spec, module: &[u8]| spec.module_name().is_some_and(|name| name.as_bytes() == module);
     // Subcommands are listed as well.
     let names: Vec<_> = rows()
+        .chain(loaded.rows())
         .filter(|spec| module.is_none_or(|module| is_of(spec, module)))
         .filter(|spec| category.is_none_or(|category| is_in(spec, category)))
         .map(|spec| spec.name.to_ascii_lowercase())
@@ -113,14 +101,17 @@ fn list(args: &mut Args<'_>, reply: &mut Reply) -> CommandResult {
 }
 
 /// Extracts the keys of a complete command, each with its key-spec flags.
-fn keys_of<'a>(words: impl Iterator<Item = &'a [u8]> + Clone) -> Result<Vec<(&'a [u8], KeySpecFlags)>, CommandError> {
+fn keys_of<'a>(
+    words: impl Iterator<Item = &'a [u8]> + Clone,
+    loaded: &ModuleTable,
+) -> Result<Vec<(&'a [u8], KeySpecFlags)>, CommandError> {
     let words: Vec<_> = words.collect();
     let (mut bytes, mut ranges) = (Vec::new(), ArgumentRanges::new());
     write_command(&mut bytes, &words);
     let arguments = parse_stored(&bytes, &mut ranges).expect("just written");
-    let spec = resolve(arguments).map_err(|error| match error {
+    let spec = resolve_with(arguments, || loaded.lookup(arguments.name())).map_err(|error| match error {
         // A command without keys gets the "no key arguments" error even if its arity is wrong.
-        CommandError::WrongArity(name) if lookup(name.as_bytes()).is_some_and(Spec::has_keys) => {
+        CommandError::WrongArity(name) if lookup(name.as_bytes(), loaded).is_some_and(Spec::has_keys) => {
             CommandError::GetKeysWrongArity
         }
         CommandError::WrongArity(_) => CommandError::GetKeysNone,
@@ -147,9 +138,9 @@ mod tests {
         let (mut bytes, mut ranges) = (Vec::new(), ArgumentRanges::new());
         write_command(&mut bytes, line.split(' ').collect::<Vec<_>>());
         let arguments = parse_stored(&bytes, &mut ranges).unwrap();
-        let crate::Handler::Node(command) = resolve(arguments).unwrap().handler else { panic!("{line}") };
+        let crate::Handler::Node(command) = crate::resolve(arguments).unwrap().handler else { panic!("{line}") };
         let mut reply = Reply::new(Protocol::Resp3);
-        describe(command, arguments, &mut reply);
+        describe(command, arguments, &ModuleTable::default(), &mut reply);
         assert!(resp::parse_reply(reply.as_bytes()).unwrap().is_some(), "{line}");
         String::from_utf8(reply.into_bytes()).unwrap()
     }

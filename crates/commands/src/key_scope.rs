@@ -8,7 +8,16 @@ use crate::spec::Spec;
 pub fn uses_all_keys(spec: &Spec) -> bool {
     matches!(
         spec.name,
-        "DBSIZE" | "KEYS" | "RANDOMKEY" | "SCAN" | "FLUSHALL" | "FLUSHDB" | "SWAPDB" | "DEBUG|RELOAD" | "DEBUG|LOADAOF"
+        "DBSIZE"
+            | "KEYS"
+            | "RANDOMKEY"
+            | "SCAN"
+            | "FLUSHALL"
+            | "FLUSHDB"
+            | "SWAPDB"
+            | "DEBUG|RELOAD"
+            | "DEBUG|LOADAOF"
+            | "MODULE-COUNTKEYS"
     )
 }
 

@@ -47,7 +47,8 @@
 //! }
 //! ```
 //!
-//! The commands of modules, such as JSON, are in crates of their own: see `module_api`.
+//! The commands of built-in modules, such as JSON, are in crates of their own: see `module_api`. Those of loaded modules
+//! get their rows in `loaded.rs`.
 //!
 //! A new command family is a file with a `COMMANDS` slice, plus one line in `table.rs`. `cargo test -p commands` checks
 //! every row: its name, that its arity covers its keys, that it has a golden script, that COMMAND describes it as
@@ -62,6 +63,7 @@ mod describe;
 mod error;
 mod feed;
 mod key_scope;
+mod loaded;
 mod node;
 mod query;
 mod run;
@@ -80,7 +82,8 @@ pub use blocking::{
 };
 pub use data::hashes::{FieldsetCommand, Fieldsets};
 pub use data::keys::{MigrateArgs, swapped_databases, target_database};
-pub use describe::{describe, write_modules};
+pub use data::loaded_values::is_built_in_type;
+pub use describe::describe;
 pub use error::{
     BitmapError, CommandError, CommandResult, DebugError, GeoError, HashError, HyperLogLogError, KeyError, StreamError,
     StringError, TimeoutError,
@@ -88,6 +91,10 @@ pub use error::{
 pub use feed::{Change, FeedEncoder, FeedMark, StreamState, without_stream_state};
 pub use key_scope::{sort_patterns, uses_all_keys, uses_unnamed_keys};
 pub use keyspace::Context;
+pub use loaded::definition::{Access, CommandDefinition, LoadedCommand, parse_loaded_name};
+pub use loaded::manifest::{ModuleManifest, StoredModule};
+pub use loaded::module_table::ModuleTable;
+pub use loaded::registry::registered;
 pub use module_api::RedisGaps;
 pub use module_api::{Cursor, Outcome as QueryOutcome, QueryHost};
 pub use modules::{MODULES, is_library as is_module_library, listed as listed_modules};
@@ -111,8 +118,8 @@ pub use spec::{
     Writer, categories,
 };
 pub use table::{
-    Family, Group, RowNumber, families, group_of, lookup, resolve, row_number, rows, subcommands, unknown_command,
-    write_help,
+    Family, Group, RowNumber, counted_rows, families, group_of, internal_row, is_built_in, lookup,
+    may_be_of_loaded_module, resolve, resolve_with, row_number, rows, subcommands, unknown_command, write_help,
 };
 pub use time::write_time;
 

@@ -32,7 +32,7 @@ use resp::{ArgumentRanges, Arguments};
 
 use crate::error::CommandError;
 use crate::spec::Spec;
-use crate::table::{lookup, resolve};
+use crate::table::{lookup, resolve_with};
 
 /// A function that decides from the arguments whether a call depends on the semantics version.
 type Test = fn(Arguments<'_>) -> bool;
@@ -78,14 +78,18 @@ pub fn replays_wrongly_with_v1(raw: &[u8]) -> bool {
     ["XDELEX", "XACKDEL", "XIDMPRECORD"].iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
 }
 
-/// Like [`resolve`], for a command in a log entry. The releases that have only `Semantics::V1` know no module.
-pub fn resolve_under(semantics: Semantics, arguments: Arguments<'_>) -> Result<&'static Spec, CommandError> {
+/// Like [`resolve_with`], for a command in a log entry. The releases that have only `Semantics::V1` know no module.
+pub fn resolve_under(
+    semantics: Semantics,
+    arguments: Arguments<'_>,
+    other: impl FnOnce() -> Option<&'static Spec>,
+) -> Result<&'static Spec, CommandError> {
     if semantics == Semantics::V1
         && let Some(module) = module_of(arguments.name())
     {
         return Err(CommandError::ModuleNeedsUpgrade(module));
     }
-    resolve(arguments)
+    resolve_with(arguments, other)
 }
 
 /// Whether a DUMP payload has an RDB type that only `Semantics::V2` restores.

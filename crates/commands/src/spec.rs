@@ -18,6 +18,7 @@ use resp::{Arguments, Reply};
 use crate::args::Args;
 use crate::blocking::Waits;
 use crate::error::CommandResult;
+use crate::loaded::definition::LoadedCommand;
 use crate::node::cluster::ClusterCommand;
 use crate::node::scripting::ScriptCommand;
 use crate::node::server::NodeCommand;
@@ -266,6 +267,8 @@ impl Flags {
     pub const ORDER_FREE: Self = Self(1 << 11);
     /// A module adds the command.
     pub(crate) const MODULE: Self = Self(1 << 25);
+    /// Clients cannot call the command, and do not see it.
+    pub const INTERNAL: Self = Self(1 << 26);
 
     /// Whether all of these flags are set.
     pub const fn contains(self, flags: Self) -> bool {
@@ -304,8 +307,10 @@ pub struct Spec {
     pub waits: Option<Waits>,
     /// The command tips of COMMAND INFO: hints for proxies and tests.
     pub tips: &'static [&'static str],
-    /// Set if a module adds the command.
+    /// Set if a built-in module adds the command.
     pub origin: Option<Origin>,
+    /// Set if a loaded module adds the command.
+    pub loaded: Option<&'static LoadedCommand>,
 }
 
 impl Spec {
@@ -324,6 +329,7 @@ impl Spec {
             waits,
             tips: &[],
             origin: None,
+            loaded: None,
         }
     }
 

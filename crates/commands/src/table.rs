@@ -7,13 +7,14 @@ use std::sync::OnceLock;
 
 use resp::{Arguments, Reply};
 
-use crate::data::{bitmaps, geo, hashes, hyperloglog, keys, lists, sets, sorted_sets, streams, strings};
+use crate::data::{bitmaps, geo, hashes, hyperloglog, keys, lists, loaded_values, sets, sorted_sets, streams, strings};
 use crate::error::CommandError;
+use crate::loaded::registry;
 use crate::node::{
     acl, admin, cluster, connection, debug, lolwut, memory, observe, pubsub, scripting, server, shard_copy,
     transactions,
 };
-use crate::spec::{Handler, Spec};
+use crate::spec::{Flags, Handler, Spec};
 
 /// The groups of COMMAND DOCS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,6 +156,9 @@ fn core_families() -> &'static [Family] {
 
 /// Finds the COMMAND DOCS group of a row.
 pub fn group_of(spec: &Spec) -> Group {
+    if spec.loaded.is_some() || spec.flags.contains(Flags::INTERNAL) {
+        return Group::Module;
+    }
     let home = families().iter().find(|family| family.rows.iter().any(|row| row.name == spec.name));
     home.expect("every row is some family's").group
 }
@@ -195,7 +199,7 @@ struct Row {
 /// The index of a row among all rows, for per-command statistics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowNumber {
-    /// The index in [`rows`], from 0.
+    /// The index in [`counted_rows`], from 0. An internal command has an index beyond all of them.
     pub number: usize,
     /// Whether the command takes about the same short time whatever its arguments are: it is O(1), or flagged as fast.
     pub is_quick: bool,
@@ -203,15 +207,28 @@ pub struct RowNumber {
 
 struct Table {
     slots: [Option<Row>; TABLE_SLOTS],
+    row_count: usize,
 }
 
-/// All rows, in the order of their numbers.
+/// The rows of all built-in commands, in the order of their numbers.
 pub fn rows() -> impl Iterator<Item = &'static Spec> {
     families().iter().flat_map(|family| family.rows)
 }
 
+/// The rows that have statistics, in the order of their numbers: [`rows`], and the commands of all modules that this process
+/// has loaded.
+pub fn counted_rows() -> impl Iterator<Item = &'static Spec> {
+    rows().chain(registry::rows())
+}
+
 /// The index of a row.
 pub fn row_number(spec: &Spec) -> RowNumber {
+    if let Some(loaded) = spec.loaded {
+        return RowNumber { number: table().row_count + loaded.number, is_quick: false };
+    }
+    if spec.flags.contains(Flags::INTERNAL) {
+        return RowNumber { number: usize::MAX, is_quick: true };
+    }
     find(hash(START, spec.name.as_bytes()), |row| row == spec.name).expect("every row is in the table").position
 }
 
@@ -228,7 +245,7 @@ fn table() -> &'static Table {
             slots[at % TABLE_SLOTS] =
                 Some(Row { spec, has_subcommands, position: RowNumber { number, is_quick: spec.is_quick() } });
         }
-        Table { slots }
+        Table { slots, row_count: rows().count() }
     })
 }
 
@@ -262,13 +279,41 @@ pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
     find_row(name).map(|row| row.spec)
 }
 
+/// Looks up a command with the flag [`Flags::INTERNAL`], and checks its arity.
+pub fn internal_row(arguments: Arguments<'_>) -> Option<&'static Spec> {
+    let is_called = |row: &&Spec| row.name.as_bytes() == arguments.name() && row.arity.accepts(arguments.len());
+    loaded_values::COMMANDS.iter().find(is_called)
+}
+
+/// Whether a module must not add a command with this name.
+pub fn is_built_in(name: &[u8]) -> bool {
+    find_row(name).is_some() || loaded_values::COMMANDS.iter().any(|row| row.name.as_bytes().eq_ignore_ascii_case(name))
+}
+
+/// Whether a name has the usual form of a module's command, `prefix.name`, with a prefix that no built-in command has.
+/// Configuration files may name such a command, because they are read before the modules are known.
+pub fn may_be_of_loaded_module(name: &[u8]) -> bool {
+    let name = crate::loaded::definition::parse_loaded_name(name).unwrap_or_default().to_ascii_uppercase();
+    name.find('.')
+        .is_some_and(|dot| dot > 0 && dot + 1 < name.len() && !rows().any(|row| row.name.starts_with(&name[..=dot])))
+}
+
 /// Finds the row for a call: the command's row, or the row of the subcommand that the first argument names. Also checks
-/// the arity.
+/// the arity. It also finds internal commands, and those of modules that are no longer loaded: see `loaded/registry.rs`.
 pub fn resolve(arguments: Arguments<'_>) -> Result<&'static Spec, CommandError> {
+    resolve_with(arguments, || internal_row(arguments).or_else(|| registry::registered(arguments.name())))
+}
+
+/// Like [`resolve`]. `other` looks the command up if it is not built in.
+#[inline]
+pub fn resolve_with(
+    arguments: Arguments<'_>,
+    other: impl FnOnce() -> Option<&'static Spec>,
+) -> Result<&'static Spec, CommandError> {
     let name = arguments.name();
     // Rows of subcommands are named `container|name`, but clients cannot call them by that name.
     let found = find_row(name).filter(|row| row.spec.container_name().is_none());
-    let Some(row) = found else { return Err(unknown_command(arguments)) };
+    let Some(row) = found else { return other().ok_or_else(|| unknown_command(arguments)) };
     let mut spec = row.spec;
     if row.has_subcommands
         && let Some(subcommand) = arguments.get(1)

@@ -161,7 +161,7 @@ fn ask_ours(line: &str, protocol: Protocol) -> Value {
     let arguments = parse_stored(&bytes, &mut ranges).unwrap();
     let Handler::Node(command) = resolve(arguments).unwrap().handler else { panic!("{line} is the node's") };
     let mut reply = Reply::new(protocol);
-    commands::describe(command, arguments, &mut reply);
+    commands::describe(command, arguments, &commands::ModuleTable::default(), &mut reply);
     let (value, length) = parse_reply(reply.as_bytes()).unwrap().unwrap();
     assert_eq!(length, reply.as_bytes().len(), "{line} has one reply");
     value

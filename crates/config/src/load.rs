@@ -318,6 +318,12 @@ impl<'a> Loader<'a> {
                     Ok(())
                 }
                 ("loadmodule", [path]) if refused::is_built_in(path) => Ok(()),
+                ("loadmodule", [path, arguments @ ..]) => {
+                    refused::check_module(path).map_err(fail)?;
+                    self.settings.modules.push((path.to_vec(), arguments.iter().map(|word| word.to_vec()).collect()));
+                    self.given.insert("loadmodule", (origin.clone(), line.to_owned()));
+                    Ok(())
+                }
                 ("sentinel", [_, ..]) if self.defer_sentinel_line(values, origin) => Ok(()),
                 (name, _) => Err(fail(refused::reason(name))),
             };
@@ -386,7 +392,7 @@ impl<'a> Loader<'a> {
         let defaults = Settings::defaults();
         let is_set =
             |param: &Param| param.no_effect.is_empty() && param.value(&self.settings) != param.value(&defaults);
-        let set = self.given.iter().filter(|(name, _)| param(name).is_some_and(is_set));
+        let set = self.given.iter().filter(|(name, _)| param(name).is_none_or(is_set));
         let user = std::mem::take(&mut self.user_lines).first().map(|place| ("user", place));
         let mut all = set.map(|(name, place)| (*name, place.clone())).chain(user);
         let error = |(name, (origin, line))| Some(LoadError { origin, line, reason: proxy_only::refusal(name)? });

@@ -64,14 +64,15 @@ impl Renames {
     }
 
     /// Resolves a client's command. Returns its arguments with the original command name, and its entry in the command
-    /// table.
+    /// table. `other` looks up a command that is not built in.
     pub fn resolve<'a>(
         &self,
         arguments: Arguments<'a>,
         buffer: &'a mut Renamed,
+        other: impl FnOnce() -> Option<&'static Spec>,
     ) -> (Arguments<'a>, Result<&'static Spec, CommandError>) {
         if self.hidden.is_empty() {
-            return (arguments, commands::resolve(arguments));
+            return (arguments, commands::resolve_with(arguments, other));
         }
         let Some(original) = self.original_name(arguments.name()) else {
             return (arguments, Err(commands::unknown_command(arguments)));
@@ -83,7 +84,7 @@ impl Renames {
         }
         resp::write_command(&mut buffer.raw, &words);
         let renamed = resp::parse_stored(&buffer.raw, &mut buffer.ranges).expect("it was written in the line above");
-        let found = commands::resolve(renamed).map_err(|error| match error {
+        let found = commands::resolve_with(renamed, other).map_err(|error| match error {
             // The error's hint to HELP must use the new name too.
             CommandError::UnknownSubcommand { name, .. } => {
                 let container = String::from_utf8_lossy(arguments.name()).to_ascii_uppercase();
@@ -119,7 +120,7 @@ mod tests {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let (mut raw, mut ranges, mut buffer) = (Vec::new(), ArgumentRanges::new(), Renamed::default());
         resp::write_command(&mut raw, &words);
-        let (arguments, found) = renames.resolve(resp::parse_stored(&raw, &mut ranges).unwrap(), &mut buffer);
+        let (arguments, found) = renames.resolve(resp::parse_stored(&raw, &mut ranges).unwrap(), &mut buffer, || None);
         (arguments.name().to_vec(), found.map(|spec| spec.name).map_err(|error| error.to_string()))
     }
 

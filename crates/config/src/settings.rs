@@ -124,6 +124,10 @@ pub struct Settings {
     pub protected_mode: bool,
     /// Who may use DEBUG.
     pub enable_debug_command: Allowed,
+    /// Who may load and unload modules.
+    pub enable_module_command: Allowed,
+    /// The path and the arguments of each `loadmodule` line. CONFIG does not show them.
+    pub modules: Vec<(Vec<u8>, Vec<Vec<u8>>)>,
     /// Who may change protected directives.
     pub enable_protected_configs: Allowed,
     /// The audit log.

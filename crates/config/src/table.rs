@@ -193,6 +193,7 @@ pub const PARAMS: &[Param] = &[
     )
     .secret(),
     allowed::DEBUG_COMMAND,
+    allowed::MODULE_COMMAND,
     allowed::PROTECTED_CONFIGS,
     audit::FILE,
     audit::COMMANDS,

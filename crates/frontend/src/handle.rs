@@ -12,10 +12,10 @@ use adapters::sentinel::SentinelState;
 use config::{Config, is_secret};
 use control::{ControlPlane, Subscribers, TopologyObserver};
 use platform::tasks::Spawner;
-use platform::{Certificates, Connect, CreateFile, NodeThread, Socket, Threads};
+use platform::{Certificates, Connect, CreateFile, NodeThread, ReadFile, Socket, Threads};
 use raft::Clock;
 use resp::ErrorLine;
-use shard::{Inbox, ReplicaHost, Stats, StatsHooks};
+use shard::{Inbox, Module, ReplicaHost, Stats, StatsHooks};
 use tokio::sync::mpsc;
 
 use crate::admin::jobs::Launcher;
@@ -59,6 +59,8 @@ pub struct System {
     pub cpu_times: fn() -> Option<CpuTimes>,
     /// Creates files in `dir`, for SAVE.
     pub create_file: Arc<CreateFile>,
+    /// Reads files, for MODULE LOAD.
+    pub read_file: ReadFile,
     /// Connects to other servers, for MIGRATE and REPLICAOF.
     pub connect: Connect,
     /// The TLS certificates of the process, for INFO.
@@ -192,7 +194,7 @@ impl Frontend {
         run_id: String,
         system: System,
     ) -> io::Result<Self> {
-        let System { cpu_times, create_file, connect, certificates } = system;
+        let System { cpu_times, create_file, read_file, connect, certificates } = system;
         setup.responder.connect(&control);
         let Setup { config, inboxes, notifier, clients, stats, acl_log, routing_table, memory, audit, backend, .. } =
             setup;
@@ -205,7 +207,7 @@ impl Frontend {
             auth: AuthState::new(&config, acl_log, audit),
             replication: ReplicationState::new(Spawner::new(threads, |_| NodeThread::Load)),
             persistence,
-            scripts: NodeScripts::new(Spawner::new(threads, NodeThread::Script)),
+            scripts: NodeScripts::new(Spawner::new(threads, NodeThread::Script), read_file),
             queries: NodeQueries::new(Spawner::new(threads, NodeThread::Query)),
             process: Process {
                 run_id,
@@ -244,6 +246,15 @@ impl Frontend {
         let io: Arc<[_]> = (0..threads.io_threads()).map(start).collect::<io::Result<_>>()?;
         connect_backend(&service, &io);
         Ok(Self { service, io })
+    }
+
+    /// Loads the module of a `loadmodule` line, unless it is loaded already, or a newer version is. Returns false if
+    /// this node cannot change the modules now, so that the caller has to try again.
+    ///
+    /// # Errors
+    /// If the module conflicts with what is loaded.
+    pub async fn load_configured_module(&self, module: &Arc<Module>) -> Result<bool, ErrorLine> {
+        crate::modules::load_configured(&self.service, module).await
     }
 
     /// Passes an accepted connection to an I/O thread. If there are too many clients, returns the socket and the error:

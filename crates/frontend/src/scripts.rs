@@ -1,6 +1,7 @@
 //! The state of scripts and functions that belongs to the node. Each shard has its own script cache and functions.
 
 use parking_lot::Mutex;
+use platform::ReadFile;
 use platform::tasks::Spawner;
 
 use crate::acknowledged_changes::FunctionChanges;
@@ -12,18 +13,24 @@ pub(crate) struct NodeScripts {
     pub(crate) replica_cache: Mutex<shard::Scripts>,
     /// The changes of functions that this node has acknowledged to its clients.
     pub(crate) function_changes: FunctionChanges,
-    /// Starts threads for slow scripts.
+    /// Starts threads for slow scripts, and for compiling modules.
     pub(crate) threads: Spawner,
+    /// Reads the files of modules.
+    pub(crate) read_file: ReadFile,
+    /// The node compiles one module at a time.
+    pub(crate) compiling: tokio::sync::Semaphore,
     /// The slow scripts that are running on the threads from `threads`.
     pub(crate) running: RunningScripts,
 }
 
 impl NodeScripts {
-    pub(crate) fn new(threads: Spawner) -> Self {
+    pub(crate) fn new(threads: Spawner, read_file: ReadFile) -> Self {
         Self {
             replica_cache: Mutex::default(),
             function_changes: FunctionChanges::default(),
             threads,
+            read_file,
+            compiling: tokio::sync::Semaphore::new(1),
             running: RunningScripts::default(),
         }
     }

@@ -6,6 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
+/// The reply to a command while a script has been running for too long.
+pub(crate) const BUSY: &str = "BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
+
 /// The most scripts that run on threads of their own. Further slow scripts are refused.
 const RUNNING_MAX: usize = 16;
 

@@ -18,6 +18,7 @@ use crate::files::discovery::FileSet;
 use crate::files::replay::Replay;
 use crate::files::source::{Source, SourceOptions};
 use crate::key_command::{Effect, KeyName, created, effect, show_key};
+use crate::modules::LoadedModules;
 use crate::report::{Report, uncount};
 
 /// How many bytes of commands a pass handles at once.
@@ -53,15 +54,17 @@ enum Part<'a> {
 }
 
 impl<'a> Contents<'a> {
-    /// Reads the files, and adds their functions, scripts and search indexes to `definitions`.
+    /// Reads the files, and adds their functions, modules, scripts and search indexes to `definitions`.
     pub(crate) fn read(
         files: &'a [FileSet],
         options: SourceOptions,
         slots: SlotSet,
+        modules: LoadedModules,
         definitions: &mut Definitions,
         environment: &'a dyn Environment,
     ) -> Result<Self, String> {
-        let (counts, large, dropped, report) = Default::default();
+        let (counts, large, dropped) = Default::default();
+        let report = Report { modules, ..Report::default() };
         let mut contents = Self {
             parts: Vec::new(),
             used_slots: Vec::new(),
@@ -80,6 +83,7 @@ impl<'a> Contents<'a> {
             let (mut batch, mut replay, mut is_more) = (Batch::default(), found.is_log.then(Replay::default), true);
             while is_more {
                 is_more = source.read(&mut batch, BATCH_BYTES).map_err(|error| error.to_string())?;
+                replay.iter_mut().for_each(|replay| replay.set_loaded_types(source.report.modules.table().types()));
                 match &mut replay {
                     Some(replay) => batch.iter().try_for_each(|command| {
                         let run = replay.run(command, options.now_ms);
@@ -100,6 +104,7 @@ impl<'a> Contents<'a> {
             contents.parts.push(part);
         }
         contents.report.scripts.iter().for_each(|body| definitions.add_script(body));
+        definitions.add_modules(contents.report.modules.of_source());
         contents.refuse_duplicates()?;
         Ok(contents)
     }
@@ -211,6 +216,7 @@ impl<'a> Contents<'a> {
             match part {
                 Part::Dump(found) => {
                     let mut source = Source::new(found, self.options);
+                    source.report.modules = self.report.modules.clone();
                     while source.read(&mut batch, BATCH_BYTES).map_err(|error| error.to_string())? {
                         filter(&mut batch)?;
                     }

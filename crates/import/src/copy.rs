@@ -16,14 +16,16 @@ mod streamed;
 
 use std::time::Duration;
 
+use commands::StoredModule;
+
 use crate::definitions::Definitions;
 use crate::environment::Environment;
-use crate::index_transfer;
 use crate::remote::layout::Endpoint;
 use crate::remote::target::Target;
 use crate::remote::writer::{ExistingKeyPolicy, Writer, unchanged};
 use crate::summary::Summary;
 use crate::users::UserCopy;
+use crate::{index_transfer, module_transfer};
 use checks::{Comparison, Counts};
 use keys::{Depth, KeyCopier};
 use origin::Origin;
@@ -103,10 +105,11 @@ struct LiveCopy<'a> {
 
 impl LiveCopy<'_> {
     fn run(&mut self) -> Result<Summary, String> {
-        let definitions = self.read_definitions()?;
+        let mut definitions = self.read_definitions()?;
         let preflight = checks::preflight(&mut self.origin, &mut self.keys, self.options.is_dry_run)?;
         if self.options.is_dry_run {
             self.plan_indexes(&definitions)?;
+            self.plan_modules(&mut definitions)?;
             self.definitions = definitions;
             return Ok(self.summary(preflight));
         }
@@ -202,6 +205,7 @@ impl LiveCopy<'_> {
     fn read_definitions(&mut self) -> Result<Definitions, String> {
         let mut definitions =
             Definitions::read(&mut self.origin.masters, &self.keys.files.scripts, self.options.users)?;
+        self.keys.files.modules = module_transfer::combine(self.keys.writer.target.any_link()?, &definitions.modules)?;
         definitions.plan_users(&mut self.keys.writer.target, false, self.options.users)?;
         match &self.streams {
             Some(streams) => streams.indexes().try_for_each(|indexes| definitions.add_indexes(indexes))?,
@@ -227,10 +231,18 @@ impl LiveCopy<'_> {
         )
     }
 
-    fn write_code(&mut self, definitions: Definitions) -> Result<(), String> {
+    /// Returns the modules in `next` that the target lacks.
+    fn plan_modules(&mut self, next: &mut Definitions) -> Result<Vec<StoredModule>, String> {
+        let Writer { target, existing, .. } = &mut self.keys.writer;
+        module_transfer::plan(target, &next.modules, *existing, &mut next.left_out)
+    }
+
+    fn write_code(&mut self, mut definitions: Definitions) -> Result<(), String> {
+        let modules = self.plan_modules(&mut definitions)?;
         let indexes = self.plan_indexes(&definitions)?;
         let earlier = std::mem::replace(&mut self.definitions, definitions);
-        self.keys.writer.has_begun |= self.definitions.has_code() || !indexes.is_empty();
+        self.keys.writer.has_begun |= self.definitions.has_code() || !indexes.is_empty() || !modules.is_empty();
+        module_transfer::write(&mut self.keys.writer.target, &modules)?;
         self.definitions.write_code(&mut self.keys.writer.target, &earlier, true)?;
         index_transfer::write(&mut self.keys.writer.target, &indexes)
     }

@@ -1,6 +1,8 @@
-//! The state of a server other than its keys: function libraries, search indexes, loaded scripts, and users.
+//! The state of a server other than its keys: function libraries, modules, search indexes, loaded scripts, and users.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use commands::StoredModule;
 
 use crate::files::replay::name_of;
 use crate::indexes::Indexes;
@@ -8,6 +10,7 @@ use crate::remote::info::InfoFields;
 use crate::remote::link::{Failure, Link};
 use crate::remote::target::Target;
 use crate::users::{UserCopy, UserRules};
+use crate::{module_transfer, modules};
 
 /// The functions, search indexes, scripts and users of a source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,7 +18,8 @@ pub struct Definitions {
     /// The code of each function library, by library name.
     libraries: BTreeMap<Vec<u8>, Vec<u8>>,
     pub(crate) indexes: Indexes,
-    /// Whether all libraries and indexes are known. If so, those in files are ignored.
+    pub(crate) modules: Vec<StoredModule>,
+    /// Whether all libraries, modules and indexes are known. If so, those in files are ignored.
     is_stored: bool,
     scripts: BTreeSet<Vec<u8>>,
     users: UserRules,
@@ -37,7 +41,7 @@ impl Definitions {
         self.users.add_file(file)
     }
 
-    /// Replaces the function libraries and the search indexes by those that a shard stores ([`rdb::Definitions`]).
+    /// Replaces the function libraries, the modules and the search indexes by those that a shard stores ([`rdb::Definitions`]).
     ///
     /// # Errors
     /// If the payload is damaged.
@@ -45,6 +49,7 @@ impl Definitions {
         let stored = rdb::Definitions::restore(payload).map_err(|_| "the functions or search indexes are damaged")?;
         self.indexes = Indexes::new(search::Catalog::load(&stored.indexes).map_err(|why| why.to_string())?);
         self.libraries = stored.libraries.into_iter().map(|code| (name_of(&code).to_vec(), code)).collect();
+        self.modules = stored.modules.iter().map(|module| modules::decode(module)).collect::<Result<_, _>>()?;
         self.is_stored = true;
         Ok(())
     }
@@ -57,6 +62,13 @@ impl Definitions {
     /// Adds the search indexes of one shard. Fails if another shard defines one of them differently.
     pub(crate) fn add_indexes(&mut self, indexes: &Indexes) -> Result<(), String> {
         if self.is_stored { Ok(()) } else { self.indexes.add_shard(indexes) }
+    }
+
+    /// Adds the modules in files.
+    pub(crate) fn add_modules<'a>(&mut self, modules: impl Iterator<Item = &'a StoredModule>) {
+        if !self.is_stored {
+            self.modules.extend(modules.cloned());
+        }
     }
 
     /// What is not copied, and why.
@@ -78,9 +90,15 @@ impl Definitions {
         }
     }
 
-    /// How many libraries, scripts, users and search indexes there are.
-    pub fn counts(&self) -> [usize; 4] {
-        [self.libraries.len(), self.scripts.len(), self.users.count(), self.indexes.catalog().names().len()]
+    /// How many libraries, scripts, users, search indexes and modules there are.
+    pub fn counts(&self) -> [usize; 5] {
+        [
+            self.libraries.len(),
+            self.scripts.len(),
+            self.users.count(),
+            self.indexes.catalog().names().len(),
+            self.modules.len(),
+        ]
     }
 
     /// Returns a warning if the copy replaces the user `default`, because the target's clients may then need another
@@ -104,6 +122,9 @@ impl Definitions {
             let info = InfoFields::ask(link, "default")?;
             if !info.is_before(7) && info.number("number_of_libraries") != Some(0) {
                 all.read_libraries(link)?;
+            }
+            if all.modules.is_empty() {
+                all.modules = module_transfer::read_source(link, &info)?;
             }
             let cached = info.number("number_of_cached_scripts").unwrap_or(0);
             if cached > known_scripts.len() as u64

@@ -5,6 +5,7 @@ use std::fmt::{self, Write as _};
 
 use crate::error::SKIP_HINT;
 use crate::indexes::Indexes;
+use crate::modules::LoadedModules;
 
 /// How many skipped keys a report names.
 const LISTED_MAX: usize = 1000;
@@ -63,6 +64,8 @@ pub struct Report {
     pub libraries: u64,
     /// The search indexes, after all that was read. No batch has commands for them.
     pub indexes: Indexes,
+    /// The modules in RDB files. The caller begins with those of the target. No batch has commands for them.
+    pub modules: LoadedModules,
     /// The scripts in RDB files. Redis writes them up to version 6.2.
     pub scripts: Vec<Vec<u8>>,
     /// The number of commands in append-only files.

@@ -3,7 +3,7 @@
 //! 1. Read all files to their end, so that a damaged file changes nothing in the target.
 //! 2. Check that the target accepts writes, has the databases, and can take the users with their permissions. Unless
 //!    existing keys are replaced or kept, the target must have none of the keys, and no other definition of an index.
-//! 3. Write the functions, the scripts, the search indexes and the keys.
+//! 3. Write the modules, the functions, the scripts, the search indexes and the keys.
 //! 4. Check that the target has every key, and then create the users.
 
 use std::collections::BTreeMap;
@@ -16,13 +16,13 @@ use crate::definitions::Definitions;
 use crate::environment::Environment;
 use crate::files::discovery::FileSet;
 use crate::files::source::SourceOptions;
-use crate::index_transfer;
 use crate::key_command::{Effect, KeyName, created, effect, expiry_ms, may_have_expired, show_key};
 use crate::remote::layout::Endpoint;
 use crate::remote::target::Target;
 use crate::remote::writer::{Conflicts, ExistingKeyPolicy, Writer, unchanged};
 use crate::summary::{DatabaseCounts, Summary};
 use crate::users::UserCopy;
+use crate::{index_transfer, module_transfer};
 
 /// How files are copied.
 #[derive(Clone, Debug)]
@@ -59,16 +59,24 @@ pub fn send(
     let slots = options.slots.clone();
     let first_slot = slots.iter().next().expect("there is at least one slot");
     let reading = SourceOptions { now_ms, replaces, may_be_truncated, skips_unsupported };
+    let link = endpoint.open(&endpoint.address).map_err(|why| why.to_string());
+    let modules = link
+        .and_then(|mut link| module_transfer::combine(&mut link, &definitions.modules))
+        .map_err(|why| unchanged(&why))?;
     let contents =
-        Contents::read(files, reading, slots, &mut definitions, environment).map_err(|why| unchanged(&why))?;
-    // Connect AFTER reading the files, because the server might close a connection that is idle during the long read.
+        Contents::read(files, reading, slots, modules, &mut definitions, environment).map_err(|why| unchanged(&why))?;
+    // Connect again AFTER reading the files, because the server might close a connection that is idle during the long read.
     let mut writer =
         Writer::new(Target::open(endpoint, options.is_direct, environment).map_err(|why| unchanged(&why))?, existing);
     let sent =
         check(&contents, &mut definitions, &mut writer, first_slot, options.is_dry_run).and_then(|mut databases| {
             let catalogs = (definitions.indexes.catalog(), &Catalog::default());
             let indexes = index_transfer::plan(&mut writer.target, catalogs, existing, &mut definitions.left_out)?;
+            let modules =
+                module_transfer::plan(&mut writer.target, &definitions.modules, existing, &mut definitions.left_out)?;
             if !options.is_dry_run {
+                writer.has_begun = !modules.is_empty();
+                module_transfer::write(&mut writer.target, &modules)?;
                 write(&contents, &definitions, &indexes, &mut writer)?;
                 compare(&contents, &mut writer, &mut databases, environment)?;
                 definitions.write_users(&mut writer.target)?;
@@ -133,7 +141,7 @@ fn write(
     indexes: &[Vec<u8>],
     writer: &mut Writer<'_>,
 ) -> Result<(), String> {
-    writer.has_begun = definitions.has_code() || !indexes.is_empty();
+    writer.has_begun |= definitions.has_code() || !indexes.is_empty();
     definitions.write_code(&mut writer.target, &Definitions::default(), writer.existing != ExistingKeyPolicy::Keep)?;
     index_transfer::write(&mut writer.target, indexes)?;
     contents.pass_staged("writing keys", &mut |batch| writer.write(batch))

@@ -11,8 +11,8 @@ pub struct Summary {
     pub source_masters: Option<usize>,
     /// The databases in which the source has keys.
     pub databases: BTreeMap<u8, DatabaseCounts>,
-    /// The numbers of copied function libraries, scripts, users and search indexes, in this order.
-    pub definitions: [usize; 4],
+    /// The numbers of copied function libraries, scripts, users, search indexes and modules, in this order.
+    pub definitions: [usize; 5],
     /// What the files of the source held, and which keys were skipped.
     pub report: Report,
     /// What else was not copied, and why.
@@ -64,9 +64,10 @@ impl Summary {
             }
             lines.push(format!("{line}; the target has {target} keys"));
         }
-        let [libraries, scripts, users, indexes] = self.definitions;
+        let [libraries, scripts, users, indexes, modules] = self.definitions;
         lines.push(format!("libraries of functions: {libraries}, scripts: {scripts}, users: {users}"));
         lines.extend((indexes > 0).then(|| format!("search indexes: {indexes}")));
+        lines.extend((modules > 0).then(|| format!("modules: {modules}")));
         lines.extend(self.not_copied().iter().map(|line| format!("not copied: {line}")));
         lines.extend(self.warnings.iter().map(|line| format!("WARNING: {line}")));
         lines

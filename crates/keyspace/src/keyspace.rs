@@ -47,6 +47,8 @@ pub struct Keyspace {
     pub(crate) pinned: PinnedKeys,
     /// See [`Keyspace::served_slots`].
     pub(crate) served_slots: Option<std::sync::Arc<slot::SlotSet>>,
+    /// The names of the types that loaded modules add.
+    pub(crate) loaded_types: std::sync::Arc<[String]>,
     pub(crate) indexing: Indexing,
     scratch: Vec<u8>,
 }
@@ -74,8 +76,8 @@ impl<'a> Found<'a> {
     }
 
     /// The name of the value's type, as TYPE replies it.
-    pub(crate) fn type_name(self) -> &'static str {
-        self.value::<ModuleValue>().map_or_else(|_| self.record.value_type().name(), |value| value.module_type().name)
+    pub(crate) fn type_name(self) -> &'a str {
+        self.value::<ModuleValue>().map_or_else(|_| self.record.value_type().name(), |value| value.name_and_version().0)
     }
 
     /// Returns the key's value as an owned [`Value`]. An out-of-line value is shared, not copied.
@@ -118,6 +120,7 @@ impl Keyspace {
             expires_actively: true,
             pinned: PinnedKeys::default(),
             served_slots: None,
+            loaded_types: std::sync::Arc::default(),
             indexing: Indexing::default(),
             scratch: Vec::new(),
         }

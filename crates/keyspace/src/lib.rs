@@ -105,6 +105,7 @@ pub use values::geo::{Found, Position, Search, Shape};
 pub use values::hash::{HashValue, LiveHash, Pair, PairPicker, Timed};
 pub use values::hyperloglog::{HyperLogLog, Registers};
 pub use values::list::{ListEnd, ListValue};
+pub use values::loaded::{LoadedValue, is_type_name};
 pub use values::module::{Field, ModuleData, ModuleType, ModuleValue};
 pub use values::set::{Member, SetEncoding, SetValue};
 pub use values::sorted_set::SortedSetValue;

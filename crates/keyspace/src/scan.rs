@@ -106,7 +106,7 @@ pub struct ScannedKey<'a> {
     /// Its name.
     pub name: &'a [u8],
     /// The name of its type, as TYPE replies it.
-    pub type_name: &'static str,
+    pub type_name: &'a str,
 }
 
 impl Keyspace {

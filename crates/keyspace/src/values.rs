@@ -7,6 +7,7 @@ pub(crate) mod geo;
 pub(crate) mod hash;
 pub(crate) mod hyperloglog;
 pub(crate) mod list;
+pub(crate) mod loaded;
 pub(crate) mod module;
 pub(crate) mod set;
 pub(crate) mod sorted_set;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use frontend::{Loader, Loading};
-use shard::ImportStopped;
+use frontend::{ErrorLine, Loader, Loading};
+use shard::{ImportStopped, Module, ModuleTable};
 
 use crate::node::Node;
 
@@ -49,6 +49,24 @@ impl Node {
     /// If the shard cannot begin an import now.
     pub async fn load(&self, source: String) -> Result<Loader, ImportStopped> {
         Loader::begin(Arc::clone(&self.control), source).await
+    }
+
+    /// The loaded modules.
+    pub fn modules(&self) -> ModuleTable {
+        self.control.modules()
+    }
+
+    /// See [`frontend::Frontend::load_configured_module`].
+    ///
+    /// # Errors
+    /// If the module conflicts with what is loaded.
+    pub async fn load_module(&self, module: &Arc<Module>) -> Result<bool, ErrorLine> {
+        self.frontend.load_configured_module(module).await
+    }
+
+    /// The id of the node's cluster, once it is known. It changes when the node joins another cluster.
+    pub fn cluster_id(&self) -> Option<u128> {
+        Some(self.control.cluster()?.topology()?.cluster().0)
     }
 
     /// Writes the RDB file before the node stops, if `save` is set and the file lacks some changes.

@@ -11,6 +11,9 @@ pub trait NewFile: io::Write + Send {
 /// Creates a file in the data directory, given its name. The calls block.
 pub type CreateFile = dyn Fn(&str) -> io::Result<Box<dyn NewFile>> + Send + Sync;
 
+/// Reads a regular file, given its path, up to a number of bytes. The call blocks.
+pub type ReadFile = fn(&[u8], usize) -> io::Result<Vec<u8>>;
+
 /// A file that discards its contents, for the simulator.
 #[derive(Clone, Copy, Debug)]
 pub struct NoFile;

@@ -15,7 +15,7 @@ mod threads;
 mod transport;
 
 pub use clock::DynClock;
-pub use disk::{CreateFile, DiskSpace, NewFile, NoFile};
+pub use disk::{CreateFile, DiskSpace, NewFile, NoFile, ReadFile};
 pub use log_store::{DynLogStore, LogBounds};
 pub use random::Random;
 pub use socket::{Certificates, Connect, DynStream, Opening, Socket, Stream};

@@ -12,7 +12,7 @@ pub enum NodeThread {
     Raft,
     /// Applies entries to the keyspace of a replica; numbered from 0.
     Apply(usize),
-    /// Runs one slow script that only reads; numbered from 0.
+    /// Runs one slow script that only reads, or compiles one module; numbered from 0.
     Script(usize),
     /// Runs one slow query; numbered from 0.
     Query(usize),

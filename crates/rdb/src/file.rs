@@ -32,6 +32,8 @@ pub use writer::{FileContents, FileOptions, FileWriter};
 
 /// The auxiliary field that has a command for a search index, as a RESP array. Redis and Valkey ignore it.
 const INDEX_FIELD: &str = "cairn-search";
+/// The auxiliary field in which Cairn writes a loaded module. Other servers ignore it.
+pub const MODULE_FIELD: &[u8] = b"cairn-module";
 
 const REDIS: &[u8; 5] = b"REDIS";
 const VALKEY: &[u8; 6] = b"VALKEY";

@@ -43,8 +43,8 @@ mod zipmap;
 
 pub use error::Error;
 pub use file::{
-    FileContents, FileError, FileItem, FileKey, FileOptions, FileReader, FileValue, FileWriter, Part, is_file,
-    unsupported_type,
+    FileContents, FileError, FileItem, FileKey, FileOptions, FileReader, FileValue, FileWriter, MODULE_FIELD, Part,
+    is_file, unsupported_type,
 };
 pub use load::loaded;
 pub use payload::{

@@ -6,7 +6,7 @@
 //! field:   1 or 2 | integer as a length      3 | f32      4 | f64      5 | string
 //! ```
 
-use keyspace::{Field, ModuleType, ModuleValue, Value};
+use keyspace::{Field, LoadedValue, ModuleType, ModuleValue, Value};
 
 use crate::error::Error;
 use crate::input::{Input, Read, Stop, bad};
@@ -33,10 +33,10 @@ impl ModuleId {
         read_length(input).map(Self)
     }
 
-    fn of(module_type: &ModuleType) -> Self {
+    fn of((name, version): (&str, u16)) -> Self {
         let number = |letter| LETTERS.iter().position(|known| *known == letter).expect("a letter of a type's name");
-        let name = module_type.name.bytes().fold(0, |id, letter| id << 6 | number(letter) as u64);
-        Self(name << VERSION_BITS | u64::from(module_type.version))
+        let name = name.bytes().fold(0, |id, letter| id << 6 | number(letter) as u64);
+        Self(name << VERSION_BITS | u64::from(version))
     }
 
     pub(crate) fn name(self) -> String {
@@ -47,7 +47,12 @@ impl ModuleId {
         u16::try_from(self.0 % (1 << VERSION_BITS)).expect("ten bits")
     }
 
-    /// The type that loads values with this id. The error says why there is none.
+    /// Why no built-in type loads values with this id, and none of the `loaded` ones.
+    pub(crate) fn refusal(self, loaded: &[String]) -> Option<String> {
+        self.module_type().err().filter(|_| !loaded.contains(&self.name()))
+    }
+
+    /// The built-in type that loads values with this id. The error says why there is none.
     pub(crate) fn module_type(self) -> Result<&'static ModuleType, String> {
         let (name, version) = (self.name(), self.version());
         match modules::module_type(&name) {
@@ -64,7 +69,7 @@ pub(crate) fn save(out: &mut Vec<u8>, key: &[u8], value: &ModuleValue, string: W
         return crate::array::save(out, array, string);
     }
     out.push(MODULE);
-    write_length(out, ModuleId::of(value.module_type()).0);
+    write_length(out, ModuleId::of(value.name_and_version()).0);
     value.save(&mut |field| match field {
         Field::Integer(number) => {
             out.push(UNSIGNED);
@@ -125,6 +130,11 @@ pub(crate) fn read_field<'a>(input: &mut Input<'a>) -> Read<Option<Field<'a>>> {
 }
 
 fn build(id: ModuleId, fields: &[Field<'_>]) -> Read<Value> {
+    // The reader of a snapshot knows no modules yet. RESTORE and imports check that a module has the type.
+    if modules::module_type(&id.name()).is_none() {
+        let value = LoadedValue::of_fields(&id.name(), id.version(), fields).map(ModuleValue::new);
+        return value.map(Value::of).ok_or(Stop::Bad(Error::Malformed("a value of a module is too large")));
+    }
     let Ok(module_type) = id.module_type() else { return bad("a value of an unknown module type") };
     (module_type.load)(id.version(), fields).map(Value::of).map_err(|why| Stop::Bad(Error::Malformed(why)))
 }
@@ -136,7 +146,7 @@ mod tests {
     #[test]
     fn the_id_of_every_type_names_that_type() {
         for module_type in modules::data_types().map(|found| found.module_type).filter(|of| of.name != "array") {
-            let id = ModuleId::of(module_type);
+            let id = ModuleId::of((module_type.name, module_type.version));
             assert_eq!((id.module_type().unwrap().name, id.version()), (module_type.name, module_type.version));
         }
         // The id of RedisJSON 2.

@@ -144,6 +144,9 @@ const LIBRARY_BEFORE_7: u8 = 246;
 /// The opcode that precedes the definition of a search index. In a file it is that of an auxiliary field.
 const INDEX: u8 = 250;
 
+/// The opcode that precedes the definition of a loaded module. In a file it is that of a module's auxiliary data.
+const LOADED_MODULE: u8 = 247;
+
 /// What belongs to a whole server besides its keys.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Definitions {
@@ -151,13 +154,15 @@ pub struct Definitions {
     pub libraries: Vec<Vec<u8>>,
     /// The commands that create the search indexes and their aliases, as RESP arrays.
     pub indexes: Vec<Vec<u8>>,
+    /// The loaded modules, each as `commands::StoredModule` encodes it.
+    pub modules: Vec<Vec<u8>>,
 }
 
 impl Definitions {
-    /// Encodes the definitions. Without indexes, the result is a FUNCTION DUMP payload.
+    /// Encodes the definitions. With only libraries, the result is a FUNCTION DUMP payload.
     pub fn dump(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        for (opcode, texts) in [(INDEX, &self.indexes), (LIBRARY, &self.libraries)] {
+        for (opcode, texts) in [(LOADED_MODULE, &self.modules), (INDEX, &self.indexes), (LIBRARY, &self.libraries)] {
             for text in texts {
                 out.push(opcode);
                 write_string(&mut out, text);
@@ -166,9 +171,9 @@ impl Definitions {
         finished(out, VERSION)
     }
 
-    /// Whether a result of [`Self::dump`] has indexes.
-    pub fn has_indexes(payload: &[u8]) -> bool {
-        payload.first() == Some(&INDEX)
+    /// Whether a result of [`Self::dump`] has modules or indexes.
+    pub fn has_more_than_libraries(payload: &[u8]) -> bool {
+        matches!(payload.first(), Some(&(LOADED_MODULE | INDEX)))
     }
 
     /// Decodes a result of [`Self::dump`]. An empty payload has no definitions.
@@ -180,13 +185,16 @@ impl Definitions {
         if payload.is_empty() { Ok(Self::default()) } else { Self::read(payload, true) }
     }
 
-    fn read(payload: &[u8], allows_indexes: bool) -> Result<Self, PayloadError> {
+    fn read(payload: &[u8], allows_all: bool) -> Result<Self, PayloadError> {
         let (content, _) = opened(payload)?;
         let (mut input, mut all) = (Input::new(content), Self::default());
         while input.left() > 0 {
             let read = match input.byte() {
                 Ok(LIBRARY) => read_string(&mut input).map(|code| all.libraries.push(code.into_owned())),
-                Ok(INDEX) if allows_indexes => read_string(&mut input).map(|raw| all.indexes.push(raw.into_owned())),
+                Ok(INDEX) if allows_all => read_string(&mut input).map(|raw| all.indexes.push(raw.into_owned())),
+                Ok(LOADED_MODULE) if allows_all => {
+                    read_string(&mut input).map(|raw| all.modules.push(raw.into_owned()))
+                }
                 Ok(LIBRARY_BEFORE_7) => bad("Pre-GA function format not supported"),
                 _ => bad("given type is not a function"),
             };
@@ -201,7 +209,7 @@ impl Definitions {
 
 /// Builds a FUNCTION DUMP payload from the source code of each library.
 pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
-    Definitions { libraries: codes.map(Vec::from).collect(), indexes: Vec::new() }.dump()
+    Definitions { libraries: codes.map(Vec::from).collect(), ..Definitions::default() }.dump()
 }
 
 /// Decodes a FUNCTION DUMP payload into the source code of each library.

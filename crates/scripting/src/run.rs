@@ -71,6 +71,8 @@ pub enum Halt {
     Slow,
     /// The script needs a key that is locked, or on another shard. Only the [`Host`] raises this.
     KeyUnavailable,
+    /// The command of a loaded module has failed. Only the [`Host`] raises this, and knows the cause.
+    ModuleFailed,
 }
 
 /// Runs the commands that a script calls.
@@ -115,6 +117,7 @@ impl fmt::Display for Halt {
             Self::Killed => "the script was killed",
             Self::Slow => "the script is too slow to run here",
             Self::KeyUnavailable => "a key of the script is not available",
+            Self::ModuleFailed => "the command of a module has failed",
         })
     }
 }

@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
-use import::{Batch, FileNames, FileSet, Report, Source, SourceOptions};
+use import::{Batch, FileNames, FileSet, LoadedModules, Report, Source, SourceOptions};
 use node::config::Settings;
 use node::{CreateFile, ImportStopped, NewFile, Node, NodeThread, OsThreads, ThreadMain, Threads};
 use raft::Clock;
 use storage::Store;
 use tokio::sync::oneshot;
+use wasm_modules::Module;
 
 use crate::process::clock::SystemClock;
 
@@ -107,6 +108,7 @@ async fn empty(node: &Node) -> anyhow::Result<()> {
 async fn load_files(node: &Node, found: &FileSet, options: SourceOptions) -> anyhow::Result<()> {
     let name = found.name.display();
     let mut source = Source::new(found, options);
+    source.report.modules = LoadedModules::new(node.modules());
     let begun_ns = SystemClock.monotonic_ns();
     tracing::info!("loading {name}: {} bytes", source.total_bytes());
     node.loading().begin(SystemClock.wall_ms(), source.total_bytes());
@@ -118,6 +120,7 @@ async fn load_files(node: &Node, found: &FileSet, options: SourceOptions) -> any
     let (mut batch, mut is_more, mut logged_ns) = (Batch::default(), true, begun_ns);
     while is_more {
         is_more = source.read(&mut batch, ENTRY_BYTES).context("nothing was loaded")?;
+        load_modules(node, &source.report.modules).await.with_context(|| format!("{name} was not loaded"))?;
         if batch.is_empty() {
             continue;
         }
@@ -144,6 +147,20 @@ async fn load_files(node: &Node, found: &FileSet, options: SourceOptions) -> any
     let report = &source.report;
     node.finish_loading(keys.iter().map(|(_, count)| count).sum(), report.expired);
     log_loaded(&found.name, &keys, report, SystemClock.monotonic_ns() - begun_ns);
+    Ok(())
+}
+
+/// Loads the modules in a file, unless the node has one with the same name.
+async fn load_modules(node: &Node, modules: &LoadedModules) -> anyhow::Result<()> {
+    for stored in modules.of_source() {
+        let name = &stored.manifest.name;
+        if node.modules().manifests().iter().all(|loaded| loaded.name != *name) {
+            let module = Arc::new(Module::restore(stored.clone()).map_err(|why| anyhow!("its module {name}: {why}"))?);
+            if !node.load_module(&module).await.map_err(|why| anyhow!("its module {name}: {}", why.message()))? {
+                bail!("its module {name} cannot be stored: is hold-formats set?");
+            }
+        }
+    }
     Ok(())
 }
 

@@ -6,12 +6,13 @@
 //! - `process` handles signals, limits, the allocator, logging, systemd and restarts.
 //! - `net` opens sockets, and `tls` loads certificates.
 //! - `audit` writes the audit log.
+//! - `configured_modules` loads the modules of `loadmodule` lines.
 //! - `data_files` loads RDB and AOF files from the data directory, and writes RDB files.
 //! - `initial_members` finds this node in `initial-members`.
 //! - `sole_voter` lets the server continue without the other servers of its shard.
 //! - `admin_service` serves the ports of the admin API, and runs its jobs as child processes.
 //! - `sentinel_mode` serves `sentinel-port`, and runs the processes that are started with `--sentinel`.
-//! - `tools` implements the jobs of `cairn-admin`: import, backup, verify, restore and recover.
+//! - `tools` implements the jobs of `cairn-admin`: import, backup, verify, restore, recover and module.
 //!
 //! This crate has only what a process needs and the simulator does not have: real clocks and sockets, limits of the
 //! system, and a clean shutdown. `commands` has the commands, `node` the node.
@@ -21,6 +22,7 @@
 
 mod admin_service;
 mod audit;
+mod configured_modules;
 mod data_files;
 mod initial_members;
 mod net;
@@ -86,6 +88,7 @@ fn check(settings: &config::Settings) -> anyhow::Result<()> {
     if !settings.initial_members.is_empty() {
         initial_members::local_index(settings)?;
     }
+    configured_modules::ConfiguredModules::read(settings)?;
     tls::check_files(settings)
 }
 

@@ -157,6 +157,7 @@ fn without_disk(config: &Config, id: NodeId, tls: &Tls, audit: Arc<AuditTrail>) 
         system: System {
             cpu_times,
             create_file: Arc::new(|_: &str| no_disk::refuse()),
+            read_file: crate::process::files::read_at_most,
             connect: stream::connect,
             certificates: tls::facts,
         },

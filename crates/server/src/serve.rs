@@ -12,6 +12,7 @@ use storage::Store;
 
 use crate::admin_service::ports::OperatorPorts;
 use crate::audit::AuditLog;
+use crate::configured_modules::ConfiguredModules;
 use crate::data_files;
 use crate::initial_members;
 use crate::net::acceptor::{Acceptor, Ports};
@@ -78,6 +79,7 @@ fn run(
     let settings = config.current();
     abort_on_panic();
     let tls = Tls::start(config)?;
+    let modules = ConfiguredModules::read(&settings)?;
     let audit = AuditLog::start(config).context("starting the audit log")?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting a runtime")?;
     runtime.block_on(async {
@@ -116,7 +118,7 @@ fn run(
             () = accept(&mut acceptor, &tls, &admission) => pending().await,
             () = tls.maintain() => pending().await,
             () = systemd::report_status(settings.supervised, || node.check_ready().err().map(|why| why.message().to_owned())) => pending().await,
-            why = load_and_announce_ready(&node, config, sets_appendonly, left_at) => ("files cannot be loaded", Some(why)),
+            why = load_and_announce_ready(&node, config, modules, sets_appendonly, left_at) => ("files cannot be loaded", Some(why)),
         };
         drop(acceptor);
         sole_voter::at_stop(&settings, node.pending_restart())?;
@@ -173,10 +175,11 @@ async fn start_node(
     Ok(Started { node, store: Some(store), left_at })
 }
 
-/// Loads any Redis data files, and announces that the node is ready. Returns only if the files cannot be loaded.
+/// Loads the modules and any Redis data files, and announces that the node is ready. Returns only if the files cannot be loaded.
 async fn load_and_announce_ready(
     node: &Node,
     config: &Config,
+    mut modules: ConfiguredModules,
     sets_appendonly: bool,
     left_at: Option<String>,
 ) -> anyhow::Error {
@@ -186,6 +189,9 @@ async fn load_and_announce_ready(
     }
     let has_data = !config.current().is_proxy_only();
     if has_data {
+        if let Err(why) = Box::pin(modules.load_at_start(node)).await {
+            return why;
+        }
         if let Err(why) = data_files::load(node, &config.current(), sets_appendonly).await {
             return why;
         }
@@ -195,7 +201,7 @@ async fn load_and_announce_ready(
     tracing::info!("Ready to accept connections");
     systemd::tell(config.current().supervised, "READY=1");
     if has_data {
-        node.follow_while_leading().await;
+        tokio::join!(node.follow_while_leading(), Box::pin(modules.keep_loading(node)));
     }
     pending().await
 }

@@ -1,6 +1,9 @@
-//! The jobs of `cairn-admin` that copy data: import, backup, verify, restore and recover.
+//! The jobs of `cairn-admin`: import, backup, verify, restore, recover and module.
 
 pub(crate) mod backups;
 pub(crate) mod import_job;
+mod module_build;
+mod module_job;
 pub(crate) mod run;
+mod scratch;
 pub(crate) mod terminal;

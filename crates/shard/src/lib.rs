@@ -51,6 +51,7 @@ pub use blocked::{CheckPermissions, DEMOTED, Revoked, UNBLOCKED, UnblockReason, 
 pub use changes::packed::{Notification, unpack_keys};
 pub use changes::stream::{StreamBatch, StreamCursor, StreamKind};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, gate, missed_events};
+pub use commands::ModuleTable;
 pub use entry::{
     FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, REQUESTS_FORMAT, SCRIPTS_FORMAT,
     SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, Shortage, TRANSACTIONS_FORMAT, USERS_FORMAT, entry_time_ms,
@@ -73,11 +74,11 @@ pub use replica::host::ReplicaHost;
 pub use replica::probe::Probe;
 pub use scripting::{Halt, Libraries, Library, RestorePolicy, Suspension};
 pub use scripts::call_log::{CallLog, LoggedCall};
-pub use scripts::suspended::{ProxiedCall, ScriptRequest, ScriptResult, SuspendedScript};
+pub use scripts::suspended::{ProxiedCall, ScriptFailure, ScriptRequest, ScriptResult, SuspendedScript};
 pub use scripts::{
     Caller, CallerRules, DeniedCallback, FUNCTIONS_CHANGED, Functions, NO_SCRIPT, ReadCall, ReadCallback, ReadOutcome,
     ReadStop, ResolvedScript, ScriptHash, ScriptScope, ScriptTable, ScriptView, Scripts, check_script, load_library,
-    parse_hash, restore_libraries, restore_library, run_as_read, show_hash,
+    log_module_line, parse_hash, restore_libraries, restore_library, run_as_read, show_hash,
 };
 pub use sealer::seal_batches;
 pub use search::{Catalog, IndexStats};
@@ -107,4 +108,5 @@ pub use transaction::queue::{Claim, ClaimState, LockQueue};
 pub use transaction::step::LogStep;
 pub use transaction::table::{Commit, TransactionTable};
 pub use transaction::{KeySet, LOCKED, Obstacle, TransactionId};
+pub use wasm_modules::{CODE_BYTES_MAX as MODULE_BYTES_MAX, HOW_TO_BUILD, Module, ModuleFile, Modules};
 pub use workspace::{KeyRefusal, Workspace};

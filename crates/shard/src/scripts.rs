@@ -5,11 +5,14 @@
 //! the leader runs it as a read first (`scripts/read.rs`), because only a read can be killed. The entry carries the time
 //! and the leader's counts of subscribers (`scripts/inputs.rs`). The VM is in the crate `scripting`, which sees neither
 //! keys nor replicas.
+//!
+//! The command of a loaded module runs as a script does (`scripts/module_commands.rs`).
 
 pub(crate) mod call_log;
 mod callers;
 mod engine;
 mod inputs;
+mod module_commands;
 mod read;
 mod rules;
 mod scope;
@@ -19,9 +22,11 @@ mod table;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use commands::{ModuleTable, StoredModule};
 use resp::ErrorLine;
 use scripting::{Dialect, Libraries, Library};
 use search::Catalog;
+use wasm_modules::Modules;
 
 use crate::entry::{SCRIPTS_FORMAT, SEMANTICS_FORMAT};
 
@@ -30,6 +35,8 @@ pub use callers::{Caller, CallerRules, DeniedCallback};
 pub use engine::{check_script, load_library, restore_libraries, restore_library};
 pub(crate) use engine::{renew_engine, with_engine};
 pub(crate) use inputs::ScriptInputs;
+pub use module_commands::log_module_line;
+pub(crate) use module_commands::{RuledHost, run_module_command};
 pub(crate) use read::log;
 pub use read::{ReadCall, ReadCallback, ReadOutcome, ReadStop, ScriptView, run_as_read};
 pub use rules::{NO_SCRIPT, ResolvedScript, parse_hash, show_hash};
@@ -54,18 +61,20 @@ pub struct Scripts {
 /// The reply when proposed functions are not newer than the shard's, because another client has changed them.
 pub const FUNCTIONS_CHANGED: &str = "TRYAGAIN the functions have changed";
 
-/// All libraries of functions, and the definitions of all search indexes. They share a version, and are replaced as a whole.
+/// All libraries of functions, search indexes and loaded modules. They share a version, and are replaced as a whole.
 #[derive(Clone, Default)]
 pub struct Functions {
     /// Increases by one with each change; 0 if there never was a library.
     pub version: u64,
-    /// The libraries and the indexes, as [`rdb::Definitions`] encodes them.
+    /// The libraries, the indexes and the modules, as [`rdb::Definitions`] encodes them.
     pub payload: Bytes,
     /// The loaded libraries, ready to be called.
     pub libraries: Libraries,
     /// The definitions of the search indexes.
     pub indexes: Catalog,
-    /// The lower-case names of functions that have written data on this replica. The leader tries other functions as
+    /// The loaded modules.
+    pub modules: Modules,
+    /// The lower-case names of functions and modules' commands that have written data on this replica. The leader tries other functions as
     /// reads first, without a log entry. The names are not replicated state.
     writers: BTreeSet<Vec<u8>>,
     /// The version in which each library was last loaded, replaced or deleted, as far as this replica has seen it. Not
@@ -80,25 +89,32 @@ impl Functions {
     /// Builds the next version of the functions, with these libraries. No shard has loaded that version yet.
     #[must_use]
     pub fn changed(&self, libraries: Libraries) -> Self {
-        self.next(libraries, self.indexes.clone())
+        self.next(libraries, self.indexes.clone(), self.modules.clone())
     }
 
     /// Like [`Self::changed`], with these search indexes.
     #[must_use]
     pub fn with_indexes(&self, indexes: Catalog) -> Self {
-        self.next(self.libraries.clone(), indexes)
+        self.next(self.libraries.clone(), indexes, self.modules.clone())
     }
 
-    /// Like [`Self::changed`], with no libraries and no indexes.
+    /// Like [`Self::changed`], with these modules.
+    #[must_use]
+    pub fn with_modules(&self, modules: Modules) -> Self {
+        self.next(self.libraries.clone(), self.indexes.clone(), modules)
+    }
+
+    /// Like [`Self::changed`], with no libraries and no indexes. The modules stay.
     #[must_use]
     pub fn emptied(&self) -> Self {
-        self.next(Libraries::default(), Catalog::default())
+        self.next(Libraries::default(), Catalog::default(), self.modules.clone())
     }
 
-    fn next(&self, libraries: Libraries, indexes: Catalog) -> Self {
+    fn next(&self, libraries: Libraries, indexes: Catalog, modules: Modules) -> Self {
         let codes = libraries.iter().map(|library| library.code.to_vec()).collect();
-        let payload = rdb::Definitions { libraries: codes, indexes: indexes.commands() }.dump().into();
-        Self { version: self.version + 1, payload, libraries, indexes, ..Self::default() }.after(self)
+        let payload =
+            rdb::Definitions { libraries: codes, indexes: indexes.commands(), modules: modules.encode() }.dump().into();
+        Self { version: self.version + 1, payload, libraries, indexes, modules, ..Self::default() }.after(self)
     }
 
     /// The libraries as FUNCTION DUMP returns them.
@@ -133,7 +149,14 @@ impl Functions {
 
     /// The oldest entry format whose readers can decode a payload.
     pub fn format_of(payload: &[u8]) -> u8 {
-        if rdb::Definitions::has_indexes(payload) { SEMANTICS_FORMAT } else { SCRIPTS_FORMAT }
+        if rdb::Definitions::has_more_than_libraries(payload) { SEMANTICS_FORMAT } else { SCRIPTS_FORMAT }
+    }
+
+    /// Reads what the modules in a payload declare, and compiles nothing. `None` if the payload is damaged.
+    pub fn modules_of(payload: &[u8]) -> Option<ModuleTable> {
+        let stored = rdb::Definitions::restore(payload).ok()?.modules;
+        let manifests = stored.iter().map(|module| Some(StoredModule::decode(module)?.manifest));
+        manifests.collect::<Option<_>>().map(ModuleTable::new)
     }
 
     /// Whether this function has written before, on this replica.
@@ -148,17 +171,18 @@ impl Functions {
         }
     }
 
-    /// Loads the libraries and the indexes from a payload.
+    /// Loads a payload. The modules that `known` has too are not compiled again.
     ///
     /// # Errors
-    /// If the payload is invalid, or a library does not load.
-    pub fn load(version: u64, payload: Bytes) -> Result<Self, ErrorLine> {
+    /// If the payload is invalid, or a library or a module does not load.
+    pub fn load(version: u64, payload: Bytes, known: &Modules) -> Result<Self, ErrorLine> {
         let definitions =
             rdb::Definitions::restore(&payload).map_err(|_| ErrorLine::err("the functions are damaged"))?;
         let libraries = definitions.libraries.iter().map(|code| restore_library(code)).collect::<Result<_, _>>()?;
         let indexes = Catalog::load(&definitions.indexes).map_err(ErrorLine::err)?;
+        let modules = Modules::decode(&definitions.modules, known).map_err(ErrorLine::err)?;
         let libraries = Libraries::default().restored(libraries, scripting::RestorePolicy::Append)?;
-        Ok(Self { version, payload, libraries, indexes, ..Self::default() })
+        Ok(Self { version, payload, libraries, indexes, modules, ..Self::default() })
     }
 }
 
@@ -184,6 +208,6 @@ impl Scripts {
         let version = u64::from_le_bytes(*rest.split_off(..8)?.first_chunk()?);
         let length = u32::from_le_bytes(*rest.split_off(..4)?.first_chunk()?);
         let payload = Bytes::copy_from_slice(rest.split_off(..usize::try_from(length).ok()?)?);
-        Some(Self { table, functions: Functions::load(version, payload).ok()?, ..Self::default() })
+        Some(Self { table, functions: Functions::load(version, payload, &Modules::default()).ok()?, ..Self::default() })
     }
 }

@@ -41,6 +41,7 @@ mod formats;
 mod importing;
 pub(crate) mod key_waiters;
 mod memory_limit;
+mod modules;
 mod observed;
 mod open;
 mod outcomes;
@@ -56,6 +57,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use commands::ModuleTable;
 use keyspace::Keyspace;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use resp::Protocol;
@@ -143,6 +145,8 @@ pub struct Shard {
     open: Mutex<PendingBatches>,
     /// The data, and the slots that the shard serves. Only apply writes it; all threads read it.
     pub data: RwLock<Data>,
+    /// A copy of the modules in `data`, with the version of the functions. Reading it never waits for a slow command.
+    modules: RwLock<(u64, ModuleTable)>,
     /// The replication backlog: the recent bytes of the change feed, which consumers can still read.
     pub backlog: Arc<Backlog>,
     /// The replies to the last requests of proxies. It is replicated state, but has its own lock, so that the Raft
@@ -278,6 +282,7 @@ impl Shard {
             stats,
             open: Mutex::default(),
             data: RwLock::new(Data::new(keyspace, fence)),
+            modules: RwLock::default(),
             backlog: Arc::default(),
             reply_table: Mutex::default(),
             lock_queue: Arc::default(),

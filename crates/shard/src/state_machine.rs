@@ -295,7 +295,8 @@ impl<C: Clock> Apply<C> {
         self.shard.backlog.restart(feed.as_ref());
         let mut data = Data { keyspace, fence, scripts, migrations, import, feed, transactions };
         data.publish_fence();
-        data.define_indexes();
+        data.publish_definitions();
+        self.shard.publish_modules(&data.scripts.functions);
         // The snapshot may contain one.
         self.shard.record_indexed_transaction(self.clock.monotonic_ns());
         let old = std::mem::replace(&mut *self.shard.data.write(), data);

@@ -308,7 +308,7 @@ impl Stats {
     }
 
     fn all_time(&self) -> Vec<Totals> {
-        let mut totals: Vec<Totals> = commands::rows().map(|_| Totals::default()).collect();
+        let mut totals: Vec<Totals> = commands::counted_rows().map(|_| Totals::default()).collect();
         for tally in self.tallies.lock().iter() {
             tally.add_to(&mut totals);
         }

@@ -176,6 +176,7 @@ impl Host {
             system: System {
                 cpu_times: || None,
                 create_file: Arc::new(|_| Ok(Box::new(NoFile))),
+                read_file: |_, _| Err(std::io::ErrorKind::Unsupported.into()),
                 connect: |_| Box::pin(async { Err(std::io::ErrorKind::Unsupported.into()) }),
                 certificates: Vec::new,
             },

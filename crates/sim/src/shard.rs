@@ -1,6 +1,7 @@
 //! Simulates one shard with one voter or three, formed by `initial-members`. Clients connect to any of them.
 
 mod lost_pop;
+mod module;
 mod plan;
 mod proxied;
 mod run;

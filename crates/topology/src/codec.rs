@@ -14,14 +14,16 @@ pub const FIRST_FORMAT: u8 = 1;
 pub(crate) const WITH_FUNCTIONS: u8 = 2;
 /// The format that adds ACL users, slot migrations, and the host names of nodes.
 pub(crate) const WITH_USERS_AND_MIGRATIONS: u8 = 3;
-/// The format that adds the recovery of groups, and search indexes.
+/// The format that adds the recovery of groups, search indexes and modules.
 pub const WITH_RECOVERIES: u8 = 4;
 /// The newest format that this version reads.
 pub const NEWEST_FORMAT: u8 = WITH_RECOVERIES;
 
-/// Whether the payload of the functions also has definitions of search indexes. `rdb::Definitions` puts them first.
-pub(crate) fn has_search_indexes(payload: &[u8]) -> bool {
-    payload.first() == Some(&250)
+/// Whether the payload of the functions also has modules or search indexes. `rdb::Definitions` puts them first.
+pub(crate) fn has_more_than_libraries(payload: &[u8]) -> bool {
+    const MODULE: u8 = 247;
+    const INDEX: u8 = 250;
+    matches!(payload.first(), Some(&(MODULE | INDEX)))
 }
 
 /// Reads the format byte at the start of an encoded topology or batch of changes. Returns the format and a reader of

@@ -39,6 +39,9 @@ const PROGRAMS: [(&str, &str); 8] = [
 const OPTIONAL_PACKAGES: [&str; 6] =
     ["chromium-driver", "prometheus", "node-redis", "php-cli", "php-redis", "ruby-sidekiq"];
 
+/// The Debian packages that compile modules.
+const WEBASSEMBLY_PACKAGES: [&str; 4] = ["clang", "lld", "wasi-libc", "libclang-rt-dev-wasm32"];
+
 /// The commit of the previous release.
 const RELEASE: &str = "5789144";
 
@@ -178,6 +181,9 @@ pub(crate) fn set_up(tree: &Tree) -> Outcome<Tools> {
     if found.is_none() && usable_python().is_none() {
         packages.extend(["python3", "python3-venv"]);
     }
+    if !builds_webassembly() {
+        packages.extend(WEBASSEMBLY_PACKAGES);
+    }
     packages.dedup();
     if !packages.is_empty() {
         apt::install(&packages)?;
@@ -185,6 +191,13 @@ pub(crate) fn set_up(tree: &Tree) -> Outcome<Tools> {
     install_from_conda(REDIS_8, &tree.target().join("redis8"))?;
     install_from_conda(HELM, &tree.target().join("helm"))?;
     found.map_or_else(|| make_environment(&home(tree)), Ok)
+}
+
+/// Whether the compiler of `cairn-admin module build` can link an empty module.
+fn builds_webassembly() -> bool {
+    let mut clang = Command::new(std::env::var_os("CAIRNADMIN_CLANG").unwrap_or_else(|| "clang".into()));
+    clang.args(["--target=wasm32-wasi", "-mexec-model=reactor", "-x", "c", "/dev/null", "-o", "/dev/null"]);
+    output_of(&mut clang).is_some()
 }
 
 /// Provides what `tests/deploy/kubernetes/node.sh` needs.

@@ -12,7 +12,7 @@ mod words;
 use std::collections::BTreeSet;
 
 use acl::{AclLog, Asker, Denied, LogReason, PubSubDefault, Users, write_categories, write_dry_run};
-use commands::{Keys, Spec, resolve};
+use commands::{Keys, ModuleTable, Spec, resolve};
 use resp::{ArgumentRanges, Arguments, Protocol, Reply, Value, parse_reply, parse_stored, write_command};
 use server::{Client, Server};
 use words::SplitMix;
@@ -99,7 +99,9 @@ impl Pair {
         let line: Vec<String> =
             ["ACL", "DRYRUN", "ann"].map(str::to_owned).into_iter().chain(call.iter().cloned()).collect();
         let expected = self.valkey.call(line.iter().map(String::as_str));
-        let found = with_arguments(&line, |arguments| ours(|reply| write_dry_run(&self.users, arguments, 0, reply)));
+        let found = with_arguments(&line, |arguments| {
+            ours(|reply| write_dry_run(&self.users, &ModuleTable::default(), arguments, 0, reply))
+        });
         let rules = self.users.find(b"ann").map(|user| String::from_utf8(user.line()).unwrap()).unwrap_or_default();
         self.compare(&expected, &found, &(call, rules));
     }
@@ -180,17 +182,21 @@ fn categories_have_the_same_commands() {
     let list = |reply: &[u8]| parse_reply(reply).unwrap().unwrap().0.as_array().unwrap().to_vec();
     let of_modules =
         commands::MODULES.iter().flat_map(|module| module.families).map(|of| Value::Bulk(of.category[1..].into()));
-    assert_eq!(list(&ours(|reply| write_categories(None, reply))), [list(&categories), of_modules.collect()].concat());
+    assert_eq!(
+        list(&ours(|reply| write_categories(None, &ModuleTable::default(), reply))),
+        [list(&categories), of_modules.collect()].concat()
+    );
     let known = names(&valkey.call(["COMMAND", "LIST"]));
     for category in names(&categories) {
         let mut theirs = names(&valkey.call(["ACL", "CAT", &category]));
-        let mut ours = names(&ours(|reply| write_categories(Some(category.as_bytes()), reply)));
+        let mut ours =
+            names(&ours(|reply| write_categories(Some(category.as_bytes()), &ModuleTable::default(), reply)));
         theirs.retain(|name| commands::lookup(name.as_bytes()).is_some());
         ours.retain(|name| known.contains(name));
         assert_eq!(theirs, ours, "{category}");
         assert!(ours.len() > 2, "{category}");
     }
-    let wrong = ours(|reply| write_categories(Some(b"nosuch"), reply));
+    let wrong = ours(|reply| write_categories(Some(b"nosuch"), &ModuleTable::default(), reply));
     assert_equal(&valkey.call(["ACL", "CAT", "nosuch"]), &wrong, &"ACL CAT nosuch");
 }
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use admin_api::KeysRequest;
 use clap::{Args, Parser, Subcommand};
 
-use super::TlsFiles;
 use super::jobs::{self, BackupArguments, ImportArguments, RecoverArguments, RestoreArguments, VerifyArguments};
+use super::{ModuleCommand, TlsFiles};
 
 const AFTER_HELP: &str = "\
 A NODE is its address for clients, its name, or the first 8 digits of its id.
@@ -187,6 +187,9 @@ pub(super) enum Change {
     /// Continue with the surviving data after the majority is lost for good
     #[command(after_help = jobs::RECOVER_EXAMPLES)]
     Recover(RecoverArguments),
+    /// Build and load modules
+    #[command(subcommand)]
+    Module(ModuleCommand),
     /// Restart the nodes one at a time with the installed version
     Upgrade(Upgrade),
     /// Create or change a user on all nodes

@@ -54,6 +54,8 @@ pub enum Job {
     Import(Box<ImportArguments>),
     /// `recover` for a stopped node
     Recover(RecoverArguments),
+    /// `module`
+    Module(super::ModuleCommand),
 }
 
 /// The global options, as a job needs them.

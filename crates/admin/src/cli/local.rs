@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::arguments::{Change, Task};
 use super::jobs::{Access, Job, JobContext};
-use super::{CliResult, Operator};
+use super::{CliResult, ModuleCommand, Operator};
 
 impl Job {
     /// Returns the local job that a command line asks for; `None` if a node or `cairn-server` does the work. The dry
@@ -19,6 +19,7 @@ impl Job {
             Change::Backup(backup) if backup.directory.is_some() && backup.further.is_empty() => {
                 Some(Self::Backup(backup.clone()))
             }
+            Change::Module(command) => Some(Self::Module(command.clone())),
             Change::Verify(verify) => Some(Self::Verify(verify.clone())),
             Change::Restore(restore) if restore.further.is_empty() => Some(Self::Restore(restore.clone())),
             Change::Import(import) if import.further.is_empty() && (is_dry_run || !import.runs_on_node()) => {
@@ -40,7 +41,8 @@ impl Operator {
             Job::Backup(backup) => Some(&backup.from),
             Job::Restore(restore) if restore.is_into_running() => Some(&restore.into),
             Job::Import(import) => Some(&import.into),
-            Job::Restore(_) | Job::Verify(_) | Job::Recover(_) => None,
+            Job::Module(ModuleCommand::Load { into, .. }) => Some(into),
+            Job::Module(_) | Job::Restore(_) | Job::Verify(_) | Job::Recover(_) => None,
         };
         let url = match named {
             Some(Some(url)) => Some(url.clone()),

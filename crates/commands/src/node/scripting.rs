@@ -67,6 +67,8 @@ pub enum ScriptName {
     Hash,
     /// The name of a function of a library.
     Function,
+    /// No argument names the code: the command is that of a loaded module.
+    Module,
 }
 
 impl ScriptCommand {
@@ -89,10 +91,12 @@ impl ScriptCommand {
 /// The arguments of a command that runs a script.
 #[derive(Clone, Copy)]
 pub struct ScriptCall<'a> {
-    /// The script, its hash or the name of a function.
+    /// The script, its hash, or the name of a function or of a module's command.
     pub name: &'a [u8],
-    arguments: Arguments<'a>,
-    key_count: usize,
+    /// The whole command.
+    pub arguments: Arguments<'a>,
+    /// The position of the first key, the position after the keys, and the step.
+    keys: (usize, usize, usize),
 }
 
 /// The position of the first key.
@@ -100,7 +104,11 @@ const FIRST_KEY: usize = 3;
 
 impl<'a> ScriptCall<'a> {
     /// Parses the arguments of a call. The caller has checked the arity.
-    pub fn parse(arguments: Arguments<'a>) -> Result<Self, CommandError> {
+    pub fn parse(spec: &Spec, arguments: Arguments<'a>) -> Result<Self, CommandError> {
+        if spec.loaded.is_some() {
+            let keys = spec.keys(arguments).map_or((0, 0, 1), |keys| (keys.next, keys.end, keys.step));
+            return Ok(Self { name: arguments.name(), arguments, keys });
+        }
         let mut args = Args::new(arguments, 1);
         let (name, count) = (args.bytes()?, args.integer());
         let is_function = arguments.name().get(..5).is_some_and(|name| name.eq_ignore_ascii_case(b"fcall"));
@@ -109,17 +117,18 @@ impl<'a> ScriptCall<'a> {
         if key_count > args.remaining() {
             return Err(CommandError::TooFewKeys);
         }
-        Ok(Self { name, arguments, key_count })
+        Ok(Self { name, arguments, keys: (FIRST_KEY, FIRST_KEY + key_count, 1) })
     }
 
     /// The script's KEYS.
     pub fn keys(self) -> impl ExactSizeIterator<Item = &'a [u8]> {
-        self.between(FIRST_KEY..FIRST_KEY + self.key_count)
+        let (first, end, step) = self.keys;
+        self.between(first..end).step_by(step)
     }
 
     /// The script's ARGV.
     pub fn values(self) -> impl ExactSizeIterator<Item = &'a [u8]> {
-        self.between(FIRST_KEY + self.key_count..self.arguments.len())
+        self.between(self.keys.1..self.arguments.len())
     }
 
     fn between(self, positions: Range<usize>) -> impl ExactSizeIterator<Item = &'a [u8]> {
@@ -194,7 +203,7 @@ mod tests {
     fn call(line: &str) -> Result<(usize, usize), String> {
         let (mut bytes, mut ranges) = (Vec::new(), ArgumentRanges::new());
         write_command(&mut bytes, line.split(' ').collect::<Vec<_>>());
-        let call = ScriptCall::parse(parse_stored(&bytes, &mut ranges).expect("a command"));
+        let call = ScriptCall::parse(&COMMANDS[0], parse_stored(&bytes, &mut ranges).expect("a command"));
         call.map(|call| (call.keys().len(), call.values().len())).map_err(|error| error.to_string())
     }
 

@@ -167,13 +167,33 @@ pub(crate) const COMMANDS: &[Spec] = &[
     )
     .flags(ABOUT),
     Spec::node("COMMAND|HELP", Exactly(2), NodeCommand::CommandHelp, "Lists the subcommands.").flags(ABOUT),
-    Spec::container("MODULE", "Modules, which are built in."),
+    Spec::container("MODULE", "Modules: those that are built in, and those in WebAssembly."),
     Spec::node("MODULE|LIST", Exactly(2), NodeCommand::ModuleList, "Lists the modules.")
         .flags(Flags::NOSCRIPT.with(Flags::ADMIN))
         .tips(IN_ANY_ORDER),
-    Spec::node("MODULE|LOAD", AtLeast(3), NodeCommand::ModuleChange, "Is refused.").flags(SAVING),
-    Spec::node("MODULE|LOADEX", AtLeast(3), NodeCommand::ModuleChange, "Is refused.").flags(SAVING),
-    Spec::node("MODULE|UNLOAD", Exactly(3), NodeCommand::ModuleChange, "Is refused.").flags(SAVING),
+    Spec::node(
+        "MODULE|LOAD",
+        AtLeast(3),
+        NodeCommand::ModuleChange,
+        "Loads a module from a file of this node, for all nodes.",
+    )
+    .flags(SAVING),
+    Spec::node(
+        "MODULE|LOADEX",
+        AtLeast(3),
+        NodeCommand::ModuleChange,
+        "Loads a module, as LOAD does. CONFIG is refused.",
+    )
+    .flags(SAVING),
+    Spec::node("MODULE|UNLOAD", Exactly(3), NodeCommand::ModuleChange, "Unloads a module, unless its types have keys.")
+        .flags(SAVING),
+    Spec::node(
+        "MODULE|UPLOAD",
+        AtLeast(4),
+        NodeCommand::ModuleChange,
+        "Loads a module from an argument, for all nodes.",
+    )
+    .flags(SAVING),
     Spec::node("MODULE|HELP", Exactly(2), NodeCommand::ModuleHelp, "Lists the subcommands.").flags(READY),
     Spec::node("ROLE", Exactly(1), NodeCommand::Role, "Returns the node's role in replication.")
         .flags(OPERATORS.with(Flags::NOSCRIPT)),

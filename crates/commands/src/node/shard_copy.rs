@@ -23,6 +23,8 @@ pub enum ShardCopyCommand {
     Scripts,
     /// `SHARDCOPY INDEXES`
     Indexes,
+    /// `SHARDCOPY MODULES`
+    Modules,
     /// `SHARDCOPY DONE unix-time-milliseconds`
     Done,
     /// `SHARDCOPY HELP`
@@ -41,6 +43,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     row("SHARDCOPY|COUNT", Exactly(3), Count, "Counts the keys of a shard in each database.").flags(COPYING),
     row("SHARDCOPY|SCRIPTS", Exactly(2), Scripts, "Returns the scripts that SCRIPT LOAD has loaded.").flags(COPYING),
     row("SHARDCOPY|INDEXES", Exactly(2), Indexes, "Returns the definitions of the search indexes.").flags(COPYING),
+    row("SHARDCOPY|MODULES", Exactly(2), Modules, "Returns the loaded modules with their code.").flags(COPYING),
     row("SHARDCOPY|DONE", Exactly(3), Done, "Reports a complete backup, for the metrics.").flags(COPYING),
     row("SHARDCOPY|HELP", Exactly(2), Help, "Lists the subcommands.").flags(READY),
 ];

@@ -92,6 +92,9 @@ impl Spec {
         let is_container = matches!(self.handler, Handler::Container);
         match category {
             "@read" if matches!(self.handler, Handler::Node(crate::NodeCommand::Cursor)) => true,
+            "@read" if self.loaded.is_some() => self.uses_data() && !self.changes_data(),
+            // A command that is flagged neither way may write.
+            "@write" if self.loaded.is_some() => self.may_write_by_script(),
             "@read" => matches!(self.handler, Handler::Read(_)) && self.is_about_data(),
             "@write" => self.changes_data(),
             "@keyspace" => {
@@ -116,7 +119,7 @@ impl Spec {
     pub fn uses_data(&self) -> bool {
         match self.handler {
             Handler::Read(_) => self.is_about_data(),
-            Handler::Script(ScriptCommand::Run(run)) => run.is_read_only,
+            Handler::Script(ScriptCommand::Run(run)) => run.is_read_only || self.changes_data(),
             _ => self.changes_data(),
         }
     }

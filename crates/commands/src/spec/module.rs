@@ -28,7 +28,8 @@ impl Spec {
 
     /// The name of the module that COMMAND shows for this row.
     pub(crate) fn module_name(&self) -> Option<&'static str> {
-        self.origin.filter(|_| self.flags.contains(Flags::MODULE)).map(|origin| origin.module.name)
+        let built_in = self.origin.filter(|_| self.flags.contains(Flags::MODULE)).map(|origin| origin.module.name);
+        built_in.or_else(|| self.loaded.map(|loaded| loaded.definition.module.as_str()))
     }
 
     pub(crate) fn of_module(module: &'static Module, family: &'static Family, command: &'static Command) -> Self {

@@ -37,6 +37,19 @@ pub(crate) const DEBUG_COMMAND: Param = Param::new(
 )
 .fixed();
 
+pub(crate) const MODULE_COMMAND: Param = Param::new(
+    "enable-module-command",
+    DirectiveScope::Node,
+    ParamKind::Choice {
+        words: Allowed::WORDS,
+        get: |s| s.enable_module_command as usize,
+        set: |s, v| s.enable_module_command = Allowed::ALL[v],
+    },
+    "no",
+    "Who may load and unload modules: nobody, every client, or clients on loopback.",
+)
+.fixed();
+
 pub(crate) const PROTECTED_CONFIGS: Param = Param::new(
     "enable-protected-configs",
     DirectiveScope::Node,

@@ -38,6 +38,8 @@ pub struct AuditRules {
 struct Rule {
     /// Whether the rule selects each command, indexed by the command's row number in the command table.
     commands: Vec<bool>,
+    /// The words that have added (true) or removed commands. They decide about the commands of loaded modules.
+    words: Vec<(bool, String)>,
     /// Key patterns; empty: the rule matches any key, and commands without keys.
     keys: Vec<Vec<u8>>,
 }
@@ -124,7 +126,8 @@ impl AuditRules {
     /// Whether the rules select this command, with these arguments, for logging.
     pub fn choose(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
         let number = commands::row_number(spec).number;
-        let is_meant = |rule: &&Rule| rule.commands[number];
+        let is_meant =
+            |rule: &&Rule| rule.commands.get(number).copied().unwrap_or_else(|| is_chosen(&rule.words, spec));
         self.rules.iter().filter(is_meant).any(|rule| rule.keys.is_empty() || rule.matches_key(spec, arguments))
     }
 }
@@ -132,7 +135,7 @@ impl AuditRules {
 impl Rule {
     /// Parses one rule; `None` if the text has no words.
     fn parse(text: &str) -> Result<Option<Self>, String> {
-        let (mut chosen, mut keys): (Option<Vec<bool>>, _) = (None, Vec::new());
+        let (mut words, mut keys) = (Vec::new(), Vec::new());
         for word in text.split_ascii_whitespace() {
             if let Some(pattern) = word.strip_prefix('~') {
                 keys.push(pattern.as_bytes().to_vec());
@@ -143,29 +146,32 @@ impl Rule {
                 Some(("+", name)) => (true, name),
                 _ => (true, word),
             };
-            // A rule that begins with an exclusion starts from all commands.
-            let all = chosen.get_or_insert_with(|| commands::rows().map(|_| !adds).collect());
-            let mut is_known = false;
-            for (_, is_chosen) in commands::rows().zip(all.iter_mut()).filter(|(row, _)| is_named(row, name)) {
-                (*is_chosen, is_known) = (adds, true);
-            }
-            if !is_known {
+            if !commands::rows().any(|row| is_named(row, name)) && !commands::may_be_of_loaded_module(name.as_bytes()) {
                 return Err(format!(
                     "'{word}' is no command, no category of ACL CAT with its @, and no pattern of keys with its ~"
                 ));
             }
+            words.push((adds, name.to_owned()));
         }
-        if chosen.is_none() && keys.is_empty() {
+        if words.is_empty() && keys.is_empty() {
             return Ok(None);
         }
-        let commands = chosen.unwrap_or_else(|| commands::rows().map(|_| true).collect());
-        Ok(Some(Self { commands, keys }))
+        let commands = commands::rows().map(|row| is_chosen(&words, row)).collect();
+        Ok(Some(Self { commands, words, keys }))
     }
 
     fn matches_key(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
         let is_match = |key: &[u8]| self.keys.iter().any(|pattern| keyspace::matches_glob(pattern, key, false));
         spec.keys(arguments).into_iter().flatten().filter_map(|index| arguments.get(index)).any(is_match)
     }
+}
+
+/// Whether these words select a command. The last word that names the command decides.
+fn is_chosen(words: &[(bool, String)], row: &Spec) -> bool {
+    // A rule that begins with an exclusion starts from all commands.
+    let starts_from_all = words.first().is_none_or(|(adds, _)| !adds);
+    let last = words.iter().rfind(|(_, name)| is_named(row, name));
+    !row.flags.contains(commands::Flags::INTERNAL) && last.map_or(starts_from_all, |(adds, _)| *adds)
 }
 
 /// Whether a word names a command: by its own name, its container's name, or one of its categories.

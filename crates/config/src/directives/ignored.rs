@@ -24,7 +24,6 @@ const NO_TIMER: &str = "has no effect: background work runs on demand, not on a 
 const NO_DELAYS: &str = "has no effect: nothing is slowed down for tests";
 const NOT_YET: &str = "has no effect in this version yet";
 const NO_BUS: &str = "has no effect: cluster state is replicated by a Raft log, not by gossip";
-const NO_MODULES: &str = "has no effect: no module can be loaded";
 const NO_SESSIONS: &str = "has no effect: clients store their own TLS sessions, as encrypted tickets";
 const NO_SYSLOG: &str = "has no effect: the log goes to logfile, or to standard output";
 const NO_FORMAT: &str = "has no effect: there is only one log format";
@@ -195,13 +194,11 @@ pub(crate) const IGNORED: &[Param] = &[
     text("ignore-warnings", "", "has no effect: there are no such warnings"),
     // Features that are planned.
     only("import-mode", "no", "there is no import mode yet: leave it at no"),
-    choice("enable-module-command", PROTECTED, "no", NO_MODULES).fixed(),
     flag("lua-enable-deprecated-api", "no", "has no effect: scripts have no deprecated functions").fixed().hidden(),
     flag("lua-replicate-commands", "yes", NOT_YET).hidden(),
     only("gopher-enabled", "no", "there is no Gopher: leave it at no").hidden(),
 ];
 
-const PROTECTED: &[&str] = &["no", "yes", "local"];
 const ABOUT: &str = "Accepted for compatibility with Redis.";
 
 const fn kept(name: &'static str, form: Form, default: &'static str, why: &'static str) -> Param {

@@ -1,13 +1,10 @@
 //! Lines of Redis's configuration files that are refused, and why.
 
-const NO_LIBRARIES: &str =
-    "this module is not built in, or takes no arguments, and no library can be loaded: leave the line out";
-
 /// The refused directives, each with its error message.
 const REASONS: &[(&str, &str)] = &[
     ("user", "a user has a name: user NAME rule ..."),
-    ("loadmodule", NO_LIBRARIES),
-    ("loadmodule-ex", NO_LIBRARIES),
+    ("loadmodule", "a module has a file: loadmodule FILE [argument ...]"),
+    ("loadmodule-ex", "write it as: loadmodule FILE [argument ...]"),
     ("sentinel", "this server is no Sentinel: start it with --sentinel, or leave the line out"),
     ("backupdirname", "cairn-admin backup takes backups: leave the line out"),
     ("backup-sealed-ttl", "cairn-admin backup takes backups: leave the line out"),
@@ -21,6 +18,17 @@ const OF_BUILT_IN: &[&str] = &["bf-", "cf-", "json-", "search-", "ts-"];
 pub(crate) fn is_built_in(path: &[u8]) -> bool {
     let file = path.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
     commands::is_module_library(file)
+}
+
+/// Refuses a `loadmodule` line for a shared library, whether or not its file exists.
+pub(crate) fn check_module(path: &[u8]) -> Result<(), String> {
+    if is_built_in(path) {
+        Err("this module is built in, and takes no arguments: leave them out".to_owned())
+    } else if path.ends_with(b".so") {
+        Err(format!("this module is not built in, and Cairn runs only WebAssembly: {}", shard::HOW_TO_BUILD))
+    } else {
+        Ok(())
+    }
 }
 
 /// Builds the error for a refused or unknown directive. `name` is in lower case.

@@ -97,6 +97,8 @@ pub(crate) enum Request {
     FeedConsumed(GroupId, Bytes),
     /// Which version of the ACL users do you and your proxy-only nodes have?
     UsersVersion,
+    /// Which version of the functions has the modules that you and your proxy-only nodes know?
+    ModulesVersion,
     /// You lead this shard. Propose these ACL users to it; see propagation/users.rs.
     Users(GroupId, Bytes),
     /// Admit this replica to your group, which has no `initial-members`: see single_shard/join.rs.

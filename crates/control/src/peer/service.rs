@@ -170,6 +170,7 @@ impl Peers {
             Some(asked @ (Request::UsersVersion | Request::Users(..) | Request::FunctionsVersion(_))) => {
                 self.share(&asked)
             }
+            Some(Request::ModulesVersion) => Answer::Index(self.node.oldest_modules_version()),
             Some(Request::FeedConsumed(group, id)) => self.node.keep_feed_alive_for_peer(group, &id),
             Some(Request::Settings(group, lines)) => self.node.propose_settings_of_peer(group, &lines),
             Some(Request::Acknowledged { group, voters }) => witness::told(&self.node, group, voters),

@@ -1,5 +1,5 @@
 //! The function libraries of the cluster: how they are changed, and how they get into the log of every shard. The
-//! definitions of search indexes are a part of the same payload.
+//! definitions of search indexes and the loaded modules are a part of the same payload.
 //!
 //! 1. `change_functions` stores the new libraries in the topology.
 //! 2. On each shard's leader, the reconciler proposes the new libraries to the shard's log (`FunctionsProposer`).

@@ -2,9 +2,11 @@
 //! restart of a change feed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use raft::{GroupId, NodeId};
+use shard::ModuleTable;
 
 use crate::propagation::applied_settings::AppliedSettings;
 use crate::propagation::shared_settings::state::SharedSettings;
@@ -13,6 +15,8 @@ use crate::propagation::shared_settings::state::SharedSettings;
 #[derive(Default)]
 pub(crate) struct PropagationState {
     pub(super) outdated_users: OutdatedUsers,
+    /// The last payload of the topology's functions that was parsed, and its modules.
+    pub(super) parsed_modules: Mutex<(Arc<[u8]>, ModuleTable)>,
     pub(crate) feed_restarts: FeedRestarts,
     pub(crate) shared_settings: SharedSettings,
     pub(crate) applied_settings: AppliedSettings,

@@ -60,7 +60,8 @@ async fn report(node: &ControlPlane, proxy: NodeId, watch: Watch) -> Result<Repo
     }
     let _poll = node.downstream.open_poll(proxy, &watch).ok_or(TOO_MANY)?;
     let (mut routes, mut access) = (node.watch_leaders(), node.downstream.access_changes.subscribe());
-    if watch.seen == Some(stamp(node)) {
+    let newer_modules = || Some(node.versioned_modules()).filter(|(version, _)| *version > watch.modules_version);
+    if watch.seen == Some(stamp(node)) && newer_modules().is_none() {
         tokio::select! {
             biased;
             _ = routes.changed() => (),
@@ -84,6 +85,7 @@ async fn report(node: &ControlPlane, proxy: NodeId, watch: Watch) -> Result<Repo
         is_in_touch: if table.is_cluster { !node.is_cut_off() } else { node.home().is_in_touch() },
         stamp,
         table: watch.seen.is_none_or(|seen| seen.routes != stamp.routes).then_some(table),
+        modules: newer_modules(),
         access: watch
             .seen
             .is_none_or(|seen| seen.access != stamp.access)

@@ -23,7 +23,7 @@ const POLLS_AGAIN_WITHIN: Duration = Duration::from_millis(500);
 pub(crate) struct Downstream {
     /// The proxies that poll for routes and users.
     watchers: Mutex<BTreeMap<NodeId, Watcher>>,
-    /// Notified when the users or the settings change.
+    /// Notified when the users, the settings or the modules change.
     pub(super) access_changes: watch::Sender<()>,
     /// The last route table with its stamp, so that one change builds one table for all proxies.
     pub(super) table: Mutex<Option<(u64, Arc<RouteTable>)>>,
@@ -33,9 +33,8 @@ pub(crate) struct Downstream {
 }
 
 struct Watcher {
-    users_version: u64,
-    /// The stamp of the users and settings in the last report that the proxy has applied.
-    access: Option<u64>,
+    /// The last poll, which says what the proxy has applied.
+    watch: Watch,
     open_polls: usize,
     answered_at: Instant,
 }
@@ -78,7 +77,6 @@ impl Downstream {
 
     /// Records the poll of a proxy. `None` if there are too many proxies.
     pub(super) fn open_poll(&self, proxy: NodeId, watch: &Watch) -> Option<OpenPoll<'_>> {
-        let (users_version, access) = (watch.users_version, watch.seen.map(|seen| seen.access));
         let (mut watchers, now) = (self.watchers.lock(), Instant::now());
         if !watchers.contains_key(&proxy) {
             watchers.retain(|_, watcher| watcher.is_present(now));
@@ -86,23 +84,34 @@ impl Downstream {
                 return None;
             }
         }
-        let watcher =
-            watchers.entry(proxy).or_insert(Watcher { users_version, access, open_polls: 0, answered_at: now });
-        (watcher.users_version, watcher.access, watcher.open_polls) = (users_version, access, watcher.open_polls + 1);
+        let watcher = watchers.entry(proxy).or_insert(Watcher { watch: *watch, open_polls: 0, answered_at: now });
+        (watcher.watch, watcher.open_polls) = (*watch, watcher.open_polls + 1);
         Some(OpenPoll { downstream: self, proxy })
     }
 
     /// The version of the users on each proxy that polls this member.
     pub(crate) fn users_versions(&self) -> Vec<u64> {
         let (watchers, now) = (self.watchers.lock(), Instant::now());
-        watchers.values().filter(|watcher| watcher.is_present(now)).map(|watcher| watcher.users_version).collect()
+        watchers.values().filter(|watcher| watcher.is_present(now)).map(|watcher| watcher.watch.users_version).collect()
+    }
+
+    /// Ends the open polls if a proxy has older modules than this version. Returns the oldest of all these versions.
+    pub(crate) fn update_modules(&self, version: u64) -> u64 {
+        let (watchers, now) = (self.watchers.lock(), Instant::now());
+        let present = watchers.values().filter(|watcher| watcher.is_present(now));
+        let oldest = present.map(|watcher| watcher.watch.modules_version).fold(version, u64::min);
+        if oldest < version {
+            self.access_changes.send_replace(());
+        }
+        oldest
     }
 
     /// Whether each proxy that polls this member has applied the settings with this stamp, or later ones.
     pub(crate) fn have_all_seen(&self, access: u64) -> bool {
         let (watchers, now) = (self.watchers.lock(), Instant::now());
         // Stamps start at a random number, and wrap around.
-        let has_seen = |watcher: &Watcher| watcher.access.is_some_and(|seen| seen.wrapping_sub(access) < 1 << 32);
+        let has_seen =
+            |watcher: &Watcher| watcher.watch.seen.is_some_and(|seen| seen.access.wrapping_sub(access) < 1 << 32);
         watchers.values().filter(|watcher| watcher.is_present(now)).all(has_seen)
     }
 

@@ -104,13 +104,17 @@ impl Follower {
         let (mut seen, mut table, mut access) = (None, None, None);
         loop {
             let users_version = self.sources.borrow().users_version();
-            let report = match self.ask(to, Watch { cluster: self.upstream.cluster(), seen, users_version }).await {
+            let (cluster, modules_version) = (self.upstream.cluster(), self.upstream.modules.read().0);
+            let report = match self.ask(to, Watch { cluster, seen, users_version, modules_version }).await {
                 Ok(report) => report,
                 Err(ended) => return ended,
             };
             // Seeds in different clusters may answer the first polls at the same time.
             if *self.upstream.cluster.get_or_init(|| report.cluster) != report.cluster {
                 return Ended::Unusable(format!("it belongs to another cluster, {}", report.cluster));
+            }
+            if let Some(modules) = report.modules.filter(|(version, _)| *version > self.upstream.modules.read().0) {
+                *self.upstream.modules.write() = modules;
             }
             let has_news = report.table.is_some() || report.access.is_some();
             (seen, table, access) = (Some(report.stamp), report.table.or(table), report.access.or(access));

@@ -2,9 +2,10 @@
 //!
 //! ```text
 //! Class::Control, in Request::Watch and Answer::Report:
-//!   watch     optional cluster | optional stamp | u64 users version
+//!   watch     optional cluster | optional stamp | u64 users version | u64 modules version
 //!   answer    u8 0 | text reason                                                      declined
-//!             u8 1 | node | cluster | u8 in touch | stamp | optional table | optional access
+//!             u8 1 | node | cluster | u8 in touch | stamp | optional table | optional modules | optional access
+//!   modules   u64 version | u64 length | `ModuleTable`
 //!   stamp     u64 routes | u64 access
 //!   access    u64 users version | u16 databases | u16 count, texts name and value | shared values | users
 //!
@@ -22,6 +23,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use config::Users;
 use raft::{GroupId, NodeId};
+use shard::ModuleTable;
 
 use crate::peer::messages::{Reader, Writer};
 use crate::propagation::shared_settings::messages::{SharedValue, read_values, write_values};
@@ -54,6 +56,8 @@ pub(crate) struct Watch {
     pub(crate) seen: Option<Stamp>,
     /// The version of the ACL users that apply on the proxy.
     pub(crate) users_version: u64,
+    /// The version of the functions whose modules the proxy knows.
+    pub(crate) modules_version: u64,
 }
 
 /// A member's answer to a [`Watch`].
@@ -73,6 +77,7 @@ pub(crate) struct Report {
     pub(crate) is_in_touch: bool,
     pub(crate) stamp: Stamp,
     pub(crate) table: Option<Arc<RouteTable>>,
+    pub(crate) modules: Option<(u64, ModuleTable)>,
     pub(crate) access: Option<Arc<Access>>,
 }
 
@@ -96,13 +101,15 @@ impl Watch {
         out.optional(self.cluster, Writer::group);
         out.optional(self.seen, write_stamp);
         out.u64(self.users_version);
+        out.u64(self.modules_version);
         out.into_bytes().into()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut read = Reader::versioned(bytes, VERSION)?;
         let (cluster, seen) = (read.optional(Reader::group)?, read.optional(read_stamp)?);
-        Some(Self { cluster, seen, users_version: read.u64()? }).filter(|_| read.is_at_end())
+        Some(Self { cluster, seen, users_version: read.u64()?, modules_version: read.u64()? })
+            .filter(|_| read.is_at_end())
     }
 }
 
@@ -121,6 +128,7 @@ impl Watched {
                 out.u8(u8::from(report.is_in_touch));
                 write_stamp(&mut out, report.stamp);
                 out.optional(report.table.as_ref(), |out, table| table.write(out));
+                out.optional(report.modules.as_ref(), write_modules);
                 out.optional(report.access.as_ref(), |out, access| access.write(out));
             }
         }
@@ -137,6 +145,7 @@ impl Watched {
                 is_in_touch: read.flag()?,
                 stamp: read_stamp(&mut read)?,
                 table: read.optional(RouteTable::read)?.map(Arc::new),
+                modules: read.optional(read_modules)?,
                 access: read.optional(Access::read)?.map(Arc::new),
             }),
         };
@@ -165,6 +174,17 @@ impl Access {
         let users = Some(read.rest()).filter(|users| !users.is_empty())?;
         Some(Self { users_version, users: Users::stored(&users).ok()?, database_count, member_settings, shared_values })
     }
+}
+
+fn write_modules(out: &mut Writer, (version, modules): &(u64, ModuleTable)) {
+    let encoded = modules.encode();
+    out.u64(*version);
+    out.u64(encoded.len() as u64);
+    out.bytes(&encoded);
+}
+
+fn read_modules(read: &mut Reader<'_>) -> Option<(u64, ModuleTable)> {
+    Some((read.u64()?, ModuleTable::decode(read.sized_bytes()?)?))
 }
 
 fn write_stamp(out: &mut Writer, stamp: Stamp) {
@@ -240,13 +260,21 @@ mod tests {
     fn report(access: Option<Access>) -> Watched {
         let (table, access) = (Some(Arc::new(table(3, 100, 2, 1))), access.map(Arc::new));
         let (node, cluster) = (NodeId([1; 20]), GroupId(2));
-        Watched::Report(Report { node, cluster, is_in_touch: true, stamp: STAMP, table, access })
+        Watched::Report(Report {
+            node,
+            cluster,
+            is_in_touch: true,
+            stamp: STAMP,
+            table,
+            modules: Some((8, ModuleTable::default())),
+            access,
+        })
     }
 
     #[test]
     fn polls_and_answers_survive_encoding_and_truncation_is_detected() {
         for (cluster, seen) in [(None, None), (Some(GroupId(2)), Some(STAMP))] {
-            let watch = Watch { cluster, seen, users_version: 6 };
+            let watch = Watch { cluster, seen, users_version: 6, modules_version: 7 };
             let bytes = watch.encode();
             assert_eq!(Watch::decode(&bytes), Some(watch));
             assert!((0..bytes.len()).all(|cut| Watch::decode(&bytes[..cut]).is_none()));

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use raft::GroupId;
+use shard::ModuleTable;
 use tokio::sync::watch;
 
 use crate::clock::skew::SKEW_WARNING_MS;
@@ -18,6 +19,8 @@ pub struct Upstream {
     table: RwLock<Option<Arc<RouteTable>>>,
     /// Counts the changes of `table`.
     version: watch::Sender<u64>,
+    /// The newest version of the functions that a member has reported, and their modules.
+    pub(crate) modules: RwLock<(u64, ModuleTable)>,
     /// How many members answer the polls for routes and users.
     pub(super) source_count: AtomicUsize,
     /// Why the last poll has failed.

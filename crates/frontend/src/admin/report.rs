@@ -40,7 +40,7 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
         memory_bytes: node.memory_usage().used_bytes(),
         clients: node.clients.len() as u64,
         commands: node.stats.commands(),
-        command_microseconds: commands::rows()
+        command_microseconds: commands::counted_rows()
             .zip(totals)
             .filter(|(spec, _)| spec.has_keys())
             .map(|(_, total)| total.microseconds())

@@ -8,7 +8,8 @@ use topology::Refusal;
 
 use super::Connection;
 use crate::error_reply::ErrorKind;
-use crate::session::{FunctionChange, SCRIPTS_NOT_YET, current_functions};
+use crate::functions::current_functions;
+use crate::session::{FunctionChange, SCRIPTS_NOT_YET};
 
 /// How often a change of the libraries is attempted if concurrent changes keep winning.
 pub(super) const TRIES_MAX: usize = 20;

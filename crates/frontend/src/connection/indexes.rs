@@ -8,10 +8,10 @@ use shard::{Catalog, FUNCTIONS_CHANGED};
 
 use super::Connection;
 use super::functions::{ProposalOutcome, TRIES_MAX};
+use crate::functions::current_functions;
 use crate::proxy::merge::Merge;
 use crate::proxy::plan::{self, Plan};
 use crate::proxy::queue::Effect;
-use crate::session::current_functions;
 
 /// FT.DROPINDEX DD lists this many documents at a time, and deletes this many with one command.
 const LISTED_KEYS: usize = 200_000;
@@ -40,7 +40,7 @@ impl Connection {
     }
 
     async fn change_catalog(&mut self, words: &[&[u8]]) -> Step {
-        if self.session.forwards_index_changes() {
+        if self.session.forwards_definitions() {
             return value_of(self.session.call_shards(words, plan::without_keys, Effect::Unstored).await).map(drop);
         }
         let (mut raw, mut ranges) = (Vec::new(), ArgumentRanges::default());
@@ -130,7 +130,7 @@ impl Connection {
     }
 
     async fn drop_indexes(&mut self) -> Step {
-        if self.session.forwards_index_changes() {
+        if self.session.forwards_definitions() {
             let names = match value_of(self.session.call_shards(&[b"FT._LIST"], plan_query, Effect::None).await) {
                 Err(why) if why.starts_with(b"-ERR unknown command") => return Ok(()),
                 listed => listed?,

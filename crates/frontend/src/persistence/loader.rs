@@ -160,6 +160,9 @@ impl Loader {
 
     async fn send_functions(&mut self) -> Result<(), ImportStopped> {
         if std::mem::take(&mut self.are_functions_changed) {
+            // A load replaces the libraries and the indexes, but the modules stay.
+            let modules = self.control.home().shard.data.read().scripts.functions.modules.clone();
+            self.functions = self.functions.with_modules(modules);
             self.importer.set_functions(&mut self.functions).await?;
         }
         Ok(())

@@ -16,9 +16,10 @@ pub(crate) struct SpanningScripts(VecDeque<[u8; 20]>);
 fn script_of(raw: &[u8]) -> Option<[u8; 20]> {
     let mut ranges = ArgumentRanges::default();
     let arguments = parse_stored(raw, &mut ranges).ok()?;
-    let runs_script =
-        matches!(commands::resolve(arguments).ok()?.handler, commands::Handler::Script(run) if run.is_run());
-    runs_script.then(|| commands::script_hash(arguments.get(1).unwrap_or_default()))
+    let spec = commands::resolve(arguments).ok()?;
+    let runs_script = matches!(spec.handler, commands::Handler::Script(run) if run.is_run());
+    let name = if spec.loaded.is_some() { spec.name.as_bytes() } else { arguments.get(1).unwrap_or_default() };
+    runs_script.then(|| commands::script_hash(name))
 }
 
 impl SpanningScripts {

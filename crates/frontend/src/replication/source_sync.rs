@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use import::{Batch, Indexes, LogCommands, ReadStatus, Reader, ReaderOptions, Report};
+use import::{Batch, Indexes, LoadedModules, LogCommands, ReadStatus, Reader, ReaderOptions, Report};
 use keyspace::DATABASE_COUNT;
 use raft::Clock;
 use resp::ArgumentRanges;
@@ -162,11 +162,17 @@ impl Service {
             skips_unsupported: self.config.current().files.skips_unsupported,
         };
         let (mut reader, mut batch, mut report) = (Reader::new(options), Batch::default(), Report::default());
+        report.modules = LoadedModules::new(self.control.modules());
         let total = if let Transfer::Length(bytes) = transfer { Some(bytes) } else { None };
         let mut pushed = 0;
         loop {
             let wants = reader.read(&mut batch, ENTRY_BYTES, &mut report);
             let wants = wants.map_err(|(offset, why)| SyncError::of_copy(offset, why))?;
+            if let Some(name) = report.modules.missing_at_target() {
+                return Err(SyncError::Halted(format!(
+                    "it has the module {name}, which this server has to load first"
+                )));
+            }
             if wants != ReadStatus::Bytes && !batch.is_empty() {
                 add_batch(loader, &batch)?;
                 loader.send().await?;
@@ -230,6 +236,7 @@ impl Service {
         let (mut commands, mut batch, mut report) = (LogCommands::new(database), Batch::default(), Report::default());
         let (mut unread, mut heard_ns) = (Vec::new(), self.clock.monotonic_ns());
         let mut messages = SourceMessages::default();
+        report.modules = LoadedModules::new(self.control.modules());
         report.indexes = Indexes::new(loader.indexes().clone());
         loop {
             link.acknowledge(source.progress().offset).await?;

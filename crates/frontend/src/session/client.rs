@@ -265,7 +265,7 @@ fn introduce(node: &Service, client: &Client, proxy: &ProxyState, protocol: Prot
         "replica"
     });
     reply.bulk("modules");
-    commands::write_modules(reply);
+    node.control.modules().write_list(reply);
     if !zone.is_empty() {
         reply.bulk("availability_zone");
         reply.bulk(zone);

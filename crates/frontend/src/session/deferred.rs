@@ -40,6 +40,7 @@ impl Session {
             Deferred::Admin(command, request) => {
                 Box::pin(self.finish_admin(command, &request, &mut exchange.reply)).await
             }
+            Deferred::Modules(change) => Box::pin(self.change_modules(*change, &mut exchange.reply)).await,
             Deferred::Subscribe => self.until_subscribed().await,
             Deferred::Publish => self.node.notifier.subscriber_index.wait_for_capacity().await,
             Deferred::Config(_)

@@ -140,7 +140,8 @@ fn resolve<'a>(
     renamed: &'a mut Renamed,
 ) -> (Arguments<'a>, Result<&'static Spec, CommandError>) {
     if client.is_backend() {
+        // The shard decides whether a module is loaded, because this node's topology may be behind.
         return (arguments, commands::resolve(arguments));
     }
-    node.auth.renames.resolve(arguments, renamed)
+    node.auth.renames.resolve(arguments, renamed, || node.control.modules().lookup(arguments.name()))
 }

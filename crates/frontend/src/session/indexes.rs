@@ -4,7 +4,8 @@
 use commands::Spec;
 use resp::{Arguments, Protocol, Reply};
 
-use super::{Deferred, Exchange, Next, Session, current_functions};
+use super::{Deferred, Exchange, Next, Session};
+use crate::functions::current_functions;
 use crate::proxy::connections::BackendLinks;
 use crate::proxy::plan::Plan;
 use crate::proxy::queue::{Effect, ForwardQueue};
@@ -25,11 +26,11 @@ impl Session {
         (spec.name == "FLUSHALL" || spec.name == "FLUSHDB" && self.context.database() == 0)
             && !self.multi.is_open()
             && !self.client.is_backend()
-            && (self.forwards_index_changes() || has_indexes())
+            && (self.forwards_definitions() || has_indexes())
     }
 
-    /// Whether another node changes the indexes for this client: the leader of the only shard, or a member.
-    pub(crate) fn forwards_index_changes(&self) -> bool {
+    /// Whether another node changes the indexes and the modules for this client: the leader of the only shard, or a member.
+    pub(crate) fn forwards_definitions(&self) -> bool {
         self.proxy.is_proxy_client() && self.node.control.cluster().is_none()
     }
 

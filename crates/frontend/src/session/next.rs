@@ -21,6 +21,7 @@ use slot::Slot;
 use super::auth::users::UserChange;
 use super::blocking::Unblock;
 use super::dispatch::query::SlowQuery;
+use super::modules::ModuleChange;
 use super::scripts::slow::SlowScript;
 use super::server::config::ConfigChange;
 use super::transaction::Transaction;
@@ -101,6 +102,8 @@ impl Next {
 /// A command that has to await something. `Connection::finish` finishes those that need the shard or the socket,
 /// `Session::finish` the others.
 pub(crate) enum Deferred {
+    /// MODULE LOAD or UNLOAD.
+    Modules(Box<ModuleChange>),
     /// DEBUG SLEEP.
     Sleep(Duration),
     /// A failed login: its reply is delayed by this time.

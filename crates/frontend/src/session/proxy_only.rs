@@ -63,6 +63,7 @@ fn needs_member(command: NodeCommand) -> bool {
             | NodeCommand::Feed(_)
             | NodeCommand::LastSave
             | NodeCommand::Migrate
+            | NodeCommand::ModuleChange
             | NodeCommand::Observe(ObserveCommand::HotkeysStart)
             | NodeCommand::ReplicaOf
             | NodeCommand::Save

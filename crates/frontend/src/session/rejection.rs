@@ -7,9 +7,6 @@ use shard::{NOREPLICAS, OOM};
 
 use super::Next;
 
-/// The reply to a command while a script has been running for too long.
-pub(crate) const BUSY: &str = "BUSY Valkey is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
-
 /// The reply to all commands while `acl-strict` stops the node from serving.
 const CUT_OFF: &str =
     "CLUSTERDOWN this node is cut off from its cluster, and acl-strict is set: it does not know the newest users";
@@ -17,7 +14,7 @@ const CUT_OFF: &str =
 const DEBUG_FORBIDDEN: &str = "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it \
     from a local connection, otherwise you need to set this option in the configuration file, and then restart the server.";
 
-pub(super) const MODULES_FORBIDDEN: &str = "ERR MODULE command not allowed. If the enable-module-command option is set to \"local\", you can run it \
+const MODULES_FORBIDDEN: &str = "ERR MODULE command not allowed. If the enable-module-command option is set to \"local\", you can run it \
     from a local connection, otherwise you need to set this option in the configuration file, and then restart the server.";
 
 /// The `min-replicas-to-write` error for a proxy client. Its text differs from the usual NOREPLICAS error, because a

@@ -1,4 +1,4 @@
-//! EVAL, EVALSHA, FCALL, and the commands about scripts.
+//! EVAL, EVALSHA, FCALL, the commands of loaded modules, and the commands about scripts.
 //!
 //! A leader decides where a script runs:
 //!
@@ -79,20 +79,20 @@ impl ScriptState {
         self.has_awaited_formats = has_timed_out;
     }
 
-    /// Whether this is an EVALSHA of a script that has written before. Such a call can be staged without looking the
-    /// script up.
+    /// Whether this is an EVALSHA of a script that has written before, or a module's command with the flag `write`. Such
+    /// a call can be staged without looking the script up.
     fn is_known_writer(
         &self,
         replica: &Replica,
         min_replicas: &MinReplicas,
-        run: ScriptRun,
+        (spec, run): (&Spec, ScriptRun),
         call: ScriptCall<'_>,
     ) -> bool {
-        run.by == ScriptName::Hash
+        let has_written = || self.writers.iter().any(|known| known.eq_ignore_ascii_case(call.name));
+        (spec.changes_data() || run.by == ScriptName::Hash && has_written())
             && !run.is_read_only
             && min_replicas.script_refusal().is_none()
             && replica.leads()
-            && self.writers.iter().any(|known| known.eq_ignore_ascii_case(call.name))
     }
 
     /// Whether a command should wait until the shard has confirmed that all its members can read log entries with
@@ -129,7 +129,7 @@ impl Session {
         let ScriptCommand::Run(run) = command else {
             return self.about_scripts(command, spec, arguments, reading, exchange);
         };
-        let call = match ScriptCall::parse(arguments) {
+        let call = match ScriptCall::parse(spec, arguments) {
             Ok(call) => call,
             Err(why) => return refuse(why.to_string(), exchange),
         };
@@ -137,7 +137,7 @@ impl Session {
             // Release the lock: staging the script of a restricted user takes the lock again.
             reading.release();
         }
-        if self.scripts.is_known_writer(&self.replica, &self.limits.min_replicas, run, call)
+        if self.scripts.is_known_writer(&self.replica, &self.limits.min_replicas, (spec, run), call)
             && write_refusal(&self.node, &self.replica, spec, 0).is_none()
             && self.limits.memory.shortage(&self.replica, 0) == Shortage::None
         {
@@ -223,7 +223,7 @@ impl Session {
                 self.stage_script(spec, arguments, None, exchange)
             }
             Err(_) => {
-                let slow = SlowScript::new(arguments, &read_call, shown, exchange.reply.protocol(), remember);
+                let slow = SlowScript::new(spec, &read_call, shown, exchange.reply.protocol(), remember);
                 run_on_copy(&self.node, &self.client, &self.tracking, slow, call)
             }
         }
@@ -249,7 +249,7 @@ impl Session {
         let table = &data.scripts.table;
         let (is_known, has_written, retained) = match &found.script {
             Some((hash, _)) => (table.get(hash).is_some(), table.writes(hash), table.keeps(hash).then_some(*hash)),
-            None => (true, data.scripts.functions.writes(call.name), None),
+            None => (true, spec.changes_data() || data.scripts.functions.writes(call.name), None),
         };
         if can_write && has_written && !found.only_reads(run) {
             return RunsIn::Entry(retained.filter(|_| run.by == ScriptName::Body));
@@ -321,7 +321,7 @@ impl Session {
             reply.error(shard::READONLY);
             return Ok(Vec::new());
         };
-        let call = ScriptCall::parse(arguments).map_err(ErrorLine::from);
+        let call = ScriptCall::parse(spec, arguments).map_err(ErrorLine::from);
         let found = call.and_then(|call| {
             Ok((call, find_script(&self.node, &self.client, &self.replica, run, call, &data.scripts)?))
         });

@@ -20,9 +20,9 @@ use super::auth::users::acl_command;
 use super::blocking::client_unblock;
 use super::client::list::{client_pause, client_unpause};
 use super::info::info;
+use super::modules;
 use super::proxy::ProxyState;
 use super::proxy::backend::is_backend_on_hidden_replica;
-use super::rejection::MODULES_FORBIDDEN;
 use super::replication::failover::failover_command;
 use super::replication::replica_of::parse_source;
 use super::replication::shard_copy;
@@ -56,7 +56,7 @@ impl Session {
             | NodeCommand::CommandDocs
             | NodeCommand::CommandGetKeys
             | NodeCommand::CommandGetKeysAndFlags
-            | NodeCommand::CommandHelp => commands::describe(command, arguments, reply),
+            | NodeCommand::CommandHelp => commands::describe(command, arguments, &self.node.control.modules(), reply),
             NodeCommand::ClientList => self.client_list(arguments, reply),
             NodeCommand::ClientKill => return self.client_kill(arguments, reply),
             NodeCommand::ClientPause => client_pause(&self.node, arguments, reply),
@@ -70,8 +70,8 @@ impl Session {
             NodeCommand::Admin(command) => return admin::begin(command, arguments, reply),
             NodeCommand::AdminHelp => commands::write_help("ADMIN", reply),
             NodeCommand::ModuleHelp => commands::write_help("MODULE", reply),
-            NodeCommand::ModuleList => commands::write_modules(reply),
-            NodeCommand::ModuleChange => reply.error(MODULES_FORBIDDEN),
+            NodeCommand::ModuleList => self.node.control.modules().write_list(reply),
+            NodeCommand::ModuleChange => return modules::begin(arguments, reply),
             NodeCommand::IndexChange => return self.begin_index_change(arguments, reply),
             NodeCommand::Cursor => self.cursor_command(arguments, reply),
             NodeCommand::Role => role(&self.node, &self.client, &self.routing, &self.proxy, reply),

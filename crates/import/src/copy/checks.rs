@@ -49,6 +49,7 @@ pub(super) fn preflight(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dr
     let finds_conflicts =
         !has_all_keys || (refuses || is_dry_run) && counts.values().any(|compared| compared.target > 0);
     let (mut conflicts, mut seen) = (Conflicts::default(), 0);
+    let loaded_types = keys.files.modules.table().types();
     origin.scan(&mut |origin, master, database, page| {
         let mut names = Vec::new();
         let types = origin.types(master, database, page)?;
@@ -60,7 +61,7 @@ pub(super) fn preflight(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dr
             origin.dump(master, database, &page[at..=at], 0)?;
         }
         for (key, type_name) in page.iter().zip(types) {
-            match type_name.as_deref().and_then(unsupported_type) {
+            match type_name.as_deref().and_then(|name| unsupported_type(name, &loaded_types)) {
                 Some(reason) => keys.skip((database, key.clone()), reason)?,
                 None => names.push((database, key.clone())),
             }

@@ -171,6 +171,7 @@ impl<'a> KeyCopier<'a> {
         keys: &[Vec<u8>],
     ) -> Result<BTreeSet<Vec<u8>>, String> {
         let (mut batch, mut linked) = (Batch::default(), BTreeSet::new());
+        let loaded_types = self.files.modules.table().types();
         for keys in keys.chunks(VALUES_AT_ONCE) {
             for (key, dumped) in keys.iter().zip(origin.dump(master, database, keys, self.environment.now_ms())?) {
                 let name = (database, key.clone());
@@ -186,11 +187,15 @@ impl<'a> KeyCopier<'a> {
                 } else if let Err(why) = rdb::restore(&dumped.payload, &Settings::new([0; 2]), 0) {
                     let type_name = origin.types(master, database, std::slice::from_ref(key))?.remove(0);
                     self.delete(&name, &mut batch);
-                    let reason = match (type_name.as_deref().and_then(unsupported_type), why) {
-                        (Some(reason), _) => reason,
-                        (None, PayloadError::Footer) => "the format of its value is too new".to_owned(),
-                        (None, PayloadError::Value(why)) => format!("its value cannot be read: {why}"),
-                    };
+                    let reason =
+                        match (type_name.as_deref().and_then(|name| unsupported_type(name, &loaded_types)), why) {
+                            (Some(reason), _) => reason,
+                            (None, PayloadError::Footer) => "the format of its value is too new".to_owned(),
+                            (None, PayloadError::Value(why)) => format!("its value cannot be read: {why}"),
+                        };
+                    self.skip(name, reason)?;
+                } else if let Some(reason) = rdb::unsupported_type(&dumped.payload, &loaded_types) {
+                    self.delete(&name, &mut batch);
                     self.skip(name, reason)?;
                 } else {
                     self.send(name, &dumped, &mut batch);
@@ -263,8 +268,9 @@ impl<'a> KeyCopier<'a> {
 }
 
 /// Takes a reply to TYPE, and returns the reason if Cairn does not support that type.
-pub(super) fn unsupported_type(name: &str) -> Option<String> {
+pub(super) fn unsupported_type(name: &str, loaded_types: &[String]) -> Option<String> {
     let is_known = ["string", "list", "set", "zset", "hash", "stream", "none"].contains(&name)
+        || loaded_types.iter().any(|loaded| loaded == name)
         || commands::MODULES.iter().flat_map(|module| module.types).any(|of| of.module_type.name == name);
     (!is_known).then(|| format!("Cairn does not have its type, {name}"))
 }

@@ -154,7 +154,7 @@ impl LogCommands {
             normal.as_ref().map_or(arguments, |raw| resp::parse_stored(raw, &mut ranges).expect("just written"));
         let batch = self.transaction.as_mut().map_or(batch, |transaction| &mut transaction.commands);
         let mut logged = LoggedCommand { arguments, database: self.database, offset, batch, report };
-        let Ok(spec) = commands::resolve(arguments) else {
+        let Ok(spec) = commands::resolve_with(arguments, || logged.report.modules.table().lookup(name)) else {
             *logged.report.unknown.entry(String::from_utf8_lossy(name).to_ascii_uppercase()).or_default() += 1;
             return self.unsupported.map_or(Ok(()), |unsupported| unsupported.unknown(&mut logged));
         };

@@ -183,6 +183,7 @@ impl Reader {
         report: &mut Report,
     ) -> Result<Option<ReadStatus>, (u64, String)> {
         let Stage::Dump(reader) = &mut self.stage else { return Ok(None) };
+        reader.set_loaded_types(report.modules.table().types());
         while batch.bytes() < bytes_max {
             let offset = reader.offset();
             match reader.next_item().map_err(|error| (error.offset, error.why))? {
@@ -215,6 +216,10 @@ impl Reader {
                     report.stream_database = keyspace::parse_integer(text);
                 }
                 Some(FileItem::About(b"lua", body)) => report.scripts.push(body.to_vec()),
+                Some(FileItem::About(rdb::MODULE_FIELD, module)) => {
+                    report.modules.add(crate::modules::decode(module).map_err(|why| (offset, why))?);
+                    reader.set_loaded_types(report.modules.table().types());
+                }
                 Some(FileItem::About(..)) => (),
                 Some(FileItem::End) => {
                     self.stage = match self.options.is_log {

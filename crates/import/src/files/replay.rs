@@ -22,6 +22,11 @@ impl Default for Replay {
 }
 
 impl Replay {
+    /// Names the types of loaded modules that RESTORE accepts.
+    pub(crate) fn set_loaded_types(&mut self, names: Vec<String>) {
+        self.keyspace.set_loaded_types(names);
+    }
+
     /// Runs a command. No key is treated as expired while it runs.
     ///
     /// # Errors

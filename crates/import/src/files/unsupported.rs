@@ -50,7 +50,8 @@ impl Unsupported {
     pub(crate) fn admits(self, spec: &Spec, command: &mut LoggedCommand<'_>) -> Result<bool, String> {
         let arguments = command.arguments;
         if spec.name.starts_with("RESTORE")
-            && let (Some(key), Some(reason)) = (arguments.get(1), arguments.get(3).and_then(unloadable))
+            && let (Some(key), Some(reason)) =
+                (arguments.get(1), arguments.get(3).and_then(|payload| unloadable(payload, command.report)))
         {
             return self.skip(command, key, reason).map(|()| false);
         }
@@ -67,12 +68,13 @@ impl Unsupported {
 }
 
 /// Why RESTORE would refuse a payload.
-fn unloadable(payload: &[u8]) -> Option<String> {
-    let error = rdb::restore(payload, &Settings::new([0; 2]), 0).err()?;
-    Some(rdb::unsupported_type(payload).unwrap_or_else(|| match error {
-        PayloadError::Footer => "the version or the checksum of its payload is wrong".to_owned(),
-        PayloadError::Value(damage) => damage.to_string(),
-    }))
+fn unloadable(payload: &[u8], report: &Report) -> Option<String> {
+    rdb::unsupported_type(payload, &report.modules.table().types()).or_else(|| {
+        Some(match rdb::restore(payload, &Settings::new([0; 2]), 0).err()? {
+            PayloadError::Footer => "the version or the checksum of its payload is wrong".to_owned(),
+            PayloadError::Value(damage) => damage.to_string(),
+        })
+    })
 }
 
 impl LoggedCommand<'_> {

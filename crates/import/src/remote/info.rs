@@ -38,6 +38,10 @@ impl InfoFields {
         self.text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
     }
 
+    pub(crate) fn module_names(&self) -> impl Iterator<Item = &str> {
+        self.text.lines().filter_map(|line| line.strip_prefix("module:name=")?.split(',').next())
+    }
+
     pub(crate) fn number(&self, name: &str) -> Option<u64> {
         self.field(name)?.parse().ok()
     }

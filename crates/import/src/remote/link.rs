@@ -117,6 +117,18 @@ impl Link {
         }
     }
 
+    /// Checks that the server lets this client load modules. Changes nothing.
+    ///
+    /// # Errors
+    /// The server's refusal.
+    pub fn check_module_command(&mut self) -> Result<(), Failure> {
+        // A permitted client gets as far as the check of the empty code.
+        match self.call(&[b"MODULE", b"UPLOAD", b"", b""]) {
+            Err(Failure::Refused(why)) if why.starts_with("ERR Error loading the extension") => Ok(()),
+            reply => reply.map(drop),
+        }
+    }
+
     /// Whether the server is a Cairn node with a `proxy-port`. False if it does not tell.
     pub(crate) fn has_proxy_port(&mut self) -> Result<bool, String> {
         match self.call(&[b"CONFIG", b"GET", b"proxy-port"]) {

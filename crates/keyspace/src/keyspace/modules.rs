@@ -34,7 +34,7 @@ impl CollectionValue for ModuleValue {
     }
 
     fn digest(&self, digest: &mut Digest) {
-        digest.bytes(self.module_type().name.as_bytes());
+        digest.bytes(self.name_and_version().0.as_bytes());
         self.save(&mut |field| match field {
             Field::Integer(number) => digest.number(number),
             Field::Float(number) => digest.number(number.to_bits().into()),
@@ -104,6 +104,24 @@ impl Keyspace {
     pub fn count_labelled(&self, context: &Context, name: &[u8], values: &[&[u8]]) -> usize {
         let sets = self.databases[context.database].iter().flat_map(|database| database.labels.sets(name, values));
         sets.map(|keys| keys.len()).sum()
+    }
+
+    /// The names of the types that loaded modules add.
+    pub fn loaded_types(&self) -> &[String] {
+        &self.loaded_types
+    }
+
+    /// Sets [`Self::loaded_types`]. The shard calls this whenever its modules change.
+    pub fn set_loaded_types(&mut self, names: Vec<String>) {
+        self.loaded_types = names.into();
+    }
+
+    /// Counts the keys of a module's type in all databases. It visits every key.
+    pub fn count_of_module_type(&self, name: &[u8]) -> usize {
+        let spans = self.databases.iter().flatten().flat_map(|database| database.spans());
+        let values =
+            spans.flat_map(|(_, span)| span.values()).filter_map(|(_, value)| ModuleValue::of_collection(value));
+        values.filter(|value| value.name_and_version().0.as_bytes() == name).count()
     }
 
     /// Stores a value at a key, and keeps the key's TTL.

@@ -113,7 +113,7 @@ impl Keyspace {
     }
 
     /// The name of a key's type, as TYPE replies it.
-    pub fn type_name(&self, context: &Context, key: &[u8]) -> Option<&'static str> {
+    pub fn type_name(&self, context: &Context, key: &[u8]) -> Option<&str> {
         self.peek(context, key).map(Found::type_name)
     }
 

@@ -73,9 +73,14 @@ struct PartitionRange {
 impl SlotSpan {
     /// The keys that have labels. This reads every key of the span.
     pub(crate) fn labelled(&self) -> impl Iterator<Item = (&[u8], &Labels)> {
+        self.values().filter_map(|(key, value)| Some((key, value.labels()?)))
+    }
+
+    /// The keys whose values are stored out of line, with those values.
+    pub(crate) fn values(&self) -> impl Iterator<Item = (&[u8], &crate::Collection)> {
         self.parts_from(0).flat_map(|part| {
             let records = (0..part.len()).map(|index| part.record(index));
-            records.filter_map(|record| Some((record.key, part.value(record.location()?).labels()?)))
+            records.filter_map(|record| Some((record.key, part.value(record.location()?))))
         })
     }
 

@@ -16,6 +16,7 @@ impl Keyspace {
         copy.set_expires_actively(self.expires_actively());
         copy.reported = self.reported;
         copy.served_slots.clone_from(&self.served_slots);
+        copy.loaded_types.clone_from(&self.loaded_types);
         copy.indexing = self.indexing.frozen();
         for (database, to) in self.databases.iter().zip(&mut copy.databases) {
             let held = database.as_ref().filter(|database| database.key_count() > 0);

@@ -11,6 +11,7 @@ impl Keyspace {
         let mut copy = Self::restore(*self.settings(), self.clock_ms(), self.revision(), crate::Deletions::default());
         copy.set_accesses(self.accesses());
         copy.served_slots.clone_from(&self.served_slots);
+        copy.loaded_types.clone_from(&self.loaded_types);
         copy
     }
 

@@ -72,6 +72,11 @@ pub trait ModuleData: Clone + Send + Sync + 'static {
     /// values apart, except by their memory usage: one replica has the first, and a restarted one has the second.
     fn save(&self, write: &mut dyn FnMut(Field<'_>));
 
+    /// The name of the value's type, and the encoding version of [`Self::save`].
+    fn name_and_version(&self) -> (&str, u16) {
+        (Self::module_type().name, Self::module_type().version)
+    }
+
     /// The labels by which [`crate::Keyspace::labelled_keys`] finds the value.
     fn labels(&self) -> Option<&Labels> {
         None
@@ -90,6 +95,7 @@ pub trait ModuleData: Clone + Send + Sync + 'static {
 trait Erased: Any + Send + Sync {
     fn clone_box(&self) -> Box<dyn Erased>;
     fn module_type(&self) -> &'static ModuleType;
+    fn name_and_version(&self) -> (&str, u16);
     fn allocated_bytes(&self) -> usize;
     fn save(&self, write: &mut dyn FnMut(Field<'_>));
     fn labels(&self) -> Option<&Labels>;
@@ -104,6 +110,10 @@ impl<T: ModuleData> Erased for T {
 
     fn module_type(&self) -> &'static ModuleType {
         T::module_type()
+    }
+
+    fn name_and_version(&self) -> (&str, u16) {
+        ModuleData::name_and_version(self)
     }
 
     fn allocated_bytes(&self) -> usize {
@@ -139,6 +149,11 @@ impl ModuleValue {
     /// The value's type.
     pub fn module_type(&self) -> &'static ModuleType {
         self.data().module_type()
+    }
+
+    /// See [`ModuleData::name_and_version`].
+    pub fn name_and_version(&self) -> (&str, u16) {
+        self.data().name_and_version()
     }
 
     /// Lists the value's fields: see [`ModuleData::save`].

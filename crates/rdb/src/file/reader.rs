@@ -131,6 +131,8 @@ struct Progress {
     label: String,
     /// Whether the value of `key` is being read.
     is_within_key: bool,
+    /// See [`FileReader::set_loaded_types`].
+    loaded_types: Vec<String>,
 }
 
 #[derive(Clone, Copy)]
@@ -191,6 +193,11 @@ impl FileReader {
     /// Creates a reader that expects the start of a file.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Names the types of loaded modules. Their values are returned as keys, and not as unsupported.
+    pub fn set_loaded_types(&mut self, names: Vec<String>) {
+        self.progress.loaded_types = names;
     }
 
     /// Adds the next bytes of the file.
@@ -408,7 +415,7 @@ impl Progress {
         // Store the name BEFORE the value is read, so that an error names the key.
         (self.key.name, self.key.value_type) = (read_string(input)?.into_owned(), value_type);
         self.is_within_key = true;
-        let form = form_of(value_type, input)?;
+        let form = form_of(value_type, input, &self.loaded_types)?;
         let start = input.taken();
         let (mut head, mut left) = (Vec::new(), 0);
         let found = match form {

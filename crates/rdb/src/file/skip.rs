@@ -29,7 +29,7 @@ pub(super) enum Form {
 }
 
 /// Returns the layout of the value of this RDB type that begins at `input`.
-pub(super) fn form_of(value_type: u8, input: &Input<'_>) -> Read<Form> {
+pub(super) fn form_of(value_type: u8, input: &Input<'_>, loaded_types: &[String]) -> Read<Form> {
     Ok(match value_type {
         LIST | SET | SORTED_SET | SORTED_SET_OLD | HASH | HASH_EXPIRING | LIST_ZIPLISTS | LIST_PIECES => {
             Form::Elements { head_bytes: 0 }
@@ -52,7 +52,7 @@ pub(super) fn form_of(value_type: u8, input: &Input<'_>) -> Read<Form> {
         | STREAM_8_6
         | STREAM_8_8
         | ARRAY => Form::Whole,
-        MODULE if ModuleId::read(&mut input.clone())?.module_type().is_ok() => Form::Whole,
+        MODULE if ModuleId::read(&mut input.clone())?.refusal(loaded_types).is_none() => Form::Whole,
         MODULE => Form::Unsupported,
         MODULE_OLD => return bad("a value of a module from before Redis 4, which only the module can read"),
         _ => return bad("a value of an unknown type: a newer server wrote it"),
@@ -162,13 +162,16 @@ fn skip_producers(input: &mut Input<'_>) -> Read<()> {
     skip_lengths(2, input)
 }
 
-/// Returns why Cairn cannot load the value in a DUMP payload, if the value's type is the reason.
-pub fn unsupported_type(payload: &[u8]) -> Option<String> {
+/// Returns why Cairn cannot load the value in a DUMP payload, if the value's type is the reason. `loaded_types` are
+/// those of the loaded modules.
+pub fn unsupported_type(payload: &[u8], loaded_types: &[String]) -> Option<String> {
     let mut input = Input::new(payload);
     match input.byte().ok()? {
         NEWER => Some(HAS_METADATA.to_owned()),
-        MODULE => ModuleId::read(&mut input).ok()?.module_type().err(),
-        value_type => form_of(value_type, &input).is_err().then(|| format!("its RDB type {value_type} is unknown")),
+        MODULE => ModuleId::read(&mut input).ok()?.refusal(loaded_types),
+        value_type => {
+            form_of(value_type, &input, &[]).is_err().then(|| format!("its RDB type {value_type} is unknown"))
+        }
     }
 }
 

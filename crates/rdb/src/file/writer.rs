@@ -8,7 +8,7 @@
 use crc::{Digest, Table};
 use keyspace::{Collection, DATABASE_COUNT, Frozen, FrozenKey, Keyspace, SetEncoding, Settings};
 
-use super::{ABOUT, DATABASE, END, EXPIRETIME_MS, INDEX_FIELD, LIBRARY, SIZES};
+use super::{ABOUT, DATABASE, END, EXPIRETIME_MS, INDEX_FIELD, LIBRARY, MODULE_FIELD, SIZES};
 use crate::number::write_length;
 use crate::payload::{CHECKSUM, Definitions};
 use crate::save::{save_value, save_with_producers};
@@ -90,7 +90,7 @@ impl FileContents {
     pub fn without_keys(self, has_functions: bool) -> Self {
         let libraries = if has_functions { self.definitions.libraries } else { Vec::new() };
         Self {
-            definitions: Definitions { libraries, indexes: Vec::new() },
+            definitions: Definitions { libraries, ..Definitions::default() },
             ..Self::of(&Keyspace::new(Settings::new([0; 2])), &[])
         }
     }
@@ -120,10 +120,13 @@ impl FileWriter {
             write_string(&mut out, name.as_bytes());
             write_string(&mut out, text.as_bytes());
         }
-        for command in &contents.definitions.indexes {
-            out.push(ABOUT);
-            write_string(&mut out, INDEX_FIELD.as_bytes());
-            write_string(&mut out, command);
+        let Definitions { modules, indexes, .. } = &contents.definitions;
+        for (field, texts) in [(MODULE_FIELD, modules), (INDEX_FIELD.as_bytes(), indexes)] {
+            for text in texts {
+                out.push(ABOUT);
+                write_string(&mut out, field);
+                write_string(&mut out, text);
+            }
         }
         let string = if options.compresses { write_compressed } else { write_string };
         for code in &contents.definitions.libraries {

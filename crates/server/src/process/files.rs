@@ -1,6 +1,9 @@
 //! Paths of files, and the file with the process id.
 
+use std::ffi::OsStr;
 use std::fs;
+use std::io::{self, Read as _};
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -25,6 +28,16 @@ pub(crate) fn absolute(path: &str) -> anyhow::Result<String> {
     let absolute = std::path::absolute(path).with_context(|| format!("resolving the path {path}"))?;
     let path: PathBuf = absolute.components().collect();
     path.into_os_string().into_string().ok().context("the working directory's name is not UTF-8")
+}
+
+/// Reads up to `bytes_max` of a regular file. Any other file might block forever.
+pub(crate) fn read_at_most(path: &[u8], bytes_max: usize) -> io::Result<Vec<u8>> {
+    let (path, mut bytes) = (OsStr::from_bytes(path), Vec::new());
+    if !fs::metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    fs::File::open(path)?.take(bytes_max as u64).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// The file with the process id. Dropping it removes the file.

@@ -1,10 +1,11 @@
 //! Runs the jobs that copy data, for the command lines of both `cairn-admin` and `cairn-server`.
 //!
 //! `cairn-admin backup ...` enters through `run_job`, and `cairn-server --backup ...` through `run/flags.rs`. Both then
-//! call one of two modules:
+//! call one of these modules:
 //!
 //! - `import_job.rs` copies files or a running server into a running Cairn.
 //! - `backups.rs` runs backup, verify, restore and recover.
+//! - `module_job.rs` builds and loads modules.
 //!
 //! The jobs connect to other servers with `net/connector.rs`. `terminal.rs` shows their progress and detects Ctrl-C.
 //!
@@ -22,8 +23,8 @@ use node::config::{self, Disk, Invocation, Settings};
 
 use crate::net::connector;
 use crate::tools::backups::{self, Destination};
-use crate::tools::import_job;
 use crate::tools::terminal::Terminal;
+use crate::tools::{import_job, module_job};
 pub(crate) use flags::{SOURCE_PASSWORD, SOURCE_USER, run_backup_flags, run_import_flags};
 
 /// Runs a job of `cairn-admin`. Returns the lines of its result.
@@ -67,6 +68,7 @@ fn run(job: Job, JobContext { cairn, is_forced, .. }: JobContext, terminal: &Ter
             let source = import_job::Source::of(&arguments)?;
             import_job::import(&arguments, source, &cairn(connector::COPY_TIMEOUT)?, users, terminal)
         }
+        Job::Module(command) => module_job::run(command, || cairn(connector::COPY_TIMEOUT), terminal.is_dry_run),
         Job::Recover(arguments) => {
             let settings = node_settings(arguments.config.as_deref(), arguments.dir.as_deref())?;
             backups::recover(&settings, arguments.output.as_deref(), is_forced, terminal)

@@ -1,5 +1,6 @@
 //! The commands that a connection has collected for the open batch.
 
+use commands::ModuleTable;
 use resp::{ArgumentRanges, Protocol};
 use slot::Slot;
 
@@ -112,7 +113,7 @@ impl Staged {
     }
 
     /// Calls `visit` for each key that the commands declare, and with `None` for a command that may use any key.
-    pub(crate) fn visit_keys(&self, visit: &mut impl FnMut(Option<&[u8]>)) {
+    pub(crate) fn visit_keys(&self, modules: &ModuleTable, visit: &mut impl FnMut(Option<&[u8]>)) {
         if self.kind != EntryKind::Commands {
             return;
         }
@@ -121,7 +122,7 @@ impl Staged {
         let mut reader = entry::Reader::of_items(items, &mut ranges);
         for op in &self.ops {
             let Op::Read { start, end, .. } = *op else {
-                visit_item_keys(&mut reader, visit).expect("it was just written");
+                visit_item_keys(&mut reader, modules, visit).expect("it was just written");
                 continue;
             };
             let read = resp::parse_stored(&self.reads[start as usize..end as usize], &mut read_ranges);

@@ -1,11 +1,14 @@
 //! The keys that the items of an entry declare.
 
+use commands::ModuleTable;
+
 use super::{EntryError, Item, Reader};
 use crate::transaction::visit_keys;
 
 /// Reads the next item, and calls `visit` as [`visit_keys`] does for its commands and its watched keys.
 pub(crate) fn visit_item_keys(
     reader: &mut Reader<'_>,
+    modules: &ModuleTable,
     visit: &mut impl FnMut(Option<&[u8]>),
 ) -> Result<(), EntryError> {
     let item = reader.item()?;
@@ -14,7 +17,8 @@ pub(crate) fn visit_item_keys(
     }
     for _ in 0..item.commands() {
         let (_, arguments) = reader.command()?;
-        commands::resolve(arguments).into_iter().for_each(|spec| visit_keys(spec, arguments, visit));
+        let spec = commands::resolve_with(arguments, || modules.lookup(arguments.name()));
+        spec.into_iter().for_each(|spec| visit_keys(spec, arguments, visit));
     }
     Ok(())
 }

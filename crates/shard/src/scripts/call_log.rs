@@ -4,7 +4,7 @@
 
 use std::ops::Range;
 
-use commands::Spec;
+use commands::{Flags, Spec};
 use resp::{ArgumentRanges, Arguments, parse_stored};
 
 /// The maximum size of a [`CallLog`]. Later calls of the script are not recorded.
@@ -42,7 +42,7 @@ pub struct LoggedCall<'a> {
 impl CallLog {
     pub(crate) fn push(&mut self, call: &LoggedCall<'_>) {
         let (start, raw) = (self.bytes.len(), call.arguments.raw());
-        if start + raw.len() + size_of_val(&self.records[..]) > BYTES_MAX {
+        if start + raw.len() + size_of_val(&self.records[..]) > BYTES_MAX || call.spec.flags.contains(Flags::INTERNAL) {
             return;
         }
         self.bytes.extend_from_slice(raw);

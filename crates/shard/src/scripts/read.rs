@@ -10,7 +10,7 @@ use scripting::{Dialect, Halt, Host, LogLevel, Run};
 
 use super::callers::Caller;
 use super::rules::{ResolvedScript, ScriptRules, code_of, show_hash};
-use super::{ScriptScope, Scripts, with_engine};
+use super::{RuledHost, ScriptScope, Scripts, run_module_command, with_engine};
 use crate::pubsub::message::PubSubMessage;
 use crate::pubsub::subscribers::NodeSubscribers;
 use crate::scripts::call_log::{CallLog, LoggedCall};
@@ -89,13 +89,30 @@ pub enum ReadStop {
 /// # Errors
 /// If the script was aborted. It has then written neither data nor a reply.
 pub fn run_as_read(asked: &ReadCall<'_>, shown: ScriptView<'_>, reply: &mut Reply) -> Result<ReadOutcome, ReadStop> {
-    let rules = match ScriptRules::new(asked.run, asked.found, shown.scope.rules_fence(), asked.call, asked.database) {
+    let (fence, modules) = (shown.scope.rules_fence(), &shown.scripts.functions.modules);
+    let rules = match ScriptRules::new(asked.run, asked.found, fence, asked.call, asked.database, modules) {
         Ok(rules) => rules.limited_to(asked.databases).of_caller(asked.caller.clone()),
         Err(why) => {
             reply.error(why);
             return Ok(ReadOutcome::default());
         }
     };
+    let mut host = ReadHost { asked, shown, rules, calls: 0, log: CallLog::default(), obstacle: None };
+    let outcome = match asked.found.module_command {
+        Some(spec) => run_module_command(&mut host, spec, asked.call.arguments, reply),
+        None => run_lua(&mut host, reply),
+    };
+    if outcome == Err(Halt::ModuleFailed) {
+        reply.error(host.rules.take_failure());
+        return Ok(ReadOutcome::default());
+    }
+    outcome.map_err(|halt| host.obstacle.take().map_or(ReadStop::Halted(halt), ReadStop::Obstacle))?;
+    host.rules.report_denied();
+    Ok(ReadOutcome { published: host.rules.take_published(), calls: host.log })
+}
+
+fn run_lua(host: &mut ReadHost<'_>, reply: &mut Reply) -> Result<(), Halt> {
+    let ReadHost { asked, shown, .. } = *host;
     let hash = asked.found.script.as_ref().map(|(hash, _)| show_hash(hash)).unwrap_or_default();
     let (keys, values): (Vec<_>, Vec<_>) = (asked.call.keys().collect(), asked.call.values().collect());
     let run = Run {
@@ -108,11 +125,7 @@ pub fn run_as_read(asked: &ReadCall<'_>, shown: ScriptView<'_>, reply: &mut Repl
         steps_max: u64::MAX,
         watch: Some(Rc::clone(&asked.watch)),
     };
-    let mut host = ReadHost { asked, shown, rules, calls: 0, log: CallLog::default(), obstacle: None };
-    let outcome = with_engine(|engine| engine.run(&run, &mut host, reply));
-    outcome.map_err(|halt| host.obstacle.take().map_or(ReadStop::Halted(halt), ReadStop::Obstacle))?;
-    host.rules.report_denied();
-    Ok(ReadOutcome { published: host.rules.take_published(), calls: host.log })
+    with_engine(|engine| engine.run(&run, host, reply))
 }
 
 struct ReadHost<'a> {
@@ -127,6 +140,9 @@ struct ReadHost<'a> {
 impl ReadHost<'_> {
     fn run(&mut self, spec: &Spec, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
         self.calls += 1;
+        if spec.loaded.is_some() {
+            return run_module_command(self, spec, command, reply);
+        }
         let Handler::Read(_) = spec.handler else {
             let time_us = self.asked.wall_us.max(self.shown.scripts.inputs.time_us);
             self.asked
@@ -146,22 +162,29 @@ impl ReadHost<'_> {
     }
 }
 
+impl RuledHost for ReadHost<'_> {
+    fn rules(&mut self) -> &mut ScriptRules {
+        &mut self.rules
+    }
+
+    fn poll(&self) -> Option<Halt> {
+        (self.asked.watch)()
+    }
+
+    fn seed(&self) -> u64 {
+        self.asked.seed
+    }
+}
+
 impl Host for ReadHost<'_> {
     fn call(&mut self, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
-        let spec = match self.rules.check(self.shown.scope.rules_fence(), command) {
-            Ok(spec) => spec,
-            Err(why) => {
-                reply.error(why);
-                return Ok(());
-            }
-        };
+        let Some(spec) = self.rules.check(self.shown.scope.rules_fence(), command, reply)? else { return Ok(()) };
         self.obstacle = self.shown.scope.obstacle(spec, command);
         if self.obstacle.is_some() {
             return Err(Halt::KeyUnavailable);
         }
         if spec.changes_data() {
-            reply.error(self.asked.refusal.ok_or(Halt::Writes)?);
-            return Ok(());
+            return self.rules.refuse(self.asked.refusal.ok_or(Halt::Writes)?, reply);
         }
         let (mark, start_ns) = (reply.mark(), (self.asked.monotonic_ns)());
         self.run(spec, command, reply)?;

@@ -4,14 +4,17 @@
 use acl::{Asker, Reason};
 use bytes::Bytes;
 use commands::{
-    ClusterCommand, Flags, Handler, NodeCommand, PubSubCommand, ScriptCall, ScriptName, ScriptRun, SessionCommand, Spec,
+    Access, ClusterCommand, Flags, Handler, NodeCommand, PubSubCommand, ScriptCall, ScriptName, ScriptRun,
+    SessionCommand, Spec,
 };
 use keyspace::Semantics;
 use resp::{Arguments, ErrorLine, Reply};
-use scripting::{Code, Header, Libraries, ScriptFlags};
+use scripting::{Code, Halt, Header, Libraries, ScriptFlags};
 use slot::Slot;
+use wasm_modules::Modules;
 
 use super::callers::Caller;
+use super::module_commands::ModuleCalls;
 use super::{ScriptHash, Scripts};
 use crate::entry::ALL_DATABASES;
 use crate::pubsub::message::PubSubMessage;
@@ -32,13 +35,18 @@ const PUBLISHED_BYTES_MAX: usize = 64 << 20;
 const DENIED_MAX: usize = 1000;
 const TOO_MUCH: &str = "ERR a script publishes 64mb at most";
 const TOO_MANY_SUBSCRIPTIONS: &str = "ERR a script that writes cannot count subscribers: the node has more than 2.5 million channels, or 32mb of patterns";
+const READ_ONLY_SCRIPT: &str = "ERR Write commands are not allowed from read-only scripts.";
+const READ_ONLY_MODULE: &str =
+    "ERR the command of a module writes, but it has the flag readonly, or a read-only script calls it";
 const WRITES: &str = "ERR Can not execute a script with write flag using *_ro command.";
 
 /// A script or function that was resolved and is ready to run.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ResolvedScript {
-    /// The hash and the text of a script; `None` for a function.
+    /// The hash and the text of a script; `None` for a function or a module's command.
     pub script: Option<(ScriptHash, Bytes)>,
+    /// The row of a module's command.
+    pub module_command: Option<&'static Spec>,
     /// The flags from the script's `#!` line, or the flags of the function.
     pub flags: ScriptFlags,
     /// Whether the script declares flags. A script without a `#!` line follows older rules.
@@ -53,6 +61,7 @@ impl ResolvedScript {
     pub fn of_call(run: ScriptRun, call: ScriptCall<'_>, scripts: &Scripts) -> Result<Self, ErrorLine> {
         let (hash, known) = match run.by {
             ScriptName::Function => return Self::function(&scripts.functions.libraries, call.name),
+            ScriptName::Module => return Self::module_command(&scripts.functions.modules, call),
             ScriptName::Body => {
                 let hash = commands::script_hash(call.name);
                 let known = scripts.table.get(&hash).cloned();
@@ -72,7 +81,12 @@ impl ResolvedScript {
     /// If the first line of the script is invalid.
     pub fn script(hash: ScriptHash, body: Bytes) -> Result<Self, ErrorLine> {
         let header = Header::parse(&body)?;
-        Ok(Self { script: Some((hash, body)), flags: header.flags, has_flags: header.has_shebang })
+        Ok(Self {
+            script: Some((hash, body)),
+            module_command: None,
+            flags: header.flags,
+            has_flags: header.has_shebang,
+        })
     }
 
     /// Resolves a function in the shard's libraries.
@@ -81,7 +95,24 @@ impl ResolvedScript {
     /// If there is no function with this name.
     pub fn function(libraries: &Libraries, name: &[u8]) -> Result<Self, ErrorLine> {
         let (_, function) = libraries.function(name).ok_or(NO_FUNCTION)?;
-        Ok(Self { script: None, flags: function.flags, has_flags: true })
+        Ok(Self { script: None, module_command: None, flags: function.flags, has_flags: true })
+    }
+
+    /// Resolves the command of a loaded module.
+    ///
+    /// # Errors
+    /// If no module has the command.
+    pub fn module_command(modules: &Modules, call: ScriptCall<'_>) -> Result<Self, ErrorLine> {
+        let spec = modules.lookup(call.name).ok_or_else(|| commands::unknown_command(call.arguments))?;
+        let command = &spec.loaded.expect("the row is from a module").definition;
+        let flags = ScriptFlags {
+            no_writes: command.access == Access::ReadOnly,
+            allow_oom: !spec.flags.contains(Flags::DENYOOM),
+            no_cluster: !command.is_for_clusters,
+            allow_cross_slot_keys: true,
+            ..ScriptFlags::default()
+        };
+        Ok(Self { script: None, module_command: Some(spec), flags, has_flags: command.access != Access::Any })
     }
 
     /// Whether the script certainly writes nothing.
@@ -146,6 +177,13 @@ pub(crate) struct ScriptRules {
     /// The Pub/Sub messages of the script. They are sent when the script has ended.
     published: Vec<PubSubMessage>,
     published_bytes: usize,
+    pub(super) module_calls: ModuleCalls,
+}
+
+/// What the command of a module changes in the rules of its caller.
+pub(super) struct CallerState {
+    is_read_only: bool,
+    database: u8,
 }
 
 impl ScriptRules {
@@ -159,6 +197,7 @@ impl ScriptRules {
         fence: &Fence,
         call: ScriptCall<'_>,
         database: u8,
+        modules: &Modules,
     ) -> Result<Self, &'static str> {
         if found.flags.no_cluster && *fence != Fence::All {
             return Err(NO_CLUSTER);
@@ -182,6 +221,7 @@ impl ScriptRules {
             semantics: Semantics::V2,
             published,
             published_bytes: 0,
+            module_calls: ModuleCalls::new(modules.clone()),
         })
     }
 
@@ -200,22 +240,83 @@ impl ScriptRules {
         Self { semantics, ..self }
     }
 
-    /// Resolves a command that the script calls, and checks that the script may call it.
+    /// Applies the flags of a module's command, until [`Self::leave_module`].
+    pub(super) fn enter_module(&mut self, spec: &Spec) -> CallerState {
+        let caller = CallerState { is_read_only: self.is_read_only, database: self.database };
+        self.is_read_only |= !spec.may_write_by_script();
+        self.module_calls.depth += 1;
+        caller
+    }
+
+    pub(super) const fn leave_module(&mut self, caller: CallerState) {
+        CallerState { is_read_only: self.is_read_only, database: self.database } = caller;
+        self.module_calls.depth -= 1;
+    }
+
+    pub(crate) const fn is_in_module(&self) -> bool {
+        self.module_calls.depth > 0
+    }
+
+    /// Refuses a command. A script gets the error as its reply, and a module's command fails with it.
+    pub(crate) fn refuse(&mut self, why: impl Into<ErrorLine>, reply: &mut Reply) -> Result<(), Halt> {
+        if self.is_in_module() {
+            self.module_calls.failure = Some(why.into());
+            return Err(Halt::ModuleFailed);
+        }
+        reply.error(why.into());
+        Ok(())
+    }
+
+    /// The client's reply after [`Halt::ModuleFailed`].
+    pub(crate) fn take_failure(&mut self) -> ErrorLine {
+        self.module_calls.failure.take().expect("a failed module has left its cause")
+    }
+
+    fn resolve(&self, command: Arguments<'_>) -> Result<&'static Spec, commands::CommandError> {
+        let internal = || commands::internal_row(command).filter(|_| self.is_in_module());
+        commands::resolve_under(self.semantics, command, || {
+            self.module_calls.modules.lookup(command.name()).or_else(internal)
+        })
+    }
+
+    /// Resolves a command that the script calls, and checks that the script may call it. If it may not, writes the reply
+    /// and returns `None`.
     ///
     /// # Errors
-    /// If the script must not call the command. The script gets the error text.
-    pub(crate) fn check(&mut self, fence: &Fence, command: Arguments<'_>) -> Result<&'static Spec, ErrorLine> {
-        let spec = commands::resolve_under(self.semantics, command).map_err(|error| match error {
-            commands::CommandError::WrongArity(_) => "ERR Wrong number of args calling command from script",
-            _ => "ERR Unknown command called from script",
-        })?;
-        if spec.flags.contains(Flags::NOSCRIPT) {
-            return Err(NOT_FROM_SCRIPTS.into());
+    /// As [`Self::refuse`].
+    pub(crate) fn check(
+        &mut self,
+        fence: &Fence,
+        command: Arguments<'_>,
+        reply: &mut Reply,
+    ) -> Result<Option<&'static Spec>, Halt> {
+        // `RedisModule_Call` knows these two errors by their first words.
+        match self.resolve(command).map(|spec| self.check_resolved(fence, spec, command)) {
+            Ok(Ok(spec)) => return Ok(Some(spec)),
+            Ok(Err(why)) => self.refuse(why, reply)?,
+            Err(commands::CommandError::WrongArity(_)) => {
+                reply.error("ERR Wrong number of args calling command from script")
+            }
+            Err(_) => reply.error("ERR Unknown command called from script"),
         }
-        self.check_caller(spec, command)?;
+        Ok(None)
+    }
+
+    fn check_resolved(
+        &mut self,
+        fence: &Fence,
+        spec: &'static Spec,
+        command: Arguments<'_>,
+    ) -> Result<&'static Spec, ErrorLine> {
+        if spec.flags.contains(Flags::NOSCRIPT) {
+            return Err(if self.is_in_module() { not_for_modules(spec) } else { NOT_FROM_SCRIPTS.into() });
+        }
+        if !self.is_in_module() {
+            self.check_caller(spec, command)?;
+        }
         let publishes = matches!(spec.handler, Handler::Session(SessionCommand::PubSub(PubSubCommand::Publish { .. })));
         if self.is_read_only && (spec.changes_data() || spec.stores_result.is_some() || publishes) {
-            return Err("ERR Write commands are not allowed from read-only scripts.".into());
+            return Err(if self.is_in_module() { READ_ONLY_MODULE } else { READ_ONLY_SCRIPT }.into());
         }
         if *fence != Fence::All {
             self.check_slots(fence, spec, command)?;
@@ -254,7 +355,7 @@ impl ScriptRules {
     /// incomplete. Returns `None` if there is no such command.
     pub(crate) fn may_run(&self, command: Arguments<'_>) -> Option<bool> {
         use commands::CommandError::{ModuleNeedsUpgrade, UnknownCommand, UnknownSubcommand, WrongArity};
-        let spec = match commands::resolve_under(self.semantics, command) {
+        let spec = match self.resolve(command) {
             Ok(spec) => Some(spec),
             Err(UnknownCommand { .. } | UnknownSubcommand { .. } | ModuleNeedsUpgrade(_)) => return None,
             Err(WrongArity(name)) => commands::lookup(name.as_bytes()),
@@ -344,7 +445,7 @@ impl ScriptRules {
                 | NodeCommand::CommandDocs
                 | NodeCommand::CommandGetKeys
                 | NodeCommand::CommandGetKeysAndFlags),
-            ) => commands::describe(command_about, command, reply),
+            ) => commands::describe(command_about, command, self.module_calls.modules.table(), reply),
             _ => reply.error(depends_on_node(spec)),
         }
     }
@@ -384,6 +485,10 @@ impl ScriptRules {
     }
 }
 
+fn not_for_modules(spec: &Spec) -> ErrorLine {
+    ErrorLine::err(format!("a module cannot call '{}'", spec.name.to_ascii_lowercase()))
+}
+
 /// Builds the error for a script that calls a command whose reply depends on the node.
 fn depends_on_node(spec: &Spec) -> String {
     let name = spec.name.to_ascii_lowercase().replace('|', " ");
@@ -408,13 +513,14 @@ mod tests {
             semantics: Semantics::V2,
             published: Vec::new(),
             published_bytes: 0,
+            module_calls: ModuleCalls::new(Modules::default()),
         };
         for (name, is_sharded) in [(&b"PUBLISH"[..], false), (b"SPUBLISH", true)] {
             let mut raw = Vec::new();
             resp::write_command(&mut raw, [name, b"channel", b"message"]);
             let command = resp::parse_stored(&raw, &mut ranges).unwrap();
-            let spec = rules.check(&Fence::All, command).unwrap();
             let mut reply = Reply::new(resp::Protocol::Resp2);
+            let spec = rules.check(&Fence::All, command, &mut reply).unwrap().unwrap();
             rules.run_node_command(spec, command, 0, None, &mut reply);
             assert_eq!(reply.as_bytes(), b":0\r\n");
             published.push(PubSubMessage::new(b"channel", b"message", is_sharded));

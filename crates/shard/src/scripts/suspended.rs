@@ -7,11 +7,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use commands::{Handler, NodeCommand, ScriptCall, ScriptRun, Spec};
-use resp::{ArgumentRanges, Arguments, Protocol, Reply};
+use resp::{ArgumentRanges, Arguments, ErrorLine, Protocol, Reply};
 use scripting::{Coroutine, Dialect, Engine, Halt, Host, Libraries, LogLevel, Requester, Run, Suspension};
+use wasm_modules::Modules;
 
 use super::callers::Caller;
 use super::engine::MEMORY_BYTES_MAX;
+use super::module_commands::{RuledHost, run_module_command};
 use super::read::log;
 use super::rules::{ResolvedScript, ScriptRules, code_of, show_hash};
 use crate::pubsub::message::PubSubMessage;
@@ -22,12 +24,16 @@ use crate::state::fence::Fence;
 pub struct ProxiedCall {
     /// The RESP array of the command that runs the script.
     pub raw: Bytes,
+    /// The row of that command.
+    pub spec: &'static Spec,
     /// The kind of that command.
     pub run: ScriptRun,
     /// The script.
     pub found: ResolvedScript,
     /// The libraries, for a function.
     pub libraries: Libraries,
+    /// The loaded modules.
+    pub modules: Modules,
     /// The selected database.
     pub database: u8,
     /// How many databases the script may use.
@@ -74,8 +80,16 @@ impl ScriptResult {
     }
 }
 
+/// Why a script has not run to its end. Its transaction must not commit.
+pub enum ScriptFailure {
+    /// The script has exceeded a limit.
+    Halted(Halt),
+    /// The command of a module has failed, with this reply.
+    Module(ErrorLine),
+}
+
 /// A script that is running on a proxy.
-pub struct SuspendedScript(Coroutine<ScriptRequest, Bytes, Result<ScriptResult, Halt>>);
+pub struct SuspendedScript(Coroutine<ScriptRequest, Bytes, Result<ScriptResult, ScriptFailure>>);
 
 impl SuspendedScript {
     /// Prepares a script. It begins at the first [`Self::resume`].
@@ -87,7 +101,7 @@ impl SuspendedScript {
     }
 
     /// Runs the script until its next request, or its end. `reply` answers the last request.
-    pub fn resume(&mut self, reply: Option<Bytes>) -> Suspension<ScriptRequest, Result<ScriptResult, Halt>> {
+    pub fn resume(&mut self, reply: Option<Bytes>) -> Suspension<ScriptRequest, Result<ScriptResult, ScriptFailure>> {
         self.0.resume(reply)
     }
 }
@@ -96,17 +110,31 @@ fn run(
     asked: &ProxiedCall,
     engine: &mut Engine,
     requester: &Requester<'_, ScriptRequest, Bytes>,
-) -> Result<ScriptResult, Halt> {
+) -> Result<ScriptResult, ScriptFailure> {
     let (mut ranges, mut reply) = (ArgumentRanges::default(), Reply::new(asked.protocol));
     let arguments = resp::parse_stored(&asked.raw, &mut ranges).expect("it was a command that decoded");
-    let call = ScriptCall::parse(arguments).expect("it was parsed to find the script");
-    let rules = match ScriptRules::new(asked.run, &asked.found, &Fence::All, call, asked.database) {
+    let call = ScriptCall::parse(asked.spec, arguments).expect("it was parsed to find the script");
+    let rules = match ScriptRules::new(asked.run, &asked.found, &Fence::All, call, asked.database, &asked.modules) {
         Ok(rules) => rules.limited_to(asked.databases).of_caller(asked.caller.clone()),
         Err(why) => {
             reply.error(why);
             return Ok(ScriptResult { reply: reply.into_bytes(), published: Vec::new(), rules: None });
         }
     };
+    let mut host = ProxyHost { requester, asked, rules };
+    let outcome = match asked.found.module_command {
+        Some(spec) => run_module_command(&mut host, spec, arguments, &mut reply),
+        None => run_lua(engine, call, &mut host, &mut reply),
+    };
+    outcome.map_err(|halt| match halt {
+        Halt::ModuleFailed => ScriptFailure::Module(host.rules.take_failure()),
+        halt => ScriptFailure::Halted(halt),
+    })?;
+    Ok(ScriptResult { reply: reply.into_bytes(), published: host.rules.take_published(), rules: Some(host.rules) })
+}
+
+fn run_lua(engine: &mut Engine, call: ScriptCall<'_>, host: &mut ProxyHost<'_>, reply: &mut Reply) -> Result<(), Halt> {
+    let asked = host.asked;
     let hash = asked.found.script.as_ref().map(|(hash, _)| show_hash(hash)).unwrap_or_default();
     let (keys, values): (Vec<_>, Vec<_>) = (call.keys().collect(), call.values().collect());
     let run = Run {
@@ -119,32 +147,47 @@ fn run(
         steps_max: u64::MAX,
         watch: Some(Rc::clone(&asked.watch)),
     };
-    let mut host = ProxyHost { requester, subscribers: &asked.subscribers, rules };
-    let outcome = engine.run(&run, &mut host, &mut reply);
+    let outcome = engine.run(&run, host, reply);
     if outcome == Err(Halt::OutOfMemory) {
         *engine = Engine::new(MEMORY_BYTES_MAX);
     }
-    outcome?;
-    Ok(ScriptResult { reply: reply.into_bytes(), published: host.rules.take_published(), rules: Some(host.rules) })
+    outcome
 }
 
 struct ProxyHost<'a> {
     requester: &'a Requester<'a, ScriptRequest, Bytes>,
-    subscribers: &'a NodeSubscribers,
+    asked: &'a ProxiedCall,
     rules: ScriptRules,
+}
+
+impl RuledHost for ProxyHost<'_> {
+    fn rules(&mut self) -> &mut ScriptRules {
+        &mut self.rules
+    }
+
+    fn poll(&self) -> Option<Halt> {
+        (self.asked.watch)()
+    }
+
+    fn seed(&self) -> u64 {
+        self.asked.seed
+    }
 }
 
 impl Host for ProxyHost<'_> {
     fn call(&mut self, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
-        match self.rules.check(&Fence::All, command) {
-            Err(why) => reply.error(why),
-            Ok(spec) if let Handler::Read(_) | Handler::Write(_) | Handler::Node(NodeCommand::Time) = spec.handler => {
+        match self.rules.check(&Fence::All, command, reply)? {
+            None => (),
+            Some(spec) if spec.loaded.is_some() => run_module_command(self, spec, command, reply)?,
+            Some(spec)
+                if let Handler::Read(_) | Handler::Write(_) | Handler::Node(NodeCommand::Time) = spec.handler =>
+            {
                 let (raw, database) = (Bytes::copy_from_slice(command.raw()), self.rules.database);
                 let request = ScriptRequest { spec, raw, database, protocol: reply.protocol() };
                 reply.raw(&self.requester.ask(request).ok_or(Halt::Killed)?);
             }
-            Ok(spec) => {
-                self.subscribers.read(|counts| self.rules.run_node_command(spec, command, 0, Some(counts), reply))
+            Some(spec) => {
+                self.asked.subscribers.read(|counts| self.rules.run_node_command(spec, command, 0, Some(counts), reply))
             }
         }
         Ok(())

@@ -64,10 +64,11 @@ impl Shard {
     /// The keys of staged commands, if a lock or a reservation holds one of them.
     #[inline]
     pub(super) fn held_keys(&self, staged: &Staged) -> Option<KeySet> {
-        let is_held = self.lock_queue.is_any() && self.lock_queue.holds_any(|mut visit| staged.visit_keys(&mut visit));
+        let is_held = self.lock_queue.is_any()
+            && self.lock_queue.holds_any(|mut visit| staged.visit_keys(&self.modules().1, &mut visit));
         is_held.then(|| {
             let mut keys = KeySet::default();
-            staged.visit_keys(&mut |key| keys.insert(key));
+            staged.visit_keys(&self.modules().1, &mut |key| keys.insert(key));
             keys
         })
     }

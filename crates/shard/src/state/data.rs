@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use std::ops::{Deref, DerefMut};
 
-use keyspace::{Context, DATABASE_COUNT, Keyspace};
+use commands::{CommandError, Spec};
+use keyspace::{Context, DATABASE_COUNT, Keyspace, Semantics};
 use resp::Arguments;
 use slot::{Slot, SlotSet};
 
@@ -58,9 +59,19 @@ impl Data {
         self.keyspace.set_served_slots(self.fence.version().map(|_| self.open_slots()));
     }
 
-    /// Makes the search indexes match their definitions. Call it after those or the keyspace were replaced. Returns the
-    /// indexes that were dropped.
-    pub(crate) fn define_indexes(&mut self) -> Option<keyspace::Garbage> {
+    /// Finds the row of a command in a log entry.
+    pub(crate) fn resolve(
+        &self,
+        semantics: Semantics,
+        arguments: Arguments<'_>,
+    ) -> Result<&'static Spec, CommandError> {
+        commands::resolve_under(semantics, arguments, || self.scripts.functions.modules.lookup(arguments.name()))
+    }
+
+    /// Gives the keyspace the search indexes and the types of the modules. Call it after the functions or the keyspace
+    /// were replaced. Returns the indexes that were dropped.
+    pub(crate) fn publish_definitions(&mut self) -> Option<keyspace::Garbage> {
+        self.keyspace.set_loaded_types(self.scripts.functions.modules.table().types());
         search::define_indexes(&mut self.keyspace, &self.scripts.functions.indexes)
     }
 
@@ -175,7 +186,7 @@ pub(crate) fn change_fence(data: &mut Data, words: Arguments<'_>) -> bool {
         data.publish_fence();
         data.keyspace.set_accesses(accesses);
         data.keyspace.remove_expired(clock_ms, 0);
-        data.define_indexes();
+        data.publish_definitions();
     }
     true
 }

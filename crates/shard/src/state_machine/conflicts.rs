@@ -65,10 +65,13 @@ impl<C: Clock> Turn<'_, C> {
         if matches!(reader.fork(&mut ranges).item()?, Item::Close(_) | Item::Step(_)) {
             return Ok(None);
         }
+        let modules = self.data.scripts.functions.modules.table();
         let (mut is_locked, mut keys) = (false, KeySet::default());
-        visit_item_keys(&mut reader.fork(&mut ranges), &mut |key| is_locked |= self.data.transactions.is_locked(key))?;
+        visit_item_keys(&mut reader.fork(&mut ranges), modules, &mut |key| {
+            is_locked |= self.data.transactions.is_locked(key)
+        })?;
         if is_locked {
-            visit_item_keys(&mut reader.fork(&mut ranges), &mut |key| keys.insert(key))?;
+            visit_item_keys(&mut reader.fork(&mut ranges), modules, &mut |key| keys.insert(key))?;
         }
         Ok((is_locked || self.conflicts.is_entry_stopped).then(|| is_locked.then_some(keys)))
     }

@@ -122,7 +122,8 @@ impl<C: Clock> Turn<'_, C> {
         }
         let functions = &self.data.scripts.functions;
         let (libraries, commands) = (functions.dump_libraries(), functions.indexes.commands_since(&earlier.indexes));
-        if commands.is_empty() || libraries != earlier.dump_libraries() {
+        let changes_modules = functions.modules != earlier.modules;
+        if commands.is_empty() && !changes_modules || libraries != earlier.dump_libraries() {
             self.propagation.told.functions(if functions.payload.is_empty() { &[] } else { &libraries });
         }
         propagate_indexes(&mut self.propagation.told, &commands);

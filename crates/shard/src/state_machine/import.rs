@@ -88,7 +88,7 @@ fn run_on_importing_keys<C: Clock>(
     let Item::Command = reader.item()? else { return Err(EntryError::Malformed("a transaction in a copy")) };
     let (head, arguments) = reader.command()?;
     let context = position.context(&turn.data, head.database);
-    match commands::resolve_under(context.semantics, arguments) {
+    match commands::resolve_under(context.semantics, arguments, || None) {
         Ok(spec) => turn.data.with_importing(|keys| commands::run_write(spec, keys, arguments, &context, reply)),
         Err(error) => reply.error(error.to_string()),
     }

@@ -14,6 +14,7 @@ use crate::batch::{Batch, Op};
 use crate::entry::{CommandHead, EntryError, Item, PreconditionRef, REQUESTS_FORMAT, Reader, TRANSACTIONS_FORMAT};
 use crate::exactly_once::marker::Marker;
 use crate::inbox::{Delivery, Returned};
+use crate::state::data::Data;
 use crate::state::fence::Fence;
 use crate::transaction::{LOCKED, Obstacle};
 
@@ -145,7 +146,7 @@ fn run_untagged<C: Clock>(
             let is_served = |watched: &PreconditionRef<'_>| fence.serves(Slot::of_key(watched.key));
             let served = *fence == Fence::All
                 || admits_all(
-                    fence,
+                    &turn.data,
                     position.header.semantics(),
                     reader.fork(&mut ArgumentRanges::default()),
                     commands,
@@ -233,10 +234,10 @@ fn slot_of(spec: &Spec, arguments: Arguments<'_>) -> Option<Slot> {
 }
 
 /// Whether the shard serves the slots of all these commands. A transaction runs as a whole or not at all.
-fn admits_all(fence: &Fence, semantics: Semantics, mut reader: Reader<'_>, commands: u32) -> Result<bool, EntryError> {
+fn admits_all(data: &Data, semantics: Semantics, mut reader: Reader<'_>, commands: u32) -> Result<bool, EntryError> {
     for _ in 0..commands {
         let (_, arguments) = reader.command()?;
-        if commands::resolve_under(semantics, arguments).is_ok_and(|spec| !fence.admits(spec, arguments)) {
+        if data.resolve(semantics, arguments).is_ok_and(|spec| !data.fence.admits(spec, arguments)) {
             return Ok(false);
         }
     }
@@ -259,13 +260,13 @@ pub(super) fn run_command<C: Clock>(
     if head.has_rules {
         return users::run_with_rules(turn, head, arguments, context, reply);
     }
-    match commands::resolve_under(context.semantics, arguments) {
+    match turn.data.resolve(context.semantics, arguments) {
         Ok(spec) if !turn.data.fence.admits(spec, arguments) => {
             return turn.write_not_served(slot_of(spec, arguments), reply);
         }
         Ok(spec) if let Handler::Script(command) = spec.handler => {
             turn.count(spec, arguments, context, reply, |turn, reply| {
-                turn.script_command(command, head, arguments, context, reply);
+                turn.script_command((spec, command), head, arguments, context, reply);
             });
         }
         Ok(spec) => {
@@ -275,7 +276,7 @@ pub(super) fn run_command<C: Clock>(
             turn.handle_effects();
             return turn.record_uses(spec, arguments, context);
         }
-        // The command belongs to a module, and a member of the group runs an older release.
+        // The command belongs to a module that was unloaded, or a member of the group runs an older release.
         Err(error) => reply.error(error.to_string()),
     }
     turn.handle_effects();

@@ -56,7 +56,7 @@ pub(super) fn replace_functions<C: Clock>(turn: &mut Turn<'_, C>, reader: &mut R
     if version <= turn.data.functions_version() {
         return Ok(false);
     }
-    let loaded = Functions::load(version, Bytes::copy_from_slice(payload));
+    let loaded = Functions::load(version, Bytes::copy_from_slice(payload), &turn.data.scripts.functions.modules);
     let loaded = loaded.map_err(|_| EntryError::Malformed("functions that do not load"))?;
     let earlier = turn.set_functions(loaded.after(&turn.data.scripts.functions));
     turn.propagate_functions(&earlier);

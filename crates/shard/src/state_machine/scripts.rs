@@ -1,7 +1,7 @@
 //! Runs scripts during apply, each as one command of an entry, and maintains the script cache.
 //!
 //! A script that fails with an error keeps its writes, as in Redis. A script that is halted (over its budget, out of
-//! memory) is rolled back as a whole. Both happen in the same way on every replica.
+//! memory, in a module that fails) is rolled back as a whole. Both happen in the same way on every replica.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use scripting::{Dialect, Halt, Host, LogLevel, Run};
 use super::conflicts::ScriptUndo;
 use super::{Applied, Turn};
 use crate::entry::{ALL_DATABASES, CommandHead, EntryError, Header, Shortage};
-use crate::scripts::{self, ResolvedScript, ScriptRules, ScriptScope};
+use crate::scripts::{self, ResolvedScript, RuledHost, ScriptRules, ScriptScope, run_module_command};
 use crate::transaction::{LOCKED, Obstacle};
 
 /// How many VM steps a script may take in a log entry: more than half a minute's work.
@@ -32,6 +32,9 @@ const LOCAL_READS: [&str; 4] = ["MEMORY|USAGE", "JSON.DEBUG|MEMORY", "OBJECT|IDL
 
 const WRITE_AFTER_LOCAL_READ: &str = "ERR a script cannot write after MEMORY USAGE, OBJECT IDLETIME or OBJECT FREQ, nor after a search, because \
     their replies differ between replicas: call them outside of the script, and pass the result as an argument";
+const FAILED_AFTER_LOCAL_READ: &str = "ERR the command of a module has failed, and the script keeps its earlier writes";
+const LOCAL_READ_IN_MODULE: &str = "ERR a module that writes cannot call MEMORY USAGE, OBJECT IDLETIME, OBJECT FREQ or a search, because \
+    their replies differ between replicas";
 const OVER_BUDGET: &str = "ERR the script was undone: it took more steps than a script may";
 const OUT_OF_MEMORY: &str = "ERR the script was undone: it needs more memory than a script may use";
 
@@ -47,7 +50,7 @@ impl<C: Clock> Turn<'_, C> {
     /// Runs a command of an entry that runs or manages scripts.
     pub(super) fn script_command(
         &mut self,
-        command: ScriptCommand,
+        (spec, command): (&Spec, ScriptCommand),
         head: CommandHead,
         arguments: Arguments<'_>,
         context: &Context,
@@ -55,7 +58,7 @@ impl<C: Clock> Turn<'_, C> {
     ) {
         match command {
             ScriptCommand::Run(run) => {
-                if let Err(why) = self.run_script(run, head, arguments, context, reply) {
+                if let Err(why) = self.run_script((spec, run), head, arguments, context, reply) {
                     reply.error(why);
                 }
             }
@@ -79,13 +82,13 @@ impl<C: Clock> Turn<'_, C> {
     /// Runs a script, and writes its reply unless it returns an error.
     fn run_script(
         &mut self,
-        run: ScriptRun,
+        (spec, run): (&Spec, ScriptRun),
         head: CommandHead,
         arguments: Arguments<'_>,
         context: &Context,
         reply: &mut Reply,
     ) -> Result<(), ErrorLine> {
-        let call = ScriptCall::parse(arguments)?;
+        let call = ScriptCall::parse(spec, arguments)?;
         let found = match self.find_script(run, head, call) {
             // Another shard may know the script.
             Err(_) if run.by == ScriptName::Hash && self.scope().has_other_shards() && self.may_undo_item() => {
@@ -95,7 +98,8 @@ impl<C: Clock> Turn<'_, C> {
             found => found?,
         };
         let databases = if self.conflicts.is_proxied { ALL_DATABASES } else { self.databases };
-        let rules = ScriptRules::new(run, &found, self.scope().rules_fence(), call, head.database)?
+        let modules = &self.data.scripts.functions.modules;
+        let rules = ScriptRules::new(run, &found, self.scope().rules_fence(), call, head.database, modules)?
             .limited_to(databases)
             .under(context.semantics);
         let rules = rules.of_caller(self.caller.clone());
@@ -104,19 +108,20 @@ impl<C: Clock> Turn<'_, C> {
         }
         let outcome = match self.try_script(&found, call, rules.clone(), head, context, reply) {
             // The memory that a VM needs depends on what ran in it before, so only a failure in a fresh VM is final.
-            Err(Halt::OutOfMemory) if self.conflicts.script_undo != ScriptUndo::Shared && scripts::renew_engine() => {
+            Err((Halt::OutOfMemory, _))
+                if self.conflicts.script_undo != ScriptUndo::Shared && scripts::renew_engine() =>
+            {
                 self.try_script(&found, call, rules, head, context, reply)
             }
             outcome => outcome,
         };
         match outcome {
-            Ok(()) | Err(Halt::KeyUnavailable) => Ok(()),
+            Ok(()) | Err((Halt::KeyUnavailable, _)) => Ok(()),
             Err(_) if self.conflicts.script_undo == ScriptUndo::Shared => {
                 self.conflicts.script_undo = ScriptUndo::SharedAndHalted;
                 Ok(())
             }
-            Err(Halt::OutOfMemory) => Err(OUT_OF_MEMORY.into()),
-            Err(_) => Err(OVER_BUDGET.into()),
+            Err((_, error)) => Err(error),
         }
     }
 
@@ -142,6 +147,7 @@ impl<C: Clock> Turn<'_, C> {
         let parsed = || scripts::parse_hash(call.name).ok_or(scripts::NO_SCRIPT);
         let (hash, body) = match run.by {
             ScriptName::Function => return ResolvedScript::function(&self.data.scripts.functions.libraries, call.name),
+            ScriptName::Module => return ResolvedScript::module_command(&self.data.scripts.functions.modules, call),
             ScriptName::Body if head.by_hash => {
                 let hash = parsed()?;
                 (hash, table.recall(&hash).ok_or(scripts::NO_SCRIPT)?)
@@ -158,6 +164,7 @@ impl<C: Clock> Turn<'_, C> {
         ResolvedScript::script(hash, body)
     }
 
+    /// Runs a script. The error is why it was halted and undone, with the reply for its client.
     fn try_script(
         &mut self,
         found: &ResolvedScript,
@@ -166,24 +173,8 @@ impl<C: Clock> Turn<'_, C> {
         head: CommandHead,
         context: &Context,
         reply: &mut Reply,
-    ) -> Result<(), Halt> {
-        let hash = found.script.as_ref().map(|(hash, _)| scripts::show_hash(hash)).unwrap_or_default();
-        let (keys, values): (Vec<_>, Vec<_>) = (call.keys().collect(), call.values().collect());
-        // The libraries must not be borrowed from the data, which the script changes.
-        let libraries = self.data.scripts.functions.libraries.clone();
-        let run = Run {
-            code: scripts::code_of(found, &hash, &libraries, call),
-            keys: &keys,
-            arguments: &values,
-            now_ms: context.now_ms,
-            dialect: match context.semantics {
-                Semantics::V1 => Dialect::V1,
-                Semantics::V2 => Dialect::V2,
-            },
-            seed: context.seed,
-            steps_max: STEPS_MAX,
-            watch: Some(self.watch_script()),
-        };
+    ) -> Result<(), (Halt, ErrorLine)> {
+        let watch = self.watch_script();
         let revision = self.data.revision();
         let undo = (self.conflicts.script_undo != ScriptUndo::Shared).then(|| self.begin_undo());
         // `allow-oom` overrides only a memory shortage.
@@ -193,19 +184,24 @@ impl<C: Clock> Turn<'_, C> {
             turn: self,
             rules,
             context,
+            watch,
             refusal,
             calls: 0,
             has_written: false,
             has_used_random: false,
             has_read_locally: false,
         };
-        let mut outcome = scripts::with_engine(|engine| engine.run(&run, &mut host, reply));
+        let outcome = match found.module_command {
+            Some(spec) => run_module_command(&mut host, spec, call.arguments, reply),
+            None => host.run_lua(found, call, reply),
+        };
+        let mut outcome = outcome.map_err(|halt| (halt, host.error_of(halt)));
         if host.has_read_locally
-            && let Err(why) = outcome
+            && let Err((_, error)) = &outcome
         {
             // The script has read replica-local state, so another replica may run it to the end. This replica must
             // therefore keep the earlier writes too.
-            reply.error(format!("ERR {why}"));
+            reply.error(error);
             outcome = Ok(());
         }
         let (published, has_used_random) = (host.rules.take_published(), host.has_used_random);
@@ -227,7 +223,8 @@ impl<C: Clock> Turn<'_, C> {
         // Record scripts that write, so that they skip the trial run as a read. Random scripts count too, because the
         // trial and the logged run have different seeds: a script that writes with probability p would write with
         // probability p squared.
-        if self.data.revision() != revision || has_used_random {
+        if (self.data.revision() != revision || has_used_random) && !(found.module_command.is_some() && found.has_flags)
+        {
             match &found.script {
                 Some((hash, _)) => self.data.scripts.table.record_writer(hash),
                 None => self.data.scripts.functions.record_writer(call.name),
@@ -257,6 +254,8 @@ struct ApplyHost<'t, 'a, C> {
     turn: &'t mut Turn<'a, C>,
     rules: ScriptRules,
     context: &'t Context,
+    /// See [`Turn::watch_script`].
+    watch: Rc<dyn Fn() -> Option<Halt>>,
     /// The error for commands that add data. It applies until the script's first write.
     refusal: Option<&'static str>,
     calls: u64,
@@ -269,14 +268,49 @@ struct ApplyHost<'t, 'a, C> {
 }
 
 impl<C: Clock> ApplyHost<'_, '_, C> {
+    fn run_lua(&mut self, found: &ResolvedScript, call: ScriptCall<'_>, reply: &mut Reply) -> Result<(), Halt> {
+        let hash = found.script.as_ref().map(|(hash, _)| scripts::show_hash(hash)).unwrap_or_default();
+        let (keys, values): (Vec<_>, Vec<_>) = (call.keys().collect(), call.values().collect());
+        // The libraries must not be borrowed from the data, which the script changes.
+        let libraries = self.turn.data.scripts.functions.libraries.clone();
+        let run = Run {
+            code: scripts::code_of(found, &hash, &libraries, call),
+            keys: &keys,
+            arguments: &values,
+            now_ms: self.context.now_ms,
+            dialect: match self.context.semantics {
+                Semantics::V1 => Dialect::V1,
+                Semantics::V2 => Dialect::V2,
+            },
+            seed: self.context.seed,
+            steps_max: STEPS_MAX,
+            watch: Some(Rc::clone(&self.watch)),
+        };
+        scripts::with_engine(|engine| engine.run(&run, self, reply))
+    }
+
+    /// The reply to a script that was halted.
+    fn error_of(&mut self, halt: Halt) -> ErrorLine {
+        match halt {
+            Halt::ModuleFailed if self.has_read_locally && self.has_written => FAILED_AFTER_LOCAL_READ.into(),
+            Halt::ModuleFailed => self.rules.take_failure(),
+            _ if self.has_read_locally => ErrorLine::err(halt),
+            Halt::OutOfMemory => OUT_OF_MEMORY.into(),
+            _ => OVER_BUDGET.into(),
+        }
+    }
+
+    fn reads_locally(&self, spec: &Spec) -> bool {
+        self.context.semantics == Semantics::V2 && LOCAL_READS.contains(&spec.name) || spec.reads_index()
+    }
+
     fn run_data(&mut self, spec: &Spec, command: Arguments<'_>, reply: &mut Reply) {
         self.calls += 1;
         let seed = self.context.seed ^ self.calls.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut context = Context::of_entry(usize::from(self.rules.database), self.context.now_ms, seed);
         (context.no_touch, context.semantics) = (self.context.no_touch, self.context.semantics);
         context.is_in_script = true;
-        self.has_read_locally |=
-            context.semantics == Semantics::V2 && LOCAL_READS.contains(&spec.name) || spec.reads_index();
+        self.has_read_locally |= self.reads_locally(spec);
         self.turn.count(spec, command, &context, reply, |turn, reply| match self.has_read_locally {
             // Use `run_read` here. Under `run_write` even a read may change data: PFCOUNT stores its estimate.
             true => commands::run_read(spec, &turn.data, command, &context, reply),
@@ -298,15 +332,23 @@ impl<C: Clock> ApplyHost<'_, '_, C> {
     }
 }
 
+impl<C: Clock> RuledHost for ApplyHost<'_, '_, C> {
+    fn rules(&mut self) -> &mut ScriptRules {
+        &mut self.rules
+    }
+
+    fn poll(&self) -> Option<Halt> {
+        (self.watch)()
+    }
+
+    fn seed(&self) -> u64 {
+        self.context.seed
+    }
+}
+
 impl<C: Clock> Host for ApplyHost<'_, '_, C> {
     fn call(&mut self, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
-        let spec = match self.rules.check(self.turn.scope().rules_fence(), command) {
-            Ok(spec) => spec,
-            Err(why) => {
-                reply.error(why);
-                return Ok(());
-            }
-        };
+        let Some(spec) = self.rules.check(self.turn.scope().rules_fence(), command, reply)? else { return Ok(()) };
         match self.turn.scope().obstacle(spec, command) {
             None => (),
             // After a replica-local read, the replicas may disagree on whether the script gets here.
@@ -315,22 +357,27 @@ impl<C: Clock> Host for ApplyHost<'_, '_, C> {
                 return Err(Halt::KeyUnavailable);
             }
             Some(obstacle) => {
-                reply.error(if obstacle == Obstacle::OtherShard { scripts::NOT_LOCAL } else { LOCKED });
-                return Ok(());
+                return self
+                    .rules
+                    .refuse(if obstacle == Obstacle::OtherShard { scripts::NOT_LOCAL } else { LOCKED }, reply);
             }
         }
         match spec.handler {
-            Handler::Write(_) if self.has_read_locally => {
-                reply.error(WRITE_AFTER_LOCAL_READ);
-                return Ok(());
+            Handler::Write(_) if self.has_read_locally => return self.rules.refuse(WRITE_AFTER_LOCAL_READ, reply),
+            // A later failure of the module could not be undone on all replicas alike.
+            Handler::Read(_) if self.has_written && self.rules.is_in_module() && self.reads_locally(spec) => {
+                return self.rules.refuse(LOCAL_READ_IN_MODULE, reply);
             }
-            Handler::Write(_)
+            Handler::Write(_) | Handler::Script(_)
                 if let Some(why) = self.refusal
                     && !self.has_written
                     && spec.flags.contains(commands::Flags::DENYOOM) =>
             {
-                reply.error(why);
-                return Ok(());
+                return self.rules.refuse(why, reply);
+            }
+            Handler::Script(_) if spec.loaded.is_some() => {
+                run_module_command(self, spec, command, reply)?;
+                self.turn.count(spec, command, self.context, &mut Reply::new(reply.protocol()), |_, _| ());
             }
             Handler::Read(_) | Handler::Write(_) => {
                 self.has_written |= spec.is_write();

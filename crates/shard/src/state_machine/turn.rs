@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
-use commands::{FeedMark, Handler, NOT_SERVED, Spec};
+use commands::{FeedMark, Flags, Handler, NOT_SERVED, Spec};
 use keyspace::{Context, Keyspace, Semantics};
 use parking_lot::RwLockWriteGuard;
 use raft::Clock;
@@ -141,10 +141,11 @@ impl<'a, C: Clock> Turn<'a, C> {
         }
     }
 
-    /// Replaces the function libraries and the definitions of the search indexes. Returns the earlier ones.
+    /// Replaces the function libraries, the search indexes and the modules. Returns the earlier ones.
     pub(super) fn set_functions(&mut self, functions: Functions) -> Functions {
         let earlier = std::mem::replace(&mut self.data.scripts.functions, functions);
-        self.data.define_indexes().into_iter().for_each(|dropped| self.reclaim.free(0, dropped));
+        self.shard.publish_modules(&self.data.scripts.functions);
+        self.data.publish_definitions().into_iter().for_each(|dropped| self.reclaim.free(0, dropped));
         earlier
     }
 
@@ -172,7 +173,9 @@ impl<'a, C: Clock> Turn<'a, C> {
         reply: &mut Reply,
         run: impl FnOnce(&mut Self, &mut Reply),
     ) {
-        let Some(client) = self.client else { return run(self, reply) };
+        let Some(client) = self.client.filter(|_| !spec.flags.contains(Flags::INTERNAL)) else {
+            return run(self, reply);
+        };
         let (stats, tally, clock) = (&self.shard.stats, &self.shard.tally, self.clock);
         let (position, mark) = (commands::row_number(spec), reply.mark());
         let start_ns = stats.times(tally, position).then(|| clock.monotonic_ns());

@@ -4,8 +4,8 @@
 //! arguments are timed only once in sixteen calls. That duration also stands for the untimed calls before it. All other
 //! commands are always timed. Every command is timed while the threshold of the slow log is below a millisecond.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use commands::RowNumber;
 
@@ -17,9 +17,14 @@ const TIMED_ONE_IN: u64 = 16;
 /// Bucket `n` counts the calls of up to 2^n µs; the last bucket also counts all longer ones.
 const BUCKETS: usize = 31;
 
+/// The rows for the commands of loaded modules are allocated in blocks. Names beyond the last block are not counted.
+const BLOCK_ROWS: usize = 32;
+const BLOCK_COUNT: usize = 512;
+
 /// One thread's calls, durations and errors for each command.
 pub struct Tally {
     rows: Box<[Row]>,
+    loaded_rows: Box<[OnceLock<Box<[Row; BLOCK_ROWS]>>]>,
     /// `latency-tracking`: whether the histogram buckets are filled.
     tracks_latency: Arc<AtomicBool>,
 }
@@ -53,19 +58,29 @@ pub struct Totals {
 
 impl Tally {
     pub(super) fn new(tracks_latency: Arc<AtomicBool>) -> Self {
-        Self { rows: commands::rows().map(|_| Row::default()).collect(), tracks_latency }
+        let loaded_rows = (0..BLOCK_COUNT).map(|_| OnceLock::new()).collect();
+        Self { rows: commands::rows().map(|_| Row::default()).collect(), loaded_rows, tracks_latency }
+    }
+
+    /// `None` for a command that is not counted.
+    #[inline]
+    fn row(&self, position: RowNumber) -> Option<&Row> {
+        self.rows.get(position.number).or_else(|| {
+            let number = position.number - self.rows.len();
+            Some(&self.loaded_rows.get(number / BLOCK_ROWS)?.get_or_init(Box::default)[number % BLOCK_ROWS])
+        })
     }
 
     /// Whether the next call should be timed.
     pub fn times(&self, position: RowNumber, slow: &CommandLog) -> bool {
         !position.is_quick
-            || self.rows[position.number].calls.load(Ordering::Relaxed).is_multiple_of(TIMED_ONE_IN)
+            || self.row(position).is_some_and(|row| row.calls.load(Ordering::Relaxed).is_multiple_of(TIMED_ONE_IN))
             || slow.wants_all()
     }
 
     /// Counts a call.
     pub fn called(&self, position: RowNumber, nanoseconds: Option<u64>, failed: bool) {
-        let row = &self.rows[position.number];
+        let Some(row) = self.row(position) else { return };
         let calls = add(&row.calls, 1);
         if failed {
             add(&row.failed, 1);
@@ -85,12 +100,17 @@ impl Tally {
 
     /// Counts a call that was refused before it ran.
     pub fn rejected(&self, position: RowNumber) {
-        add(&self.rows[position.number].rejected, 1);
+        if let Some(row) = self.row(position) {
+            add(&row.rejected, 1);
+        }
     }
 
     pub(super) fn add_to(&self, totals: &mut [Totals]) {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        for (row, total) in self.rows.iter().zip(totals) {
+        let blocks = self.loaded_rows.iter().map(OnceLock::get);
+        let loaded = blocks.flat_map(|block| (0..BLOCK_ROWS).map(move |at| block.map(|rows| &rows[at])));
+        for (row, total) in self.rows.iter().map(Some).chain(loaded).zip(totals) {
+            let Some(row) = row else { continue };
             total.calls += read(&row.calls);
             total.timed += read(&row.timed);
             total.nanoseconds += read(&row.nanoseconds);

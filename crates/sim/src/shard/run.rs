@@ -371,6 +371,9 @@ fn node_config(number: usize, plan: &Plan) -> NodeConfig {
     if plan.relaxed {
         flags.extend(["--appendonly", "yes", "--appendfsync", "everysec"].map(String::from));
     }
+    if plan.scripts {
+        flags.extend(["--enable-module-command", "yes"].map(String::from));
+    }
     if plan.fills {
         flags.extend(["--maxmemory", MEMORY_LIMIT, "--maxmemory-policy", "volatile-lru"].map(String::from));
     }

@@ -7,6 +7,7 @@
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
+use super::module;
 use crate::client::{Command, command};
 
 const READS: [&[u8]; 3] = [b"GET", b"MGET", b"LRANGE"];
@@ -21,6 +22,7 @@ end
 local time = redis.call('TIME')
 redis.call('RPUSH', 'seen', table.concat(order, ' '), time[1], time[2], math.random(), os.clock(), redis.call('PUBLISH', 'news', ''))
 redis.call('LTRIM', 'seen', -50, -1)
+redis.pcall('SIM.STEP')
 return redis.call(unpack(ARGV))";
 
 /// Rewrites most of the commands in `direct` to run through a script or function.
@@ -54,10 +56,15 @@ pub(super) fn subscribe() -> Command {
     command(["SUBSCRIBE", "news"])
 }
 
-/// Builds a command that either loads a new version of the function library, or flushes the script cache.
+/// Builds a command that replaces the function library, flushes the script cache, or changes or calls the module.
 pub(super) fn change(random: &mut SmallRng) -> Command {
-    if random.random_range(0..4) == 0 {
-        return command(["SCRIPT", "FLUSH"]);
+    match random.random_range(0..16) {
+        0 | 1 => return command(["SCRIPT", "FLUSH"]),
+        2..=5 => return module::upload(random.random()),
+        6 => return command(["MODULE", "UNLOAD", "sim"]),
+        7 | 8 => return command(["SIM.TRAP"]),
+        9 => return command(["SIM.STEP"]),
+        _ => (),
     }
     let version: u32 = random.random();
     let library = format!(

@@ -15,7 +15,7 @@ use std::fmt;
 
 use super::{Change, Joiner, Setting};
 use crate::codec::{
-    FIRST_FORMAT, Reader, WITH_FUNCTIONS, WITH_RECOVERIES, WITH_USERS_AND_MIGRATIONS, Writer, has_search_indexes,
+    FIRST_FORMAT, Reader, WITH_FUNCTIONS, WITH_RECOVERIES, WITH_USERS_AND_MIGRATIONS, Writer, has_more_than_libraries,
     split_format,
 };
 use crate::{
@@ -54,7 +54,7 @@ impl std::error::Error for DecodeError {}
 pub fn batch_format<C: AsRef<[Change]>>(commands: &[C]) -> u8 {
     let newest = commands.iter().flat_map(AsRef::as_ref).map(kind).max();
     let defines_indexes =
-        |change: &Change| matches!(change, Change::SetFunctions { payload, .. } if has_search_indexes(payload));
+        |change: &Change| matches!(change, Change::SetFunctions { payload, .. } if has_more_than_libraries(payload));
     match newest {
         _ if commands.iter().flat_map(AsRef::as_ref).any(defines_indexes) => WITH_RECOVERIES,
         Some(newest) if newest > LAST_KIND_WITHOUT_RECOVERIES => WITH_RECOVERIES,

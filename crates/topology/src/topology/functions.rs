@@ -20,7 +20,7 @@ pub const FUNCTIONS_BYTES_MAX: usize = 64 << 20;
 pub struct Functions {
     /// Rises with every change; 0 if there was none.
     pub version: u64,
-    /// All libraries, and the definitions of search indexes. The topology does not parse them. Empty if there are none.
+    /// All libraries, search indexes and loaded modules. The topology does not parse them. Empty if there are none.
     pub payload: Arc<[u8]>,
 }
 
@@ -74,11 +74,13 @@ mod tests {
     }
 
     #[test]
-    fn search_indexes_need_a_format_that_no_earlier_release_reads() {
-        let (mut topology, change) = (single(1), set(1, &[250, 0]));
-        topology.apply(&change).unwrap();
-        assert_eq!((topology.format(), crate::batch_format(&[[change]])), (4, 4));
-        assert_eq!(Topology::decode(&topology.encode()).unwrap().functions(), topology.functions());
+    fn modules_and_search_indexes_need_a_format_that_no_earlier_release_reads() {
+        for opcode in [247, 250] {
+            let (mut topology, change) = (single(1), set(1, &[opcode, 0]));
+            topology.apply(&change).unwrap();
+            assert_eq!((topology.format(), crate::batch_format(&[[change]])), (4, 4));
+            assert_eq!(Topology::decode(&topology.encode()).unwrap().functions(), topology.functions());
+        }
     }
 
     #[test]

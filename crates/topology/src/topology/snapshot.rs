@@ -34,7 +34,7 @@ use crate::change::{
     put_endpoint, put_replica, put_side, read_endpoint, read_replica, read_side, read_state, state_number,
 };
 use crate::codec::{
-    FIRST_FORMAT, Reader, WITH_FUNCTIONS, WITH_RECOVERIES, WITH_USERS_AND_MIGRATIONS, Writer, has_search_indexes,
+    FIRST_FORMAT, Reader, WITH_FUNCTIONS, WITH_RECOVERIES, WITH_USERS_AND_MIGRATIONS, Writer, has_more_than_libraries,
     split_format,
 };
 use crate::{
@@ -47,7 +47,7 @@ impl Topology {
     pub fn format(&self) -> u8 {
         let has_host = || self.nodes.values().any(|node| !node.host.is_empty());
         let has_work = !self.migrations.is_new() || !self.operations.is_empty();
-        if !self.recoveries.is_empty() || has_search_indexes(&self.functions.payload) {
+        if !self.recoveries.is_empty() || has_more_than_libraries(&self.functions.payload) {
             WITH_RECOVERIES
         } else if has_work || self.users.version > 0 || has_host() {
             WITH_USERS_AND_MIGRATIONS

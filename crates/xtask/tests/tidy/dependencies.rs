@@ -136,6 +136,13 @@ const ROWS: &[Row] = &[
         pure: false,
     },
     Row { name: "scripting", uses: &["resp"], tests_use: &[], libraries: &["mlua", "corosensei", "sha1"], pure: false },
+    Row {
+        name: "wasm_modules",
+        uses: &["commands", "keyspace", "resp"],
+        tests_use: &[],
+        libraries: &["wasmi", "wasmparser", "parking_lot"],
+        pure: false,
+    },
     Row { name: "topology", uses: &["slot"], tests_use: &[], libraries: &[], pure: true },
     Row {
         name: "adapters",
@@ -181,7 +188,19 @@ const ROWS: &[Row] = &[
     Row { name: "platform", uses: &["raft"], tests_use: &[], libraries: &["tokio", "bytes"], pure: false },
     Row {
         name: "shard",
-        uses: &["slot", "resp", "keyspace", "rdb", "commands", "acl", "scripting", "search", "raft", "platform"],
+        uses: &[
+            "slot",
+            "resp",
+            "keyspace",
+            "rdb",
+            "commands",
+            "acl",
+            "scripting",
+            "wasm_modules",
+            "search",
+            "raft",
+            "platform",
+        ],
         tests_use: &[],
         libraries: &["tokio", "bytes", "tracing", "parking_lot"],
         pure: false,
@@ -290,14 +309,25 @@ const ROWS: &[Row] = &[
         name: "sim",
         uses: &["commands", "node", "raft", "resp", "slot"],
         tests_use: &[],
-        libraries: &["clap", "rand", "tokio", "bytes", "tracing", "parking_lot"],
+        libraries: &["clap", "rand", "wat", "tokio", "bytes", "tracing", "parking_lot"],
         pure: false,
     },
     Row {
         name: "cairn",
         uses: &[
-            "hostport", "admin", "import", "adapters", "sentinel", "backup", "node", "pki", "raft", "rpc", "slot",
+            "hostport",
+            "admin",
+            "import",
+            "adapters",
+            "sentinel",
+            "backup",
+            "node",
+            "pki",
+            "raft",
+            "rpc",
+            "slot",
             "storage",
+            "wasm_modules",
         ],
         tests_use: &["resp", "commands", "modules"],
         libraries: &[
@@ -354,8 +384,14 @@ const SHARED: &[(&str, &str)] = &[
 const OBVIOUS: &[&str] = &["tokio", "bytes", "tracing", "parking_lot"];
 
 /// Libraries for tests only, and the crate whose tests may use them.
-const FOR_TESTS: &[(&str, &str)] =
-    &[("proptest", "any"), ("protox", "rpc"), ("tonic-prost-build", "rpc"), ("serde_json", "any"), ("redis", "cairn")];
+const FOR_TESTS: &[(&str, &str)] = &[
+    ("proptest", "any"),
+    ("protox", "rpc"),
+    ("tonic-prost-build", "rpc"),
+    ("serde_json", "any"),
+    ("redis", "cairn"),
+    ("wat", "wasm_modules"),
+];
 
 /// Libraries that must not be used at all, not even by other libraries, and why.
 const BANNED: &[(&str, &str)] = &[

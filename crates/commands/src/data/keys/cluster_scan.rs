@@ -49,7 +49,7 @@ pub(super) fn cluster_scan(
 ) -> CommandResult {
     let text = args.bytes()?;
     let cursor = if text == BEGIN { None } else { Some(Cursor::parse(text).ok_or(KeyError::ClusterCursor)?) };
-    let (options, only) = ScanOptions::parse_with_slot(args)?;
+    let (options, only) = ScanOptions::parse_with_slot(keyspace, args)?;
     let Some(cursor) = cursor else {
         // Reply with the first real cursor. The client then sends it to the node that owns its slot.
         return finish(Cursor::first(only.unwrap_or(Slot::FIRST)), &[], reply);

@@ -21,18 +21,25 @@ pub(super) struct ScanOptions<'a> {
 }
 
 impl<'a> ScanOptions<'a> {
-    fn parse(args: &mut Args<'a>) -> Result<Self, CommandError> {
-        Self::parse_all(args, None)
+    fn parse(keyspace: &Keyspace, args: &mut Args<'a>) -> Result<Self, CommandError> {
+        Self::parse_all(keyspace, args, None)
     }
 
     /// Parses the options like `parse`, and also the SLOT option of CLUSTERSCAN.
-    pub(super) fn parse_with_slot(args: &mut Args<'a>) -> Result<(Self, Option<Slot>), CommandError> {
+    pub(super) fn parse_with_slot(
+        keyspace: &Keyspace,
+        args: &mut Args<'a>,
+    ) -> Result<(Self, Option<Slot>), CommandError> {
         let mut only = None;
-        let options = Self::parse_all(args, Some(&mut only))?;
+        let options = Self::parse_all(keyspace, args, Some(&mut only))?;
         Ok((options, only))
     }
 
-    fn parse_all(args: &mut Args<'a>, mut slot: Option<&mut Option<Slot>>) -> Result<Self, CommandError> {
+    fn parse_all(
+        keyspace: &Keyspace,
+        args: &mut Args<'a>,
+        mut slot: Option<&mut Option<Slot>>,
+    ) -> Result<Self, CommandError> {
         let mut options = Self { count: COUNT_DEFAULT, pattern: None, value_type: None };
         while !args.is_empty() {
             if let Some(slot) = &mut slot
@@ -52,6 +59,7 @@ impl<'a> ScanOptions<'a> {
             } else if args.keyword("TYPE") {
                 let name = args.bytes()?;
                 let of_modules = modules::data_types().map(|found| found.module_type.name);
+                let of_modules = of_modules.chain(keyspace.loaded_types().iter().map(String::as_str));
                 if !TYPES.into_iter().chain(of_modules).any(|known| name.eq_ignore_ascii_case(known.as_bytes())) {
                     return Err(CommandError::UnknownType(String::from_utf8_lossy(name).into_owned()));
                 }
@@ -72,7 +80,7 @@ impl<'a> ScanOptions<'a> {
 
 pub(super) fn scan(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let cursor = args.cursor()?;
-    let options = ScanOptions::parse(args)?;
+    let options = ScanOptions::parse(keyspace, args)?;
     let page = keyspace.scan(context, cursor, options.count, |key| options.wants(&key));
     reply.array(2);
     reply.bulk(page.cursor.to_string());

@@ -66,7 +66,8 @@ pub(super) fn restore(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
         PayloadError::Footer => KeyError::PayloadFooter,
         PayloadError::Value(_) => KeyError::PayloadValue,
     })?;
-    if context.semantics == Semantics::V1 && (rdb::is_redis_8_stream(payload) || rdb::is_module_value(payload)) {
+    let is_too_new = rdb::is_redis_8_stream(payload) || rdb::is_module_value(payload);
+    if context.semantics == Semantics::V1 && is_too_new || rdb::unsupported_type(payload, k.loaded_types()).is_some() {
         return Err(KeyError::PayloadValue.into());
     }
     let base_ms = if options.is_absolute { 0 } else { context.now_ms };

@@ -73,6 +73,7 @@ impl Request {
             }
             Self::CheckCapacity(group, bytes) => out.about_number(52, *group, *bytes),
             Self::FeedConsumed(group, id) => out.about_bytes(60, *group, id),
+            Self::ModulesVersion => out.u8(46),
             Self::UsersVersion => out.u8(44),
             Self::Users(group, users) => out.about_bytes(45, *group, users),
             Self::Follow(member) => out.with_member(70, member),
@@ -129,6 +130,7 @@ impl Request {
             60 => Self::FeedConsumed(read.group()?, read.rest()),
             44 => Self::UsersVersion,
             45 => Self::Users(read.group()?, read.rest()),
+            46 => Self::ModulesVersion,
             70 => Self::Follow(read.member()?),
             71 => Self::Profile,
             72 => Self::Promote(read.group()?),

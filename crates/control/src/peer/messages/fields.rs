@@ -129,6 +129,12 @@ impl<'a> Reader<'a> {
         String::from_utf8(text.to_vec()).ok()
     }
 
+    /// Reads bytes that follow their length as a u64.
+    pub(crate) fn sized_bytes(&mut self) -> Option<&'a [u8]> {
+        let length = usize::try_from(self.u64()?).ok()?;
+        self.0.split_off(..length)
+    }
+
     /// Reads what [`Writer::optional`] has written.
     #[expect(clippy::option_option, reason = "the outer one is the failure of every method here")]
     pub(crate) fn optional<T>(&mut self, read: impl FnOnce(&mut Self) -> Option<T>) -> Option<Option<T>> {

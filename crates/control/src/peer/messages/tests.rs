@@ -48,6 +48,7 @@ fn requests_come_back_as_they_were_and_cuts_are_noticed() {
         Request::SlotBytes(GroupId(4), "0-5 7".to_owned()),
         Request::CheckCapacity(GroupId(4), 1 << 40),
         Request::UsersVersion,
+        Request::ModulesVersion,
         Request::Profile,
         Request::Recoveries(GroupId(1), NodeId([2; 20])),
         Request::Promote(GroupId(4)),

@@ -337,7 +337,8 @@ fn index(id: Option<raft::LogId>) -> f64 {
 
 /// Builds one sample for each command that has been called or rejected.
 fn by_command(node: &Service, value: fn(&Totals) -> f64) -> Vec<Sample> {
-    let called = commands::rows().zip(node.stats.totals()).filter(|(_, total)| total.calls > 0 || total.rejected > 0);
+    let called =
+        commands::counted_rows().zip(node.stats.totals()).filter(|(_, total)| total.calls > 0 || total.rejected > 0);
     called.map(|(spec, total)| (spec.name.to_ascii_lowercase(), value(&total))).collect()
 }
 

@@ -56,8 +56,8 @@ pub(super) fn cluster(node: &Service, lines: &mut Lines) {
     lines.add("cluster_enabled", u8::from(node.control.cluster().is_some() && !lines.asker.is_proxy_client));
 }
 
-pub(super) fn modules(_: &Service, lines: &mut Lines) {
-    for (name, version) in commands::listed_modules() {
+pub(super) fn modules(node: &Service, lines: &mut Lines) {
+    for commands::ModuleManifest { name, version, .. } in node.control.modules().listed() {
         lines.add("module", format!("name={name},ver={version},api=1,filters=0,usedby=[],using=[],options=[]"));
     }
 }

@@ -61,7 +61,7 @@ pub(super) fn stats(node: &Service, lines: &mut Lines) {
 }
 
 pub(super) fn command_stats(node: &Service, lines: &mut Lines) {
-    for (spec, total) in commands::rows().zip(node.stats.totals()) {
+    for (spec, total) in commands::counted_rows().zip(node.stats.totals()) {
         if total.calls == 0 && total.rejected == 0 {
             continue;
         }
@@ -86,7 +86,7 @@ pub(super) fn latency_stats(node: &Service, lines: &mut Lines) {
     if !settings.latency_tracking {
         return;
     }
-    for (spec, total) in commands::rows().zip(node.stats.totals()) {
+    for (spec, total) in commands::counted_rows().zip(node.stats.totals()) {
         if total.histogram_calls() > 0 {
             let name = spec.name.to_ascii_lowercase();
             let percentiles = settings.latency_tracking_percentiles.iter();

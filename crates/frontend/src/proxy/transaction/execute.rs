@@ -82,7 +82,14 @@ impl Executor<'_, '_> {
         let spec = commands::resolve(arguments).expect("it was resolved before");
         match spec.handler {
             Handler::Script(ScriptCommand::Run(run)) => {
-                script::run(&mut self.attempt, self.scripts, &mut self.results, run, (operation, arguments)).await
+                script::run(
+                    &mut self.attempt,
+                    self.scripts,
+                    &mut self.results,
+                    run,
+                    Command { operation, spec, arguments },
+                )
+                .await
             }
             Handler::Script(_) => self.scripts.manage(&mut self.attempt, operation).await,
             _ => execute_on_data(&mut self.attempt, Command { operation, spec, arguments }).await,

@@ -9,10 +9,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use commands::{Flags, Handler, ScriptCall, ScriptName, ScriptRun};
 use raft::Clock;
-use resp::{ArgumentRanges, Arguments, ErrorLine, parse_stored};
+use resp::{ArgumentRanges, ErrorLine, parse_stored};
 use shard::{
-    Caller, Functions, Halt, Libraries, NO_SCRIPT, Operation, ProxiedCall, ResolvedScript, ScriptHash, ScriptRequest,
-    ScriptResult, SuspendedScript, Suspension, show_hash,
+    Caller, Functions, Halt, NO_SCRIPT, Operation, ProxiedCall, ResolvedScript, ScriptFailure, ScriptHash,
+    ScriptRequest, ScriptResult, SuspendedScript, Suspension, show_hash,
 };
 use tokio::time::Instant;
 use topology::ShardId;
@@ -46,8 +46,8 @@ pub(super) struct Scripts {
     functions: Option<Functions>,
 }
 
-/// A script with the libraries that it may need, or the error reply.
-type Found = Result<(ResolvedScript, Libraries), ErrorLine>;
+/// A script, or the error reply.
+type Found = Result<ResolvedScript, ErrorLine>;
 
 impl Scripts {
     pub(super) fn new(caller: Option<Caller>) -> Self {
@@ -78,8 +78,17 @@ impl Scripts {
             Some(key) => attempt.shard_of(key)?,
             None => attempt.shard_map.shard_of(any_slot(&attempt.shard_map)).ok_or(Stop::Unavailable(None))?,
         };
+        if !attempt.sender.node.control.modules().manifests().is_empty() {
+            // Any script may call a module.
+            self.fetch_functions(attempt, home).await?;
+        }
         let (hash, sent) = match run.by {
-            ScriptName::Function => return self.find_function(attempt, home, call.name).await,
+            ScriptName::Function => {
+                return Ok(ResolvedScript::function(&self.fetch_functions(attempt, home).await?.libraries, call.name));
+            }
+            ScriptName::Module => {
+                return Ok(ResolvedScript::module_command(&self.fetch_functions(attempt, home).await?.modules, call));
+            }
             ScriptName::Body => (Some(commands::script_hash(call.name)), Some(call.name)),
             ScriptName::Hash => (shard::parse_hash(call.name), None),
         };
@@ -89,28 +98,26 @@ impl Scripts {
             None => find_body(attempt, home, hash, sent).await?,
         };
         self.bodies.extend(body.iter().map(|body| (hash, body.clone())));
-        Ok(body.and_then(|body| ResolvedScript::script(hash, body)).map(|found| (found, Libraries::default())))
+        Ok(body.and_then(|body| ResolvedScript::script(hash, body)))
     }
 
-    async fn find_function(
-        &mut self,
-        attempt: &mut Attempt<'_, '_>,
-        home: ShardId,
-        name: &[u8],
-    ) -> Result<Found, Stop> {
+    /// The functions and modules of the shard `home`. The shard sends them only if this node has another version.
+    async fn fetch_functions(&mut self, attempt: &mut Attempt<'_, '_>, home: ShardId) -> Result<&Functions, Stop> {
         if self.functions.is_none() {
             let cache = &attempt.sender.node.transactions.functions;
             let mut known = cache.lock().clone();
             let reply = attempt.sender.send(home, Step::Functions(known.as_ref().map(|known| known.version))).await?;
             if let [version, payload] = &bulks_of(&reply)[..] {
                 let version = keyspace::parse_integer(version).unwrap_or_default().cast_unsigned();
-                known = Some(Functions::load(version, payload.clone()).map_err(|why| Stop::Refused(error(why)))?);
+                let compiled = known.map(|known| known.modules).unwrap_or_default();
+                known = Some(
+                    Functions::load(version, payload.clone(), &compiled).map_err(|why| Stop::Refused(error(why)))?,
+                );
                 cache.lock().clone_from(&known);
             }
             self.functions = known;
         }
-        let libraries = &self.functions.as_ref().ok_or(Stop::Unavailable(None))?.libraries;
-        Ok(ResolvedScript::function(libraries, name).map(|found| (found, libraries.clone())))
+        self.functions.as_ref().ok_or(Stop::Unavailable(None))
     }
 }
 
@@ -141,23 +148,25 @@ async fn find_body(
     Ok(body)
 }
 
-/// Runs EVAL, EVALSHA, FCALL or one of their read-only forms. Adds the outcome to `results`.
+/// Runs EVAL, EVALSHA, FCALL, one of their read-only forms, or the command of a module. Adds the outcome to `results`.
 pub(super) async fn run(
     attempt: &mut Attempt<'_, '_>,
     scripts: &mut Scripts,
     results: &mut Vec<ScriptResult>,
     run: ScriptRun,
-    (operation, arguments): (&Operation, Arguments<'_>),
+    Command { operation, spec, arguments }: Command<'_>,
 ) -> Result<Bytes, Stop> {
-    let call = match ScriptCall::parse(arguments) {
+    let call = match ScriptCall::parse(spec, arguments) {
         Ok(call) => call,
         Err(why) => return Ok(error(why.to_string())),
     };
     call.keys().try_for_each(|key| attempt.record_key(key))?;
-    let (found, libraries) = match scripts.find(attempt, run, call).await? {
+    let found = match scripts.find(attempt, run, call).await? {
         Ok(found) => found,
         Err(why) => return Ok(error(why)),
     };
+    let (libraries, modules) =
+        scripts.functions.as_ref().map(|all| (all.libraries.clone(), all.modules.clone())).unwrap_or_default();
     let node = attempt.sender.node;
     let _permit = node.transactions.scripts.acquire().await.expect("the semaphore is never closed");
     attempt.checks_memory &= !found.flags.allow_oom;
@@ -167,9 +176,11 @@ pub(super) async fn run(
     let deadline_ns = Rc::clone(&until_ns);
     let script = SuspendedScript::new(ProxiedCall {
         raw: operation.raw.clone(),
+        spec,
         run,
         found,
         libraries,
+        modules,
         database: operation.database,
         databases: u8::try_from(node.config.current().databases).unwrap_or(u8::MAX).min(keyspace::DATABASE_COUNT as u8),
         protocol: operation.protocol,
@@ -189,9 +200,13 @@ pub(super) async fn run(
                 results.push(result);
                 return Ok(reply.into());
             }
-            Suspension::Done(Err(halt)) => {
+            Suspension::Done(Err(failure)) => {
                 attempt.validate(false).await?;
-                return Err(Stop::refused(if halt == Halt::OutOfMemory { OUT_OF_MEMORY } else { COMPUTES_TOO_LONG }));
+                return Err(match failure {
+                    ScriptFailure::Module(why) => Stop::Refused(error(why)),
+                    ScriptFailure::Halted(Halt::OutOfMemory) => Stop::refused(OUT_OF_MEMORY),
+                    ScriptFailure::Halted(_) => Stop::refused(COMPUTES_TOO_LONG),
+                });
             }
         }
     }

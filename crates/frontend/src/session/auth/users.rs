@@ -82,8 +82,8 @@ pub(crate) fn acl_command(
             let name = String::from_utf8_lossy(arguments.get(1).unwrap_or_default());
             reply.error(format!("ERR unknown subcommand or wrong number of arguments for '{name}'. Try ACL HELP."));
         }
-        AclCommand::Categories => acl::write_categories(argument, reply),
-        AclCommand::DryRun => acl::write_dry_run(&users, arguments, context.database(), reply),
+        AclCommand::Categories => acl::write_categories(argument, &node.control.modules(), reply),
+        AclCommand::DryRun => acl::write_dry_run(&users, &node.control.modules(), arguments, context.database(), reply),
         AclCommand::Password => acl::write_password(argument, || node.control.random.next_u64(), reply),
         AclCommand::GetUser => match users.find(argument.unwrap_or_default()) {
             Some(user) => user.write(reply),

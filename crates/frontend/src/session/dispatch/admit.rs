@@ -4,7 +4,7 @@ use commands::{CommandError, Flags, Handler, Spec};
 use resp::Arguments;
 
 use super::http::{is_http, warn_of_http};
-use super::startup::{master_elsewhere, waits_for_start};
+use super::startup::{master_elsewhere, waits_for_modules, waits_for_start};
 use crate::client::registry::Client;
 use crate::error_reply::exec_abort;
 use crate::service::Service;
@@ -64,7 +64,9 @@ impl Session {
         if is_debug(spec) && !may_debug(&self.node, &self.client) {
             return Err(Rejection::DebugForbidden);
         }
-        if let Handler::Node(commands::NodeCommand::ModuleChange) = spec.handler {
+        if let Handler::Node(commands::NodeCommand::ModuleChange) = spec.handler
+            && !may_change_modules(&self.node, &self.client)
+        {
             return Err(Rejection::ModulesForbidden);
         }
         if self.record.monitor.is_monitor() && (spec.uses_data() || spec.may_write_by_script()) {
@@ -99,6 +101,12 @@ impl Session {
         if !exchange.must_wait() && is_http(arguments.name()) {
             warn_of_http(&self.node, &self.client);
             return Next::Abort;
+        }
+        // A node that is still loading may not know its modules yet.
+        if matches!(error, CommandError::UnknownCommand { .. }) && !self.node.is_serving_from(&self.replica) {
+            let waits = waits_for_modules(&self.node, &self.client, &mut self.routing, &self.proxy);
+            let stop = if waits { Stop::Wait(Next::Start) } else { Rejection::Loading.into() };
+            return self.stop(stop, None, arguments, exchange);
         }
         let spec = match &error {
             CommandError::WrongArity(name) => commands::lookup(name.as_bytes()),
@@ -159,4 +167,12 @@ fn check_authenticated(login: &Login, spec: &Spec) -> Result<(), Rejection> {
 /// Whether this client may use DEBUG.
 pub(super) fn may_debug(node: &Service, client: &Client) -> bool {
     node.config.current().enable_debug_command.to(client.is_local())
+}
+
+/// Whether this client may load and unload modules. The proxy has checked the client of a backend connection, and a
+/// proxy-only node refuses with an error of its own.
+fn may_change_modules(node: &Service, client: &Client) -> bool {
+    client.is_backend()
+        || node.config.current().enable_module_command.to(client.is_local())
+        || node.control.upstream().is_some()
 }

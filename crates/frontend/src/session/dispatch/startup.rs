@@ -29,10 +29,7 @@ pub(crate) fn waits_for_start(
 ) -> bool {
     let control = &node.control;
     if proxy.is_proxy_client() {
-        let timeout = Duration::from_millis(node.config.current().proxy_timeout_ms);
-        return !control.is_loaded()
-            && (spec.has_keys() || spec.uses_data())
-            && routing.waited_for_start(node.clock.monotonic_ns()) < timeout;
+        return !control.is_loaded() && (spec.has_keys() || spec.uses_data()) && is_within_proxy_timeout(node, routing);
     }
     if control.cluster().is_none() || client.is_backend() {
         return false;
@@ -47,8 +44,24 @@ pub(crate) fn waits_for_start(
                 && master_elsewhere(client, routing, proxy, spec, arguments).is_none()
         }
     };
+    is_needed && has_just_started(node)
+}
+
+/// Like [`waits_for_start`], for a command that is unknown so far.
+pub(super) fn waits_for_modules(node: &Service, client: &Client, routing: &mut Routing, proxy: &ProxyState) -> bool {
+    match proxy.is_proxy_client() {
+        true => is_within_proxy_timeout(node, routing),
+        false => node.control.cluster().is_some() && !client.is_backend() && has_just_started(node),
+    }
+}
+
+fn is_within_proxy_timeout(node: &Service, routing: &mut Routing) -> bool {
+    routing.waited_for_start(node.clock.monotonic_ns()) < Duration::from_millis(node.config.current().proxy_timeout_ms)
+}
+
+fn has_just_started(node: &Service) -> bool {
     let started_ms = node.process.started_ms;
-    is_needed && !control.is_quarantined() && (started_ms..started_ms + HELD_WITHIN_MS).contains(&node.clock.wall_ms())
+    !node.control.is_quarantined() && (started_ms..started_ms + HELD_WITHIN_MS).contains(&node.clock.wall_ms())
 }
 
 /// Returns the MOVED error for a command whose slot has another master; otherwise `None`.

@@ -13,6 +13,7 @@
 //!   keys were counted at that index or at a later one.
 //! - `SCRIPTS` replies with the scripts that SCRIPT LOAD has loaded.
 //! - `INDEXES` replies with the commands that create the search indexes, each encoded as a RESP array.
+//! - `MODULES` replies with the loaded modules, each as `StoredModule` encodes it.
 //! - `DONE time` reports that a backup is complete up to this time in ms. Any node takes it.
 //!
 //! Only the leader of a shard answers. So in a reply to LOG, every write that was acknowledged before the time
@@ -31,8 +32,9 @@ use shard::{Replica, entry_time_ms};
 use slot::SlotSet;
 
 use crate::client::registry::Client;
+use crate::functions::current_functions;
 use crate::service::Service;
-use crate::session::{Deferred, Next, current_functions};
+use crate::session::{Deferred, Next};
 
 /// The most bytes of entries in a reply. A single longer entry is still returned.
 const LOG_BYTES_MAX: usize = 1 << 20;
@@ -91,7 +93,8 @@ impl ShardCopy {
                 list_scripts(node, reply);
                 Ok(())
             }
-            ShardCopyCommand::Indexes => list_indexes(node, reply),
+            ShardCopyCommand::Indexes => list_definitions(node, |all| all.indexes.commands(), reply),
+            ShardCopyCommand::Modules => list_definitions(node, |all| all.modules.encode(), reply),
             ShardCopyCommand::Done => record_backup(node, &words[0], reply),
             ShardCopyCommand::Help => unreachable!("it is answered at once"),
         };
@@ -260,9 +263,13 @@ fn led_replica(node: &Service, id: &[u8]) -> Result<Arc<Replica>, &'static str> 
     replicas.find(is_it).ok_or(NOT_LEADING)
 }
 
-fn list_indexes(node: &Service, reply: &mut Reply) -> Result<(), ErrorLine> {
-    let commands = current_functions(node, &node.control.home())?.indexes.commands();
-    reply.array(commands.len());
-    commands.into_iter().for_each(|raw| reply.bulk(raw));
+fn list_definitions(
+    node: &Service,
+    select: fn(&shard::Functions) -> Vec<Vec<u8>>,
+    reply: &mut Reply,
+) -> Result<(), ErrorLine> {
+    let definitions = select(&current_functions(node, &node.control.home())?);
+    reply.array(definitions.len());
+    definitions.into_iter().for_each(|raw| reply.bulk(raw));
     Ok(())
 }

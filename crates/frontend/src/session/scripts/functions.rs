@@ -7,8 +7,9 @@ use resp::{Arguments, ErrorLine, Reply};
 use shard::{Functions, Libraries, Library, Replica, RestorePolicy};
 
 use super::check_flush;
+use crate::functions::current_functions;
 use crate::service::Service;
-use crate::session::{BUSY, Deferred, Next};
+use crate::session::{Deferred, Next};
 
 /// A change of the libraries.
 pub(crate) enum FunctionChange {
@@ -145,20 +146,6 @@ fn write_library(library: &Library, with_code: bool, reply: &mut Reply) {
     if with_code {
         reply.bulk("library_code");
         reply.bulk(&library.code);
-    }
-}
-
-/// Returns the current function libraries of the cluster, or of the only shard.
-///
-/// # Errors
-/// If a slow script holds the shard's data lock.
-pub(crate) fn current_functions(node: &Service, replica: &Replica) -> Result<Functions, ErrorLine> {
-    let local = replica.shard.try_read_data().ok_or(BUSY)?.scripts.functions.clone();
-    match node.control.functions() {
-        Some(newest) if newest.version > local.version => {
-            Functions::load(newest.version, newest.payload.to_vec().into()).map(|newest| newest.after(&local))
-        }
-        _ => Ok(local),
     }
 }
 

@@ -4,10 +4,10 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use commands::{ScriptCall, ScriptName, ScriptRun};
+use commands::{ScriptCall, ScriptName, ScriptRun, Spec};
 use keyspace::{Event, Keyspace};
 use raft::Clock;
-use resp::{ArgumentRanges, Arguments, Protocol, Reply};
+use resp::{ArgumentRanges, Protocol, Reply};
 use shard::{
     Caller, Fence, Halt, LOCKED, Marker, NodeSubscribers, Obstacle, ReadCall, ReadOutcome, ReadStop, ResolvedScript,
     ScriptScope, ScriptView, Scripts, TransactionTable, WriteRefusal, show_hash,
@@ -26,6 +26,7 @@ const OUT_OF_MEMORY: &str = "ERR the script needs more memory than a script may 
 /// A slow read-only script, with a copy of everything that it needs to run on another thread.
 pub(crate) struct SlowScript {
     raw: Vec<u8>,
+    spec: &'static Spec,
     run: ScriptRun,
     found: ResolvedScript,
     database: u8,
@@ -56,14 +57,15 @@ struct Outcome {
 
 impl SlowScript {
     pub(super) fn new(
-        arguments: Arguments<'_>,
+        spec: &'static Spec,
         read_call: &ReadCall<'_>,
         data: ScriptView<'_>,
         protocol: Protocol,
         remember: bool,
     ) -> Self {
         Self {
-            raw: arguments.raw().to_vec(),
+            raw: read_call.call.arguments.raw().to_vec(),
+            spec,
             run: read_call.run,
             found: read_call.found.clone(),
             database: read_call.database,
@@ -104,7 +106,7 @@ impl SlowScript {
         // The keys were recorded for tracking when the data was copied.
         let recorder = ReadRecorder::new(None, self.wants_misses);
         let read_call = ReadCall {
-            call: ScriptCall::parse(arguments).expect("it was parsed before"),
+            call: ScriptCall::parse(self.spec, arguments).expect("it was parsed before"),
             run: self.run,
             found: &self.found,
             database: self.database,
@@ -135,10 +137,11 @@ impl Session {
     pub(crate) async fn finish_script(&mut self, slow: SlowScript, exchange: &mut Exchange) {
         let mut ranges = ArgumentRanges::default();
         let (raw, remember, is_function) = (slow.raw.clone(), slow.remember, slow.run.by == ScriptName::Function);
-        let may_write = slow.refusal.is_none();
+        let (spec, may_write) = (slow.spec, slow.refusal.is_none());
         let arguments = resp::parse_stored(&raw, &mut ranges).expect("it was a command that decoded");
         let name = match &slow.found.script {
             Some((hash, _)) => show_hash(hash),
+            None if spec.loaded.is_some() => spec.name.to_ascii_lowercase(),
             None => String::from_utf8_lossy(arguments.get(1).unwrap_or_default()).into_owned(),
         };
         let words = arguments.iter().map(<[u8]>::to_vec).collect();
@@ -182,7 +185,6 @@ impl Session {
                 }
             }
             Ok(_) | Err(Halt::Writes) => {
-                let spec = commands::resolve(arguments).expect("it was resolved before");
                 // Nothing is staged yet, so the script fits. But it cannot be routed again if another replica leads now.
                 if self.stage_script(spec, arguments, None, exchange).is_repeated() {
                     let (slot, route) = (commands::slot_of(spec, arguments).ok().flatten(), self.client.route());
@@ -195,6 +197,7 @@ impl Session {
             }
             Err(Halt::KeyUnavailable) => exchange.reply.error(LOCKED),
             Err(Halt::OutOfMemory) => exchange.reply.error(OUT_OF_MEMORY),
+            Err(Halt::ModuleFailed) => unreachable!("a read writes the failure as its reply"),
             Err(Halt::Slow | Halt::OverBudget) => exchange.reply.error(BUSY),
         }
     }

@@ -107,7 +107,7 @@ fn latency_histogram(stats: &Stats, arguments: Arguments<'_>, reply: &mut Reply)
         let container = name.split_once('|').map(|(container, _)| container);
         named.is_empty() || named.iter().any(|given| given == name || Some(given.as_str()) == container)
     };
-    let shown: Vec<_> = commands::rows()
+    let shown: Vec<_> = commands::counted_rows()
         .zip(&totals)
         .filter(|(spec, total)| total.histogram_calls() > 0 && is_selected(spec.name))
         .collect();

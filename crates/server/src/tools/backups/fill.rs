@@ -33,6 +33,7 @@ impl TemporaryServer {
         let program = server_binary()?;
         let mut command = Command::new(&program);
         command.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--loglevel", "warning", "--dir"]).arg(dir);
+        command.args(["--enable-module-command", "local"]);
         if slots.is_some() {
             command.args([
                 "--cluster-enabled",

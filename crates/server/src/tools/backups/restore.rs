@@ -24,11 +24,12 @@ use storage::Opened;
 use super::bootstrap::{NewGroup, own_member};
 use super::fill::TemporaryServer;
 use super::rebuild::{Entries, Rebuild, Rebuilt, snapshot_of};
-use super::staging::{Scratch, Staging};
+use super::staging::Staging;
 use super::verify::read_all;
 use super::{open_store, refuse_url, runtime};
 use crate::platform;
 use crate::tools::import_job::existing;
+use crate::tools::scratch::Scratch;
 use crate::tools::terminal::Terminal;
 
 /// The destination of a restore.
@@ -303,7 +304,7 @@ impl Restore<'_> {
         if let Some(shard) = as_it_was {
             self.bootstrap(*shard, &staging.result(), settings)?;
             lines.push(format!(
-                "functions, search indexes, {} scripts and the users that ACL SETUSER has made are part of it",
+                "modules, functions, search indexes, {} scripts and the users that ACL SETUSER has made are part of it",
                 rebuilt.scripts.len()
             ));
             lines.extend(self.users_of_configuration(&rebuilt)?);

@@ -14,10 +14,7 @@ use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use node::Random as _;
 use rustix::fs::{Access, access};
-
-use crate::platform::SystemRandom;
 
 const UNFINISHED: &str = "restore.unfinished";
 const LOCK: &str = "lock";
@@ -193,25 +190,5 @@ impl Owner {
             fs::read_dir(path)?.try_for_each(|entry| self.take(&entry?.path()))?;
         }
         lchown(path, Some(self.user), Some(self.group))
-    }
-}
-
-/// A path in `TMPDIR` that is removed when this value is dropped.
-pub(super) struct Scratch(PathBuf);
-
-impl Scratch {
-    pub(super) fn temporary() -> Self {
-        Self(std::env::temp_dir().join(format!("cairn-restore-{:x}", SystemRandom.next_u64())))
-    }
-
-    pub(super) fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        // The directory may never have been created.
-        let _ = fs::remove_dir_all(&self.0);
     }
 }

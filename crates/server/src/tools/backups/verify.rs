@@ -8,8 +8,8 @@ use backup::{Backup, Catalog, KeyCounts, Selection, format_timestamp};
 use import::{Environment as _, Report};
 
 use super::rebuild::Rebuild;
-use super::staging::Scratch;
 use super::{open_store, refuse_url, show_coverage};
+use crate::tools::scratch::Scratch;
 use crate::tools::terminal::Terminal;
 
 /// If a backup extends further than this past its start, its key counts may be outdated.

@@ -1,0 +1,45 @@
+/* BUGS.RUN key bug: appends to a list what could differ between replicas, and then has the bug. */
+
+#include "valkeymodule.h"
+#include <time.h>
+
+#define IS(name) (strcmp(ValkeyModule_StringPtrLen(argv[2], NULL), name) == 0)
+
+static volatile int calls, zero;
+
+static int recurse(int depth) { return zero ? 0 : recurse(depth + 1) ^ zero; }
+
+static int recurse_with_buffer(volatile char *outer) {
+    volatile char buffer[1000];
+    buffer[0] = *outer;
+    return zero ? 0 : recurse_with_buffer(buffer) ^ zero;
+}
+
+static int run(ValkeyModuleCtx *ctx, ValkeyModuleString **argv, int argc) {
+    ValkeyModule_Call(ctx, "RPUSH", "sllll", argv[1], ++calls, rand(), time(NULL), (size_t)malloc(100));
+    if (IS("divide")) calls /= zero;
+    if (IS("null")) calls = *(int *)(size_t)zero;
+    if (IS("pointer")) *(volatile int *)0x7fff0000 = 1;
+    if (IS("function")) ((void (*)(void))(size_t)(zero + 9999))();
+    if (IS("recurse")) recurse(0);
+    if (IS("stack")) recurse_with_buffer("");
+    if (IS("memory")) calls = *(volatile char *)ValkeyModule_Alloc(257 << 20);
+    if (IS("exit")) exit(1);
+    if (IS("assert")) ValkeyModule_Assert(argc == 0);
+    if (IS("silent")) return VALKEYMODULE_OK;
+    if (IS("twice")) ValkeyModule_ReplyWithNull(ctx);
+    if (IS("short")) ValkeyModule_ReplyWithArray(ctx, 2);
+    if (IS("itself")) ValkeyModule_Call(ctx, "BUGS.RUN", "ss", argv[1], argv[2]);
+    if (IS("shutdown")) ValkeyModule_Call(ctx, "SHUTDOWN", "");
+    if (IS("local")) ValkeyModule_Call(ctx, "MEMORY", "cs", "USAGE", argv[1]);
+    /* Bytes cost steps, so this loop reaches the limit sooner than an empty one. */
+    for (char *block = IS("loop") ? calloc(1, 1 << 20) : NULL; block;) {
+        ValkeyModule_FreeCallReply(ValkeyModule_Call(ctx, "ECHO", "b", block, 1 << 20));
+    }
+    return ValkeyModule_ReplyWithLongLong(ctx, calls);
+}
+
+int ValkeyModule_OnLoad(ValkeyModuleCtx *ctx) {
+    ValkeyModule_Init(ctx, "bugs", 1, VALKEYMODULE_APIVER_1);
+    return ValkeyModule_CreateCommand(ctx, "bugs.run", run, "write", 1, 1, 1) | ValkeyModule_CreateCommand(ctx, "bugs.read", run, "readonly", 1, 1, 1);
+}

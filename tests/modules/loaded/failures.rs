@@ -1,0 +1,55 @@
+//! A bug in a module costs one command, and all replicas agree on that.
+
+use super::{Built, refuses, run_all};
+use crate::harness::server::answers;
+use crate::harness::trio::Trio;
+use crate::harness::{Server, Value, wait_for};
+
+/// The bugs of `bugs.c`, each with a part of its error.
+const BUGS: [(&str, &str); 16] = [
+    ("divide", "divides by zero"),
+    ("null", "null pointer"),
+    ("pointer", "invalid pointer"),
+    ("function", "invalid function pointer"),
+    ("recurse", "recursion is too deep"),
+    ("stack", "stack has overflowed"),
+    ("memory", "more memory"),
+    ("exit", "calls exit"),
+    ("assert", "argc == 0"),
+    ("silent", "does not reply"),
+    ("twice", "more than once"),
+    ("short", "another length"),
+    ("itself", "too deeply"),
+    ("shutdown", "cannot call 'shutdown'"),
+    ("local", "MEMORY USAGE"),
+    ("loop", "more steps"),
+];
+
+#[test]
+fn each_bug_is_undone_on_every_replica() {
+    let module = Built::of("bugs");
+    let mut trio = Trio::start(&module.flags());
+    trio.write_somewhere(&[0, 1, 2], &[b"SET", b"first", b"write"]);
+    let client = &mut trio.nodes[trio.leader()].client();
+    wait_for("the module", || (client.run("BUGS.RUN first-list none") == Value::Integer(1)).then_some(()));
+    for (bug, why) in BUGS {
+        refuses(client, &format!("BUGS.RUN undone {bug}"), why);
+        assert_eq!(client.run("BUGS.RUN kept none"), Value::Integer(1), "the global variable is reset after {bug}");
+    }
+    refuses(client, "BUGS.READ undone none", "readonly");
+    refuses(client, "EVAL redis.call('rpush','undone',1)redis.pcall('bugs.run','undone','null') 0", "null pointer");
+    run_all(client, &["MULTI", "RPUSH kept before", "BUGS.RUN undone null", "RPUSH kept after"]);
+    assert!(client.run("EXEC").elements()[1].is_error("ERR 'bugs.run' has failed"));
+    assert_eq!(
+        [client.run("EXISTS undone"), client.run("LLEN kept")],
+        [0, 4 * BUGS.len() as i64 + 2].map(Value::Integer)
+    );
+    let digest = client.run("DEBUG DIGEST");
+    let await_digest = |node: &Server| {
+        wait_for("the same data", || (answers(node.port) && node.client().run("DEBUG DIGEST") == digest).then_some(()))
+    };
+    trio.nodes.iter().for_each(await_digest);
+    trio.nodes[0].kill();
+    trio.nodes[0].relaunch();
+    await_digest(&trio.nodes[0]);
+}
