@@ -1,25 +1,29 @@
-//! A client: connections of redis-rs to the nodes, which follow `-MOVED`, and a record of what it did.
+//! A client: connections of redis-rs to the nodes, and a record of what it did. `client/routing.rs` chooses the nodes.
 //!
 //! The client never repeats a command that may have run. After a reply that says that the command did not run, it may
 //! try another node. After a timeout or a broken connection the outcome is unknown, and it opens a new connection for
 //! its next command.
 
+mod routing;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use redis::Connection;
 
+use crate::access::Access;
 use crate::clock::Clock;
 use crate::history::{Operation, Outcome};
 use crate::random::Random;
 use crate::view::{Role, View, slot_of};
-use crate::wire;
+use crate::{tls, wire};
 
 /// How long a client waits for a reply.
 pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of times that one command is sent on to another node.
-const REDIRECTIONS_MAX: usize = 4;
+/// A proxy client waits longer than `proxy-timeout`, so that it gets every error of the proxy.
+const PROXY_REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Greater than the number of clients, so that the last digits of a value identify its client.
 const VALUE_STEP: usize = 100;
 /// How many of a client's most recent operations [`Client::last_keys`] searches.
@@ -34,12 +38,15 @@ pub(crate) enum Place {
     Apart,
     /// On the machine of the node with this number, so that a partition isolates both.
     Beside(usize),
+    /// On a single server into which a backup was restored.
+    Backup,
 }
 
 impl std::fmt::Display for Place {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Apart => f.write_str("apart"),
+            Self::Backup => f.write_str("in a backup"),
             Self::Beside(node) => write!(f, "beside node {node}"),
         }
     }
@@ -64,6 +71,10 @@ pub(crate) struct Answer {
 pub(crate) struct Client {
     /// The workload of the current turn.
     pub(crate) workload: &'static str,
+    /// The access of that workload.
+    pub(crate) access: Access,
+    /// The directory of the certificates.
+    pub(crate) tls: PathBuf,
     pub(crate) random: Random,
     pub(crate) number: usize,
     pub(crate) place: Place,
@@ -74,7 +85,7 @@ pub(crate) struct Client {
     /// Replica reads use separate connections, so that no other read gets a stale value.
     sessions: BTreeMap<(SocketAddr, Role), Session>,
     /// The node that last served each slot.
-    routes: BTreeMap<(u16, Role), SocketAddr>,
+    routes: BTreeMap<(u16, Role, Access), SocketAddr>,
     sessions_opened: u64,
     values_made: usize,
     operations: Vec<Operation>,
@@ -85,6 +96,8 @@ impl Client {
     pub(crate) fn new(number: usize, place: Place, clock: Clock, nodes: Vec<SocketAddr>, random: Random) -> Self {
         Self {
             workload: "",
+            access: Access::Cluster,
+            tls: PathBuf::new(),
             random,
             number,
             place,
@@ -164,14 +177,14 @@ impl Client {
     pub(crate) fn ask_replica(&mut self, key: &str, command: &[&str]) -> Option<Answer> {
         let slot = slot_of(key);
         // Occasionally looks up the replica again, because it may have become the master.
-        let known = self.routes.remove(&(slot, Role::Replica)).filter(|_| self.random.below(4) > 0);
+        let known = self.routes.remove(&(slot, Role::Replica, self.access)).filter(|_| self.random.below(4) > 0);
         let node = known.or_else(|| {
             let shown = self.ask(key, &["CLUSTER", "NODES"]);
             Some(View::read(shown.outcome.reply()?.as_str()?).find(Role::Replica, slot)?.address)
         })?;
         let answer = self.ask_node(node, Role::Replica, command);
         if answer.is_reply() {
-            self.routes.insert((slot, Role::Replica), node);
+            self.routes.insert((slot, Role::Replica, self.access), node);
         }
         Some(answer)
     }
@@ -213,33 +226,6 @@ impl Client {
         answer
     }
 
-    /// Calls `send` with the node that last served the slot, and again with the next node if the command did not run
-    /// there.
-    fn route(&mut self, key: &str, send: impl Fn(&mut Self, SocketAddr) -> Answer) -> Answer {
-        let route = (slot_of(key), Role::Master);
-        let first = self.routes.remove(&route).unwrap_or_else(|| self.any_node());
-        let mut answer = send(self, first);
-        for _ in 0..REDIRECTIONS_MAX {
-            let Outcome::Refused(why) = &answer.outcome else { break };
-            let moved_to = why.strip_prefix("MOVED: ").and_then(|to| to.rsplit(' ').next()?.parse().ok());
-            let is_down = why.starts_with(NO_CONNECTION) && why.contains("refused");
-            let Some(next) = moved_to.or_else(|| is_down.then(|| self.any_node())) else { break };
-            answer = send(self, next);
-        }
-        if answer.is_reply() {
-            self.routes.insert(route, answer.node);
-        }
-        answer
-    }
-
-    /// A node to ask when the owner of a key is unknown. A client that shares a machine with a node prefers that node.
-    fn any_node(&mut self) -> SocketAddr {
-        match self.place {
-            Place::Beside(node) if self.random.below(2) == 0 => self.nodes[node],
-            _ => *self.random.choose(&self.nodes),
-        }
-    }
-
     fn ask_node(&mut self, node: SocketAddr, role: Role, command: &[&str]) -> Answer {
         let mut session = match self.sessions.remove(&(node, role)).map_or_else(|| self.open(node, role), Ok) {
             Ok(session) => session,
@@ -256,7 +242,13 @@ impl Client {
     }
 
     fn open(&mut self, node: SocketAddr, role: Role) -> Result<Session, String> {
-        let mut connection = wire::connect(node, self.reply_timeout).map_err(|error| error.to_string())?;
+        let certificates = (self.port_access() == Access::Tls).then(|| tls::of_client(&self.tls));
+        let certificates = certificates.transpose().map_err(|error| error.to_string())?;
+        let mut connection =
+            wire::connect(node, self.reply_timeout, certificates).map_err(|error| error.to_string())?;
+        if self.access == Access::Proxy {
+            connection.set_read_timeout(Some(PROXY_REPLY_TIMEOUT)).map_err(|error| error.to_string())?;
+        }
         if role == Role::Replica
             && let (Outcome::Refused(why) | Outcome::Unknown(why), _) = wire::send(&mut connection, &["READONLY"])
         {

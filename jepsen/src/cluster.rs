@@ -7,6 +7,7 @@
 mod health;
 mod members;
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
@@ -45,6 +46,10 @@ pub(crate) struct Cluster {
     pub(crate) software: Software,
     /// The server, or the name of its image.
     pub(crate) program: PathBuf,
+    /// The server of each node that still runs the previous release.
+    pub(crate) old_programs: BTreeMap<usize, PathBuf>,
+    /// Whether there is such a node, for the clients.
+    pub(crate) has_old_nodes: Arc<AtomicBool>,
     /// Where the logs and the data are.
     pub(crate) directory: PathBuf,
     /// How long the cluster may take to start or to recover.
@@ -75,11 +80,13 @@ impl Cluster {
         directory: PathBuf,
         timeout: Duration,
     ) -> Self {
-        let (extras, is_slow, processes) = Default::default();
+        let (extras, is_slow, processes, old_programs, has_old_nodes) = Default::default();
         Self {
             network,
             software,
             program,
+            old_programs,
+            has_old_nodes,
             directory,
             timeout,
             members: (0..NODES).collect(),
@@ -87,6 +94,23 @@ impl Cluster {
             is_slow,
             processes,
         }
+    }
+
+    /// Makes the first nodes start with the server of the previous release.
+    pub(crate) fn begin_with(&mut self, old_program: &Path) {
+        self.old_programs = (0..NODES).map(|node| (node, old_program.to_owned())).collect();
+        self.has_old_nodes.store(true, Ordering::Relaxed);
+    }
+
+    /// Makes a stopped node start with this release.
+    pub(crate) fn upgrade(&mut self, node: usize) {
+        self.old_programs.remove(&node);
+        self.has_old_nodes.store(!self.old_programs.is_empty(), Ordering::Relaxed);
+    }
+
+    /// The path of `cairn-admin`.
+    pub(crate) fn admin(&self) -> PathBuf {
+        self.program.with_file_name("cairn-admin")
     }
 
     /// Starts the nodes, forms the cluster and waits until it is healthy.
@@ -215,10 +239,11 @@ impl Cluster {
     }
 
     fn starter(&self, node: usize) -> Outcome<Command> {
+        let program = self.old_programs.get(&node).unwrap_or(&self.program);
         let mut command = match &self.network {
             Network::Containers(containers) => return containers.starter(node, &self.arguments(node)),
-            Network::Namespaces(namespaces) => namespaces.command(node, &self.program),
-            Network::Loopback(_) => ending_with_this_process(&self.program),
+            Network::Namespaces(namespaces) => namespaces.command(node, program),
+            Network::Loopback(_) => ending_with_this_process(program),
         };
         let data = self.data(node);
         std::fs::create_dir_all(&data).map_err(|error| Problem::at(&data, &error))?;
@@ -255,7 +280,7 @@ impl Drop for Cluster {
 }
 
 /// A command whose process is killed when this process dies, even by SIGKILL. That needs util-linux.
-fn ending_with_this_process(program: &Path) -> Command {
+pub(crate) fn ending_with_this_process(program: &Path) -> Command {
     let Ok(setpriv) = programs::find("setpriv", "util-linux") else { return command(program) };
     let mut command = command(setpriv);
     command.args(["--pdeathsig", "KILL"]).arg(program);

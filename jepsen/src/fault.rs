@@ -2,6 +2,7 @@
 //!
 //! Every fault checks that it had an effect. A fault without an effect is reported as such, and is not counted.
 
+mod backup;
 mod bridge;
 mod certificates;
 mod clients_only;
@@ -24,8 +25,11 @@ mod ring;
 mod rolling_restart;
 mod slow_disk;
 mod slow_links;
+mod upgrade;
 mod users;
 mod wrong_clock;
+
+use std::path::PathBuf;
 
 use crate::cluster::Cluster;
 use crate::problem::Outcome;
@@ -54,6 +58,8 @@ pub(crate) const ALL: &[&dyn Fault] = &[
     &leader_transfer::LeaderTransfer,
     &certificates::Certificates,
     &users::Users,
+    &backup::Backup,
+    &upgrade::Upgrade,
     &rolling_restart::RollingRestart,
 ];
 
@@ -131,6 +137,8 @@ pub(crate) struct Effect {
     pub(crate) is_seen: bool,
     /// The evidence, or what was missing.
     pub(crate) text: String,
+    /// The directory of a backup that has reported success.
+    pub(crate) backup: Option<PathBuf>,
 }
 
 impl Struck {
@@ -141,8 +149,8 @@ impl Struck {
 
 impl Effect {
     /// `text` describes the observed effect, or the expected one if none was observed.
-    fn new(is_seen: bool, text: impl Into<String>) -> Self {
-        Self { is_seen, text: text.into() }
+    pub(crate) fn new(is_seen: bool, text: impl Into<String>) -> Self {
+        Self { is_seen, text: text.into(), backup: None }
     }
 }
 

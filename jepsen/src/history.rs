@@ -74,6 +74,12 @@ impl Operation {
         matches!(self.outcome, Outcome::Refused(_))
     }
 
+    /// The part of its error that does not differ from case to case.
+    pub(crate) fn error_kind(&self) -> Option<&str> {
+        let (Outcome::Refused(text) | Outcome::Unknown(text)) = &self.outcome else { return None };
+        text.split(':').next()
+    }
+
     /// Whether its command begins with this word.
     pub(crate) fn is(&self, name: &str) -> bool {
         self.command[0] == name

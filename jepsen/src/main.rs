@@ -9,6 +9,7 @@
 
 #![expect(clippy::print_stdout, reason = "a command line talks on standard output")]
 
+mod access;
 mod check;
 mod client;
 mod clock;
@@ -24,9 +25,11 @@ mod problem;
 mod programs;
 mod random;
 mod report;
+mod restore;
 mod rounds;
 mod run;
 mod summary;
+mod tls;
 mod view;
 mod wire;
 mod workload;
@@ -36,7 +39,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use cluster::{Cluster, Software};
-use fault::Fault;
 use network::containers::Containers;
 use network::namespaces::{self, Namespaces};
 use network::{HOSTS, Network};
@@ -93,7 +95,7 @@ fn start(options: &Options, arguments: &[String]) -> Outcome<u8> {
     let code = carry_out(options, plan, cluster);
     if code != Ok(WRONG) {
         // These directories are missing if the run ended early. The run's directory is removed only if it is empty.
-        let data = (0..HOSTS).map(|node| format!("node-{node}")).chain(["tls".to_owned(), "clocks".to_owned()]);
+        let data = (0..HOSTS).map(|node| format!("node-{node}")).chain(["tls", "clocks", "backups"].map(str::to_owned));
         data.for_each(|name| drop(std::fs::remove_dir_all(directory.join(name))));
         drop(std::fs::remove_dir(&directory));
     }
@@ -102,13 +104,29 @@ fn start(options: &Options, arguments: &[String]) -> Outcome<u8> {
 
 /// Creates a plan unless one is given, runs it, checks the history and reports.
 fn carry_out(options: &Options, plan: Option<Plan>, mut cluster: Cluster) -> Outcome<u8> {
+    if let Some(old) = options.upgrade_from.as_ref().map(Path::new) {
+        cluster.begin_with(&old.canonicalize().map_err(|error| Problem::at(old, &error))?);
+    }
     let wanted = plan.as_ref().map(Plan::kinds).or_else(|| options.faults.clone());
-    let (faults, left_out) = possible_faults(wanted, &cluster)?;
+    let mut left_out = Vec::new();
+    let faults = supported(
+        ("fault", fault::ALL),
+        wanted.as_deref(),
+        |fault| (fault.name(), fault.check(&cluster)),
+        &mut left_out,
+    )?;
+    let wanted = plan.as_ref().map(|plan| &plan.workloads[..]).or(options.workload.as_deref());
+    let workloads = supported(
+        ("workload", workload::ALL),
+        wanted,
+        |each| (each.name(), workload::check(each, &cluster)),
+        &mut left_out,
+    )?;
     let plan = plan.unwrap_or_else(|| {
         // Runs that start in parallel get different seeds.
         let seed = options.seed.unwrap_or_else(|| clock::wall().subsec_nanos().into());
         let Options { seconds, clients, rate, .. } = *options;
-        Plan { seed, seconds, workloads: options.workloads(), clients, rate, faults: Vec::new() }.with_faults(&faults)
+        Plan { seed, seconds, workloads, clients, rate, faults: Vec::new() }.with_faults(&faults)
     });
     let (directory, plan_file) = (cluster.directory.clone(), cluster.directory.join("plan.json"));
     programs::write(&plan_file, &plan.to_json())?;
@@ -128,34 +146,40 @@ fn carry_out(options: &Options, plan: Option<Plan>, mut cluster: Cluster) -> Out
     Ok(if report.is_right() { RIGHT } else { WRONG })
 }
 
-/// The supported faults, and the unsupported ones with the reason. Fails if a `wanted` fault is unsupported.
-fn possible_faults(
-    wanted: Option<Vec<&'static dyn Fault>>,
-    cluster: &Cluster,
-) -> Outcome<(Vec<&'static dyn Fault>, Vec<LeftOut>)> {
-    let (mut possible, mut left_out, is_wanted) = (Vec::new(), Vec::new(), wanted.is_some());
-    for fault in wanted.unwrap_or_else(|| fault::ALL.to_vec()) {
-        match fault.check(cluster) {
-            Ok(()) => possible.push(fault),
-            Err(Problem(why)) if is_wanted => {
-                return Err(Problem(format!("the fault `{}` cannot be made here: {why}", fault.name())));
+/// Selects the supported faults or workloads, and adds the others to `left_out`. Fails if a `wanted` one is unsupported.
+fn supported<T: Copy>(
+    (kind, all): (&str, &[T]),
+    wanted: Option<&[T]>,
+    check: impl Fn(T) -> (&'static str, Outcome),
+    left_out: &mut Vec<LeftOut>,
+) -> Outcome<Vec<T>> {
+    let mut possible = Vec::new();
+    for &each in wanted.unwrap_or(all) {
+        match check(each) {
+            (_, Ok(())) => possible.push(each),
+            (name, Err(Problem(why))) if wanted.is_some() => {
+                return Err(Problem(format!("the {kind} `{name}` cannot be made here: {why}")));
             }
-            Err(Problem(why)) => left_out.push((fault.name(), why)),
+            (name, Err(Problem(why))) => left_out.push((name, why)),
         }
     }
-    Ok((possible, left_out))
+    Ok(possible)
 }
 
 fn run_and_restore(plan: &Plan, cluster: &mut Cluster) -> Outcome<Run> {
     let kinds = plan.kinds();
     kinds.iter().try_for_each(|fault| fault.prepare(cluster))?;
+    workload::prepare(&plan.workloads, cluster)?;
     let run = cluster.start().and_then(|()| run::run(plan, cluster));
     cluster.kill_all();
     // A failed cleanup must not cost the history. The leftovers vanish with the namespaces.
     if let Err(Problem(why)) = kinds.iter().try_for_each(|fault| fault.restore(cluster)) {
         eprintln!("jepsen: {why}");
     }
-    run
+    let mut run = run?;
+    let restored = restore::read_backups(plan, cluster, &mut run);
+    run.broken = run.broken.or_else(|| restored.err().map(|why| why.0));
+    Ok(run)
 }
 
 /// The path of the server binary, checked to exist, or the name of its image.

@@ -9,6 +9,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use containers::Containers;
 use namespaces::Namespaces;
 
+use crate::access::Access;
 use crate::problem::{Outcome, Problem};
 
 /// The number of machines: six for the nodes of a new cluster, and one for a node that joins.
@@ -29,7 +30,9 @@ pub(crate) enum Network {
 impl Network {
     /// Puts all nodes on 127.0.0.1, from the port `first` on. The ports must be free.
     pub(crate) fn loopback(first: u16) -> Outcome<Self> {
-        for port in (first..).take(HOSTS).flat_map(|port| [port, port + PEER_PORT_OFFSET]) {
+        let of_clients = |port| Access::ALL.map(|access| access.address((Ipv4Addr::LOCALHOST, port).into()).port());
+        for port in (first..).take(HOSTS).flat_map(|port| [port + PEER_PORT_OFFSET].into_iter().chain(of_clients(port)))
+        {
             TcpListener::bind((Ipv4Addr::LOCALHOST, port))
                 .map_err(|error| Problem(format!("port {port} cannot be used ({error}): choose others by --port")))?;
         }

@@ -35,9 +35,9 @@ pub(crate) struct Options {
     /// Seed for the faults and the clients' operations (default: another one each time)
     #[arg(long, value_name = "S")]
     pub(crate) seed: Option<u64>,
-    /// Which workloads (default: all)
+    /// Which workloads (default: all that this machine and this server support)
     #[arg(long, value_name = "A,B", value_parser = workloads)]
-    workload: Option<Workloads>,
+    pub(crate) workload: Option<Workloads>,
     /// Which faults, or none (default: all that this machine and this server support)
     #[arg(long, value_name = "A,B", value_parser = faults)]
     pub(crate) faults: Option<Faults>,
@@ -56,10 +56,13 @@ pub(crate) struct Options {
     /// Run the nodes as Docker containers of this image of Cairn
     #[arg(long = "containers", value_name = "IMAGE", conflicts_with_all = ["server", "is_loopback"])]
     pub(crate) image: Option<String>,
+    /// Start the nodes with this server of the previous release; the fault `upgrade` replaces it
+    #[arg(long, value_name = "PATH", conflicts_with = "image")]
+    pub(crate) upgrade_from: Option<String>,
     /// Put all nodes on 127.0.0.1, where none can be cut off; this needs no namespaces
     #[arg(long = "loopback")]
     pub(crate) is_loopback: bool,
-    /// The first port on 127.0.0.1; six more follow, and peer ports are 10000 higher
+    /// The first port on 127.0.0.1; six more follow, and further ports are 100, 200, 300 and 10000 higher
     #[arg(long, value_name = "P", default_value_t = PORT_DEFAULT, value_parser = value_parser!(u16).range(1024..=PORT_MAX))]
     pub(crate) port: u16,
     /// Seconds in which the cluster must start, and recover from a fault
@@ -118,6 +121,7 @@ impl Options {
         }
         let repeated = [
             ("--server", options.server.clone()),
+            ("--upgrade-from", options.upgrade_from.clone()),
             ("--containers", options.image.clone()),
             ("--port", (options.port != PORT_DEFAULT).then(|| options.port.to_string())),
             ("--timeout", Some(options.timeout.as_secs().to_string()).filter(|seconds| seconds != TIMEOUT_DEFAULT)),
@@ -127,11 +131,6 @@ impl Options {
         }
         options.target.extend(options.is_loopback.then(|| "--loopback".to_owned()));
         Ok(options)
-    }
-
-    /// The selected workloads.
-    pub(crate) fn workloads(&self) -> Workloads {
-        self.workload.clone().unwrap_or_else(|| workload::ALL.to_vec())
     }
 }
 

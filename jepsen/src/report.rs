@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::access::Access;
 use crate::check::{Anomaly, Checked, WrongClocks};
+use crate::client::Place;
 use crate::fault::Area;
 use crate::history::{self, Operation};
 use crate::plan::Plan;
@@ -26,7 +28,7 @@ const TRIES_MIN: usize = 100;
 const AFTERMATH: Duration = Duration::from_secs(2);
 const FAULTS_SHOWN_MAX: usize = 6;
 
-/// An unsupported fault, and the reason.
+/// An unsupported fault or workload, and the reason.
 pub(crate) type LeftOut = (&'static str, String);
 
 /// A run with the results of its checks.
@@ -69,9 +71,13 @@ impl<'a> Report<'a> {
     pub(crate) fn write(&self, directory: &Path) -> Outcome<String> {
         let lines: String = self.run.history.iter().map(|operation| format!("{}\n", operation.to_json())).collect();
         write(&directory.join("history.jsonl"), &lines)?;
-        write(&directory.join("edn/history.edn"), &edn::plain(&self.run.history.iter().collect::<Vec<_>>()))?;
+        // The reads of a backup overlap each other, which a process in these files must not do.
+        let of_clients = || self.run.history.iter().filter(|operation| !is_from_backup(operation));
+        write(&directory.join("edn/history.edn"), &edn::plain(&of_clients().collect::<Vec<_>>()))?;
         for workload in &self.plan.workloads {
-            for (name, text) in workload.edn(&part(self.run, workload.name())) {
+            for (name, text) in workload
+                .edn(&of_clients().filter(|operation| operation.workload == workload.name()).collect::<Vec<_>>())
+            {
                 write(&directory.join("edn").join(name), &text)?;
             }
         }
@@ -80,6 +86,15 @@ impl<'a> Report<'a> {
         write(&directory.join("report.html"), &page::page(self))?;
         write(&directory.join(summary::FILE), &format!("{:#}\n", self.summary()))?;
         Ok(text)
+    }
+
+    /// How each operation of a proxy client has ended.
+    fn proxy_outcomes(&self) -> impl Iterator<Item = &str> {
+        let workloads = self.plan.workloads.iter().filter(|workload| workload.access() == Access::Proxy);
+        let operations = workloads
+            .flat_map(|workload| part(self.run, workload.name()))
+            .filter(|operation| !is_from_backup(operation));
+        operations.map(|operation| operation.error_kind().unwrap_or(OUTCOMES[0]))
     }
 
     fn summary(&self) -> Value {
@@ -93,6 +108,7 @@ impl<'a> Report<'a> {
             "seconds": self.run.length.as_secs(),
             "operations": counts(self.run.history.iter().map(|operation| OUTCOMES[outcome(operation)])),
             "workloads": counts(self.run.history.iter().map(|operation| operation.workload)),
+            "proxy": counts(self.proxy_outcomes()),
             "faults": faults(true),
             "faults_without_effect": faults(false),
             "faults_left_out": counts(self.left_out.iter().map(|(name, _)| *name)),
@@ -124,6 +140,10 @@ impl<'a> Report<'a> {
         });
         numbered.chain(strikes).collect()
     }
+}
+
+fn is_from_backup(operation: &Operation) -> bool {
+    operation.place == Place::Backup.to_string()
 }
 
 fn part<'a>(run: &'a Run, workload: &str) -> Vec<&'a Operation> {

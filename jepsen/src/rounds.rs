@@ -83,7 +83,7 @@ fn strike_round(
         last_ms = planned.at_ms;
         let (begun, at) = (clock.now(), strikes.len());
         // The fault is recorded first, so that the report also shows a fault during which the run ended.
-        let effect = Effect { is_seen: false, text: "the run went on to its end".to_owned() };
+        let effect = Effect::new(false, "the run went on to its end");
         strikes.push(Strike {
             fault: planned.fault,
             text: format!("node {}", victim.node),

@@ -8,17 +8,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use crate::access::Access;
 use crate::client::{Client, Place};
 use crate::clock::{Clock, wait_for};
 use crate::cluster::Cluster;
 use crate::history::{Operation, micros};
-use crate::interrupt;
 use crate::network::HOSTS;
 use crate::plan::Plan;
 use crate::problem::{Outcome, Problem};
 use crate::random::Random;
 use crate::rounds::{self, Strike};
 use crate::view::TAGS;
+use crate::workload::Workload;
+use crate::{interrupt, tls};
 
 /// The number of clients in a team.
 const TEAM: usize = 6;
@@ -45,8 +47,12 @@ pub(crate) struct Run {
 pub(crate) fn run(plan: &Plan, cluster: &mut Cluster) -> Outcome<Run> {
     let (mut run, clock, stop) = (Run::default(), Clock::start(), AtomicBool::new(false));
     let addresses: Vec<_> = (0..HOSTS).map(|node| cluster.network.address(node)).collect();
-    let client =
-        |number, place| Client::new(number, place, clock, addresses.clone(), Random::new(plan.seed, number as u64));
+    let certificates = tls::directory(cluster);
+    let client = |number, place| {
+        let mut client = Client::new(number, place, clock, addresses.clone(), Random::new(plan.seed, number as u64));
+        client.tls.clone_from(&certificates);
+        client
+    };
     let count = usize::try_from(plan.clients).expect("it is limited");
     let mut clients = Vec::new();
     for number in 0..count {
@@ -61,9 +67,12 @@ pub(crate) fn run(plan: &Plan, cluster: &mut Cluster) -> Outcome<Run> {
     let struck = std::thread::scope(|scope| {
         let (mut threads, stop) = (Vec::new(), Stop(&stop));
         for (client, entrance) in clients {
-            let (stop, is_slow) = (stop.0, Arc::clone(&cluster.is_slow));
+            let (stop, is_slow, has_old_nodes) =
+                (stop.0, Arc::clone(&cluster.is_slow), Arc::clone(&cluster.has_old_nodes));
             threads.push(scope.spawn(move || {
-                entrance.map_or(Ok(()), |entrance| entrance.enter()).map(|()| work(plan, client, clock, stop, &is_slow))
+                entrance
+                    .map_or(Ok(()), |entrance| entrance.enter())
+                    .map(|()| work(plan, client, clock, [stop, &is_slow, &has_old_nodes]))
             }));
         }
         let struck = rounds::strike_all(plan, cluster, clock, &mut run.strikes);
@@ -75,7 +84,10 @@ pub(crate) fn run(plan: &Plan, cluster: &mut Cluster) -> Outcome<Run> {
         Ok(struck)
     })?;
     let mut last = client(count, Place::Apart);
-    run.broken = struck.and_then(|()| read_last(plan, &run.history, &mut last, cluster.timeout)).err().map(|why| why.0);
+    run.broken = struck
+        .and_then(|()| read_last(&plan.workloads, &run.history, &mut last, cluster.timeout))
+        .err()
+        .map(|why| why.0);
     run.history.extend(last.into_operations());
     run.history.sort_by_key(|operation| operation.sent);
     Ok(run)
@@ -91,10 +103,16 @@ impl Drop for Stop<'_> {
 }
 
 /// Runs one client in step with its team until it is stopped. A delayed client skips the turns that it missed.
-fn work(plan: &Plan, mut client: Client, clock: Clock, stop: &AtomicBool, is_slow: &AtomicBool) -> Vec<Operation> {
+fn work(
+    plan: &Plan,
+    mut client: Client,
+    clock: Clock,
+    [stop, is_slow, has_old_nodes]: [&AtomicBool; 3],
+) -> Vec<Operation> {
     let period_us = 1_000_000 * plan.clients / plan.rate;
     let (team, teams) = ((client.number / TEAM) as u64, plan.clients.div_ceil(TEAM as u64));
     let offset_us = period_us * team / teams;
+    let workloads = workloads_of(plan, team, teams);
     while !stop.load(Ordering::Relaxed) && !interrupt::has_come() {
         if is_slow.load(Ordering::Relaxed) {
             client.wait(HOLD_BACK);
@@ -102,18 +120,34 @@ fn work(plan: &Plan, mut client: Client, clock: Clock, stop: &AtomicBool, is_slo
         let turn = micros(clock.now()).saturating_sub(offset_us) / period_us + 1;
         clock.wait_until(Duration::from_micros(turn * period_us + offset_us + client.random.below(JITTER_US)));
         let mut shared = Random::new(!plan.seed, turn * teams + team);
-        let workload = *shared.choose(&plan.workloads);
-        client.workload = workload.name();
+        let workload = *shared.choose(&workloads);
+        if workload.needs_this_release() && has_old_nodes.load(Ordering::Relaxed) {
+            continue;
+        }
+        (client.workload, client.access) = (workload.name(), workload.access());
         workload.turn(&mut client, shared.choose(TAGS).0);
     }
     client.into_operations()
 }
 
+/// The workloads of a team. Proxy clients wait through a failover, so every third team is theirs: the other workloads
+/// then go on during the fault.
+fn workloads_of(plan: &Plan, team: u64, teams: u64) -> Vec<&'static dyn Workload> {
+    let suits = |workload: &&dyn Workload| (workload.access() == Access::Proxy) == (team % 3 == 1);
+    let own: Vec<_> = plan.workloads.iter().copied().filter(suits).collect();
+    if teams == 1 || own.is_empty() { plan.workloads.clone() } else { own }
+}
+
 /// Reads every key of the history.
-fn read_last(plan: &Plan, history: &[Operation], client: &mut Client, timeout: Duration) -> Outcome {
+pub(crate) fn read_last(
+    workloads: &[&dyn Workload],
+    history: &[Operation],
+    client: &mut Client,
+    timeout: Duration,
+) -> Outcome {
     client.reply_timeout = LAST_REPLY_TIMEOUT;
-    for workload in &plan.workloads {
-        client.workload = workload.name();
+    for workload in workloads {
+        (client.workload, client.access) = (workload.name(), workload.access());
         let own = history.iter().filter(|operation| operation.workload == workload.name());
         for key in own.map(|operation| &operation.key).collect::<BTreeSet<&String>>() {
             if interrupt::has_come() || !wait_for(timeout, || workload.read_last(client, key)) {

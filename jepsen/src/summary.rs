@@ -2,11 +2,12 @@
 //!
 //! ```text
 //! {"runs": 1, "runs_failed": 0, "seconds": 120, "operations": {"acknowledged": 21807, "refused": 950, "unknown": 212},
-//!  "workloads": {"bank": 1410}, "faults": {"kill": 2}, "faults_without_effect": {}, "faults_left_out": {},
+//!  "workloads": {"bank": 1410}, "proxy": {"acknowledged": 90, "UNCERTAIN": 1},
+//!  "faults": {"kill": 2}, "faults_without_effect": {}, "faults_left_out": {},
 //!  "anomalies": {"lost": 3}}
 //! ```
 //!
-//! Every value is a count, so a sum has the same form. `workloads` counts operations, `faults_left_out` runs.
+//! Every value is a count, so a sum has the same form. `workloads` and `proxy` count operations, `faults_left_out` runs.
 
 use std::path::PathBuf;
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use redis::{Connection, ConnectionLike, IntoConnectionInfo, RedisConnectionInfo, RedisError, Value};
+use redis::{Connection, ConnectionLike, IntoConnectionInfo, RedisConnectionInfo, RedisError, TlsCertificates, Value};
 use serde_json::json;
 
 use crate::history::Outcome;
@@ -11,11 +11,20 @@ use crate::history::Outcome;
 /// The one error that means "it may have happened".
 const UNCERTAIN: &str = "UNCERTAIN";
 
-/// Opens a connection whose replies must come within `timeout`. Opening it may take half as long.
-pub(crate) fn connect(node: SocketAddr, timeout: Duration) -> Result<Connection, RedisError> {
+/// Opens a connection whose replies must come within `timeout`. Opening it may take half as long. With `certificates`, it uses TLS.
+pub(crate) fn connect(
+    node: SocketAddr,
+    timeout: Duration,
+    certificates: Option<TlsCertificates>,
+) -> Result<Connection, RedisError> {
     let quiet = RedisConnectionInfo::default().set_skip_set_lib_name();
-    let address = format!("redis://{node}/").into_connection_info()?.set_redis_settings(quiet);
-    let connection = redis::Client::open(address)?.get_connection_with_timeout(timeout / 2)?;
+    let scheme = if certificates.is_some() { "rediss" } else { "redis" };
+    let address = format!("{scheme}://{node}/").into_connection_info()?.set_redis_settings(quiet);
+    let client = match certificates {
+        Some(certificates) => redis::Client::build_with_tls(address, certificates)?,
+        None => redis::Client::open(address)?,
+    };
+    let connection = client.get_connection_with_timeout(timeout / 2)?;
     connection.set_read_timeout(Some(timeout))?;
     connection.set_write_timeout(Some(timeout))?;
     Ok(connection)

@@ -8,22 +8,31 @@ mod bank;
 mod compare_and_set;
 mod counter;
 mod expiry;
+mod json;
 mod list_append;
 mod lock;
 mod queue;
 mod read_write;
 mod registers;
 mod replica_reads;
+mod search;
 mod set;
 mod stream_groups;
+mod through;
 mod transaction;
 
 use std::time::Duration;
 
+use crate::access::Access;
 use crate::check::{Checked, WrongClocks};
 use crate::client::Client;
-use crate::edn;
+use crate::cluster::Cluster;
 use crate::history::Operation;
+use crate::network::HOSTS;
+use crate::problem::Outcome;
+use crate::view::TAGS;
+use crate::{edn, tls};
+use through::Through;
 
 /// All workloads.
 pub(crate) const ALL: &[&dyn Workload] = &[
@@ -39,6 +48,14 @@ pub(crate) const ALL: &[&dyn Workload] = &[
     &counter::Counter,
     &expiry::Expiry,
     &replica_reads::ReplicaReads,
+    &json::Json,
+    &search::Search,
+    &Through("proxy-counter", Access::Proxy, &counter::Counter),
+    &Through("proxy-queue", Access::Proxy, &queue::Queue),
+    &Through("proxy-bank", Access::Proxy, &bank::Bank),
+    &Through("proxy-list-append", Access::Proxy, &list_append::ListAppend),
+    &Through("sentinel-registers", Access::Sentinel, &registers::Registers),
+    &Through("tls-registers", Access::Tls, &registers::Registers),
 ];
 
 /// How long a key is written.
@@ -50,6 +67,22 @@ const LATE_READS: u64 = 10;
 pub(crate) trait Workload: Sync {
     /// Its name for `--workload`.
     fn name(&self) -> &'static str;
+
+    /// How its clients reach the data.
+    fn access(&self) -> Access {
+        Access::Cluster
+    }
+
+    /// Whether it relies on something that neither Redis nor the previous release has. In an upgrade it begins when all
+    /// nodes are upgraded.
+    fn needs_this_release(&self) -> bool {
+        false
+    }
+
+    /// Whether [`Self::read_last`] changes nothing and does not depend on the time, so that it can read a backup.
+    fn reads_backups(&self) -> bool {
+        true
+    }
 
     /// One turn of a client on keys with this hash tag: an operation, or a few that belong together. The client records
     /// them.
@@ -66,6 +99,44 @@ pub(crate) trait Workload: Sync {
     fn edn(&self, _history: &[&Operation]) -> Vec<edn::File> {
         Vec::new()
     }
+}
+
+/// Fails with the reason if this machine or server does not support a workload.
+pub(crate) fn check(workload: &dyn Workload, cluster: &Cluster) -> Outcome {
+    match workload.access() {
+        Access::Cluster if !workload.needs_this_release() => Ok(()),
+        Access::Tls => tls::check(cluster),
+        _ => cluster.expect_cairn(),
+    }
+}
+
+/// Makes the nodes open the ports of these workloads.
+pub(crate) fn prepare(workloads: &[&dyn Workload], cluster: &mut Cluster) -> Outcome {
+    for access in Access::ALL.into_iter().filter(|access| workloads.iter().any(|workload| workload.access() == *access))
+    {
+        let Some(flag) = access.flag() else { continue };
+        for node in 0..HOSTS {
+            let port = access.address(cluster.network.address(node)).port();
+            cluster.extras[node].arguments.extend([flag.to_owned(), port.to_string()]);
+        }
+        if access == Access::Tls {
+            tls::prepare(cluster)?;
+        }
+    }
+    Ok(())
+}
+
+/// One of the keys that a transaction on `prefix` uses. They share a slot, except for a proxy client.
+fn member_key(client: &Client, prefix: &str, number: usize) -> String {
+    match client.access {
+        Access::Proxy => spread_key(prefix, number),
+        _ => format!("{prefix}:{number}"),
+    }
+}
+
+/// A key that belongs to `prefix`. Consecutive numbers have different slots, and in a new cluster different shards.
+fn spread_key(prefix: &str, number: usize) -> String {
+    format!("{}:{{{}}}:{number}", prefix.replace(['{', '}'], ""), TAGS[number % TAGS.len()].0)
 }
 
 /// The key of the client's workload that is written now.

@@ -112,7 +112,7 @@ impl Cluster {
 
     fn ask_within(&self, timeout: Duration, node: usize, command: &[&str]) -> Outcome<Value> {
         let what = format!("node {node}, {}", command[..command.len().min(2)].join(" "));
-        let connection = wire::connect(self.network.address(node), timeout);
+        let connection = wire::connect(self.network.address(node), timeout, None);
         match wire::send(&mut connection.map_err(|error| Problem::with(&what, &error))?, command).0 {
             history::Outcome::Reply(reply) => Ok(reply),
             history::Outcome::Refused(why) | history::Outcome::Unknown(why) => Err(Problem::with(&what, &why)),

@@ -32,8 +32,11 @@ impl Fault for Users {
         let tag = victim.tag;
         let patterns: Vec<String> =
             TAGS.iter().filter(|(other, _)| *other != tag).map(|(other, _)| format!("~*{{{other}}}*")).collect();
-        let command: Vec<&str> =
-            ["ACL", "SETUSER", "default", "resetkeys"].into_iter().chain(patterns.iter().map(String::as_str)).collect();
+        // Documents stay readable, because a query omits those that its user may not read.
+        let command: Vec<&str> = ["ACL", "SETUSER", "default", "resetkeys", "~search:*"]
+            .into_iter()
+            .chain(patterns.iter().map(String::as_str))
+            .collect();
         cluster.wait_until("a user is not changed", |cluster| cluster.ask(victim.node, &command).map(drop))?;
         let refusing = cluster.members.iter().filter(|&&node| refuses(cluster, node, tag)).count();
         Ok(Struck::new(format!("clients may not use the keys of {{{tag}}}"), move |cluster| {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use super::{Report, listed};
-use crate::history::Outcome;
+use super::{Report, is_from_backup, listed};
+use crate::history::Operation;
 
 /// The whole text. Its last line is the verdict.
 pub(super) fn text(report: &Report<'_>) -> String {
@@ -24,11 +24,9 @@ pub(super) fn figures(report: &Report<'_>) -> Vec<(&'static str, String)> {
     let (history, strikes) = (&report.run.history, &report.run.strikes);
     let acknowledged = history.iter().filter(|operation| operation.is_acknowledged()).count();
     let errors = |is_refused: bool| {
-        listed(history.iter().filter(|operation| operation.is_refused() == is_refused).filter_map(|operation| {
-            let (Outcome::Refused(text) | Outcome::Unknown(text)) = &operation.outcome else { return None };
-            // The part of an error that does not differ from case to case.
-            text.split(':').next()
-        }))
+        listed(
+            history.iter().filter(|operation| operation.is_refused() == is_refused).filter_map(Operation::error_kind),
+        )
     };
     let faults = |is_seen| {
         listed(strikes.iter().filter(|strike| strike.effect.is_seen == is_seen).map(|strike| strike.fault.name()))
@@ -40,6 +38,15 @@ pub(super) fn figures(report: &Report<'_>) -> Vec<(&'static str, String)> {
         ("unknown", errors(false)),
         ("faults", faults(true)),
     ];
+    if report.proxy_outcomes().next().is_some() {
+        figures.push(("proxy", listed(report.proxy_outcomes())));
+    }
+    if history.iter().any(is_from_backup) {
+        figures.push((
+            "backups",
+            format!("{} reads of restored keys", history.iter().filter(|read| is_from_backup(read)).count()),
+        ));
+    }
     if strikes.iter().any(|strike| !strike.effect.is_seen) {
         figures.push(("no effect", faults(false)));
     }

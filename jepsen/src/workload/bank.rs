@@ -1,9 +1,9 @@
-//! A bank: clients move money between the accounts of a slot, by a script or by `WATCH` and `EXEC`.
+//! A bank: clients move money between four accounts, by a script or by `WATCH` and `EXEC`.
 //!
 //! Accounts begin at 0 and have an overdraft limit. In every read they must add up to 0, and none may be below the
 //! limit.
 
-use super::{Workload, lasting_key};
+use super::{Workload, lasting_key, member_key};
 use crate::check::{Checked, WrongClocks};
 use crate::client::Client;
 use crate::history::{Operation, number, numbers};
@@ -31,7 +31,7 @@ impl Workload for Bank {
         let to = (from + client.random.between(1, ACCOUNTS - 1)) % ACCOUNTS;
         let amount = client.random.between(1, AMOUNT_MAX).cast_signed();
         let shown = ["TRANSFER", &from.to_string(), &to.to_string(), &amount.to_string()];
-        let (from, to) = (format!("{bank}:{from}"), format!("{bank}:{to}"));
+        let (from, to) = (member_key(client, &bank, from as usize), member_key(client, &bank, to as usize));
         match client.random.below(3) {
             0 => {
                 self.read_last(client, &bank);
@@ -56,7 +56,7 @@ impl Workload for Bank {
     }
 
     fn read_last(&self, client: &mut Client, bank: &str) -> bool {
-        let accounts: Vec<String> = (0..ACCOUNTS).map(|account| format!("{bank}:{account}")).collect();
+        let accounts: Vec<String> = (0..ACCOUNTS).map(|account| member_key(client, bank, account as usize)).collect();
         let command: Vec<&str> = std::iter::once("MGET").chain(accounts.iter().map(String::as_str)).collect();
         client.run_as(bank, &["MGET"], &command).is_reply()
     }

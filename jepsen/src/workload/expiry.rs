@@ -27,6 +27,10 @@ impl Workload for Expiry {
         "expiry"
     }
 
+    fn reads_backups(&self) -> bool {
+        false
+    }
+
     fn turn(&self, client: &mut Client, tag: &str) {
         for key in client.last_keys("SET", KEYS_READ) {
             client.run(&key, &["GET"]);

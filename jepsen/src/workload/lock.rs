@@ -39,6 +39,10 @@ impl Workload for Lock {
         "lock"
     }
 
+    fn reads_backups(&self) -> bool {
+        false
+    }
+
     fn turn(&self, client: &mut Client, tag: &str) {
         let (key, owner) = (lasting_key(client, tag), client.unique_value());
         let Some(token) = lock(client, &key, &owner).flatten() else { return };

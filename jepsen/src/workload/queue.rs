@@ -21,6 +21,10 @@ impl Workload for Queue {
         "queue"
     }
 
+    fn reads_backups(&self) -> bool {
+        false
+    }
+
     fn turn(&self, client: &mut Client, tag: &str) {
         let (key, element) = (current_key(client, tag), client.unique_value());
         match client.random.below(2) {

@@ -18,6 +18,10 @@ impl Workload for ReplicaReads {
         "replica-reads"
     }
 
+    fn reads_backups(&self) -> bool {
+        false
+    }
+
     fn turn(&self, client: &mut Client, tag: &str) {
         let (key, element) = (current_key(client, tag), client.unique_value());
         if client.random.below(2) == 0 {

@@ -18,9 +18,8 @@ impl Workload for Set {
 
     fn turn(&self, client: &mut Client, tag: &str) {
         let (key, member) = (current_key(client, tag), client.unique_value());
-        match maybe_earlier_key(client, tag) {
-            Some(earlier) => client.run(&earlier, &["SMEMBERS"]),
-            None if client.random.below(4) == 0 => client.run(&key, &["SMEMBERS"]),
+        match maybe_key_to_read(client, tag) {
+            Some(read) => client.run(&read, &["SMEMBERS"]),
             None => client.run(&key, &["SADD", &member]),
         };
     }
@@ -43,6 +42,11 @@ impl Workload for Set {
             }
         })
     }
+}
+
+/// Decides whether a turn reads, and which set.
+pub(super) fn maybe_key_to_read(client: &mut Client, tag: &str) -> Option<String> {
+    maybe_earlier_key(client, tag).or_else(|| (client.random.below(4) == 0).then(|| current_key(client, tag)))
 }
 
 #[cfg(test)]

@@ -26,6 +26,10 @@ impl Workload for StreamGroups {
         "stream-groups"
     }
 
+    fn reads_backups(&self) -> bool {
+        false
+    }
+
     fn turn(&self, client: &mut Client, tag: &str) {
         let (key, value) = (current_key(client, tag), client.unique_value());
         if client.random.below(2) == 0 {

@@ -1,9 +1,9 @@
-//! Random transactions on three keys of one slot, by `MULTI` or by a script. Two workloads send them.
+//! Random transactions on three keys, by `MULTI` or by a script. Two workloads send them.
 
-use super::{current_key, maybe_earlier_key};
+use super::{current_key, maybe_earlier_key, member_key};
 use crate::client::Client;
 
-/// The suffixes of the key names.
+/// The names of the keys in the history.
 const NAMES: [&str; 3] = ["x", "y", "z"];
 const STEPS_MAX: u64 = 4;
 
@@ -46,7 +46,11 @@ impl Commands {
         let mut shown = vec![if is_script { "EVAL" } else { "MULTI" }.to_owned()];
         let (mut keys, mut commands) = (Vec::new(), Vec::new());
         for (name, value) in steps {
-            keys.push(format!("{prefix}:{name}"));
+            keys.push(member_key(
+                client,
+                prefix,
+                NAMES.iter().position(|known| known == name).expect("it is one of them"),
+            ));
             shown.push(value.as_ref().map_or_else(|| (*name).to_owned(), |value| format!("{name}={value}")));
             commands.push(value.as_ref().map_or_else(|| self.read.to_owned(), |value| self.write.replace('?', value)));
         }

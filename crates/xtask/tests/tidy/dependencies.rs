@@ -350,7 +350,7 @@ const ROWS: &[Row] = &[
         name: "jepsen",
         uses: &[],
         tests_use: &[],
-        libraries: &["clap", "petgraph", "redis", "rustix", "serde_json", "signal-hook"],
+        libraries: &["clap", "petgraph", "redis", "rustix", "rustls", "serde_json", "signal-hook"],
         pure: false,
     },
 ];
@@ -375,7 +375,10 @@ const SHARED: &[(&str, &str)] = &[
     ("prost", "the messages of both services"),
     ("serde", "the messages of api are JSON between admin and clients; json parses documents"),
     ("serde_json", "the same; and the histories of jepsen"),
-    ("rustls", "the server has the TLS of nodes, admin that of its command line, pki the certificates of both"),
+    (
+        "rustls",
+        "the server has the TLS of nodes, admin that of its command line, pki the certificates of both, jepsen that of its clients",
+    ),
     ("tokio-rustls", "goes with rustls"),
     ("futures-util", "streams, as the traits of openraft, tonic and object_store ask for them"),
 ];
