@@ -10,6 +10,9 @@
 #include <string.h>
 #include <sys/types.h>
 
+/* Sources for Linux take this macro of glibc for granted. */
+#define __STRING(x) #x
+
 #define REDISMODULE_OK 0
 #define REDISMODULE_ERR 1
 #define REDISMODULE_APIVER_1 1

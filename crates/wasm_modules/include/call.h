@@ -10,10 +10,21 @@ CAIRN_PRIVATE int cairn_is_error(const RedisModuleCallReply *reply, const char *
     _Pragma("clang diagnostic push") _Pragma("clang diagnostic ignored \"-Weverything\"") \
     long long cairn_arguments[] = {((void)(ctx), (name)), __VA_ARGS__}; \
     _Pragma("clang diagnostic pop") \
-    cairn_call_format(cairn_arguments, CAIRN_COUNT(cairn_arguments)); \
+    cairn_call_inline(cairn_arguments, CAIRN_COUNT(cairn_arguments)); \
 })
 
 CAIRN_PRIVATE void *cairn_pointer(long long argument) { return (void *)(uintptr_t)argument; }
+
+/* Runs the command of RedisModule_Call. */
+CAIRN_API RedisModuleCallReply *cairn_call_words(const cairn_slice *words, size_t count, int protocol, int wants_errors) {
+    RedisModuleCallReply *reply = cairn_run_command(cairn_state.database, words, count, protocol);
+    if (count == 2 && reply->kind == '+' && cairn_is_command(words[0], "select")) cairn_state.host_database = -1;
+    cairn_state.change_count++;
+    errno = cairn_is_error(reply, "ERR Unknown command called") ? ENOENT : cairn_is_error(reply, "ERR Wrong number of args calling") ? EINVAL : 0;
+    if (errno == 0 || wants_errors) return reply;
+    RedisModule_FreeCallReply(reply);
+    return NULL;
+}
 
 /* Counts the words of a call. */
 CAIRN_PRIVATE size_t cairn_count_words(const char *format, const long long *arguments, size_t argument_count) {
@@ -57,14 +68,21 @@ CAIRN_API RedisModuleCallReply *cairn_call_format(const long long *arguments, si
         }
         }
     }
-    RedisModuleCallReply *reply = cairn_run_command(cairn_state.database, words, count, protocol);
-    if (cairn_is_command(words[0], "select")) cairn_state.host_database = -1;
+    RedisModuleCallReply *reply = cairn_call_words(words, count, protocol, wants_errors);
     if (words != few) free(words);
-    cairn_state.change_count++;
-    errno = cairn_is_error(reply, "ERR Unknown command called") ? ENOENT : cairn_is_error(reply, "ERR Wrong number of args calling") ? EINVAL : 0;
-    if (errno == 0 || wants_errors) return reply;
-    RedisModule_FreeCallReply(reply);
-    return NULL;
+    return reply;
+}
+
+/* Most formats are literals that name only a few strings. The compiler then decides this test, and no format is parsed. */
+CAIRN_PRIVATE __attribute__((always_inline)) RedisModuleCallReply *cairn_call_inline(const long long *arguments, size_t argument_count) {
+    const char *format = cairn_pointer(arguments[1]);
+    size_t count = argument_count - 2;
+    int has_only_strings = count <= 4 && strcmp(format + (*format == '!'), "ssss" + 4 - count) == 0;
+    if (!__builtin_constant_p(has_only_strings) || !has_only_strings) return cairn_call_format(arguments, argument_count);
+    cairn_slice words[5];
+    words[0] = cairn_text(cairn_pointer(arguments[0]));
+    for (size_t index = 0; index < count; index++) words[1 + index] = cairn_of(cairn_pointer(arguments[2 + index]));
+    return cairn_call_words(words, 1 + count, 2, 0);
 }
 
 /* Every replica runs the command itself, and the change feed carries its effects. */

@@ -7,6 +7,7 @@ struct RedisModuleCallReply {
     char is_root;
     cairn_slice encoded;
     cairn_slice text;
+    /* Only for integers and aggregates. */
     long long number;
     /* A map has two for each pair. */
     size_t element_count;
@@ -14,30 +15,37 @@ struct RedisModuleCallReply {
     RedisModuleCallReply *attribute;
 };
 
+const char *cairn_parse_reply(RedisModuleCallReply *reply, const char *start);
+
+/* Parses the elements of an aggregate, which begin at `at`, and returns their end. */
+CAIRN_API const char *cairn_parse_elements(RedisModuleCallReply *reply, const char *at) {
+    reply->element_count = (size_t)reply->number << (reply->kind == '%' || reply->kind == '|');
+    reply->elements = RedisModule_Calloc(reply->element_count, sizeof *reply);
+    for (size_t index = 0; index < reply->element_count; index++) at = cairn_parse_reply(reply->elements + index, at);
+    if (reply->kind != '|') return at;
+    RedisModuleCallReply *attribute = RedisModule_Alloc(sizeof *attribute);
+    *attribute = *reply;
+    at = cairn_parse_reply(reply, at);
+    reply->attribute = attribute;
+    return at;
+}
+
 /* Parses the value at `start`, and returns its end. The host sends only valid RESP. */
-CAIRN_API const char *cairn_parse_reply(RedisModuleCallReply *reply, const char *start) {
-    const char *at = start + 1;
-    while (*at != '\r') at++;
-    *reply = (RedisModuleCallReply){.kind = *start, .text = cairn_bytes(start + 1, (size_t)(at - start - 1))};
+CAIRN_API __attribute__((no_sanitize("null"))) const char *cairn_parse_reply(RedisModuleCallReply *reply, const char *start) {
+    int is_negative = start[1] == '-';
+    const char kind = *start, *at = start + 1 + is_negative;
+    unsigned long long magnitude = 0;
+    for (; *at != '\r'; at++) magnitude = magnitude * 10 + (*at & 15);
+    *reply = (RedisModuleCallReply){.kind = kind, .text = {start + 1, (size_t)(at - start - 1)}, .number = is_negative ? 0 - magnitude : magnitude};
     at += 2;
-    int is_blob = *start == '$' || *start == '=', has_pairs = *start == '%' || *start == '|';
-    int is_aggregate = has_pairs || *start == '*' || *start == '~';
-    if (is_blob || is_aggregate || *start == ':') cairn_parse_integer(reply->text, &reply->number);
-    if ((is_blob || is_aggregate) && reply->number < 0) {
-        reply->kind = '_';
-    } else if (is_blob) {
-        reply->text = cairn_bytes(at, (size_t)reply->number);
-        at += reply->text.length + 2;
-    } else if (is_aggregate) {
-        reply->element_count = (size_t)reply->number << has_pairs;
-        reply->elements = RedisModule_Calloc(reply->element_count, sizeof *reply);
-        for (size_t index = 0; index < reply->element_count; index++) at = cairn_parse_reply(reply->elements + index, at);
-    }
-    if (*start == '|') {
-        RedisModuleCallReply *attribute = RedisModule_Alloc(sizeof *attribute);
-        *attribute = *reply;
-        at = cairn_parse_reply(reply, at);
-        reply->attribute = attribute;
+    switch (kind) {
+    case '$': case '=':
+        if (is_negative) reply->kind = '_';
+        else reply->text = cairn_bytes(at, (size_t)magnitude), at += magnitude + 2;
+        break;
+    case '*': case '~': case '%': case '|':
+        if (is_negative) reply->kind = '_';
+        else at = cairn_parse_elements(reply, at);
     }
     reply->encoded = cairn_bytes(start, (size_t)(at - start));
     return at;
@@ -51,12 +59,12 @@ CAIRN_API void cairn_free_elements(RedisModuleCallReply *reply) {
 
 CAIRN_API void RedisModule_FreeCallReply(RedisModuleCallReply *reply) {
     if (!reply || !reply->is_root) return;
-    cairn_free_elements(reply);
-    free(reply);
+    if (reply->elements || reply->attribute) cairn_free_elements(reply);
+    cairn_delete(reply);
 }
 
 CAIRN_PRIVATE RedisModuleCallReply *cairn_exchange(const cairn_slice *words, size_t count, int protocol) {
-    RedisModuleCallReply *reply = RedisModule_Alloc(sizeof *reply + cairn_call(words, count, protocol));
+    RedisModuleCallReply *reply = cairn_new(sizeof *reply + cairn_call(words, count, protocol));
     cairn_read((char *)(reply + 1));
     cairn_parse_reply(reply, (char *)(reply + 1));
     reply->is_root = 1;

@@ -19,8 +19,8 @@ CAIRN_API int RedisModule_CreateCommand(RedisModuleCtx *ctx, const char *name, R
                        cairn_integer(last, last_key), cairn_integer(step, key_step))) {
         return REDISMODULE_ERR;
     }
-    cairn_state.commands = RedisModule_Realloc(cairn_state.commands, (cairn_state.command_count + 1) * sizeof function);
-    cairn_state.commands[cairn_state.command_count++] = function;
+    cairn_state.commands = RedisModule_Realloc(cairn_state.commands, (cairn_state.command_count + 1) * sizeof(cairn_command));
+    cairn_state.commands[cairn_state.command_count++] = (cairn_command){function, RedisModule_Strdup(name)};
     return REDISMODULE_OK;
 }
 
@@ -35,8 +35,8 @@ CAIRN_API RedisModuleType *RedisModule_CreateDataType(RedisModuleCtx *ctx, const
 }
 
 /* Reads the arguments. The host sends a length of four bytes for each, and then the bytes of each with a zero byte. */
-CAIRN_PRIVATE RedisModuleString **cairn_read_arguments(size_t count, size_t input_bytes) {
-    RedisModuleString **arguments = RedisModule_Alloc(count * (sizeof *arguments + sizeof **arguments) + input_bytes);
+CAIRN_PRIVATE __attribute__((no_sanitize("null"))) RedisModuleString **cairn_read_arguments(size_t count, size_t input_bytes) {
+    RedisModuleString **arguments = cairn_new(count * (sizeof *arguments + sizeof **arguments) + input_bytes);
     RedisModuleString *strings = (RedisModuleString *)(arguments + count);
     size_t *lengths = (size_t *)(strings + count);
     char *bytes = (char *)(lengths + count);
@@ -61,12 +61,13 @@ CAIRN_API __attribute__((export_name("cairn_load"))) int cairn_load(size_t count
 
 /* `access` is 1 for a command with the flag `write`, and 2 with `readonly`. */
 CAIRN_API __attribute__((export_name("cairn_run"))) int cairn_run(size_t count, size_t input_bytes, size_t index, int access, int database) {
+    cairn_state.arena_left = sizeof cairn_arena;
     RedisModuleString **arguments = cairn_read_arguments(count, input_bytes);
-    cairn_state.command_name = arguments[0];
+    cairn_state.command_name = cairn_state.commands[index].name;
     cairn_state.is_write = access == 1, cairn_state.is_read_only = access == 2;
     cairn_state.database = cairn_state.host_database = database;
-    cairn_state.commands[index](&cairn_state, arguments, (int)count);
-    cairn_flush_all();
+    cairn_state.commands[index].function(&cairn_state, arguments, (int)count);
+    if (cairn_state.values) cairn_close_values();
     return REDISMODULE_OK;
 }
 

@@ -41,15 +41,20 @@ CAIRN_IMPORT("seed") uint64_t cairn_seed(void);
 CAIRN_IMPORT("format_double") size_t cairn_format_double(double number, char *into);
 CAIRN_IMPORT("parse_double") int cairn_parse_double(const char *bytes, size_t length, double *into);
 
+typedef struct {
+    RedisModuleCmdFunc function;
+    const char *name;
+} cairn_command;
+
 struct RedisModuleCtx {
-    RedisModuleCmdFunc *commands;
+    cairn_command *commands;
     size_t command_count;
     RedisModuleType *types;
     int options;
     int is_loading;
 
     /* The rest belongs to one command. */
-    RedisModuleString *command_name;
+    const char *command_name;
     int is_write;
     int is_read_only;
     /* The database of RedisModule_SelectDb, and the one in which the host runs the next call. */
@@ -59,8 +64,10 @@ struct RedisModuleCtx {
     unsigned change_count;
     int is_seeded;
     uint64_t random_state;
+    /* See memory.h. */
+    size_t arena_left;
     /* See open_values.h. */
-    struct cairn_value *values;
+    struct cairn_value *values, *detached_values;
     struct cairn_value **value_buckets;
 };
 

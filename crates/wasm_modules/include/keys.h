@@ -13,7 +13,7 @@ struct RedisModuleKey {
     struct {
         long long first_rank, last_rank, rank, page_rank;
         RedisModuleCallReply *page;
-        int is_open, has_ended;
+        int is_open, has_ended, is_outdated;
     } range;
 };
 
@@ -50,15 +50,33 @@ CAIRN_API int RedisModule_KeyType(RedisModuleKey *key) {
     return key->type;
 }
 
+/* Removes a key that has an expiry in the past, unless a write has replaced that expiry. */
+CAIRN_PRIVATE void cairn_maybe_expire(cairn_value *value) {
+    if (!value || !value->has_expired) return;
+    RedisModuleKey key = {value->key, value->database};
+    value->has_expired = 0;
+    if (cairn_take_integer(CAIRN_ASK(&key, "PTTL")) == 1) RedisModule_FreeCallReply(CAIRN_WRITE(&key, "PEXPIRE", cairn_text("0")));
+}
+
+/* Runs at the end of a command. */
+CAIRN_API void cairn_close_values(void) {
+    cairn_flush_all();
+    for (cairn_value *value = cairn_state.values; value; value = value->next) cairn_maybe_expire(value);
+    for (cairn_value *value = cairn_state.detached_values; value; value = value->next) {
+        if (cairn_has_changed(value, cairn_serialize(value, value->pointer))) cairn_abort("it changes a value through an old pointer, after a call has changed its key");
+    }
+}
+
 CAIRN_API void RedisModule_CloseKey(RedisModuleKey *key) {
     if (!key) return;
+    cairn_maybe_expire(cairn_find_value(key->database, cairn_of(key->name)));
     RedisModule_FreeCallReply(key->range.page);
     RedisModule_FreeString(NULL, key->name);
-    free(key);
+    cairn_delete(key);
 }
 
 CAIRN_API RedisModuleKey *RedisModule_OpenKey(RedisModuleCtx *ctx, RedisModuleString *name, int mode) {
-    RedisModuleKey *key = RedisModule_Alloc(sizeof *key);
+    RedisModuleKey *key = cairn_new(sizeof *key);
     *key = (RedisModuleKey){.name = RedisModule_HoldString(ctx, name), .database = cairn_state.database, .mode = mode};
     if (cairn_is_writable(key) || RedisModule_KeyType(key) != REDISMODULE_KEYTYPE_EMPTY) return key;
     RedisModule_CloseKey(key);
@@ -93,17 +111,25 @@ CAIRN_PRIVATE mstime_t cairn_expiry(RedisModuleKey *key, const char *command) {
     return time < 0 ? REDISMODULE_NO_EXPIRE : time;
 }
 
-CAIRN_PRIVATE int cairn_set_expiry(RedisModuleKey *key, const char *command, mstime_t time) {
+mstime_t RedisModule_Milliseconds(void);
+
+/* redis: a key does not expire while it is open. So a time that is not after `now` becomes a TTL of 1 ms, which outlasts the
+ * command, and the key is removed when it is closed. */
+CAIRN_PRIVATE int cairn_set_expiry(RedisModuleKey *key, const char *command, mstime_t time, mstime_t now) {
     char buffer[CAIRN_NUMBER_BYTES];
     if (!cairn_is_writable(key) || time < REDISMODULE_NO_EXPIRE) return REDISMODULE_ERR;
+    int is_past = time >= 0 && time <= now;
+    cairn_value *value = (is_past ? cairn_find_or_add_value : cairn_find_value)(key->database, cairn_of(key->name));
+    if (value) value->has_expired = is_past;
+    if (is_past) command = "PEXPIRE", time = 1;
     if (time >= 0) return cairn_status(cairn_take_integer(CAIRN_WRITE(key, command, cairn_integer(buffer, time))) == 1);
     return cairn_status(RedisModule_KeyType(key) != REDISMODULE_KEYTYPE_EMPTY && cairn_take_success(CAIRN_CHANGE(key, "PERSIST")));
 }
 
 CAIRN_API mstime_t RedisModule_GetExpire(RedisModuleKey *key) { return cairn_expiry(key, "PTTL"); }
 CAIRN_API mstime_t RedisModule_GetAbsExpire(RedisModuleKey *key) { return cairn_expiry(key, "PEXPIRETIME"); }
-CAIRN_API int RedisModule_SetExpire(RedisModuleKey *key, mstime_t time) { return cairn_set_expiry(key, "PEXPIRE", time); }
-CAIRN_API int RedisModule_SetAbsExpire(RedisModuleKey *key, mstime_t time) { return cairn_set_expiry(key, "PEXPIREAT", time); }
+CAIRN_API int RedisModule_SetExpire(RedisModuleKey *key, mstime_t time) { return cairn_set_expiry(key, "PEXPIRE", time, 0); }
+CAIRN_API int RedisModule_SetAbsExpire(RedisModuleKey *key, mstime_t time) { return cairn_set_expiry(key, "PEXPIREAT", time, RedisModule_Milliseconds()); }
 
 CAIRN_API int RedisModule_StringSet(RedisModuleKey *key, RedisModuleString *string) {
     if (!cairn_is_writable(key)) return REDISMODULE_ERR;
@@ -118,7 +144,7 @@ CAIRN_API char *RedisModule_StringDMA(RedisModuleKey *key, size_t *length, int m
     if (type != REDISMODULE_KEYTYPE_STRING) return type == REDISMODULE_KEYTYPE_EMPTY ? empty : NULL;
     cairn_value *value = cairn_find_or_add_value(key->database, cairn_of(key->name));
     cairn_refresh(value, NULL);
-    value->may_change |= (mode & REDISMODULE_WRITE) || cairn_state.is_write;
+    value->may_change |= (mode & REDISMODULE_WRITE) || !cairn_state.is_read_only;
     *length = value->stored_length;
     return value->pointer;
 }
@@ -145,7 +171,7 @@ CAIRN_PRIVATE cairn_value *cairn_own_value(RedisModuleKey *key) {
     if (!type) return NULL;
     cairn_value *value = cairn_find_or_add_value(key->database, cairn_of(key->name));
     cairn_refresh(value, type);
-    value->may_change |= cairn_state.is_write || (cairn_is_writable(key) && !cairn_state.is_read_only);
+    value->may_change |= cairn_is_writable(key) || !cairn_state.is_read_only;
     return value;
 }
 

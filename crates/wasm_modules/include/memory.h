@@ -5,13 +5,25 @@ CAIRN_PRIVATE void *cairn_allocated(void *pointer) {
     return pointer;
 }
 
+/* The first strings, replies and keys of a command come from this arena, which takes far fewer steps than malloc. */
+CAIRN_API __attribute__((aligned(8))) char cairn_arena[2048];
+
+CAIRN_PRIVATE void *cairn_new(size_t size) {
+    if (size >= cairn_state.arena_left) return cairn_allocated(malloc(size + !size));
+    return cairn_arena + (cairn_state.arena_left = (cairn_state.arena_left - size) & ~(size_t)7);
+}
+
+CAIRN_PRIVATE void cairn_delete(void *pointer) {
+    if ((uintptr_t)pointer - (uintptr_t)cairn_arena >= sizeof cairn_arena) free(pointer);
+}
+
 CAIRN_API void *RedisModule_Alloc(size_t size) { return cairn_allocated(malloc(size ? size : 1)); }
 CAIRN_API void *RedisModule_Calloc(size_t count, size_t size) { return cairn_allocated(calloc(count ? count : 1, size ? size : 1)); }
 CAIRN_API void *RedisModule_Realloc(void *pointer, size_t size) { return cairn_allocated(realloc(pointer, size ? size : 1)); }
 CAIRN_API void *RedisModule_TryAlloc(size_t size) { return malloc(size); }
 CAIRN_API void *RedisModule_TryCalloc(size_t count, size_t size) { return calloc(count, size); }
 CAIRN_API void *RedisModule_TryRealloc(void *pointer, size_t size) { return realloc(pointer, size); }
-CAIRN_API void RedisModule_Free(void *pointer) { free(pointer); }
+CAIRN_API void RedisModule_Free(void *pointer) { cairn_delete(pointer); }
 CAIRN_API void RedisModule_AutoMemory(RedisModuleCtx *ctx) {}
 CAIRN_API void *RedisModule_PoolAlloc(RedisModuleCtx *ctx, size_t size) { return size ? RedisModule_Alloc(size) : NULL; }
 

@@ -2,7 +2,7 @@
  *
  * Such a value is a copy in the module's memory. If it has changed, it is written back at the end of the command, and
  * before any call that may use its key. After that call the copy is stale: it is used again only if the key still has
- * the same bytes. */
+ * the same bytes. Otherwise the copy is detached, and a later change to it fails the command. */
 
 enum { CAIRN_VALUE_BUCKETS = 512 };
 
@@ -19,6 +19,8 @@ typedef struct cairn_value {
     size_t stored_length;
     int may_change;
     int is_stale;
+    /* The key has an expiry in the past: see `cairn_set_expiry`. */
+    int has_expired;
 } cairn_value;
 
 CAIRN_PRIVATE cairn_value **cairn_bucket(cairn_slice key) {
@@ -52,37 +54,54 @@ CAIRN_PRIVATE int cairn_is_stored(const cairn_value *value, cairn_slice bytes) {
     return value->stored && cairn_equals(cairn_bytes(value->stored, value->stored_length), bytes);
 }
 
+CAIRN_PRIVATE void *cairn_deserialize(const cairn_value *value) {
+    uint16_t encver;
+    if (!value->type) return cairn_copy(cairn_bytes(value->stored, value->stored_length));
+    RedisModuleIO io = {value->stored, value->stored_length, 0, CAIRN_VALUE_HEAD_BYTES, 0, value->key, value->database};
+    memcpy(&encver, value->stored + CAIRN_TYPE_NAME_BYTES, 2);
+    void *pointer = value->type->rdb_load(&io, encver);
+    if (!pointer || io.has_failed) cairn_abort("its rdb_load has refused the value of a key");
+    if (io.position != io.length) cairn_abort("its rdb_load reads fewer fields than the value has");
+    return pointer;
+}
+
+/* The caller owns the bytes. */
+CAIRN_PRIVATE cairn_slice cairn_serialize(const cairn_value *value, void *pointer) {
+    if (!value->type) return cairn_bytes(cairn_copy(cairn_bytes(pointer, value->stored_length)), value->stored_length);
+    RedisModuleIO io = {.key = value->key, .database = value->database};
+    char *head = cairn_extend(&io, CAIRN_VALUE_HEAD_BYTES);
+    memcpy(head, value->type->name, CAIRN_TYPE_NAME_BYTES);
+    memcpy(head + CAIRN_TYPE_NAME_BYTES, &value->type->encver, 2);
+    value->type->rdb_save(&io, pointer);
+    return cairn_bytes(io.bytes, io.length);
+}
+
+/* Whether a value, which is saved as `bytes` now, must be written. Even an unchanged value may be saved as other bytes than
+ * it was loaded from, for instance with a new encver. That must not turn a read into a write. */
+CAIRN_PRIVATE int cairn_has_changed(const cairn_value *value, cairn_slice bytes) {
+    if (cairn_is_stored(value, bytes)) return 0;
+    return cairn_state.is_write || !value->stored || !cairn_equals(bytes, cairn_serialize(value, cairn_deserialize(value)));
+}
+
 /* Writes a value to its key if it has changed. */
 CAIRN_API void cairn_write_back(cairn_value *value) {
     if (!value->pointer || !value->may_change) return;
-    RedisModuleIO io = {.key = value->key, .database = value->database};
-    if (value->type) {
-        char *head = cairn_extend(&io, CAIRN_VALUE_HEAD_BYTES);
-        memcpy(head, value->type->name, CAIRN_TYPE_NAME_BYTES);
-        memcpy(head + CAIRN_TYPE_NAME_BYTES, &value->type->encver, 2);
-        value->type->rdb_save(&io, value->pointer);
-    } else {
-        io.bytes = cairn_copy(cairn_bytes(value->pointer, io.length = value->stored_length));
-    }
-    cairn_slice bytes = cairn_bytes(io.bytes, io.length), key = cairn_of(value->key);
-    if (!cairn_is_stored(value, bytes)) {
-        cairn_slice of_type[] = {cairn_text("MODULE-SETVALUE"), key, bytes, cairn_text("KEEPTTL")};
-        cairn_slice of_string[] = {cairn_text("SET"), key, bytes, cairn_text("KEEPTTL")};
-        cairn_select(value->database);
-        RedisModuleCallReply *reply = cairn_exchange(value->type ? of_type : of_string, value->stored ? 4 : 3, 2);
-        if (reply->kind == '-') cairn_fail(reply->text.bytes, reply->text.length);
-        RedisModule_FreeCallReply(reply);
-    }
-    cairn_set_stored(value, io.bytes, io.length);
+    cairn_slice bytes = cairn_serialize(value, value->pointer);
+    if (!cairn_has_changed(value, bytes)) return free((char *)bytes.bytes);
+    cairn_slice words[] = {cairn_text(value->type ? "MODULE-SETVALUE" : "SET"), cairn_of(value->key), bytes, cairn_text("KEEPTTL")};
+    cairn_select(value->database);
+    RedisModuleCallReply *reply = cairn_exchange(words, value->stored ? 4 : 3, 2);
+    if (reply->kind == '-') cairn_fail(reply->text.bytes, reply->text.length);
+    RedisModule_FreeCallReply(reply);
+    cairn_set_stored(value, (char *)bytes.bytes, bytes.length);
 }
 
-CAIRN_PRIVATE void cairn_load_value(cairn_value *value) {
-    uint16_t encver;
-    RedisModuleIO io = {value->stored, value->stored_length, 0, CAIRN_VALUE_HEAD_BYTES, 0, value->key, value->database};
-    memcpy(&encver, value->stored + CAIRN_TYPE_NAME_BYTES, 2);
-    value->pointer = value->type->rdb_load(&io, encver);
-    if (!value->pointer || io.has_failed) cairn_abort("its rdb_load has refused the value of a key");
-    if (io.position != io.length) cairn_abort("its rdb_load reads fewer fields than the value has");
+/* Keeps a copy whose key has changed, because the module may still have its pointer. */
+CAIRN_PRIVATE void cairn_detach(cairn_value *value) {
+    cairn_value *detached = RedisModule_Alloc(sizeof *detached);
+    *detached = *value;
+    detached->next = cairn_state.detached_values, cairn_state.detached_values = detached;
+    value->stored = NULL;
 }
 
 /* Makes sure that `value` is a current copy of its key, which holds a string or, with `type`, a value of that type. */
@@ -93,13 +112,13 @@ CAIRN_API void cairn_refresh(cairn_value *value, RedisModuleType *type) {
     RedisModuleCallReply *reply = cairn_exchange(words, 2, 2);
     int exists = reply->kind == '$' && (!type || memcmp(reply->text.bytes, type->name, CAIRN_TYPE_NAME_BYTES) == 0);
     if (!exists || value->type != type || !cairn_is_stored(value, reply->text)) {
+        if (value->pointer && value->may_change) cairn_detach(value);
         value->type = type, value->pointer = NULL, value->may_change = 0;
         cairn_set_stored(value, exists ? cairn_copy(reply->text) : NULL, reply->text.length);
     }
     RedisModule_FreeCallReply(reply);
     value->is_stale = 0;
-    if (exists && !value->pointer && type) cairn_load_value(value);
-    if (exists && !value->pointer) value->pointer = cairn_copy(cairn_bytes(value->stored, value->stored_length));
+    if (exists && !value->pointer) value->pointer = cairn_deserialize(value);
 }
 
 /* Writes a value back, unless a call has replaced or deleted its key. */

@@ -60,7 +60,7 @@ CAIRN_PRIVATE int cairn_reply_and_free(int kind, RedisModuleString *string) {
 }
 
 CAIRN_API int RedisModule_ReplyWithLongDouble(RedisModuleCtx *ctx, long double number) {
-    return cairn_reply_and_free(CAIRN_BULK, RedisModule_CreateStringFromLongDouble(ctx, number, 1));
+    return cairn_reply_and_free(CAIRN_DOUBLE, RedisModule_CreateStringFromLongDouble(ctx, number, 1));
 }
 
 CAIRN_API CAIRN_PRINTF(2) int RedisModule_ReplyWithErrorFormat(RedisModuleCtx *ctx, const char *format, ...) {
@@ -73,7 +73,7 @@ CAIRN_API CAIRN_PRINTF(2) int RedisModule_ReplyWithErrorFormat(RedisModuleCtx *c
 
 CAIRN_API int RedisModule_WrongArity(RedisModuleCtx *ctx) {
     RedisModuleString *line = cairn_string(cairn_text("ERR wrong number of arguments for '"));
-    RedisModule_StringAppendBuffer(ctx, line, cairn_state.command_name->bytes, cairn_state.command_name->length);
+    RedisModule_StringAppendBuffer(ctx, line, cairn_state.command_name, strlen(cairn_state.command_name));
     RedisModule_StringAppendBuffer(ctx, line, "' command", 9);
     return cairn_reply_and_free(CAIRN_ERROR, line);
 }

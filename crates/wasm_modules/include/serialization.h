@@ -59,10 +59,10 @@ CAIRN_API void RedisModule_SaveString(RedisModuleIO *io, RedisModuleString *stri
     RedisModule_SaveStringBuffer(io, string->bytes, string->length);
 }
 
-/* redis: a long double is saved as hexadecimal text, with its zero byte. */
+/* redis: a long double is saved as hexadecimal text. */
 CAIRN_API void RedisModule_SaveLongDouble(RedisModuleIO *io, long double number) {
     char text[64];
-    RedisModule_SaveStringBuffer(io, text, (size_t)snprintf(text, sizeof text, "%La", number) + 1);
+    RedisModule_SaveStringBuffer(io, text, (size_t)snprintf(text, sizeof text, "%La", number));
 }
 
 CAIRN_API uint64_t RedisModule_LoadUnsigned(RedisModuleIO *io) {

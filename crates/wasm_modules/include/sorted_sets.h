@@ -29,6 +29,7 @@ CAIRN_PRIVATE int cairn_set_score(RedisModuleKey *key, double score, int is_incr
         outcome = REDISMODULE_ZADD_NOP;
     } else if (!exists || score != old) {
         RedisModule_FreeCallReply(CAIRN_WRITE(key, "ZADD", cairn_double(buffer, score), cairn_of(member)));
+        key->range.is_outdated = 1;
         outcome = exists ? REDISMODULE_ZADD_UPDATED : REDISMODULE_ZADD_ADDED;
     }
     if (result && !is_refused) *result = score;
@@ -46,6 +47,7 @@ CAIRN_API int RedisModule_ZsetIncrby(RedisModuleKey *key, double increment, Redi
 
 CAIRN_API int RedisModule_ZsetRem(RedisModuleKey *key, RedisModuleString *member, int *is_deleted) {
     long long count = cairn_is_writable(key) ? cairn_take_integer(CAIRN_WRITE(key, "ZREM", cairn_of(member))) : -1;
+    key->range.is_outdated |= count > 0;
     if (is_deleted && count >= 0) *is_deleted = count > 0;
     return cairn_status(count >= 0);
 }
@@ -110,7 +112,7 @@ CAIRN_API RedisModuleString *RedisModule_ZsetRangeCurrentElement(RedisModuleKey 
         key->range.page_rank = page_rank;
     }
     size_t index = 2 * (size_t)(key->range.rank - page_rank);
-    if (index >= key->range.page->element_count) cairn_abort("it removes members of a sorted set while it iterates over them");
+    if (key->range.is_outdated || index >= key->range.page->element_count) cairn_abort("it changes a sorted set while it iterates over it");
     RedisModuleCallReply *pair = key->range.page->elements + index;
     if (score) cairn_parse_double(pair[1].text.bytes, pair[1].text.length, score);
     return cairn_string(pair->text);

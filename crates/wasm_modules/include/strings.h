@@ -12,7 +12,7 @@ struct RedisModuleString {
 CAIRN_PRIVATE cairn_slice cairn_of(const RedisModuleString *string) { return cairn_bytes(string->bytes, string->length); }
 
 CAIRN_API RedisModuleString *RedisModule_CreateString(RedisModuleCtx *ctx, const char *bytes, size_t length) {
-    RedisModuleString *string = cairn_allocated(length < INT_MAX ? malloc(sizeof *string + length + 1) : NULL);
+    RedisModuleString *string = length < INT_MAX ? cairn_new(sizeof *string + length + 1) : cairn_allocated(NULL);
     *string = (RedisModuleString){(char *)(string + 1), length, 0, 1};
     if (bytes) memcpy(string->bytes, bytes, length);
     else memset(string->bytes, 0, length);
@@ -25,7 +25,7 @@ CAIRN_PRIVATE RedisModuleString *cairn_string(cairn_slice slice) { return RedisM
 CAIRN_API void RedisModule_FreeString(RedisModuleCtx *ctx, RedisModuleString *string) {
     if (--string->references > 0) return;
     if (string->capacity > 0) free(string->bytes);
-    free(string);
+    cairn_delete(string);
 }
 
 CAIRN_API void RedisModule_RetainString(RedisModuleCtx *ctx, RedisModuleString *string) { string->references++; }
@@ -114,7 +114,7 @@ CAIRN_PRIVATE int cairn_parse_digits(const char *digits, size_t length, unsigned
     if (length == 0 || (digits[0] == '0' && length > 1)) return 0;
     for (size_t at = 0; at < length; at++) {
         unsigned digit = (unsigned char)digits[at] - (unsigned)'0';
-        if (digit > 9 || sum > ULLONG_MAX / 10 || sum * 10 > ULLONG_MAX - digit) return 0;
+        if (digit > 9 || (at > 18 && (sum > ULLONG_MAX / 10 || sum * 10 > ULLONG_MAX - digit))) return 0;
         sum = sum * 10 + digit;
     }
     *number = sum;
@@ -134,8 +134,14 @@ CAIRN_API int RedisModule_StringToLongLong(const RedisModuleString *string, long
     return cairn_parse_integer(cairn_of(string), number) ? REDISMODULE_OK : REDISMODULE_ERR;
 }
 
+/* redis: this function accepts whatever strtoull does, except a negative long long. */
 CAIRN_API int RedisModule_StringToULongLong(const RedisModuleString *string, unsigned long long *number) {
-    return cairn_parse_digits(string->bytes, string->length, number) ? REDISMODULE_OK : REDISMODULE_ERR;
+    char *end;
+    long long integer;
+    if (cairn_parse_integer(cairn_of(string), &integer)) return integer < 0 ? REDISMODULE_ERR : (*number = integer, REDISMODULE_OK);
+    errno = 0;
+    *number = strtoull(string->bytes, &end, 10);
+    return errno == 0 && end > string->bytes && !*end ? REDISMODULE_OK : REDISMODULE_ERR;
 }
 
 CAIRN_API int RedisModule_StringToDouble(const RedisModuleString *string, double *number) {

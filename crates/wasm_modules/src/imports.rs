@@ -16,11 +16,10 @@
 use std::fmt;
 
 use resp::Protocol;
-use wasmi::{Caller, Engine, Error, Linker, Memory, StoreLimits, StoreLimitsBuilder};
+use wasmi::{Caller, Engine, Error, Linker, Memory};
 
-use crate::limits::{
-    CALL_FUEL, IMPORT_FUEL, LINE_BYTES_MAX, LOG_LINES_MAX, MEMORY_BYTES_MAX, MESSAGE_BYTES_MAX, TABLE_ELEMENTS_MAX,
-};
+use crate::limiter::Limiter;
+use crate::limits::{CALL_FUEL, IMPORT_FUEL, LINE_BYTES_MAX, LOG_LINES_MAX, MEMORY_BYTES_MAX, MESSAGE_BYTES_MAX};
 use crate::reply::PendingReply;
 use crate::run::LogLevel;
 
@@ -31,8 +30,9 @@ pub(crate) const BAD_POINTER: &str = "it uses an invalid pointer, or its stack h
 pub(crate) const OUT_OF_FUEL: &str = "it takes more steps than a command may";
 
 /// What the host functions of one instance share.
+#[derive(Default)]
 pub(crate) struct HostState {
-    pub(crate) limits: StoreLimits,
+    pub(crate) limiter: Limiter,
     pub(crate) memory: Option<Memory>,
     /// What `read` copies.
     pub(crate) input: Vec<u8>,
@@ -62,19 +62,6 @@ impl fmt::Display for Request {
 impl wasmi::errors::HostError for Request {}
 
 impl HostState {
-    pub(crate) fn new() -> Self {
-        let limits = StoreLimitsBuilder::new().memory_size(MEMORY_BYTES_MAX).table_elements(TABLE_ELEMENTS_MAX);
-        Self {
-            limits: limits.tables(1).trap_on_grow_failure(true).build(),
-            memory: None,
-            input: Vec::new(),
-            output: Vec::new(),
-            reply: PendingReply::default(),
-            spare_fuel: 0,
-            log_lines: 0,
-        }
-    }
-
     /// Charges for the work of the host.
     pub(crate) fn spend(&mut self, fuel: u64) -> Result<(), &'static str> {
         let left = self.spare_fuel.checked_sub(fuel);

@@ -17,6 +17,8 @@ const NULL_BYTES: usize = 256;
 const RETAINED_BYTES_MAX: usize = 1 << 20;
 
 const OUT_OF_MEMORY: &str = "it needs more memory than a module may use";
+/// The replicas that have the memory run the command to its end, so this one must not go on.
+const OUT_OF_SYSTEM_MEMORY: &str = "the machine has no memory for a module's command";
 
 /// The memory and the globals after `RedisModule_OnLoad`.
 pub(crate) struct Image {
@@ -40,8 +42,8 @@ pub(crate) struct Instance {
 
 impl Instance {
     pub(crate) fn new(program: &Program) -> Result<Self, String> {
-        let mut store = Store::new(program.module.engine(), HostState::new());
-        store.limiter(|state| &mut state.limits);
+        let mut store = Store::new(program.module.engine(), HostState::default());
+        store.limiter(|state| &mut state.limiter);
         let instance = program.linker.instantiate_and_start(&mut store, &program.module);
         let instance = instance.map_err(|error| format!("it cannot be instantiated: {error}"))?;
         let (memory, run) = (instance.get_memory(&store, "memory"), instance.get_func(&store, "cairn_run"));
@@ -153,6 +155,7 @@ impl Instance {
         (state.spare_fuel, state.log_lines) = (*fuel, 0);
         self.store.set_fuel(0).expect("fuel is on");
         let outcome = self.drive(function, parameters, results, host);
+        assert!(!self.store.data().limiter.is_out_of_system_memory, "{OUT_OF_SYSTEM_MEMORY}");
         *fuel = self.store.data().spare_fuel + self.store.get_fuel().expect("fuel is on");
         outcome
     }
@@ -239,8 +242,7 @@ fn failure_of(error: &wasmi::Error) -> Stop {
         Some(TrapCode::StackOverflow) => "its recursion is too deep",
         Some(TrapCode::OutOfFuel) => OUT_OF_FUEL,
         Some(TrapCode::GrowthOperationLimited) => OUT_OF_MEMORY,
-        // The replicas that have the memory run the command to its end, so this one must not go on.
-        Some(TrapCode::OutOfSystemMemory) => panic!("the machine has no memory for a module's command"),
+        Some(TrapCode::OutOfSystemMemory) => panic!("{OUT_OF_SYSTEM_MEMORY}"),
         None => return Stop::Failed(format!("it does not fit the host interface: {error}")),
     })
 }

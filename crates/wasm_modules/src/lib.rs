@@ -18,6 +18,7 @@ mod declarations;
 mod header;
 mod imports;
 mod instance;
+mod limiter;
 mod limits;
 mod module;
 mod modules;

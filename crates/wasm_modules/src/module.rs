@@ -30,6 +30,7 @@ pub struct Module {
     load_log: Vec<(LogLevel, Vec<u8>)>,
     program: Program,
     image: Image,
+    #[expect(clippy::vec_box, reason = "an instance is large, and each command moves one out and back")]
     idle: Mutex<Vec<Box<Instance>>>,
 }
 

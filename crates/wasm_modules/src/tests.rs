@@ -104,6 +104,12 @@ fn memory_its_size_and_globals_are_reset() {
 }
 
 #[test]
+fn memory_grows_by_more_than_one_portion_of_fuel_pays_for() {
+    let module = load(assemble("m.x", "", "(call $item (i32.const 0) (memory.grow (i32.const 1000)))")).unwrap();
+    assert_eq!(run(&module, Protocol::Resp2).0, ":1\r\n");
+}
+
+#[test]
 fn only_resp3_gets_attributes() {
     let items = [(10, -1), (13, 1), (0, 1), (10, 1), (0, 2), (0, 3), (14, 1)];
     let body = items.map(|(kind, number)| format!("(call $item (i32.const {kind}) (i32.const {number}))")).concat();

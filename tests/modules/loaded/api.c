@@ -21,6 +21,7 @@ static void tally_save(RedisModuleIO *io, void *value) {
     RedisModule_SaveDouble(io, tally->sum);
     RedisModule_SaveFloat(io, tally->half);
     RedisModule_SaveString(io, tally->last);
+    RedisModule_SaveLongDouble(io, 0.25);
 }
 
 static void *tally_load(RedisModuleIO *io, int encver) {
@@ -29,7 +30,7 @@ static void *tally_load(RedisModuleIO *io, int encver) {
     tally->sum = RedisModule_LoadDouble(io);
     tally->half = RedisModule_LoadFloat(io);
     tally->last = RedisModule_LoadString(io);
-    return tally;
+    return RedisModule_LoadLongDouble(io) == 0.25 ? tally : NULL;
 }
 
 static double number(RedisModuleString *text) { return strtod(RedisModule_StringPtrLen(text, NULL), NULL); }
@@ -91,6 +92,7 @@ static int on_key(RedisModuleCtx *ctx, RedisModuleKey *key, RedisModuleString **
     if (IS("expire")) return INTEGER(RedisModule_SetAbsExpire(key, at < 0 ? REDISMODULE_NO_EXPIRE : 9000000000000 + at));
     /* Redis crashes if the key is empty. */
     if (IS("expiry")) return INTEGER(RedisModule_KeyType(key) ? RedisModule_GetAbsExpire(key) : 0);
+    if (IS("expire-and-push")) return INTEGER(RedisModule_SetAbsExpire(key, 1) + RedisModule_ListPush(key, 0, text));
     if (IS("set")) return INTEGER(RedisModule_StringSet(key, text));
     if (IS("truncate")) return INTEGER(RedisModule_StringTruncate(key, labs(at)));
     if (IS("dma")) {
@@ -98,16 +100,23 @@ static int on_key(RedisModuleCtx *ctx, RedisModuleKey *key, RedisModuleString **
         if (bytes && length > 0) bytes[labs(at) % length] ^= 1;
         return bytes ? RedisModule_ReplyWithStringBuffer(ctx, bytes, length) : RedisModule_ReplyWithNullArray(ctx);
     }
+    if (IS("show")) return show_tally(ctx, key);
     if (IS("push")) return INTEGER(RedisModule_ListPush(key, at & 1, text));
     if (IS("pop")) return string_or_null(ctx, RedisModule_ListPop(key, at & 1));
     if (IS("lget")) return string_or_null(ctx, RedisModule_ListGet(key, at));
     if (IS("lset")) return INTEGER(RedisModule_ListSet(key, at, text));
-    /* Redis crashes at another index than 0 or -1 if the key is empty. */
+    /* Redis crashes at another index than 0 or -1 if the key is no list. */
+    if (IS("linsert") && RedisModule_KeyType(key) & ~REDISMODULE_KEYTYPE_LIST) return INTEGER(-1);
     if (IS("linsert")) return INTEGER(RedisModule_ListInsert(key, RedisModule_KeyType(key) ? at : -(at & 1), text));
     if (IS("ldelete")) return INTEGER(RedisModule_ListDelete(key, at));
     if (IS("hset")) return INTEGER(RedisModule_HashSet(key, labs(at) % 3 | (at < 0 ? REDISMODULE_HASH_COUNT_ALL : 0), text, argv[1], NULL));
     if (IS("hdel")) return INTEGER(RedisModule_HashSet(key, REDISMODULE_HASH_CFIELDS, RedisModule_StringPtrLen(text, NULL), REDISMODULE_HASH_DELETE, NULL));
     if (IS("hget")) return RedisModule_HashGet(key, 0, text, &found, NULL) ? INTEGER(-1) : string_or_null(ctx, found);
+    if (IS("keep-pointer")) {
+        Tally *tally = RedisModule_ModuleTypeGetValue(key);
+        RedisModule_Call(ctx, "API.ADD", "ss", text, RedisModule_GetKeyNameFromModuleKey(key));
+        return INTEGER(tally->count -= at);
+    }
     if (IS("tally")) return add_to_tally(ctx, key, text);
     return on_sorted_set(ctx, key, argv, at);
 }
@@ -157,11 +166,13 @@ static int call_command(RedisModuleCtx *ctx, RedisModuleString **argv, int argc)
 /* GREET text: converts the text, and uses the other kinds of replies. */
 static int greet_command(RedisModuleCtx *ctx, RedisModuleString **argv, int argc) {
     long long integer = 0;
+    unsigned long long natural = 0;
     double real = 0;
-    RedisModule_ReplyWithSet(ctx, 8);
+    RedisModule_ReplyWithSet(ctx, 9);
     string_or_null(ctx, greeting);
     RedisModule_ReplyWithBool(ctx, RedisModule_StringToLongLong(argv[1], &integer));
     INTEGER(integer);
+    INTEGER(RedisModule_StringToULongLong(argv[1], &natural) ? -1 : natural);
     RedisModule_StringToDouble(argv[1], &real) ? RedisModule_ReplyWithEmptyArray(ctx) : RedisModule_ReplyWithDouble(ctx, real);
     RedisModule_ReplyWithLongDouble(ctx, integer % 100 / 4.0L);
     RedisModule_ReplyWithBigNumber(ctx, "-123456789012345678901234567890", 31);
@@ -176,6 +187,7 @@ int RedisModule_OnLoad(RedisModuleCtx *ctx, RedisModuleString **argv, int argc) 
     tally_type = RedisModule_CreateDataType(ctx, "api-tally", 3, &methods);
     greeting = argc > 1 ? RedisModule_CreateStringFromString(NULL, argv[1]) : NULL;
     return RedisModule_CreateCommand(ctx, "api.key", key_command, "write", 1, 1, 1) |
+           RedisModule_CreateCommand(ctx, "api.read", key_command, "readonly", 1, 1, 1) |
            RedisModule_CreateCommand(ctx, "api.add", add_command, "write deny-oom", 2, -1, 1) |
            RedisModule_CreateCommand(ctx, "api.get", get_command, "readonly fast", 1, 1, 1) |
            RedisModule_CreateCommand(ctx, "api.call", call_command, "", 0, 0, 0) |

@@ -104,6 +104,7 @@ fn the_api_answers_as_in_redis() {
             .iter()
             .for_each(|line| compare(both, line));
     }
+    ["API.KEY list expire-and-push 0 x", "EXISTS list"].iter().for_each(|line| compare(both, line));
     for call in ["HSET hash a b", "HGETALL hash", "SADD set a", "SMEMBERS set", "ZSCORE long m3", "GET none"] {
         compare(both, &format!("API.CALL 3v {call}"));
     }
@@ -119,6 +120,8 @@ fn values_move_between_redis_and_cairn() {
     {
         admin_refuses(&format!("import {source} --into {}", address(bare.port)), "api-tally");
         admin_does(&format!("import {source} --into {}", address(cairn.port)));
+        // Redis has saved the long double as another text, which must not look like a change.
+        assert_eq!(ours.run("API.READ a show 0 0"), theirs.run("API.READ a show 0 0"));
         assert_eq!([ours.run("API.GET a"), ours.run("DEL a b")], [theirs.run("API.GET a"), Value::Integer(2)]);
     }
     let await_count = |client: &mut Client, count: &str| {

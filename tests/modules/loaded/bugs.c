@@ -29,6 +29,7 @@ static int run(ValkeyModuleCtx *ctx, ValkeyModuleString **argv, int argc) {
     if (IS("silent")) return VALKEYMODULE_OK;
     if (IS("twice")) ValkeyModule_ReplyWithNull(ctx);
     if (IS("short")) ValkeyModule_ReplyWithArray(ctx, 2);
+    for (int depth = 0; IS("nested") && depth < 33; depth++) ValkeyModule_ReplyWithArray(ctx, 1);
     if (IS("itself")) ValkeyModule_Call(ctx, "BUGS.RUN", "ss", argv[1], argv[2]);
     if (IS("shutdown")) ValkeyModule_Call(ctx, "SHUTDOWN", "");
     if (IS("local")) ValkeyModule_Call(ctx, "MEMORY", "cs", "USAGE", argv[1]);
@@ -39,7 +40,15 @@ static int run(ValkeyModuleCtx *ctx, ValkeyModuleString **argv, int argc) {
     return ValkeyModule_ReplyWithLongLong(ctx, calls);
 }
 
-int ValkeyModule_OnLoad(ValkeyModuleCtx *ctx) {
-    ValkeyModule_Init(ctx, "bugs", 1, VALKEYMODULE_APIVER_1);
+/* With an argument, the module has that name. With a second one, it declares `commands` or `types` without end. */
+int ValkeyModule_OnLoad(ValkeyModuleCtx *ctx, ValkeyModuleString **argv, int argc) {
+    ValkeyModule_Init(ctx, argc > 0 ? ValkeyModule_StringPtrLen(argv[0], NULL) : "bugs", 1, VALKEYMODULE_APIVER_1);
+    for (int number = 10000; argc > 1; number++) {
+        const char *name = ValkeyModule_StringPtrLen(ValkeyModule_CreateStringPrintf(ctx, "name%d", number), NULL);
+        ValkeyModuleTypeMethods methods = {.rdb_load = (void *)run, .rdb_save = (void *)run};
+        if (*ValkeyModule_StringPtrLen(argv[1], NULL) == 't') ValkeyModule_CreateDataType(ctx, name, 0, &methods);
+        else ValkeyModule_CreateCommand(ctx, name, run, "", 0, 0, 0);
+    }
+    if (argc > 0) return VALKEYMODULE_OK;
     return ValkeyModule_CreateCommand(ctx, "bugs.run", run, "write", 1, 1, 1) | ValkeyModule_CreateCommand(ctx, "bugs.read", run, "readonly", 1, 1, 1);
 }

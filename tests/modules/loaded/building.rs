@@ -15,6 +15,7 @@ fn a_build_names_what_is_missing() {
     ] {
         fs::write(&source, format!("int RedisModule_OnLoad(RedisModuleCtx *ctx) {{ return {statement}; }}")).unwrap();
         admin_refuses(&format!("module build {source}"), why);
+        admin_refuses(&format!("module build {source} -- -w"), why);
     }
     admin_refuses(&format!("module build {source} --clang no-such-clang"), "apt install clang");
     admin_refuses(&format!("module build {source} -o {source}"), "both a source and the output");

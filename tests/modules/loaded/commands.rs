@@ -24,7 +24,7 @@ fn a_module_is_loaded_replaced_and_unloaded() {
     let client = &mut server.client();
     assert_eq!(greeting(client).as_deref(), Some("servus"));
     assert_eq!(client.run("MODULE LIST").elements().pop().unwrap().elements()[3], Value::Integer(2));
-    refuses(client, "MODULE UNLOAD api", "api-tally still has 1 keys");
+    refuses(client, "MODULE UNLOAD api", "still has keys: SCAN with TYPE api-tally finds 1");
     run_all(client, &["SELECT 9"]);
     let Value::Bulk(payload) = client.run("DUMP key") else { panic!("no payload") };
     run_all(client, &["DEL key", "MODULE UNLOAD api"]);
@@ -39,7 +39,7 @@ fn its_commands_are_described_counted_and_run_by_transactions_and_scripts() {
     let server = Server::start(&module.flags());
     let client = &mut server.client();
     assert_eq!(client.run("COMMAND GETKEYS api.add 1 a b").elements(), ["a", "b"].map(Value::bulk));
-    assert_eq!(client.run("COMMAND LIST FILTERBY MODULE api").elements().len(), 5);
+    assert_eq!(client.run("COMMAND LIST FILTERBY MODULE api").elements().len(), 6);
     assert_eq!(client.run("COMMAND INFO api.add").elements()[0].elements()[3..6], [2, -1, 1].map(Value::Integer));
     run_all(
         client,

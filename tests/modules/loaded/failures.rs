@@ -1,12 +1,12 @@
 //! A bug in a module costs one command, and all replicas agree on that.
 
-use super::{Built, refuses, run_all};
+use super::{Built, refuses, run_all, tally};
 use crate::harness::server::answers;
 use crate::harness::trio::Trio;
 use crate::harness::{Server, Value, wait_for};
 
 /// The bugs of `bugs.c`, each with a part of its error.
-const BUGS: [(&str, &str); 16] = [
+const BUGS: [(&str, &str); 17] = [
     ("divide", "divides by zero"),
     ("null", "null pointer"),
     ("pointer", "invalid pointer"),
@@ -19,6 +19,7 @@ const BUGS: [(&str, &str); 16] = [
     ("silent", "does not reply"),
     ("twice", "more than once"),
     ("short", "another length"),
+    ("nested", "32 levels"),
     ("itself", "too deeply"),
     ("shutdown", "cannot call 'shutdown'"),
     ("local", "MEMORY USAGE"),
@@ -52,4 +53,26 @@ fn each_bug_is_undone_on_every_replica() {
     trio.nodes[0].kill();
     trio.nodes[0].relaunch();
     await_digest(&trio.nodes[0]);
+}
+
+#[test]
+fn a_change_through_a_pointer_is_stored_or_fails() {
+    let module = Built::of("api");
+    let server = Server::start(&module.flags());
+    let client = &mut server.client();
+    run_all(client, &["API.ADD 1 key", "API.KEY key keep-pointer 0 1"]);
+    refuses(client, "API.READ key tally 0 1", "readonly");
+    refuses(client, "API.KEY key keep-pointer 1 1", "old pointer");
+    assert_eq!(tally(client, "key"), 2);
+}
+
+#[test]
+fn declarations_and_modules_are_limited() {
+    let module = Built::of("bugs");
+    let server = Server::start(&module.flags());
+    let (client, load) = (&mut server.client(), format!("MODULE LOAD {}", module.path));
+    refuses(client, &format!("{load} greedy commands"), "256 commands");
+    refuses(client, &format!("{load} greedy types"), "64 data types");
+    (1..64).for_each(|number| run_all(client, &[&format!("{load} copy{number}")]));
+    refuses(client, &format!("{load} another"), "64 modules");
 }

@@ -136,7 +136,7 @@ impl Session {
             let reply = self.call_shards(&[b"MODULE-COUNTKEYS", name.as_bytes()], on_all, Effect::None).await;
             if let Value::Integer(count @ 1..) = value_of(&reply)? {
                 return Err(refusal(format!(
-                    "the data type {name} still has {count} keys, which SCAN with TYPE {name} finds"
+                    "the data type {name} still has keys: SCAN with TYPE {name} finds {count}"
                 )));
             }
         }

@@ -98,8 +98,9 @@ fn explain(messages: &str) -> String {
     };
     let is_unknown =
         |line: &&str| ["undeclared", "implicit declaration", "unknown type"].iter().any(|words| line.contains(words));
-    let missing: BTreeSet<&str> =
-        errors().filter(is_unknown).filter_map(|line| line.split('\'').nth(1)).filter(is_of_api).collect();
+    let undeclared = errors().filter(is_unknown).filter_map(|line| line.split('\'').nth(1));
+    let undefined = errors().filter_map(|line| line.split("undefined symbol: ").nth(1));
+    let missing: BTreeSet<&str> = undeclared.chain(undefined).filter(is_of_api).collect();
     if !missing.is_empty() {
         format!("Cairn does not offer {}", Vec::from_iter(missing).join(", "))
     } else if errors().any(|line| MISSING_TOOLS.iter().any(|words| line.contains(words))) {

@@ -181,6 +181,7 @@ pub(crate) struct ScriptRules {
 }
 
 /// What the command of a module changes in the rules of its caller.
+#[derive(Clone, Copy)]
 pub(super) struct CallerState {
     is_read_only: bool,
     database: u8,
