@@ -1,5 +1,6 @@
 //! WATCH: the watched keys of a session, with their state at that moment.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use keyspace::{Context, Keyspace};
@@ -14,6 +15,8 @@ use crate::session::context::CommandContext;
 #[derive(Default)]
 pub(super) struct Watches {
     keys: Vec<Precondition>,
+    /// The database and the name of each key that WATCH has added.
+    names: BTreeSet<(u8, Vec<u8>)>,
     key_bytes: usize,
     /// The replica on which the keys were watched.
     replica: Option<Arc<Replica>>,
@@ -25,7 +28,7 @@ impl Watches {
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        self.key_bytes + size_of_val(&self.keys[..])
+        2 * (self.key_bytes + size_of_val(&self.keys[..]))
     }
 
     /// Adds the keys of a WATCH, with their current state.
@@ -38,7 +41,8 @@ impl Watches {
     ) -> Result<(), &'static str> {
         let (wall_ms, database) = (reading.wall_ms, context.database_byte());
         for key in arguments.iter().skip(1) {
-            if self.keys.iter().any(|watched| watched.database == database && watched.key == key) {
+            let name = (database, key.to_vec());
+            if self.names.contains(&name) {
                 continue;
             }
             if self.keys.len() == WATCHED_MAX || self.key_bytes + key.len() > WATCHED_BYTES_MAX {
@@ -48,6 +52,7 @@ impl Watches {
             let read = Context::of_read(context.database(), keyspace.clock_ms(), wall_ms, 0);
             self.keys.push(Precondition { database, key: key.to_vec(), mark: keyspace.watch_mark(&read, key) });
             self.key_bytes += key.len();
+            self.names.insert(name);
         }
         self.replica.get_or_insert_with(|| Arc::clone(replica));
         Ok(())
@@ -66,6 +71,7 @@ impl Watches {
 
     pub(super) fn clear(&mut self) {
         self.keys.clear();
+        self.names.clear();
         (self.key_bytes, self.replica) = (0, None);
     }
 
