@@ -112,6 +112,7 @@ impl Session {
     ) -> Self {
         let version = node.config.users_version();
         let began_before_loaded = !node.control.is_loaded();
+        let began_before_serving = began_before_loaded || node.persistence.loading.is_on();
         let login = Login::new(&node.config.users(), version, began_before_loaded);
         let seed = node.control.random.next_u64();
         let proxy = ProxyState::new(&node, &client);
@@ -124,7 +125,7 @@ impl Session {
             proxy,
             profile: Profile::default(),
             login,
-            routing: Routing::new(began_before_loaded),
+            routing: Routing::new(began_before_serving),
             multi: MultiState::default(),
             subscriptions,
             tracking: ClientTracking::default(),

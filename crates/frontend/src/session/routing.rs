@@ -44,7 +44,7 @@ pub(crate) struct Routing {
     /// CLIENT CAPA REDIRECT: a replica without a cluster redirects the client to the master.
     accepts_redirects: bool,
     /// The client connected while the node was starting.
-    began_before_loaded: bool,
+    began_before_serving: bool,
     /// When a command of a proxy client first waited for the node to start, by the monotonic clock.
     start_awaited_since_ns: Option<u64>,
     /// The client has sent ASKING, which applies to the next command or transaction.
@@ -62,12 +62,12 @@ pub(crate) struct Routing {
 }
 
 impl Routing {
-    pub(super) fn new(began_before_loaded: bool) -> Self {
-        Self { began_before_loaded, ..Self::default() }
+    pub(super) fn new(began_before_serving: bool) -> Self {
+        Self { began_before_serving, ..Self::default() }
     }
 
-    pub(super) fn began_before_loaded(&self) -> bool {
-        self.began_before_loaded
+    pub(super) fn began_before_serving(&self) -> bool {
+        self.began_before_serving
     }
 
     /// How long the client has waited for the node to start. The first call begins the wait.

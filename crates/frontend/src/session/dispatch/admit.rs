@@ -26,13 +26,13 @@ impl Session {
         reading: &mut ReadAccess<'_>,
         exchange: &Exchange,
     ) -> Result<(), Stop> {
-        if self.routing.began_before_loaded()
+        if self.routing.began_before_serving()
             && waits_for_start(&self.node, &self.client, &mut self.routing, &self.proxy, spec, arguments)
         {
             return Err(Stop::Wait(Next::Start));
         }
         let is_proxy_only = self.node.control.upstream().is_some();
-        if is_proxy_only && self.routing.began_before_loaded() {
+        if is_proxy_only && self.routing.began_before_serving() {
             proxy_only::check_connected(&self.node, spec)?;
             // The users and the number of databases may have arrived since the connection last looked.
             self.context.set_open_databases(self.node.config.current().database_count());

@@ -29,7 +29,8 @@ pub(crate) fn waits_for_start(
 ) -> bool {
     let control = &node.control;
     if proxy.is_proxy_client() {
-        return !control.is_loaded() && (spec.has_keys() || spec.uses_data()) && is_within_proxy_timeout(node, routing);
+        let is_loading = !control.is_loaded() || node.persistence.loading.is_on();
+        return is_loading && (spec.has_keys() || spec.uses_data()) && is_within_proxy_timeout(node, routing);
     }
     if control.cluster().is_none() || client.is_backend() {
         return false;
