@@ -75,6 +75,8 @@ pub enum CommandError {
     NotInteger,
     /// The argument is an integer, and out of range.
     OutOfRange,
+    /// The reply would exceed the limit of `reply_limit.rs`.
+    ReplyTooLarge,
     /// The argument is an integer outside of these bounds.
     NotBetween {
         /// The minimum.
@@ -282,6 +284,7 @@ impl fmt::Display for CommandError {
             }
             Self::ExpireGtAndLt => f.write_str("ERR GT and LT options at the same time are not compatible"),
             Self::UnsupportedOption(option) => write!(f, "ERR Unsupported option {option}"),
+            Self::ReplyTooLarge => f.write_str("ERR the result is larger than 1gb: ask for fewer values at once"),
             Self::InvalidCursor => f.write_str("ERR invalid cursor"),
             Self::DatabaseOutOfRange => f.write_str("ERR DB index is out of range"),
             Self::InvalidDatabaseIndex(which) => write!(f, "ERR invalid {which} DB index"),

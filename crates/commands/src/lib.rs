@@ -66,6 +66,7 @@ mod key_scope;
 mod loaded;
 mod node;
 mod query;
+mod reply_limit;
 mod run;
 mod secrets;
 mod semantics;

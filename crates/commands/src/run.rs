@@ -6,6 +6,7 @@ use resp::{Arguments, Reply};
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult};
+use crate::reply_limit::reply_bytes_max;
 use crate::spec::{Handler, Reader, Spec, Writer};
 
 /// Runs a read command. Writes exactly one reply, which is the error if the command fails.
@@ -15,15 +16,15 @@ pub fn run_read(spec: &Spec, keyspace: &Keyspace, arguments: Arguments<'_>, cont
     let Handler::Read(read) = spec.handler else { unreachable!("{} does not read", spec.name) };
     let mark = reply.mark();
     let at = first_argument(spec, arguments);
-    let result = match read {
+    let result = reply.bounded(reply_bytes_max(context), |reply| match read {
         Reader::Core(read) => read(keyspace, &mut Args::new(arguments, at), context, reply),
         Reader::Module(read) => {
             read(keyspace, &mut module_api::Args::new(arguments, at), context, reply).map_err(CommandError::Module)
         }
         Reader::Query(query) => crate::query::run(query, keyspace, arguments, context, &crate::query::InPlace, reply)
             .map_err(CommandError::Module),
-    };
-    finish(result, mark, reply);
+    });
+    finish(result.unwrap_or(Err(CommandError::ReplyTooLarge)), mark, reply);
 }
 
 /// Runs a read or write command as part of a log entry. All its changes get the same revision. Writes exactly one

@@ -18,6 +18,7 @@
 //! | XINFO STREAM | counts expired idempotent ids | does not count them |
 //! | The counters of a stream | are not propagated | are propagated |
 //! | IDMP state and XNACK | are not propagated | are propagated to Redis 8.8 |
+//! | A reply of more than 1gb, to a write or in a script | is written | is an error, unlike in Redis |
 //! | SORT BY nosort of a set, in a script | keeps the set's order | sorts the set |
 //! | TIME in a script | has whole milliseconds | has microseconds, and is later for each script |
 //! | PUBLISH in a script | replies 0 | counts the leader's subscribers |
@@ -37,7 +38,7 @@ use crate::table::{lookup, resolve_with};
 /// A function that decides from the arguments whether a call depends on the semantics version.
 type Test = fn(Arguments<'_>) -> bool;
 
-const DIFFERENT: [(&str, Test); 21] = [
+const DIFFERENT: [(&str, Test); 23] = [
     ("XADD", has_stream_option),
     ("XTRIM", has_stream_option),
     ("XDELEX", |_| true),
@@ -53,6 +54,8 @@ const DIFFERENT: [(&str, Test); 21] = [
     ("XIDMPRECORD", |_| true),
     ("TRIMSLOTS", |_| true),
     ("DUMP", |_| true),
+    ("SORT", |_| true),
+    ("HGETEX", |_| true),
     ("RESTORE", has_newer_payload),
     ("RESTORE-ASKING", has_newer_payload),
     ("ZUNION", has_count),

@@ -41,6 +41,10 @@ pub struct Reply {
     buffer: Vec<u8>,
     protocol: Protocol,
     discard: bool,
+    /// The length that the buffer may reach inside of [`Self::bounded`].
+    length_max: usize,
+    /// Where the reply to the running transaction begins.
+    transaction_start: Option<Mark>,
 }
 
 /// A position in a [`Reply`] to which it can be rolled back.
@@ -75,12 +79,12 @@ impl Reply {
 
     /// Creates an encoder that appends to `buffer`. [`Reply::into_bytes`] returns the buffer.
     pub const fn over(buffer: Vec<u8>, protocol: Protocol) -> Self {
-        Self { buffer, protocol, discard: false }
+        Self { buffer, protocol, discard: false, length_max: usize::MAX, transaction_start: None }
     }
 
     /// Creates an encoder that discards everything, for commands whose replies nobody needs.
     pub const fn discarding(protocol: Protocol) -> Self {
-        Self { buffer: Vec::new(), protocol, discard: true }
+        Self { buffer: Vec::new(), protocol, discard: true, length_max: usize::MAX, transaction_start: None }
     }
 
     /// The protocol that the encoder writes.
@@ -155,6 +159,34 @@ impl Reply {
         self.buffer.get(mark.0..).unwrap_or_default()
     }
 
+    /// Calls `write`, which appends one reply. If its bulk strings take the reply past `bytes_max`, nothing is appended and
+    /// the result is `None`. The buffer stops growing at that point.
+    #[inline]
+    pub fn bounded<T>(&mut self, bytes_max: usize, write: impl FnOnce(&mut Self) -> T) -> Option<T> {
+        let (mark, discard) = (self.mark(), self.discard);
+        self.length_max = self.transaction_start.unwrap_or(mark).0.saturating_add(bytes_max);
+        let result = write(self);
+        self.length_max = usize::MAX;
+        if self.discard == discard {
+            return Some(result);
+        }
+        self.discard = discard;
+        self.rollback(mark);
+        None
+    }
+
+    /// Makes [`Self::bounded`] count from this mark, so that the replies of a transaction share one bound.
+    pub const fn set_transaction_start(&mut self, start: Option<Mark>) {
+        self.transaction_start = start;
+    }
+
+    /// Whether a bulk string of this length is written.
+    #[inline]
+    const fn accepts(&mut self, bytes: usize) -> bool {
+        self.discard |= self.buffer.len() + bytes > self.length_max;
+        !self.discard
+    }
+
     /// Appends bytes that are already encoded replies.
     pub fn raw(&mut self, replies: &[u8]) {
         if !self.discard {
@@ -198,15 +230,16 @@ impl Reply {
     /// Writes a bulk string, which may hold any bytes.
     #[inline]
     pub fn bulk(&mut self, bytes: impl AsRef<[u8]>) {
-        if !self.discard {
+        if self.accepts(bytes.as_ref().len()) {
             push_bulk(&mut self.buffer, bytes.as_ref());
         }
     }
 
     /// Writes the concatenation of `parts` as one bulk string.
     pub fn bulk_parts<'a>(&mut self, parts: impl Iterator<Item = &'a [u8]> + Clone) {
-        if !self.discard {
-            push_line(&mut self.buffer, b'$', false, parts.clone().map(|part| part.len() as u64).sum());
+        let length = parts.clone().map(<[u8]>::len).sum();
+        if self.accepts(length) {
+            push_line(&mut self.buffer, b'$', false, length as u64);
             parts.for_each(|part| self.buffer.extend_from_slice(part));
             self.buffer.extend_from_slice(b"\r\n");
         }

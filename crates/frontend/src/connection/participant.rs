@@ -162,6 +162,9 @@ impl Connection {
                 return Err(Failure::Error(TOO_MANY_BYTES));
             }
             workspace.run(operation, (spec, arguments), &mut replies);
+            if replies.len() > shard::COMMAND_BYTES_MAX {
+                return Err(Failure::Error(TOO_MANY_BYTES));
+            }
         }
         let (time_ms, needs_entry) = (workspace.time_ms(), workspace.needs_entry());
         let state =

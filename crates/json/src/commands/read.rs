@@ -109,6 +109,9 @@ pub(super) fn get_several(keyspace: &Keyspace, args: &mut Args<'_>, context: &Co
     let selectors = path.parse()?;
     reply.array(keys.len());
     for key in keys {
+        if reply.is_discarding() {
+            break;
+        }
         // As with MGET, a key of another type counts as missing.
         let Ok(Some(root)) = root(keyspace, context, key) else {
             reply.null();

@@ -153,7 +153,9 @@ fn run_untagged<C: Clock>(
                 )? && (position.header.version < REQUESTS_FORMAT || preconditions.iter().all(is_served));
             if served && preconditions.iter().all(|condition| holds(&turn.data, condition)) {
                 reply.array(commands as usize);
+                reply.set_transaction_start(Some(mark));
                 run_transaction(turn, reader, position, commands, reply)?;
+                reply.set_transaction_start(None);
             } else {
                 if served {
                     reply.null_array()

@@ -24,6 +24,7 @@ const NOT_PRECEDENCE: u8 = 6;
 struct Parser<'a> {
     rest: &'a [u8],
     filter: Filter<'a>,
+    is_too_deep: bool,
 }
 
 impl<'a> Filter<'a> {
@@ -31,9 +32,13 @@ impl<'a> Filter<'a> {
         if text.len() > TEXT_BYTES_MAX {
             return Err("ERR a FILTER expression has at most 64 KiB".into());
         }
-        let mut parser = Parser { rest: text, filter: Self { steps: Vec::new(), names: Vec::new() } };
+        let mut parser =
+            Parser { rest: text, filter: Self { steps: Vec::new(), names: Vec::new() }, is_too_deep: false };
         if parser.expression(0, 0).is_some() && parser.rest.trim_ascii_start().is_empty() {
             return Ok(parser.filter);
+        }
+        if parser.is_too_deep {
+            return Err("ERR a FILTER expression has at most 99 levels of nesting".into());
         }
         let near = Some(parser.rest.trim_ascii_start()).filter(|rest| !rest.is_empty()).unwrap_or(text);
         Err(Error::err(format!("syntax error in FILTER expression near: {:.200}", String::from_utf8_lossy(near))))
@@ -43,7 +48,8 @@ impl<'a> Filter<'a> {
 impl<'a> Parser<'a> {
     /// Takes operands, and the operators between them that have at least this precedence.
     fn expression(&mut self, precedence_min: u8, depth: usize) -> Option<()> {
-        (depth < DEPTH_MAX).then_some(())?;
+        self.is_too_deep |= depth >= DEPTH_MAX;
+        (!self.is_too_deep).then_some(())?;
         self.operand(depth)?;
         loop {
             let next = OPERATORS.iter().find(|(text, ..)| self.rest.trim_ascii_start().starts_with(text.as_bytes()));

@@ -8,6 +8,7 @@ use super::value_or_null;
 use crate::args::Args;
 use crate::data::keys::expiry_time::Unit;
 use crate::error::{CommandError, CommandResult};
+use crate::reply_limit::ReplyBudget;
 
 /// The options before FIELDS.
 #[derive(Default)]
@@ -120,6 +121,10 @@ pub(super) fn hgetex(
     let mut hash = keyspace.edit_or_miss::<HashValue>(context, key)?;
     // Redis parses the expiry time only if the key holds a hash or is absent.
     let expiry = options.expiry(context, "hgetex")?;
+    let mut budget = ReplyBudget::new(context);
+    for value in fields.clone().filter_map(|field| hash.as_ref()?.live(context).get(field)) {
+        budget.spend(value.len())?;
+    }
     reply.array(fields.clone().count());
     for field in fields {
         value_or_null(hash.as_ref().map(|hash| hash.live(context)), field, reply);

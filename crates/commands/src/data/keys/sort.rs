@@ -20,6 +20,7 @@ use resp::{Arguments, Reply};
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult, KeyError};
+use crate::reply_limit::ReplyBudget;
 use crate::sort_pattern::key_of_pattern;
 use crate::spec::KeyPositions;
 
@@ -95,7 +96,13 @@ pub(super) fn sort(
     let list = context.reading(|| {
         let elements = sorted(keyspace, context, key, &options)?;
         let outputs = elements.iter().flat_map(|element| outputs(keyspace, context, element, &options.get));
-        Ok::<_, CommandError>(ListValue::collect(outputs.map(Option::unwrap_or_default), keyspace.settings()))
+        let (mut budget, mut fits) = (ReplyBudget::new(context), Ok(()));
+        let outputs = outputs.map(Option::unwrap_or_default).take_while(|text| {
+            fits = budget.spend(text.len());
+            fits.is_ok()
+        });
+        let list = ListValue::collect(outputs, keyspace.settings());
+        fits.map(|()| list)
     })?;
     reply.count(list.len());
     keyspace.store(context, destination, Value::of(list), "sortstore");
@@ -111,8 +118,10 @@ fn show(
 ) -> CommandResult {
     let elements = sorted(keyspace, context, key, options)?;
     reply.array(elements.len() * options.get.len().max(1));
+    let mut budget = ReplyBudget::new(context);
     for element in &elements {
         for output in outputs(keyspace, context, element, &options.get) {
+            budget.spend(output.as_ref().map_or(0, |text| text.len()))?;
             match output {
                 Some(text) => reply.bulk(&text),
                 None => reply.null(),
@@ -176,7 +185,7 @@ fn sorted<'a>(
     }
     let elements = elements(keyspace, context, (key, value_type), |count| 0..count)?;
     let by = if is_forced { None } else { options.by };
-    let mut weighed = Vec::with_capacity(elements.len());
+    let (mut weighed, mut budget) = (Vec::with_capacity(elements.len()), ReplyBudget::new(context));
     for element in elements {
         let weight = match by {
             Some(pattern) => look_up(keyspace, context, pattern, &element),
@@ -184,6 +193,9 @@ fn sorted<'a>(
             None => Some(element.clone()),
         };
         let is_text = options.is_alphabetic || is_forced;
+        if let (true, Some(Cow::Owned(copy))) = (is_text, &weight) {
+            budget.spend(copy.len())?;
+        }
         weighed.push((if is_text { Weight::Text(weight) } else { Weight::number(weight, context)? }, element));
     }
     weighed.sort_by(|left, right| {

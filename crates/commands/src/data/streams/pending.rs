@@ -10,6 +10,7 @@ use super::release::FATAL_DELIVERY_COUNT;
 use super::{no_key_or_group, now, shown, wall};
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult, StreamError};
+use crate::reply_limit::ReplyBudget;
 
 /// Limits of XAUTOCLAIM: the default COUNT, the maximum COUNT, and how many pending entries are scanned for each entry
 /// to claim.
@@ -243,6 +244,10 @@ pub(super) fn xclaim(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, r
     }
     let last_id = take_claim_options(&mut claim, args)?;
     let Some(stream) = &mut stream else { return Ok(()) };
+    let mut budget = ReplyBudget::new(context);
+    for entry in ids.iter().filter(|_| !claim.only_ids).filter_map(|id| stream.get(*id)) {
+        entry.fields().try_for_each(|(field, value)| budget.spend(field.len() + value.len()))?;
+    }
     stream.change_group(group, |group| group.last_id = group.last_id.max(last_id));
     touch_consumer(stream, group, consumer, claim.now_ms);
     let array = reply.array_deferred();

@@ -9,7 +9,7 @@ use super::attempt::Attempt;
 use super::command::{Command, each_command, encode};
 use super::script::{self, Scripts};
 use super::strategy::{execute_on_data, only_shard};
-use super::{Stop, Work, streams};
+use super::{Stop, TOO_MANY_BYTES, Work, streams};
 
 /// An attempt, with what its scripts need.
 pub(super) struct Executor<'t, 'a> {
@@ -46,6 +46,7 @@ impl Executor<'_, '_> {
     /// Runs the commands from MULTI to EXEC. Consecutive commands that each stay on one shard are sent together.
     async fn run_multi(&mut self, raw: Bytes, mut template: Operation) -> Result<Bytes, Stop> {
         let (mut replies, mut pending, mut ranges) = (Vec::new(), Vec::new(), ArgumentRanges::default());
+        let mut reply_bytes = 0;
         for raw in each_command(raw) {
             let operation = Operation { raw, ..template.clone() };
             let arguments = parse_stored(&operation.raw, &mut ranges).expect("just parsed");
@@ -64,8 +65,13 @@ impl Executor<'_, '_> {
                 self.attempt.adds_data |= spec.flags.contains(Flags::DENYOOM);
                 pending.push((shard, operation));
             } else {
+                let counted = replies.len();
                 replies.extend(self.attempt.run(std::mem::take(&mut pending)).await?);
                 replies.push(self.execute(&operation).await?);
+                reply_bytes += replies[counted..].iter().map(Bytes::len).sum::<usize>();
+                if reply_bytes > shard::COMMAND_BYTES_MAX {
+                    return Err(Stop::refused(TOO_MANY_BYTES));
+                }
             }
         }
         replies.extend(self.attempt.run(pending).await?);

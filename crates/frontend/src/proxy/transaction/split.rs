@@ -7,10 +7,10 @@ use commands::Keys;
 use shard::Operation;
 use topology::ShardId;
 
-use super::Stop;
 use super::attempt::Attempt;
 use super::command::{Command, encode, is_error};
 use super::sender::count_of;
+use super::{BYTES_MAX, Stop, TOO_MANY_BYTES};
 use crate::proxy::merge::Merge;
 
 /// The positions of some keys of a command, and the shard that has them.
@@ -57,6 +57,7 @@ pub(super) async fn run_on_each_shard(attempt: &mut Attempt<'_, '_>, command: Co
     let indexes = |(_, positions): &Share| positions.iter().map(|position| (position - 1) / step).collect();
     let merge = match command.spec.name {
         "MSET" if command.arguments.len().is_multiple_of(2) => return Ok(command.reply_without_keys(attempt)),
+        "MSET" if command.operation.raw.len() > BYTES_MAX => return Err(Stop::refused(TOO_MANY_BYTES)),
         "MSET" => Merge::Last,
         "JSON.MGET" if is_error(&command.reply_without_keys(attempt)) => return Ok(command.reply_without_keys(attempt)),
         "TS.MADD" if command.arguments.len() % 3 != 1 => return Ok(command.reply_without_keys(attempt)),

@@ -1,0 +1,112 @@
+//! Sends input just past the limits that the manual states, to servers with capped memory.
+//!
+//! Each paragraph of a script gets a new server. Its lines are:
+//!
+//! ```text
+//! # a comment
+//! COMMAND                  must succeed
+//! COMMAND => text          must fail with this text, and change no data
+//! ```
+//!
+//! `«3 a§ »` stands for `a0 a1 a2 `. Spaces separate arguments, and `·` is a tab inside of one. `¶` separates the
+//! commands of a pipeline, of which only the last may fail.
+
+use std::fs;
+
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
+
+use crate::harness::nodes::{FREE_PORT, Nodes};
+use crate::harness::{Client, Server, Value, wire};
+
+const GIB: u64 = 1 << 30;
+
+/// Expands the repetitions in a line, the inner ones first.
+fn expand(line: &str) -> String {
+    let Some((before, rest)) = line.rsplit_once('«') else { return line.to_owned() };
+    let (repetition, after) = rest.split_once('»').expect("a repetition ends");
+    let (count, text) = repetition.split_once(' ').expect("a repetition has a count");
+    let count: usize = count.parse().expect("a count is a number");
+    let repeated = match text.contains('§') {
+        true => (0..count).map(|number| text.replace('§', &number.to_string())).collect(),
+        false => text.repeat(count),
+    };
+    expand(&[before, &repeated, after].concat())
+}
+
+/// The first error in a reply, which may be that of a transaction.
+fn error_in(reply: &Value) -> Option<String> {
+    match reply {
+        Value::Array(elements) => elements.iter().find_map(error_in),
+        _ => reply.is_error("").then(|| reply.text().chars().take(300).collect()),
+    }
+}
+
+/// Sends the commands of a line. Returns the error of the last one.
+fn send(client: &mut Client, line: &str) -> Option<String> {
+    let expanded = expand(&line.replace('·', "\t"));
+    let commands: Vec<&str> = expanded.split('¶').filter(|command| !command.is_empty()).collect();
+    for command in &commands {
+        let words: Vec<&[u8]> = command.split(' ').filter(|word| !word.is_empty()).map(str::as_bytes).collect();
+        client.send(&wire::encode(&words)).expect(line);
+    }
+    commands.iter().fold(None, |earlier, _| {
+        assert_eq!(earlier, None, "{line}");
+        error_in(&client.reply().expect(line))
+    })
+}
+
+fn cap_memory(server: &mut Server, bytes: u64) {
+    let id = i32::try_from(server.process().id()).ok().and_then(Pid::from_raw).expect("ids are positive");
+    prlimit(Some(id), Resource::Data, Rlimit { current: Some(bytes), maximum: Some(bytes) }).expect("it is our child");
+}
+
+/// Runs a paragraph on a port of these servers.
+fn run_paragraph(paragraph: &str, servers: &[Server], port: u16) {
+    let digests = || servers.iter().map(|server| server.client().run("DEBUG DIGEST")).collect::<Vec<_>>();
+    for line in paragraph.lines().filter(|line| !line.starts_with('#')) {
+        let client = &mut Client::connect(port);
+        let Some((commands, expected)) = line.rsplit_once(" => ") else {
+            assert_eq!(send(client, line), None, "{line}");
+            continue;
+        };
+        let (before, error) = (digests(), send(client, commands));
+        assert!(error.as_ref().is_some_and(|error| error.contains(expected)), "{line}: {error:?}");
+        assert_eq!(before, digests(), "{line}");
+    }
+}
+
+fn read_script(name: &str) -> String {
+    fs::read_to_string(format!("{}/tests/operations/limits/{name}.txt", env!("CARGO_MANIFEST_DIR"))).expect(name)
+}
+
+fn run_script(name: &str, cap_bytes: u64) {
+    for paragraph in read_script(name).split("\n\n") {
+        let mut server = Server::start(&["--enable-debug-command", "yes", "--enable-module-command", "yes"]);
+        cap_memory(&mut server, cap_bytes);
+        run_paragraph(paragraph, std::slice::from_ref(&server), server.port);
+    }
+}
+
+#[test]
+fn counts_and_lengths() {
+    run_script("counts", GIB);
+}
+
+#[test]
+fn replies_that_repeat_a_value() {
+    run_script("replies", 6 * GIB);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn large_sizes() {
+    run_script("sizes", 6 * GIB);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn transactions_across_shards() {
+    let mut cluster = Nodes::create_with(3, 0, &["enable-debug-command yes", &format!("proxy-port {FREE_PORT}")]);
+    cluster.list.iter_mut().for_each(|node| cap_memory(node, 6 * GIB));
+    run_paragraph(&read_script("across_shards"), &cluster.list, cluster.proxy_port(0));
+}
