@@ -52,8 +52,8 @@ pub async fn run(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: Dy
 /// Periodically asks the other nodes which formats they can read. Also asks the nodes that had outdated ACL users
 /// whether they have caught up.
 async fn poll_formats_and_users(node: Arc<ControlPlane>, log_store: DynLogStore) {
-    loop {
-        let pause = negotiation::poll(&node, &log_store).await;
+    for round in 0..usize::MAX {
+        let pause = negotiation::poll(&node, &log_store, round).await;
         users::recheck(&node).await;
         tokio::time::sleep(node.until_next(pause)).await;
     }

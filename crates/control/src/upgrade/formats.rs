@@ -121,6 +121,11 @@ impl FormatAgreement {
         self.others.lock().contains_key(&node)
     }
 
+    /// Whether a node has answered that it reads the formats of this binary, and does not hold them back.
+    pub(crate) fn is_level_with(&self, node: NodeId) -> bool {
+        self.others.lock().get(&node) == Some(&NodeFormats { reads: self.local, holds: false })
+    }
+
     /// Replaces the nodes that are cut off from this group. Returns those that are newly known to be outdated.
     pub(crate) fn set_cut_off(&self, group: GroupId, nodes: &BTreeSet<NodeId>) -> Vec<NodeId> {
         self.cut_off.set(group, nodes);

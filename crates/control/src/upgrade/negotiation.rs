@@ -25,6 +25,10 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 /// The pause between two rounds while some replica on this node is not open yet.
 const ASK_WHILE_OPENING_EVERY: Duration = Duration::from_millis(100);
 
+/// How many nodes a round asks in turn, besides those that it must ask. So the cost of a node does not grow with the
+/// cluster. These requests also carry the samples for `clock/skew.rs`.
+const ASKED_IN_TURN: usize = 8;
+
 /// This node's answer to a request for its formats.
 pub(crate) fn local_formats(node: &ControlPlane) -> NodeFormats {
     NodeFormats { reads: node.formats.local(), holds: node.config.current().hold_formats }
@@ -37,10 +41,10 @@ impl ControlPlane {
     }
 }
 
-/// Polls the other nodes once, and updates the formats that the groups and the log store may write. Returns the pause
+/// Runs one round of requests, and updates the formats that the groups and the log store may write. Returns the pause
 /// before the next round.
-pub(crate) async fn poll(node: &ControlPlane, log_store: &DynLogStore) -> Duration {
-    ask_now(node).await;
+pub(crate) async fn poll(node: &ControlPlane, log_store: &DynLogStore, round: usize) -> Duration {
+    ask_and_record(node, &nodes_of_round(node, round)).await;
     // Update followers too, so that a new leader knows at once which formats it may write.
     let is_open = node.replicas().iter().all(|replica| agree(node, replica));
     agree_on_topology(node);
@@ -48,6 +52,23 @@ pub(crate) async fn poll(node: &ControlPlane, log_store: &DynLogStore) -> Durati
         log_store.allow_newest_format();
     }
     if is_open { ASK_EVERY } else { ASK_WHILE_OPENING_EVERY }
+}
+
+/// The nodes that a round asks: those to which this node may send entries, those that are amid an upgrade, and a few others.
+fn nodes_of_round(node: &ControlPlane, round: usize) -> Vec<PeerAddress> {
+    let mut others = node.other_nodes();
+    if others.len() <= ASKED_IN_TURN || node.cluster.as_ref().and_then(Cluster::meta).is_none_or(|meta| meta.leads()) {
+        return others;
+    }
+    // Each node begins after its own id, which spreads the requests over all nodes.
+    let first = (others.partition_point(|other| other.node < node.id()) + round * ASKED_IN_TURN) % others.len();
+    others.rotate_left(first);
+    let members: BTreeSet<NodeId> =
+        node.replicas().iter().flat_map(|replica| other_members(node, &replica.status())).collect();
+    let is_needed = |other: &PeerAddress| members.contains(&other.node) || !node.formats.is_level_with(other.node);
+    let rest = others.split_off(ASKED_IN_TURN);
+    others.extend(rest.into_iter().filter(is_needed));
+    others
 }
 
 /// Whether this node will not go back to 0.2: all nodes run a later version, and none has `hold-formats` set.
@@ -76,8 +97,12 @@ fn formats_in(answer: Option<Answer>) -> Option<NodeFormats> {
 
 /// Asks all other nodes for their formats now, without waiting for the next periodic round.
 pub(crate) async fn ask_now(node: &ControlPlane) {
-    let (others, Some(transport)) = (node.other_nodes(), node.transport()) else { return };
-    let answers = ask_each(transport, &others, &Request::Formats, ANSWER_WITHIN).await;
+    ask_and_record(node, &node.other_nodes()).await;
+}
+
+async fn ask_and_record(node: &ControlPlane, others: &[PeerAddress]) {
+    let Some(transport) = node.transport() else { return };
+    let answers = ask_each(transport, others, &Request::Formats, ANSWER_WITHIN).await;
     others.iter().zip(answers).for_each(|(other, answer)| record(node, other.node, answer));
 }
 
