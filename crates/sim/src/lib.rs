@@ -18,6 +18,7 @@
 //! nodes and migrates slots, and clients follow redirections. Cluster runs also check the state of the nodes, for
 //! example that no slot is served by two shards. In either kind of run, the clients may use the proxy port (`proxy`).
 //! `recovery` has runs of its own, because a recovery may lose acknowledged writes.
+//! `large` takes a cluster of any size through a fixed series of changes, and measures them.
 //!
 //! Limits: there is only one thread, so races inside a node are not found. Sockets, sled, gRPC and the operating system
 //! are tested elsewhere. README.md says more.
@@ -30,6 +31,7 @@ mod durability;
 mod host;
 mod host_fault;
 mod hosts;
+mod large;
 mod mode;
 mod net;
 mod oracle;

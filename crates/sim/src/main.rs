@@ -5,8 +5,8 @@
 //! cargo run -p sim -- [MODE] --seeds N [--from S]
 //! ```
 //!
-//! MODE is `--cluster`, `--moves`, `--relaxed`, `--waiting`, `--scripts`, `--memory`, `--proxy`, `--transactions`
-//! or `--recovery`.
+//! MODE is `--cluster`, `--moves`, `--relaxed`, `--waiting`, `--scripts`, `--memory`, `--proxy`, `--transactions`,
+//! `--recovery` or `--nodes N`.
 
 #![expect(clippy::print_stdout, reason = "a command line talks on standard output")]
 
@@ -46,6 +46,9 @@ struct Options {
     /// Mode: the recovery from a lost majority
     #[arg(long, group = "mode")]
     recovery: bool,
+    /// Mode: a cluster of this many nodes, with measurements
+    #[arg(long, value_name = "N", group = "mode", value_parser = clap::value_parser!(u8).range(6..=240))]
+    nodes: Option<u8>,
     /// Run this seed, and print every event
     #[arg(long, value_name = "S", group = "which")]
     seed: Option<u64>,
@@ -70,7 +73,11 @@ impl Options {
             (self.transactions, Mode::Transactions),
             (self.recovery, Mode::Recovery),
         ];
-        flags.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Shard)
+        flags
+            .into_iter()
+            .find_map(|(is_set, mode)| is_set.then_some(mode))
+            .or_else(|| self.nodes.map(Mode::Large))
+            .unwrap_or(Mode::Shard)
     }
 }
 
@@ -93,6 +100,7 @@ fn many(mode: Mode, from: u64, count: u64) -> ExitCode {
     let mut completed_count = 0;
     for seed in from..from.saturating_add(count) {
         let report = sim::run(mode, seed, None);
+        print!("{}", report.figures);
         completed_count += report.completed_count;
         if report.failure.is_some() {
             return show(&report);

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use crate::run::{RunOutcome, Scenario as _, in_virtual_time};
 use crate::seed::Seed;
 use crate::trace::{Show, Trace};
-use crate::{cluster, recovery, shard};
+use crate::{cluster, large, recovery, shard};
 
 /// What is simulated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +32,8 @@ pub enum Mode {
     Transactions,
     /// A cluster that loses a majority for good, and is recovered by its operator.
     Recovery,
+    /// A cluster of this many nodes, which loses a master and a zone, and then grows.
+    Large(u8),
 }
 
 /// The result of a run.
@@ -41,6 +43,8 @@ pub struct Report {
     pub seed: u64,
     /// The planned faults, one per line.
     pub plan: String,
+    /// What the run has measured, as lines.
+    pub figures: String,
     /// How many operations clients got replies to.
     pub completed_count: usize,
     /// The hash of everything that happened. The same seed gives the same hash.
@@ -72,13 +76,17 @@ pub fn run(mode: Mode, seed: u64, show: Option<Show>) -> Report {
         Mode::Proxy if seed.is_multiple_of(2) => of_shard(shard::Plan::draw_proxied(root)),
         Mode::Proxy => of_cluster(cluster::Plan::draw_proxied(root)),
         Mode::Transactions => of_cluster(cluster::Plan::draw_transactions(root)),
+        Mode::Large(nodes) => {
+            let start: RunStarter = Box::new(move |trace| Box::pin(large::Run::new(root, nodes.into(), trace).all()));
+            (format!("{nodes} nodes"), start)
+        }
         Mode::Recovery => {
             let plan = recovery::Plan::draw(root);
             let start: RunStarter = Box::new(move |trace| Box::pin(recovery::Run::new(root, plan, trace).all()));
             (format!("{plan:?}"), start)
         }
     };
-    let mut report = Report { seed, plan, completed_count: 0, trace: 0, failure: None };
+    let mut report = Report { seed, plan, figures: String::new(), completed_count: 0, trace: 0, failure: None };
     let ran = catch_unwind(AssertUnwindSafe(|| simulate(root, show, ready, &mut report)));
     report.failure = match ran {
         Ok(Ok(())) => None,
@@ -94,5 +102,6 @@ fn simulate(seed: Seed, show: Option<Show>, ready: RunStarter, report: &mut Repo
         (ready(trace.clone()).await, trace.hash())
     })?;
     (report.completed_count, report.trace) = (ended.completed_count, trace);
+    report.figures = ended.figures;
     ended.result
 }

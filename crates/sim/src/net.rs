@@ -83,6 +83,7 @@ struct Inner {
     incarnations: Vec<u64>,
     in_flight: BTreeMap<(Instant, u64), Message>,
     sent: u64,
+    sent_bytes: usize,
     last_arrival: BTreeMap<(usize, usize, Class), Instant>,
 }
 
@@ -128,6 +129,7 @@ impl Net {
             incarnations: vec![0; hosts],
             in_flight: BTreeMap::new(),
             sent: 0,
+            sent_bytes: 0,
             last_arrival: BTreeMap::new(),
         };
         Self(Arc::new(Shared { inner: Mutex::new(inner), queued: Notify::new(), trace }))
@@ -196,6 +198,12 @@ impl Net {
         inner.cut.clear();
         inner.proxy_faults.clear();
         inner.silenced.clear();
+    }
+
+    /// How many requests and answers were sent so far, and their bytes.
+    pub(crate) fn traffic(&self) -> (u64, usize) {
+        let inner = self.0.inner.lock();
+        (inner.sent, inner.sent_bytes)
     }
 
     /// Turns off the random loss of messages.
@@ -286,6 +294,10 @@ impl Net {
 impl Inner {
     fn enqueue(&mut self, at: Instant, message: Message) {
         self.sent += 1;
+        self.sent_bytes += match &message {
+            Message::Request { arrived, .. } => arrived.message.len(),
+            Message::Answer { answer, .. } => answer.len(),
+        };
         self.in_flight.insert((at, self.sent), message);
     }
 

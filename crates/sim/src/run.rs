@@ -33,6 +33,8 @@ pub(crate) struct RunOutcome {
     pub(crate) completed_count: usize,
     /// Why the run failed, if it did.
     pub(crate) result: Result<(), String>,
+    /// What the run has measured, as lines.
+    pub(crate) figures: String,
 }
 
 /// The state that every kind of simulation run has: the hosts, and the oracle with what the clients saw.
@@ -77,6 +79,11 @@ pub(crate) trait Scenario: Sized {
         self.harness().oracle.borrow().completed_count()
     }
 
+    /// What the run has measured, as lines.
+    fn figures(&self) -> String {
+        String::new()
+    }
+
     /// Runs all phases of the simulation. Every host is already on when this is called.
     ///
     /// # Errors
@@ -94,7 +101,7 @@ pub(crate) trait Scenario: Sized {
             self.harness().oracle.borrow().verify()
         };
         let result = lived.await.map_err(|why| format!("{why}\n{}", self.describe()));
-        RunOutcome { completed_count: self.completed_count(), result }
+        RunOutcome { completed_count: self.completed_count(), result, figures: self.figures() }
     }
 }
 

@@ -112,6 +112,13 @@ fn a_cluster_is_recovered() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn a_large_cluster_survives_the_loss_of_a_zone_and_grows() {
+    let report = sim::run(Mode::Large(30), 0, None);
+    assert_eq!(report.failure, None, "{}", report.figures);
+}
+
+#[test]
 fn a_cluster_holds() {
     hold_within(Mode::Cluster, 0..2, 0..100);
 }

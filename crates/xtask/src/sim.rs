@@ -35,6 +35,7 @@ const OPTIMISED_FROM: u64 = 100;
 pub(crate) fn command() -> clap_builder::Command {
     let modes = MODES.map(|(name, help)| Arg::new(name).long(name).help(help).action(ArgAction::SetTrue).group("mode"));
     clap_builder::Command::new("sim").about("Run simulated nodes; without a mode, one shard").args(modes).args([
+        arg!(--nodes <N> "A cluster of this many nodes, with measurements").group("mode"),
         arg!(--seed <S> "One run, with its trace")
             .value_parser(value_parser!(u64))
             .conflicts_with_all(["seeds", "from"]),
@@ -52,13 +53,14 @@ pub(crate) fn sim(tree: &Tree, options: &ArgMatches) -> Outcome {
     }
     let modes = MODES.iter().filter(|(name, _)| options.get_flag(name));
     let mut arguments: Vec<String> = modes.map(|(name, _)| format!("--{name}")).collect();
+    arguments.extend(options.get_one::<String>("nodes").map(|nodes| format!("--nodes={nodes}")));
     let (count, from): (u64, u64) = (value(options, "seeds"), value(options, "from"));
     match options.get_one::<u64>("seed") {
         Some(seed) => arguments.push(format!("--seed={seed}")),
         None => arguments.extend([format!("--seeds={count}"), format!("--from={from}")]),
     }
     let mut stages = Stages::new();
-    let mut run = if count >= OPTIMISED_FROM {
+    let mut run = if count >= OPTIMISED_FROM || options.contains_id("nodes") {
         stages.step("build", || expect_success(&mut optimised_build(tree)?))?;
         Command::new(tree.target().join("debug/sim"))
     } else {
