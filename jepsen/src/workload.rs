@@ -84,6 +84,11 @@ pub(crate) trait Workload: Sync {
         true
     }
 
+    /// Whether a read of several keys must see them at one moment of real time.
+    fn orders_across_keys(&self) -> bool {
+        false
+    }
+
     /// One turn of a client on keys with this hash tag: an operation, or a few that belong together. The client records
     /// them.
     fn turn(&self, client: &mut Client, tag: &str);

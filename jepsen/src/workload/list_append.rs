@@ -17,6 +17,10 @@ impl Workload for ListAppend {
         "list-append"
     }
 
+    fn orders_across_keys(&self) -> bool {
+        true
+    }
+
     fn turn(&self, client: &mut Client, tag: &str) {
         COMMANDS.turn(client, tag);
     }

@@ -24,7 +24,8 @@ impl Workload for Through {
     }
 
     fn reads_backups(&self) -> bool {
-        self.2.reads_backups()
+        // A backup ends each shard by the clock of its master. It has whole transactions, but is not one moment.
+        self.2.reads_backups() && !(self.1 == Access::Proxy && self.2.orders_across_keys())
     }
 
     fn turn(&self, client: &mut Client, tag: &str) {
