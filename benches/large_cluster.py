@@ -29,7 +29,7 @@ class Cluster:
     def __init__(self, program: pathlib.Path, stack: contextlib.ExitStack) -> None:
         self.program, self.stack = program, stack
         self.admin_port, self.proxy_port = free_port(), free_port()
-        self.proxy = redis.Redis(host="127.0.0.1", port=self.proxy_port, protocol=2, socket_timeout=120)
+        self.proxy = redis.Redis.from_url(f"redis://127.0.0.1:{self.proxy_port}", socket_timeout=120)
         self.nodes: list[Server] = []
 
     def start(self, count: int) -> list[Server]:
@@ -51,7 +51,10 @@ class Cluster:
         wait_for("a healthy cluster", is_healthy)
 
     def form(self) -> None:
-        cluster_tool("create", *(node.address for node in self.nodes), "--cluster-replicas", 1)
+        # redis-cli knows no zones, so it would pair some masters with a replica in the same one.
+        cluster_tool("create", *(node.address for node in self.nodes[::2]))
+        for master, replica in zip(self.nodes[::2], self.nodes[1::2], strict=True):
+            self.admin("join", replica.address, "--replica-of", master.address)
         self.await_healthy()
 
     def increment(self, count: int) -> list[int]:
@@ -95,7 +98,9 @@ def measure_idle(nodes: list[Server]) -> Figures:
         "idle CPU of a node, % of a core": sum(shares) / len(nodes),
         "idle CPU of the busiest node, %": max(shares),
         "memory of a node, MiB": sum(node.resident_bytes() for node in nodes) / len(nodes) / 2**20,
-        "open files of the busiest node": max(len(list(pathlib.Path(f"/proc/{node.process.pid}/fd").iterdir())) for node in nodes),
+        "open files of the busiest node": max(
+            len(list(pathlib.Path(f"/proc/{node.process.pid}/fd").iterdir())) for node in nodes
+        ),
     }
 
 

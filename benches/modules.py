@@ -13,9 +13,12 @@ import tempfile
 from servers import SYNCED, Server, rate, started
 
 KEY = "counter:__rand_int__"
-COUNT = "if tonumber(redis.call('GET', KEYS[1]) or 0) >= tonumber(ARGV[1]) then return nil end return redis.call('INCR', KEYS[1])"
+COUNT = """if tonumber(redis.call('GET', KEYS[1]) or 0) >= tonumber(ARGV[1]) then return nil end
+return redis.call('INCR', KEYS[1])"""
 HELD = "return redis.call('GET', KEYS[1]) == ARGV[1] and 1 or 0"
-SUM = "local text, total = ARGV[1], 0 for at = 1, #text do total = (total * 31 + string.byte(text, at)) % 65521 end return total"
+SUM = """local text, total = ARGV[1], 0
+for at = 1, #text do total = (total * 31 + string.byte(text, at)) % 65521 end
+return total"""
 
 # The command of modules.c, the script, and their argument.
 CASES = {

@@ -48,7 +48,7 @@ pub(crate) struct Cluster {
     pub(crate) program: PathBuf,
     /// The server of each node that still runs the previous release.
     pub(crate) old_programs: BTreeMap<usize, PathBuf>,
-    /// Whether there is such a node, for the clients.
+    /// Whether there is such a node, or some node may still believe so.
     pub(crate) has_old_nodes: Arc<AtomicBool>,
     /// Where the logs and the data are.
     pub(crate) directory: PathBuf,
@@ -100,12 +100,6 @@ impl Cluster {
     pub(crate) fn begin_with(&mut self, old_program: &Path) {
         self.old_programs = (0..NODES).map(|node| (node, old_program.to_owned())).collect();
         self.has_old_nodes.store(true, Ordering::Relaxed);
-    }
-
-    /// Makes a stopped node start with this release.
-    pub(crate) fn upgrade(&mut self, node: usize) {
-        self.old_programs.remove(&node);
-        self.has_old_nodes.store(!self.old_programs.is_empty(), Ordering::Relaxed);
     }
 
     /// The path of `cairn-admin`.

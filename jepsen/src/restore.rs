@@ -4,7 +4,7 @@
 //! a key counts as a read that lasted as long as the backup, and the checkers of the workloads judge that read.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
@@ -21,16 +21,16 @@ use crate::run::{Run, read_last};
 /// The keys that clients have used from this long before a backup are read. Their late reads cover older keys.
 const USED_BEFORE: Duration = Duration::from_secs(30);
 
-/// A single server with the data of a backup. Dropping it kills the server.
-struct Restored(Child);
+/// A single server with the data of a backup. Dropping it kills the server, and removes its directory.
+struct Restored(Child, PathBuf);
 
 impl Restored {
     fn start(cluster: &Cluster, backup: &Path, port: u16) -> Outcome<Self> {
         let data = backup.with_extension("restored");
         run(command(cluster.admin()).arg("restore").arg(backup).arg("--dir").arg(&data))?;
         let mut server = ending_with_this_process(&cluster.program);
-        server.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--dir"]).arg(data).stdout(Stdio::null());
-        server.spawn().map(Self).map_err(|error| Problem::at(&cluster.program, &error))
+        server.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--dir"]).arg(&data).stdout(Stdio::null());
+        server.spawn().map(|child| Self(child, data)).map_err(|error| Problem::at(&cluster.program, &error))
     }
 }
 
@@ -38,6 +38,7 @@ impl Drop for Restored {
     fn drop(&mut self) {
         // The server may have exited already.
         drop(self.0.kill().and_then(|()| self.0.wait()));
+        drop(std::fs::remove_dir_all(&self.1));
     }
 }
 

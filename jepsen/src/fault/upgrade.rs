@@ -2,12 +2,17 @@
 //! versions, and later ones the switch to the new formats.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use rustix::process::Signal;
 
 use super::{Area, Effect, Fault, Struck, Victim};
+use crate::clock::pause;
 use crate::cluster::Cluster;
 use crate::problem::{Outcome, Problem};
+
+/// In a healthy cluster, every node knows the versions of the others after this time.
+const NEGOTIATED_WITHIN: Duration = Duration::from_secs(4);
 
 /// The fault `upgrade`: a step of a rolling upgrade.
 pub(crate) struct Upgrade;
@@ -43,12 +48,19 @@ impl Fault for Upgrade {
             let version = |cluster: &Cluster| cluster.field(node, &["INFO", "server"], "cairn_version");
             let before = version(cluster)?;
             cluster.end(&[node], Signal::TERM)?;
-            cluster.upgrade(node);
+            cluster.old_programs.remove(&node);
             cluster.spawn(node)?;
             cluster.wait_until("an upgraded node does not answer", |cluster| version(cluster).map(drop))?;
             upgraded += usize::from(version(cluster)? != before);
         }
         let effect = Effect::new(upgraded > 0, format!("{upgraded} nodes show a new version"));
-        Ok(Struck::new(format!("nodes {nodes:?} are upgraded"), move |_| Ok(effect)))
+        Ok(Struck::new(format!("nodes {nodes:?} are upgraded"), move |cluster| {
+            if cluster.has_old_nodes.load(Ordering::Relaxed) && cluster.old_programs.is_empty() {
+                cluster.wait_until_whole()?;
+                pause(NEGOTIATED_WITHIN);
+                cluster.has_old_nodes.store(false, Ordering::Relaxed);
+            }
+            Ok(effect)
+        }))
     }
 }
