@@ -140,7 +140,12 @@ fn rules_about_what_cairn_lacks_are_kept_and_change_no_permission() {
         let (plain, ann) = (user(base), user(&format!("{base} {}", foreign.to_uppercase())));
         assert_eq!(text(&ann), format!("{} {foreign}", text(&plain)));
         assert_eq!(ann.foreign_rules().join(" "), foreign);
-        assert_eq!(ann.script_line(), plain.script_line(), "the same commands are allowed");
+        let for_modules = b" +graph.query -ft.sugadd +tfcall -_ft.debug";
+        assert_eq!(
+            ann.script_line(),
+            [&plain.script_line()[..], for_modules].concat(),
+            "the same built-in commands are allowed"
+        );
         assert_eq!(User::stored(&ann.line()), Ok(ann));
     }
     assert_eq!(user("+get (~a +graph.query)").foreign_rules(), ["+graph.query"]);

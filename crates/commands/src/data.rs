@@ -6,7 +6,6 @@ pub(crate) mod hashes;
 pub(crate) mod hyperloglog;
 pub(crate) mod keys;
 pub(crate) mod lists;
-pub(crate) mod loaded_values;
 pub(crate) mod pops;
 pub(crate) mod scan;
 pub(crate) mod sets;

@@ -82,8 +82,8 @@ pub use blocking::{
     wait_of, with_fixed_ids,
 };
 pub use data::hashes::{FieldsetCommand, Fieldsets};
+pub use data::keys::loaded_values::is_built_in_type;
 pub use data::keys::{MigrateArgs, swapped_databases, target_database};
-pub use data::loaded_values::is_built_in_type;
 pub use describe::describe;
 pub use error::{
     BitmapError, CommandError, CommandResult, DebugError, GeoError, HashError, HyperLogLogError, KeyError, StreamError,
@@ -92,10 +92,8 @@ pub use error::{
 pub use feed::{Change, FeedEncoder, FeedMark, StreamState, without_stream_state};
 pub use key_scope::{sort_patterns, uses_all_keys, uses_unnamed_keys};
 pub use keyspace::Context;
-pub use loaded::definition::{Access, CommandDefinition, LoadedCommand, parse_loaded_name};
 pub use loaded::manifest::{ModuleManifest, StoredModule};
 pub use loaded::module_table::ModuleTable;
-pub use loaded::registry::registered;
 pub use module_api::RedisGaps;
 pub use module_api::{Cursor, Outcome as QueryOutcome, QueryHost};
 pub use modules::{MODULES, is_library as is_module_library, listed as listed_modules};
@@ -114,10 +112,12 @@ pub use secrets::{REDACTED, secrets};
 pub use semantics::{depends_on_semantics, payload_needs_v2, replays_wrongly_with_v1, resolve_under};
 pub use slots::{CLUSTER_DOWN, CROSS_SLOT, NOT_SERVED, slot_of};
 pub use sort_pattern::key_of_pattern;
+pub use spec::definition::{Access, CommandDefinition, LoadedCommand, parse_loaded_name};
 pub use spec::{
     Arity, Flags, Handler, KeyPositions, KeySpecFlags, Keys, KeywordKeys, Origin, ReadFn, Reader, Spec, WriteFn,
     Writer, categories,
 };
+pub use table::registry::registered;
 pub use table::{
     Family, Group, RowNumber, counted_rows, families, group_of, internal_row, is_built_in, lookup,
     may_be_of_loaded_module, resolve, resolve_with, row_number, rows, subcommands, unknown_command, write_help,

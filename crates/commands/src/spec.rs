@@ -1,5 +1,6 @@
 //! A row of the command table: the metadata and the handler of one command.
 
+pub(crate) mod definition;
 mod describe;
 mod facts;
 mod history;
@@ -18,11 +19,11 @@ use resp::{Arguments, Reply};
 use crate::args::Args;
 use crate::blocking::Waits;
 use crate::error::CommandResult;
-use crate::loaded::definition::LoadedCommand;
 use crate::node::cluster::ClusterCommand;
 use crate::node::scripting::ScriptCommand;
 use crate::node::server::NodeCommand;
 use crate::node::session::SessionCommand;
+use crate::spec::definition::LoadedCommand;
 
 /// The handler of a command that cannot change the keyspace.
 pub type ReadFn = fn(&Keyspace, &mut Args<'_>, &Context, &mut Reply) -> CommandResult;

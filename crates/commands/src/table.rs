@@ -3,13 +3,15 @@
 //! The rows of all command families are put into a hash table of fixed size, once per process. The hash ignores the
 //! case of letters and has no seed, so the table is the same in every process.
 
+pub(crate) mod registry;
+
 use std::sync::OnceLock;
 
 use resp::{Arguments, Reply};
 
-use crate::data::{bitmaps, geo, hashes, hyperloglog, keys, lists, loaded_values, sets, sorted_sets, streams, strings};
+use crate::data::keys::loaded_values;
+use crate::data::{bitmaps, geo, hashes, hyperloglog, keys, lists, sets, sorted_sets, streams, strings};
 use crate::error::CommandError;
-use crate::loaded::registry;
 use crate::node::{
     acl, admin, cluster, connection, debug, lolwut, memory, observe, pubsub, scripting, server, shard_copy,
     transactions,
@@ -293,7 +295,7 @@ pub fn is_built_in(name: &[u8]) -> bool {
 /// Whether a name has the usual form of a module's command, `prefix.name`, with a prefix that no built-in command has.
 /// Configuration files may name such a command, because they are read before the modules are known.
 pub fn may_be_of_loaded_module(name: &[u8]) -> bool {
-    let name = crate::loaded::definition::parse_loaded_name(name).unwrap_or_default().to_ascii_uppercase();
+    let name = crate::spec::definition::parse_loaded_name(name).unwrap_or_default().to_ascii_uppercase();
     name.find('.')
         .is_some_and(|dot| dot > 0 && dot + 1 < name.len() && !rows().any(|row| row.name.starts_with(&name[..=dot])))
 }

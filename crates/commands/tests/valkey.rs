@@ -57,6 +57,7 @@ const OURS: &[(&str, &str)] = &[
     ("LMOVEM", "From Redis 8.10."),
     ("SDIFFCARD", "From Redis 8.10."),
     ("SUNIONCARD", "From Redis 8.10."),
+    ("MODULE|UPLOAD", "What `cairn-admin module load` sends."),
     ("SHARDCOPY", "What `cairn-admin backup` asks for."),
     ("ADMIN", "The calls of the admin API."),
     ("SHARDJOIN", "What REPLICAOF asks another server of Cairn."),

@@ -234,7 +234,7 @@ impl LiveCopy<'_> {
     /// Returns the modules in `next` that the target lacks.
     fn plan_modules(&mut self, next: &mut Definitions) -> Result<Vec<StoredModule>, String> {
         let Writer { target, existing, .. } = &mut self.keys.writer;
-        module_transfer::plan(target, &next.modules, *existing, &mut next.left_out)
+        module_transfer::plan(target, &next.modules, *existing == ExistingKeyPolicy::Keep, &mut next.left_out)
     }
 
     fn write_code(&mut self, mut definitions: Definitions) -> Result<(), String> {

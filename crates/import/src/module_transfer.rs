@@ -6,7 +6,6 @@ use crate::modules::{LoadedModules, decode};
 use crate::remote::info::InfoFields;
 use crate::remote::link::{Failure, Link};
 use crate::remote::target::Target;
-use crate::remote::writer::ExistingKeyPolicy;
 
 fn read(link: &mut Link) -> Result<Vec<StoredModule>, Failure> {
     let reply = link.call(&[b"SHARDCOPY", b"MODULES"])?;
@@ -44,7 +43,7 @@ pub(crate) fn combine(target: &mut Link, of_source: &[StoredModule]) -> Result<L
 pub(crate) fn plan(
     target: &mut Target<'_>,
     modules: &[StoredModule],
-    existing: ExistingKeyPolicy,
+    keeps_existing: bool,
     left_out: &mut Vec<String>,
 ) -> Result<Vec<StoredModule>, String> {
     let (link, mut selected) = (target.any_link()?, Vec::new());
@@ -53,7 +52,7 @@ pub(crate) fn plan(
         let name = &module.manifest.name;
         match present.iter().find(|own| own.manifest.name == *name) {
             Some(own) if own.is_same_program(module) => (),
-            Some(own) if own.manifest.version > module.manifest.version || existing == ExistingKeyPolicy::Keep => {
+            Some(own) if own.manifest.version > module.manifest.version || keeps_existing => {
                 left_out.push(format!("the module {name}: the target keeps its version {}", own.manifest.version));
             }
             _ => {

@@ -72,8 +72,12 @@ pub fn send(
         check(&contents, &mut definitions, &mut writer, first_slot, options.is_dry_run).and_then(|mut databases| {
             let catalogs = (definitions.indexes.catalog(), &Catalog::default());
             let indexes = index_transfer::plan(&mut writer.target, catalogs, existing, &mut definitions.left_out)?;
-            let modules =
-                module_transfer::plan(&mut writer.target, &definitions.modules, existing, &mut definitions.left_out)?;
+            let modules = module_transfer::plan(
+                &mut writer.target,
+                &definitions.modules,
+                existing == ExistingKeyPolicy::Keep,
+                &mut definitions.left_out,
+            )?;
             if !options.is_dry_run {
                 writer.has_begun = !modules.is_empty();
                 module_transfer::write(&mut writer.target, &modules)?;

@@ -12,6 +12,7 @@ pub(crate) mod call_log;
 mod callers;
 mod engine;
 mod inputs;
+mod module_calls;
 mod module_commands;
 mod read;
 mod rules;

@@ -86,9 +86,16 @@ fn a_new_and_a_used_instance_stop_at_the_same_known_point() {
         let module = load(assemble("m.x", &items, &body)).unwrap();
         let first = run(&module, Protocol::Resp2);
         assert_eq!(first, run(&module, Protocol::Resp3));
-        format!("{first:?}")
+        first
     });
-    assert_eq!(outcomes.join("\n"), "FIGURES");
+    let expected = [
+        ("it takes more steps than a command may", 10_000_000, 0),
+        ("it takes more steps than a command may", 9_919_512, 14_130),
+        ("its recursion is too deep", 5_589_444, 9999),
+        ("its recursion is too deep", 276_141, 261),
+        ("it needs more memory than a module may use", 3_073_682, 3),
+    ];
+    assert_eq!(outcomes, expected.map(|(cause, fuel, calls)| (cause.to_owned(), fuel, calls)));
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod cluster_scan;
 pub(crate) mod databases;
 pub(crate) mod expiry;
 pub(crate) mod expiry_time;
+pub(crate) mod loaded_values;
 mod migrate;
 mod object;
 mod scan;

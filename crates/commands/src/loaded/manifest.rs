@@ -8,7 +8,7 @@
 
 use resp::{Protocol, Reply, Value};
 
-use super::definition::{CommandDefinition, parse_loaded_name};
+use crate::spec::definition::{CommandDefinition, parse_loaded_name};
 
 /// A module without its code.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

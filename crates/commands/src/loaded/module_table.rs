@@ -7,8 +7,8 @@ use std::sync::Arc;
 use resp::Reply;
 
 use super::manifest::{ModuleManifest, pack, unpack};
-use super::registry::{CommandName, register};
 use crate::spec::Spec;
+use crate::table::registry::{CommandName, register};
 
 /// An immutable list of loaded modules without their code. Cheap to clone.
 #[derive(Clone, Default)]

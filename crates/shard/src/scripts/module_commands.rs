@@ -9,7 +9,7 @@
 use commands::Spec;
 use resp::{Arguments, ErrorLine, Reply};
 use scripting::{Halt, Host};
-use wasm_modules::{FUEL_MAX, Halted, LogLevel, Modules, Run, Stop};
+use wasm_modules::{Halted, LogLevel, Run, Stop};
 
 use super::rules::ScriptRules;
 
@@ -25,24 +25,6 @@ pub(crate) trait RuledHost: Host {
 
     /// The seed for the script's random choices.
     fn seed(&self) -> u64;
-}
-
-/// The state of modules during one execution of a script.
-#[derive(Clone)]
-pub(crate) struct ModuleCalls {
-    pub(super) modules: Modules,
-    /// How many commands of modules are running.
-    pub(super) depth: usize,
-    fuel: u64,
-    seeds_drawn: u64,
-    /// The client's reply after [`Halt::ModuleFailed`].
-    pub(super) failure: Option<ErrorLine>,
-}
-
-impl ModuleCalls {
-    pub(super) const fn new(modules: Modules) -> Self {
-        Self { modules, depth: 0, fuel: FUEL_MAX, seeds_drawn: 0, failure: None }
-    }
 }
 
 /// Runs a command that [`ScriptRules`] has resolved to a loaded module, and writes its reply.

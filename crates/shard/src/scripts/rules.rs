@@ -14,7 +14,7 @@ use slot::Slot;
 use wasm_modules::Modules;
 
 use super::callers::Caller;
-use super::module_commands::ModuleCalls;
+use super::module_calls::ModuleCalls;
 use super::{ScriptHash, Scripts};
 use crate::entry::ALL_DATABASES;
 use crate::pubsub::message::PubSubMessage;

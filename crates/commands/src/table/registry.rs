@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::RwLock;
 
-use super::definition::{Access, CommandDefinition, LoadedCommand, NAME_BYTES_MAX};
 use crate::node::scripting::{ScriptCommand, ScriptName, ScriptRun};
+use crate::spec::definition::{Access, CommandDefinition, LoadedCommand, NAME_BYTES_MAX};
 use crate::spec::{Arity, Flags, KeySpecFlags, Keys, Spec};
 
 /// For each name its rows, the latest last.
@@ -17,7 +17,7 @@ static REGISTRY: RwLock<BTreeMap<&'static str, Vec<&'static Spec>>> = RwLock::ne
 const UNPOISONED: &str = "nothing panics under the lock";
 
 /// Returns the row for a definition, and makes it the one that [`registered`] finds.
-pub(super) fn register(definition: &CommandDefinition) -> &'static Spec {
+pub(crate) fn register(definition: &CommandDefinition) -> &'static Spec {
     let mut registry = REGISTRY.write().expect(UNPOISONED);
     let (name_count, mut rows) = (registry.len(), registry.remove(definition.name.as_str()).unwrap_or_default());
     let number = rows.first().and_then(|row| row.loaded).map_or(name_count, |loaded| loaded.number);
@@ -64,11 +64,11 @@ fn row_of(loaded: &'static LoadedCommand) -> Spec {
 }
 
 /// The name of a command in upper case, without an allocation.
-pub(super) struct CommandName([u8; NAME_BYTES_MAX], usize);
+pub(crate) struct CommandName([u8; NAME_BYTES_MAX], usize);
 
 impl CommandName {
     /// `None` if no command can have this name.
-    pub(super) fn new(name: &[u8]) -> Option<Self> {
+    pub(crate) fn new(name: &[u8]) -> Option<Self> {
         let mut bytes = [0; NAME_BYTES_MAX];
         let upper = bytes.get_mut(..name.len()).filter(|_| name.is_ascii())?;
         upper.copy_from_slice(name);
@@ -77,7 +77,7 @@ impl CommandName {
     }
 
     /// The name.
-    pub(super) fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         str::from_utf8(&self.0[..self.1]).expect("it is ASCII")
     }
 }

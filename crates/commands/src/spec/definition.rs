@@ -3,7 +3,7 @@
 use crate::spec::Flags;
 
 /// The longest name of a module or of a command.
-pub(super) const NAME_BYTES_MAX: usize = 64;
+pub(crate) const NAME_BYTES_MAX: usize = 64;
 
 /// What a module's command may do with data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,11 +28,11 @@ pub struct CommandDefinition {
     /// Unset by the flag `no-cluster`.
     pub is_for_clusters: bool,
     /// The other flags.
-    pub(super) flags: Flags,
+    pub(crate) flags: Flags,
     /// The first key, the last key and the step, as in [`crate::Keys::Range`].
-    pub(super) keys: Option<(u16, i16, u16)>,
+    pub(crate) keys: Option<(u16, i16, u16)>,
     /// What [`Self::parse`] was given.
-    pub(super) words: [Vec<u8>; 5],
+    pub(crate) words: [Vec<u8>; 5],
 }
 
 /// What the row of a loaded command has besides the usual fields.

@@ -9,8 +9,8 @@ use crate::spec::{Arity::*, Flags, Keys, Spec};
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::read("MODULE-GETVALUE",  Exactly(2), Keys::One(1), get_value,  "Returns the bytes of a value.").flags(Flags::INTERNAL),
-    Spec::write("MODULE-SETVALUE", AtLeast(3), Keys::One(1), set_value,  "Stores the bytes of a value.").flags(Flags::INTERNAL).denyoom(),
+    Spec::read("MODULE-GETVALUE",  Exactly(2), Keys::One(1), read_value, "Returns the bytes of a value.").flags(Flags::INTERNAL),
+    Spec::write("MODULE-SETVALUE", AtLeast(3), Keys::One(1), write_value, "Stores the bytes of a value.").flags(Flags::INTERNAL).denyoom(),
     Spec::read("MODULE-COUNTKEYS", Exactly(2), Keys::None,   count_keys, "Counts the keys of a type.").flags(Flags::INTERNAL),
 ];
 
@@ -20,7 +20,7 @@ pub fn is_built_in_type(name: &str) -> bool {
 }
 
 /// `MODULE-GETVALUE key`
-fn get_value(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
+fn read_value(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     match keyspace.read_module::<LoadedValue>(context, args.bytes()?)? {
         Some(value) => reply.bulk(value.as_bytes()),
         None => reply.null(),
@@ -29,7 +29,7 @@ fn get_value(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply:
 }
 
 /// `MODULE-SETVALUE key bytes [KEEPTTL]`
-fn set_value(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
+fn write_value(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let (key, bytes, keeps_ttl) = (args.bytes()?, args.bytes()?, args.keyword("KEEPTTL"));
     args.end()?;
     // A snapshot would give these bytes to the built-in type of the same name.
