@@ -185,43 +185,41 @@ impl Reader {
         let Stage::Dump(reader) = &mut self.stage else { return Ok(None) };
         reader.set_loaded_types(report.modules.table().types());
         while batch.bytes() < bytes_max {
-            let offset = reader.offset();
-            match reader.next_item().map_err(|error| (error.offset, error.why))? {
-                None => return Ok(Some(ReadStatus::Bytes)),
-                Some(FileItem::Key(key)) => push(batch, &key, self.options, &mut self.leaves_out, report)?,
-                Some(FileItem::Library(code)) => {
+            let next = reader.next_with_offset().map_err(|error| (error.offset, error.why))?;
+            let Some((offset, item)) = next else { return Ok(Some(ReadStatus::Bytes)) };
+            match item {
+                FileItem::Key(key) => push(batch, &key, self.options, &mut self.leaves_out, report)?,
+                FileItem::Library(code) => {
                     report.libraries += 1;
                     batch.push(0, offset, [&b"FUNCTION"[..], b"LOAD", b"REPLACE", code]);
                 }
-                Some(FileItem::Indexes(commands)) => {
+                FileItem::Indexes(commands) => {
                     let applied = report.indexes.apply_stored(commands);
                     applied
                         .and_then(|()| report.indexes.check(self.options.skips_unsupported))
                         .map_err(|why| (offset, why))?;
                 }
-                Some(FileItem::Unsupported { expires_at_ms, .. }) if self.options.drops(expires_at_ms) => {
-                    report.expired += 1
-                }
-                Some(FileItem::Unsupported { database, key, reason, .. }) => {
+                FileItem::Unsupported { expires_at_ms, .. } if self.options.drops(expires_at_ms) => report.expired += 1,
+                FileItem::Unsupported { database, key, reason, .. } => {
                     let key = (database_of(database, offset)?, key);
                     self.options.skip(key, reason.to_owned(), report).map_err(|why| (offset, why))?;
                 }
-                Some(FileItem::ModuleData(module)) if !self.options.skips_unsupported => {
+                FileItem::ModuleData(module) if !self.options.skips_unsupported => {
                     let what = format!("data of the module type {module} that belongs to no key");
                     return Err((offset, format!("cannot load {what}. {SKIP_HINT}")));
                 }
-                Some(FileItem::ModuleData(module)) => *report.module_data.entry(module.to_owned()).or_default() += 1,
-                Some(FileItem::Empty) => report.empty += 1,
-                Some(FileItem::About(b"repl-stream-db", text)) => {
+                FileItem::ModuleData(module) => *report.module_data.entry(module.to_owned()).or_default() += 1,
+                FileItem::Empty => report.empty += 1,
+                FileItem::About(b"repl-stream-db", text) => {
                     report.stream_database = keyspace::parse_integer(text);
                 }
-                Some(FileItem::About(b"lua", body)) => report.scripts.push(body.to_vec()),
-                Some(FileItem::About(rdb::MODULE_FIELD, module)) => {
+                FileItem::About(b"lua", body) => report.scripts.push(body.to_vec()),
+                FileItem::About(rdb::MODULE_FIELD, module) => {
                     report.modules.add(crate::modules::decode(module).map_err(|why| (offset, why))?);
                     reader.set_loaded_types(report.modules.table().types());
                 }
-                Some(FileItem::About(..)) => (),
-                Some(FileItem::End) => {
+                FileItem::About(..) => (),
+                FileItem::End => {
                     self.stage = match self.options.is_log {
                         true => {
                             let (bytes, offset) = (reader.behind().to_vec(), reader.offset());

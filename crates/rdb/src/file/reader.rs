@@ -240,6 +240,15 @@ impl FileReader {
     ///
     /// Fails if the bytes are not an RDB file that this binary can read.
     pub fn next_item(&mut self) -> Result<Option<FileItem<'_>>, FileError> {
+        Ok(self.next_with_offset()?.map(|(_, item)| item))
+    }
+
+    /// Like [`Self::next_item`], with an offset within the item that does not depend on how the file was split.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::next_item`].
+    pub fn next_with_offset(&mut self) -> Result<Option<(u64, FileItem<'_>)>, FileError> {
         let (found, from) = loop {
             if self.progress.is_ended {
                 return Ok(None);
@@ -267,7 +276,7 @@ impl FileReader {
                 Err(Stop::Bad(error)) => return Err(self.error(error.what())),
             }
         };
-        Ok(Some(self.item(found, from)))
+        Ok(Some((self.start + from as u64, self.item(found, from))))
     }
 
     fn error(&self, why: &str) -> FileError {
