@@ -301,7 +301,7 @@ pub fn may_be_of_loaded_module(name: &[u8]) -> bool {
 }
 
 /// Finds the row for a call: the command's row, or the row of the subcommand that the first argument names. Also checks
-/// the arity. It also finds internal commands, and those of modules that are no longer loaded: see `loaded/registry.rs`.
+/// the arity. It also finds internal commands, and those of modules that are no longer loaded: see `table/registry.rs`.
 pub fn resolve(arguments: Arguments<'_>) -> Result<&'static Spec, CommandError> {
     resolve_with(arguments, || internal_row(arguments).or_else(|| registry::registered(arguments.name())))
 }

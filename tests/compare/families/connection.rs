@@ -77,6 +77,7 @@ pub(crate) const FAMILY: Family = Family {
         ("SHARDCOPY", "what a backup asks for; in `backup`"),
         ("ADMIN", "the admin API; in `admin`"),
         ("SHARDJOIN", "between servers of Cairn; in `sentinel`"),
+        ("MODULE|UPLOAD", "of `cairn-admin module load`; in `modules::loaded`"),
     ],
     ..Family::NONE
 };
