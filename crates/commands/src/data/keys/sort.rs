@@ -193,8 +193,8 @@ fn sorted<'a>(
             None => Some(element.clone()),
         };
         let is_text = options.is_alphabetic || is_forced;
-        if let (true, Some(Cow::Owned(copy))) = (is_text, &weight) {
-            budget.spend(copy.len())?;
+        if is_text && let Some(text) = &weight {
+            budget.spend(text.len())?;
         }
         weighed.push((if is_text { Weight::Text(weight) } else { Weight::number(weight, context)? }, element));
     }
