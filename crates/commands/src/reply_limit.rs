@@ -11,7 +11,7 @@ const REPLY_BYTES_MAX: usize = 1 << 30;
 /// What a value counts besides its bytes.
 const FRAMING_BYTES: usize = 6;
 
-/// The limit of a command whose outcome decides about data. What an earlier release or Redis has logged must not fail.
+/// The limit for writes and scripts. A command that Redis or an earlier release has logged has none: it must replay.
 fn logged_bytes_max(context: &Context) -> usize {
     if context.semantics == Semantics::V1 || context.is_replayed { usize::MAX } else { REPLY_BYTES_MAX }
 }

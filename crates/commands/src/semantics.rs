@@ -18,7 +18,7 @@
 //! | XINFO STREAM | counts expired idempotent ids | does not count them |
 //! | The counters of a stream | are not propagated | are propagated |
 //! | IDMP state and XNACK | are not propagated | are propagated to Redis 8.8 |
-//! | A reply of more than 1gb, to a write or in a script | is written | is an error, unlike in Redis |
+//! | A reply of more than 1gb, to SORT, HGETEX, XCLAIM or a read in a script | is written | is an error, unlike in Redis |
 //! | SORT BY nosort of a set, in a script | keeps the set's order | sorts the set |
 //! | TIME in a script | has whole milliseconds | has microseconds, and is later for each script |
 //! | PUBLISH in a script | replies 0 | counts the leader's subscribers |

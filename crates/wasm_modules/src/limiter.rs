@@ -7,7 +7,7 @@ use wasmi::errors::{LimiterError, MemoryError};
 
 use crate::limits::{MEMORY_BYTES_MAX, TABLE_ELEMENTS_MAX};
 
-/// Makes a growth past a limit trap.
+/// Stops a module that grows past a limit.
 #[derive(Default)]
 pub(crate) struct Limiter {
     /// The machine has refused a growth that the limit allows.

@@ -109,6 +109,7 @@ pub(super) fn get_several(keyspace: &Keyspace, args: &mut Args<'_>, context: &Co
     let selectors = path.parse()?;
     reply.array(keys.len());
     for key in keys {
+        // A reply past its limit is discarded, so print no further documents.
         if reply.is_discarding() {
             break;
         }

@@ -28,6 +28,7 @@ impl Watches {
     }
 
     pub(super) fn held_bytes(&self) -> usize {
+        // `names` has a second copy of each key.
         2 * (self.key_bytes + size_of_val(&self.keys[..]))
     }
 
