@@ -114,6 +114,8 @@ fn a_query_sees_no_half_of_a_transaction_or_of_a_change_of_an_alias() {
         });
         for number in 2..60 {
             run_all(&mut proxy, &["MULTI", "HINCRBY item:1 n 7", &format!("HINCRBY item:{number} n -7"), "EXEC"]);
+            // After a transaction, the reader's query runs as a transaction too.
+            run_all(&mut proxy, &[&format!("FT.ALIASUPDATE live {}", ["items", "few"][number % 2])]);
         }
         for index in ["items", "few"].repeat(8) {
             run_all(&mut proxy, &[&format!("FT.ALIASUPDATE live {index}")]);

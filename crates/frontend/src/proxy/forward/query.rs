@@ -33,7 +33,7 @@ impl Forwarder {
         }
         if query.may_have_half_a_transaction(began.elapsed()) {
             let part = Bytes::copy_from_slice(&query.plan.parts[0].raw);
-            self.forward_queue.items[0].replies = match self.coordinate(Work::Command(part)).await {
+            let replies = match self.coordinate(Work::Command(part)).await {
                 Coordinated::Reply(parts) if parts.starts_with(b"*") => {
                     let start = parts.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
                     each(&parts[start..]).map(|part| Some(parts.slice_ref(part))).collect()
@@ -41,6 +41,13 @@ impl Forwarder {
                 Coordinated::Reply(why) | Coordinated::Failed(why) => vec![Some(why)],
                 Coordinated::Unsupported => vec![Some(error("TRYAGAIN a transaction has changed the index"))],
             };
+            let query = &mut self.forward_queue.items[0];
+            query.replies = replies;
+            // A transaction locks keys, but not the definitions.
+            if query.heads().is_some_and(|heads| !have_one_definition(&heads)) {
+                (query.replies, *began) = (vec![None; query.plan.parts.len()], Instant::now());
+                return true;
+            }
         }
         false
     }
@@ -55,7 +62,9 @@ impl QueuedForward {
     /// Drops the replies if they do not add up, or if the shards have changed. Returns whether it has.
     fn restart_if_incomplete(&mut self, shard_map: Option<&ShardMap>) -> bool {
         let Merge::Query(raw) = &self.plan.merge else { return false };
-        if self.is_answered() && self.heads().is_none_or(|heads| add_up(&heads, shard_map)) {
+        if self.is_answered()
+            && self.heads().is_none_or(|heads| have_one_definition(&heads) && cover_all_slots(&heads, shard_map))
+        {
             return false;
         }
         let mut ranges = ArgumentRanges::default();
@@ -76,11 +85,15 @@ impl QueuedForward {
     }
 }
 
-/// Whether the parts have the same definition, and cover each slot once.
-fn add_up(heads: &[PartHead], shard_map: Option<&ShardMap>) -> bool {
+fn have_one_definition(heads: &[PartHead]) -> bool {
+    heads.iter().all(|head| head.definition == heads[0].definition)
+}
+
+/// Whether the parts cover each assigned slot exactly once.
+fn cover_all_slots(heads: &[PartHead], shard_map: Option<&ShardMap>) -> bool {
     let mut covered = SlotSet::new();
     for head in heads {
-        if covered.overlaps(&head.slots) || head.definition != heads[0].definition {
+        if covered.overlaps(&head.slots) {
             return false;
         }
         covered.union_with(&head.slots);
