@@ -3,7 +3,7 @@
 //! A read stops when its encoder reaches the limit. A write must fail before it changes anything, and also on replicas
 //! that discard its reply, so a write adds up its values first.
 
-use keyspace::{Context, Semantics};
+use keyspace::{Context, Semantics, StreamEntry};
 
 use crate::error::{CommandError, CommandResult};
 
@@ -35,5 +35,10 @@ impl ReplyBudget {
     pub(crate) fn spend(&mut self, bytes: usize) -> CommandResult {
         self.bytes_left = self.bytes_left.checked_sub(bytes + FRAMING_BYTES).ok_or(CommandError::ReplyTooLarge)?;
         Ok(())
+    }
+
+    /// Counts the fields of a stream entry.
+    pub(crate) fn spend_on_entry(&mut self, entry: &StreamEntry<'_>) -> CommandResult {
+        entry.fields().try_for_each(|(field, value)| self.spend(field.len() + value.len()))
     }
 }

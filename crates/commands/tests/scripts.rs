@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 
 use keyspace::{Accesses, Settings};
 use quoting::words;
-use resp::{Protocol, Value};
+use resp::{Protocol, Reply, Value};
 use support::Client;
 
 fn scripts() -> Vec<PathBuf> {
@@ -64,6 +64,29 @@ fn every_script_holds_whatever_the_thresholds() {
         }
     }
     assert!(failures.is_empty(), "{} failures:\n{}", failures.len(), failures.join("\n"));
+}
+
+/// A leader encodes replies in its client's protocol, and a follower discards them. All must get the same data.
+#[test]
+fn no_change_depends_on_the_encoder() {
+    for path in scripts() {
+        let mut replicas = [(); 3].map(|()| Client::new(Settings::new([7, 11])));
+        for step in steps(&path) {
+            match step {
+                Step::Advance(ms) => replicas.iter_mut().for_each(|replica| replica.now_ms += ms),
+                Step::SetProtocol(_) | Step::SetAccessTracking(_) => (),
+                Step::Call { line_number, line, .. } => {
+                    let encoders =
+                        [Reply::new(Protocol::Resp2), Reply::new(Protocol::Resp3), Reply::discarding(Protocol::Resp2)];
+                    for (replica, encoder) in replicas.iter_mut().zip(encoders) {
+                        replica.call_with(&words(&line), encoder);
+                    }
+                    let digests = replicas.each_ref().map(|replica| replica.keyspace.digest());
+                    assert_eq!(digests, [digests[0]; 3], "{}:{line_number}: {line}", path.display());
+                }
+            }
+        }
+    }
 }
 
 /// Every data command has a golden script that is named after it.

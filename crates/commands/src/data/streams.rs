@@ -8,6 +8,7 @@ mod pending;
 mod producers;
 mod range;
 mod read;
+mod read_reply;
 mod release;
 mod trim;
 

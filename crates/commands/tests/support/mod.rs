@@ -38,14 +38,22 @@ impl Client {
     /// Runs one command, as a log entry of its own or as a read. Of the session and node commands it supports only
     /// SELECT, HIMPORT and those that change search indexes.
     pub(crate) fn call(&mut self, words: &[Vec<u8>]) -> Value {
+        let reply = self.call_with(words, Reply::new(self.protocol));
+        let (value, length) = parse_reply(reply.as_bytes()).expect("a well-formed reply").expect("a whole reply");
+        assert_eq!(length, reply.len(), "one reply to {}", words[0].escape_ascii());
+        value
+    }
+
+    /// Like [`Self::call`], with this encoder.
+    pub(crate) fn call_with(&mut self, words: &[Vec<u8>], mut reply: Reply) -> Reply {
         let (mut bytes, mut ranges) = (Vec::new(), ArgumentRanges::new());
         write_command(&mut bytes, words.iter().map(Vec::as_slice));
         let arguments = parse_stored(&bytes, &mut ranges).expect("just written");
         if arguments.name().eq_ignore_ascii_case(b"select") {
             self.database = std::str::from_utf8(&words[1]).unwrap().parse().unwrap();
-            return Value::Simple(b"OK".to_vec());
+            reply.ok();
+            return reply;
         }
-        let mut reply = Reply::new(self.protocol);
         self.seed += 1;
         let context = Context::of_entry(self.database, self.now_ms, self.seed);
         match resolve(arguments) {
@@ -57,7 +65,7 @@ impl Client {
                     if !context.stores_result.get() {
                         self.missed.extend(missed);
                     } else {
-                        reply = Reply::new(self.protocol);
+                        reply.clear();
                         run_write(spec, &mut self.keyspace, arguments, &context, &mut reply);
                     }
                 }
@@ -89,8 +97,6 @@ impl Client {
             let Some(work) = IndexWork::plan(&self.keyspace) else { break };
             work.apply(&mut self.keyspace);
         }
-        let (value, length) = parse_reply(reply.as_bytes()).expect("a well-formed reply").expect("a whole reply");
-        assert_eq!(length, reply.len(), "one reply to {}", arguments.name().escape_ascii());
-        value
+        reply
     }
 }

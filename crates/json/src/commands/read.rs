@@ -49,8 +49,10 @@ impl<'a> GetOptions<'a> {
 
 pub(super) fn get(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let key = args.bytes()?;
+    // Look the key up in every protocol: in a log entry, the lookup may remove an expired key.
+    let root = root(keyspace, context, key);
     let GetOptions { mut paths, style, expansion } = GetOptions::parse(args, reply.protocol())?;
-    let Some(root) = root(keyspace, context, key)? else {
+    let Some(root) = root? else {
         reply.null();
         return Ok(());
     };
@@ -109,15 +111,15 @@ pub(super) fn get_several(keyspace: &Keyspace, args: &mut Args<'_>, context: &Co
     let selectors = path.parse()?;
     reply.array(keys.len());
     for key in keys {
-        // A reply past its limit is discarded, so print no further documents.
-        if reply.is_discarding() {
-            break;
-        }
         // As with MGET, a key of another type counts as missing.
         let Ok(Some(root)) = root(keyspace, context, key) else {
             reply.null();
             continue;
         };
+        // A reply past its limit is discarded, so print no further documents.
+        if reply.is_discarding() {
+            continue;
+        }
         let mut printer = Printer::new(Style::default());
         match results(&selectors, root, path.is_legacy(), &mut Budget::for_document(root.size())) {
             Err(why) if why == NO_PATH.into() => {

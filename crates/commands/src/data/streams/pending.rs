@@ -246,7 +246,7 @@ pub(super) fn xclaim(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, r
     let Some(stream) = &mut stream else { return Ok(()) };
     let mut budget = ReplyBudget::new(context);
     for entry in ids.iter().filter(|_| !claim.only_ids).filter_map(|id| stream.get(*id)) {
-        entry.fields().try_for_each(|(field, value)| budget.spend(field.len() + value.len()))?;
+        budget.spend_on_entry(&entry)?;
     }
     stream.change_group(group, |group| group.last_id = group.last_id.max(last_id));
     touch_consumer(stream, group, consumer, claim.now_ms);

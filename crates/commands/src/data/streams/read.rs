@@ -5,23 +5,29 @@
 //! CLAIM, MAXCOUNT and MAXSIZE follow Redis's documentation of versions 8.4 and 8.10.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use keyspace::{Context, Edit, Keyspace, StreamEntry, StreamGroup, StreamId, StreamValue};
-use resp::{Arguments, Deferred, Protocol, Reply};
+use resp::{Arguments, Reply};
 
 use super::groups::touch_consumer;
 use super::id::{parse_id, write_id};
 use super::pending::next_delivery;
 use super::range::{write_entry, write_entry_and};
+use super::read_reply::{Bounds, Streams};
 use super::{now, shown};
 use crate::args::Args;
 use crate::blocking::block_ms;
 use crate::error::{CommandError, CommandResult, StreamError};
+use crate::reply_limit::ReplyBudget;
 use crate::spec::KeyPositions;
 
 /// The id that represents `>`, which asks for entries that were never delivered to a consumer of the group. No entry
 /// can come after the maximum id, so that value is free for this meaning.
 const NEW: StreamId = StreamId::MAX;
+
+/// About the size of an entry without fields in a reply.
+const ID_BYTES: usize = 40;
 
 /// The options of XREAD and XREADGROUP.
 struct Request<'a> {
@@ -96,14 +102,6 @@ impl<'a> Request<'a> {
     }
 }
 
-/// The limits of a whole reply: the maximum number of entries from all streams together (MAXCOUNT), and the size in
-/// bytes after which no further entry is added (MAXSIZE).
-#[derive(Clone, Copy)]
-struct Bounds {
-    count: usize,
-    bytes: usize,
-}
-
 fn take_bound(args: &mut Args<'_>, name: &'static str) -> Result<usize, CommandError> {
     let bound = usize::try_from(args.integer()?).ok().filter(|&bound| bound > 0);
     Ok(bound.ok_or(StreamError::BoundNotPositive(name))?)
@@ -168,65 +166,6 @@ pub(super) fn has_reply(k: &Keyspace, arguments: Arguments<'_>, context: &Contex
     })
 }
 
-/// A writer for the reply of XREAD or XREADGROUP: a map of streams, or in RESP2 an array of pairs.
-struct Streams<'r> {
-    reply: &'r mut Reply,
-    open: Option<Deferred>,
-    stream_count: usize,
-    entry_count: usize,
-    bounds: Bounds,
-    /// The length of the reply buffer before this command wrote to it.
-    start: usize,
-}
-
-impl<'r> Streams<'r> {
-    fn new(bounds: Bounds, reply: &'r mut Reply) -> Self {
-        let start = reply.len();
-        Self { reply, open: None, stream_count: 0, entry_count: 0, bounds, start }
-    }
-
-    /// Whether one more stream entry may be added. The first one always may, whatever its size.
-    fn has_capacity(&self) -> bool {
-        let is_small = self.entry_count == 0 || self.reply.len() - self.start < self.bounds.bytes;
-        is_small && self.entry_count < self.bounds.count
-    }
-
-    /// Begins one stream's part of the reply: writes the key, and opens the array for its entries.
-    fn begin(&mut self, key: &[u8]) -> Deferred {
-        let is_map = self.reply.protocol() == Protocol::Resp3;
-        if self.open.is_none() {
-            self.open = Some(if is_map { self.reply.map_deferred() } else { self.reply.array_deferred() });
-        }
-        self.stream_count += 1;
-        if !is_map {
-            self.reply.array(2);
-        }
-        self.reply.bulk(key);
-        self.reply.array_deferred()
-    }
-
-    /// Writes stream entries while the limits allow it.
-    fn write<T>(&mut self, elements: impl Iterator<Item = T>, mut write: impl FnMut(&mut Reply, T)) -> usize {
-        let mut count = 0;
-        for element in elements {
-            if !self.has_capacity() {
-                break;
-            }
-            write(self.reply, element);
-            count += 1;
-            self.entry_count += 1;
-        }
-        count
-    }
-
-    fn end(self) {
-        match self.open {
-            Some(open) => self.reply.finish(open, self.stream_count),
-            None => self.reply.null_array(),
-        }
-    }
-}
-
 pub(super) fn xread(k: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let request = Request::parse(args, context, false)?;
     let mut found = Vec::new();
@@ -255,8 +194,8 @@ pub(super) fn xread(k: &Keyspace, args: &mut Args<'_>, context: &Context, reply:
         {
             let array = streams.begin(key);
             let entries = stream.range(from, StreamId::MAX).take(request.count);
-            let count = streams.write(entries, |reply, entry| write_entry(reply, &entry));
-            streams.reply.finish(array, count);
+            let count = streams.write(entries, write_entry);
+            streams.finish(array, count);
         }
     }
     streams.end();
@@ -267,11 +206,18 @@ pub(super) fn xreadgroup(k: &mut Keyspace, args: &mut Args<'_>, context: &Contex
     let request = Request::parse(args, context, true)?;
     let (group, consumer) = request.group.ok_or(StreamError::GroupMissing)?;
     let mut ids = Vec::with_capacity(request.streams.len());
+    let (mut named, mut budget) = (BTreeSet::new(), ReplyBudget::new(context));
     for &(key, id) in &request.streams {
         let stream = context.reading(|| k.read::<StreamValue>(context, key))?;
-        if stream.and_then(|stream| stream.group(group)).is_none() {
+        let Some(stream) = stream.filter(|stream| stream.group(group).is_some()) else {
             let tail = " in XREADGROUP with GROUP option";
             return Err(StreamError::NoKeyOrGroup(shown(key), shown(group), tail).into());
+        };
+        // A stream that is named again can repeat any of its entries, so the whole stream counts.
+        if request.streams.len() > 1 && !named.insert(key) && (id != b">" || request.claim_idle_ms.is_some()) {
+            let pending_count = stream.group(group).map_or(0, StreamGroup::pending_count);
+            budget.spend(ID_BYTES * (pending_count + stream.entry_count()))?;
+            stream.range(StreamId::MIN, StreamId::MAX).try_for_each(|entry| budget.spend_on_entry(&entry))?;
         }
         ids.push(match id {
             b"$" => return Err(StreamError::MeaninglessId('$').into()),
@@ -314,7 +260,7 @@ impl Reader<'_> {
         let Some(from) = self.first_new(stream) else { return self.change(stream, |_| ()) };
         let array = streams.begin(key);
         let count = self.deliver_new(stream, from, self.request.count, streams, write_entry);
-        streams.reply.finish(array, count);
+        streams.finish(array, count);
     }
 
     /// The first id that the group has not delivered. `None`: the stream has no entry with this or a greater id.
@@ -334,10 +280,7 @@ impl Reader<'_> {
         write: impl Fn(&mut Reply, &StreamEntry<'_>),
     ) -> usize {
         let mut given = Vec::new();
-        streams.write(stream.range(from, StreamId::MAX).take(most), |reply, entry| {
-            write(reply, &entry);
-            given.push(entry.id);
-        });
+        streams.write(stream.range(from, StreamId::MAX).take(most).inspect(|entry| given.push(entry.id)), write);
         let progress = stream.progress();
         self.change(stream, |group| {
             for &id in &given {
@@ -390,7 +333,7 @@ impl Reader<'_> {
             count +=
                 self.deliver_new(stream, from, most, streams, |reply, entry| write_entry_and(reply, entry, &[0, 0]));
         }
-        streams.reply.finish(array, count);
+        streams.finish(array, count);
     }
 
     /// Collects at most COUNT claimable entries: pending entries that still exist, and that XNACK has released or that
@@ -418,18 +361,16 @@ impl Reader<'_> {
         let consumer = stream.group(self.group).and_then(|group| group.consumer(self.consumer));
         let ids = consumer.into_iter().flat_map(|consumer| consumer.pending_from(from)).take(self.request.count);
         let mut given = Vec::new();
-        let count = streams.write(ids, |reply, id| match stream.get(id) {
-            Some(entry) => {
-                write_entry(reply, &entry);
-                given.push(id);
-            }
+        let entries = ids.map(|id| (id, stream.get(id).inspect(|_| given.push(id))));
+        let count = streams.write(entries, |reply, (id, entry)| match entry {
+            Some(entry) => write_entry(reply, entry),
             None => {
                 reply.array(2);
-                write_id(reply, id);
+                write_id(reply, *id);
                 reply.null_array();
             }
         });
-        streams.reply.finish(array, count);
+        streams.finish(array, count);
         self.change(stream, |group| given.iter().for_each(|id| group.redeliver(*id, self.now_ms)));
     }
 }
