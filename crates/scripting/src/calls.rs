@@ -11,6 +11,10 @@ use resp::{ArgumentRanges, Arguments, Protocol, Reply, parse_stored, write_comma
 /// Buffers larger than this are freed when a script ends.
 const RETAINED_BYTES_MAX: usize = 64 * 1024;
 
+/// The same limits as for the command of a client. No snapshot could load a longer element.
+const ARGUMENT_BYTES_MAX: usize = 512 << 20;
+const COMMAND_BYTES_MAX: usize = 600 << 20;
+
 /// A reply of at least this many bytes probably has many elements.
 const LONG_REPLY_BYTES: usize = 64;
 
@@ -119,6 +123,11 @@ fn write_arguments<'a>(
     let is_text = |value: &Value| matches!(value, Value::String(_) | Value::Integer(_) | Value::Number(_));
     if !arguments.iter().all(is_text) {
         return Err("ERR Command arguments must be strings or integers");
+    }
+    let lengths = arguments.iter().filter_map(Value::as_string).map(|text| text.as_bytes().len());
+    let (longest, total) = lengths.fold((0, 0), |(longest, total), length| (length.max(longest), total + length));
+    if longest > ARGUMENT_BYTES_MAX || total > COMMAND_BYTES_MAX {
+        return Err("ERR an argument may have 512mb at most, and a command 600mb");
     }
     bytes.clear();
     write_command(

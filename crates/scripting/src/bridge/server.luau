@@ -323,7 +323,8 @@ end
 -- Runs the code of a library again, so that its local variables are as they were after loading, and calls a function.
 local function call_function(library, name, keys, arguments)
 	local calls = dispatch
-	dispatch, wanted, callback = nil, name, nil
+	-- A library that was halted while it loaded has left `registered` set.
+	dispatch, wanted, callback, registered = nil, name, nil, nil
 	library()
 	dispatch, wanted, language.is_in_function = calls, nil, true
 	return callback(keys, arguments)

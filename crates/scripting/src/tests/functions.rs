@@ -109,6 +109,7 @@ fn a_function_gets_keys_and_arguments_and_fresh_local_variables() {
         )
         .unwrap();
     let set = Libraries::default().with(library, false).unwrap();
+    assert!(engine.load_library(b"#!lua name=endless\nwhile true do end").is_err(), "this must not affect the calls");
     assert_eq!(call(&mut engine, &set, "ECHO"), "*3\\r\\n$1\\r\\nk\\r\\n$1\\r\\na\\r\\n$1\\r\\nb\\r\\n");
     assert_eq!(call(&mut engine, &set, "count"), ":2\\r\\n");
     assert_eq!(call(&mut engine, &set, "count"), ":2\\r\\n");

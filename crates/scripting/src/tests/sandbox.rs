@@ -165,6 +165,8 @@ fn objects_as_keys_have_no_order() {
     let one = "local t = {} for k, v in pairs({[{}] = 'o', b = 'b', a = 'a', [2] = 2, [true] = 't'}) do t[#t+1] = v end \
                return table.concat(t)";
     assert_eq!(reply(&mut engine, one).as_deref(), Ok("$5\\r\\n2abto\\r\\n"));
+    let mixed = "for i = 1, 99 do if pcall(next, {a = 1, b = 1, c = 1, [{}] = 1}) then return i end end return 0";
+    assert_eq!(reply(&mut engine, mixed).as_deref(), Ok(":0\\r\\n"));
     let empty = "local seen = {} seen[seen] = true return {next(seen) == nil, next({}) == nil}";
     assert_eq!(reply(&mut engine, empty).as_deref(), Ok("*2\\r\\n$-1\\r\\n:1\\r\\n"));
 }

@@ -175,11 +175,28 @@ function language.add_loaders(environment)
 end
 
 local common_next = globals.next
+-- The tables in which `next` has found no object among the keys. A frozen table has none, and outlives the script.
+local ordered = setmetatable({}, { __mode = "k" })
+
+-- The address of an object decides its place among the keys. So `next` must fail before it has returned any of them.
+local function check_order(list)
+	local count, has_object = 0, false
+	for key in next, list do
+		local kind = type(key)
+		count, has_object = count + 1, has_object or kind == "table" or kind == "function" or kind == "thread"
+	end
+	if has_object and count > 1 then
+		error("a table with tables or functions as keys has no order that is equal on every replica", 3)
+	end
+	ordered[list] = count > 0 and not has_object
+end
 
 function globals.next(...)
 	local list, key = ...
 	if type(list) ~= "table" then
 		error(wrong_type(1, "next", "table", ...), 2)
+	elseif not (ordered[list] or table.isfrozen(list)) then
+		check_order(list)
 	end
 	local found, value = next(list, key)
 	if found == nil then
