@@ -20,7 +20,7 @@ const DEFAULT_STOP_WORDS: [&str; 33] = [
     "on", "or", "such", "that", "the", "their", "then", "there", "these", "they", "this", "to", "was", "will", "with",
 ];
 
-const LANGUAGES: [(&str, Algorithm); 18] = [
+const LANGUAGES: [(&str, Algorithm); 17] = [
     ("english", Algorithm::English),
     ("arabic", Algorithm::Arabic),
     ("danish", Algorithm::Danish),
@@ -28,7 +28,6 @@ const LANGUAGES: [(&str, Algorithm); 18] = [
     ("finnish", Algorithm::Finnish),
     ("french", Algorithm::French),
     ("german", Algorithm::German),
-    ("greek", Algorithm::Greek),
     ("hungarian", Algorithm::Hungarian),
     ("italian", Algorithm::Italian),
     ("norwegian", Algorithm::Norwegian),
@@ -41,11 +40,13 @@ const LANGUAGES: [(&str, Algorithm); 18] = [
     ("turkish", Algorithm::Turkish),
 ];
 
-const UNSUPPORTED_LANGUAGES: [&str; 11] = [
+const UNSUPPORTED_LANGUAGES: [&str; 12] = [
     "armenian",
     "basque",
     "catalan",
     "chinese",
+    // The stemmer of rust-stemmers 1.2 panics on ordinary words, such as "αντιθετε".
+    "greek",
     "hindi",
     "indonesian",
     "irish",
@@ -186,6 +187,7 @@ mod tests {
         let words: Vec<_> = tokens(text, &StopWords::English).map(|token| token.word.into_owned()).collect();
         assert_eq!(words, ["éclair-shop", "snake_case", "b", "1", "5"].map(str::as_bytes));
         assert!(DEFAULT_STOP_WORDS.is_sorted());
+        (0..LANGUAGES.len()).for_each(|at| assert!(!Language(at).stem("αντιθετε".as_bytes()).is_empty()));
         assert_eq!(Language::default().indexed_stem(b"running").as_deref(), Some(&b"run"[..]));
         assert_eq!(Language::parse(b"German").unwrap().stem("häuser".as_bytes()), &b"haus"[..]);
         assert_eq!(lowercase("ΟΔΟΣ".as_bytes()), lowercase("οδος".as_bytes()));

@@ -1,6 +1,7 @@
 //! The index of a TAG field: the documents for each tag.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use keyspace::OrderedMap;
@@ -51,13 +52,12 @@ pub(crate) fn normalized<'a>(field: &Field, tag: impl Into<Cow<'a, [u8]>>) -> Co
 }
 
 /// The distinct tags in the values of a field.
-fn tags<'a>(field: &Field, texts: &[&'a [u8]]) -> Vec<Cow<'a, [u8]>> {
+fn tags<'a>(field: &Field, texts: &[&'a [u8]]) -> BTreeSet<Cow<'a, [u8]>> {
     let separator = if let FieldKind::Tag { separator } = field.kind { separator } else { None };
     let pieces = texts.iter().flat_map(|text| text.split(move |byte| Some(*byte) == separator));
     let pieces = pieces.map(|piece| if separator.is_some() { piece.trim_ascii() } else { piece });
-    let mut tags: Vec<_> =
-        pieces.filter(|piece| field.indexes_empty || !piece.is_empty()).map(|piece| normalized(field, piece)).collect();
-    tags.sort_unstable();
-    tags.dedup();
+    // `collect` would list all pieces first.
+    let mut tags = BTreeSet::new();
+    tags.extend(pieces.filter(|piece| field.indexes_empty || !piece.is_empty()).map(|piece| normalized(field, piece)));
     tags
 }

@@ -112,7 +112,11 @@ impl<'a> Words<'a> {
             for (at, text) in texts.iter().enumerate() {
                 position += if at == 0 { FIELD_GAP - 1 } else { MULTI_VALUE_GAP - 1 };
                 let empty = (text.is_empty() && field.indexes_empty).then(Cow::default);
-                for word in tokens(text, &definition.stop_words).map(|token| token.word).chain(empty) {
+                for word in tokens(text, &definition.stop_words)
+                    .map(|token| token.word)
+                    .chain(empty)
+                    .take(POSITION_MAX.saturating_sub(position) as usize + 1)
+                {
                     position += 1;
                     words.push((word, position << FIELD_BITS | number as u32, field.is_stemmed));
                 }
