@@ -24,10 +24,15 @@ mod stream_state;
 mod streams;
 mod value;
 
+use std::collections::BTreeSet;
+
 use keyspace::{Collection, Context, Expired, Keyspace, Semantics, TouchedKey};
 use resp::{Arguments, Value, parse_reply, write_command};
 
 use crate::spec::Spec;
+
+/// Under `Semantics::V1`, a key is propagated again if a command changes it again after this many other keys.
+pub(crate) const LOOK_BACK_KEYS: usize = 64;
 
 pub use stream_state::{StreamState, without_stream_state};
 
@@ -282,7 +287,7 @@ impl FeedEncoder {
     ) {
         self.propagate_expired(expired);
         let is_propagated = |key: &TouchedKey| expired.iter().any(|expired| expired.key == *key);
-        distinct(touched)
+        distinct(touched, context.semantics)
             .filter(|key| !is_propagated(key))
             .for_each(|key| self.propagate_value(keyspace, context, key));
     }
@@ -328,7 +333,7 @@ impl<'a> Change<'a> {
 
     /// The keys that the command has changed, without duplicates.
     fn keys(&self) -> impl Iterator<Item = &'a TouchedKey> {
-        distinct(self.touched)
+        distinct(self.touched, self.context.semantics)
     }
 
     fn reply_value(&self) -> Option<Value> {
@@ -336,12 +341,15 @@ impl<'a> Change<'a> {
     }
 }
 
-fn distinct(touched: &[TouchedKey]) -> impl Iterator<Item = &TouchedKey> {
-    // Look back only this far for duplicates. That suffices, because a command that changes very many keys changes each
-    // key once.
-    const LOOK_BACK: usize = 64;
-    let is_first = |at: usize| !touched[at.saturating_sub(LOOK_BACK)..at].contains(&touched[at]);
-    touched.iter().enumerate().filter(move |(at, _)| is_first(*at)).map(|(_, key)| key)
+fn distinct(touched: &[TouchedKey], semantics: Semantics) -> impl Iterator<Item = &TouchedKey> {
+    let mut seen = (semantics == Semantics::V2 && touched.len() > LOOK_BACK_KEYS).then(BTreeSet::new);
+    touched.iter().enumerate().filter_map(move |(at, key)| {
+        let is_first = match &mut seen {
+            Some(seen) => seen.insert((key.database, &key.key)),
+            None => !touched[at.saturating_sub(LOOK_BACK_KEYS)..at].contains(key),
+        };
+        is_first.then_some(key)
+    })
 }
 
 /// Creates a context for reading the keys that a command has changed. Such a read counts neither as an access (LRU,

@@ -73,7 +73,10 @@ impl Indexing {
     #[inline]
     pub(crate) fn record_key(&mut self, database: usize, key: &[u8]) {
         if database == 0 && self.indexes.as_ref().is_some_and(|indexes| indexes.covers(key)) {
-            self.changes.get_or_insert_default().keys.push(key.into());
+            let keys = &mut self.changes.get_or_insert_default().keys;
+            if keys.last().is_none_or(|last| **last != *key) {
+                keys.push(key.into());
+            }
         }
     }
 

@@ -3,11 +3,16 @@
 //! Deliveries are propagated as in Redis: as an XCLAIM with the entry's new owner, its delivery time and its delivery
 //! count.
 
+use std::collections::BTreeSet;
+
 use keyspace::{Keyspace, Semantics, StreamId, StreamValue};
 use resp::{Arguments, Value};
 
 use super::{Change, FeedEncoder, quiet};
 use crate::data::streams::parse_id;
+
+/// Each XCLAIM repeats the names of its key, group and consumer. Beyond this total, the whole value is propagated.
+const NAMES_BYTES_MAX: usize = 256 << 20;
 
 fn is(arguments: Arguments<'_>, position: usize, word: &[u8]) -> bool {
     arguments.get(position).is_some_and(|found| found.eq_ignore_ascii_case(word))
@@ -112,6 +117,12 @@ pub(super) fn read_group(encoder: &mut FeedEncoder, keyspace: &Keyspace, change:
     }
     let (Some(group), Some(consumer)) = (arguments.get(2), arguments.get(3)) else { return false };
     let is_noack = options().skip(3).any(|word| word.eq_ignore_ascii_case(b"NOACK"));
+    if change.context.semantics == Semantics::V2
+        && BTreeSet::from_iter(arguments.between(first..first + count)).len() < count
+    {
+        // The reply has several parts for one key.
+        return false;
+    }
     let reply = change.reply_value();
     for position in first..first + count {
         let Some(key) = arguments.get(position) else { return false };
@@ -196,7 +207,8 @@ fn propagate_claimed(encoder: &mut FeedEncoder, keyspace: &Keyspace, change: &Ch
     is_propagated
 }
 
-/// Propagates which consumer owns each of these pending entries. Returns `false` if an entry has no consumer.
+/// Propagates which consumer owns each of these pending entries. Returns `false` if an entry has no consumer, or
+/// if the commands would be too large.
 fn propagate_pending(
     encoder: &mut FeedEncoder,
     keyspace: &Keyspace,
@@ -209,6 +221,12 @@ fn propagate_pending(
     let Ok(Some(stream)) = keyspace.read::<StreamValue>(&context, key) else { return false };
     let Some(found) = stream.group(group) else { return false };
     if ids.iter().any(|id| found.pending(*id).is_some_and(|pending| pending.consumer().is_none())) {
+        return false;
+    }
+    let consumer_bytes =
+        |id: &StreamId| found.pending(*id).and_then(|pending| pending.consumer()).map_or(0, |name| name.len());
+    let names_bytes: usize = ids.iter().map(|id| key.len() + group.len() + consumer_bytes(id)).sum();
+    if change.context.semantics == Semantics::V2 && names_bytes > NAMES_BYTES_MAX {
         return false;
     }
     let last = found.last_id.to_string();

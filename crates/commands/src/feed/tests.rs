@@ -220,3 +220,20 @@ fn what_belongs_together_is_propagated_as_a_transaction() {
     let expected = "SELECT 3; SET a 1; MULTI; SET c 1; SELECT 5; SET d 1; EXEC; PING; SELECT 5; DEL d";
     assert_eq!(shown(&encoder.take()), expected);
 }
+
+#[test]
+fn a_key_may_be_named_fields() {
+    check(&[("HSETEX fields FIELDS 1 a b", "HSET fields a b")]);
+}
+
+#[test]
+fn a_command_that_repeats_a_name_does_not_repeat_its_value() {
+    let last = |lines: &[&str]| propagated(Protocol::Resp2, Semantics::V2, lines).pop().unwrap();
+    assert_eq!(last(&["HSETEX h FIELDS 3 f 1 f 2 f value"]).matches("value").count(), 1);
+    let others: String = (0..100).map(|number| format!("{number} x ")).collect();
+    assert_eq!(last(&[&format!("MSET k 1 {others}k value")]).matches("value").count(), 1);
+    let claim = format!("XCLAIM s g {} 0 {}FORCE JUSTID", "c".repeat(1 << 16), "1 ".repeat(5000));
+    for line in [&claim, "XREADGROUP GROUP g c COUNT 1 STREAMS s s > >"] {
+        assert!(last(&["XADD s 1 f v", "XADD s 2 f v", "XGROUP CREATE s g 0", line]).contains("RESTORE s"));
+    }
+}

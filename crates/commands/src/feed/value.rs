@@ -1,6 +1,8 @@
 //! Propagates whole values, and fields of hashes.
 
-use keyspace::{Collection, Context, Keyspace, StringRef, Timed, TouchedKey, Value, format_double};
+use std::collections::BTreeSet;
+
+use keyspace::{Collection, Context, Keyspace, Semantics, StringRef, Timed, TouchedKey, Value, format_double};
 
 use super::{Change, FeedEncoder, Fields, quiet};
 
@@ -106,15 +108,22 @@ impl FeedEncoder {
             return self.push(context.database, [b"DEL", key]);
         };
         let arguments = change.arguments;
+        // Only if no FIELDS follows the key, the key itself is that keyword, as in Valkey.
         let behind =
-            || arguments.iter().position(|word| word.eq_ignore_ascii_case(b"FIELDS")).map_or(usize::MAX, |at| at + 2);
+            || arguments.iter().skip(2).position(|word| word.eq_ignore_ascii_case(b"FIELDS")).map_or(3, |at| at + 4);
         let (first, step) = match fields {
             Fields::One => (2, usize::MAX),
             Fields::Timed => (behind(), 1),
             Fields::Set => (behind(), 2),
         };
         let (mut set, mut gone, mut left) = (vec![&b"HSET"[..], key], vec![&b"HDEL"[..], key], Vec::new());
-        for field in arguments.iter().skip(first).step_by(step) {
+        let mut seen = (matches!(fields, Fields::Set) && change.context.semantics == Semantics::V2).then(BTreeSet::new);
+        for field in arguments
+            .iter()
+            .skip(first)
+            .step_by(step)
+            .filter(|field| seen.as_mut().is_none_or(|seen| seen.insert(*field)))
+        {
             let Some(found) = hash.find(field) else {
                 gone.push(field);
                 continue;
