@@ -17,8 +17,12 @@
 //! | IDMPAUTO | uses Cairn's own hash | uses the hash of Redis |
 //! | XINFO STREAM | counts expired idempotent ids | does not count them |
 //! | The counters of a stream | are not propagated | are propagated |
+//! | A key of MSET or a field of HSETEX that is named again | may be propagated again | is propagated once |
+//! | XREADGROUP that names a stream twice, and claims with huge names | are propagated as XCLAIM | are propagated as the whole value |
 //! | IDMP state and XNACK | are not propagated | are propagated to Redis 8.8 |
-//! | A reply of more than 1gb, to SORT, HGETEX, XCLAIM or a read in a script | is written | is an error, unlike in Redis |
+//! | A reply of more than 1gb, to SORT, HGETEX, XCLAIM, XREADGROUP or a read in a script | is written | is an error, unlike in Redis |
+//! | SSCAN, HSCAN and ZSCAN of a collection that has shrunk to 16 elements | may take several steps | take one step |
+//! | SADD that only converts the encoding | is no change | is a change, unlike in Redis |
 //! | SORT BY nosort of a set, in a script | keeps the set's order | sorts the set |
 //! | TIME in a script | has whole milliseconds | has microseconds, and is later for each script |
 //! | PUBLISH in a script | replies 0 | counts the leader's subscribers |
@@ -38,7 +42,7 @@ use crate::table::{lookup, resolve_with};
 /// A function that decides from the arguments whether a call depends on the semantics version.
 type Test = fn(Arguments<'_>) -> bool;
 
-const DIFFERENT: [(&str, Test); 23] = [
+const DIFFERENT: [(&str, Test); 28] = [
     ("XADD", has_stream_option),
     ("XTRIM", has_stream_option),
     ("XDELEX", |_| true),
@@ -56,6 +60,11 @@ const DIFFERENT: [(&str, Test); 23] = [
     ("DUMP", |_| true),
     ("SORT", |_| true),
     ("HGETEX", |_| true),
+    ("HSETEX", |_| true),
+    ("MSET", has_many_pairs),
+    ("MSETNX", has_many_pairs),
+    ("MSETEX", has_many_pairs),
+    ("SADD", |arguments| arguments.len() > 3),
     ("RESTORE", has_newer_payload),
     ("RESTORE-ASKING", has_newer_payload),
     ("ZUNION", has_count),
@@ -98,6 +107,10 @@ pub fn resolve_under(
 /// Whether a DUMP payload has an RDB type that only `Semantics::V2` restores.
 pub fn payload_needs_v2(payload: &[u8]) -> bool {
     rdb::is_redis_8_stream(payload) || rdb::is_module_value(payload)
+}
+
+fn has_many_pairs(arguments: Arguments<'_>) -> bool {
+    arguments.len() > 2 * crate::feed::LOOK_BACK_KEYS
 }
 
 /// The name of the module that adds a command.

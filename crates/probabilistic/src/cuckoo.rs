@@ -23,6 +23,8 @@ use crate::{VALUE_BYTES_MAX, table_len};
 /// Each lookup probes all tables, so their number is limited.
 const TABLES_MAX: usize = 1024;
 const EMPTY: u8 = 0;
+/// The counts of items and of deletions stop here.
+const COUNT_MAX: u64 = (1 << 62) - 1;
 
 #[derive(Clone)]
 pub(crate) struct CuckooFilter {
@@ -101,7 +103,7 @@ impl CuckooFilter {
             self.grow()?;
             assert!(self.place([self.tables.len() - 1], probe), "the new table is empty");
         }
-        self.item_count += 1;
+        self.item_count = (self.item_count + 1).min(COUNT_MAX);
         Ok(())
     }
 
@@ -111,7 +113,7 @@ impl CuckooFilter {
         let Some((table, slot)) = self.find((0..self.tables.len()).rev(), probe, probe.fingerprint) else { return };
         self.tables[table][slot] = EMPTY;
         self.item_count = self.item_count.saturating_sub(1);
-        self.deleted_count += 1;
+        self.deleted_count = (self.deleted_count + 1).min(COUNT_MAX);
         if self.tables.len() > 1 && self.deleted_count as f64 > self.item_count as f64 * 0.1 {
             self.compact(false);
         }

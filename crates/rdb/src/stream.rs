@@ -33,7 +33,7 @@ use keyspace::{
 
 use crate::input::{Input, Read, bad};
 use crate::number::{read_length, write_length};
-use crate::string::{WriteString, read_string, write_string};
+use crate::string::{STREAM_CHUNK_BYTES_MAX, WriteString, read_string, read_string_up_to, write_string};
 use crate::value_type::{STREAM, STREAM_5, STREAM_7, STREAM_8_6, STREAM_8_8, STREAM_WHOLE};
 
 /// The name of the placeholder consumer that owns the entries released by XNACK, in the format of Redis 7.0.
@@ -515,7 +515,7 @@ impl StreamReader {
 }
 
 fn read_chunk(stream: &mut StreamValue, input: &mut Input<'_>) -> Read<()> {
-    let (first, listpack) = (read_string(input)?, read_string(input)?);
+    let (first, listpack) = (read_string(input)?, read_string_up_to(input, STREAM_CHUNK_BYTES_MAX)?);
     let Ok(first) = <[u8; 16]>::try_from(&*first) else { return bad("a chunk of a stream without its id") };
     let is_sound = stream.restore_chunk(StreamId::from_bytes(first), listpack.into_owned());
     if is_sound { Ok(()) } else { bad("a chunk of a stream that is none") }

@@ -14,6 +14,9 @@ use crate::input::{Input, Read, bad};
 use crate::lzf;
 use crate::number::{Length, read_length, read_length_or_special, write_length};
 
+/// The longest RDB string. A chunk of a stream has up to 1 GiB of fields and values, and their framing.
+pub(crate) const STREAM_CHUNK_BYTES_MAX: usize = 2 << 30;
+
 const SPECIAL: u8 = 0xc0;
 const INTEGER_8: u8 = 0;
 const INTEGER_16: u8 = 1;
@@ -72,6 +75,11 @@ pub(crate) enum Head<'a> {
 /// Reads only the length of a plain string, so that a long one can be read incrementally. An integer or a compressed
 /// string is read whole.
 pub(crate) fn read_head<'a>(input: &mut Input<'a>) -> Read<Head<'a>> {
+    read_head_up_to(input, STRING_BYTES_MAX)
+}
+
+fn read_head_up_to<'a>(input: &mut Input<'a>, bytes_max: usize) -> Read<Head<'a>> {
+    let checked = |length| checked(length, bytes_max);
     let number = match read_length_or_special(input)? {
         Length::Plain(length) => return Ok(Head::Follows(checked(length)?)),
         Length::Special(INTEGER_8) => i64::from(i8::from_le_bytes(input.array()?)),
@@ -88,7 +96,11 @@ pub(crate) fn read_head<'a>(input: &mut Input<'a>) -> Read<Head<'a>> {
 }
 
 pub(crate) fn read_string<'a>(input: &mut Input<'a>) -> Read<Cow<'a, [u8]>> {
-    match read_head(input)? {
+    read_string_up_to(input, STRING_BYTES_MAX)
+}
+
+pub(crate) fn read_string_up_to<'a>(input: &mut Input<'a>, bytes_max: usize) -> Read<Cow<'a, [u8]>> {
+    match read_head_up_to(input, bytes_max)? {
         Head::Whole(bytes) => Ok(bytes),
         Head::Follows(length) => Ok(Cow::Borrowed(input.bytes(length)?)),
     }
@@ -96,6 +108,7 @@ pub(crate) fn read_string<'a>(input: &mut Input<'a>) -> Read<Cow<'a, [u8]>> {
 
 /// Skips a string without decoding it.
 pub(crate) fn skip_string(input: &mut Input<'_>) -> Read<()> {
+    let checked = |length| checked(length, STREAM_CHUNK_BYTES_MAX);
     let bytes = match read_length_or_special(input)? {
         Length::Plain(length) => checked(length)?,
         Length::Special(INTEGER_8) => 1,
@@ -111,8 +124,8 @@ pub(crate) fn skip_string(input: &mut Input<'_>) -> Read<()> {
     input.bytes(bytes).map(drop)
 }
 
-fn checked(length: u64) -> Read<usize> {
-    let length = usize::try_from(length).ok().filter(|&length| length <= STRING_BYTES_MAX);
+fn checked(length: u64, bytes_max: usize) -> Read<usize> {
+    let length = usize::try_from(length).ok().filter(|&length| length <= bytes_max);
     length.map_or_else(|| bad("a string longer than any may be"), Ok)
 }
 

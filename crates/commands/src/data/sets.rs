@@ -49,7 +49,7 @@ fn sadd(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: 
     let settings = *keyspace.settings();
     let mut set = keyspace.edit_or_new::<SetValue>(context, key)?;
     let first = members.clone().next().unwrap_or_default();
-    SetValue::expect(&mut set, first, members.clone().count(), &settings);
+    SetValue::expect(&mut set, first, members.clone().count(), &settings, context.semantics);
     let (mut added, mut ahead) = (0, members.clone());
     for (index, member) in members.clone().enumerate() {
         if index.is_multiple_of(FETCHED_MAX) && !is_one {
@@ -254,7 +254,7 @@ fn sscan(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mu
     };
     let options = ScanOptions::parse(args, ScanExtra::Nothing)?;
     let mut found = Vec::new();
-    let cursor = set.scan(cursor, options.count, |member| {
+    let cursor = set.scan(cursor, options.count, context.semantics, |member| {
         if options.matches(member) {
             found.push(member.to_vec());
         }

@@ -471,7 +471,7 @@ fn zscan(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mu
     };
     let options = ScanOptions::parse(args, ScanExtra::Scores)?;
     let mut found = Vec::new();
-    let cursor = set.scan(cursor, options.count, |member, score| {
+    let cursor = set.scan(cursor, options.count, context.semantics, |member, score| {
         if options.matches(member) {
             found.push((member.to_vec(), score));
         }

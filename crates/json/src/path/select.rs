@@ -27,7 +27,8 @@ pub(crate) fn locations<'a>(path: &'a [Selector], root: Value<'a>, budget: &mut 
     let (mut matches, mut count) = (Vec::new(), 0);
     Query::new(root, budget).walk(path, root, &mut |query, value| {
         count += 1 + query.location.len();
-        query.budget.spend(EDIT_STEPS * query.location.len())?;
+        let steps = |step: &Step<'_>| EDIT_STEPS + if let Step::Key(name) = step { name.len() / 64 } else { 0 };
+        query.budget.spend(query.location.iter().map(steps).sum())?;
         matches.push(Match { value, location: query.location.clone() });
         if count > MATCHES_MAX { Err(RESULT_TOO_LARGE.into()) } else { Ok(()) }
     })?;

@@ -87,7 +87,8 @@ impl Position {
         }
         let u = libm::sin((to - from) / 2.0);
         let a = u * u + libm::cos(from) * libm::cos(to) * v * v;
-        2.0 * EARTH_RADIUS_M * libm::asin(a.sqrt())
+        // Near the antipode, rounding can take the root above 1, where the result would be NaN.
+        2.0 * EARTH_RADIUS_M * libm::asin(a.sqrt().min(1.0))
     }
 }
 

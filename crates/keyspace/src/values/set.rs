@@ -21,6 +21,7 @@ use std::ops::Deref;
 use triomphe::Arc;
 
 use crate::changes::edit::Edit;
+use crate::context::Semantics;
 use crate::digest::Digest;
 use crate::random::Random;
 use crate::settings::Settings;
@@ -144,21 +145,21 @@ impl SetValue {
     /// Runs one step of SSCAN: calls `visit` with about `count` members, starting at `cursor`, and returns the next
     /// cursor. Cursor 0 begins and ends a scan. A set of few members is returned in one step. A member that exists
     /// during the whole scan is visited: see `big::dense`.
-    pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8])) -> u64 {
+    pub fn scan(&self, cursor: u64, count: usize, semantics: Semantics, mut visit: impl FnMut(&[u8])) -> u64 {
         let Encoding::Many(members) = &self.0 else {
             self.iter().for_each(|member| visit(&member));
             return 0;
         };
-        let (next, positions) = members.scan(cursor, count);
+        let (next, positions) = members.scan(cursor, count, semantics);
         positions.into_iter().for_each(|position| visit(members.name(position)));
         next
     }
 
     /// Prepares for a command that adds `count` members, starting with `first`. An empty set chooses its encoding from
     /// `count` and `first`. Any other set converts if its encoding cannot hold `count` members. Redis counts the named
-    /// members (t_set.c saddCommand), even if the set already has some or all of them. The members stay the same, so
-    /// this does not count as a change.
-    pub fn expect(set: &mut Edit<'_, Self>, first: &[u8], count: usize, settings: &Settings) {
+    /// members (t_set.c saddCommand), even if the set already has some or all of them. A conversion counts as a change,
+    /// because the encoding decides what SPOP removes, and a transaction across shards must notice that.
+    pub fn expect(set: &mut Edit<'_, Self>, first: &[u8], count: usize, settings: &Settings, semantics: Semantics) {
         let packs = count <= settings.set.entries_max;
         let keeps_integers = count <= settings.set_integers_max;
         match &set.0 {
@@ -166,7 +167,8 @@ impl SetValue {
             Encoding::Integers(_) if set.is_empty() && packs => set.reshape().0 = Encoding::Packed(Packed::default()),
             Encoding::Packed(_) if packs => (),
             Encoding::Few(_) | Encoding::Many(_) => (),
-            _ => set.reshape().unpack(settings),
+            _ if semantics == Semantics::V1 => set.reshape().unpack(settings),
+            _ => set.unpack(settings),
         }
     }
 

@@ -21,6 +21,7 @@ use std::ops::Range;
 use triomphe::Arc;
 
 use crate::changes::edit::Edit;
+use crate::context::Semantics;
 use crate::digest::Digest;
 use crate::random::Random;
 use crate::settings::Settings;
@@ -186,14 +187,14 @@ impl SortedSetValue {
 
     /// Runs one step of ZSCAN: calls `visit` with about `count` members and their scores, starting at `cursor`, and
     /// returns the next cursor. Cursor 0 begins and ends a scan. See [`crate::SetValue::scan`].
-    pub fn scan(&self, cursor: u64, count: usize, mut visit: impl FnMut(&[u8], f64)) -> u64 {
+    pub fn scan(&self, cursor: u64, count: usize, semantics: Semantics, mut visit: impl FnMut(&[u8], f64)) -> u64 {
         match &self.0 {
             Encoding::Packed(packed) => {
                 packed.iter().for_each(|(member, score)| visit(member, score));
                 0
             }
             Encoding::Many(many) => {
-                let (next, positions) = many.rows().scan(cursor, count);
+                let (next, positions) = many.rows().scan(cursor, count, semantics);
                 let members = positions.into_iter().map(|position| pair(many.rows().at(position)));
                 members.for_each(|(member, score)| visit(member, score));
                 next

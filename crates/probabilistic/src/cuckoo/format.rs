@@ -9,7 +9,7 @@
 use keyspace::{Field, ModuleData, ModuleType, ModuleValue};
 use module_api::Fields;
 
-use super::{CuckooFilter, Options};
+use super::{COUNT_MAX, CuckooFilter, Options};
 use crate::dump::{put, take};
 use crate::paged::Paged;
 
@@ -76,8 +76,7 @@ impl CuckooFilter {
             && max_iterations > 0
             && buckets.is_power_of_two()
             && (expansion == 0 || expansion.is_power_of_two())
-            // Commands cannot count from here to an overflow.
-            && items.max(deletions) < 1 << 62;
+            && items.max(deletions) <= COUNT_MAX;
         let options = Options {
             bucket_size: bucket_size.try_into().ok()?,
             max_iterations: max_iterations.try_into().ok()?,

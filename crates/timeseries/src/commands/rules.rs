@@ -31,7 +31,10 @@ pub(super) fn create(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Con
     for key in [from, to] {
         keyspace.prune_links(context, key);
     }
-    edit(keyspace, context, from)?.rules.push(Rule::new(to, kind, buckets));
+    // A restored destination can name this series in another role, which keeps a dead rule from being pruned.
+    let rules = in_force(keyspace, context, from, series(keyspace, context, from)?).into_iter().cloned();
+    let rules = rules.chain([Rule::new(to, kind, buckets)]).collect();
+    edit(keyspace, context, from)?.rules = rules;
     edit(keyspace, context, to)?.source = Some(from.into());
     keyspace.notify(context, EventClass::Module, "ts.createrule:src", from);
     keyspace.notify(context, EventClass::Module, "ts.createrule:dest", to);

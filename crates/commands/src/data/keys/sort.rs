@@ -276,9 +276,9 @@ pub(super) fn keys_of_sort(arguments: Arguments<'_>) -> Option<KeyPositions> {
     while let Some(option) = arguments.get(position) {
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
         if is("STORE") && position + 1 < arguments.len() {
-            // Like Valkey, this does not skip the destination argument: the last STORE wins, even if that word is the
-            // destination of an earlier STORE.
-            store = Some(position + 1);
+            // The destination may be spelled like an option.
+            position += 1;
+            store = Some(position);
         } else if is("LIMIT") {
             position += 2;
         } else if is("GET") || is("BY") {

@@ -21,6 +21,7 @@ use siphasher::sip::SipHasher13;
 use super::FEW_MAX;
 use super::index::Index;
 use super::rows::{Body, Row, Rows};
+use crate::context::Semantics;
 use crate::layout::fetch::{PREFETCH_ROWS_MIN, first_of};
 
 /// The bit above the 32-bit hash that is set in every scan cursor except 0.
@@ -110,8 +111,10 @@ impl<H: Head> Dense<H> {
 
     /// Runs one step of a scan. Returns the next cursor, and the positions of about `count` rows, or a few more if
     /// names have the same hash.
-    pub(crate) fn scan(&self, cursor: u64, count: usize) -> (u64, Vec<usize>) {
-        let Some(index) = &self.index else { return (0, (0..self.len()).collect()) };
+    pub(crate) fn scan(&self, cursor: u64, count: usize, semantics: Semantics) -> (u64, Vec<usize>) {
+        // Few rows have an index after they have shrunk, but not after a restore from a snapshot. A scan must not show that.
+        let index = self.index.as_ref().filter(|_| self.len() > FEW_MAX || semantics == Semantics::V1);
+        let Some(index) = index else { return (0, (0..self.len()).collect()) };
         // A cursor without the `CURSOR` format is from an earlier version, or invalid. The scan then restarts, so it
         // misses nothing.
         let from = cursor.checked_sub(CURSOR).and_then(|hash| u32::try_from(hash).ok()).unwrap_or(0);

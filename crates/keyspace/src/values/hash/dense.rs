@@ -9,6 +9,7 @@
 //! The order of the pairs depends only on the commands that built the hash. A removal moves the last pair into the
 //! hole.
 
+use crate::context::Semantics;
 use crate::structures::big::{Body, Head, Keyed, Ranked, Row};
 
 const EXPIRES: u32 = 1 << 31;
@@ -87,8 +88,8 @@ impl DenseHash {
     }
 
     /// One step of a scan, with about `count` pairs: see [`crate::structures::big::Dense::scan`].
-    pub(super) fn scan(&self, cursor: u64, count: usize) -> (u64, Vec<usize>) {
-        self.pairs.rows().scan(cursor, count)
+    pub(super) fn scan(&self, cursor: u64, count: usize, semantics: Semantics) -> (u64, Vec<usize>) {
+        self.pairs.rows().scan(cursor, count, semantics)
     }
 
     /// How many fields have a TTL.

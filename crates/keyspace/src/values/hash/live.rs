@@ -104,7 +104,7 @@ impl<'a> LiveHash<'a> {
         let (next, whole, positions) = match self.hash {
             HashView::Packed(_) | HashView::Few(_) => (0, Some(self.pairs()), Vec::new()),
             HashView::Dense(dense) => {
-                let (next, positions) = dense.scan(cursor, count);
+                let (next, positions) = dense.scan(cursor, count, self.context.semantics);
                 (next, None, positions)
             }
         };

@@ -140,7 +140,7 @@ fn the_number_of_named_members_decides_the_encoding() {
         (b"m", b"1", 6, "hashtable"),
     ] {
         let mut set = keyspace.edit_or_new::<SetValue>(&context, key).unwrap();
-        SetValue::expect(&mut set, member, count, &limits);
+        SetValue::expect(&mut set, member, count, &limits, Semantics::V1);
         set.insert(member, &limits);
         assert_eq!(set.encoding(), encoding);
     }
@@ -153,7 +153,7 @@ fn the_number_of_named_members_decides_the_encoding() {
         (b"w", 1, "hashtable"),
     ] {
         let mut set = keyspace.edit::<SetValue>(&context, key).unwrap().unwrap();
-        SetValue::expect(&mut set, b"1", count, &limits);
+        SetValue::expect(&mut set, b"1", count, &limits, Semantics::V1);
         assert_eq!((set.len(), set.encoding()), (1, encoding));
     }
     assert_eq!(keyspace.revision(), before);
@@ -170,7 +170,7 @@ fn a_scan_returns_what_is_there_throughout() {
     }
     let (mut seen, mut cursor, mut steps) = (BTreeSet::new(), 0, 0);
     loop {
-        cursor = set.scan(cursor, 10, |member| {
+        cursor = set.scan(cursor, 10, Semantics::V2, |member| {
             seen.insert(member.to_vec());
         });
         for _ in 0..5 {
@@ -199,8 +199,8 @@ fn a_scan_returns_what_is_there_throughout() {
 fn a_scan_with_an_unknown_cursor_misses_nothing() {
     let set = SetValue::collect((0..100).map(|n| format!("{n}")), &settings(0, 0));
     let (mut from_start, mut from_count) = (Vec::new(), Vec::new());
-    let next = set.scan(0, 10, |member| from_start.push(member.to_vec()));
-    assert_eq!(next, set.scan(50, 10, |member| from_count.push(member.to_vec())));
+    let next = set.scan(0, 10, Semantics::V2, |member| from_start.push(member.to_vec()));
+    assert_eq!(next, set.scan(50, 10, Semantics::V2, |member| from_count.push(member.to_vec())));
     assert_eq!((from_start.len(), &from_start), (10, &from_count));
 }
 

@@ -240,7 +240,7 @@ fn a_scan_returns_what_is_there_throughout() {
     let mut set = SortedSetValue::collect((0..500).map(|n| (format!("stays:{n}"), 1.0)), &limits);
     let (mut seen, mut cursor, mut step) = (BTreeSet::new(), 0, 0);
     loop {
-        cursor = set.scan(cursor, 7, |member, _| {
+        cursor = set.scan(cursor, 7, Semantics::V2, |member, _| {
             seen.insert(member.to_vec());
         });
         set.insert(format!("comes:{step}").as_bytes(), f64::from(step), &limits);
@@ -261,7 +261,7 @@ fn a_scan_survives_the_removal_of_most() {
     let mut set = SortedSetValue::collect(members, &limits);
     let (mut seen, mut cursor, mut step) = (BTreeSet::new(), 0, 0);
     loop {
-        cursor = set.scan(cursor, 50, |member, _| {
+        cursor = set.scan(cursor, 50, Semantics::V2, |member, _| {
             seen.insert(member.to_vec());
         });
         step += 1;

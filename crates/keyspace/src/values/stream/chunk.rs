@@ -178,6 +178,19 @@ impl Chunk {
         self.write_counts(head.live - count, head.deleted + count);
     }
 
+    /// Removes the last entry, which is marked as deleted.
+    pub(super) fn pop_deleted(&mut self, first: StreamId) {
+        let last = self.entries(first).next_back().filter(|last| last.is_deleted).expect("the caller has checked it");
+        let (head, start) = (self.head(), last.start);
+        let offsets =
+            std::iter::successors(Some(start), |at| Some(self.element(*at).1).filter(|next| *next < last.end));
+        let removed = offsets.count();
+        let count = listpack::open(&mut self.bytes);
+        self.bytes.truncate(start);
+        listpack::seal(&mut self.bytes, if count < usize::from(u16::MAX) { count - removed } else { usize::MAX });
+        self.write_counts(head.live, head.deleted - 1);
+    }
+
     fn write_counts(&mut self, live: i64, deleted: i64) {
         let end = self.element(self.element(HEAD_BYTES).1).1;
         let mut counts = Vec::with_capacity(8);
