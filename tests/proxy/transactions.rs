@@ -33,6 +33,19 @@ fn a_cluster_runs_any_command_on_any_keys() {
     await_no_locks(&nodes);
 }
 
+/// A VM that has run scripts has less memory than a fresh one, and a replica may have either.
+#[test]
+fn a_transaction_stays_atomic_if_its_script_does_not_fit_in_a_used_vm() {
+    let nodes = cluster();
+    let client = &mut proxied(&nodes.list[0]);
+    let greedy = "local t = {} for i = 1, 520 do t[i] = string.rep('x', 2^20 + i) end return redis.call('incr', '{b}')";
+    check(client, &[r#"EVAL "return redis.call('incrby', '{a}', 0)" 1 {a} => 0"#, "SET {b} 0 => OK"]);
+    let reply = exec(client, &["INCR {a}", &format!(r#"EVAL "{greedy}" 1 {{a}}"#)]);
+    // The proxy's own VM may lack the memory too.
+    let expected = if reply.starts_with("-ERR the script was undone") { "[0 0]" } else { "[1 1]" };
+    check(client, &[format!("MGET {{a}} {{b}} => {expected}")]);
+}
+
 /// Waits until no node holds a prepared transaction.
 fn await_no_locks(nodes: &Nodes) {
     let is_free = |node| counter(node, "proxy_prepared_transactions") + counter(node, "proxy_oldest_lock_ms") == 0;
@@ -53,6 +66,26 @@ fn multi_and_watch(nodes: &Nodes, client: &mut Client) {
     let lines = ["INCR {a}", "RENAME {a} {c}", "LPUSH {b} x", "SELECT 3", "MSET {a} 7 {b} 8", "SELECT 0", "GET {c}"];
     assert_eq!(exec(client, &lines), format!("[2 OK {wrong_type} OK OK OK 2]"));
     check(client, &["MGET {a} {b} {c} => [(nil) 2 2]", "SELECT 3 => OK", "MGET {a} {b} => [7 8]", "SELECT 0 => OK"]);
+
+    // This SADD only converts the set, but the encoding decides which member is popped.
+    check(client, &["SADD {a}set w x y z => 4"]);
+    let replies =
+        exec(client, &[&format!("SADD {{a}}set{}", " w".repeat(129)), "SREM {a}set w", "GET {b}", "SPOP {a}set"]);
+    check(
+        client,
+        &[
+            format!("SISMEMBER {{a}}set {} => 0", replies.trim_start_matches("[0 1 2 ").trim_end_matches(']')),
+            "SCARD {a}set => 2".to_owned(),
+        ],
+    );
+    check(
+        client,
+        &[
+            "SORT {a}set STORE store ALPHA => 2",
+            "LLEN store => 2",
+            "COMMAND GETKEYS SORT a STORE store ALPHA => [a store]",
+        ],
+    );
 
     // The watched key is on a shard that the transaction does not write.
     let other = &mut proxied(&nodes.list[2]);

@@ -43,8 +43,8 @@ pub struct Reply {
     discard: bool,
     /// The length that the buffer may reach inside of [`Self::bounded`].
     length_max: usize,
-    /// Where the reply to the running transaction begins.
-    transaction_start: Option<Mark>,
+    /// Where the replies begin that share one bound.
+    bound_start: Option<Mark>,
 }
 
 /// A position in a [`Reply`] to which it can be rolled back.
@@ -79,12 +79,12 @@ impl Reply {
 
     /// Creates an encoder that appends to `buffer`. [`Reply::into_bytes`] returns the buffer.
     pub const fn over(buffer: Vec<u8>, protocol: Protocol) -> Self {
-        Self { buffer, protocol, discard: false, length_max: usize::MAX, transaction_start: None }
+        Self { buffer, protocol, discard: false, length_max: usize::MAX, bound_start: None }
     }
 
     /// Creates an encoder that discards everything, for commands whose replies nobody needs.
     pub const fn discarding(protocol: Protocol) -> Self {
-        Self { buffer: Vec::new(), protocol, discard: true, length_max: usize::MAX, transaction_start: None }
+        Self { buffer: Vec::new(), protocol, discard: true, length_max: usize::MAX, bound_start: None }
     }
 
     /// The protocol that the encoder writes.
@@ -164,7 +164,7 @@ impl Reply {
     #[inline]
     pub fn bounded<T>(&mut self, bytes_max: usize, write: impl FnOnce(&mut Self) -> T) -> Option<T> {
         let (mark, discard) = (self.mark(), self.discard);
-        self.length_max = self.transaction_start.unwrap_or(mark).0.saturating_add(bytes_max);
+        self.length_max = self.bound_start.unwrap_or(mark).0.saturating_add(bytes_max);
         let result = write(self);
         self.length_max = usize::MAX;
         if self.discard == discard {
@@ -175,9 +175,9 @@ impl Reply {
         None
     }
 
-    /// Makes [`Self::bounded`] count from this mark, so that the replies of a transaction share one bound.
-    pub const fn set_transaction_start(&mut self, start: Option<Mark>) {
-        self.transaction_start = start;
+    /// Makes [`Self::bounded`] count from this mark, so that the replies of a transaction or a pipeline share one bound.
+    pub const fn set_bound_start(&mut self, start: Option<Mark>) {
+        self.bound_start = start;
     }
 
     /// Whether a bulk string of this length is written.

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{Connection, SHARD_TIMEOUT};
 use crate::proxy::transaction::step::{AttemptId, RunReply, RunStep, Step, UNSUPPORTED, WATCH_FAILED};
-use crate::proxy::transaction::{BYTES_MAX, TOO_MANY_BYTES};
+use crate::proxy::transaction::{BYTES_MAX, TOO_MANY_BYTES, TOO_MANY_REPLY_BYTES};
 use crate::replication::good_replicas::GoodReplicas;
 use crate::service::Service;
 use crate::session::too_few_replicas;
@@ -163,7 +163,7 @@ impl Connection {
             }
             workspace.run(operation, (spec, arguments), &mut replies);
             if replies.len() > shard::COMMAND_BYTES_MAX {
-                return Err(Failure::Error(TOO_MANY_BYTES));
+                return Err(Failure::Error(TOO_MANY_REPLY_BYTES));
             }
         }
         let (time_ms, needs_entry) = (workspace.time_ms(), workspace.needs_entry());

@@ -37,6 +37,8 @@ pub(crate) const BYTES_MAX: usize = 512 << 20;
 const TOO_MANY_KEYS: &str = "ERR a transaction across shards may use 1000000 keys at most: nothing was changed";
 pub(crate) const TOO_MANY_BYTES: &str =
     "ERR a transaction across shards may write or move 512mb at most: nothing was changed";
+pub(crate) const TOO_MANY_REPLY_BYTES: &str =
+    "ERR a transaction across shards may reply with 600mb at most: nothing was changed";
 
 /// What a client has sent.
 pub(crate) enum Work<'a> {

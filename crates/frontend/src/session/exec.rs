@@ -212,7 +212,7 @@ impl Session {
         exchange: &mut Exchange,
     ) -> Result<(Reply, Vec<PubSubMessage>), Obstacle> {
         let mut data = Reply::new(exchange.reply.protocol());
-        data.set_transaction_start(Some(data.mark()));
+        data.set_bound_start(Some(data.mark()));
         data.array(transaction.data_count());
         let (mut ranges, mut number, mut published) = (ArgumentRanges::default(), 0, Vec::new());
         let mut obstacle = None;

@@ -9,6 +9,7 @@
 //! The LRU order is exact only to within [`RENEWED_AFTER`] uses, so that scripts in constant use cost no bookkeeping.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -27,12 +28,13 @@ const RENEWED_AFTER: u64 = 64;
 /// the next entries are applied.
 const SAFE_AGE: u64 = 250;
 
-/// The cached scripts by SHA-1, with LRU eviction for those that SCRIPT LOAD did not load.
+/// The cached scripts by SHA-1, with LRU eviction for those that SCRIPT LOAD did not load. A clone is cheap: it
+/// shares the maps until they change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScriptTable {
-    known: BTreeMap<ScriptHash, CachedScript>,
+    known: Arc<BTreeMap<ScriptHash, CachedScript>>,
     /// The evictable scripts in LRU order: those that came from EVAL, and those that SCRIPT FLUSH has hidden.
-    by_use: BTreeMap<u64, ScriptHash>,
+    by_use: Arc<BTreeMap<u64, ScriptHash>>,
     /// The LRU counter: the highest `last_use` of any script.
     last_use: u64,
     loaded_bytes: usize,
@@ -107,7 +109,9 @@ impl ScriptTable {
 
     /// Records that a script has written.
     pub(crate) fn record_writer(&mut self, hash: &ScriptHash) {
-        if let Some(known) = self.known.get_mut(hash) {
+        if !self.writes(hash)
+            && let Some(known) = Arc::make_mut(&mut self.known).get_mut(hash)
+        {
             known.writes = Writes(true);
         }
     }
@@ -137,16 +141,19 @@ impl ScriptTable {
     /// Returns a script and records its use, for a logged EVAL that carries only the hash. A script that SCRIPT FLUSH
     /// has hidden becomes visible again.
     pub(crate) fn recall(&mut self, hash: &ScriptHash) -> Option<Bytes> {
-        let known = self.known.get_mut(hash)?;
+        let known = self.known.get(hash)?;
         let body = known.body.clone();
-        if known.state == Retention::Hidden {
-            known.state = Retention::Used;
+        let is_old = known.state != Retention::Loaded && self.last_use - known.last_use >= RENEWED_AFTER;
+        if !is_old && known.state != Retention::Hidden {
+            return Some(body);
         }
-        if known.state == Retention::Used && self.last_use - known.last_use >= RENEWED_AFTER {
+        let known = Arc::make_mut(&mut self.known).get_mut(hash)?;
+        known.state = Retention::Used;
+        if is_old {
             self.last_use += 1;
-            self.by_use.remove(&known.last_use);
+            Arc::make_mut(&mut self.by_use).remove(&known.last_use);
             known.last_use = self.last_use;
-            self.by_use.insert(self.last_use, *hash);
+            Arc::make_mut(&mut self.by_use).insert(self.last_use, *hash);
         }
         Some(body)
     }
@@ -173,7 +180,7 @@ impl ScriptTable {
         let writes = self.known.get(&hash).map(|known| known.writes).unwrap_or_default();
         self.remove(&hash);
         self.loaded_bytes += body.len();
-        self.known.insert(
+        Arc::make_mut(&mut self.known).insert(
             hash,
             CachedScript { body: Bytes::copy_from_slice(body), last_use: 0, state: Retention::Loaded, writes },
         );
@@ -189,15 +196,16 @@ impl ScriptTable {
             self.remove(&hash);
             self.insert_evictable(hash, body, Retention::Hidden);
         }
-        self.known.values_mut().for_each(|known| known.state = Retention::Hidden);
+        Arc::make_mut(&mut self.known).values_mut().for_each(|known| known.state = Retention::Hidden);
         self.evict_lru();
     }
 
     fn insert_evictable(&mut self, hash: ScriptHash, body: Bytes, state: Retention) {
         self.last_use += 1;
         self.unloaded_bytes += body.len();
-        self.by_use.insert(self.last_use, hash);
-        self.known.insert(hash, CachedScript { body, last_use: self.last_use, state, writes: Writes::default() });
+        Arc::make_mut(&mut self.by_use).insert(self.last_use, hash);
+        Arc::make_mut(&mut self.known)
+            .insert(hash, CachedScript { body, last_use: self.last_use, state, writes: Writes::default() });
     }
 
     /// Evicts the least recently used scripts until the cache is within its limits. The newest script always stays.
@@ -213,11 +221,11 @@ impl ScriptTable {
     }
 
     fn remove(&mut self, hash: &ScriptHash) {
-        let Some(known) = self.known.remove(hash) else { return };
+        let Some(known) = Arc::make_mut(&mut self.known).remove(hash) else { return };
         match known.state {
             Retention::Loaded => self.loaded_bytes -= known.body.len(),
             Retention::Used | Retention::Hidden => {
-                self.by_use.remove(&known.last_use);
+                Arc::make_mut(&mut self.by_use).remove(&known.last_use);
                 self.unloaded_bytes -= known.body.len();
             }
         }
@@ -238,7 +246,7 @@ impl ScriptTable {
         let length = |length: usize| u32::try_from(length).expect("the table is bounded").to_le_bytes();
         out.extend_from_slice(&self.last_use.to_le_bytes());
         out.extend_from_slice(&length(self.known.len()));
-        for (hash, known) in &self.known {
+        for (hash, known) in self.known.iter() {
             out.push(known.state as u8);
             out.extend_from_slice(hash);
             out.extend_from_slice(&known.last_use.to_le_bytes());
@@ -264,9 +272,10 @@ impl ScriptTable {
                 table.loaded_bytes += length;
             } else {
                 table.unloaded_bytes += length;
-                table.by_use.insert(last_use, hash);
+                Arc::make_mut(&mut table.by_use).insert(last_use, hash);
             }
-            table.known.insert(hash, CachedScript { body, last_use, state, writes: Writes::default() });
+            Arc::make_mut(&mut table.known)
+                .insert(hash, CachedScript { body, last_use, state, writes: Writes::default() });
         }
         Some(table)
     }

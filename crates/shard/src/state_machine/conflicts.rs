@@ -35,11 +35,17 @@ pub(super) enum ScriptUndo {
     #[default]
     Own,
     /// The script's transaction is undone as a whole.
-    Shared,
+    Shared { has_fresh_vms: bool },
     /// As [`Self::Shared`], after a script has exceeded a limit.
-    SharedAndHalted,
+    SharedAndHalted { is_out_of_memory: bool },
     /// The script undoes itself, but its transaction cannot be undone. So an obstacle gives the script an error.
     OwnInTransaction,
+}
+
+impl ScriptUndo {
+    pub(super) const fn is_shared(self) -> bool {
+        matches!(self, Self::Shared { .. })
+    }
 }
 
 /// An item that has not run, and that its connection must submit again.

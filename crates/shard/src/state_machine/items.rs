@@ -50,6 +50,7 @@ pub(super) fn run_with_replies<C: Clock>(
         (turn.client, turn.no_touch, turn.is_tracked) = (Some(run.route.client), run.no_touch, run.is_tracked);
         turn.is_backend = run.route.is_backend;
         let (mut is_blocked, mut returned) = (false, None::<Box<Returned>>);
+        let run_start = reply.mark();
         for _ in 0..run.ops {
             let op = *ops.next().expect("a run has as many ops as it says");
             let deferred = match op {
@@ -60,7 +61,12 @@ pub(super) fn run_with_replies<C: Clock>(
                     let raw = &batch.reads[start as usize..end as usize];
                     match &mut returned {
                         Some(returned) => returned.staged.read(database, raw),
-                        None => run_read(turn, read_ranges, raw, database, position.header.seed, &mut reply),
+                        None => {
+                            // These reads cannot wait until the client has taken the earlier replies.
+                            reply.set_bound_start(Some(run_start));
+                            run_read(turn, read_ranges, raw, database, position.header.seed, &mut reply);
+                            reply.set_bound_start(None);
+                        }
                     }
                     None
                 }
@@ -153,9 +159,9 @@ fn run_untagged<C: Clock>(
                 )? && (position.header.version < REQUESTS_FORMAT || preconditions.iter().all(is_served));
             if served && preconditions.iter().all(|condition| holds(&turn.data, condition)) {
                 reply.array(commands as usize);
-                reply.set_transaction_start(Some(mark));
+                reply.set_bound_start(Some(mark));
                 run_transaction(turn, reader, position, commands, reply)?;
-                reply.set_transaction_start(None);
+                reply.set_bound_start(None);
             } else {
                 if served {
                     reply.null_array()
@@ -189,7 +195,9 @@ fn run_commands<C: Clock>(
     for _ in 0..count {
         let (head, arguments) = reader.command()?;
         let context = turn.context(position, head.database);
-        if turn.conflicts.obstacle.is_none() && turn.conflicts.script_undo != ScriptUndo::SharedAndHalted {
+        if turn.conflicts.obstacle.is_none()
+            && !matches!(turn.conflicts.script_undo, ScriptUndo::SharedAndHalted { .. })
+        {
             run_command(turn, head, arguments, &context, reply);
         }
     }
@@ -204,29 +212,40 @@ fn run_transaction<C: Clock>(
     count: u32,
     reply: &mut Reply,
 ) -> Applied {
-    let mut ranges = ArgumentRanges::default();
     // Only an entry with scripts has a trailer.
     let may_meet_obstacle =
         reader.trailer.is_some() && (turn.conflicts.is_proxied || turn.data.transactions.has_locks());
     if !may_meet_obstacle {
         return run_commands(turn, reader, position, count, reply);
     }
-    let (mut again, first_number, mark, undo) =
-        (reader.fork(&mut ranges), position.number, reply.mark(), turn.begin_undo());
-    turn.conflicts.script_undo = ScriptUndo::Shared;
-    run_commands(turn, reader, position, count, reply)?;
-    if turn.conflicts.script_undo == ScriptUndo::SharedAndHalted {
-        // A script that exceeds a limit is undone alone. Undo logs do not nest, so run the transaction again.
+    let (first_number, mark, scripts) = (position.number, reply.mark(), &turn.data.scripts);
+    let scripts_before = (scripts.table.clone(), scripts.callers.clone(), scripts.inputs.clone());
+    // Only a lack of memory in a fresh VM is final. So replicas may differ in the number of these passes.
+    for has_fresh_vms in [false, true] {
+        let undo = turn.begin_undo();
+        turn.conflicts.script_undo = ScriptUndo::Shared { has_fresh_vms };
+        run_commands(turn, &mut reader.fork(&mut ArgumentRanges::default()), position, count, reply)?;
+        let ScriptUndo::SharedAndHalted { is_out_of_memory } = std::mem::take(&mut turn.conflicts.script_undo) else {
+            if turn.conflicts.obstacle.is_some() {
+                turn.undo(undo);
+            } else {
+                turn.data.keyspace.keep_changes();
+                turn.handle_effects();
+            }
+            return (0..count).try_for_each(|_| reader.command().map(drop));
+        };
         turn.undo(undo);
         reply.rollback(mark);
-        (position.number, turn.conflicts.script_undo) = (first_number, ScriptUndo::OwnInTransaction);
-        run_commands(turn, &mut again, position, count, reply)?;
-    } else if turn.conflicts.obstacle.is_some() {
-        turn.undo(undo);
-    } else {
-        turn.data.keyspace.keep_changes();
-        turn.handle_effects();
+        position.number = first_number;
+        let scripts = &mut turn.data.scripts;
+        (scripts.table, scripts.callers, scripts.inputs) = scripts_before.clone();
+        if !is_out_of_memory {
+            break;
+        }
     }
+    // A script that exceeds a limit is undone alone. Undo logs do not nest, so the transaction runs again.
+    turn.conflicts.script_undo = ScriptUndo::OwnInTransaction;
+    run_commands(turn, reader, position, count, reply)?;
     turn.conflicts.script_undo = ScriptUndo::Own;
     Ok(())
 }

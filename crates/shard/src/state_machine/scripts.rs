@@ -106,19 +106,21 @@ impl<C: Clock> Turn<'_, C> {
         if context.semantics == Semantics::V2 {
             self.data.scripts.inputs.advance_time(context.wall_ms);
         }
+        if matches!(self.conflicts.script_undo, ScriptUndo::Shared { has_fresh_vms: true }) {
+            scripts::renew_engine();
+        }
         let outcome = match self.try_script(&found, call, rules.clone(), head, context, reply) {
             // The memory that a VM needs depends on what ran in it before, so only a failure in a fresh VM is final.
-            Err((Halt::OutOfMemory, _))
-                if self.conflicts.script_undo != ScriptUndo::Shared && scripts::renew_engine() =>
-            {
+            Err((Halt::OutOfMemory, _)) if !self.conflicts.script_undo.is_shared() && scripts::renew_engine() => {
                 self.try_script(&found, call, rules, head, context, reply)
             }
             outcome => outcome,
         };
         match outcome {
             Ok(()) | Err((Halt::KeyUnavailable, _)) => Ok(()),
-            Err(_) if self.conflicts.script_undo == ScriptUndo::Shared => {
-                self.conflicts.script_undo = ScriptUndo::SharedAndHalted;
+            Err((halt, _)) if self.conflicts.script_undo.is_shared() => {
+                self.conflicts.script_undo =
+                    ScriptUndo::SharedAndHalted { is_out_of_memory: matches!(halt, Halt::OutOfMemory) };
                 Ok(())
             }
             Err((_, error)) => Err(error),
@@ -176,7 +178,7 @@ impl<C: Clock> Turn<'_, C> {
     ) -> Result<(), (Halt, ErrorLine)> {
         let watch = self.watch_script();
         let revision = self.data.revision();
-        let undo = (self.conflicts.script_undo != ScriptUndo::Shared).then(|| self.begin_undo());
+        let undo = (!self.conflicts.script_undo.is_shared()).then(|| self.begin_undo());
         // `allow-oom` overrides only a memory shortage.
         let shortage = head.shortage;
         let refusal = shortage.refusal().filter(|_| shortage != Shortage::Memory || !found.flags.allow_oom);

@@ -9,7 +9,7 @@ use super::attempt::Attempt;
 use super::command::{Command, each_command, encode};
 use super::script::{self, Scripts};
 use super::strategy::{execute_on_data, only_shard};
-use super::{Stop, TOO_MANY_BYTES, Work, streams};
+use super::{Stop, TOO_MANY_REPLY_BYTES, Work, streams};
 
 /// An attempt, with what its scripts need.
 pub(super) struct Executor<'t, 'a> {
@@ -70,7 +70,7 @@ impl Executor<'_, '_> {
                 replies.push(self.execute(&operation).await?);
                 reply_bytes += replies[counted..].iter().map(Bytes::len).sum::<usize>();
                 if reply_bytes > shard::COMMAND_BYTES_MAX {
-                    return Err(Stop::refused(TOO_MANY_BYTES));
+                    return Err(Stop::refused(TOO_MANY_REPLY_BYTES));
                 }
             }
         }
