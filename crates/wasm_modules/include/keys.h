@@ -13,7 +13,10 @@ struct RedisModuleKey {
     struct {
         long long first_rank, last_rank, rank, page_rank;
         RedisModuleCallReply *page;
-        int is_open, has_ended, is_outdated;
+        RedisModuleString *min, *max;
+        /* The counts of the key's calls and of all changes, when the page was read. */
+        unsigned call_count, change_count;
+        int is_lex, is_open, has_ended, is_outdated;
     } range;
 };
 
@@ -67,10 +70,12 @@ CAIRN_API void cairn_close_values(void) {
     }
 }
 
+void RedisModule_ZsetRangeStop(RedisModuleKey *key);
+
 CAIRN_API void RedisModule_CloseKey(RedisModuleKey *key) {
     if (!key) return;
     cairn_maybe_expire(cairn_find_value(key->database, cairn_of(key->name)));
-    RedisModule_FreeCallReply(key->range.page);
+    if (key->range.min) RedisModule_ZsetRangeStop(key);
     RedisModule_FreeString(NULL, key->name);
     cairn_delete(key);
 }

@@ -21,6 +21,8 @@ typedef struct cairn_value {
     int is_stale;
     /* The key has an expiry in the past: see `cairn_set_expiry`. */
     int has_expired;
+    /* How many calls may have used the key. */
+    unsigned call_count;
 } cairn_value;
 
 CAIRN_PRIVATE cairn_value **cairn_bucket(cairn_slice key) {
@@ -125,7 +127,7 @@ CAIRN_API void cairn_refresh(cairn_value *value, RedisModuleType *type) {
 CAIRN_API void cairn_flush(cairn_value *value) {
     if (value->pointer && value->may_change) cairn_refresh(value, value->type);
     cairn_write_back(value);
-    value->is_stale = 1;
+    value->is_stale = 1, value->call_count++;
 }
 
 CAIRN_PRIVATE void cairn_flush_all(void) {

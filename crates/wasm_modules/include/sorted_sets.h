@@ -1,4 +1,5 @@
-/* Sorted sets. An iterator finds the ranks of its range, and reads the members a page at a time. */
+/* Sorted sets. An iterator finds the ranks of its range, and reads the members a page at a time. A change of the set
+ * can shift those ranks, so it fails the command at the next member. */
 
 enum { CAIRN_PAGE_MEMBERS = 32 };
 
@@ -54,13 +55,42 @@ CAIRN_API int RedisModule_ZsetRem(RedisModuleKey *key, RedisModuleString *member
 
 CAIRN_API void RedisModule_ZsetRangeStop(RedisModuleKey *key) {
     RedisModule_FreeCallReply(key->range.page);
+    if (key->range.min) RedisModule_FreeString(NULL, key->range.min), RedisModule_FreeString(NULL, key->range.max);
     memset(&key->range, 0, sizeof key->range);
+}
+
+CAIRN_PRIVATE unsigned cairn_call_count(RedisModuleKey *key) { return cairn_find_or_add_value(key->database, cairn_of(key->name))->call_count; }
+
+CAIRN_PRIVATE long long cairn_count_range(RedisModuleKey *key) {
+    return cairn_take_integer(CAIRN_READ(key, key->range.is_lex ? "ZLEXCOUNT" : "ZCOUNT", cairn_of(key->range.min), cairn_of(key->range.max)));
+}
+
+/* Reads the page of the current member. Returns the previous page. */
+CAIRN_PRIVATE RedisModuleCallReply *cairn_read_page(RedisModuleKey *key) {
+    char from[CAIRN_NUMBER_BYTES], to[CAIRN_NUMBER_BYTES];
+    RedisModuleCallReply *previous = key->range.page;
+    long long rank = key->range.page_rank = key->range.rank - key->range.rank % CAIRN_PAGE_MEMBERS;
+    key->range.page = CAIRN_READ(key, "ZRANGE", cairn_integer(from, rank), cairn_integer(to, rank + CAIRN_PAGE_MEMBERS - 1), cairn_text("WITHSCORES"));
+    key->range.call_count = cairn_call_count(key), key->range.change_count = cairn_state.change_count;
+    return previous;
+}
+
+/* Detects a change through RedisModule_Call or another handle of the key. */
+CAIRN_PRIVATE void cairn_check_range(RedisModuleKey *key) {
+    if (key->range.change_count == cairn_state.change_count || key->range.call_count == cairn_call_count(key)) return;
+    int is_same = cairn_count_range(key) == key->range.last_rank - key->range.first_rank + 1;
+    RedisModuleCallReply *previous = cairn_read_page(key), *page = key->range.page;
+    is_same &= previous->element_count == page->element_count;
+    for (size_t at = 0; is_same && at < page->element_count; at++) is_same = cairn_equals(previous->elements[at].text, page->elements[at].text);
+    RedisModule_FreeCallReply(previous);
+    key->range.is_outdated |= !is_same;
 }
 
 CAIRN_PRIVATE int cairn_open_range(RedisModuleKey *key, int is_lex, cairn_slice min, cairn_slice max, int is_from_last) {
     if (RedisModule_KeyType(key) != REDISMODULE_KEYTYPE_ZSET) return REDISMODULE_ERR;
     RedisModule_ZsetRangeStop(key);
-    long long count = cairn_take_integer(CAIRN_READ(key, is_lex ? "ZLEXCOUNT" : "ZCOUNT", min, max));
+    key->range.is_lex = is_lex, key->range.min = cairn_string(min), key->range.max = cairn_string(max);
+    long long count = cairn_count_range(key);
     if (count <= 0) return cairn_status(count == 0);
     RedisModuleCallReply *first = CAIRN_READ(key, "ZRANGE", min, max, cairn_text(is_lex ? "BYLEX" : "BYSCORE"), cairn_text("LIMIT"), cairn_text("0"), cairn_text("1"));
     if (first->element_count > 0) {
@@ -68,6 +98,7 @@ CAIRN_PRIVATE int cairn_open_range(RedisModuleKey *key, int is_lex, cairn_slice 
         key->range.last_rank = key->range.first_rank + count - 1;
         key->range.rank = is_from_last ? key->range.last_rank : key->range.first_rank;
         key->range.is_open = 1;
+        cairn_read_page(key);
     }
     RedisModule_FreeCallReply(first);
     return REDISMODULE_OK;
@@ -103,15 +134,9 @@ CAIRN_API int RedisModule_ZsetLastInLexRange(RedisModuleKey *key, RedisModuleStr
 CAIRN_API int RedisModule_ZsetRangeEndReached(RedisModuleKey *key) { return !key->range.is_open || key->range.has_ended; }
 
 CAIRN_API RedisModuleString *RedisModule_ZsetRangeCurrentElement(RedisModuleKey *key, double *score) {
-    char from[CAIRN_NUMBER_BYTES], to[CAIRN_NUMBER_BYTES];
     if (!key->range.is_open) return NULL;
-    long long page_rank = key->range.rank - key->range.rank % CAIRN_PAGE_MEMBERS;
-    if (!key->range.page || page_rank != key->range.page_rank) {
-        RedisModule_FreeCallReply(key->range.page);
-        key->range.page = CAIRN_READ(key, "ZRANGE", cairn_integer(from, page_rank), cairn_integer(to, page_rank + CAIRN_PAGE_MEMBERS - 1), cairn_text("WITHSCORES"));
-        key->range.page_rank = page_rank;
-    }
-    size_t index = 2 * (size_t)(key->range.rank - page_rank);
+    cairn_check_range(key);
+    size_t index = 2 * (size_t)(key->range.rank - key->range.page_rank);
     if (key->range.is_outdated || index >= key->range.page->element_count) cairn_abort("it changes a sorted set while it iterates over it");
     RedisModuleCallReply *pair = key->range.page->elements + index;
     if (score) cairn_parse_double(pair[1].text.bytes, pair[1].text.length, score);
@@ -120,10 +145,14 @@ CAIRN_API RedisModuleString *RedisModule_ZsetRangeCurrentElement(RedisModuleKey 
 
 CAIRN_PRIVATE int cairn_step(RedisModuleKey *key, int step) {
     long long rank = key->range.rank + step;
-    int is_inside = key->range.is_open && rank >= key->range.first_rank && rank <= key->range.last_rank;
-    if (is_inside) key->range.rank = rank;
-    else key->range.has_ended = 1;
-    return is_inside;
+    if (!key->range.is_open || rank < key->range.first_rank || rank > key->range.last_rank) {
+        key->range.has_ended = 1;
+        return 0;
+    }
+    cairn_check_range(key);
+    key->range.rank = rank;
+    if (rank - rank % CAIRN_PAGE_MEMBERS != key->range.page_rank) RedisModule_FreeCallReply(cairn_read_page(key));
+    return 1;
 }
 
 CAIRN_API int RedisModule_ZsetRangeNext(RedisModuleKey *key) { return cairn_step(key, 1); }
