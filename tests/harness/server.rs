@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
 use super::lock::lock;
 use super::{Client, Directory, wait_for, wire};
@@ -186,6 +186,13 @@ impl Server {
     /// Its process.
     pub(crate) fn process(&mut self) -> &mut Process {
         &mut self.process
+    }
+
+    /// Makes the allocations of the running process fail beyond this size.
+    pub(crate) fn cap_memory(&mut self, bytes: u64) {
+        let id = i32::try_from(self.process().id()).ok().and_then(Pid::from_raw).expect("ids are positive");
+        prlimit(Some(id), Resource::Data, Rlimit { current: Some(bytes), maximum: Some(bytes) })
+            .expect("it is our child");
     }
 
     /// Its data and its log.

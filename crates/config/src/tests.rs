@@ -406,6 +406,7 @@ fn directives_that_do_not_go_together_are_refused() {
         ("replicaof 127.0.0.1 1\ncluster-enabled yes", "replicaof is for a server without others"),
         ("slaveof 127.0.0.1 1\ninitial-members 127.0.0.1:6379", "replicaof is for a server without others"),
         ("initial-members 127.0.0.1:1 127.0.0.1:1", "listed twice"),
+        ("initial-members a:1 a:2 a:3 a:4 a:5 a:6 a:7 a:8 a:9 a:10", "at most 9 members"),
         ("initial-members 10.0.0.1:1", "masterauth"),
         ("port 60000\ninitial-members 127.0.0.1:60000", "must not exceed 65535"),
         ("port 0\ninitial-members 127.0.0.1:60000", "needs a client port"),

@@ -136,7 +136,7 @@ impl fmt::Display for Refusal {
             Self::NotHidden => "the replica is visible",
             Self::IdTaken => "the id is in use",
             Self::OutOfRange => "the value is out of range",
-            Self::TooManyNodes => "there are too many nodes",
+            Self::TooManyNodes => "a cluster has at most 1000 nodes",
             Self::FunctionsTooLarge => "the functions have more than 64 MiB",
             Self::TooManyMigrations => "too many slots are being moved",
             Self::UsersTooLarge => "the users have more than 16 MiB",

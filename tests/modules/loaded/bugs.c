@@ -15,6 +15,16 @@ static int recurse_with_buffer(volatile char *outer) {
     return zero ? 0 : recurse_with_buffer(buffer) ^ zero;
 }
 
+/* Runs a command on each member of a sorted set, while it iterates over that set. */
+static void iterate(ValkeyModuleCtx *ctx, const char *command) {
+    for (long long member = 0; member < 100; member++) ValkeyModule_Call(ctx, "ZADD", "cll", "sorted", member, member);
+    ValkeyModuleKey *key = ValkeyModule_OpenKey(ctx, ValkeyModule_CreateString(ctx, "sorted", 6), VALKEYMODULE_READ);
+    ValkeyModule_ZsetFirstInScoreRange(key, 0, 40, 0, 0);
+    do {
+        ValkeyModule_Call(ctx, command, "cs", "sorted", ValkeyModule_ZsetRangeCurrentElement(key, NULL));
+    } while (ValkeyModule_ZsetRangeNext(key));
+}
+
 static int run(ValkeyModuleCtx *ctx, ValkeyModuleString **argv, int argc) {
     ValkeyModule_Call(ctx, "RPUSH", "sllll", argv[1], ++calls, rand(), time(NULL), (size_t)malloc(100));
     if (IS("divide")) calls /= zero;
@@ -33,6 +43,10 @@ static int run(ValkeyModuleCtx *ctx, ValkeyModuleString **argv, int argc) {
     if (IS("itself")) ValkeyModule_Call(ctx, "BUGS.RUN", "ss", argv[1], argv[2]);
     if (IS("shutdown")) ValkeyModule_Call(ctx, "SHUTDOWN", "");
     if (IS("local")) ValkeyModule_Call(ctx, "MEMORY", "cs", "USAGE", argv[1]);
+    if (IS("iterator") || IS("none")) iterate(ctx, IS("none") ? "ZSCORE" : "ZREM");
+    if (IS("reply")) ValkeyModule_ReplyWithArray(ctx, 1000);
+    for (char *block = IS("reply") ? calloc(1, 1 << 20) : NULL; block;) ValkeyModule_ReplyWithStringBuffer(ctx, block, 1 << 20);
+    for (int line = 0; IS("log") && line < 200; line++) ValkeyModule_Log(ctx, "warning", "chatter %d", line);
     /* Bytes cost steps, so this loop reaches the limit sooner than an empty one. */
     for (char *block = IS("loop") ? calloc(1, 1 << 20) : NULL; block;) {
         ValkeyModule_FreeCallReply(ValkeyModule_Call(ctx, "ECHO", "b", block, 1 << 20));
@@ -40,13 +54,17 @@ static int run(ValkeyModuleCtx *ctx, ValkeyModuleString **argv, int argc) {
     return ValkeyModule_ReplyWithLongLong(ctx, calls);
 }
 
-/* With an argument, the module has that name. With a second one, it declares `commands` or `types` without end. */
+/* With an argument, the module has that name. With a second one, it takes too much `memory` or too many `steps`, or
+ * declares `commands` or `types` without end. */
 int ValkeyModule_OnLoad(ValkeyModuleCtx *ctx, ValkeyModuleString **argv, int argc) {
     ValkeyModule_Init(ctx, argc > 0 ? ValkeyModule_StringPtrLen(argv[0], NULL) : "bugs", 1, VALKEYMODULE_APIVER_1);
-    for (int number = 10000; argc > 1; number++) {
+    char greed = argc > 1 ? *ValkeyModule_StringPtrLen(argv[1], NULL) : 0;
+    if (greed == 'm') return *(volatile char *)ValkeyModule_Calloc(1, 16 << 20);
+    while (greed == 's') calls++;
+    for (int number = 10000; greed; number++) {
         const char *name = ValkeyModule_StringPtrLen(ValkeyModule_CreateStringPrintf(ctx, "name%d", number), NULL);
         ValkeyModuleTypeMethods methods = {.rdb_load = (void *)run, .rdb_save = (void *)run};
-        if (*ValkeyModule_StringPtrLen(argv[1], NULL) == 't') ValkeyModule_CreateDataType(ctx, name, 0, &methods);
+        if (greed == 't') ValkeyModule_CreateDataType(ctx, name, 0, &methods);
         else ValkeyModule_CreateCommand(ctx, name, run, "", 0, 0, 0);
     }
     if (argc > 0) return VALKEYMODULE_OK;

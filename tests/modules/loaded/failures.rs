@@ -5,8 +5,10 @@ use crate::harness::server::answers;
 use crate::harness::trio::Trio;
 use crate::harness::{Server, Value, wait_for};
 
+const CAP_BYTES: u64 = 3 << 30;
+
 /// The bugs of `bugs.c`, each with a part of its error.
-const BUGS: [(&str, &str); 17] = [
+const BUGS: [(&str, &str); 19] = [
     ("divide", "divides by zero"),
     ("null", "null pointer"),
     ("pointer", "invalid pointer"),
@@ -23,6 +25,8 @@ const BUGS: [(&str, &str); 17] = [
     ("itself", "too deeply"),
     ("shutdown", "cannot call 'shutdown'"),
     ("local", "MEMORY USAGE"),
+    ("iterator", "while it iterates"),
+    ("reply", "larger than 256mb"),
     ("loop", "more steps"),
 ];
 
@@ -30,6 +34,7 @@ const BUGS: [(&str, &str); 17] = [
 fn each_bug_is_undone_on_every_replica() {
     let module = Built::of("bugs");
     let mut trio = Trio::start(&module.flags());
+    trio.nodes.iter_mut().for_each(|node| node.cap_memory(CAP_BYTES));
     trio.write_somewhere(&[0, 1, 2], &[b"SET", b"first", b"write"]);
     let client = &mut trio.nodes[trio.leader()].client();
     wait_for("the module", || (client.run("BUGS.RUN first-list none") == Value::Integer(1)).then_some(()));
@@ -69,10 +74,16 @@ fn a_change_through_a_pointer_is_stored_or_fails() {
 #[test]
 fn declarations_and_modules_are_limited() {
     let module = Built::of("bugs");
-    let server = Server::start(&module.flags());
+    let mut server = Server::start(&module.flags());
+    server.cap_memory(CAP_BYTES);
     let (client, load) = (&mut server.client(), format!("MODULE LOAD {}", module.path));
     refuses(client, &format!("{load} greedy commands"), "256 commands");
     refuses(client, &format!("{load} greedy types"), "64 data types");
+    refuses(client, &format!("{load} greedy memory"), "16mb");
+    refuses(client, &format!("{load} greedy steps"), "more steps");
+    run_all(client, &["BUGS.RUN key log"]);
+    wait_for("the log", || server.process().output().contains("further lines").then_some(()));
+    assert_eq!(server.process().output().matches("chatter").count(), 100);
     (1..64).for_each(|number| run_all(client, &[&format!("{load} copy{number}")]));
     refuses(client, &format!("{load} another"), "64 modules");
 }

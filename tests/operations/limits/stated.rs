@@ -8,17 +8,18 @@
 //! COMMAND => text          must fail with this text, and change no data
 //! ```
 //!
-//! `«3 a§ »` stands for `a0 a1 a2 `. Spaces separate arguments, and `·` is a tab inside of one. `¶` separates the
-//! commands of a pipeline, of which only the last may fail.
+//! `«3 a§ »` stands for `a0 a1 a2 `. Spaces separate arguments; inside of one, `·` is a tab and `∅` a zero byte.
+//! `¶` separates the commands of a pipeline, of which only the last may fail.
 
 use std::fs;
-
-use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use std::time::Duration;
 
 use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::{Client, Server, Value, wire};
 
 const GIB: u64 = 1 << 30;
+/// In a debug build, a script needs minutes to reach its limit of steps.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Expands the repetitions in a line, the inner ones first.
 fn expand(line: &str) -> String {
@@ -43,7 +44,7 @@ fn error_in(reply: &Value) -> Option<String> {
 
 /// Sends the commands of a line. Returns the error of the last one.
 fn send(client: &mut Client, line: &str) -> Option<String> {
-    let expanded = expand(&line.replace('·', "\t"));
+    let expanded = expand(&line.replace('·', "\t").replace('∅', "\0"));
     let commands: Vec<&str> = expanded.split('¶').filter(|command| !command.is_empty()).collect();
     for command in &commands {
         let words: Vec<&[u8]> = command.split(' ').filter(|word| !word.is_empty()).map(str::as_bytes).collect();
@@ -55,16 +56,12 @@ fn send(client: &mut Client, line: &str) -> Option<String> {
     })
 }
 
-fn cap_memory(server: &mut Server, bytes: u64) {
-    let id = i32::try_from(server.process().id()).ok().and_then(Pid::from_raw).expect("ids are positive");
-    prlimit(Some(id), Resource::Data, Rlimit { current: Some(bytes), maximum: Some(bytes) }).expect("it is our child");
-}
-
 /// Runs a paragraph on a port of these servers.
 fn run_paragraph(paragraph: &str, servers: &[Server], port: u16) {
     let digests = || servers.iter().map(|server| server.client().run("DEBUG DIGEST")).collect::<Vec<_>>();
     for line in paragraph.lines().filter(|line| !line.starts_with('#')) {
         let client = &mut Client::connect(port);
+        client.set_timeout(REPLY_TIMEOUT);
         let Some((commands, expected)) = line.rsplit_once(" => ") else {
             assert_eq!(send(client, line), None, "{line}");
             continue;
@@ -82,7 +79,7 @@ fn read_script(name: &str) -> String {
 fn run_script(name: &str, cap_bytes: u64) {
     for paragraph in read_script(name).split("\n\n") {
         let mut server = Server::start(&["--enable-debug-command", "yes", "--enable-module-command", "yes"]);
-        cap_memory(&mut server, cap_bytes);
+        server.cap_memory(cap_bytes);
         run_paragraph(paragraph, std::slice::from_ref(&server), server.port);
     }
 }
@@ -98,6 +95,17 @@ fn replies_that_repeat_a_value() {
 }
 
 #[test]
+fn reads_that_are_pipelined_behind_a_write() {
+    let mut server = Server::start(&[]);
+    server.cap_memory(6 * GIB);
+    let client = &mut server.client();
+    assert_eq!(send(client, "SET k «33554432 x»"), None);
+    client.send(expand("DEL none\r\n«500 GET k\r\n»").as_bytes()).expect("it is sent");
+    let errors: Vec<_> = (0..=500).filter_map(|_| error_in(&client.reply().expect("a reply"))).collect();
+    assert!(!errors.is_empty() && errors.iter().all(|error| error.contains("larger than 1gb")), "{errors:?}");
+}
+
+#[test]
 #[ignore = "long: `cargo xtask verify` runs it"]
 fn large_sizes() {
     run_script("sizes", 6 * GIB);
@@ -107,6 +115,6 @@ fn large_sizes() {
 #[ignore = "long: `cargo xtask verify` runs it"]
 fn transactions_across_shards() {
     let mut cluster = Nodes::create_with(3, 0, &["enable-debug-command yes", &format!("proxy-port {FREE_PORT}")]);
-    cluster.list.iter_mut().for_each(|node| cap_memory(node, 6 * GIB));
+    cluster.list.iter_mut().for_each(|node| node.cap_memory(6 * GIB));
     run_paragraph(&read_script("across_shards"), &cluster.list, cluster.proxy_port(0));
 }

@@ -305,3 +305,15 @@ fn a_refused_command_does_not_stop_those_behind_it() {
     assert_eq!(topology.apply_batch(&[vec![del], vec![add(1, "5")]]).iter().filter(|done| done.is_ok()).count(), 2);
     assert!(topology.shards()[&shard(1)].closing.is_empty());
 }
+
+#[test]
+fn a_full_cluster_refuses_another_node() {
+    let mut cluster = single(1);
+    let member = cluster.nodes[&node(1)].clone();
+    for number in 1..NODES_MAX {
+        let id = NodeId(format!("{number:020}").into_bytes().try_into().unwrap());
+        cluster.nodes.insert(id, member.clone());
+    }
+    let joiner = joiner(&mut single(2), &cluster, 7);
+    assert_eq!(cluster.join(&joiner), Err(Refusal::TooManyNodes));
+}
