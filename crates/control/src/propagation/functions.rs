@@ -53,6 +53,10 @@ impl ControlPlane {
 
     /// Whether all other nodes can read this log entry format. Polls the nodes once more before it returns false.
     pub async fn all_read_entries_of(&self, format: u8) -> bool {
+        // The only shard may have written the format already, under a leader that this node has never polled.
+        if self.cluster.is_none() && self.home().shard.formats.written() >= format {
+            return true;
+        }
         let all_read = || {
             let others = self.other_nodes().into_iter().map(|other| other.node);
             self.formats.common(others, self.config.current().hold_formats).entry >= format

@@ -50,7 +50,7 @@ impl EntryFormats {
     }
 
     /// The newest format that the group has written.
-    pub(crate) fn written(&self) -> u8 {
+    pub fn written(&self) -> u8 {
         self.written.load(Ordering::Relaxed)
     }
 
