@@ -88,6 +88,11 @@ fn redis_8_and_valkey_9_get_all_ttls() {
         await_link(there, "up");
         assert_same(&mut here, there);
     }
+
+    // No file of Redis can have this time.
+    fill(&mut here, &[&format!("HPEXPIREAT small {} FIELDS 1 b", i64::MAX)]);
+    let latest = Value::Array(vec![Value::Integer((1 << 48) - 1)]);
+    wait_for("the latest time of Redis", || (replicas[0].run("HPEXPIRETIME small FIELDS 1 b") == latest).then_some(()));
 }
 
 #[test]

@@ -18,6 +18,8 @@ use crate::{integers, listpack, module, stream};
 const LISTPACK_BYTES_MAX: usize = 1 << 20;
 /// A list element with at least this many bytes is written as a plain quicklist node of its own.
 pub(crate) const PLAIN_ELEMENT_BYTES_MIN: usize = 8 << 10;
+/// Redis refuses a whole file in which a field expires after this time, in the year 10889.
+const REDIS_LOADED_EXPIRY_MS_MAX: u64 = (1 << 48) - 1;
 
 /// How the TTLs of hash fields are written. Redis and Valkey have different types for them, and neither loads the other's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -201,7 +203,7 @@ fn write_hash(hash: &HashValue, from: usize, output: &mut ValueOutput<'_>) -> Op
     }
     let first_ms = hash.next_expiry_ms();
     let ttls = if first_ms.is_some() { output.field_ttls } else { FieldTtls::Dropped };
-    let first_ms = first_ms.unwrap_or(0);
+    let first_ms = first_ms.unwrap_or(0).min(REDIS_LOADED_EXPIRY_MS_MAX);
     match ttls {
         FieldTtls::Valkey => output.head(from, HASH_EXPIRING, hash.len()),
         FieldTtls::Dropped => output.head(from, HASH, hash.len()),
@@ -215,7 +217,12 @@ fn write_hash(hash: &HashValue, from: usize, output: &mut ValueOutput<'_>) -> Op
     let string = output.string;
     let write = |out: &mut Vec<u8>, found: keyspace::Timed<'_>| {
         if ttls == FieldTtls::Redis {
-            write_length(out, found.expires_at_ms.map_or(0, |expires_at_ms| expires_at_ms - first_ms + 1));
+            write_length(
+                out,
+                found
+                    .expires_at_ms
+                    .map_or(0, |expires_at_ms| expires_at_ms.min(REDIS_LOADED_EXPIRY_MS_MAX) - first_ms + 1),
+            );
         }
         string(out, found.field);
         string(out, found.value);
