@@ -18,7 +18,8 @@
 //! | XINFO STREAM | counts expired idempotent ids | does not count them |
 //! | The counters of a stream | are not propagated | are propagated |
 //! | A key of MSET or a field of HSETEX that is named again | may be propagated again | is propagated once |
-//! | XREADGROUP that names a stream twice, and claims with huge names | are propagated as XCLAIM | are propagated as the whole value |
+//! | XREADGROUP that repeats a stream or GROUP, and claims with huge names | are propagated as XCLAIM | are propagated as the whole value |
+//! | HSETEX of a key named `fields` | is propagated wrongly | is propagated |
 //! | IDMP state and XNACK | are not propagated | are propagated to Redis 8.8 |
 //! | A reply of more than 1gb, to SORT, HGETEX, XCLAIM, XREADGROUP or a read in a script | is written | is an error, unlike in Redis |
 //! | SSCAN, HSCAN and ZSCAN of a collection that has shrunk to 16 elements | may take several steps | take one step |

@@ -157,7 +157,7 @@ fn change_members(keyspace: &mut Keyspace, context: &Context, Call { what, key, 
         if matches!(what, What::RemoveMember) {
             return Ok(format!("{}", set.contains(member(count).as_bytes()) && set.remove(member(count).as_bytes())));
         }
-        SetValue::expect(&mut set, member(0).as_bytes(), count as usize, &settings, crate::Semantics::V1);
+        SetValue::expect(&mut set, member(0).as_bytes(), count as usize, &settings, Semantics::V1);
         for at in 0..count {
             set.insert(member(at).as_bytes(), &settings);
         }

@@ -117,10 +117,9 @@ pub(super) fn read_group(encoder: &mut FeedEncoder, keyspace: &Keyspace, change:
     }
     let (Some(group), Some(consumer)) = (arguments.get(2), arguments.get(3)) else { return false };
     let is_noack = options().skip(3).any(|word| word.eq_ignore_ascii_case(b"NOACK"));
-    if change.context.semantics == Semantics::V2
-        && BTreeSet::from_iter(arguments.between(first..first + count)).len() < count
-    {
-        // The reply has several parts for one key.
+    let is_v2 = change.context.semantics == Semantics::V2;
+    let repeats_key = BTreeSet::from_iter(arguments.between(first..first + count)).len() < count;
+    if is_v2 && (repeats_key || options().skip(3).any(|word| word.eq_ignore_ascii_case(b"GROUP"))) {
         return false;
     }
     let reply = change.reply_value();
@@ -129,14 +128,15 @@ pub(super) fn read_group(encoder: &mut FeedEncoder, keyspace: &Keyspace, change:
         if !change.touched.iter().any(|touched| *touched.key == *key) {
             continue;
         }
-        let is_new = arguments.get(position + count) == Some(b">");
+        let id = arguments.get(position + count).unwrap_or_default();
+        let is_new = id == b">" || is_v2 && parse_id(id, 0).is_ok_and(|id| id == StreamId::MAX);
         let ids = reply.as_ref().map(|reply| ids_of(reply, key)).unwrap_or_default();
         let is_noack = is_noack && is_new;
         let words: [&[u8]; 5] = [b"XGROUP", b"CREATECONSUMER", key, group, consumer];
         if ids.is_empty() || is_noack {
             encoder.push(change.context.database, words);
         }
-        if change.context.semantics == Semantics::V2 {
+        if is_v2 {
             if !is_noack && !propagate_pending(encoder, keyspace, change, key, group, &ids) {
                 return false;
             }

@@ -223,7 +223,7 @@ fn what_belongs_together_is_propagated_as_a_transaction() {
 
 #[test]
 fn a_key_may_be_named_fields() {
-    check(&[("HSETEX fields FIELDS 1 a b", "HSET fields a b")]);
+    check_under(Semantics::V2, &[("HSETEX fields FIELDS 1 a b", "HSET fields a b")]);
 }
 
 #[test]
@@ -233,7 +233,9 @@ fn a_command_that_repeats_a_name_does_not_repeat_its_value() {
     let others: String = (0..100).map(|number| format!("{number} x ")).collect();
     assert_eq!(last(&[&format!("MSET k 1 {others}k value")]).matches("value").count(), 1);
     let claim = format!("XCLAIM s g {} 0 {}FORCE JUSTID", "c".repeat(1 << 16), "1 ".repeat(5000));
-    for line in [&claim, "XREADGROUP GROUP g c COUNT 1 STREAMS s s > >"] {
+    for line in
+        [&claim, "XREADGROUP GROUP g c COUNT 1 STREAMS s s > >", "XREADGROUP GROUP other c GROUP g c STREAMS s >"]
+    {
         assert!(last(&["XADD s 1 f v", "XADD s 2 f v", "XGROUP CREATE s g 0", line]).contains("RESTORE s"));
     }
 }

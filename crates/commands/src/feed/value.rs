@@ -108,9 +108,10 @@ impl FeedEncoder {
             return self.push(context.database, [b"DEL", key]);
         };
         let arguments = change.arguments;
-        // Only if no FIELDS follows the key, the key itself is that keyword, as in Valkey.
-        let behind =
-            || arguments.iter().skip(2).position(|word| word.eq_ignore_ascii_case(b"FIELDS")).map_or(3, |at| at + 4);
+        // The key itself is the keyword only if no FIELDS follows, as in Valkey. V1 always takes it for the keyword.
+        let from = if change.context.semantics == Semantics::V1 { 1 } else { 2 };
+        let keyword_at = || arguments.iter().skip(from).position(|word| word.eq_ignore_ascii_case(b"FIELDS"));
+        let behind = || keyword_at().map_or(1, |at| from + at) + 2;
         let (first, step) = match fields {
             Fields::One => (2, usize::MAX),
             Fields::Timed => (behind(), 1),

@@ -94,15 +94,6 @@ impl StreamValue {
     /// Sets the counters, as XSETID does. No stream entry may have a greater id than `last_id`.
     pub fn set_counters(&mut self, last_id: StreamId, max_deleted_id: StreamId, entries_added: u64) {
         (self.last_id, self.max_deleted_id, self.entries_added) = (last_id, max_deleted_id, entries_added);
-        // Deleted entries may have greater ids. They must go, or the next entry would be out of order.
-        while let Some((&first, link)) = self.chunks.last()
-            && link.chunk.last_id(first) > last_id
-        {
-            match link.live {
-                0 => self.remove_chunk(first),
-                _ => self.change_chunk(first, |chunk| chunk.pop_deleted(first)),
-            }
-        }
     }
 
     /// The id of the first stream entry, `0-0` if there is none.
@@ -161,6 +152,15 @@ impl StreamValue {
         settings: &Settings,
     ) {
         debug_assert!(id > self.last_id);
+        // After XSETID, deleted entries may have greater ids. They must go, or the chunk would be out of order.
+        while let Some((&first, link)) = self.chunks.last()
+            && link.chunk.last_id(first) >= id
+        {
+            match link.live {
+                0 => self.remove_chunk(first),
+                _ => self.change_chunk(first, |chunk| chunk.pop_deleted(first)),
+            }
+        }
         let bytes_max = match settings.stream_chunk_bytes_max {
             0 => ENTRY_BYTES_MAX,
             bytes_max => bytes_max.min(ENTRY_BYTES_MAX),

@@ -14,6 +14,16 @@ const WITH_ARGUMENTS: [&str; 6] = ["RETENTION", "CHUNK_SIZE", "ENCODING", "DUPLI
 const NAMED_LIKE_OPTION: &str =
     "ERR TSDB: a label is named like an option, such as retention: rename the label, or put the option before LABELS";
 
+/// Takes the key of a command with options. A Redis that follows the change feed would look for them in the key too.
+pub(super) fn take_key<'a>(args: &mut Args<'a>, context: &Context) -> Outcome<&'a [u8]> {
+    let key = args.bytes()?;
+    let mut names = WITH_ARGUMENTS.iter().chain(&["LABELS", "TIMESTAMP", "UNCOMPRESSED"]);
+    if !context.is_replayed && names.any(|name| key.eq_ignore_ascii_case(name.as_bytes())) {
+        return Err("ERR TSDB: the key is named like an option, such as retention: use another name".into());
+    }
+    Ok(key)
+}
+
 #[derive(Default)]
 pub(super) struct Options<'a> {
     retention_ms: Option<u64>,

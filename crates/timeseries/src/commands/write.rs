@@ -4,7 +4,7 @@ use keyspace::{Context, EventClass, Keyspace, parse_integer};
 use module_api::{Args, Outcome};
 use resp::Reply;
 
-use super::options::Options;
+use super::options::{Options, take_key};
 use super::range_options::parse_bounds;
 use super::{edit, rules, series};
 use crate::Sample;
@@ -18,7 +18,7 @@ const BEYOND_RETENTION: &str = "ERR TSDB: When a series has compactions, deletin
                                 the series retention period is not possible";
 
 pub(super) fn create(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
-    let (key, series) = (args.bytes()?, Options::parse(args, context)?.create()?);
+    let (key, series) = (take_key(args, context)?, Options::parse(args, context)?.create()?);
     if keyspace.exists(context, key) {
         return Err("ERR TSDB: key already exists".into());
     }
@@ -29,7 +29,7 @@ pub(super) fn create(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Con
 }
 
 pub(super) fn alter(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
-    let (key, options) = (args.bytes()?, Options::parse(args, context)?);
+    let (key, options) = (take_key(args, context)?, Options::parse(args, context)?);
     let mut altered = series(keyspace, context, key)?.clone();
     if options.is_compressed.is_some_and(|wanted| wanted != altered.chunk_size.is_compressed) && !context.is_replayed {
         return Err("ERR TSDB: the ENCODING of a series cannot be changed".into());
@@ -43,7 +43,8 @@ pub(super) fn alter(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Cont
 }
 
 pub(super) fn add(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
-    let (key, sample, options) = (args.bytes()?, parse_sample(args, context)?, Options::parse(args, context)?);
+    let (key, sample, options) =
+        (take_key(args, context)?, parse_sample(args, context)?, Options::parse(args, context)?);
     if !keyspace.exists(context, key) {
         keyspace.put_module(context, key, options.create()?);
     }
@@ -79,7 +80,7 @@ pub(super) fn increment<const SIGN: i8>(
     context: &Context,
     reply: &mut Reply,
 ) -> Outcome {
-    let key = args.bytes()?;
+    let key = take_key(args, context)?;
     let exists = keyspace.exists(context, key);
     let last = if exists { series(keyspace, context, key)?.samples.last() } else { None }.unwrap_or_default();
     let amount = args.double_or("ERR TSDB: invalid increase/decrease value")?;
