@@ -59,3 +59,17 @@ fn the_distance_to_an_antipode_is_a_number() {
     let stored = format!("GEOADD g 10 57.370520057433765 m; GEOSEARCHSTORE d g {search}; ZCOUNT d 20000 20100");
     assert_eq!(run(&stored), Value::Integer(1));
 }
+
+/// Quotes bytes as an argument.
+fn quoted(bytes: &[u8]) -> String {
+    format!("\"{}\"", bytes.iter().map(|byte| format!("\\x{byte:02x}")).collect::<String>())
+}
+
+#[test]
+fn a_dead_compaction_rule_does_not_exceed_the_limit() {
+    let linked = |from, to| format!("TS.CREATE a; TS.CREATE b; TS.CREATERULE {from} {to} AGGREGATION sum 10");
+    let payload = quoted(run(&format!("{}; DUMP b", linked("b", "a"))).as_bytes().unwrap());
+    let rules: String =
+        (0..256).map(|n| format!("; TS.CREATE d{n}; TS.CREATERULE a d{n} AGGREGATION sum 10")).collect();
+    assert_eq!(run(&format!("{}; RESTORE b 0 {payload} REPLACE{rules}", linked("a", "b"))), Value::Simple("OK".into()));
+}

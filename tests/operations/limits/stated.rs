@@ -113,6 +113,12 @@ fn large_sizes() {
 
 #[test]
 #[ignore = "long: `cargo xtask verify` runs it"]
+fn the_largest_values_load_again() {
+    run_script("largest", 12 * GIB);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
 fn transactions_across_shards() {
     let mut cluster = Nodes::create_with(3, 0, &["enable-debug-command yes", &format!("proxy-port {FREE_PORT}")]);
     cluster.list.iter_mut().for_each(|node| node.cap_memory(6 * GIB));
