@@ -117,19 +117,18 @@ fn an_interrupted_creation_starts_again() {
 
 #[test]
 fn a_log_that_was_cut_behind_its_marks_is_noticed() {
-    let mut noticed = 0;
-    for keep_percent in [0, 10, 50, 90, 99] {
+    let error_after_cut = |kept_bytes: &dyn Fn(u64) -> u64| {
         let dir = filled();
         remove_sled_snapshots(&dir);
         let db = fs::OpenOptions::new().write(true).open(dir.data().join("raft/db")).unwrap();
-        let length = db.metadata().unwrap().len();
-        db.set_len(length * keep_percent / 100).unwrap();
-        if let Some(error) = first_error(&dir, LENGTH) {
-            assert!(error.contains("raft"), "{error}");
-            noticed += 1;
-        }
+        db.set_len(kept_bytes(db.metadata().unwrap().len())).unwrap();
+        first_error(&dir, LENGTH).inspect(|error| assert!(error.contains("raft"), "{error}"))
+    };
+    for percent in [0, 10, 50, 90, 99] {
+        assert!(error_after_cut(&|_| 40 * LENGTH as u64 * percent / 100).is_some(), "{percent} % of the entries");
+        // sled's file may end in any number of bytes that nothing needs. Then `first_error` checks all data.
+        error_after_cut(&|file_bytes| file_bytes * percent / 100);
     }
-    assert!(noticed >= 3, "sled's file may end in bytes that nothing needs, but not in that many");
 }
 
 #[test]
