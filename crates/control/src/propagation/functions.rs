@@ -54,7 +54,8 @@ impl ControlPlane {
     /// Whether all other nodes can read this log entry format. Polls the nodes once more before it returns false.
     pub async fn all_read_entries_of(&self, format: u8) -> bool {
         // The only shard may have written the format already, under a leader that this node has never polled.
-        if self.cluster.is_none() && self.home().shard.formats.written() >= format {
+        let is_written = self.cluster.is_none() && self.home().shard.formats.written() >= format;
+        if is_written && !self.config.current().hold_formats {
             return true;
         }
         let all_read = || {
