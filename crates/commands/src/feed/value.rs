@@ -108,7 +108,7 @@ impl FeedEncoder {
             return self.push(context.database, [b"DEL", key]);
         };
         let arguments = change.arguments;
-        // The key itself is the keyword only if no FIELDS follows, as in Valkey. V1 always takes it for the keyword.
+        // A key named `fields` counts as the keyword only if no FIELDS follows, as in Valkey. Under V1 it always does.
         let from = if change.context.semantics == Semantics::V1 { 1 } else { 2 };
         let keyword_at = || arguments.iter().skip(from).position(|word| word.eq_ignore_ascii_case(b"FIELDS"));
         let behind = || keyword_at().map_or(1, |at| from + at) + 2;

@@ -60,7 +60,8 @@ impl Keyspace {
 
     fn record_touched(&mut self, location: KeyLocation, key: &[u8]) {
         self.indexing.record_key(location.database, key);
-        // BITFIELD changes its key once for each operation. Two records tell an expiry and a write from an expiry alone.
+        // BITFIELD changes its key once for each operation, so skip repeats. Keep two, because the change feed counts
+        // the records to see whether a write has followed an expiry.
         let is_same = |touched: &TouchedKey| touched.database == location.database && *touched.key == *key;
         if self.tracks_changes && !self.effects.touched.last_chunk::<2>().is_some_and(|last| last.iter().all(is_same)) {
             self.effects.touched.push(TouchedKey { database: location.database, key: key.into() });

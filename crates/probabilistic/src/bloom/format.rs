@@ -139,7 +139,7 @@ fn assemble(item_count: u64, flags: u64, expansion: u64, layers: &[Described]) -
         && layers.iter().all(Described::is_valid)
         // Each further layer halves the error rate, so this order keeps their number below the limit.
         && layers.iter().zip(0..).all(|(layer, number)| layer.error_rate <= libm::ldexp(1.0, -number))
- && layers[0].error_rate < 1.0
+        && layers[0].error_rate < 1.0
         && layers.iter().map(|layer| layer.byte_count).sum::<u64>() <= VALUE_BYTES_MAX as u64
         && layers.iter().map(|layer| layer.item_count).sum::<u64>() == item_count;
     let allocate = |layer: &Described| Layer {

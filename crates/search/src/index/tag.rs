@@ -56,7 +56,7 @@ fn tags<'a>(field: &Field, texts: &[&'a [u8]]) -> BTreeSet<Cow<'a, [u8]>> {
     let separator = if let FieldKind::Tag { separator } = field.kind { separator } else { None };
     let pieces = texts.iter().flat_map(|text| text.split(move |byte| Some(*byte) == separator));
     let pieces = pieces.map(|piece| if separator.is_some() { piece.trim_ascii() } else { piece });
-    // `collect` would list all pieces first.
+    // `collect` would first buffer all pieces, including the duplicates.
     let mut tags = BTreeSet::new();
     tags.extend(pieces.filter(|piece| field.indexes_empty || !piece.is_empty()).map(|piece| normalized(field, piece)));
     tags

@@ -62,7 +62,7 @@ pub(super) fn run_with_replies<C: Clock>(
                     match &mut returned {
                         Some(returned) => returned.staged.read(database, raw),
                         None => {
-                            // These reads cannot wait until the client has taken the earlier replies.
+                            // Apply buffers all replies of a run, so they share one limit.
                             reply.set_bound_start(Some(run_start));
                             run_read(turn, read_ranges, raw, database, position.header.seed, &mut reply);
                             reply.set_bound_start(None);

@@ -112,7 +112,8 @@ impl<H: Head> Dense<H> {
     /// Runs one step of a scan. Returns the next cursor, and the positions of about `count` rows, or a few more if
     /// names have the same hash.
     pub(crate) fn scan(&self, cursor: u64, count: usize, semantics: Semantics) -> (u64, Vec<usize>) {
-        // Few rows have an index after they have shrunk, but not after a restore from a snapshot. A scan must not show that.
+        // A collection that has shrunk may still have its index, but its copy from a snapshot has none. Both must give
+        // the same result.
         let index = self.index.as_ref().filter(|_| self.len() > FEW_MAX || semantics == Semantics::V1);
         let Some(index) = index else { return (0, (0..self.len()).collect()) };
         // A cursor without the `CURSOR` format is from an earlier version, or invalid. The scan then restarts, so it
