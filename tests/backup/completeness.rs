@@ -209,6 +209,27 @@ fn a_target_without_enough_memory_is_no_success() {
 }
 
 #[test]
+fn a_large_value_that_is_evicted_between_its_chunks_is_no_success() {
+    let (tool, source, target) = (Tool::new(), Valkey::start(&SOURCE), Server::start(&DEBUG));
+    let (mut there, mut dice) = (source.client(), crate::harness::Dice(1));
+    for _ in 0..14 {
+        let element: Vec<u8> = (0..1 << 17).flat_map(|_| dice.bits().to_le_bytes()).collect();
+        assert!(!there.call(&[b"SADD", b"large", &element]).is_error(""));
+    }
+    fill(&mut there, &["SAVE"]);
+    let file = format!("import {} --into {}", source.directory().join("dump.rdb").display(), address(target.port));
+    let live = format!("import redis://{} --into {}", address(source.port), address(target.port));
+    fill(&mut target.client(), &["CONFIG SET maxmemory 10mb maxmemory-policy allkeys-lru"]);
+    for import in [&file, &live] {
+        tool.fails(import, &["INCOMPLETE", "evicted"]);
+        fill(&mut target.client(), &["FLUSHALL"]);
+    }
+    fill(&mut target.client(), &["CONFIG SET maxmemory 0"]);
+    tool.does(&file, &[]);
+    assert_eq!(target.client().run("SCARD large"), Value::Integer(14));
+}
+
+#[test]
 fn a_data_directory_is_restored_in_place_and_never_used_by_half() {
     let (tool, server) = (Tool::new(), Server::start(&[]));
     fill(&mut server.client(), &["SET a 1"]);

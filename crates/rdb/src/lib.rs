@@ -48,8 +48,8 @@ pub use file::{
 };
 pub use load::loaded;
 pub use payload::{
-    Definitions, PayloadError, dump, dump_libraries, dump_with_producers, dumped_bytes, is_module_value,
-    is_redis_8_stream, module_type_name, restore, restore_libraries, with_checksum,
+    Definitions, PayloadError, dump, dump_libraries, dump_with_producers, dumped_bytes, is_expiring_hash,
+    is_module_value, is_redis_8_stream, module_type_name, restore, restore_libraries, with_checksum,
 };
 pub use snapshot::{FIRST_FORMAT, FORMAT, Restored, SnapshotReader, SnapshotWriter};
 pub use stream::redis8::needs_redis_8;

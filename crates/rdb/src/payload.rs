@@ -18,7 +18,7 @@ use crate::load::{Source, load_value};
 use crate::module::ModuleId;
 use crate::save::{save_value, save_with_producers};
 use crate::string::{read_string, write_compressed, write_string};
-use crate::value_type::{ARRAY, MODULE, STREAM_8_6, STREAM_8_8};
+use crate::value_type::{ARRAY, HASH_EXPIRING, HASH_EXPIRING_FROM, MODULE, STREAM_8_6, STREAM_8_8};
 
 /// The version of RDB that is written: that of Redis 7.0.
 const VERSION: u16 = 10;
@@ -69,6 +69,11 @@ pub fn dump_with_producers(value: &Value, now_ms: u64) -> Vec<u8> {
 /// Whether a payload begins with the stream type of Redis 8.6 or later.
 pub fn is_redis_8_stream(payload: &[u8]) -> bool {
     matches!(payload.first(), Some(&(STREAM_8_6 | STREAM_8_8)))
+}
+
+/// Whether a payload begins with the RDB type of a hash that has TTLs of fields, and is not one listpack.
+pub fn is_expiring_hash(payload: &[u8]) -> bool {
+    matches!(payload.first(), Some(&(HASH_EXPIRING | HASH_EXPIRING_FROM)))
 }
 
 /// Whether a payload begins with the RDB type of module values or of arrays.

@@ -32,7 +32,7 @@ pub(crate) type OnReply<'a> = dyn FnMut(&Command<'_>, Value) -> Result<(), Strin
 /// The connections to the masters of the target.
 pub(crate) struct Target<'a> {
     pub(crate) endpoint: &'a Endpoint,
-    environment: &'a dyn Environment,
+    pub(super) environment: &'a dyn Environment,
     pub(crate) layout: Layout,
     /// The open connections, by the master's index in `layout`.
     links: BTreeMap<usize, Link>,

@@ -1,4 +1,7 @@
 //! Writes keys to the target and counts them, because a failed copy must report what it has written.
+//!
+//! A large value takes several commands. If the target evicts it in between, the next command creates it again with
+//! only its own elements. So the writer asks for the length after each further chunk.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +10,14 @@ use resp::Value;
 use crate::Report;
 use crate::batch::Batch;
 use crate::contents::is_staged;
-use crate::key_command::{KeyName, show_key};
+use crate::key_command::{KeyName, may_have_expired, show_key};
 use crate::remote::target::Target;
 
 /// How many conflicting keys the error message names.
 const NAMED_MAX: usize = 3;
+/// Each command that adds a chunk to a large value, its arguments per element, and the command that counts the elements.
+const CHUNK_COMMANDS: [(&[u8], usize, &[u8]); 4] =
+    [(b"RPUSH", 1, b"LLEN"), (b"SADD", 1, b"SCARD"), (b"ZADD", 2, b"ZCARD"), (b"HSET", 2, b"HLEN")];
 
 /// What happens to a key of the source that the target has already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,28 +40,51 @@ pub(crate) struct Writer<'a> {
     pub(crate) kept: BTreeMap<u8, u64>,
     /// Whether the target may have changed.
     pub(crate) has_begun: bool,
+    /// The payload that the newest key began with, if it is a hash with TTLs of fields.
+    expiring_hash: Option<Vec<u8>>,
 }
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(target: Target<'a>, existing: ExistingKeyPolicy) -> Self {
-        Self { target, existing, written: BTreeMap::new(), kept: BTreeMap::new(), has_begun: false }
+        Self {
+            target,
+            existing,
+            written: BTreeMap::new(),
+            kept: BTreeMap::new(),
+            has_begun: false,
+            expiring_hash: None,
+        }
     }
 
     /// Sends commands that create, extend, rename or delete keys.
     pub(crate) fn write(&mut self, batch: &Batch) -> Result<(), String> {
-        let Self { target, existing, written, kept, has_begun } = self;
+        let Self { target, existing, written, kept, has_begun, expiring_hash } = self;
         *has_begun |= !batch.is_empty();
-        let address = target.endpoint.address.clone();
-        target.run(batch, &mut |command, reply| {
+        let (address, environment) = (target.endpoint.address.clone(), target.environment);
+        let mut not_replaced = Batch::default();
+        target.run(&with_length_checks(batch), &mut |command, reply| {
             command.with_arguments(|arguments| {
                 let name = arguments.name();
                 let key = arguments.get(if name.starts_with(b"RENAME") { 2 } else { 1 }).unwrap_or_default();
                 let shown = || show_key(command.database, key);
+                let is_length = CHUNK_COMMANDS.iter().any(|(.., length)| name == *length);
                 let is_taken = match (name, &reply) {
+                    (_, Value::Integer(length)) if is_length && length.unsigned_abs() <= command.offset => {
+                        return match may_have_expired(None, expiring_hash.as_deref(), environment.now_ms()) {
+                            true => Ok(()),
+                            false => Err(lost_chunks(&address, &shown())),
+                        };
+                    }
+                    // A user that may only write can copy without this check.
+                    (_, Value::Error(line)) if is_length && line.starts_with(b"NOPERM") => return Ok(()),
                     (_, Value::Error(line)) if line.starts_with(b"BUSYKEY") => true,
                     (b"SET", Value::Null) | (b"RENAMENX", Value::Integer(0)) => true,
-                    // The staging key has expired before the rename, which is not an error.
-                    (b"RENAME" | b"RENAMENX", Value::Error(line)) if line.ends_with(b"no such key") => return Ok(()),
+                    // The staging key has expired or was evicted. The final check tells which, unless the old value stays.
+                    (b"RENAME", Value::Error(line)) if line.ends_with(b"no such key") => {
+                        not_replaced.push(command.database, 0, [b"DEL", key]);
+                        return Ok(());
+                    }
+                    (b"RENAMENX", Value::Error(line)) if line.ends_with(b"no such key") => return Ok(()),
                     (_, Value::Error(line)) => {
                         return Err(format!(
                             "{address} refuses the key {}: {}",
@@ -73,7 +102,19 @@ impl<'a> Writer<'a> {
                 }
                 Ok(())
             })
-        })
+        })?;
+        self.note_first_chunk(batch);
+        if not_replaced.is_empty() { Ok(()) } else { self.write(&not_replaced) }
+    }
+
+    /// Updates `expiring_hash`. The first chunk of a large value fills its batch, so it is the last command.
+    fn note_first_chunk(&mut self, batch: &Batch) {
+        let Some(last) = batch.iter().last() else { return };
+        last.with_arguments(|arguments| {
+            if arguments.name() == b"RESTORE" {
+                self.expiring_hash = arguments.get(3).filter(|payload| rdb::is_expiring_hash(payload)).map(Vec::from);
+            }
+        });
     }
 
     /// Builds the error message of a failed copy, which says what was changed. `again` holds the advice on flags for
@@ -88,6 +129,28 @@ impl<'a> Writer<'a> {
             "the copy is INCOMPLETE: {why}. Keys written so far: {keys}. Remove the cause, and run the command again {again}"
         )
     }
+}
+
+/// Adds a command that asks for the length after each further chunk of a large value. The offset of that command is the
+/// number of elements in the chunk, which the length must exceed.
+fn with_length_checks(batch: &Batch) -> Batch {
+    let mut checked = Batch::default();
+    for command in batch.iter() {
+        checked.push_raw(command.database, command.offset, command.raw);
+        command.with_arguments(|arguments| {
+            if let Some((_, width, length)) = CHUNK_COMMANDS.into_iter().find(|(name, ..)| arguments.name() == *name) {
+                let elements = (arguments.len() - 2) / width;
+                checked.push(command.database, elements as u64, [length, arguments.get(1).unwrap_or_default()]);
+            }
+        });
+    }
+    checked
+}
+
+fn lost_chunks(address: &str, key: &str) -> String {
+    format!(
+        "{address} has only a part of the key {key}: it has evicted the rest at maxmemory, or a client has deleted it"
+    )
 }
 
 /// Builds the error message of a copy that failed before it wrote anything.
