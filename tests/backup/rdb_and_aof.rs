@@ -207,6 +207,20 @@ fn an_append_only_file_is_loaded() {
     assert!(server.process().output().contains("ends within a command or a transaction"));
 }
 
+/// Redis before 5.0 logs a script itself, and not its effects.
+#[test]
+fn a_ttl_that_a_logged_script_sets_counts_from_the_load() {
+    let directory = Directory::new();
+    let script = "redis.call('set', 'a', 1, 'ex', 1000) redis.call('incr', 'b') redis.call('expire', 'b', 1000)";
+    let log = format!("*3\r\n$4\r\nEVAL\r\n${}\r\n{script}\r\n$1\r\n0\r\n", script.len());
+    fs::write(directory.join("appendonly.aof"), log).expect("it can be written");
+    let mut server = start_with(directory.path(), &["appendonly.aof"], &[]);
+    let mut client = await_start(&mut server);
+    for key in ["a", "b"] {
+        assert!(matches!(client.run(&format!("TTL {key}")), Value::Integer(500..=1000)), "{key}");
+    }
+}
+
 #[test]
 fn nothing_is_loaded_by_half() {
     const KEYS: i64 = 100_000;

@@ -32,6 +32,7 @@
 //! | A script's write after MEMORY USAGE, OBJECT IDLETIME or OBJECT FREQ | is allowed | fails |
 //! | Lua code | runs as `scripting::Dialect::V1` | runs as `scripting::Dialect::V2` |
 //! | A command form that only AOFs and replication streams have | fails | runs if `Context::is_replayed` is set |
+//! | A relative TTL in a script of an AOF or a replication stream | counts from 1970 | counts from the entry's time |
 
 use keyspace::Semantics;
 use resp::{ArgumentRanges, Arguments};

@@ -101,6 +101,12 @@ impl Context {
         }
     }
 
+    /// The time from which a relative TTL counts, in ms since 1970. A replayed command has 0 as `now_ms`, so that
+    /// nothing expires.
+    pub fn ttl_base_ms(&self) -> u64 {
+        if self.is_replayed { self.wall_ms } else { self.now_ms }
+    }
+
     /// Stops reporting missing keys as `keymiss`. For commands that write keys or inspect the keyspace.
     pub fn ignore_missed(&self) {
         self.records_missed.set(false);

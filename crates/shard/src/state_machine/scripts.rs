@@ -312,6 +312,9 @@ impl<C: Clock> ApplyHost<'_, '_, C> {
         let mut context = Context::of_entry(usize::from(self.rules.database), self.context.now_ms, seed);
         (context.no_touch, context.semantics) = (self.context.no_touch, self.context.semantics);
         context.is_in_script = true;
+        if self.context.is_replayed {
+            (context.is_replayed, context.wall_ms) = (true, self.context.wall_ms);
+        }
         self.has_read_locally |= self.reads_locally(spec);
         self.turn.count(spec, command, &context, reply, |turn, reply| match self.has_read_locally {
             // Use `run_read` here. Under `run_write` even a read may change data: PFCOUNT stores its estimate.

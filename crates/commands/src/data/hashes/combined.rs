@@ -103,7 +103,7 @@ impl<'a> Options<'a> {
         };
         let time = keyspace::parse_integer(time).ok_or(CommandError::NotInteger)?;
         let unit = if name.starts_with('P') { Unit::Ms } else { Unit::Seconds };
-        let base_ms = if name.ends_with("AT") { 0 } else { context.now_ms };
+        let base_ms = if name.ends_with("AT") { 0 } else { context.ttl_base_ms() };
         field_expiry(time, unit, base_ms, command).map(|expires_at_ms| Some(ExpiryChange::At(expires_at_ms)))
     }
 }

@@ -40,11 +40,11 @@ pub(super) fn field_expiry(time: i64, unit: Unit, base_ms: u64, command: &'stati
 }
 
 pub(super) fn hexpire(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
-    change(k, args, Unit::Seconds, context.now_ms, "hexpire", context, reply)
+    change(k, args, Unit::Seconds, context.ttl_base_ms(), "hexpire", context, reply)
 }
 
 pub(super) fn hpexpire(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
-    change(k, args, Unit::Ms, context.now_ms, "hpexpire", context, reply)
+    change(k, args, Unit::Ms, context.ttl_base_ms(), "hpexpire", context, reply)
 }
 
 pub(super) fn hexpireat(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {

@@ -55,11 +55,11 @@ impl Conditions {
 }
 
 pub(super) fn expire(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
-    change(k, args, Unit::Seconds, context.now_ms, "expire", context, reply)
+    change(k, args, Unit::Seconds, context.ttl_base_ms(), "expire", context, reply)
 }
 
 pub(super) fn pexpire(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
-    change(k, args, Unit::Ms, context.now_ms, "pexpire", context, reply)
+    change(k, args, Unit::Ms, context.ttl_base_ms(), "pexpire", context, reply)
 }
 
 pub(super) fn expireat(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {

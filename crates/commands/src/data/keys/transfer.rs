@@ -70,7 +70,7 @@ pub(super) fn restore(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
     if context.semantics == Semantics::V1 && is_too_new || rdb::unsupported_type(payload, k.loaded_types()).is_some() {
         return Err(KeyError::PayloadValue.into());
     }
-    let base_ms = if options.is_absolute { 0 } else { context.now_ms };
+    let base_ms = if options.is_absolute { 0 } else { context.ttl_base_ms() };
     // An expiry time that overflows counts as expired, as in Redis.
     let expires_at_ms =
         (time > 0).then(|| base_ms.checked_add_signed(time).filter(|&at| i64::try_from(at).is_ok()).unwrap_or(0));

@@ -137,7 +137,7 @@ fn positive_expiry(
     if time <= 0 {
         return Err(CommandError::InvalidExpireTime(command));
     }
-    let base_ms = relative_to.map_or(0, |context| context.now_ms);
+    let base_ms = relative_to.map_or(0, Context::ttl_base_ms);
     let expires_at_ms = expiry_of(time, unit, base_ms).ok_or(CommandError::InvalidExpireTime(command))?;
     Ok(ExpiryChange::At(expires_at_ms.unsigned_abs()))
 }
