@@ -5,14 +5,15 @@
 //!
 //! 1. Begin with the backup that has the latest data.
 //! 2. While slots are missing, add shards from other backups of the same cluster, the newest first.
-//! 3. For each shard, take the copy whose log Raft would prefer: the highest last term, then the highest index.
+//! 3. For each shard, take the copy whose log Raft would prefer: the highest last term, then the highest index. Of
+//!    two backups of a running cluster, take the later one.
 //! 4. Fill the remaining slots from older copies. Such slots have since migrated to a shard that no backup has.
 
 use std::collections::BTreeSet;
 
 use slot::SlotSet;
 
-use crate::{Backup, Catalog, Error, ShardCopy};
+use crate::{Backup, Catalog, Error, KeyCounts, ShardCopy};
 
 /// A shard, and the backup that it is taken from.
 #[derive(Clone, Copy, Debug)]
@@ -104,9 +105,9 @@ impl Selected<'_> {
         if self.backup.path == other.backup.path || self.shard.next <= other.shard.first() {
             return Ok(false);
         }
-        // Only the log of a stopped node can end with entries that were never committed.
+        // Of two backups of a running server, the later one wins. Its log may be shorter, if a disk was rolled back.
         if !is_rescued(self.backup) && !is_rescued(other.backup) {
-            return Ok(self.shard.next > other.shard.next);
+            return Ok(self.backup.manifest.reaches_ms > other.backup.manifest.reaches_ms);
         }
         Ok((self.last_term()?, self.shard.next) > (other.last_term()?, other.shard.next))
     }
@@ -122,9 +123,11 @@ impl Selected<'_> {
 }
 
 /// Whether a backup was taken from a stopped node. Such a backup records the id of its cluster, or its start time is
-/// later than its last entry.
+/// later than its last entry. A running server whose clock is behind gives such times too, but it counts its keys.
 fn is_rescued(backup: &Backup) -> bool {
-    backup.cluster_id().is_some() || backup.manifest.begun_ms > backup.manifest.reaches_ms
+    let manifest = &backup.manifest;
+    let has_counts = manifest.shards.iter().any(|shard| manifest.file(&KeyCounts::file_name(&shard.id)).is_some());
+    backup.cluster_id().is_some() || manifest.begun_ms > manifest.reaches_ms && !has_counts
 }
 
 /// Returns the backups that come from the same cluster or server as `newest`.

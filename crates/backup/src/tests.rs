@@ -182,6 +182,33 @@ fn each_shard_comes_from_the_copy_that_raft_would_prefer() {
 }
 
 #[test]
+fn the_newest_backup_of_a_running_server_wins_even_with_a_shorter_log() {
+    let directory = Directory::new();
+    let taken = || {
+        let catalog = Catalog::open(&directory.0).unwrap();
+        Selection::merged(&catalog)
+            .unwrap()
+            .shards
+            .iter()
+            .map(|taken| taken.backup.manifest.begun_ms)
+            .collect::<Vec<_>>()
+    };
+    write_cluster(&directory.0, (1000, 1100), None, &[("aa", "0-16383", &[1, 1, 1])]);
+    write_cluster(&directory.0, (2000, 2100), None, &[("aa", "0-16383", &[1, 1])]);
+    assert_eq!(taken(), [2000]);
+
+    // The server's clock is behind that of the machine that takes the backup.
+    let mut writer = Writer::begin(&directory.0, 3000).unwrap();
+    ["aa/log", "aa/keys"].into_iter().for_each(|name| writer.create(name).unwrap());
+    let shards = vec![ShardCopy { id: "aa".into(), slots: "0-16383".into(), ..ShardCopy::default() }];
+    let (server, begun_ms, reaches_ms) = ("0".into(), 3000, 2900);
+    writer
+        .save(&mut Manifest { server, begun_ms, reaches_ms, is_cluster: true, shards, ..Manifest::default() })
+        .unwrap();
+    assert_eq!(taken(), [3000]);
+}
+
+#[test]
 fn missing_slots_never_come_from_another_cluster() {
     let directory = Directory::new();
     let missing = || Selection::merged(&Catalog::open(&directory.0).unwrap()).unwrap().missing_slots().to_string();
