@@ -46,6 +46,25 @@ pub(crate) fn await_equal(here: &mut Client, there: &mut Client) {
     });
 }
 
+#[test]
+fn a_server_that_is_restored_from_the_backup_of_a_replica_is_its_own_master() {
+    let (source, replica, home) = (Valkey::start(&SOURCE), Server::start(&DEBUG), Directory::new());
+    let (mut there, mut here) = (source.client(), replica.client());
+    fill(&mut there, &["SET a 1"]);
+    fill(&mut here, &[&format!("REPLICAOF 127.0.0.1 {}", source.port)]);
+    await_equal(&mut here, &mut there);
+    for line in [&format!("backup backups --from {}", address(replica.port)), "restore backups --dir data"] {
+        let mut admin = Command::new(env!("CARGO_BIN_EXE_cairn-admin"));
+        let output = admin.args(line.split(' ')).current_dir(home.path()).output().expect("it starts");
+        assert!(output.status.success(), "{output:?}");
+    }
+    fill(&mut there, &["FLUSHALL"]);
+    let restored = Server::launch(CAIRN, free_port(), home, Vec::new());
+    wait_for("the start", || crate::harness::server::answers(restored.port).then_some(()));
+    wait_for("a master", || (restored.client().run("SET b 2") == Value::ok()).then_some(()));
+    assert_eq!(restored.client().run("GET a"), Value::bulk("1"));
+}
+
 fn follows(source: &Valkey, further: &[&str]) {
     let mut there = source.client();
     fill(&mut there, &["SET text some", "RPUSH list a b c", "ZADD scores 1 a 2 b", "SET lasting 1 PX 1000000"]);

@@ -19,7 +19,9 @@ use raft::{Clock, CommittedEntry, LogId, SnapshotReader, StateMachine as _};
 use rdb::{FieldTtls, FileContents, FileOptions, FileWriter};
 use slot::SlotSet;
 
+use crate::batch::Batch;
 use crate::entry::{self, ALL_DATABASES, EntryKind, Header, TRANSACTIONS_FORMAT};
+use crate::import::{Import, Stage};
 use crate::inbox::Inbox;
 use crate::replica::Replica;
 use crate::state::data::Data;
@@ -163,6 +165,14 @@ impl Replay {
         // In a term of its own, the entry is next in sequence.
         let id = LogId { term: u64::MAX, index: self.replica.shard.applied_index() + 1 };
         self.apply(vec![(id, payload.into())]).await
+    }
+
+    /// If the shard follows another server or loads data, builds the entry that ends that. It must be the first entry
+    /// of a new term.
+    pub fn entry_that_ends_import(&self) -> Option<Bytes> {
+        let (import, now_ms) = self.with_data(|data| (data.import.clone(), data.clock_ms()));
+        let ended = Import { number: 0, stage: Stage::Ended, ..import? };
+        Some(Batch::of_import(&ended, Vec::new(), 0, 0).seal(now_ms, 0, 0, None))
     }
 
     /// Calls `read` with the state of the shard.

@@ -55,6 +55,8 @@ pub(super) struct Rebuilt {
     pub(super) scripts: BTreeSet<Bytes>,
     /// The users in the log of a server without a cluster, in their stored form.
     pub(super) stored_users: Bytes,
+    /// If a server without a cluster was following another server or loading data: the log entry that ends that.
+    pub(super) end_of_import: Option<Bytes>,
     /// How many steps of transactions across shards are restored without the step before them.
     incomplete_steps: usize,
 }
@@ -193,7 +195,7 @@ impl Rebuild<'_> {
                 "{name}: at this moment the server was still loading its data: take a later one, or add --allow-partial"
             );
         }
-        all.stored_users = replay.users();
+        (all.stored_users, all.end_of_import) = (replay.users(), replay.entry_that_ends_import());
         let written = self
             .folder
             .map(|folder| write_file(&replay, self.server, &folder.join(format!("shard-{}.rdb", number + 1))))

@@ -18,6 +18,7 @@ use anyhow::{Context as _, anyhow, bail};
 use backup::{Backup, Catalog, Selected, Selection, Store, format_timestamp, parse_timestamp};
 use import::{Definitions, Endpoint, Environment as _, Report, SendOptions};
 use node::config::{Settings, Users};
+use raft::LogId;
 use slot::{Slot, SlotSet};
 use storage::Opened;
 
@@ -302,7 +303,7 @@ impl Restore<'_> {
         let rebuilt = self.rebuild(as_it_was.is_none().then(|| staging.scratch()).as_deref())?;
         let mut lines = rebuilt.lines();
         if let Some(shard) = as_it_was {
-            self.bootstrap(*shard, &staging.result(), settings)?;
+            self.bootstrap(*shard, &rebuilt, &staging.result(), settings)?;
             lines.push(format!(
                 "modules, functions, search indexes, {} scripts and the users that ACL SETUSER has made are part of it",
                 rebuilt.scripts.len()
@@ -332,19 +333,26 @@ impl Restore<'_> {
     }
 
     /// Bootstraps a new Raft group in `dir` from the snapshot and the log of a shard in the backup.
-    fn bootstrap(&self, shard: Selected<'_>, dir: &Path, settings: &Settings) -> anyhow::Result<()> {
+    fn bootstrap(&self, shard: Selected<'_>, rebuilt: &Rebuilt, dir: &Path, settings: &Settings) -> anyhow::Result<()> {
         let Opened { identity, store, .. } =
             platform::open(dir.to_str().context("the name of dir is not UTF-8")?, storage::Options::new)?;
         let me = own_member(settings, identity.node())?;
         runtime()?.block_on(async {
             let mut new_group = NewGroup::begin(&store, me, shard.shard.hash_key);
-            if let Some((last, chunks)) = snapshot_of(shard)? {
-                new_group.snapshot(last, chunks).await?;
+            let mut last = LogId { term: 0, index: 0 };
+            if let Some((id, chunks)) = snapshot_of(shard)? {
+                new_group.snapshot(id, chunks).await?;
+                last = id;
             }
             let (mut entries, first) = (Entries::open(shard, self.to_ms)?, shard.shard.first());
             while let Some((id, payload)) = entries.next()? {
                 new_group.push(id, payload).await?;
+                last = id;
                 self.terminal.step("writing the log", id.index - first, shard.shard.next - first)?;
+            }
+            // Otherwise the restored server would connect to its old master, and lose the restored state.
+            if let Some(payload) = rebuilt.end_of_import.clone() {
+                new_group.push(LogId { term: last.term + 1, index: last.index + 1 }, payload).await?;
             }
             new_group.finish(&identity).await
         })?;
