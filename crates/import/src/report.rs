@@ -70,6 +70,8 @@ pub struct Report {
     pub scripts: Vec<Vec<u8>>,
     /// The number of commands in append-only files.
     pub commands: u64,
+    /// How many of them add a sample to a time series without its time.
+    pub untimed_samples: u64,
     /// The RDB field `repl-stream-db`, if present: the database that is selected at the start of the replication stream
     /// that follows.
     pub stream_database: Option<i64>,
@@ -120,6 +122,12 @@ impl Report {
         }
         for (name, count) in &self.unknown {
             lines.push(format!("{count} commands {name}: this server does not know them"));
+        }
+        if self.untimed_samples > 0 {
+            lines.push(format!(
+                "the times of {} samples of TS.INCRBY or TS.DECRBY: the file lacks them, so they have the time of the load",
+                self.untimed_samples
+            ));
         }
         lines.extend(self.cut_off.clone());
         lines

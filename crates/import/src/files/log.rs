@@ -161,6 +161,7 @@ impl LogCommands {
         if !self.unsupported.map_or(Ok(true), |unsupported| unsupported.admits(spec, &mut logged))? {
             return Ok(());
         }
+        report.untimed_samples += u64::from(is_untimed_sample(spec.name, arguments));
         match absolute(arguments, now_ms) {
             Some(words) => batch.push(self.database, offset, words),
             None => batch.push_raw(self.database, offset, arguments.raw()),
@@ -175,6 +176,13 @@ impl LogCommands {
             None => &mut report.indexes,
         }
     }
+}
+
+/// Whether a command adds a sample at the time at which it runs. Redis logs these two commands without that time.
+fn is_untimed_sample(name: &str, arguments: Arguments<'_>) -> bool {
+    let options = arguments.iter().skip(3).take_while(|word| !word.eq_ignore_ascii_case(b"labels"));
+    matches!(name, "TS.INCRBY" | "TS.DECRBY")
+        && options.skip_while(|word| !word.eq_ignore_ascii_case(b"timestamp")).nth(1).is_none_or(|time| time == b"*")
 }
 
 fn database(word: &[u8]) -> Option<u8> {
@@ -241,6 +249,18 @@ mod tests {
             assert_eq!(commands, ["0 SET a 1", "3 PEXPIREAT a 2000", "3 INCR a", "3 INCR b"]);
             assert_eq!((report.commands, report.unknown["FT.DICTADD"], open, at), (8, 1, None, bytes.len()));
         }
+    }
+
+    #[test]
+    fn samples_without_a_time_are_reported() {
+        let lines = [
+            "TS.INCRBY a 1",
+            "ts.decrby a 1 timestamp *",
+            "TS.INCRBY b 1 LABELS timestamp 5",
+            "TS.INCRBY c 1 TIMESTAMP 5",
+        ];
+        let (_, report, ..) = read(&log(&lines), 100).unwrap();
+        assert!(report.left_out().concat().starts_with("the times of 3 samples"), "{report:?}");
     }
 
     #[test]
