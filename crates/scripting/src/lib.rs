@@ -15,6 +15,7 @@
 
 mod bits;
 mod calls;
+mod collector;
 mod compile;
 mod coroutine;
 mod engine;

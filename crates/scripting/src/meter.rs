@@ -50,8 +50,8 @@ impl Meter {
         self.record_collection(used_bytes);
     }
 
-    /// Counts what the VM has allocated since the last step. Returns whether garbage must be collected now. The VM also
-    /// collects by itself, but too late if there is much garbage.
+    /// Counts what the VM has allocated since the last step. Returns whether garbage must be collected now,
+    /// because the memory limit is near.
     #[inline]
     pub(crate) fn record_memory(&self, used_bytes: usize) -> Result<bool, Halt> {
         let grown = used_bytes.saturating_sub(self.used_bytes.replace(used_bytes));

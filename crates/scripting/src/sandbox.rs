@@ -4,6 +4,7 @@
 //! Scripts see only the tables of globals that the bridge returns. Everything that can be reached from them is
 //! read-only, so a script leaves nothing behind. `KEYS` and `ARGV` are set for each script execution.
 
+use crate::collector::Collector;
 use crate::compile::{bridge_compiler, set_operators};
 use crate::run::Dialect;
 use crate::state::RunState;
@@ -26,6 +27,7 @@ const V2_OPERATORS: &str = include_str!("bridge/v2/operators.luau");
 pub(crate) struct Sandbox {
     pub(crate) lua: Lua,
     pub(crate) dialect: Dialect,
+    pub(crate) collector: Rc<Collector>,
     /// `run(calls, script, ...)` returns whether the script succeeded, its result or error text, and the position of
     /// the error.
     pub(crate) run: Function,
@@ -51,10 +53,10 @@ impl Sandbox {
         // Mark the globals as immutable, so that the bridge code calls Luau's own functions without looking them up.
         lua.globals().set_safeenv(true);
         let natives = natives::install(&lua, state)?;
+        let shared = lua.create_table()?;
         let load = |source| load_bridge(&lua, state.dialect, source);
         let language: Table = load(LANGUAGE)?.call(&natives)?;
         if state.dialect == Dialect::V2 {
-            let shared = lua.create_table()?;
             for source in V2_LIBRARIES {
                 load(source)?.call::<()>((&natives, &language, &shared))?;
             }
@@ -78,12 +80,13 @@ impl Sandbox {
             keys: lua.create_string("KEYS")?,
             arguments: lua.create_string("ARGV")?,
             dialect: state.dialect,
+            collector: Rc::new(Collector::new(shared.get("metatables")?)),
             lua,
         };
         sandbox.function_globals.set_safeenv(true);
         sandbox.library_globals.set_safeenv(true);
         sandbox.set_arguments(&sandbox.lua.create_table()?, &sandbox.lua.create_table()?)?;
-        sandbox.lua.gc_collect()?;
+        sandbox.collector.prepare(&sandbox.lua, true)?;
         sandbox.count_steps(state);
         Ok(sandbox)
     }
@@ -109,11 +112,12 @@ impl Sandbox {
     /// Installs an interrupt that calls the meter at every VM step. The garbage collector's own interrupts are not
     /// counted.
     fn count_steps(&self, state: &Rc<RunState>) {
-        let state = Rc::clone(state);
+        let (state, collector) = (Rc::clone(state), Rc::clone(&self.collector));
         self.lua.set_interrupt(move |lua| {
             state.meter.step().map_err(natives::halted)?;
-            if state.meter.record_memory(lua.used_memory()).map_err(natives::halted)? {
-                lua.gc_collect()?;
+            let used_bytes = lua.used_memory();
+            if state.meter.record_memory(used_bytes).map_err(natives::halted)? || collector.is_due(used_bytes) {
+                collector.interrupt(lua)?;
                 state.meter.record_collection(lua.used_memory());
             }
             Ok(VmState::Continue)

@@ -218,12 +218,11 @@ impl Vm {
                 self.scripts.clear();
             }
         }
-        let lua = &self.sandbox.lua;
         if is_full {
             self.libraries.clear();
-            // Only a finalizer could fail here, and scripts cannot have finalizers.
-            let _ = lua.gc_collect();
         }
+        // Only a finalizer could fail here, and scripts cannot have finalizers.
+        let _ = self.sandbox.collector.prepare(&self.sandbox.lua, is_full);
         half
     }
 }

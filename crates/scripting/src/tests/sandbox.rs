@@ -174,13 +174,33 @@ fn objects_as_keys_have_no_order() {
 #[test]
 fn a_table_does_not_become_weak() {
     let mut engine = Engine::new(MEMORY_BYTES_MAX);
-    for weaken in ["m.__mode = 'v'", "m['__' .. 'mode'] = 'v'", "rawset(m, '__mode', 'v')", "m.a, m.__mode = 1, 'v'"] {
+    for weaken in [
+        "m.__mode = 'v'",
+        "m['__' .. 'mode'] = 'v'",
+        "rawset(m, '__mode', 'v')",
+        "m.a, m.__mode = 1, 'v'",
+        "m['_' .. '_mode'] = 'v'",
+        "setmetatable({}, {__newindex = m}).__mode = 'v'",
+    ] {
         let script = format!(
             "local m = {{}} local t = setmetatable({{}}, m) {weaken} for i = 1, 50 do t[i] = {{}} end \
-             for i = 1, 100 do local garbage = string.rep('x', 100000 + i) end return #t"
+             for i = 1, 300 do local garbage = string.rep('x', 100000 + i) end return #t"
         );
         assert_eq!(reply(&mut engine, &script).as_deref(), Ok(":50\\r\\n"), "{weaken}");
     }
+}
+
+#[test]
+fn a_key_that_is_set_again_has_one_place_whatever_ran_before() {
+    let script = "local t, keys = {}, {} for i = 1, 12 do t['k' .. i] = i end for i = 1, 12 do t['k' .. i] = nil end \
+                  for i = 1, 300 do local garbage = {i} end for i = 12, 1, -1 do t['k' .. i] = i end \
+                  for key in pairs(t) do keys[#keys + 1] = key end return table.concat(keys)";
+    let mut engine = Engine::new(MEMORY_BYTES_MAX);
+    let first = reply(&mut engine, script).unwrap();
+    for _ in 0..500 {
+        assert_eq!(reply(&mut engine, script).unwrap(), first);
+    }
+    assert!(engine.used_bytes() < 6 << 20, "garbage is collected between scripts");
 }
 
 #[test]

@@ -132,7 +132,8 @@ end
 
 -- Metatables and memory ----------------------------------------------------------------------------------------------
 
--- The tables that are metatables. They never get `__mode`: a weak table would show when the garbage collector runs.
+-- The tables that are metatables. They get no `__mode`: a weak table would show when the garbage collector runs. If a
+-- script gives them one in another way, `collector.rs` hides it.
 local metatables = setmetatable({}, { __mode = "k" })
 shared.metatables = metatables
 
