@@ -62,6 +62,28 @@ fn a_query_has_each_series_once_while_slots_migrate_and_fails_without_a_shard() 
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "a client queries while another writes")]
+fn a_query_sees_no_half_of_a_transaction() {
+    let (nodes, _, mut proxy) = cluster();
+    let (is_done, mut client) = (AtomicBool::new(false), nodes.client(2));
+    std::thread::scope(|scope| {
+        let reader = scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                let all = client.run("TS.MGET FILTER kind=sensor");
+                let last_value = |series: &Value| series.elements()[2].elements()[1].text().parse::<i64>().ok();
+                assert_eq!(all.elements().iter().map(last_value).sum::<Option<i64>>(), Some(19_900));
+            }
+        });
+        for number in 1..150 {
+            let taken = format!("TS.DECRBY sensor:{number} 7 TIMESTAMP 1");
+            run_all(&mut proxy, &["MULTI", "TS.INCRBY sensor:0 7 TIMESTAMP 1", &taken, "EXEC"]);
+        }
+        is_done.store(true, Ordering::Relaxed);
+        assert!(reader.join().is_ok());
+    });
+}
+
+#[test]
 fn in_a_cluster_a_rule_stays_in_one_slot_and_works_in_a_transaction_across_shards() {
     let (_nodes, _, mut proxy) = cluster();
     let proxy = &mut proxy;

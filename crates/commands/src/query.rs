@@ -72,6 +72,11 @@ impl QueryHost for InPlace {
     fn check(&self, steps: u64, _timeout_ms: Option<u64>) -> Outcome {
         if steps > IN_PLACE_STEPS_MAX { Err(TOO_SLOW_IN_PLACE.into()) } else { Ok(()) }
     }
+
+    /// The age is unknown here, so a transaction may just have ended. A part runs in place if it finds an expired key.
+    fn transaction_age(&self) -> Option<Duration> {
+        Some(Duration::ZERO)
+    }
 }
 
 /// Writes the reply to a query from the parts of all shards.

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use commands::{Cursor, QueryHost, QueryOutcome};
+use commands::{Cursor, QueryHost, QueryOutcome, Spec};
 use raft::Clock;
 use shard::Shard;
 
@@ -33,8 +33,8 @@ pub(crate) struct Attempt<'a> {
     began_ns: u64,
     /// Whether the attempt holds the shard's lock.
     is_brief: bool,
-    /// The shard, if the attempt reads one.
-    shard: Option<&'a Shard>,
+    /// The shard and the query, if the attempt reads a shard.
+    read: Option<(&'a Shard, &'static Spec)>,
     pub(crate) retry: Cell<Option<Retry>>,
 }
 
@@ -45,11 +45,11 @@ impl<'a> Attempt<'a> {
     }
 
     pub(crate) fn until_timeout(node: &'a Service, client: &'a Client, began_ns: u64) -> Self {
-        Self { node, client, began_ns, is_brief: false, shard: None, retry: Cell::new(None) }
+        Self { node, client, began_ns, is_brief: false, read: None, retry: Cell::new(None) }
     }
 
-    pub(crate) fn on(self, shard: &'a Shard) -> Self {
-        Self { shard: Some(shard), ..self }
+    pub(crate) fn on(self, shard: &'a Shard, query: &'static Spec) -> Self {
+        Self { read: Some((shard, query)), ..self }
     }
 
     fn has_time(&self, timeout_ms: Option<u64>) -> bool {
@@ -74,7 +74,8 @@ impl QueryHost for Attempt<'_> {
     }
 
     fn transaction_age(&self) -> Option<Duration> {
-        self.shard?.indexed_transaction_age(self.node.clock.monotonic_ns())
+        let (shard, query) = self.read?;
+        shard.transaction_age(query, self.node.clock.monotonic_ns())
     }
 
     fn await_index(&self, timeout_ms: Option<u64>) {

@@ -65,6 +65,8 @@ pub(crate) struct Indexing {
     changes: Option<Box<IndexChanges>>,
     /// How often the indexes were updated.
     update_count: u64,
+    /// See [`Keyspace::labelled_change_count`].
+    labelled_change_count: u64,
     /// Set while [`Keyspace::with_importing`] has exchanged the databases.
     pub(crate) is_swapped: bool,
 }
@@ -80,7 +82,13 @@ impl Indexing {
         }
     }
 
+    #[inline]
+    pub(crate) fn record_labelled(&mut self, has_labels: bool) {
+        self.labelled_change_count += u64::from(has_labels);
+    }
+
     pub(crate) fn record_replaced(&mut self, database: usize) {
+        self.record_labelled(true);
         if database == 0 && self.indexes.is_some() {
             self.changes.get_or_insert_default().is_replaced = true;
         }
@@ -106,6 +114,11 @@ impl Keyspace {
     /// A number that rises when a key with the prefix of an index changes.
     pub fn index_update_count(&self) -> u64 {
         self.indexing.update_count
+    }
+
+    /// A number that rises when a value of a type with labels is stored, changed or removed, in any database.
+    pub fn labelled_change_count(&self) -> u64 {
+        self.indexing.labelled_change_count
     }
 
     /// A copy whose indexes also have the changes that may still be undone. `None` if there are no such changes.

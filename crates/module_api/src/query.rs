@@ -45,7 +45,7 @@ pub trait QueryHost {
         0.0
     }
 
-    /// How long ago a transaction across shards has last changed an index of this shard.
+    /// How long ago a transaction across shards has last changed, on this shard, the kind of data that the query reads.
     fn transaction_age(&self) -> Option<Duration> {
         None
     }

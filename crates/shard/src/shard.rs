@@ -136,6 +136,15 @@ pub enum ServingState {
 /// client id. Returns `None` if that node is unknown or is this node.
 pub(crate) type Redirect = Box<dyn Fn(Slot, u64) -> Option<String> + Send + Sync>;
 
+/// The kinds of data that queries read on all shards.
+#[derive(Clone, Copy)]
+pub(crate) enum Queried {
+    /// Search indexes.
+    Indexes,
+    /// Time series.
+    LabelledValues,
+}
+
 /// The state of a replica that client connections, the sealer task and the apply thread share.
 pub struct Shard {
     /// Whether the shard belongs to a cluster.
@@ -194,8 +203,8 @@ pub struct Shard {
     /// The start time of the slow script that apply is running, by the monotonic clock; 0 if there is none. The script
     /// holds the data lock until it ends.
     pub(crate) slow_script_since_ns: Arc<AtomicU64>,
-    /// When a transaction across shards has last changed a search index, by the monotonic clock; 0 if none has.
-    indexed_transaction_ns: AtomicU64,
+    /// When a transaction across shards has last changed each [`Queried`], by the monotonic clock; 0 if none has.
+    queried_transaction_ns: [AtomicU64; 2],
     /// Copies of the keyspace's revision and of the log's clock, readable without the data lock.
     pub revision: AtomicU64,
     pub(crate) clock_ms: AtomicU64,
@@ -306,7 +315,7 @@ impl Shard {
             open_databases: AtomicU8::new(ALL_DATABASES),
             closing: AtomicBool::new(false),
             slow_script_since_ns: Arc::default(),
-            indexed_transaction_ns: AtomicU64::new(0),
+            queried_transaction_ns: Default::default(),
             revision: AtomicU64::new(0),
             clock_ms: AtomicU64::new(0),
             serves_any: AtomicBool::new(!in_cluster),

@@ -52,7 +52,7 @@ use crate::entry::{EntryError, EntryKind, IMPORT_FORMAT, Reader, SCRIPTS_FORMAT,
 use crate::inbox::Delivery;
 use crate::limits::evictor::Evictor;
 use crate::scripts::FUNCTIONS_CHANGED;
-use crate::shard::{BatchOwner, Shard};
+use crate::shard::{BatchOwner, Queried, Shard};
 use crate::snapshot::{self, Encoder, FrozenState, ShardMetadata};
 use crate::state::data::Data;
 use crate::state::settings::ShardSettings;
@@ -298,7 +298,9 @@ impl<C: Clock> Apply<C> {
         data.publish_definitions();
         self.shard.publish_modules(&data.scripts.functions);
         // The snapshot may contain one.
-        self.shard.record_indexed_transaction(self.clock.monotonic_ns());
+        for changed in [Queried::Indexes, Queried::LabelledValues] {
+            self.shard.record_transaction(changed, self.clock.monotonic_ns());
+        }
         let old = std::mem::replace(&mut *self.shard.data.write(), data);
         self.shard.renew_interest();
         self.shard.report_all_changed();

@@ -214,6 +214,7 @@ impl<T: CollectionValue> Edit<'_, T> {
             }
             Some(ValueStorage::OutOfLine { location: at, bytes, expires_at_ms: before_ms, labels }) => {
                 self.keyspace.database_mut(location).labels.change(key, labels.as_ref(), collection.labels());
+                self.keyspace.indexing.record_labelled(self.changed && labels.is_some());
                 self.keyspace.part_mut(location).put_back(at, collection);
                 let database = self.keyspace.database_mut(location);
                 database.account(location.slot, bytes, after);

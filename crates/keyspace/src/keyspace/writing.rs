@@ -116,7 +116,9 @@ impl Keyspace {
         let database = self.databases[location.database].get_or_insert_with(|| Box::new(Database::new()));
         let labels = if let NewBody::OutOfLine(collection) = &new { collection.labels().cloned() } else { None };
         let put = database.part_or_new(location.slot, location.hash).put(stamp, location.hash, key, new);
-        database.labels.change(key, put.collection.as_ref().and_then(Collection::labels), labels.as_ref());
+        let labels_before = put.collection.as_ref().and_then(Collection::labels);
+        database.labels.change(key, labels_before, labels.as_ref());
+        self.indexing.record_labelled(labels_before.is_some() || labels.is_some());
         database.count_put(hash_key, location.slot, location.hash, put.replaced.is_none());
         let slot = location.slot.number();
         let before_ms = put.replaced.flatten();
@@ -151,7 +153,9 @@ impl Keyspace {
         let collection = if let Value::Collection(collection) = &removed.value { Some(collection) } else { None };
         let field_expiry_ms = collection.and_then(Collection::next_expiry_ms);
         database.field_expiries.change(field_expiry_ms, None, location.slot.number(), location.hash);
-        database.labels.change(key, collection.and_then(Collection::labels), None);
+        let labels = collection.and_then(Collection::labels);
+        database.labels.change(key, labels, None);
+        self.indexing.record_labelled(labels.is_some());
         database.account(location.slot, removed.bytes, 0);
         self.record_touched(location, key);
         Some(removed)

@@ -3,7 +3,9 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::Shard;
+use commands::Spec;
+
+use super::{Queried, Shard};
 use crate::batch::Staged;
 use crate::transaction::KeySet;
 use crate::transaction::codec::Field;
@@ -13,15 +15,16 @@ use crate::transaction::step::LogStep;
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl Shard {
-    /// How long ago a transaction across shards has last changed a search index on this replica.
-    pub fn indexed_transaction_age(&self, now_ns: u64) -> Option<Duration> {
-        let at_ns = Some(self.indexed_transaction_ns.load(Ordering::Relaxed)).filter(|at_ns| *at_ns > 0)?;
-        Some(Duration::from_nanos(now_ns.saturating_sub(at_ns)))
+    /// How long ago a transaction across shards has last changed, on this replica, the kind of data that a query reads.
+    pub fn transaction_age(&self, query: &Spec, now_ns: u64) -> Option<Duration> {
+        let queried = if query.reads_index() { Queried::Indexes } else { Queried::LabelledValues };
+        let at_ns = self.queried_transaction_ns[queried as usize].load(Ordering::Relaxed);
+        (at_ns > 0).then(|| Duration::from_nanos(now_ns.saturating_sub(at_ns)))
     }
 
     /// Call it before a query can see the change.
-    pub(crate) fn record_indexed_transaction(&self, now_ns: u64) {
-        self.indexed_transaction_ns.store(now_ns.max(1), Ordering::Relaxed);
+    pub(crate) fn record_transaction(&self, changed: Queried, now_ns: u64) {
+        self.queried_transaction_ns[changed as usize].store(now_ns.max(1), Ordering::Relaxed);
     }
 
     /// Stages a step, and ensures that the time of its entry is not before `after_ms`.

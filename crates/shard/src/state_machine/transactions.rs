@@ -7,6 +7,7 @@ use resp::{ArgumentRanges, Reply};
 
 use super::{Applied, Turn};
 use crate::entry::EntryError;
+use crate::shard::Queried;
 use crate::transaction::TransactionId;
 use crate::transaction::codec::Field;
 use crate::transaction::history::{TransactionEvent, TransactionStep};
@@ -83,7 +84,8 @@ fn record<C: Clock>(turn: &Turn<'_, C>, id: TransactionId, step: impl FnOnce() -
 /// Runs the writes of a committed part, as they ran in its workspace.
 fn run_writes<C: Clock>(turn: &mut Turn<'_, C>, part: &Part) -> Applied {
     let (settings, mut ranges, mut reply) = (*turn.data.settings(), ArgumentRanges::default(), turn.unread_reply());
-    let index_update_count = turn.data.index_update_count();
+    let (index_update_count, labelled_change_count) =
+        (turn.data.index_update_count(), turn.data.labelled_change_count());
     turn.data.set_settings(Settings { hash_key: settings.hash_key, ..part.settings });
     for (seed, write) in &part.writes {
         let (spec, arguments) = write.parse(&mut ranges).ok_or(UNKNOWN)?;
@@ -102,7 +104,10 @@ fn run_writes<C: Clock>(turn: &mut Turn<'_, C>, part: &Part) -> Applied {
     }
     turn.data.set_settings(settings);
     if turn.data.index_update_count() != index_update_count {
-        turn.shard.record_indexed_transaction(turn.clock.monotonic_ns());
+        turn.shard.record_transaction(Queried::Indexes, turn.clock.monotonic_ns());
+    }
+    if turn.data.labelled_change_count() != labelled_change_count {
+        turn.shard.record_transaction(Queried::LabelledValues, turn.clock.monotonic_ns());
     }
     Ok(())
 }

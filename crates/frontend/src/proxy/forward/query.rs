@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | a slot has migrated | other slots than all, each once | the query runs again |
 //! | an index or an alias has changed | different definitions | the query runs again |
-//! | a transaction across shards has changed an index | a transaction that is younger than the query | the query runs as a transaction |
+//! | a transaction across shards has changed an index or a time series | a transaction that is younger than the query | the query runs as a transaction |
 
 use std::time::Duration;
 
@@ -39,7 +39,9 @@ impl Forwarder {
                     each(&parts[start..]).map(|part| Some(parts.slice_ref(part))).collect()
                 }
                 Coordinated::Reply(why) | Coordinated::Failed(why) => vec![Some(why)],
-                Coordinated::Unsupported => vec![Some(error("TRYAGAIN a transaction has changed the index"))],
+                Coordinated::Unsupported => {
+                    vec![Some(error("TRYAGAIN a transaction has changed what the query reads"))]
+                }
             };
             let query = &mut self.forward_queue.items[0];
             query.replies = replies;
@@ -81,7 +83,7 @@ impl QueuedForward {
     fn may_have_half_a_transaction(&self, elapsed: Duration) -> bool {
         // The margin is for clocks that run at different rates.
         let is_young = |head: &PartHead| head.transaction_age.is_some_and(|age| age <= elapsed + elapsed / 4);
-        self.spec.reads_index() && self.heads().is_some_and(|heads| heads.len() > 1 && heads.iter().any(is_young))
+        self.heads().is_some_and(|heads| heads.len() > 1 && heads.iter().any(is_young))
     }
 }
 

@@ -35,7 +35,7 @@ impl Session {
     ) -> Option<Next> {
         let mark = reply.mark();
         let began_ns = self.awaits_index_since_ns.unwrap_or_else(|| self.node.clock.monotonic_ns());
-        let attempt = Attempt::brief(&self.node, &self.client, began_ns).on(&self.replica.shard);
+        let attempt = Attempt::brief(&self.node, &self.client, began_ns).on(&self.replica.shard, spec);
         commands::run_query(spec, keyspace, arguments, context, &attempt, reply);
         let retry = attempt.retry.get()?;
         reply.rollback(mark);
@@ -65,7 +65,7 @@ impl Session {
             let (SlowQuery { spec, raw, keyspace, context, began_ns }, mut ranges) = (query, ArgumentRanges::default());
             let arguments = resp::parse_stored(&raw, &mut ranges).expect("it was a command that decoded");
             let (attempt, mut reply) =
-                (Attempt::until_timeout(&node, &client, began_ns).on(&shard), Reply::new(protocol));
+                (Attempt::until_timeout(&node, &client, began_ns).on(&shard, spec), Reply::new(protocol));
             commands::run_query(spec, &keyspace, arguments, &context, &attempt, &mut reply);
             // The client may have gone.
             drop((done.send(reply), turn));

@@ -33,7 +33,7 @@ impl Session {
         let wait = spec.waits.and_then(|_| commands::wait_of(spec, arguments));
         let scanned = self.proxy.scanned_slot(&self.node, spec, arguments);
         if exchange.must_wait() {
-            let runs_alone = wait.is_some() || scanned.is_some() || spec.reads_index();
+            let runs_alone = wait.is_some() || scanned.is_some() || spec.is_query();
             return if runs_alone { Next::Replies } else { self.stage_behind_writes(spec, arguments, exchange) };
         }
         if let Some(why) = exchange.denied.take() {
