@@ -125,6 +125,24 @@ fn a_large_increment_of_a_top_k_acts_like_its_single_occurrences() {
     assert!((600..1400).contains(&single) && single.abs_diff(at_once) < 120, "{single} {at_once}");
 }
 
+/// Drawing each of these decrements would take hours.
+#[test]
+fn a_top_k_with_a_decay_near_1_takes_a_large_increment_at_once() {
+    for (decay, increment, first, second) in [
+        (1.0, 400_000_000, 600_000_000, 0),
+        (1.0, 1_500_000_000, 0, 500_000_001),
+        (1.0 - 1e-9, 400_000_000, 840_800_000, 0),
+        (1.0 - 1e-9, 2_000_000_000, 0, 281_700_000),
+    ] {
+        let mut top = TopK::new(2, 1, 256, decay).unwrap();
+        top.add(b"first", 1_000_000_000);
+        top.add(b"second", increment);
+        let margin = if decay < 1.0 { 100_000 } else { 0 };
+        let counts = [top.count(b"first"), top.count(b"second")];
+        assert!(counts[0].abs_diff(first) <= margin && counts[1].abs_diff(second) <= margin, "{decay}: {counts:?}");
+    }
+}
+
 #[test]
 fn a_t_digest_is_accurate_and_does_not_depend_on_how_observations_are_batched() {
     let mut random = Random::new(1);

@@ -26,6 +26,8 @@ const DEPTH_MAX: u64 = 256;
 /// With these limits, the cells and the items together fit into a DUMP.
 const CELLS_BYTES_MAX: usize = 256 << 20;
 const ITEMS_BYTES_MAX: usize = 240 << 20;
+/// How many decrements of a cell one increment draws one by one. With a decay near 1, each trial would be one.
+const DRAWS_MAX: usize = 32;
 const FINGERPRINT_SEED: u32 = 1919;
 
 #[derive(Clone)]
@@ -154,7 +156,10 @@ impl Cell {
             *self = Self { fingerprint, count: self.count.saturating_add(increment) };
             return;
         }
-        while let Some(trials) = trials_until_success(libm::pow(decay, self.count.into()), increment, random) {
+        for _ in 0..DRAWS_MAX {
+            let Some(trials) = trials_until_success(libm::pow(decay, self.count.into()), increment, random) else {
+                return;
+            };
             increment -= trials;
             self.count -= 1;
             if self.count == 0 {
@@ -163,6 +168,21 @@ impl Cell {
                 return;
             }
         }
+        self.decay_by_mean(fingerprint, increment, decay);
+    }
+
+    /// Decrements the count as if each decrement took its mean number of trials, `decay ^ -count`. These numbers form
+    /// a geometric series.
+    fn decay_by_mean(&mut self, fingerprint: u32, increment: u32, decay: f64) {
+        let (count, trials, log) = (f64::from(self.count), f64::from(increment), libm::log(decay));
+        let until_empty = if decay < 1.0 { libm::round(libm::expm1(-count * log) / (1.0 - decay)) } else { count };
+        if until_empty <= trials {
+            *self = Self { fingerprint, count: increment - until_empty as u32 + 1 };
+            return;
+        }
+        let decrements =
+            if decay < 1.0 { libm::log1p(-trials * (1.0 - decay) * libm::pow(decay, count)) / log } else { trials };
+        self.count -= (libm::round(decrements) as u32).min(self.count - 1);
     }
 }
 
