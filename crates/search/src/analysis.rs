@@ -63,10 +63,15 @@ pub(crate) struct Language(usize);
 impl Language {
     pub(crate) fn parse(name: &[u8]) -> Outcome<Self> {
         let is_named = |known: &str| name.eq_ignore_ascii_case(known.as_bytes());
-        if let Some(known) = UNSUPPORTED_LANGUAGES.iter().find(|known| is_named(known)) {
+        if let Some(known) = Self::missing(name) {
             return Err(unsupported(format!("the language {known}")));
         }
         LANGUAGES.iter().position(|(known, _)| is_named(known)).map(Self).ok_or_else(|| bad_query("No such language"))
+    }
+
+    /// The language of this name, if only Redis has its stemmer.
+    pub(crate) fn missing(name: &[u8]) -> Option<&'static str> {
+        UNSUPPORTED_LANGUAGES.into_iter().find(|known| name.eq_ignore_ascii_case(known.as_bytes()))
     }
 
     pub(crate) fn name(self) -> &'static str {

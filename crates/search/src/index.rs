@@ -152,6 +152,11 @@ impl Index {
         }
         self.register(id, &document);
         self.documents.put(id, document);
+        // The document stays in the index, where its exact words find it.
+        if let Some(name) = content.missing_language.filter(|_| is_text(&first_text)) {
+            let why = format!("the language {name} is not supported: indexed as {}", content.language.name());
+            self.record_failure(first_text, why.into(), key, stored.revision);
+        }
         Ok(())
     }
 

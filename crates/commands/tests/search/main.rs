@@ -180,6 +180,22 @@ impl Test {
 }
 
 #[test]
+fn a_key_in_a_language_that_only_redis_has_is_indexed_and_reported() {
+    let mut client = Client::new(Settings::new([0, 11]));
+    let mut run = |line: &str| client.call(&quoting::words(line));
+    run("FT.CREATE i LANGUAGE_FIELD language SCHEMA n NUMERIC t TEXT");
+    for (key, language) in [("a", "german"), ("b", "Greek"), ("c", "klingon")] {
+        run(&format!("HSET {key} t word language {language}"));
+    }
+    assert_eq!(elements(run("FT.SEARCH i word LIMIT 0 0")), [Value::Integer(3)]);
+    let mut info = elements(run("FT.INFO i")).into_iter();
+    info.find(|name| name.as_bytes() == Some(b"Index Errors")).unwrap();
+    let errors = elements(info.next().unwrap());
+    assert_eq!(errors[1], Value::Integer(1));
+    assert_eq!([text(&errors[3]), text(&errors[5])], ["the language greek is not supported: indexed as english", "b"]);
+}
+
+#[test]
 fn every_query_finds_what_a_scan_finds() {
     let (mut found_count, mut building_count) = (0, 0);
     for seed in 0..6 {

@@ -38,6 +38,8 @@ pub(super) struct Content<'a> {
     /// For each field of the definition.
     pub(super) values: Vec<FieldValues<'a>>,
     pub(super) language: Language,
+    /// The language that the key names, if only Redis has its stemmer.
+    pub(super) missing_language: Option<&'static str>,
     pub(super) score: f32,
 }
 
@@ -47,9 +49,9 @@ impl<'a> Content<'a> {
         let values =
             definition.fields.iter().enumerate().map(|(at, field)| source.values(field).map_err(|why| (at, why)));
         let load = |location: &Option<Location>| source.load(location.as_ref()?);
-        let language = match load(&definition.language_field) {
-            Some(Value::Text(name)) => Language::parse(&name).ok(),
-            _ => None,
+        let (language, missing_language) = match load(&definition.language_field) {
+            Some(Value::Text(name)) => (Language::parse(&name).ok(), Language::missing(&name)),
+            _ => (None, None),
         };
         let score = match load(&definition.score_field) {
             Some(Value::Text(text)) => parse_double(&text),
@@ -59,6 +61,7 @@ impl<'a> Content<'a> {
         Ok(Self {
             values: values.collect::<Result<_, _>>()?,
             language: language.unwrap_or(definition.language),
+            missing_language,
             score: score.unwrap_or(definition.score) as f32,
         })
     }
