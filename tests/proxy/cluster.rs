@@ -160,3 +160,25 @@ fn block_on_keys_that_the_migration_separates(nodes: &Nodes) -> Client {
     let key = (0..100).map(|number| format!("stays{number}")).find(stays).expect("a key");
     block(&nodes.list[0], &nodes.list[source], &format!("BLPOP {key} {TAG}moves 0"))
 }
+
+#[test]
+fn keys_that_are_swapped_during_a_migration_arrive_in_their_new_database() {
+    let nodes = cluster();
+    let (mut source, target) = (nodes.client(nodes.master_of(0, "{a}")), nodes.master_of(0, "{b}"));
+    let mut client = Client::connect(nodes.proxy_port(0));
+    let mut dice = Dice(1);
+    let noise: Vec<u8> = (0..1 << 15).flat_map(|_| dice.bits().to_le_bytes()).collect();
+    for number in 0..8 {
+        assert_eq!(client.call(&[b"SET", format!("{{a}}{number}").as_bytes(), &noise]), Value::ok());
+    }
+    // Each key is a chunk, and takes a second.
+    check(&mut source, &["CONFIG SET cluster-move-bytes-per-second 262144 => OK"]);
+    let used = || info(&mut nodes.client(target), "used_memory_dataset").parse::<usize>().expect("a number");
+    let (slot, before) = (source.run("CLUSTER KEYSLOT {a}").text(), used());
+    check(&mut source, &[format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {} => OK", nodes.id(target))]);
+    wait_for("the first key at the target", || (used() >= before + noise.len()).then_some(()));
+    check(&mut client, &["SWAPDB 0 1 => OK"]);
+    check(&mut source, &["CONFIG SET cluster-move-bytes-per-second 0 => OK"]);
+    wait_for("a migrated slot", || (0..3).all(|at| nodes.master_of(at, "{a}") == target).then_some(()));
+    check(&mut client, &["DBSIZE => 0", "SELECT 1 => OK", "DBSIZE => 8"]);
+}

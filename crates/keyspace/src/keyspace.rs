@@ -38,6 +38,8 @@ pub struct Keyspace {
     pub(crate) revision: u64,
     /// Whether the running command has been assigned its revision.
     pub(crate) has_revision: bool,
+    /// How often databases were swapped in this process. Not replicated state.
+    pub(crate) swap_count: u64,
     pub(crate) deletions: Deletions,
     pub(crate) undo_log: UndoLog,
     pub(crate) effects: Effects,
@@ -112,6 +114,7 @@ impl Keyspace {
             clock_ms: 0,
             revision: 0,
             has_revision: false,
+            swap_count: 0,
             deletions: Deletions::default(),
             undo_log: UndoLog::default(),
             effects: Effects::default(),

@@ -86,6 +86,7 @@ impl Keyspace {
         }
         self.indexing.record_replaced(left.min(right));
         self.effects.swapped = true;
+        self.swap_count += 1;
         self.databases.swap(left, right);
         self.undo_log.swap(left, right);
     }

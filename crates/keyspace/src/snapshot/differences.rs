@@ -26,7 +26,8 @@ impl Frozen {
         earlier: Option<&Self>,
         slots: &'a SlotSet,
     ) -> impl Iterator<Item = FrozenKey<'a>> + use<'a> {
-        let since = earlier.map(|earlier| earlier.revision);
+        // SWAPDB puts keys into another database and leaves their revisions, so any key may be new after it.
+        let since = earlier.filter(|earlier| earlier.swap_count == self.swap_count).map(|earlier| earlier.revision);
         let is_same = earlier.is_some_and(|earlier| self.shares_part((index, part), earlier));
         let keys = (!is_same).then(|| self.keys_of_part(index, part));
         let is_new = move |key: &FrozenKey<'_>| since.is_none_or(|since| key.revision > since);
@@ -93,6 +94,11 @@ mod tests {
                     }
                 }
             }
+            let swaps = round % 5 == 4;
+            if swaps {
+                keyspace.begin_command();
+                keyspace.swap(0, 1);
+            }
             keyspace.take_effects();
             let frozen = keyspace.freeze();
             let parts = |of: &Frozen| -> Vec<(usize, usize)> {
@@ -120,7 +126,7 @@ mod tests {
                 .map(|key| ((key.database, key.key.to_vec()), key.revision))
                 .collect();
             assert_eq!(copy.clone().into_iter().collect::<BTreeSet<_>>(), there, "round {round}");
-            assert!(round == 0 || changes <= [3000, 1, 0, 400][round % 4], "only what has changed is named");
+            assert!(round == 0 || swaps || changes <= [3000, 1, 0, 400][round % 4], "only what has changed is named");
             earlier = Some(frozen);
         }
     }

@@ -29,6 +29,8 @@ pub struct Frozen {
     pub expires_actively: bool,
     /// The recent deletions, which WATCH needs.
     pub deletions: Deletions,
+    /// How often databases were swapped in this process.
+    pub(crate) swap_count: u64,
     /// The spans of sixteen slots that hold keys, in order of (database, slot).
     pub(crate) spans: Vec<FrozenSpan>,
 }
@@ -182,6 +184,7 @@ impl Keyspace {
             revision: self.revision(),
             expires_actively: self.expires_actively(),
             deletions: self.deletions.clone(),
+            swap_count: self.swap_count,
             spans: spans.collect(),
         }
     }
