@@ -52,8 +52,11 @@ impl Export {
 
     /// Encodes the next chunk of keys. It has about `bytes_max` bytes, unless a single key is longer. Returns `None` at
     /// the end.
+    ///
+    /// The values in a chunk are all of one database. The target gives them one revision, and WATCH could not tell two
+    /// keys with the same name and revision apart after SWAPDB.
     pub fn next_chunk(&mut self, bytes_max: usize) -> Option<Chunk> {
-        let mut chunk = Chunk::default();
+        let (mut chunk, mut chunk_database) = (Chunk::default(), None);
         loop {
             let Some(&part) = self.parts.last() else {
                 if self.is_at_present {
@@ -67,7 +70,7 @@ impl Export {
                 let earlier = self.earlier.as_ref().map(|earlier| &*earlier.0);
                 let keys = self.now.0.changed_of_part(part, earlier, &self.slots);
                 for key in keys.skip(self.read) {
-                    if chunk.bytes.len() >= bytes_max {
+                    if chunk.bytes.len() >= bytes_max || *chunk_database.get_or_insert(key.database) != key.database {
                         return Some(chunk);
                     }
                     put_key(&mut chunk, &key);

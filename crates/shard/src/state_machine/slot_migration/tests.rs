@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use keyspace::{Digest, Keyspace, Random, Settings, Value};
+use keyspace::{Context, Digest, Keyspace, Random, Settings, Value};
 use raft::{Clock, CommittedEntry, LogId, StateMachine as _};
 use slot::{Slot, SlotSet};
 
 use crate::batch::{Batch, Staged};
 use crate::inbox::{Inbox, Route};
 use crate::shard::{KeysImport, Shard};
-use crate::slot_migration::export::{Export, FrozenKeys};
+use crate::slot_migration::export::{Chunk, Export, FrozenKeys};
 use crate::slot_migration::{ImportHead, MigrationOutcome, SlotAssignment, close_words};
 use crate::state::fence::{Fence, FencedSlots};
 use crate::state_machine::StateMachine;
@@ -122,7 +122,7 @@ async fn copy(
     let mut export = Export::new(slots.clone(), earlier.replace(now.clone()), now);
     let mut chunks: Vec<_> = std::iter::from_fn(|| export.next_chunk(500)).collect();
     if chunks.is_empty() {
-        chunks.push(crate::slot_migration::export::Chunk::default());
+        chunks.push(Chunk::default());
     }
     let count = chunks.len();
     for (place, keys) in chunks.into_iter().enumerate() {
@@ -225,5 +225,40 @@ fn a_source_begins_no_copy_once_it_has_closed_or_dropped_the_slots() {
             () = of_source => panic!("a machine stopped"),
             () = of_target => panic!("a machine stopped"),
         }
+    });
+}
+
+/// Runs a scenario with a source that serves all slots, and a target that serves none.
+fn with_sides(scenario: impl AsyncFnOnce(&mut Side, &mut Side)) {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime starts");
+    let ((mut source, of_source), (mut target, of_target)) = (Side::new(), Side::new());
+    let playing = async {
+        source.take_slots(BEFORE, &SlotSet::all(), MigrationOutcome::Runs).await;
+        target.take_slots(BEFORE, &SlotSet::new(), MigrationOutcome::Runs).await;
+        scenario(&mut source, &mut target).await;
+    };
+    runtime.block_on(async {
+        tokio::select! {
+            () = playing => (),
+            () = of_source => panic!("a machine stopped"),
+            () = of_target => panic!("a machine stopped"),
+        }
+    });
+}
+
+#[test]
+fn watch_notices_a_swap_of_migrated_keys_with_the_same_name() {
+    with_sides(async |source, target| {
+        for (database, colour) in [(0, b"blue"), (1, b"pink")] {
+            let value = Value::String(colour.to_vec(), false);
+            source.shard.data.write().put(&Context::of_entry(database, 0, 0), b"key", value, None);
+        }
+        copy((source, target), &SlotSet::all(), &mut None, &mut 0, true).await;
+        target.take_slots(AFTER, &SlotSet::all(), MigrationOutcome::Moved).await;
+        let (mut data, context) = (target.shard.data.write(), Context::of_entry(0, 0, 0));
+        let mark = data.watch_mark(&context, b"key");
+        data.swap(0, 1);
+        assert_eq!((mark.present, data.key_count(0)), (true, 1));
+        assert!(!data.is_unchanged(&context, b"key", mark));
     });
 }
