@@ -110,7 +110,10 @@ fn import<C: Clock>(turn: &mut Turn<'_, C>, reader: &mut Reader<'_>, head: &Impo
             let importing = turn.data.migrations.importing.get_mut(&head.number).expect("the chunk was taken");
             importing.is_broken = true;
         }
-        turn.let_readers_in();
+        // A reader would find the import complete, and have the slots handed over, before a later key breaks it.
+        if !head.is_last {
+            turn.let_readers_in();
+        }
     }
     if taken.is_some() && head.is_last {
         // A key that had expired on the source is expired here too.

@@ -262,3 +262,26 @@ fn watch_notices_a_swap_of_migrated_keys_with_the_same_name() {
         assert!(!data.is_unchanged(&context, b"key", mark));
     });
 }
+
+fn only_chunk(keys: Chunk) -> KeysImport {
+    let head = ImportHead { number: MIGRATION, term: 1, chunk: 0, clock_ms: 0, is_last: true, slots: SlotSet::all() };
+    KeysImport::new(head, keys)
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "a reader beside apply")]
+fn a_last_chunk_with_a_damaged_key_never_looks_imported() {
+    let payload = rdb::dump(&Value::String(b"value".to_vec(), false));
+    let mut keys = Chunk { bytes: Vec::new(), count: 20_000 };
+    for number in 1..=keys.count {
+        let payload = if number == keys.count { &b"damaged"[..] } else { &payload[..] };
+        resp::write_command(&mut keys.bytes, [&b"0"[..], number.to_string().as_bytes(), b"", payload]);
+    }
+    with_sides(async move |_, target| {
+        let shard = Arc::clone(&target.shard);
+        let next_chunk = move || shard.data.read().migrations.next_chunk(MIGRATION, 1);
+        let reader = std::thread::spawn(move || std::iter::repeat_with(next_chunk).find(|next| *next != Ok(0)));
+        target.apply(only_chunk(keys).to_batch(0)).await;
+        assert_eq!(reader.join().expect("it only reads"), Some(Err("a key arrived damaged")));
+    });
+}
