@@ -8,7 +8,7 @@ use raft::Clock;
 use resp::ArgumentRanges;
 use slot::SlotSet;
 
-use super::Shard;
+use super::{COMMAND_BYTES_MAX, Shard};
 use crate::batch::{Batch, Staged};
 use crate::entry::Shortage;
 use crate::slot_migration::export::{Chunk, FrozenKeys};
@@ -23,6 +23,7 @@ const STEPS_MAX: usize = 256;
 const CLOSE_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 const OVER_MAXMEMORY: &str = "they do not fit into its maxmemory";
+const KEY_TOO_LARGE: &str = "one of them is larger than an entry of the log may be (600mb)";
 const DISK_FULL: &str = "its disk is nearly full";
 
 /// A guard that delays commands on slots that are about to be closed for a migration. After it is dropped, the
@@ -72,10 +73,12 @@ impl Shard {
         ClosingSlots { shard: Arc::clone(self), slots: slots.clone() }
     }
 
-    /// Why these keys do not fit into memory or onto the disk; `None` if they fit.
+    /// Why these keys do not fit into an entry, into memory or onto the disk; `None` if they fit.
     pub fn lacks_capacity_for(&self, import: &KeysImport) -> Option<&'static str> {
         match import.keys.len() {
             0 => None,
+            // Such keys come from this node itself, if it leads both shards. No follower could receive their entry.
+            bytes if bytes > COMMAND_BYTES_MAX => Some(KEY_TOO_LARGE),
             bytes if !self.memory.can_hold(bytes as u64) => Some(OVER_MAXMEMORY),
             bytes => (!self.disk.has_space(bytes)).then_some(DISK_FULL),
         }
