@@ -53,7 +53,7 @@ impl Engine {
     /// Valkey's error if the library does not load in [`Dialect::V2`].
     pub fn load_library(&mut self, code: &[u8]) -> Result<Library, ErrorLine> {
         let new = self.vm(Dialect::V2).load_library(code)?;
-        let library = reconcile(self.vm(Dialect::V1).load_library(code).ok(), new);
+        let library = reconcile(self.load_as_fresh(Dialect::V1, code).ok(), new);
         if library.only_dialect == Some(Dialect::V1) {
             return Err(AMBIGUOUS_NAMES.into());
         }
@@ -67,7 +67,7 @@ impl Engine {
     ///
     /// Valkey's error if the library loads in no dialect.
     pub fn restore_library(&mut self, code: &[u8]) -> Result<Library, ErrorLine> {
-        match (self.vm(Dialect::V1).load_library(code), self.vm(Dialect::V2).load_library(code)) {
+        match (self.load_as_fresh(Dialect::V1, code), self.load_as_fresh(Dialect::V2, code)) {
             (old, Ok(new)) => Ok(reconcile(old.ok(), new)),
             (Ok(old), Err(_)) => Ok(Library { only_dialect: Some(Dialect::V1), ..old }),
             (Err(_), Err(error)) => Err(error),
@@ -83,6 +83,17 @@ impl Engine {
     /// How much memory the VMs use now.
     pub fn used_bytes(&self) -> usize {
         self.vms.iter().flatten().map(Vm::used_bytes).sum()
+    }
+
+    /// Loads a library with the result that a fresh VM gives. A used VM has less memory, so its failure is not final.
+    fn load_as_fresh(&mut self, dialect: Dialect, code: &[u8]) -> Result<Library, ErrorLine> {
+        if !self.vm(dialect).is_fresh() {
+            if let Ok(library) = self.vm(dialect).load_library(code) {
+                return Ok(library);
+            }
+            self.vms[dialect as usize] = None;
+        }
+        self.vm(dialect).load_library(code)
     }
 
     fn vm(&mut self, dialect: Dialect) -> &mut Vm {

@@ -165,3 +165,14 @@ fn a_replaced_library_is_compiled_again() {
         assert_eq!(call(&mut engine, &set, "f"), format!(":{version}\\r\\n"));
     }
 }
+
+#[test]
+fn a_library_that_a_fresh_vm_has_accepted_is_restored_in_a_used_one() {
+    // The code needs 24 of 40 MiB, and a used VM has only half of its memory.
+    let greedy = "local s = 'x' for i = 1, 23 do s = s .. s end local t = s .. s";
+    let code = format!("#!lua name=lib\n{greedy}\nredis.register_function('f' .. #t + #s, function() end)");
+    let mut engine = Engine::new(40 << 20);
+    engine.load_library(code.as_bytes()).unwrap();
+    assert!(engine.load_library(code.as_bytes()).is_err(), "the VM is used now");
+    assert_eq!(engine.restore_library(code.as_bytes()).unwrap().only_dialect, None);
+}
