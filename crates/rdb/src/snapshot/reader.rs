@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::input::{Input, Read, Stop, bad};
 use crate::number::read_length;
 use crate::read::{ValueReader, read_inline_string};
-use crate::string::read_string;
+use crate::string::{read_string, read_string_up_to};
 use crate::write::Shape;
 
 const NO_KEY: &str = "a key that cannot be";
@@ -193,7 +193,8 @@ fn read_head(input: &mut Input<'_>) -> Read<Restored> {
         byte @ 0..=1 => byte == 1,
         _ => return bad("neither yes nor no"),
     };
-    let owner = read_string(input)?.into_owned();
+    // The limit of a value does not apply: the owner's section may hold several values, in prepared transactions.
+    let owner = read_string_up_to(input, usize::MAX)?.into_owned();
     let (forgotten, count) = (read_length(input)?, read_length(input)?);
     let mut deletions = Vec::new();
     for _ in 0..count {

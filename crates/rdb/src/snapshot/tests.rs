@@ -278,6 +278,14 @@ fn an_empty_keyspace_is_a_state_too() {
 }
 
 #[test]
+fn the_section_of_the_owner_may_be_longer_than_a_value() {
+    let mut head = written(&Keyspace::new(Settings::new([1, 2])), b"owner", 1 << 20);
+    head.truncate(head.windows(6).position(|bytes| bytes == b"\x05owner").expect("it was written"));
+    crate::number::write_length(&mut head, 1 << 30);
+    assert_eq!(SnapshotReader::new().push(&head), Ok(()), "the reader waits for the section");
+}
+
+#[test]
 fn an_end_too_early_is_an_error() {
     let bytes = written(&keyspace(5, 60), b"owner", 1 << 20);
     for end in 0..bytes.len() {
