@@ -173,3 +173,13 @@ fn a_long_script_changes_no_leader() {
     assert_eq!((trio.leader(), trio.terms()), (leader, terms));
     assert_at_ease(port, script);
 }
+
+#[test]
+fn the_libraries_of_a_single_server_have_a_limit() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    let code = format!("#!lua name=long\nredis.register_function('f', function() end)\n--{}", "x".repeat(64 << 20));
+    let refusal = client.call(&[b"FUNCTION", b"LOAD", code.as_bytes()]);
+    assert!(refusal.is_error("ERR the functions have more than 64 MiB"), "{refusal:?}");
+    assert!(client.run("FUNCTION LIST").elements().is_empty());
+}

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use shard::{FUNCTIONS_CHANGED, Functions};
-use topology::Refusal;
+use topology::{FUNCTIONS_BYTES_MAX, Refusal};
 
 use super::Connection;
 use crate::error_reply::ErrorKind;
@@ -41,6 +41,10 @@ impl Connection {
                 }
                 Err(why) => return self.exchange.reply.error(why),
             };
+            // An earlier release may have stored more. Such libraries can still be deleted.
+            if next.payload.len() > FUNCTIONS_BYTES_MAX.max(current.payload.len()) {
+                return self.exchange.reply.error(format!("ERR {}", Refusal::FunctionsTooLarge));
+            }
             if next.format() > current.format() && !self.io.node.control.all_read_entries_of(next.format()).await {
                 return self.exchange.reply.error(NEEDS_UPGRADE);
             }
