@@ -19,7 +19,7 @@ pub struct Indexes {
     /// The reason for each index that Cairn cannot load, by name.
     refused: BTreeMap<Vec<u8>, String>,
     /// Whether the catalog may have changed since [`Self::take_change`].
-    is_changed: bool,
+    pub(crate) is_changed: bool,
 }
 
 impl Indexes {

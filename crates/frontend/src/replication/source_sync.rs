@@ -233,7 +233,8 @@ impl Service {
         id: &str,
         (mut offset, database): (u64, u8),
     ) -> Result<(), SyncError> {
-        let (mut commands, mut batch, mut report) = (LogCommands::new(database), Batch::default(), Report::default());
+        let mut commands = LogCommands::new(database).stopping_at_index_changes();
+        let (mut batch, mut report) = (Batch::default(), Report::default());
         let (mut unread, mut heard_ns) = (Vec::new(), self.clock.monotonic_ns());
         let mut messages = SourceMessages::default();
         report.modules = LoadedModules::new(self.control.modules());
@@ -270,7 +271,7 @@ impl Service {
                     self.notifier.subscriber_index.publish_for_source(published).await;
                 }
                 source.update_progress(|progress| (progress.offset, progress.changed_ms) = (position.0, now_ms));
-                if is_drained {
+                if is_drained && !has_new_indexes {
                     break;
                 }
             }

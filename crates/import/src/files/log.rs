@@ -23,6 +23,8 @@ pub struct LogCommands {
     /// How unsupported commands are handled. Set only for a file; the consumer of a replication stream checks
     /// [`Report::unknown`] and [`Report::indexes`] itself.
     unsupported: Option<Unsupported>,
+    /// See [`Self::stopping_at_index_changes`].
+    stops_at_index_changes: bool,
 }
 
 /// A transaction that is being read.
@@ -49,6 +51,14 @@ impl LogCommands {
         Self { database, ..Self::default() }
     }
 
+    /// Makes [`Self::take`] stop until the caller has taken a change of the search indexes. A caller that stores the
+    /// indexes before its offset then gets at most one change again. Several may not be repeatable: the first may drop
+    /// an index by an alias that the second moves.
+    #[must_use]
+    pub fn stopping_at_index_changes(self) -> Self {
+        Self { stops_at_index_changes: true, ..self }
+    }
+
     /// Creates a parser for an append-only file.
     pub(crate) fn of_file(unsupported: Unsupported) -> Self {
         Self { unsupported: Some(unsupported), ..Self::default() }
@@ -70,7 +80,7 @@ impl LogCommands {
         report: &mut Report,
     ) -> Result<usize, Damage> {
         let mut at = 0;
-        while batch.bytes() < bytes_max {
+        while batch.bytes() < bytes_max && !(self.stops_at_index_changes && report.indexes.is_changed) {
             match bytes.get(at) {
                 None => break,
                 Some(b'#') => match bytes[at..].iter().position(|byte| *byte == b'\n') {

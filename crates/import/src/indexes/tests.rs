@@ -44,6 +44,27 @@ fn commands_may_arrive_twice() {
 }
 
 #[test]
+fn a_repeated_batch_does_not_drop_the_index_that_an_alias_has_moved_to() {
+    let other = "FT.CREATE b SCHEMA t TAG";
+    let mut report = Report { indexes: of(&[CREATE, other, "FT.ALIASADD x a"]), ..Report::default() };
+    let mut bytes = Vec::new();
+    for line in ["FT.DROPINDEX x", "FT.ALIASADD x b"] {
+        resp::write_command(&mut bytes, line.split(' ').collect::<Vec<_>>());
+    }
+    let mut take = |bytes: &[u8]| {
+        report.indexes.take_change();
+        let mut commands = LogCommands::new(0).stopping_at_index_changes();
+        commands.take(bytes, 0, &mut Batch::default(), usize::MAX, 0, &mut report).unwrap()
+    };
+    let mut at = 0;
+    while at < bytes.len() {
+        take(&bytes[at..]);
+        at += take(&bytes[at..]);
+    }
+    assert_eq!(report.indexes.catalog, of(&[other, "FT.ALIASADD x b"]).catalog);
+}
+
+#[test]
 fn an_index_is_refused_as_a_whole() {
     for (lines, reason) in [
         (&["FT.CREATE a SCHEMA s GEOSHAPE", "FT.ALIASADD x a", "FT.ALTER a SCHEMA ADD t TAG"][..], "GEOSHAPE"),
