@@ -255,8 +255,8 @@ impl Forwarder {
         let (number, address) = (self.links.link(shard, leader).number, self.client.address.clone());
         let run = Run { number, client_context, must_exist, replies, wait_ms: 0, address, commands: commands.freeze() };
         let [_, writes, has_unstored_effect] = effects;
-        let ending = self.ending.clone();
-        Some(ShardCall { node, leader, dialect, run, writes, has_unstored_effect, patience, ending })
+        let (ending, reply_bytes_left) = (self.ending.clone(), None);
+        Some(ShardCall { node, leader, dialect, run, writes, has_unstored_effect, patience, ending, reply_bytes_left })
     }
 
     /// Stores the replies to a request.

@@ -1,6 +1,7 @@
 //! One request to the leader of a shard: sends the commands, and polls until all replies have arrived. If the outcome
 //! of a request with an id is unknown, recovers it from the shard's reply table.
 
+use std::cell::Cell;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -110,6 +111,8 @@ pub(crate) struct ShardCall<'a> {
     pub(crate) patience: &'a Patience,
     /// Set for a blocking command.
     pub(crate) ending: Option<UnblockReceiver>,
+    /// How many bytes this request and others may still receive together. At 0 they end with an unknown outcome.
+    pub(crate) reply_bytes_left: Option<&'a Cell<usize>>,
 }
 
 impl ShardCall<'_> {
@@ -165,6 +168,12 @@ impl ShardCall<'_> {
                 Err(TransportError::Unreachable(_)) if is_first => return Outcome::without_replies(End::NotRun("")),
                 answer => answer.ok().and_then(Progress::parse).unwrap_or((Progress::Closed, Bytes::new())),
             };
+            if let Some(left) = self.reply_bytes_left {
+                left.set(left.get().saturating_sub(content.len()));
+                if left.get() == 0 {
+                    return Outcome::without_replies(End::Unknown);
+                }
+            }
             let is_working = state == Progress::Working || state == Progress::More && has_error_texts;
             // While the command was blocked, the client was waiting for an element, and not for a leader.
             if is_working || is_blocked || state == Progress::More && !content.is_empty() {

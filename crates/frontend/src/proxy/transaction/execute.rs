@@ -75,6 +75,9 @@ impl Executor<'_, '_> {
             }
         }
         replies.extend(self.attempt.run(pending).await?);
+        if replies.iter().map(Bytes::len).sum::<usize>() > shard::COMMAND_BYTES_MAX {
+            return Err(Stop::refused(TOO_MANY_REPLY_BYTES));
+        }
         Ok(encode(&template, |reply| {
             reply.array(replies.len());
             replies.iter().for_each(|one| reply.raw(one));

@@ -1,5 +1,6 @@
 //! Sends the steps of a transaction to the leaders of their shards, and classifies the replies.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,8 +9,8 @@ use shard::Marker;
 use tokio::sync::watch;
 use topology::ShardId;
 
-use super::Stop;
 use super::step::{Step, UNSUPPORTED};
+use super::{Stop, TOO_MANY_REPLY_BYTES};
 use crate::client::registry::ClientContext;
 use crate::proxy::connections::BackendLinks;
 use crate::proxy::message::Run;
@@ -50,12 +51,14 @@ impl<'a> StepSender<'a> {
         self.send_all([(shard, step)]).await.pop().expect("each step has an answer").1
     }
 
-    /// Like [`Self::send_all`], for any commands that may be repeated.
+    /// Like [`Self::send_all`], for any commands that may be repeated. If the replies are too large together, each
+    /// answer is a refusal.
     pub(super) async fn send_commands(&mut self, commands: Vec<(ShardId, Bytes)>) -> Vec<(ShardId, Answer)> {
-        let patience = Patience::new(self.timeout);
+        let (patience, bytes_left) = (Patience::new(self.timeout), Cell::new(shard::COMMAND_BYTES_MAX));
         let (mut answers, mut running) = (Vec::new(), Vec::<LocalFuture<'_, (usize, Outcome)>>::new());
         for (at, (shard, command)) in commands.into_iter().enumerate() {
             let call = self.call(shard, command, &patience);
+            let call = call.map(|call| ShardCall { reply_bytes_left: Some(&bytes_left), ..call });
             answers.push((shard, call.map(|call| running.push(Box::pin(async move { (at, call.run().await) })))));
         }
         let mut answers: Vec<_> =
@@ -63,6 +66,9 @@ impl<'a> StepSender<'a> {
         while !running.is_empty() {
             let (at, outcome) = tasks::next(&mut running).await;
             answers[at].1 = self.answer(answers[at].0, &outcome, Stop::Unavailable(None));
+        }
+        if bytes_left.get() == 0 {
+            answers.iter_mut().for_each(|(_, answer)| *answer = Err(Stop::refused(TOO_MANY_REPLY_BYTES)));
         }
         answers
     }
@@ -104,7 +110,8 @@ impl<'a> StepSender<'a> {
         let client_context = ClientContext { shard, ..self.client_context.clone() };
         let run = Run { number, client_context, must_exist: false, replies: 1, wait_ms: 0, address, commands };
         let (node, writes, has_unstored_effect) = (self.node, false, false);
-        Ok(ShardCall { node, leader, dialect, run, writes, has_unstored_effect, patience, ending: None })
+        let (ending, reply_bytes_left) = (None, None);
+        Ok(ShardCall { node, leader, dialect, run, writes, has_unstored_effect, patience, ending, reply_bytes_left })
     }
 
     /// Classifies the outcome of a request. `unknown` is the result if the step may or may not have run.
