@@ -29,7 +29,7 @@ impl Connection {
             Box::pin(self.forward()).await;
         }
         if self.session.client.is_backend() {
-            self.session.proxy.stop_after_marker(self.exchange.reply.since(mark));
+            self.session.proxy.inspect_replies(self.exchange.reply.since(mark));
         }
         self.session.audit_staged_replies(self.exchange.reply.since(mark));
         self.session.limits.memory.release();

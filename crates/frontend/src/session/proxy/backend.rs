@@ -27,6 +27,12 @@ pub(crate) const NOT_HERE: Marker<'static> = Marker::NotRun(b"");
 /// The marker for a command that has not run only because of an earlier command.
 pub(crate) const RESEND: Marker<'static> = Marker::Resend(b"");
 
+/// Once the replies to a request are larger than this, its further reads are refused. The backend and the proxy hold
+/// all replies to a request at once, however fast the client reads.
+const REPLY_BYTES_MAX: usize = 1 << 30;
+const TOO_MANY_REPLY_BYTES: &str =
+    "ERR the replies to a pipeline through the proxy are larger than 1gb: send fewer commands at once";
+
 /// The state of a backend connection's session for the current request.
 pub(crate) struct BackendSession {
     /// The session's commands run on this shard or not at all.
@@ -37,6 +43,8 @@ pub(crate) struct BackendSession {
     wants_markers: bool,
     /// How many commands will still come before the request's last write.
     commands_before_last_write: u32,
+    /// The size of the replies so far.
+    reply_bytes: usize,
 }
 
 impl ProxyState {
@@ -45,9 +53,11 @@ impl ProxyState {
         self.backend_session.iter_mut().for_each(|backend| backend.stop = backend.stop.or(Some(NOT_HERE)));
     }
 
-    /// For a backend session: stops the request if one of these replies is a marker for a command without a result.
-    pub(crate) fn stop_after_marker(&mut self, replies: &[u8]) {
+    /// For a backend session: counts the bytes of these replies, and stops the request if one of them is a marker for a
+    /// command without a result.
+    pub(crate) fn inspect_replies(&mut self, replies: &[u8]) {
         let Some(backend) = &mut self.backend_session else { return };
+        backend.reply_bytes += replies.len();
         let (mut ends, mut start) = (ReplyEnds::default(), 0);
         while let Some(end) = ends.next(replies) {
             if !matches!(Marker::of(&replies[start..end]), None | Some(Marker::Watched(_))) {
@@ -103,6 +113,7 @@ impl Session {
             stop: (!is_known).then_some(UNKNOWN_USER),
             wants_markers: request.wants_markers,
             commands_before_last_write: request.commands_before_last_write,
+            reply_bytes: 0,
         });
     }
 
@@ -113,8 +124,16 @@ impl Session {
         let is_current = self.replica.group().is_some_and(|group| group.id().0 == backend.shard.0);
         let is_exec = command_kind::is_exec(spec);
         let is_write = is_exec || matches!(spec.handler, Handler::Write(_));
+        let is_lone_read = matches!(spec.handler, Handler::Read(_)) && !self.multi.is_open();
         let marker = match backend.stop {
             Some(marker) => marker,
+            None if is_lone_read && backend.reply_bytes > REPLY_BYTES_MAX => {
+                if exchange.must_wait() {
+                    return Some(Next::Replies);
+                }
+                exchange.reply.error(TOO_MANY_REPLY_BYTES);
+                return Some(Next::Command);
+            }
             None if is_write && exchange.staged.needs_new_request() => RESEND,
             None if is_current && self.replica.leads() => return None,
             None => match self.node.control.replica_of_shard(backend.shard).filter(|replica| replica.leads()) {
@@ -174,7 +193,7 @@ impl Session {
 
     /// For a backend session: records that the replies since `mark` do not come from the log.
     pub(crate) fn record_unlogged_replies(&mut self, mark: resp::Mark, exchange: &mut Exchange) {
-        self.proxy.stop_after_marker(exchange.reply.since(mark));
+        self.proxy.inspect_replies(exchange.reply.since(mark));
         // The replies inside MULTI need not be stored, because the proxy needs only the reply to EXEC.
         if !exchange.reply.since(mark).is_empty() && !self.multi.is_open() {
             exchange.staged.record_unlogged_reply();
