@@ -1,6 +1,8 @@
 //! Bad input, limits and refusals: each gets an error, and no other client is affected.
 
 mod buffers;
+mod proxy;
+mod scripts;
 mod stated;
 
 use std::fs;
@@ -11,6 +13,7 @@ use std::time::{Duration, Instant};
 use crate::harness::server::{CAIRN, command, free_port};
 use crate::harness::tools::Valkey;
 use crate::harness::{Client, Directory, Server, TIMEOUT, Value, wait_for, wire};
+use crate::security::tls::Authority;
 
 /// Sends bytes on a new connection; returns everything that comes back until it is closed.
 fn shout(server: &Server, bytes: &[u8]) -> String {
@@ -156,6 +159,21 @@ fn a_stranger_that_does_not_read_is_closed() {
 }
 
 #[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn a_stranger_has_ten_seconds_for_the_handshake_and_a_minute_to_log_in() {
+    let (authority, tls_port) = (Authority::new(), free_port());
+    let mut encrypted = authority.server_with(&["--tls-port", &tls_port.to_string()]);
+    let mut locked = Server::start_with_password("secret", &[]);
+    [&mut encrypted, &mut locked].into_iter().for_each(|server| server.cap_memory(stated::GIB));
+    let start = Instant::now();
+    for (mut stranger, seconds) in [(Client::connect(tls_port), 10), (locked.client(), 60)] {
+        stranger.set_timeout(2 * TIMEOUT);
+        assert_eq!(stranger.until_closed().expect("the server closes"), b"");
+        assert!((seconds..seconds + 30).contains(&start.elapsed().as_secs()), "closed after {:?}", start.elapsed());
+    }
+}
+
+#[test]
 fn a_client_that_speaks_http_is_closed() {
     let mut cairn = Server::start(&[]);
     let valkey = Valkey::start(&[]);
@@ -270,6 +288,17 @@ fn configuration_errors_name_the_place() {
     assert!(said.contains("nosuchdirective"), "{said}");
     let said = refused(free_port(), &directory, &["--initial-members", "127.0.0.1:1", "127.0.0.1:2"]);
     assert!(said.contains("initial-members"), "{said}");
+}
+
+#[test]
+fn ten_members_are_too_many() {
+    let ports: Vec<u16> = (0..10).map(|_| free_port()).collect();
+    let members: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+    for directive in ["--initial-members", "--proxy-for"] {
+        let arguments: Vec<&str> = [directive].into_iter().chain(members.iter().map(String::as_str)).collect();
+        let said = refused(ports[0], &Directory::new(), &arguments);
+        assert!(said.contains("at most 9 members"), "{said}");
+    }
 }
 
 /// Runs a server with only a configuration file, which must be refused; returns its output.

@@ -15,6 +15,9 @@ const LARGE_BYTES: usize = 12 << 20;
 /// Above that limit.
 const TOO_LARGE_BYTES: usize = 17 << 20;
 
+/// The memory of a node in the tests of the limits.
+const CAP_BYTES: u64 = 2 << 30;
+
 /// Errors with which a node refuses a command, or says that its outcome is unknown.
 const OWN_ERRORS: [&str; 10] = [
     "READONLY You can't write against a read only replica.",
@@ -61,6 +64,7 @@ pub(super) fn a_reply_outlives_its_master(trio: &mut Trio, master: usize, entry:
 #[ignore = "long: `cargo xtask verify` runs it"]
 fn a_reply_that_is_too_large_to_store_is_uncertain_only_if_it_is_lost() {
     let mut trio = trio();
+    trio.nodes.iter_mut().for_each(|node| node.cap_memory(CAP_BYTES));
     let [master, entry, _] = roles(&trio);
     let (element, mut client) = (vec![b'x'; TOO_LARGE_BYTES], proxied(&trio.nodes[entry]));
     assert_eq!(client.call(&[b"RPUSH", b"large", &element]), Value::Integer(1));
@@ -72,6 +76,40 @@ fn a_reply_that_is_too_large_to_store_is_uncertain_only_if_it_is_lost() {
     assert!(reply.is_error("UNCERTAIN "), "{:.200}", reply.text());
     check(&mut client, &["LPOP large 9 => [second]"]);
     assert_eq!(counter(&trio.nodes[entry], "proxy_uncertain_replies"), 1);
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn replies_that_are_too_large_together_are_uncertain_and_no_command_runs_twice() {
+    let mut trio = trio();
+    trio.nodes.iter_mut().for_each(|node| node.cap_memory(CAP_BYTES));
+    let [master, entry, _] = roles(&trio);
+    // Six replies have 72 MiB.
+    let (element, mut direct) = (vec![b'x'; LARGE_BYTES], trio.nodes[master].client());
+    let keys: Vec<String> = (0..6).map(|number| format!("list{number}")).collect();
+    for key in &keys {
+        assert_eq!(direct.call(&[b"RPUSH", format!("next-{key}").as_bytes(), &element, b"second"]), Value::Integer(2));
+    }
+    let pop = |key| block(&trio.nodes[entry], &trio.nodes[master], &format!("BLPOP {key} 0"));
+    let mut clients: Vec<Client> = keys.iter().map(pop).collect();
+    trio.nodes[entry].process().stop();
+    check(&mut direct, &keys.iter().map(|key| format!("RENAME next-{key} {key} => OK")).collect::<Vec<_>>());
+    for key in &keys {
+        wait_for("the pop", || (direct.run(&format!("LLEN {key}")) == Value::Integer(1)).then_some(()));
+    }
+    assert!(counter(&trio.nodes[master], "proxy_stored_reply_bytes") <= 64 << 20);
+    trio.nodes[master].kill();
+    trio.nodes[entry].process().signal(Signal::CONT);
+
+    let mut uncertain = 0;
+    for (key, client) in keys.iter().zip(&mut clients) {
+        let reply = client.reply().expect("a reply");
+        let is_popped = reply == Value::Array(vec![Value::bulk(key), Value::Bulk(element.clone())]);
+        assert!(is_popped || reply.is_error("UNCERTAIN "), "{:.200}", reply.text());
+        uncertain += usize::from(!is_popped);
+        check(client, &[format!("LPOP {key} 9 => [second]")]);
+    }
+    assert!((1..keys.len()).contains(&uncertain), "{uncertain}");
 }
 
 #[test]

@@ -8,8 +8,8 @@
 //! COMMAND => text          must fail with this text, and change no data
 //! ```
 //!
-//! `«3 a§ »` stands for `a0 a1 a2 `. Spaces separate arguments; inside of one, `·` is a tab and `∅` a zero byte.
-//! `¶` separates the commands of a pipeline, of which only the last may fail.
+//! `«3 a§ »` stands for `a0 a1 a2 `. Spaces separate arguments; inside of one, `·` is a tab, `↵` a newline and
+//! `∅` a zero byte. `¶` separates the commands of a pipeline, of which only the last may fail.
 
 use std::fs;
 use std::time::Duration;
@@ -17,9 +17,23 @@ use std::time::Duration;
 use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::{Client, Server, Value, wire};
 
-const GIB: u64 = 1 << 30;
+pub(super) const GIB: u64 = 1 << 30;
 /// In a debug build, a script needs minutes to reach its limit of steps.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Starts a server with these arguments, and caps its memory.
+pub(super) fn capped(arguments: &[&str], cap_bytes: u64) -> Server {
+    let mut server = Server::start(arguments);
+    server.cap_memory(cap_bytes);
+    server
+}
+
+/// Starts three masters with proxy ports, and caps the memory of each.
+pub(super) fn capped_cluster(cap_bytes: u64) -> Nodes {
+    let mut cluster = Nodes::create_with(3, 0, &["enable-debug-command yes", &format!("proxy-port {FREE_PORT}")]);
+    cluster.list.iter_mut().for_each(|node| node.cap_memory(cap_bytes));
+    cluster
+}
 
 /// Expands the repetitions in a line, the inner ones first.
 fn expand(line: &str) -> String {
@@ -43,8 +57,8 @@ fn error_in(reply: &Value) -> Option<String> {
 }
 
 /// Sends the commands of a line. Returns the error of the last one.
-fn send(client: &mut Client, line: &str) -> Option<String> {
-    let expanded = expand(&line.replace('·', "\t").replace('∅', "\0"));
+pub(super) fn send(client: &mut Client, line: &str) -> Option<String> {
+    let expanded = expand(&line.replace('·', "\t").replace('↵', "\n").replace('∅', "\0"));
     let commands: Vec<&str> = expanded.split('¶').filter(|command| !command.is_empty()).collect();
     for command in &commands {
         let words: Vec<&[u8]> = command.split(' ').filter(|word| !word.is_empty()).map(str::as_bytes).collect();
@@ -78,8 +92,7 @@ fn read_script(name: &str) -> String {
 
 fn run_script(name: &str, cap_bytes: u64) {
     for paragraph in read_script(name).split("\n\n") {
-        let mut server = Server::start(&["--enable-debug-command", "yes", "--enable-module-command", "yes"]);
-        server.cap_memory(cap_bytes);
+        let server = capped(&["--enable-debug-command", "yes", "--enable-module-command", "yes"], cap_bytes);
         run_paragraph(paragraph, std::slice::from_ref(&server), server.port);
     }
 }
@@ -96,8 +109,7 @@ fn replies_that_repeat_a_value() {
 
 #[test]
 fn reads_that_are_pipelined_behind_a_write() {
-    let mut server = Server::start(&[]);
-    server.cap_memory(6 * GIB);
+    let server = capped(&[], 6 * GIB);
     let client = &mut server.client();
     assert_eq!(send(client, "SET k «33554432 x»"), None);
     client.send(expand("DEL none\r\n«500 GET k\r\n»").as_bytes()).expect("it is sent");
@@ -120,7 +132,6 @@ fn the_largest_values_load_again() {
 #[test]
 #[ignore = "long: `cargo xtask verify` runs it"]
 fn transactions_across_shards() {
-    let mut cluster = Nodes::create_with(3, 0, &["enable-debug-command yes", &format!("proxy-port {FREE_PORT}")]);
-    cluster.list.iter_mut().for_each(|node| node.cap_memory(6 * GIB));
+    let cluster = capped_cluster(6 * GIB);
     run_paragraph(&read_script("across_shards"), &cluster.list, cluster.proxy_port(0));
 }

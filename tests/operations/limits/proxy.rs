@@ -1,0 +1,99 @@
+//! The limits of the proxy that need several clients or much time. The servers have capped memory.
+
+use std::time::{Duration, Instant};
+
+use super::stated::{GIB, capped_cluster, send};
+use crate::cluster::proxy_only;
+use crate::harness::nodes::address;
+use crate::harness::server::{CAIRN, answers, free_port, info};
+use crate::harness::{Client, Directory, Server, Value, wait_for, wait_within, wire};
+
+/// Lua that defines `now()`, the time in seconds, and moves the script to the proxy: `a` and `b` are on two shards.
+const ACROSS_SHARDS: &str = "local function now() local time = redis.call('time') return time[1] + time[2] / 1e6 end \
+                             redis.call('get', 'a') redis.call('get', 'b')";
+
+/// Sends a script across shards, and does not wait for its reply.
+fn begin(port: u16, script: &str) -> Client {
+    let (mut client, script) = (Client::connect(port), format!("{ACROSS_SHARDS} {script}"));
+    client.send(&wire::encode(&[b"EVAL", script.as_bytes(), b"2", b"a", b"b"])).expect("the server reads");
+    client
+}
+
+#[test]
+fn clients_of_sidecars() {
+    let port = free_port();
+    let arguments = ["--maxclients", "5", "--initial-members", &address(port)].map(str::to_owned);
+    let mut member = Server::launch(CAIRN, port, Directory::new(), arguments.into());
+    member.cap_memory(GIB);
+    wait_for("a member", || answers(port).then_some(()));
+    let mut own = member.client();
+    let sidecar = proxy_only::start(&[port], &[]);
+    let mut blocked: Vec<Client> = (0..5).map(|_| sidecar.client()).collect();
+    for (number, client) in blocked.iter_mut().enumerate() {
+        client.send(format!("BLPOP list{number} 0\r\n").as_bytes()).expect("the sidecar reads");
+    }
+    wait_for("five blocked clients", || (info(&mut own, "total_blocking_keys") == "5").then_some(()));
+
+    let impatient = proxy_only::start(&[port], &["--proxy-timeout", "500"]);
+    let refused = impatient.client().run("SET key value");
+    assert!(refused.is_error("ERR max number of clients reached"), "{refused:?}");
+    // The member's own clients are counted apart.
+    assert_eq!(member.client().run("EXISTS key"), Value::Integer(0));
+    blocked.pop();
+    wait_for("a free place", || (impatient.client().run("SET key value") == Value::ok()).then_some(()));
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn reads_that_are_pipelined() {
+    let cluster = capped_cluster(8 * GIB);
+    let client = &mut Client::connect(cluster.proxy_port(0));
+    assert_eq!(send(client, "SET a «33554432 x»"), None);
+    client.send(&b"GET a\r\n".repeat(500)).expect("the server reads");
+    let errors = (0..500).map(|_| client.reply().expect("a reply")).filter(|reply| reply.is_error(""));
+    let errors: Vec<String> = errors.map(|error| error.text()).collect();
+    assert!(!errors.is_empty() && errors.iter().all(|error| error.contains("larger than 1gb")), "{errors:?}");
+    assert_eq!(client.run("STRLEN a"), Value::Integer(1 << 25));
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn scripts_across_shards_at_the_same_time() {
+    let cluster = capped_cluster(6 * GIB);
+    let (port, script) = (cluster.proxy_port(0), "local t = now() repeat redis.call('get', 'a') until now() > t + 5");
+    let script = format!("{script} return {{t * 1000, now() * 1000}}");
+    let mut clients: Vec<Client> = (0..65).map(|_| begin(port, &script)).collect();
+    let spans_ms = clients.iter_mut().map(|client| match client.reply().expect("a reply").elements()[..] {
+        [Value::Integer(start), Value::Integer(end)] => (start, end),
+        _ => panic!("a script has failed"),
+    });
+    let (starts, ends): (Vec<i64>, Vec<i64>) = spans_ms.unzip();
+    assert!(starts.iter().max() >= ends.iter().min(), "no script has waited");
+}
+
+/// A transaction reserves the keys that it has lost before. So each attempt of this script reads a new key, which is
+/// named after the second in which another client writes it.
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn a_transaction_that_meets_only_conflicts() {
+    let cluster = capped_cluster(6 * GIB);
+    let (port, began) = (cluster.proxy_port(0), Instant::now());
+    let mut writer = Client::connect(port);
+    let now = |client: &mut Client| client.run("TIME").elements()[0].text().parse::<u64>().expect("seconds");
+    let mut second = now(&mut writer);
+    let script = "redis.call('set', 'a', 1) local key = '{a}' .. math.floor(now() + 16) \
+                  while true do redis.call('get', key) end";
+    let mut client = begin(port, script);
+    client.set_timeout(Duration::from_millis(50));
+    let reply = wait_within(Duration::from_secs(120), || {
+        if now(&mut writer) > second {
+            second += 1;
+            assert_eq!(send(&mut writer, &format!("SET {{a}}{second} 1")), None);
+        }
+        client.reply().ok()
+    });
+    let error = "TRYAGAIN a transaction across shards has met conflicts for 60 seconds";
+    assert!(reply.as_ref().is_some_and(|reply| reply.is_error(error)), "{reply:?}");
+    assert!(began.elapsed() >= Duration::from_secs(60));
+    assert_eq!(writer.run("EXISTS a"), Value::Integer(0));
+}
