@@ -25,6 +25,7 @@ use std::rc::Rc;
 
 use mlua::{Function, Lua, Result, Table, Value};
 
+use crate::mixed_tables::MixedTables;
 use crate::pack::arguments::define;
 use options::Options;
 
@@ -50,7 +51,7 @@ fn library(lua: &Lua, options: &Rc<Cell<Options>>, next: &Function) -> Result<Ta
     let (of_encode, next_of_encode) = (Rc::clone(options), next.clone());
     define(lua, &library, "encode", move |arguments| {
         let value = arguments.only()?;
-        let text = encode::encode(value, of_encode.get(), &next_of_encode)?;
+        let text = encode::encode(value, of_encode.get(), &next_of_encode, MixedTables::of(arguments.lua))?;
         arguments.lua.create_string(text)
     })?;
     let of_decode = Rc::clone(options);

@@ -24,6 +24,7 @@ mod header;
 mod json;
 mod libraries;
 mod meter;
+mod mixed_tables;
 mod msgpack;
 mod natives;
 mod number;

@@ -19,6 +19,7 @@ mod tests;
 
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 
+use crate::mixed_tables::MixedTables;
 use crate::pack::arguments::{Arguments, define};
 
 pub(crate) fn install(lua: &Lua) -> Result<Table> {
@@ -39,9 +40,9 @@ fn pack(arguments: &Arguments<'_>) -> Result<LuaString> {
     if arguments.count() == 0 {
         return Err(arguments.invalid(0, "MessagePack pack needs input."));
     }
-    let mut packed = Vec::new();
+    let (mut packed, mixed) = (Vec::new(), MixedTables::of(arguments.lua));
     for position in 1..=arguments.count() {
-        encode::write_value(&mut packed, arguments.get(position).unwrap_or(&Value::Nil), 0)?;
+        encode::write_value(&mut packed, arguments.get(position).unwrap_or(&Value::Nil), 0, &mixed)?;
     }
     arguments.lua.create_string(packed)
 }

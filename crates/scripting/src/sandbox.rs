@@ -6,6 +6,7 @@
 
 use crate::collector::Collector;
 use crate::compile::{bridge_compiler, set_operators};
+use crate::mixed_tables::MixedTables;
 use crate::run::Dialect;
 use crate::state::RunState;
 use crate::{bits, json, msgpack, natives, pack};
@@ -60,6 +61,7 @@ impl Sandbox {
             for source in V2_LIBRARIES {
                 load(source)?.call::<()>((&natives, &language, &shared))?;
             }
+            MixedTables::install(&lua, language.get("mixed")?);
             set_operators(&lua, load(V2_OPERATORS)?.call((&natives, &language, &shared))?)?;
         }
         let server: Table = load(SERVER)?.call((natives, &language, extensions(&lua)?))?;

@@ -11,6 +11,7 @@
 //! #f()                     _L_length(f())                    no `__len`, and Lua's border in a list with holes
 //! {a, b}                   _L_list({a, b}, 2, ...)           records the size of a list with holes
 //! t[i], t[j] = a, b        temporary variables               Lua assigns from right to left
+//! t[k] = v                 if ... then _L_mix(t) end ...     a table as a key changes the order of the other keys
 //! a == b                   _L_equal(a, b)                    only in a script with `__eq`
 //! x ^ 3                    x ^ (_L_nil or 3)                 Luau would multiply, and round twice
 //! for i = a, b do          for i = _L_first(a, b, 1), ...    Lua subtracts the step and adds it again
@@ -38,7 +39,7 @@ mod tests;
 use parser::Parser;
 
 /// The names of the functions that translated code uses from the table that `bridge/v2/operators.luau` returns.
-const OPERATORS: [&str; 17] = [
+const OPERATORS: [&str; 19] = [
     "arg",
     "concat",
     "count",
@@ -51,6 +52,8 @@ const OPERATORS: [&str; 17] = [
     "length",
     "list",
     "metatables",
+    "mix",
+    "objects",
     "range",
     "reset",
     "text",

@@ -162,11 +162,14 @@ local function sorted_keys(list)
 	return keys
 end
 
+-- The tables in which a script has set or removed an object key; see `mixed_tables.rs`. Empty in dialect V1.
+local mixed = raw_setmetatable({}, { __mode = "k" })
+
 local function pairs(list)
 	if type(list) ~= "table" then
 		wrong_type(1, "pairs", "table", list)
 	end
-	local has_object = false
+	local has_object = mixed[list]
 	for key in next, list do
 		if is_object(key) then
 			has_object = true
@@ -415,6 +418,7 @@ return {
 	charge = charge,
 	add_loaders = add_loaders,
 	explained = explained,
+	mixed = mixed,
 	text_of = text_of,
 	globals = {
 		_VERSION = "Lua 5.1",

@@ -6,6 +6,7 @@
 use mlua::{Error, Function, Result, Table, Value};
 
 use super::options::{InvalidNumbers, Options};
+use crate::mixed_tables::MixedTables;
 use crate::pack::arguments::{STACK_MAX, check_length, type_name, write_number};
 
 /// The maximum nesting depth, even if `encode_max_depth` allows more. Redis has about the same limit.
@@ -18,6 +19,7 @@ struct Encoder<'a> {
     options: Options,
     /// Lua's own `next`, which returns the entry after a key.
     next: &'a Function,
+    mixed: MixedTables,
     text: Vec<u8>,
     open: Vec<OpenTable>,
 }
@@ -34,8 +36,8 @@ enum LastWritten {
     Entry(Value),
 }
 
-pub(super) fn encode(value: &Value, options: Options, next: &Function) -> Result<Vec<u8>> {
-    let mut encoder = Encoder { options, next, text: Vec::new(), open: Vec::new() };
+pub(super) fn encode(value: &Value, options: Options, next: &Function, mixed: MixedTables) -> Result<Vec<u8>> {
+    let mut encoder = Encoder { options, next, mixed, text: Vec::new(), open: Vec::new() };
     encoder.write_value(value)?;
     while let Some(open) = encoder.open.pop() {
         encoder.write_next(open)?;
@@ -72,6 +74,7 @@ impl Encoder<'_> {
                 LastWritten::Element { index: 0, length }
             }
             None => {
+                self.mixed.check_order(table)?;
                 self.text.push(b'{');
                 LastWritten::Entry(Value::Nil)
             }

@@ -172,6 +172,36 @@ fn objects_as_keys_have_no_order() {
 }
 
 #[test]
+fn a_table_that_has_lost_an_object_key_shows_no_address() {
+    let mut engine = Engine::new(MEMORY_BYTES_MAX);
+    for change in [
+        "t[k] = 1 fill() t[k] = nil",
+        "t = {[k] = 1} fill() t[k] = nothing",
+        "t[box.k] = 1 fill() t[box.k] = nothing",
+        "box.t[k or 1] = 1 fill() box.t[k or 1] = nothing",
+        "t[k], t.a = 1, 1 fill() t.a, t[k] = 1, nothing",
+        "rawset(t, k, 1) fill() rawset(t, k, nil)",
+    ] {
+        let start = format!(
+            "local t, k, keys, nothing = {{}}, {{}}, {{}} local box = {{k = k, t = t}} \
+             local function fill() for key in ('gfedcba'):gmatch('.') do t[key] = 1 end end {change}"
+        );
+        let order = format!("{start} for key in pairs(t) do keys[#keys + 1] = key end return table.concat(keys)");
+        assert_eq!(reply(&mut engine, &order).as_deref(), Ok("$7\\r\\nabcdefg\\r\\n"), "{change}");
+        for reader in ["next", "cjson.encode", "cmsgpack.pack"] {
+            let error = reply(&mut engine, &format!("{start} return {reader}(t)")).unwrap();
+            assert!(error.starts_with("-ERR") && error.contains("has no order"), "{change}, {reader}: {error}");
+        }
+    }
+    let late =
+        "local t = {a = 1, b = 2} next(t) t[{}] = 3 for i = 1, 99 do if pcall(next, t) then return i end end return 0";
+    assert_eq!(reply(&mut engine, late).as_deref(), Ok(":0\\r\\n"));
+    let harmless = "local t, k = {1, 2}, {} t[k] = 1 t[k] = nil pcall(rawset, redis, k, 1) \
+                    return next(redis) and cjson.encode(t)";
+    assert_eq!(reply(&mut engine, harmless).as_deref(), Ok("$5\\r\\n[1,2]\\r\\n"));
+}
+
+#[test]
 fn a_table_does_not_become_weak() {
     let mut engine = Engine::new(MEMORY_BYTES_MAX);
     for weaken in [

@@ -9,7 +9,7 @@
 //! ```
 
 use super::Origin;
-use super::expressions::{Kind, Last, Suffixed};
+use super::expressions::{Key, Kind, Last, Suffixed};
 use super::parser::{DEPTH_MAX, Parsed, Parser};
 use super::scopes::LOCALS_MAX;
 
@@ -43,8 +43,12 @@ impl<'a> Parser<'a> {
         let values = self.expressions()?;
         let checks = self.library_state_checks(&targets, &values);
         let has_free_locals = self.scopes.locals_count() + 3 * targets.len() <= LOCALS_MAX;
-        if has_free_locals && self.needs_temporaries(&targets, &values) {
+        let key_check = self.key_check_in_place(&targets[0].place);
+        let has_unchecked_key = key_check.is_none() && may_have_object_key(&targets[0].place);
+        if has_free_locals && (has_unchecked_key || self.needs_temporaries(&targets, &values)) {
             self.assign_through_temporaries(&targets, &values);
+        } else if let Some(check) = key_check {
+            self.out.insert(targets[0].place.start, check);
         }
         if !checks.is_empty() {
             self.out.push(format!(";{checks}"));
@@ -71,6 +75,16 @@ impl<'a> Parser<'a> {
         checks
     }
 
+    /// The [`object_key_check`] of a target that needs one, if its key can be evaluated twice.
+    fn key_check_in_place(&self, place: &Suffixed<'a>) -> Option<String> {
+        let Last::Index { open, close, key } = place.last else { return None };
+        if key == Key::Plain || !place.is_path || key == Key::Other && self.metamethods.index {
+            return None;
+        }
+        let text = |range| str::from_utf8(self.out.text(range)).ok().filter(|text| !text.contains('\n'));
+        Some(object_key_check(text(place.start..open)?, text(open + 1..close)?))
+    }
+
     fn needs_temporaries(&self, targets: &[Target<'a>], values: &[Kind]) -> bool {
         let place = &targets[0].place;
         targets.len() > 1 || makes_hole(place, values.first()) || self.may_set_mode(place)
@@ -87,7 +101,7 @@ impl<'a> Parser<'a> {
             let (table, mut key) = (format!("_L_t{index}"), format!("_L_k{index}"));
             self.out.make_comma(*separator);
             let mut store = match place.last {
-                Last::Index { open, close } => {
+                Last::Index { open, close, .. } => {
                     self.out.make_comma(open);
                     self.out.erase(close..place.end);
                     names.extend([table.clone(), key.clone()]);
@@ -110,6 +124,9 @@ impl<'a> Parser<'a> {
                 self.tracks_holes = true;
                 store = format!("if _L_type({key})=='number' then _L_hole({table},{key}) end {store}");
             }
+            if may_have_object_key(place) {
+                store.insert_str(0, &object_key_check(&table, &key));
+            }
             if self.may_set_mode(place) {
                 store = format!("if {key}~='__mode' or not _L_metatables[{table}] then {store} end ");
             }
@@ -120,6 +137,16 @@ impl<'a> Parser<'a> {
         let (before, after) = (format!("do local {}=", names.join(",")), format!(";{}end", stores.concat()));
         self.out.wrap(targets[0].place.start, before, &after);
     }
+}
+
+/// Whether the key of a target may be a table, a function or a coroutine.
+fn may_have_object_key(place: &Suffixed<'_>) -> bool {
+    matches!(place.last, Last::Index { key: Key::Variable | Key::Other, .. })
+}
+
+/// Generates the statement that tells `bridge/` about a table whose order an address changes.
+fn object_key_check(table: &str, key: &str) -> String {
+    format!("if _L_objects[_L_type({key})]then _L_mix({table})end ")
 }
 
 /// Whether the assignment is `t[k] = nil`, which may make a hole in a list.

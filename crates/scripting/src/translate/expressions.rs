@@ -59,8 +59,17 @@ pub(super) enum Last<'a> {
     Name,
     Parentheses,
     Field { name: &'a [u8], start: usize },
-    Index { open: usize, close: usize },
+    Index { open: usize, close: usize, key: Key },
     Call,
+}
+
+/// What the translation knows about an index.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Key {
+    /// A number or a string.
+    Plain,
+    Variable,
+    Other,
 }
 
 /// What the translator knows about the items of a table constructor so far.
@@ -84,6 +93,14 @@ impl Kind {
     /// rounding.
     pub(super) fn is_small_integer(self) -> bool {
         matches!(self, Self::Number(number) if number.fract() == 0.0 && number.abs() < 1e14) || self == Self::Length
+    }
+
+    const fn as_key(self) -> Key {
+        match self {
+            Self::Number(_) | Self::Text | Self::Length | Self::Arithmetic | Self::Concatenation => Key::Plain,
+            Self::Path { has_fields: false } => Key::Variable,
+            _ => Key::Other,
+        }
     }
 
     const fn may_be_nil(self) -> bool {
@@ -123,10 +140,11 @@ impl<'a> Parser<'a> {
                 "[" => {
                     let open = self.mark();
                     self.copy()?;
-                    is_path &= matches!(self.expression()?, Kind::Number(_) | Kind::Text | Kind::Path { .. });
+                    let key = self.expression()?;
+                    is_path &= matches!(key, Kind::Number(_) | Kind::Text | Kind::Path { .. });
                     let close = self.mark();
                     self.expect("]")?;
-                    Last::Index { open, close }
+                    Last::Index { open, close, key: key.as_key() }
                 }
                 ":" => self.field().and_then(|_| self.arguments())?,
                 "(" | "{" => self.arguments()?,

@@ -148,8 +148,21 @@ function globals.setmetatable(...)
 	return setmetatable(...)
 end
 
+local OBJECTS, mixed = { table = true, ["function"] = true, thread = true }, language.mixed
+
+-- Called before an object key is set or removed. A frozen table does not change, and outlives the script.
+local function mix(list)
+	if type(list) == "table" and not table.isfrozen(list) then
+		mixed[list] = true
+	end
+end
+shared.objects, shared.mix = OBJECTS, mix
+
 function globals.rawset(...)
 	local list, key = ...
+	if OBJECTS[type(key)] then
+		mix(list)
+	end
 	return if key == "__mode" and metatables[list] then list else rawset(...)
 end
 
@@ -176,6 +189,7 @@ function language.add_loaders(environment)
 end
 
 local common_next = globals.next
+local NO_ORDER = "a table with tables or functions as keys has no order that is equal on every replica"
 -- The tables in which `next` has found no object among the keys. A frozen table has none, and outlives the script.
 local ordered = setmetatable({}, { __mode = "k" })
 
@@ -187,7 +201,7 @@ local function check_order(list)
 		count, has_object = count + 1, has_object or kind == "table" or kind == "function" or kind == "thread"
 	end
 	if has_object and count > 1 then
-		error("a table with tables or functions as keys has no order that is equal on every replica", 3)
+		error(NO_ORDER, 3)
 	end
 	ordered[list] = count > 0 and not has_object
 end
@@ -196,6 +210,14 @@ function globals.next(...)
 	local list, key = ...
 	if type(list) ~= "table" then
 		error(wrong_type(1, "next", "table", ...), 2)
+	elseif mixed[list] then
+		local only, value = next(list)
+		if only ~= nil and next(list, only) ~= nil then
+			error(NO_ORDER, 2)
+		elseif only == nil or key ~= nil then
+			return nil
+		end
+		return only, value
 	elseif not (ordered[list] or table.isfrozen(list)) then
 		check_order(list)
 	end

@@ -5,6 +5,7 @@ local _, language, shared = ...
 local text_of, layouts, length = language.text_of, shared.layouts, shared.length
 
 local operators = { hole = shared.note_hole, kind = type, layouts = layouts, metatables = shared.metatables }
+operators.objects, operators.mix = shared.objects, shared.mix
 
 -- Whether a value may have a metamethod. A protected metatable does not tell.
 local function may_have(value, metamethod)
