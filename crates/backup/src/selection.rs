@@ -107,7 +107,8 @@ impl Selected<'_> {
         }
         // Of two backups of a running server, the later one wins. Its log may be shorter, if a disk was rolled back.
         if !is_rescued(self.backup) && !is_rescued(other.backup) {
-            return Ok(self.backup.manifest.reaches_ms > other.backup.manifest.reaches_ms);
+            let end = |copy: &Self| (copy.backup.manifest.reaches_ms, copy.shard.next);
+            return Ok(end(self) > end(other));
         }
         Ok((self.last_term()?, self.shard.next) > (other.last_term()?, other.shard.next))
     }
