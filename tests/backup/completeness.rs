@@ -152,6 +152,7 @@ fn files_that_do_not_fit_together_or_lack_a_part_are_noticed() {
         ("b.rdb", dump.clone()),
         ("joined.rdb", dump.repeat(2)),
         ("cut.aof", b"*3\r\n$3\r\nSET\r\n$1".to_vec()),
+        ("short.aof", b"*3\r\n$3\r\nSET\r\n$1".to_vec()),
     ];
     files.iter().for_each(|(name, bytes)| fs::write(tool.0.join(name), bytes).expect("it is writable"));
     let import = |names: &str| format!("import {names} --into {}", address(target.port));
@@ -160,7 +161,10 @@ fn files_that_do_not_fit_together_or_lack_a_part_are_noticed() {
     tool.fails(&import("cut.aof"), &["--allow-partial"]);
     assert!(!tool.fails(&import("me:word@127.0.0.1:1"), &["redis://"]).contains("word"));
     assert_eq!(size(&target), Value::Integer(0));
-    tool.does(&import("cut.aof --allow-partial"), &["not copied: cut.aof ends within a command"]);
+    tool.does(
+        &import("cut.aof short.aof --allow-partial"),
+        &["not copied: cut.aof ends within a command", "short.aof ends within a command"],
+    );
     tool.does(&import("a.rdb"), &["WARNING: no key is in the slots", "-16383: if the files come from a cluster"]);
 }
 

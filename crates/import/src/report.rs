@@ -75,8 +75,8 @@ pub struct Report {
     /// The RDB field `repl-stream-db`, if present: the database that is selected at the start of the replication stream
     /// that follows.
     pub stream_database: Option<i64>,
-    /// A message about the truncated end of an append-only file, if it was truncated.
-    pub cut_off: Option<String>,
+    /// A message for each file whose end was left out: a truncated command, or bytes behind the end of an RDB file.
+    pub cut_off: Vec<String>,
 }
 
 impl Report {
@@ -129,7 +129,7 @@ impl Report {
                 self.untimed_samples
             ));
         }
-        lines.extend(self.cut_off.clone());
+        lines.extend(self.cut_off.iter().cloned());
         lines
     }
 

@@ -137,7 +137,7 @@ impl Source {
             }
         }
         if !self.is_log {
-            self.report.cut_off = open.check_end()?.or_else(|| self.report.cut_off.take());
+            self.report.cut_off.extend(open.check_end()?);
         }
         if let Some(offset) = open.reader.unfinished() {
             if !self.files.is_empty() {
@@ -149,8 +149,9 @@ impl Source {
                 return Err(ImportError::at(&open.path, offset, why));
             }
             let path = open.path.display();
-            self.report.cut_off =
-                Some(format!("{path} ends within a command or a transaction: its last {left} bytes, from {offset} on"));
+            let line =
+                format!("{path} ends within a command or a transaction: its last {left} bytes, from {offset} on");
+            self.report.cut_off.push(line);
         }
         self.open = None;
         Ok(!self.files.is_empty())
