@@ -169,6 +169,19 @@ fn files_that_do_not_fit_together_or_lack_a_part_are_noticed() {
 }
 
 #[test]
+fn a_restore_names_the_restrictions_of_a_default_user_without_a_password() {
+    let (tool, source, target) = (Tool::new(), Server::start(&[]), Server::start(&[]));
+    let copy = |directory: &str| {
+        tool.does(&format!("backup {directory} --from {}", address(source.port)), &[]);
+        tool.does(&format!("restore {directory} --into {} --replace", address(target.port)), &[])
+    };
+    assert_eq!(source.client().run("SET key value"), Value::ok());
+    assert!(!copy("open").contains("the user default"));
+    assert_eq!(source.client().run("ACL SETUSER default -flushall"), Value::ok());
+    assert!(copy("restricted").contains("the restrictions of the user default"));
+}
+
+#[test]
 fn a_refused_restore_changes_nothing_and_a_large_value_arrives_whole() {
     let (tool, server) = (Tool::new(), Server::start(&DEBUG));
     let mut client = server.client();

@@ -79,6 +79,12 @@ impl UserRules {
         // A source without a password must not remove the password of the target.
         let is_open =
             |rules: &[Vec<u8>]| [&b"on"[..], b"nopass"].iter().all(|flag| rules.iter().any(|rule| rule == flag));
+        if self.0.get(DEFAULT_USER).is_some_and(|rules| is_open(rules) && is_restricted(rules)) {
+            left_out.push(
+                "the restrictions of the user default, which has no password: the target keeps its own rules"
+                    .to_owned(),
+            );
+        }
         self.0.retain(|name, rules| name != DEFAULT_USER || !is_open(rules));
         if self.0.is_empty() {
             return Ok(());
@@ -142,6 +148,12 @@ impl UserRules {
 fn login(target: &Target<'_>) -> Vec<u8> {
     let user = &target.endpoint.user;
     if user.is_empty() { DEFAULT_USER } else { user.as_bytes() }.to_vec()
+}
+
+/// Whether the rules, as a server lists them, deny a command or a key.
+fn is_restricted(rules: &[Vec<u8>]) -> bool {
+    let has = |wanted: &[u8]| rules.iter().any(|rule| rule == wanted);
+    !has(b"+@all") || !has(b"~*") || rules.iter().any(|rule| rule.starts_with(b"-"))
 }
 
 /// The arguments of ACL SETUSER that give a user these rules and no others.
