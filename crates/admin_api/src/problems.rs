@@ -44,11 +44,16 @@ pub fn missing_redundancy(cluster: &Cluster) -> Option<Problem> {
     of_metadata(cluster).or_else(of_shards).or_else(of_metadata_voters)
 }
 
-/// Names each group that has a majority now, and would lose it without this node.
+/// Names each group that has a majority now, and would lose it without this node. Also names each group whose
+/// majority may be running out of sight with this node: a network partition looks the same as stopped nodes.
 pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
     let reason = |group: &Shard| {
         let voters = || group.replicas.iter().filter(|replica| replica.votes);
         let (own, others): (Vec<_>, Vec<_>) = voters().partition(|voter| voter.node == node.id);
+        if !node.answers && !own.is_empty() && 2 * cluster.silent_voters(group).len() > voters().count() {
+            let (asked, name) = (&cluster.answered_by, group.name());
+            return Some(format!("{asked} reaches neither this node nor a majority of {name}: ask another node"));
+        }
         let missing: Vec<&str> =
             others.iter().filter(|other| !is_up_to_date(other)).map(|other| &*other.address).collect();
         let is_needed = node.answers && !own.is_empty() && 2 * (others.len() - missing.len()) <= voters().count();

@@ -143,3 +143,12 @@ fn a_node_must_keep_running_only_while_a_majority_depends_on_it() {
     lagging.shards[0].replicas[1].lag_entries = 1_000_000;
     assert_eq!([0, 1].map(|at| reasons(&lagging, at).is_empty()), [false, true]);
 }
+
+#[test]
+fn a_node_in_the_minority_does_not_let_a_node_of_the_majority_stop() {
+    let cut_off = Cluster { answered_by: "host:2".into(), ..cluster(2) };
+    assert_eq!(
+        needed_for_majority(&cut_off, &cut_off.nodes[0]),
+        ["host:2 reaches neither this node nor a majority of shard a: ask another node"]
+    );
+}
