@@ -51,7 +51,14 @@ fn a_cluster_grows_and_shrinks_without_a_failed_request() {
     let begun = admin.json("rebalance --no-wait");
     admin.does(&format!("follow {}", begun["operations"][0].as_str().expect("an id")));
     assert_eq!(slot_counts(&admin), [4096; 4]);
-    admin.does(&format!("move 16000-16009,8000 {new}"));
+    let (_, said, errors) = admin.run(&format!("move 16000-16009,8000,0 {new} --no-wait"));
+    let hints: Vec<&str> =
+        said.lines().filter_map(|line| line.split_once("`cairn-admin ")?.1.strip_suffix('`')).collect();
+    assert_eq!(hints.len(), said.lines().filter(|line| line.starts_with("move ")).count(), "{said}{errors}");
+    assert!(hints.len() > 1, "{said}{errors}");
+    for follow in hints {
+        admin.does(follow);
+    }
     admin.does(&format!("remove {new}"));
     admin.await_status(0, "6 of 6 nodes answer; shards: 3");
     let (status, why) = page(port_of(&nodes.list[6], "http-port"), "/readyz");

@@ -327,8 +327,11 @@ impl Operator {
             _ if !outcome.skipped_nodes.is_empty() => {
                 format!("NOT done on {}: repeat the command when it answers.", outcome.skipped_nodes.join(" and "))
             }
-            [first, ..] if self.options.no_wait => {
-                format!("The operation continues: `cairn-admin follow {}`", admin_api::short_id(first))
+            running @ [_, ..] if self.options.no_wait => {
+                let hint = |id: &String| {
+                    format!("The operation continues: `cairn-admin follow {}`\n", admin_api::short_id(id))
+                };
+                running.iter().map(hint).collect()
             }
             _ => "Done.".to_owned(),
         });
