@@ -35,6 +35,11 @@ pub(super) fn status(cluster: &Cluster) -> String {
     if cluster.problems.len() > PROBLEMS_MAX {
         lines.push(format!("- and {} more: `cairn-admin events` lists all", cluster.problems.len() - PROBLEMS_MAX));
     }
+    if cluster.problems.is_empty() && cluster.mode == "cluster" && cluster.wanted_voters == 1 {
+        lines.push(
+            "- note: each shard has only one voter, so one failed node can cause an outage and lose data".to_owned(),
+        );
+    }
     lines.extend(cluster.warnings.iter().map(warning));
     let running: Vec<String> =
         cluster.operations.iter().filter(|known| known.is_running()).map(Operation::title).collect();
@@ -162,4 +167,17 @@ fn table(head: &str, rows: impl Iterator<Item = Vec<String>>) -> String {
         format!("{}\n", line.trim_end())
     };
     rows.iter().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_status_notes_shards_with_one_voter() {
+        let shown =
+            |mode: &str, wanted_voters| status(&Cluster { mode: mode.into(), wanted_voters, ..Cluster::default() });
+        assert!(shown("cluster", 1).starts_with("OK: all is well") && shown("cluster", 1).contains("only one voter"));
+        assert!(!shown("cluster", 3).contains("note") && !shown("standalone", 1).contains("note"));
+    }
 }
