@@ -38,10 +38,11 @@ impl UserRules {
 
     /// Adds the users of a running server. Fails if another master has other rules for one of them.
     pub(crate) fn add_server(&mut self, link: &mut Link) -> Result<(), String> {
-        if InfoFields::ask(link, "server")?.is_before(6) {
+        let server = InfoFields::ask(link, "server")?;
+        if server.is_before(6) {
             return Ok(());
         }
-        for (name, rules) in Self::list(link)?.0 {
+        for (name, rules) in Self::list(link)?.of_version(server.field("redis_version")).0 {
             if self.0.insert(name.clone(), rules.clone()).is_some_and(|other| other != rules) {
                 return Err(format!(
                     "the masters of the source have different rules for the user {}",
@@ -56,6 +57,14 @@ impl UserRules {
         let (reply, mut listed) = (link.ask(&[b"ACL", b"LIST"])?, Self::default());
         listed.add_file(&link.texts(&reply)?.join(&b'\n'))?;
         Ok(listed)
+    }
+
+    /// Adds what a server of this version allows without a rule. Redis 6.0 has no rules for channels.
+    fn of_version(mut self, version: Option<&str>) -> Self {
+        if version.is_some_and(|version| version.starts_with("6.0.")) {
+            self.0.values_mut().for_each(|rules| rules.push(b"&*".to_vec()));
+        }
+        self
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -159,4 +168,22 @@ fn is_restricted(rules: &[Vec<u8>]) -> bool {
 /// The arguments of ACL SETUSER that give a user these rules and no others.
 fn from_scratch(rules: &[Vec<u8>]) -> impl Iterator<Item = &[u8]> {
     std::iter::once(&b"reset"[..]).chain(rules.iter().map(Vec::as_slice))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_of_redis_6_0_keeps_all_channels() {
+        let copied = |version| {
+            let mut users = UserRules::default();
+            users.add_file(b"user app on nopass ~* +@all").unwrap();
+            let rules = &users.of_version(Some(version)).0[&b"app"[..]];
+            let user = Users::default().changed(b"app", from_scratch(rules), PubSubDefault::default()).unwrap();
+            String::from_utf8(user.line()).unwrap()
+        };
+        assert!(copied("6.0.20").contains(" &* "), "{}", copied("6.0.20"));
+        assert!(!copied("6.2.6").contains("&*"));
+    }
 }
