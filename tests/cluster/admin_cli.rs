@@ -83,6 +83,7 @@ fn grow_gives_spare_nodes_their_roles_and_ok_to_stop_protects_majorities() {
     let [survivor, dead] = [1, 2].map(|at| address(nodes.list[at].port));
     admin.says(&format!("ok-to-stop {survivor}"), 5, &format!("would lose its majority, because it lacks {dead}"));
     admin.says(&format!("ok-to-stop {dead}"), 0, "may stop");
+    admin.says("activity", 0, &format!("{dead}: it does not answer"));
     nodes.list[2].restart();
     for new in [(); 3].map(|()| new_node(&mut nodes)) {
         admin.does(&format!("join {new}"));

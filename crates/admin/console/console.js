@@ -32,9 +32,9 @@ async function refreshHistory() {
 
 async function refreshActivity() {
   const [node, note] = [selected(), missingPermission("activity")];
-  const { slow_commands = [], refusals = [] } = note ? {} : await call("activity", {}, TIMEOUT_MS);
+  const { slow_commands = [], refusals = [], gaps = [] } = note ? {} : await call("activity", {}, TIMEOUT_MS);
   const shown = (incidents) => incidents.filter((incident) => isAbout(node, incident.node));
-  drawActivity(shown(slow_commands), shown(refusals), note);
+  drawActivity(shown(slow_commands), shown(refusals), note || gaps.filter((gap) => isAbout(node, gap)).join(" "));
 }
 
 async function refresh() {

@@ -121,7 +121,8 @@ pub(super) fn activity(activity: &RecentActivity) -> String {
         vec![time(entry.time_ms), entry.node.clone(), entry.who.clone(), entry.amount.to_string(), entry.what.clone()]
     };
     let slow = table("TIME NODE CLIENT MICROSECONDS SLOW-COMMAND", activity.slow_commands.iter().map(row));
-    format!("{slow}\n{}", table("TIME NODE USER COUNT REFUSED", activity.refusals.iter().map(row)))
+    let refusals = table("TIME NODE USER COUNT REFUSED", activity.refusals.iter().map(row));
+    format!("{slow}\n{refusals}{}", activity.gaps.join("\n"))
 }
 
 pub(super) fn hot_keys(found: &Keys) -> String {

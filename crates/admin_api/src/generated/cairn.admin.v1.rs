@@ -642,6 +642,9 @@ pub struct RecentActivity {
     /// From ACL LOG; the amount is the number of occurrences.
     #[prost(message, repeated, tag = "2")]
     pub refusals: ::prost::alloc::vec::Vec<Incident>,
+    /// Why the entries of some nodes are missing.
+    #[prost(string, repeated, tag = "3")]
+    pub gaps: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A slow command or an ACL denial.
 #[derive(serde::Serialize, serde::Deserialize)]

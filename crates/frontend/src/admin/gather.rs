@@ -70,7 +70,13 @@ async fn keys(
 pub(crate) async fn activity(node: &Service) -> CallResult<RecentActivity> {
     let mut all = RecentActivity::default();
     for (address, answer) in ask_all(node, &Question::Activity, Duration::ZERO).await? {
-        let RecentActivity { slow_commands, refusals } = answer.unwrap_or_default();
+        let RecentActivity { slow_commands, refusals, .. } = match answer {
+            Ok(activity) => activity,
+            Err(why) => {
+                all.gaps.push(format!("{address}: {}", why.message()));
+                continue;
+            }
+        };
         for (list, more) in [(&mut all.slow_commands, slow_commands), (&mut all.refusals, refusals)] {
             list.extend(more.into_iter().map(|incident| Incident { node: address.clone(), ..incident }));
             list.sort_by_key(|incident| Reverse(incident.time_ms));

@@ -107,7 +107,7 @@ pub(super) fn activity(node: &Service) -> RecentActivity {
         what: format!("{}: {}", refusal.reason, shown(&refusal.object)),
         amount: refusal.count,
     });
-    RecentActivity { slow_commands: slow.collect(), refusals: refusals.collect() }
+    RecentActivity { slow_commands: slow.collect(), refusals: refusals.collect(), gaps: Vec::new() }
 }
 
 /// Lists the directives that match `pattern` with their values. Secrets are redacted.
