@@ -19,8 +19,8 @@
 //!   removes this file.
 //!
 //! The reserved blocks become free whenever sled shrinks its file, so the sled thread keeps reserving them again
-//! ([`Reserve::refill`]). If the file system cannot reserve blocks, free space is treated as reserved, although other
-//! programs may use it up.
+//! ([`Reserve::refill`]), and meanwhile they are not offered to commands or to the journal. If the file system cannot
+//! reserve blocks, free space is treated as reserved, although other programs may use it up.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -156,7 +156,7 @@ impl Reserve {
         let free_bytes = match last_sample.as_ref().filter(is_fresh) {
             Some(sample) => sample.free_bytes,
             None => {
-                let free_bytes = files::free_bytes(&self.dir)?;
+                let free_bytes = self.free_bytes_after_refill()?;
                 *last_sample = Some(SpaceSample { at: now, written_bytes, free_bytes });
                 free_bytes
             }
@@ -176,6 +176,18 @@ impl Reserve {
         self.free_space()
     }
 
+    /// Measures the free space, without the blocks that the reserve is about to take back.
+    fn free_bytes_after_refill(&self) -> io::Result<u64> {
+        // sled may shrink its file, or the reserve may be refilled, during the measurement.
+        let (missing_before, free_bytes) = (self.missing_bytes()?, files::free_bytes(&self.dir)?);
+        Ok(free_bytes.saturating_sub(missing_before.max(self.missing_bytes()?)))
+    }
+
+    /// By how much the reserve is below three quarters, the level at which it is refilled.
+    fn missing_bytes(&self) -> io::Result<u64> {
+        Ok((self.bytes / 4 * 3).saturating_sub(held_bytes(&self.db.metadata()?)))
+    }
+
     /// Counts bytes that were written to the log.
     pub(crate) fn log_grew(&self, bytes: u64) {
         self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -189,6 +201,8 @@ impl Reserve {
             return Err(io::Error::new(io::ErrorKind::StorageFull, why));
         }
         self.unfinished_bytes.fetch_add(bytes, Ordering::Relaxed);
+        // The sample would count these bytes as free, although they are counted as written too.
+        *self.last_sample.lock() = None;
         Ok(())
     }
 
@@ -202,7 +216,7 @@ impl Reserve {
     /// wait for sled and reuse a segment instead.
     pub(crate) fn may_journal_grow(&self, bytes: u64) -> bool {
         !self.is_full.load(Ordering::Relaxed)
-            && files::free_bytes(&self.dir).is_ok_and(|free| free >= 2 * bytes + self.bytes)
+            && self.free_bytes_after_refill().is_ok_and(|free| free >= 2 * bytes + self.bytes)
     }
 
     /// Waits until there is enough space to give sled records of this many bytes.
@@ -278,7 +292,7 @@ impl Reserve {
     /// reserve would remain after sled has written records of this many bytes.
     fn refill_and_check(&self, bytes: u64) -> io::Result<bool> {
         let metadata = self.db.metadata()?;
-        let held = (metadata.blocks() * 512).saturating_sub(metadata.len());
+        let held = held_bytes(&metadata);
         // sled writes some of the bytes twice.
         let taken = 2 * bytes;
         if held >= self.bytes / 4 * 3 + taken {
@@ -318,6 +332,11 @@ impl Reserve {
             tracing::warn!(%error, "cannot reserve disk space for the next start at {}", path.display());
         }
     }
+}
+
+/// The space that is reserved after the end of a file.
+fn held_bytes(metadata: &fs::Metadata) -> u64 {
+    (metadata.blocks() * 512).saturating_sub(metadata.len())
 }
 
 fn spare(dir: &Path) -> PathBuf {
@@ -365,4 +384,24 @@ pub(crate) fn release_reserved_space(dir: &Path) -> Result<(), Error> {
 )]
 fn now() -> Instant {
     Instant::now()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::TestDir;
+
+    #[test]
+    fn blocks_that_sled_has_released_are_not_offered_as_free() {
+        let dir = TestDir::new();
+        fs::create_dir(dir.data()).unwrap();
+        let db = File::create(dir.data().join("db")).unwrap();
+        let mut reserve = Reserve::open(&dir.data(), &dir.data().join("db"), 1 << 20).unwrap();
+        assert_eq!(reserve.missing_bytes().unwrap(), 0);
+        db.set_len(0).unwrap();
+        assert_eq!(reserve.missing_bytes().unwrap(), 3 << 20);
+        // Other tests change the free space. So the reserve must be larger than the disk to give a known result.
+        reserve.bytes = 2 * files::free_bytes(&dir.data()).unwrap();
+        assert_eq!(reserve.current_free_space().unwrap().free_bytes, 0);
+    }
 }
