@@ -44,6 +44,18 @@ fn clients_of_sidecars() {
 }
 
 #[test]
+fn a_pipeline_with_large_replies_keeps_its_order_and_runs_each_write_once() {
+    let cluster = capped_cluster(8 * GIB);
+    let client = &mut Client::connect(cluster.proxy_port(0));
+    assert_eq!(send(client, "SET a «1048576 x»"), None);
+    client.send(&b"GET a\r\nINCR {a}count\r\nINCR b\r\n".repeat(50)).expect("the server reads");
+    for count in 1..=50 {
+        let [value, counts @ ..] = [(); 3].map(|()| client.reply().expect("a reply"));
+        assert_eq!((value.text().len(), counts), (1 << 20, [count; 2].map(Value::Integer)));
+    }
+}
+
+#[test]
 #[ignore = "long: `cargo xtask verify` runs it"]
 fn reads_that_are_pipelined() {
     let cluster = capped_cluster(8 * GIB);

@@ -123,6 +123,7 @@ impl Forwarder {
             if matches!(&self.forward_queue.items[..], [query] if query.spec.is_query()) {
                 round.has_progressed &= !Box::pin(self.check_query(&mut query_began)).await;
             }
+            self.forward_queue.maybe_refuse_reads();
             if self.forward_queue.is_answered() {
                 break;
             }

@@ -18,6 +18,11 @@ use super::watch::Watch;
 const BYTES_MAX: usize = 1 << 20;
 const COMMANDS_MAX: usize = 1024;
 
+/// The proxy holds all replies to a queue at once, however fast the client reads. Past this size, reads are refused.
+const REPLY_BYTES_MAX: usize = 1 << 30;
+const TOO_MANY_REPLY_BYTES: &str =
+    "ERR the replies to a pipeline through the proxy are larger than 1gb: send fewer commands at once";
+
 const NO_TRANSACTIONS: &str = "CROSSSLOT Keys on several shards need a newer version on some node of the cluster, or \
     hold-formats is set";
 
@@ -101,6 +106,16 @@ impl ForwardQueue {
         let calls = self.items.iter_mut().filter(|item| item.runs_script() && !item.is_answered());
         let spanning = calls.flat_map(|item| &mut item.plan.parts).filter(|part| scripts.contains(&part.raw));
         spanning.for_each(|part| part.to = Destination::Coordinator);
+    }
+
+    /// Refuses the reads that have no reply yet, if the replies so far are too large.
+    pub(super) fn maybe_refuse_reads(&mut self) {
+        let replies = self.items.iter().flat_map(|item| item.replies.iter().flatten());
+        if replies.map(Bytes::len).sum::<usize>() > REPLY_BYTES_MAX {
+            let reads = self.items.iter_mut().filter(|item| item.effect == Effect::None);
+            let missing = reads.flat_map(|item| &mut item.replies).filter(|reply| reply.is_none());
+            missing.for_each(|reply| *reply = Some(error(TOO_MANY_REPLY_BYTES)));
+        }
     }
 
     /// Whether all commands have their replies.

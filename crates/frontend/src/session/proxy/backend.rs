@@ -27,11 +27,9 @@ pub(crate) const NOT_HERE: Marker<'static> = Marker::NotRun(b"");
 /// The marker for a command that has not run only because of an earlier command.
 pub(crate) const RESEND: Marker<'static> = Marker::Resend(b"");
 
-/// Once the replies to a request are larger than this, its further reads are refused. The backend and the proxy hold
-/// all replies to a request at once, however fast the client reads.
-const REPLY_BYTES_MAX: usize = 1 << 30;
-const TOO_MANY_REPLY_BYTES: &str =
-    "ERR the replies to a pipeline through the proxy are larger than 1gb: send fewer commands at once";
+/// Once the replies to a request are larger than this, the proxy must send the further commands as a new request. The
+/// backend holds all replies to a request at once.
+const REPLY_BYTES_MAX: usize = 16 << 20;
 
 /// The state of a backend connection's session for the current request.
 pub(crate) struct BackendSession {
@@ -124,16 +122,9 @@ impl Session {
         let is_current = self.replica.group().is_some_and(|group| group.id().0 == backend.shard.0);
         let is_exec = command_kind::is_exec(spec);
         let is_write = is_exec || matches!(spec.handler, Handler::Write(_));
-        let is_lone_read = matches!(spec.handler, Handler::Read(_)) && !self.multi.is_open();
         let marker = match backend.stop {
             Some(marker) => marker,
-            None if is_lone_read && backend.reply_bytes > REPLY_BYTES_MAX => {
-                if exchange.must_wait() {
-                    return Some(Next::Replies);
-                }
-                exchange.reply.error(TOO_MANY_REPLY_BYTES);
-                return Some(Next::Command);
-            }
+            None if backend.reply_bytes > REPLY_BYTES_MAX && backend.wants_markers && !self.multi.is_open() => RESEND,
             None if is_write && exchange.staged.needs_new_request() => RESEND,
             None if is_current && self.replica.leads() => return None,
             None => match self.node.control.replica_of_shard(backend.shard).filter(|replica| replica.leads()) {
