@@ -7,7 +7,7 @@ use super::loading::{DEBUG, fill, load, refusal, rewrite_log};
 use crate::harness::nodes::Nodes;
 use crate::harness::tools::Valkey;
 use crate::harness::wire::encode;
-use crate::harness::{Client, Directory, Value, wait_for};
+use crate::harness::{Client, Directory, Server, Value, wait_for};
 
 const LOGGING: [&str; 6] = ["--appendonly", "yes", "--appendfsync", "no", "--hz", "500"];
 const SKIP: [&str; 2] = ["--import-skip-unsupported", "yes"];
@@ -71,6 +71,20 @@ fn a_stream_keeps_its_state_in_files_and_payloads() {
     let older = Valkey::start_redis(&[]);
     assert_eq!(carry(&mut here, &mut older.client(), "plain"), Value::ok());
     assert!(carry(&mut here, &mut older.client(), "s").is_error("ERR DUMP payload version"));
+}
+
+/// The trim leaves a chunk without entries, which Redis 8.8 would refuse.
+#[test]
+fn redis_8_loads_a_stream_that_was_deleted_and_trimmed() {
+    let cairn = Server::start(&[]);
+    let mut here = cairn.client();
+    fill(&mut here, &["XADD s 1 f v", "XADD s 2 f v", "XDEL s 2", "XTRIM s MINID 2", "SAVE"]);
+    let directory = here.run("CONFIG GET dir").elements()[1].text();
+    let redis = Valkey::start_redis_8(&["--dir", &directory, "--save", ""]);
+    let mut there = redis.client();
+    assert_eq!((there.run("TYPE s").text(), there.run("XLEN s")), ("stream".to_owned(), Value::Integer(0)));
+    assert_eq!(carry(&mut here, &mut there, "s"), Value::ok());
+    assert_eq!(there.run("XADD s 2-* f v"), Value::bulk("2-1"));
 }
 
 #[test]

@@ -8,7 +8,7 @@
 //! | AGGREGATE COUNT | is a syntax error | adds up the weights |
 //! | RESTORE of RDB types 26 and 27 | fails | creates the stream |
 //! | Commands of modules, and RESTORE of their values | fail | run |
-//! | DUMP of a stream | omits producers and released entries | includes them |
+//! | DUMP of a stream | omits producers and released entries | includes them, and omits empty chunks |
 //! | XACKDEL of an entry that is not pending | deletes the entry | does nothing |
 //! | XACKDEL of a deleted entry | replies -1 | replies 1 |
 //! | XDELEX ACKED on a stream without groups | keeps the entry | deletes the entry |

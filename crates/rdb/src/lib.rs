@@ -51,6 +51,7 @@ pub use payload::{
     Definitions, PayloadError, dump, dump_libraries, dump_with_producers, dumped_bytes, is_expiring_hash,
     is_module_value, is_redis_8_stream, module_type_name, restore, restore_libraries, with_checksum,
 };
+pub use save::without_empty_chunks;
 pub use snapshot::{FIRST_FORMAT, FORMAT, Restored, SnapshotReader, SnapshotWriter};
 pub use stream::redis8::needs_redis_8;
 pub use write::FieldTtls;

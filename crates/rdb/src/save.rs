@@ -37,6 +37,14 @@ pub(crate) fn save_with_producers(out: &mut Vec<u8>, value: &Value, now_ms: u64,
     save_value(out, value, string);
 }
 
+/// Removes the empty chunks of a stream, because Redis 8.8 refuses a file or a payload that has one.
+pub fn without_empty_chunks(value: Value) -> Value {
+    match &value {
+        Value::Collection(Collection::Stream(stream)) => stream.without_empty_chunks().map_or(value, Value::of),
+        _ => value,
+    }
+}
+
 /// Writes a hash. One with expiring fields gets the format of Valkey, because Redis 7.0 has no field TTLs.
 fn save_hash(out: &mut Vec<u8>, hash: &HashValue, string: WriteString) {
     let block =

@@ -31,7 +31,10 @@ impl FeedEncoder {
             // No simple commands recreate the consumer groups of a stream, or any value of a module.
             let has_state =
                 matches!(&collection, Collection::Stream(stream) if rdb::needs_redis_8(stream, context.now_ms));
-            let value = Value::Collection(collection);
+            let value = match context.semantics {
+                Semantics::V1 => Value::Collection(collection),
+                Semantics::V2 => rdb::without_empty_chunks(Value::Collection(collection)),
+            };
             let payload = rdb::dump(&value);
             let expiry = expiry.unwrap_or_else(|| "0".to_owned());
             let mut words: [&[u8]; 6] = [b"RESTORE", name, expiry.as_bytes(), &payload, b"REPLACE", b"ABSTTL"];

@@ -218,6 +218,15 @@ impl StreamValue {
         chunks.map(|(first, link)| (*first, link.chunk.bytes()))
     }
 
+    /// A copy without the chunks whose entries are all deleted, which a trim can leave. `None` if there are none.
+    pub fn without_empty_chunks(&self) -> Option<Self> {
+        let mut copy = None;
+        for (first, _) in self.chunks.iter().filter(|(_, link)| link.live == 0) {
+            copy.get_or_insert_with(|| self.clone()).remove_chunk(*first);
+        }
+        copy
+    }
+
     /// Appends a chunk from [`StreamValue::chunks_at`], whatever the limits. Returns `false` if the chunk is invalid,
     /// or if its ids do not come after those of the other chunks.
     pub fn restore_chunk(&mut self, first: StreamId, bytes: Vec<u8>) -> bool {

@@ -11,7 +11,7 @@ use keyspace::{Collection, DATABASE_COUNT, Frozen, FrozenKey, Keyspace, SetEncod
 use super::{ABOUT, DATABASE, END, EXPIRETIME_MS, INDEX_FIELD, LIBRARY, MODULE_FIELD, SIZES};
 use crate::number::write_length;
 use crate::payload::{CHECKSUM, Definitions};
-use crate::save::{save_value, save_with_producers};
+use crate::save::{save_value, save_with_producers, without_empty_chunks};
 use crate::stream::redis8::needs_redis_8;
 use crate::string::{WriteString, write_compressed, write_string};
 use crate::write::{FieldTtls, ValueOutput, write_value};
@@ -260,10 +260,11 @@ fn write_key(
     let type_at = output.out.len();
     let is_of_module = matches!(key.collection.as_deref(), Some(Collection::Module(_)));
     if !is_of_module && !is_big(key) && (output.field_ttls == FieldTtls::Valkey || !has_field_expiries(key)) {
+        let value = without_empty_chunks(key.to_value());
         if let Some(now_ms) = producers_ms {
-            save_with_producers(output.out, &key.to_value(), now_ms, string);
+            save_with_producers(output.out, &value, now_ms, string);
         } else {
-            save_value(output.out, &key.to_value(), string);
+            save_value(output.out, &value, string);
         }
         insert_name(output.out, type_at, key.key, string);
         return None;

@@ -12,7 +12,7 @@ pub(super) fn dump(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, 
     args.end()?;
     match keyspace.value(context, key) {
         Some((value, _)) if context.semantics == Semantics::V1 => reply.bulk(rdb::dump(&value)),
-        Some((value, _)) => reply.bulk(rdb::dump_with_producers(&value, context.wall_ms)),
+        Some((value, _)) => reply.bulk(rdb::dump_with_producers(&rdb::without_empty_chunks(value), context.wall_ms)),
         None => reply.null(),
     }
     Ok(())
