@@ -103,8 +103,9 @@ impl Asking {
         let client = |number: usize| {
             let (over, answers) = (Arc::clone(&over), Arc::clone(&answers));
             let words: &[&[u8]] = if number.is_multiple_of(2) { &[b"INCR", b"counted"] } else { &[b"GET", b"counted"] };
+            // A thread may start only after the node has stopped, so connect here.
+            let mut client = Client::try_connect(wire::local(port), REPLY_WITHIN).expect("a node that listens");
             std::thread::spawn(move || {
-                let mut client = Client::try_connect(wire::local(port), REPLY_WITHIN).expect("a node that listens");
                 let mut heard = BTreeMap::new();
                 while !over.load(Ordering::Relaxed) {
                     let reply = match client.try_call(words) {
