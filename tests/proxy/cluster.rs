@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use super::workloads::TAG;
-use super::{PATIENT_MS, block, check, faults, proxied, receive};
+use super::{PATIENT_MS, block, check, faults, proxied, receive, send};
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::server::{CAIRN, info};
 use crate::harness::tools::{Valkey, run_python};
@@ -181,4 +181,30 @@ fn keys_that_are_swapped_during_a_migration_arrive_in_their_new_database() {
     check(&mut source, &["CONFIG SET cluster-move-bytes-per-second 0 => OK"]);
     wait_for("a migrated slot", || (0..3).all(|at| nodes.master_of(at, "{a}") == target).then_some(()));
     check(&mut client, &["DBSIZE => 0", "SELECT 1 => OK", "DBSIZE => 8"]);
+}
+
+#[test]
+fn a_script_whose_key_is_denied_on_its_way_to_the_master_does_not_begin() {
+    let nodes = cluster();
+    let at = nodes.master_of(0, "{a}");
+    let (master, proxy) = (&mut nodes.client(at), &nodes.list[(at + 1) % 3]);
+    let script = r#"EVAL "redis.call('incr', KEYS[1]) return redis.call('incr', KEYS[2])" 2 {a}1 {a}2"#;
+    for (user, lines) in [("alone", &[script][..]), ("queued", &["MULTI", script, "EXEC"])] {
+        check(master, &[format!("ACL SETUSER {user} on nopass +@all ~* => OK")]);
+        let client = &mut proxied(proxy);
+        wait_for("the user", || (client.run(&format!("AUTH {user} x")) == Value::ok()).then_some(()));
+        let (id, watcher) = (client.run("CLIENT ID").text(), &mut proxied(proxy));
+        let mut accepted = || {
+            let line = watcher.run(&format!("CLIENT LIST ID {id}")).text();
+            line.split_once("tot-cmds=").and_then(|(_, rest)| rest.split_whitespace().next()?.parse::<usize>().ok())
+        };
+        let before = accepted().expect("CLIENT LIST counts commands");
+        check(master, &["CLIENT PAUSE 60000 WRITE => OK"]);
+        send(client, lines);
+        wait_for("the proxy's check", || (accepted() == Some(before + lines.len())).then_some(()));
+        check(master, &[&format!("ACL SETUSER {user} resetkeys ~{{a}}1 => OK"), "CLIENT UNPAUSE => OK"]);
+        let replies: Vec<String> = lines.iter().map(|_| receive(client)).collect();
+        assert!(replies[lines.len() - 1].contains("NOPERM"), "{replies:?}");
+        check(master, &["EXISTS {a}1 {a}2 => 0"]);
+    }
 }

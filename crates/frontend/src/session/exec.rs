@@ -52,6 +52,11 @@ impl Session {
             exchange.reply.error("EXECABORT Transaction discarded because of previous errors.");
             return Next::Command;
         }
+        if let Some(why) = self.forwarded_script_refusal() {
+            self.multi.end();
+            exchange.reply.error(format!("EXECABORT Transaction discarded because of: {why}"));
+            return Next::Command;
+        }
         if self.multi.watches_elsewhere(&self.replica) {
             // The slot has migrated from one shard of this node to another. What WATCH recorded about the keys is
             // meaningless on the new shard, so EXEC replies nil.

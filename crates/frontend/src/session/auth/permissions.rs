@@ -3,7 +3,7 @@
 use acl::{Asker, LogReason, Refusal};
 use commands::{Flags, Handler, NodeCommand, Spec};
 use raft::Clock;
-use resp::{Arguments, Reply};
+use resp::{ArgumentRanges, Arguments, Reply};
 
 use super::login::{Login, users_now};
 use crate::auth::acl_log::RefusedClient;
@@ -11,6 +11,11 @@ use crate::session::Session;
 use crate::session::record::audit::audit_login;
 use crate::session::rejection::Rejection;
 use crate::session::transaction::MultiState;
+use crate::session::transaction::queue::stored;
+
+fn runs_script(spec: &Spec) -> bool {
+    matches!(spec.handler, Handler::Script(command) if command.is_run())
+}
 
 pub(crate) const WRONGPASS: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 
@@ -60,8 +65,10 @@ impl Session {
     #[inline]
     pub(crate) fn user_refusal(&self, spec: &Spec, arguments: Arguments<'_>, is_repeated: bool) -> Option<Rejection> {
         // The proxy has checked a backend connection's commands before it forwarded them. But a blocking command is
-        // sent again after a failover or a slot migration, perhaps long after that check.
-        let is_checked = || self.client.is_backend() && (spec.waits.is_none() || self.multi.is_open());
+        // sent again after a failover or a slot migration, perhaps long after that check. And a script runs with this
+        // node's rules: if they deny a declared key, the script must not begin.
+        let needs_check = || (spec.waits.is_some() || runs_script(spec)) && !self.multi.is_open();
+        let is_checked = || self.client.is_backend() && !needs_check();
         match self.login.user().is_unrestricted() || is_checked() {
             true => None,
             false => self.refusal_by_rules(spec, arguments, is_repeated),
@@ -98,6 +105,19 @@ impl Session {
             Err(refusal) => Some(self.deny(refusal, spec, arguments, Asker::Exec)),
             Ok(()) => user.sort_refusal(spec, arguments, database).map(str::to_owned),
         }
+    }
+
+    /// For EXEC on a backend connection: why this node's rules do not let a queued script begin.
+    pub(crate) fn forwarded_script_refusal(&self) -> Option<String> {
+        let is_restricted = self.client.is_backend() && !self.login.user().is_unrestricted();
+        let transaction = self.multi.queued().filter(|transaction| is_restricted && transaction.runs_scripts())?;
+        let (mut refusal, mut ranges) = (None, ArgumentRanges::default());
+        transaction.each_about_data(self.context.database(), self.context.open_databases(), |queued, database| {
+            if refusal.is_none() && runs_script(queued.spec) {
+                refusal = self.exec_refusal(queued.spec, stored(transaction.raw(queued), &mut ranges), database);
+            }
+        });
+        refusal
     }
 
     pub(crate) fn auth(&mut self, arguments: Arguments<'_>, reply: &mut Reply) {
