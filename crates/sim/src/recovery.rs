@@ -33,6 +33,8 @@ const MIGRATING_KEYS: usize = 8;
 const RECOVERED_TERM: u64 = 1_000_000_000;
 /// After this time without faults, all replicas have a write.
 const REPLICATED_WITHIN: Duration = Duration::from_secs(2);
+/// After this time, each message in flight has arrived or is lost.
+const DELIVERED_WITHIN: Duration = Duration::from_millis(plan::LATENCY_MS_MAX + 1);
 /// How long the hosts behind a healed partition may take to learn of the recovery.
 const NOTICED_WITHIN: Duration = Duration::from_secs(4);
 /// How long the returned hosts are watched.
@@ -168,6 +170,20 @@ impl Run {
         (0..KEYS).map(allowed).collect()
     }
 
+    /// Cuts these hosts off or cuts their power, and then reconnects the lagging host to the other survivors.
+    async fn lose(&self, lost: &BTreeSet<usize>) {
+        match self.plan.is_partition {
+            true => self.separate(lost),
+            false => lost.iter().for_each(|host| self.harness.hosts.borrow_mut().all[*host].cut_power()),
+        }
+        // A message that is still in flight would bring the lagging host the writes that it must miss.
+        time::sleep(DELIVERED_WITHIN).await;
+        self.harness.hosts.borrow().net.heal();
+        if self.plan.is_partition {
+            self.separate(lost);
+        }
+    }
+
     fn restart(&self, host: usize) -> Result<(), String> {
         let host = &mut self.harness.hosts.borrow_mut().all[host];
         host.cut_power();
@@ -265,11 +281,7 @@ impl Scenario for Run {
             time::sleep(REPLICATED_WITHIN).await;
         }
         let allowed = self.allowed_values(&lost)?;
-        self.harness.hosts.borrow().net.heal();
-        match self.plan.is_partition {
-            true => self.separate(&lost),
-            false => lost.iter().for_each(|host| self.harness.hosts.borrow_mut().all[*host].cut_power()),
-        }
+        self.lose(&lost).await;
         self.avoided = lost;
         self.recover().await?;
         self.read_all(&allowed).await?;

@@ -11,6 +11,9 @@ use crate::run::Harness;
 use crate::seed::Seed;
 use crate::trace::Trace;
 
+/// The longest latency of a link in any run.
+pub(super) const LATENCY_MS_MAX: u64 = 8;
+
 /// The faults of a run, drawn from its seed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
@@ -70,7 +73,7 @@ impl Plan {
             NodeConfig { flags: flags.split(' ').map(str::to_owned).collect(), member_index: Some(host) }
         };
         let hosts_config = HostsConfig {
-            links: Links { latency_ms_max: 1 + seed.of("latency", 0) % 8, lost_ppm: 0 },
+            links: Links { latency_ms_max: 1 + seed.of("latency", 0) % LATENCY_MS_MAX, lost_ppm: 0 },
             pace: Pace { sync_ms_max: 1 + seed.of("sync", 0) % 40, snapshot_ms_max: seed.of("snapshot", 0) % 100 },
             clocks: &vec![(0, 0); self.hosts],
             node_configs: (0..self.hosts).map(node_config).collect(),
