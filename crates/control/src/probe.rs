@@ -8,7 +8,7 @@ use std::sync::Arc;
 use raft::{Clock, GroupId, LogId, NodeId, ReplicaId, Status};
 use shard::{Probe, Replica};
 use slot::{Slot, SlotSet};
-use topology::{Phase, ShardId};
+use topology::{Phase, Shard, ShardId};
 
 use crate::control_plane::ControlPlane;
 
@@ -26,6 +26,8 @@ pub struct ReplicaProbe {
     pub accepts: bool,
     /// The slots that the replica may serve, according to its fence.
     pub slots: SlotSet,
+    /// The nodes whose voters in this shard are being replaced, according to the node's topology.
+    pub demoted: Vec<NodeId>,
 }
 
 /// Who leads a shard, as a node knows it.
@@ -88,6 +90,7 @@ impl ControlPlane {
             data: replica.probe(),
             accepts: replica.leads() && replica.holds_lease(now_ns),
             slots: replica.slots(),
+            demoted: topology.shard(shard).into_iter().flat_map(Shard::demoted).map(|node| NodeId(node.0)).collect(),
         };
         Some(ClusterProbe {
             cluster: meta.identity.group,

@@ -62,6 +62,12 @@ impl Shard {
         Fence { version: self.slots_version, slots: self.open_slots() }
     }
 
+    /// The nodes whose voters are being replaced.
+    pub fn demoted(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let is_demoted = |replica: &&Replica| replica.is == Standing::Voter && replica.wanted != Standing::Voter;
+        self.replicas.iter().filter(is_demoted).map(|replica| replica.node)
+    }
+
     /// The slots that the shard owns and is not giving up.
     pub fn open_slots(&self) -> SlotSet {
         let mut open = self.slots.clone();

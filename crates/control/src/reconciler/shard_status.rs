@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft::{Clock, Group, Status};
 use shard::{BatchOwner, Replica, ServingState};
-use topology::{NodeId, ShardId, Standing};
+use topology::{NodeId, Shard, ShardId};
 
 use super::Reconciler;
 use super::leadership::{Announce, HiddenLeaderState, ShardView, decide, leader};
@@ -112,9 +112,7 @@ fn homes(reconciler: &Reconciler, shard: ShardId) -> Vec<NodeId> {
 /// The nodes whose voters in this shard are being replaced. Such a voter would transfer the leadership straight back.
 fn demoted(reconciler: &Reconciler, shard: ShardId) -> Vec<NodeId> {
     let topology = reconciler.cluster().topology();
-    let replicas = topology.iter().flat_map(|topology| topology.shard(shard)).flat_map(|shard| &shard.replicas);
-    let demoted = replicas.filter(|replica| replica.is == Standing::Voter && replica.wanted != Standing::Voter);
-    demoted.map(|replica| replica.node).collect()
+    topology.iter().flat_map(|topology| topology.shard(shard)).flat_map(Shard::demoted).collect()
 }
 
 /// Announces that this node leads a shard: in its own routes, and to every other node. `reconcile_shard` updates the

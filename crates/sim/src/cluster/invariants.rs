@@ -8,7 +8,7 @@
 //! - The term of a shard's leader, as a node knows it, never decreases. A node that leads its home shard does not
 //!   redirect clients to the leader of an older term.
 //! - A leader on a hidden replica (one that clients are not shown) is not announced at once, unless all home replicas
-//!   have said that they are stopping.
+//!   have said that they are stopping, or are being replaced as voters.
 //! - A node that has restarted and has been reachable for a while is not treated as stopping.
 //!
 //! At the end of a run:
@@ -55,8 +55,8 @@ pub(crate) struct InvariantChecker {
     homes: BTreeMap<usize, GroupId>,
     /// For each host: the home shard of every node, as that host's node knew it at the last check.
     known_homes: BTreeMap<usize, BTreeMap<NodeId, GroupId>>,
-    /// For each host: the nodes that it believed to be stopping at the last check.
-    stopping: BTreeMap<usize, Vec<NodeId>>,
+    /// The nodes that were leaving a shard at the last check; see [`leaving`].
+    leaving: Leaving,
     /// For each pair (from, to) of hosts in one cluster: the incarnation of `from`, and since when it has been able to
     /// reach `to`.
     returned: BTreeMap<(usize, usize), (u64, Instant)>,
@@ -94,6 +94,20 @@ fn replicas(probes: &Probes) -> impl Iterator<Item = (usize, &ReplicaProbe)> {
     known(probes).flat_map(|(host, probe)| probe.replicas.iter().map(move |replica| (host, replica)))
 }
 
+/// Which node leaves which shard, as each host with a replica of that shard knows it: (host, shard's group, node).
+type Leaving = BTreeSet<(usize, GroupId, NodeId)>;
+
+/// Finds the nodes that have announced that they are stopping, or whose voters are being replaced.
+fn leaving(probes: &Probes) -> Leaving {
+    let mut leaving = BTreeSet::new();
+    for (host, probe) in known(probes) {
+        for replica in &probe.replicas {
+            leaving.extend(probe.stopping.iter().chain(&replica.demoted).map(|node| (host, replica.group, *node)));
+        }
+    }
+    leaving
+}
+
 /// Finds the host whose replica accepts commands on a slot.
 pub(crate) fn leader_of(probes: &Probes, slot: Slot) -> Option<usize> {
     let mut leaders = replicas(probes).filter(|(_, replica)| replica.accepts && replica.slots.contains(slot));
@@ -116,7 +130,7 @@ impl InvariantChecker {
             hidden: BTreeMap::new(),
             homes: BTreeMap::new(),
             known_homes: BTreeMap::new(),
-            stopping: BTreeMap::new(),
+            leaving: BTreeSet::new(),
             returned: BTreeMap::new(),
             clocks_jump,
             served: BTreeMap::new(),
@@ -224,17 +238,17 @@ impl InvariantChecker {
             }
         }
         self.known_homes = known(probes).map(|(host, probe)| (host, probe.homes.clone())).collect();
+        self.leaving = leaving(probes);
         Ok(())
     }
 
-    /// Whether every node whose home shard is `group` is stopping, or has told `leader` so, now or at the last check. A
-    /// leader on a hidden replica waits only for home replicas that are not stopping.
+    /// Whether every node whose home shard is `group` is stopping, or is leaving as far as `leader` knows, now or at the
+    /// last check. A leader on a hidden replica waits only for home replicas that stay.
     fn has_nobody_at_home(&self, hosts: &Hosts, probes: &Probes, group: GroupId, leader: usize) -> bool {
-        let now = probes[leader].as_ref().map(|probe| &probe.stopping);
+        let now = leaving(probes);
         let has_left = |node: NodeId| {
-            let announced = [now, self.stopping.get(&leader)];
             hosts.all.iter().any(|host| host.id() == node && host.is_stopping())
-                || announced.into_iter().flatten().any(|stopping| stopping.contains(&node))
+                || [&now, &self.leaving].iter().any(|leaving| leaving.contains(&(leader, group, node)))
         };
         self.homes.iter().all(|(host, home)| *home != group || has_left(hosts.all[*host].id()))
     }
@@ -261,7 +275,6 @@ impl InvariantChecker {
                 }
             }
         }
-        self.stopping = known(probes).map(|(host, probe)| (host, probe.stopping.clone())).collect();
         Ok(())
     }
 }
