@@ -28,6 +28,9 @@ const BURST_PUSHES: std::ops::RangeInclusive<usize> = 32..=40;
 /// How many keys clients use to fill the memory. The value of each is a number repeated `FILLER_REPEATS` times.
 const FILLERS: usize = 400;
 const FILLER_REPEATS: usize = 150;
+/// A client that fills the memory pushes no more bursts after this many values. The burst list cannot be evicted, and
+/// on a fast disk it would reach `maxmemory` by itself.
+const FILLING_VALUES_MAX: u64 = 2000;
 /// A client that found no node waits this long before it tries again.
 pub(crate) const PAUSE: Duration = Duration::from_millis(20);
 
@@ -314,7 +317,7 @@ impl<R: Router> Client<R> {
     /// Pipelines many pushes to the burst list. One time in four, it reads that list instead.
     async fn burst(&mut self) {
         let list = self.burst_list();
-        if self.random.random_range(0..4) == 0 {
+        if self.random.random_range(0..4) == 0 || self.fills && self.values > FILLING_VALUES_MAX {
             return self.range_of(&list).await;
         }
         let count = self.random.random_range(BURST_PUSHES);
