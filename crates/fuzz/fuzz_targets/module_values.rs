@@ -9,6 +9,9 @@ use keyspace::{Collection, Context, Field, ModuleValue, Settings, Value};
 use libfuzzer_sys::fuzz_target;
 use support::Client;
 
+/// A filter with a damaged capacity grows by hundreds of megabytes, which would take a minute to compare.
+const COMPARED_BYTES_MAX: usize = 1 << 20;
+
 fuzz_target!(|input: &[u8]| {
     let Some((&number, changes)) = input.split_first() else { return };
     let Some(of) = modules::data_types().nth(number.into()) else { return };
@@ -23,7 +26,12 @@ fuzz_target!(|input: &[u8]| {
     let Ok(value) = load(&damaged) else { return };
     client.keyspace.put(&context, b"KEY", Value::of(value), None);
     run(&mut client, &[of.read, of.change, of.read], 2000);
-    let saved = fields(&stored(&client, &context));
+    let (changed, mut saved_bytes) = (stored(&client, &context), 0);
+    changed.save(&mut |field| saved_bytes += if let Field::Bytes(bytes) = field { bytes.len() } else { 8 });
+    if saved_bytes > COMPARED_BYTES_MAX {
+        return;
+    }
+    let saved = fields(&changed);
     assert_eq!(format!("{:?}", fields(&load(&saved).expect("a saved value loads"))), format!("{saved:?}"));
 });
 
