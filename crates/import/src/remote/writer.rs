@@ -42,6 +42,8 @@ pub(crate) struct Writer<'a> {
     pub(crate) has_begun: bool,
     /// The payload that the newest key began with, if it is a hash with TTLs of fields.
     expiring_hash: Option<Vec<u8>>,
+    /// Whether the target has refused to tell the length of a large value.
+    has_unchecked_value: bool,
 }
 
 impl<'a> Writer<'a> {
@@ -53,12 +55,13 @@ impl<'a> Writer<'a> {
             kept: BTreeMap::new(),
             has_begun: false,
             expiring_hash: None,
+            has_unchecked_value: false,
         }
     }
 
     /// Sends commands that create, extend, rename or delete keys.
     pub(crate) fn write(&mut self, batch: &Batch) -> Result<(), String> {
-        let Self { target, existing, written, kept, has_begun, expiring_hash } = self;
+        let Self { target, existing, written, kept, has_begun, expiring_hash, has_unchecked_value } = self;
         *has_begun |= !batch.is_empty();
         let (address, environment) = (target.endpoint.address.clone(), target.environment);
         let mut not_replaced = Batch::default();
@@ -76,7 +79,10 @@ impl<'a> Writer<'a> {
                         };
                     }
                     // A user that may only write can copy without this check.
-                    (_, Value::Error(line)) if is_length && line.starts_with(b"NOPERM") => return Ok(()),
+                    (_, Value::Error(line)) if is_length && line.starts_with(b"NOPERM") => {
+                        *has_unchecked_value = true;
+                        return Ok(());
+                    }
                     (_, Value::Error(line)) if line.starts_with(b"BUSYKEY") => true,
                     (b"SET", Value::Null) | (b"RENAMENX", Value::Integer(0)) => true,
                     // The staging key has expired or was evicted. The final check tells which, unless the old value stays.
@@ -115,6 +121,17 @@ impl<'a> Writer<'a> {
                 self.expiring_hash = arguments.get(3).filter(|payload| rdb::is_expiring_hash(payload)).map(Vec::from);
             }
         });
+    }
+
+    /// Builds a warning if the length of a large value could not be checked.
+    pub(crate) fn unchecked_warning(&self) -> Option<String> {
+        let address = &self.target.endpoint.address;
+        self.has_unchecked_value.then(|| {
+            format!(
+                "the length of large collections was not checked, so they may lack elements if {address} has evicted \
+                 keys: give the user there +llen +scard +zcard +hlen"
+            )
+        })
     }
 
     /// Builds the error message of a failed copy, which says what was changed. `again` holds the advice on flags for
