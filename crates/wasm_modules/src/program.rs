@@ -44,6 +44,8 @@ impl Program {
         check_format(code)?;
         // An engine never frees code, so each module has its own.
         let engine = Engine::new(&config());
+        // `Module::new` validates while it translates, and its translator can panic at an invalid instruction.
+        wasmi::Module::validate(&engine, code).map_err(invalid)?;
         let module = wasmi::Module::new(&engine, code).map_err(invalid)?;
         let foreign: Vec<&str> =
             module.imports().filter(|import| import.module() != imports::MODULE).map(|import| import.name()).collect();

@@ -147,3 +147,17 @@ fn bad_modules_are_refused_with_their_cause() {
         assert!(why.contains(cause), "{cause}: {why}");
     }
 }
+
+#[test]
+fn instructions_after_the_end_of_a_function_are_refused() {
+    const END: u8 = 0x0b;
+    const NOP: u8 = 0x01;
+    let code = assemble("m.x", "(func nop nop nop nop nop nop)", "");
+    let body = code.windows(6).position(|bytes| bytes == [NOP; 6]).unwrap();
+    for opcode in 0..=u8::MAX {
+        let mut damaged = code.clone();
+        damaged[body..body + 4].copy_from_slice(&[END, opcode, 0, 0]);
+        let why = load(damaged).err().unwrap_or_default();
+        assert!(why.contains("not valid WebAssembly"), "{opcode}: {why}");
+    }
+}
