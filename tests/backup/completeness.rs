@@ -242,15 +242,12 @@ fn a_large_value_that_is_evicted_between_its_chunks_is_no_success() {
         fill(&mut target.client(), &["FLUSHALL"]);
     }
     fill(&mut target.client(), &["CONFIG SET maxmemory 0"]);
-    assert!(!tool.does(&file, &[]).contains("not checked"));
+    tool.does(&file, &[]);
     assert_eq!(target.client().run("SCARD large"), Value::Integer(14));
 
     fill(&mut target.client(), &["ACL SETUSER default -scard"]);
     for import in [&file, &live] {
-        tool.does(
-            &format!("{import} --replace"),
-            &["WARNING: the length of large collections was not checked", "+scard"],
-        );
+        tool.fails(&format!("{import} --replace"), &["INCOMPLETE", "all chunks of the key", "+scard"]);
     }
 }
 

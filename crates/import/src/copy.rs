@@ -268,7 +268,6 @@ impl LiveCopy<'_> {
             warnings: surplus(&databases)
                 .filter(|_| !self.options.deletes_others && !self.options.is_dry_run)
                 .into_iter()
-                .chain(self.keys.writer.unchecked_warning())
                 .collect(),
             databases,
         }

@@ -98,7 +98,6 @@ pub fn send(
             .filter(|_| options.warns_of_empty_slots)
             .into_iter()
             .chain(definitions.default_user_warning())
-            .chain(writer.unchecked_warning())
             .collect(),
         report: contents.report,
         left_out: definitions.not_copied(),

@@ -42,8 +42,6 @@ pub(crate) struct Writer<'a> {
     pub(crate) has_begun: bool,
     /// The payload that the newest key began with, if it is a hash with TTLs of fields.
     expiring_hash: Option<Vec<u8>>,
-    /// Whether the target has refused to tell the length of a large value.
-    has_unchecked_value: bool,
 }
 
 impl<'a> Writer<'a> {
@@ -55,13 +53,12 @@ impl<'a> Writer<'a> {
             kept: BTreeMap::new(),
             has_begun: false,
             expiring_hash: None,
-            has_unchecked_value: false,
         }
     }
 
     /// Sends commands that create, extend, rename or delete keys.
     pub(crate) fn write(&mut self, batch: &Batch) -> Result<(), String> {
-        let Self { target, existing, written, kept, has_begun, expiring_hash, has_unchecked_value } = self;
+        let Self { target, existing, written, kept, has_begun, expiring_hash } = self;
         *has_begun |= !batch.is_empty();
         let (address, environment) = (target.endpoint.address.clone(), target.environment);
         let mut not_replaced = Batch::default();
@@ -78,10 +75,8 @@ impl<'a> Writer<'a> {
                             false => Err(lost_chunks(&address, &shown())),
                         };
                     }
-                    // A user that may only write can copy without this check.
                     (_, Value::Error(line)) if is_length && line.starts_with(b"NOPERM") => {
-                        *has_unchecked_value = true;
-                        return Ok(());
+                        return Err(unknown_length(&address, &shown()));
                     }
                     (_, Value::Error(line)) if line.starts_with(b"BUSYKEY") => true,
                     (b"SET", Value::Null) | (b"RENAMENX", Value::Integer(0)) => true,
@@ -123,17 +118,6 @@ impl<'a> Writer<'a> {
         });
     }
 
-    /// Builds a warning if the length of a large value could not be checked.
-    pub(crate) fn unchecked_warning(&self) -> Option<String> {
-        let address = &self.target.endpoint.address;
-        self.has_unchecked_value.then(|| {
-            format!(
-                "the length of large collections was not checked, so they may lack elements if {address} has evicted \
-                 keys: give the user there +llen +scard +zcard +hlen"
-            )
-        })
-    }
-
     /// Builds the error message of a failed copy, which says what was changed. `again` holds the advice on flags for
     /// the next attempt.
     pub(crate) fn failure(&self, why: &str, again: &str) -> String {
@@ -162,6 +146,12 @@ fn with_length_checks(batch: &Batch) -> Batch {
         });
     }
     checked
+}
+
+fn unknown_length(address: &str, key: &str) -> String {
+    format!(
+        "{address} does not tell whether it has all chunks of the key {key}: give the user there +llen +scard +zcard +hlen"
+    )
 }
 
 fn lost_chunks(address: &str, key: &str) -> String {
