@@ -64,42 +64,29 @@ impl<'a> Writer<'a> {
         let mut not_replaced = Batch::default();
         target.run(&with_length_checks(batch), &mut |command, reply| {
             command.with_arguments(|arguments| {
-                let name = arguments.name();
-                let key = arguments.get(if name.starts_with(b"RENAME") { 2 } else { 1 }).unwrap_or_default();
+                let key =
+                    arguments.get(if arguments.name().starts_with(b"RENAME") { 2 } else { 1 }).unwrap_or_default();
                 let shown = || show_key(command.database, key);
-                let is_length = CHUNK_COMMANDS.iter().any(|(.., length)| name == *length);
-                let is_taken = match (name, &reply) {
-                    (_, Value::Integer(length)) if is_length && length.unsigned_abs() <= command.offset => {
-                        return match may_have_expired(None, expiring_hash.as_deref(), environment.now_ms()) {
-                            true => Ok(()),
-                            false => Err(lost_chunks(&address, &shown())),
-                        };
+                match Outcome::of(arguments.name(), key, command.offset, &reply) {
+                    Outcome::Written => *written.entry(command.database).or_default() += 1,
+                    Outcome::Exists if *existing == ExistingKeyPolicy::Keep => {
+                        *kept.entry(command.database).or_default() += 1;
                     }
-                    (_, Value::Error(line)) if is_length && line.starts_with(b"NOPERM") => {
-                        return Err(unknown_length(&address, &shown()));
+                    Outcome::Exists => {
+                        return Err(format!("another client has created the key {} on {address}", shown()));
                     }
-                    (_, Value::Error(line)) if line.starts_with(b"BUSYKEY") => true,
-                    (b"SET", Value::Null) | (b"RENAMENX", Value::Integer(0)) => true,
-                    // The staging key has expired or was evicted. The final check tells which, unless the old value stays.
-                    (b"RENAME", Value::Error(line)) if line.ends_with(b"no such key") => {
-                        not_replaced.push(command.database, 0, [b"DEL", key]);
-                        return Ok(());
-                    }
-                    (b"RENAMENX", Value::Error(line)) if line.ends_with(b"no such key") => return Ok(()),
-                    (_, Value::Error(line)) => {
+                    Outcome::NotReplaced => not_replaced.push(command.database, 0, [b"DEL", key]),
+                    Outcome::TooShort if may_have_expired(None, expiring_hash.as_deref(), environment.now_ms()) => (),
+                    Outcome::TooShort => return Err(lost_chunks(&address, &shown())),
+                    Outcome::LengthDenied => return Err(unknown_length(&address, &shown())),
+                    Outcome::Refused(line) => {
                         return Err(format!(
                             "{address} refuses the key {}: {}",
                             shown(),
                             String::from_utf8_lossy(line)
                         ));
                     }
-                    (b"SET" | b"RESTORE" | b"RENAME" | b"RENAMENX", _) if !is_staged(key) => false,
-                    _ => return Ok(()),
-                };
-                match is_taken {
-                    false => *written.entry(command.database).or_default() += 1,
-                    true if *existing == ExistingKeyPolicy::Keep => *kept.entry(command.database).or_default() += 1,
-                    true => return Err(format!("another client has created the key {} on {address}", shown())),
+                    Outcome::Other => (),
                 }
                 Ok(())
             })
@@ -129,6 +116,43 @@ impl<'a> Writer<'a> {
         format!(
             "the copy is INCOMPLETE: {why}. Keys written so far: {keys}. Remove the cause, and run the command again {again}"
         )
+    }
+}
+
+/// What the target's reply says about a key.
+enum Outcome<'a> {
+    /// The key is written under its own name.
+    Written,
+    /// The target has the key already.
+    Exists,
+    /// The staging key has expired or was evicted, and the key's old value is still there. Once that value is deleted,
+    /// the final check tells which.
+    NotReplaced,
+    /// A large value has only the elements of its last chunk.
+    TooShort,
+    /// The user may not ask for the length of a large value.
+    LengthDenied,
+    /// Any other error, with its line.
+    Refused(&'a [u8]),
+    /// There is nothing to count.
+    Other,
+}
+
+impl<'a> Outcome<'a> {
+    /// Interprets the reply to the command `name`. `chunk_length` matters only for a command of [`with_length_checks`].
+    fn of(name: &[u8], key: &[u8], chunk_length: u64, reply: &'a Value) -> Self {
+        let is_length = CHUNK_COMMANDS.iter().any(|(.., length)| name == *length);
+        match (name, reply) {
+            (_, Value::Integer(length)) if is_length && length.unsigned_abs() <= chunk_length => Self::TooShort,
+            (_, Value::Error(line)) if is_length && line.starts_with(b"NOPERM") => Self::LengthDenied,
+            (_, Value::Error(line)) if line.starts_with(b"BUSYKEY") => Self::Exists,
+            (b"SET", Value::Null) | (b"RENAMENX", Value::Integer(0)) => Self::Exists,
+            (b"RENAME", Value::Error(line)) if line.ends_with(b"no such key") => Self::NotReplaced,
+            (b"RENAMENX", Value::Error(line)) if line.ends_with(b"no such key") => Self::Other,
+            (_, Value::Error(line)) => Self::Refused(line),
+            (b"SET" | b"RESTORE" | b"RENAME" | b"RENAMENX", _) if !is_staged(key) => Self::Written,
+            _ => Self::Other,
+        }
     }
 }
 
