@@ -247,7 +247,8 @@ fn a_large_value_that_is_evicted_between_its_chunks_is_no_success() {
 
     fill(&mut target.client(), &["ACL SETUSER default -scard"]);
     for import in [&file, &live] {
-        tool.fails(&format!("{import} --replace"), &["INCOMPLETE", "all chunks of the key", "+scard"]);
+        tool.fails(&format!("{import} --replace --dry-run"), &["+scard"]);
+        tool.fails(&format!("{import} --replace"), &["+scard", "Nothing was changed"]);
     }
 }
 

@@ -25,6 +25,8 @@ const TRIES_MAX: usize = 100;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// The codes of errors which say that a command has not run, and may run a moment later.
 const TRANSIENT: [&str; 4] = ["TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN"];
+/// The commands with which a copy checks what it has written.
+const CHECK_COMMANDS: [&str; 5] = ["exists", "llen", "scard", "zcard", "hlen"];
 
 /// The callback for the final reply to a command. An error aborts the batch.
 pub(crate) type OnReply<'a> = dyn FnMut(&Command<'_>, Value) -> Result<(), String> + 'a;
@@ -83,13 +85,15 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Fails unless each master accepts writes. Changes nothing. `slots_from` is the first slot that the copy writes
-    /// to. Returns whether the user's ACL rules allow writing all keys.
+    /// Fails unless each master accepts writes, and lets the user check them. Changes nothing. `slots_from` is the first
+    /// slot that the copy writes to. Returns whether the user's ACL rules allow writing all keys.
     pub(crate) fn check_writable(&mut self, slots_from: Slot) -> Result<bool, String> {
-        let mut probes = Batch::default();
+        let (mut probes, mut checks) = (Batch::default(), Batch::default());
         for (_, slot) in self.layout.owning() {
             // The probe key does not exist, so SET with XX writes nothing.
-            probes.push(0, 0, ["SET", &format!("{{{}}}cairn-import-probe", slot.max(slots_from).tag()), "", "XX"]);
+            let key = format!("{{{}}}cairn-import-probe", slot.max(slots_from).tag());
+            probes.push(0, 0, ["SET", &key, "", "XX"]);
+            CHECK_COMMANDS.into_iter().for_each(|command| checks.push(0, 0, [command, &key]));
         }
         let (address, mut has_all_keys) = (self.endpoint.address.clone(), true);
         let info = self.info()?;
@@ -106,6 +110,13 @@ impl<'a> Target<'a> {
             Some(why) => Err(format!("{address} takes no writes{}: {why}", master.as_deref().unwrap_or_default())),
             None => Ok(()),
         })?;
+        self.run(&checks, &mut |_, reply| match reply.as_error().map(String::from_utf8_lossy) {
+            Some(why) if why.starts_with("NOPERM") && why.contains("' command") => Err(format!(
+                "{address} does not let the user check a copy: {why}. Give the user +{}",
+                CHECK_COMMANDS.join(" +")
+            )),
+            _ => Ok(()),
+        })?;
         Ok(has_all_keys)
     }
 
@@ -115,10 +126,11 @@ impl<'a> Target<'a> {
         for (master, _) in self.layout.owning() {
             let link = self.link(master)?;
             link.select(database).map_err(|why| {
-                format!(
-                    "the source has keys in database {database}, but {why}. A cluster needs cluster-databases {}, or a proxy-port",
-                    database + 1
-                )
+                let advice = match why.contains("NOPERM") {
+                    true => "Give the user +select".to_owned(),
+                    false => format!("A cluster needs cluster-databases {}, or a proxy-port", database + 1),
+                };
+                format!("the source has keys in database {database}, but {why}. {advice}")
             })?;
             let size = link.ask(&[b"DBSIZE"])?.as_integer().and_then(|size| u64::try_from(size).ok());
             count += size.ok_or_else(|| format!("{}: the reply to DBSIZE is no number", link.address()))?;

@@ -78,7 +78,6 @@ impl<'a> Writer<'a> {
                     Outcome::NotReplaced => not_replaced.push(command.database, 0, [b"DEL", key]),
                     Outcome::TooShort if may_have_expired(None, expiring_hash.as_deref(), environment.now_ms()) => (),
                     Outcome::TooShort => return Err(lost_chunks(&address, &shown())),
-                    Outcome::LengthDenied => return Err(unknown_length(&address, &shown())),
                     Outcome::Refused(line) => {
                         return Err(format!(
                             "{address} refuses the key {}: {}",
@@ -130,8 +129,6 @@ enum Outcome<'a> {
     NotReplaced,
     /// A large value has only the elements of its last chunk.
     TooShort,
-    /// The user may not ask for the length of a large value.
-    LengthDenied,
     /// Any other error, with its line.
     Refused(&'a [u8]),
     /// There is nothing to count.
@@ -144,7 +141,6 @@ impl<'a> Outcome<'a> {
         let is_length = CHUNK_COMMANDS.iter().any(|(.., length)| name == *length);
         match (name, reply) {
             (_, Value::Integer(length)) if is_length && length.unsigned_abs() <= chunk_length => Self::TooShort,
-            (_, Value::Error(line)) if is_length && line.starts_with(b"NOPERM") => Self::LengthDenied,
             (_, Value::Error(line)) if line.starts_with(b"BUSYKEY") => Self::Exists,
             (b"SET", Value::Null) | (b"RENAMENX", Value::Integer(0)) => Self::Exists,
             (b"RENAME", Value::Error(line)) if line.ends_with(b"no such key") => Self::NotReplaced,
@@ -170,12 +166,6 @@ fn with_length_checks(batch: &Batch) -> Batch {
         });
     }
     checked
-}
-
-fn unknown_length(address: &str, key: &str) -> String {
-    format!(
-        "{address} does not tell whether it has all chunks of the key {key}: give the user there +llen +scard +zcard +hlen"
-    )
 }
 
 fn lost_chunks(address: &str, key: &str) -> String {
