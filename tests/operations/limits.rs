@@ -2,6 +2,7 @@
 
 mod buffers;
 mod proxy;
+mod pubsub;
 mod scripts;
 mod stated;
 

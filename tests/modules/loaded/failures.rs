@@ -1,6 +1,6 @@
 //! A bug in a module costs one command, and all replicas agree on that.
 
-use super::{Built, refuses, run_all, tally};
+use super::{Built, ENABLED, refuses, run_all, tally};
 use crate::harness::server::answers;
 use crate::harness::trio::Trio;
 use crate::harness::{Server, Value, wait_for};
@@ -86,4 +86,19 @@ fn declarations_and_modules_are_limited() {
     assert_eq!(server.process().output().matches("chatter").count(), 100);
     (1..64).for_each(|number| run_all(client, &[&format!("{load} copy{number}")]));
     refuses(client, &format!("{load} another"), "64 modules");
+}
+
+#[test]
+#[ignore = "long: `cargo xtask verify` runs it"]
+fn modules_and_functions_share_a_limit() {
+    let module = Built::of("bugs");
+    let mut server = Server::start(&ENABLED);
+    server.cap_memory(CAP_BYTES);
+    let (client, load) = (&mut server.client(), format!("MODULE LOAD {}", module.path));
+    let comment = "x".repeat((64 << 20) - 1000);
+    let library = format!("#!lua name=large\nredis.register_function('f', function() end) --{comment}");
+    assert_eq!(client.call(&[b"FUNCTION", b"LOAD", library.as_bytes()]).text(), "large");
+    refuses(client, &load, "64mb together");
+    refuses(client, "BUGS.RUN key none", "unknown command");
+    run_all(client, &["FUNCTION DELETE large", &load, "BUGS.RUN key none"]);
 }
