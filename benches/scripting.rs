@@ -1,6 +1,7 @@
 //! Measures the overhead of the script VM, without the commands: `cargo bench -p scripting`.
 //!
-//! Targets: under 3 µs in total for a short script, and under 0.4 µs for each `redis.call`.
+//! Targets: under 3 µs in total for a short script, and under 0.4 µs for each `redis.call`. An endless loop
+//! should use up its steps within ten times the time of an empty one.
 #![expect(clippy::disallowed_methods, clippy::print_stdout, reason = "a measurement looks at the clock and prints")]
 
 use resp::{Arguments, Protocol, Reply};
@@ -53,6 +54,51 @@ const SCRIPTS: [(&str, u32, &str); 11] = [
     ("10,000 x string work", 10_000, "for i = 1, 10000 do local s = string.format('%s:%d', KEYS[1], i) end"),
 ];
 
+/// What the endless loops work on.
+const PRELUDE: &str = "local text, list, map = string.rep('some text ', 1e4), {}, {} \
+    for i = 1, 1000 do list[i], map['key' .. i] = i, 'value' .. i end \
+    local json, packed = cjson.encode(map), cmsgpack.pack(map) \
+    local function recurse() return 1 + recurse() end \
+    local function protect() pcall(protect) protect() end";
+
+/// The bodies of endless loops.
+const LOOPS: [&str; 34] = [
+    "redis.call('incr', KEYS[1])",
+    "redis.call('set', KEYS[1], text)",
+    "redis.call('del', unpack(list))",
+    "redis.call('lrange', KEYS[1], 0, -1)",
+    "redis.log(redis.LOG_DEBUG, 'a line')",
+    "redis.sha1hex('a')",
+    "redis.sha1hex(text)",
+    "pcall(error)",
+    "pcall(error, 'a text')",
+    "pcall(error, text)",
+    "pcall(redis.setresp)",
+    "pcall(cjson.decode, '{')",
+    "xpcall(error, type)",
+    "coroutine.resume(coroutine.create(error))",
+    "pcall(recurse)",
+    "pcall(protect)",
+    "cjson.encode({})",
+    "cjson.encode(map)",
+    "cjson.encode(list)",
+    "cjson.decode(json)",
+    "cmsgpack.pack(map)",
+    "cmsgpack.unpack(packed)",
+    "struct.pack('s', text)",
+    "bit.band(5, 3)",
+    "math.random()",
+    "loadstring('return 1')",
+    "text:sub(2)",
+    "text:upper()",
+    "text:find('absent', 1, true)",
+    "text:gsub('x', 'y')",
+    "string.format('%s.', text)",
+    "local longer = text .. '.'",
+    "table.concat(list)",
+    "unpack(list)",
+];
+
 fn main() {
     let mut engine = Engine::new(64 << 20);
     for (name, units, body) in SCRIPTS {
@@ -62,6 +108,36 @@ fn main() {
     let library = engine.load_library(code).expect("the library is correct");
     let libraries = Libraries::default().with(library, false).expect("it is the first one");
     time(&mut engine, "function", 1, Code::Function { libraries: &libraries, name: b"f" });
+    let empty = step_seconds("");
+    for body in LOOPS {
+        let seconds = step_seconds(body);
+        println!("{body:45} {:7.1} ns a step {:6.2} x an empty loop", seconds * 1e9, seconds / empty);
+    }
+}
+
+/// How long a step of an endless loop takes, which decides how long the loop holds its shard.
+fn step_seconds(body: &str) -> f64 {
+    const STEPS: u64 = 12_000_000;
+    let script = format!("{PRELUDE} while true do {body} end");
+    let code = Code::Script { hash: body, body: script.as_bytes() };
+    let run = Run { steps_max: STEPS, ..run_of(code, Dialect::V2) };
+    // Memory and steps have the same ratio as in a server, because the limit of allocations ends some of the loops.
+    let (mut engine, start) = (Engine::new(4 << 20), Instant::now());
+    engine.run(&run, &mut Nothing, &mut Reply::new(Protocol::Resp2)).expect_err("the loop is endless");
+    start.elapsed().as_secs_f64() / STEPS as f64
+}
+
+fn run_of(code: Code<'_>, dialect: Dialect) -> Run<'_> {
+    Run {
+        code,
+        keys: &[b"lock:1"],
+        arguments: &[b"token"],
+        now_ms: 0,
+        dialect,
+        seed: 0,
+        steps_max: u64::MAX,
+        watch: None,
+    }
 }
 
 fn time(engine: &mut Engine, name: &str, units: u32, code: Code<'_>) {
@@ -75,8 +151,7 @@ fn time(engine: &mut Engine, name: &str, units: u32, code: Code<'_>) {
 }
 
 fn best_seconds(engine: &mut Engine, dialect: Dialect, units: u32, code: Code<'_>) -> f64 {
-    let (keys, arguments): (&[&[u8]], &[&[u8]]) = (&[b"lock:1"], &[b"token"]);
-    let run = Run { code, keys, arguments, now_ms: 0, dialect, seed: 0, steps_max: u64::MAX, watch: None };
+    let run = run_of(code, dialect);
     let mut reply = Reply::new(Protocol::Resp2);
     let rounds = 200_000 / units.max(20);
     let mut best = f64::MAX;

@@ -1,5 +1,6 @@
 //! Handles a script's calls to its [`Host`]: `redis.call`, `redis.acl_check_cmd` and `redis.log`.
 
+use crate::cost::Work;
 use crate::natives::halted;
 use crate::number::NumberText;
 use crate::reply_reader::{ReplyReader, Shape};
@@ -71,9 +72,12 @@ impl Calls<'_> {
             return Err(halted(self.state.meter.halt(Halt::Killed)));
         }
         let request = self.state.request.take();
+        self.state.charge([Work::HostCall, Work::Values(arguments.len())])?;
         if let Request::Log(level) = request {
             if let Some(Value::String(message)) = arguments.front() {
-                self.host.log(level, &message.as_bytes());
+                let message = message.as_bytes();
+                self.state.charge([Work::LogLine, Work::CopiedBytes(message.len())])?;
+                self.host.log(level, &message);
             }
             return Ok((Value::Nil, Value::Nil));
         }
@@ -82,6 +86,7 @@ impl Calls<'_> {
             Ok(command) => command,
             Err(text) => return shaped((Value::String(lua.create_string(text)?), Shape::Error)),
         };
+        self.state.charge([Work::CopiedBytes(command.raw().len())])?;
         if request == Request::AclCheck {
             return match self.host.may_run(command) {
                 Some(allowed) => Ok((Value::Boolean(allowed), Value::Nil)),
@@ -103,6 +108,7 @@ impl Calls<'_> {
         lua.set_memory_limit(0)?;
         let value = reader.reply();
         lua.set_memory_limit(self.state.meter.memory_bytes_max())?;
+        self.state.charge([Work::Values(reader.value_count()), Work::CopiedBytes(reply.len())])?;
         shaped(value?)
     }
 }

@@ -25,6 +25,7 @@ use std::rc::Rc;
 
 use mlua::{Function, Lua, Result, Table, Value};
 
+use crate::cost::Work;
 use crate::mixed_tables::MixedTables;
 use crate::pack::arguments::define;
 use options::Options;
@@ -51,13 +52,19 @@ fn library(lua: &Lua, options: &Rc<Cell<Options>>, next: &Function) -> Result<Ta
     let (of_encode, next_of_encode) = (Rc::clone(options), next.clone());
     define(lua, &library, "encode", move |arguments| {
         let value = arguments.only()?;
-        let text = encode::encode(value, of_encode.get(), &next_of_encode, MixedTables::of(arguments.lua))?;
+        let (text, value_count) =
+            encode::encode(value, of_encode.get(), &next_of_encode, MixedTables::of(arguments.lua))?;
+        arguments.charge([Work::EncodedValues(value_count), Work::JsonBytes(text.len())])?;
         arguments.lua.create_string(text)
     })?;
     let of_decode = Rc::clone(options);
     define(lua, &library, "decode", move |arguments| {
         arguments.only()?;
-        decode::decode(arguments.lua, &arguments.string(1)?.as_bytes(), of_decode.get())
+        let text = arguments.string(1)?.as_bytes();
+        arguments.charge([Work::JsonBytes(text.len())])?;
+        let (value, value_count) = decode::decode(arguments.lua, &text, of_decode.get())?;
+        arguments.charge([Work::EncodedValues(value_count)])?;
+        Ok(value)
     })?;
     let next = next.clone();
     define(lua, &library, "new", move |arguments| {

@@ -18,6 +18,7 @@ mod calls;
 mod collector;
 mod compile;
 mod coroutine;
+mod cost;
 mod engine;
 mod errors;
 mod header;

@@ -19,6 +19,7 @@ mod tests;
 
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 
+use crate::cost::Work;
 use crate::mixed_tables::MixedTables;
 use crate::pack::arguments::{Arguments, define};
 
@@ -40,10 +41,11 @@ fn pack(arguments: &Arguments<'_>) -> Result<LuaString> {
     if arguments.count() == 0 {
         return Err(arguments.invalid(0, "MessagePack pack needs input."));
     }
-    let (mut packed, mixed) = (Vec::new(), MixedTables::of(arguments.lua));
+    let (mut packed, mut value_count, mixed) = (Vec::new(), 0, MixedTables::of(arguments.lua));
     for position in 1..=arguments.count() {
-        encode::write_value(&mut packed, arguments.get(position).unwrap_or(&Value::Nil), 0, &mixed)?;
+        value_count += encode::write_value(&mut packed, arguments.get(position).unwrap_or(&Value::Nil), 0, &mixed)?;
     }
+    arguments.charge([Work::EncodedValues(value_count), Work::CopiedBytes(packed.len())])?;
     arguments.lua.create_string(packed)
 }
 
@@ -69,6 +71,7 @@ fn unpack(arguments: &Arguments<'_>, limit: i64, offset: i64) -> Result<MultiVal
         let value = decoder.read_value(values.len())?;
         values.push(value);
     }
+    arguments.charge([Work::EncodedValues(decoder.value_count()), Work::CopiedBytes(rest.len() - decoder.left())])?;
     let mut results = MultiValue::from_vec(values);
     if !all {
         let next = if decoder.is_at_end() { -1 } else { (data.len() - decoder.left()) as i64 };

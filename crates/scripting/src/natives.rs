@@ -2,6 +2,7 @@
 //! script's state through [`RunState`].
 
 use crate::compile::compile;
+use crate::cost::Work;
 use crate::errors::{describe, is_out_of_memory, reword};
 use crate::random::{Random, address};
 use crate::run::{Dialect, Halt, LogLevel};
@@ -59,7 +60,14 @@ pub(crate) fn install(lua: &Lua, state: &Rc<RunState>) -> Result<Table> {
         Ok(())
     })?;
     natives.add("error_line", |lua, _, text: LuaString| lua.create_string(error_line(&text.as_bytes())))?;
-    natives.add("sha1hex", |_, _, text: LuaString| Ok(sha1hex(&text.as_bytes())))?;
+    natives.add("sha1hex", |_, run, text: LuaString| {
+        let text = text.as_bytes();
+        run.charge([Work::LibraryCall, Work::Values(20), Work::CopiedBytes(text.len())])?;
+        Ok(sha1hex(&text))
+    })?;
+    if state.dialect != Dialect::V1 {
+        natives.add("charge_error", |_, run, ()| run.charge([Work::Error]))?;
+    }
     Ok(natives.table)
 }
 
@@ -103,6 +111,10 @@ fn explain(lua: &Lua, state: &RunState, (error, own): (Value, Option<LuaString>)
     if state.meter.is_halted() {
         return Err(halted(state.meter.halt(Halt::Killed)));
     }
+    if matches!(error, Value::Error(_)) || text.ends_with(b"stack overflow") {
+        state.charge([Work::StackWalk])?;
+    }
+    state.charge([Work::CopiedBytes(text.len())])?;
     lua.create_string(text)
 }
 
@@ -114,6 +126,7 @@ fn compile_text(
 ) -> Result<MultiValue> {
     let source = source.as_bytes();
     state.meter.charge(source.len() as u64 / BYTES_PER_STEP).map_err(halted)?;
+    state.charge([Work::Compilation(source.len())])?;
     let name = name.to_string_lossy().replace('\0', " ");
     match compile(lua, state.dialect, Origin::Loaded, &source, &name, &globals) {
         Ok(function) if state.dialect == Dialect::V1 => (function, Value::Nil).into_lua_multi(lua),

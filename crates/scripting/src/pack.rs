@@ -18,6 +18,7 @@ pub(crate) mod tests;
 
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 
+use crate::cost::Work;
 use arguments::{Arguments, STACK_MAX, check_length, define, double_bits, single_bits, truncate};
 
 /// The maximum size of a packed integer, in bytes.
@@ -178,6 +179,7 @@ fn pack(arguments: &Arguments<'_>) -> Result<LuaString> {
         }
         position += 1;
     }
+    arguments.charge([Work::CopiedBytes(packed.len())])?;
     arguments.lua.create_string(packed)
 }
 
@@ -240,6 +242,8 @@ fn unpack(arguments: &Arguments<'_>) -> Result<MultiValue> {
         };
         values.push(value);
     }
+    let string_bytes = values.iter().filter_map(Value::as_string).map(|text| text.as_bytes().len()).sum();
+    arguments.charge([Work::Values(values.len()), Work::CopiedBytes(string_bytes)])?;
     values.push(Value::Number((position + 1) as f64));
     Ok(MultiValue::from_vec(values))
 }

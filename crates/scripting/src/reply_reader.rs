@@ -21,6 +21,7 @@ use mlua::{IntoLua, Lua, Result, Value};
 pub(crate) struct ReplyReader<'a> {
     lua: &'a Lua,
     bytes: &'a [u8],
+    value_count: usize,
 }
 
 /// Says whether a reply must be wrapped in a table with one field. The Luau code in `bridge/` builds that table,
@@ -48,7 +49,12 @@ impl IntoLua for Element {
 
 impl<'a> ReplyReader<'a> {
     pub(crate) const fn new(lua: &'a Lua, bytes: &'a [u8]) -> Self {
-        Self { lua, bytes }
+        Self { lua, bytes, value_count: 0 }
+    }
+
+    /// How many values were read so far, nested ones included.
+    pub(crate) const fn value_count(&self) -> usize {
+        self.value_count
     }
 
     /// Reads the reply of a command.
@@ -63,6 +69,7 @@ impl<'a> ReplyReader<'a> {
 
     fn value(&mut self) -> Result<Value> {
         let Some((&kind, _)) = self.bytes.split_first() else { return Ok(Value::Nil) };
+        self.value_count += 1;
         match kind {
             b'+' => {
                 let text = self.text(|line| line.to_vec())?;

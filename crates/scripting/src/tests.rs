@@ -1,5 +1,6 @@
 //! Scripts, and the results that they must have.
 
+mod cost;
 mod dialects;
 mod functions;
 mod host;

@@ -272,6 +272,9 @@ end
 
 -- The error as the script may see it. Raises again if the script was halted.
 local function explained(value)
+	if natives.charge_error then
+		natives.charge_error()
+	end
 	local kind = type(value)
 	return if kind == "string" or kind == "userdata" then natives.explain(value, natives.own_error) else value
 end

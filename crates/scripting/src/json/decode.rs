@@ -16,6 +16,7 @@ struct Decoder<'a> {
     tokens: Tokens<'a>,
     depth_max: usize,
     open: Vec<OpenTable>,
+    value_count: usize,
 }
 
 /// A table that is not complete yet.
@@ -30,16 +31,17 @@ enum Destination {
     Under(Value),
 }
 
-pub(super) fn decode(lua: &Lua, text: &[u8], options: Options) -> Result<Value> {
+/// Returns the value, and how many values the text has.
+pub(super) fn decode(lua: &Lua, text: &[u8], options: Options) -> Result<(Value, usize)> {
     if text.len() >= 2 && text[..2].contains(&0) {
         return Err(Error::runtime("JSON parser does not support UTF-16 or UTF-32"));
     }
     let depth_max = DEPTH_MAX.min(options.decode_depth_max as usize);
     let tokens = Tokens::new(lua, text, options.decode_invalid_numbers);
-    let mut decoder = Decoder { lua, tokens, depth_max, open: Vec::new() };
+    let mut decoder = Decoder { lua, tokens, depth_max, open: Vec::new(), value_count: 0 };
     let value = decoder.read_value()?;
     match decoder.tokens.next()? {
-        Token::End => Ok(value),
+        Token::End => Ok((value, decoder.value_count)),
         other => Err(decoder.tokens.unexpected("the end", &other)),
     }
 }
@@ -48,6 +50,7 @@ impl Decoder<'_> {
     fn read_value(&mut self) -> Result<Value> {
         let mut token = self.tokens.next()?;
         loop {
+            self.value_count += 1;
             let value = match token {
                 Token::Scalar(value) | Token::String(value) => value,
                 Token::ArrayStart => {

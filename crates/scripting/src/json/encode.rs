@@ -22,6 +22,7 @@ struct Encoder<'a> {
     mixed: MixedTables,
     text: Vec<u8>,
     open: Vec<OpenTable>,
+    value_count: usize,
 }
 
 /// A table that is not completely written yet.
@@ -36,19 +37,21 @@ enum LastWritten {
     Entry(Value),
 }
 
-pub(super) fn encode(value: &Value, options: Options, next: &Function, mixed: MixedTables) -> Result<Vec<u8>> {
-    let mut encoder = Encoder { options, next, mixed, text: Vec::new(), open: Vec::new() };
+/// Returns the text, and how many values it has.
+pub(super) fn encode(value: &Value, options: Options, next: &Function, mixed: MixedTables) -> Result<(Vec<u8>, usize)> {
+    let mut encoder = Encoder { options, next, mixed, text: Vec::new(), open: Vec::new(), value_count: 0 };
     encoder.write_value(value)?;
     while let Some(open) = encoder.open.pop() {
         encoder.write_next(open)?;
         check_length(encoder.text.len())?;
     }
-    Ok(encoder.text)
+    Ok((encoder.text, encoder.value_count))
 }
 
 impl Encoder<'_> {
     /// Writes a value. For a table it writes only the opening bracket; `write_next` writes the rest.
     fn write_value(&mut self, value: &Value) -> Result<()> {
+        self.value_count += 1;
         match value {
             Value::Nil => self.text.extend_from_slice(b"null"),
             Value::Boolean(true) => self.text.extend_from_slice(b"true"),

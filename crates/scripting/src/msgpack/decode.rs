@@ -10,6 +10,7 @@ use crate::pack::arguments::STACK_MAX;
 pub(super) struct Decoder<'a> {
     lua: &'a Lua,
     rest: &'a [u8],
+    value_count: usize,
 }
 
 /// What a MessagePack format byte begins: a complete value, or an array or a map of this length.
@@ -54,7 +55,12 @@ impl OpenTable {
 
 impl<'a> Decoder<'a> {
     pub(super) fn new(lua: &'a Lua, rest: &'a [u8]) -> Self {
-        Self { lua, rest }
+        Self { lua, rest, value_count: 0 }
+    }
+
+    /// How many values were read so far, nested ones included.
+    pub(super) fn value_count(&self) -> usize {
+        self.value_count
     }
 
     pub(super) fn is_at_end(&self) -> bool {
@@ -77,6 +83,7 @@ impl<'a> Decoder<'a> {
                 let advice = "too many return values at once; use unpack_one or unpack_limit instead.";
                 return Err(Error::RuntimeError(format!("stack overflow ({advice})")));
             }
+            self.value_count += 1;
             let (destination, left) = match self.read_start()? {
                 Start::Value(value) => {
                     if let Some(value) = complete(&mut open, value)? {

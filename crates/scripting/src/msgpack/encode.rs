@@ -8,17 +8,19 @@ use crate::pack::arguments::{check_length, double_bits, single_bits, truncate};
 /// A table that is nested this deep becomes nil. That also stops tables that contain themselves.
 const NESTING_MAX: usize = 16;
 
-pub(super) fn write_value(packed: &mut Vec<u8>, value: &Value, nesting: usize, mixed: &MixedTables) -> Result<()> {
+/// Returns how many values it has written, nested ones included.
+pub(super) fn write_value(packed: &mut Vec<u8>, value: &Value, nesting: usize, mixed: &MixedTables) -> Result<usize> {
     check_length(packed.len())?;
+    let mut nested_count = 0;
     match value {
         Value::Boolean(value) => packed.push(if *value { 0xc3 } else { 0xc2 }),
         Value::Integer(number) => write_number(packed, *number as f64),
         Value::Number(number) => write_number(packed, *number),
         Value::String(text) => write_string(packed, &text.as_bytes())?,
-        Value::Table(table) if nesting < NESTING_MAX => write_table(packed, table, nesting, mixed)?,
+        Value::Table(table) if nesting < NESTING_MAX => nested_count = write_table(packed, table, nesting, mixed)?,
         _ => packed.push(0xc0),
     }
-    Ok(())
+    Ok(1 + nested_count)
 }
 
 fn write_number(packed: &mut Vec<u8>, number: f64) {
@@ -66,21 +68,24 @@ fn write_string(packed: &mut Vec<u8>, text: &[u8]) -> Result<()> {
     Ok(())
 }
 
-fn write_table(packed: &mut Vec<u8>, table: &Table, nesting: usize, mixed: &MixedTables) -> Result<()> {
+fn write_table(packed: &mut Vec<u8>, table: &Table, nesting: usize, mixed: &MixedTables) -> Result<usize> {
     let (count, is_array) = measure(table)?;
+    let mut value_count = 0;
     if is_array {
         write_count(packed, 0x90, 0xdc, count);
         for index in 1..=count {
-            write_value(packed, &table.raw_get(index)?, nesting + 1, mixed)?;
+            value_count += write_value(packed, &table.raw_get(index)?, nesting + 1, mixed)?;
         }
-        return Ok(());
+        return Ok(value_count);
     }
     mixed.check_order(table)?;
     write_count(packed, 0x80, 0xde, count);
     table.for_each(|key: Value, value: Value| {
-        write_value(packed, &key, nesting + 1, mixed)?;
-        write_value(packed, &value, nesting + 1, mixed)
-    })
+        value_count += write_value(packed, &key, nesting + 1, mixed)?;
+        value_count += write_value(packed, &value, nesting + 1, mixed)?;
+        Ok(())
+    })?;
+    Ok(value_count)
 }
 
 /// Counts the entries of a table. Also returns whether the table is an array, which means that its keys are exactly the

@@ -5,8 +5,12 @@
 //! string for a number: `struct.pack("s", 7)` and `bit.bnot("7")` are valid.
 
 use std::fmt::Display;
+use std::rc::Rc;
 
 use mlua::{Error, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Value};
+
+use crate::cost::Work;
+use crate::state::RunState;
 
 /// How many values a C function of Lua may have on its stack, arguments and results together. Scripts can see this limit:
 /// `struct.unpack` and `cmsgpack.unpack` refuse to return more.
@@ -24,6 +28,8 @@ pub(crate) struct Arguments<'lua> {
     pub(crate) lua: &'lua Lua,
     function: &'static str,
     values: MultiValue,
+    /// `None` in a VM that is no sandbox, and has no budget.
+    state: Option<&'lua RunState>,
 }
 
 /// Adds a function to a library.
@@ -32,11 +38,21 @@ where
     R: IntoLuaMulti,
     F: Fn(&Arguments<'_>) -> Result<R> + 'static,
 {
-    let call = lua.create_function(move |lua, values| run(&Arguments { lua, function, values }))?;
+    let state = lua.app_data_ref::<Rc<RunState>>().as_deref().cloned();
+    let call = lua.create_function(move |lua, values| {
+        let arguments = Arguments { lua, function, values, state: state.as_deref() };
+        arguments.charge([Work::LibraryCall, Work::Values(arguments.count())])?;
+        run(&arguments)
+    })?;
     library.raw_set(function, call)
 }
 
 impl Arguments<'_> {
+    /// Charges the calling script. Fails if the script must halt.
+    pub(crate) fn charge<const N: usize>(&self, work: [Work; N]) -> Result<()> {
+        self.state.map_or(Ok(()), |state| state.charge(work))
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.values.len()
     }

@@ -6,11 +6,20 @@ local strings, text_of, charge = language.globals.string, language.text_of, lang
 local text_argument, int_argument = shared.text_argument, shared.int_argument
 local position_argument, to_long, wrong_type = shared.position_argument, shared.to_long, shared.wrong_type
 
-for _, name in { "len", "lower", "reverse", "upper" } do
+function strings.len(...)
+	local text = ...
+	return #(if type(text) == "string" then text else text_argument(1, "len", ...))
+end
+
+for _, name in { "lower", "reverse", "upper" } do
 	local raw = string[name]
 	strings[name] = function(...)
 		local text = ...
-		return raw(if type(text) == "string" then text else text_argument(1, name, ...))
+		text = raw(if type(text) == "string" then text else text_argument(1, name, ...))
+		if #text > 1000 then
+			charge(#text)
+		end
+		return text
 	end
 end
 
@@ -18,7 +27,11 @@ function strings.sub(...)
 	local text, first, last = ...
 	if type(text) == "string" and type(first) == "number" and first * first < 1e18 then
 		if last == nil or type(last) == "number" and last * last < 1e18 then
-			return string.sub(text, first, last)
+			text = string.sub(text, first, last)
+			if #text > 2000 then
+				charge(#text / 2)
+			end
+			return text
 		end
 	end
 	text = text_argument(1, "sub", ...)
@@ -82,6 +95,14 @@ local convert_replacement = cached("replacements", function(replacement)
 	end))
 end)
 
+-- Passes on the results of a plain search, which takes one step, and charges for the bytes that it has read.
+local function after_search(text, start, ...)
+	local first = ...
+	start = start or 1
+	charge(((first or #text) - (if start < 0 then math.max(#text + start, 0) else start)) / 16)
+	return ...
+end
+
 function strings.find(...)
 	local text, pattern, start, is_plain = ...
 	if type(text) ~= "string" or type(pattern) ~= "string" then
@@ -90,15 +111,15 @@ function strings.find(...)
 	if start ~= nil and not (type(start) == "number" and start <= #text and start > -1e9) then
 		start = math.min(position_argument(3, "find", nil, ...), #text + 1)
 	end
-	if #text > 16000 then
-		charge(#text / 16)
-	end
 	if not is_plain then
 		local converted = shared.patterns[pattern] or convert_pattern(pattern)
 		-- Without special characters before the zero byte, Lua searches for the whole text.
-		if converted == pattern or string.find(before_zero(pattern), "[%^$*+?.(%[%%-]") then
+		if converted == pattern and #text <= 16000 or string.find(before_zero(pattern), "[%^$*+?.(%[%%-]") then
 			return string.find(text, converted, start)
 		end
+	end
+	if #text > 16000 then
+		return after_search(text, start, string.find(text, pattern, start, true))
 	end
 	return string.find(text, pattern, start, true)
 end

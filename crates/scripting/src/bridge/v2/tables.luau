@@ -5,7 +5,7 @@
 -- So a list that gets a hole from a constructor or from `t[i] = nil` is noted here with the sizes that Lua would give
 -- it, and searched in Lua's way.
 
-local _, language, shared = ...
+local natives, language, shared = ...
 local globals, tables, text_of, charge = language.globals, language.globals.table, language.text_of, language.charge
 local text_argument, int_argument, wrong_type = shared.text_argument, shared.int_argument, shared.wrong_type
 
@@ -138,7 +138,7 @@ function tables.insert(...)
 		error("wrong number of arguments to 'insert'", 2)
 	end
 	if place <= count and count > 0 then
-		charge(count)
+		charge(count - math.max(place, 1))
 		-- The list is resized when it gets its new last element, before the others move.
 		rawset(list, count + 1, rawget(list, count))
 		length(list)
@@ -237,6 +237,8 @@ function globals.unpack(...)
 	last = if last == nil then count else int_argument(3, "unpack", nil, ...)
 	if last - first > 7996 then
 		error("too many results to unpack", 2)
+	elseif last - first > 100 then
+		natives.charge(last - first)
 	end
 	return unpack(list, first, last)
 end

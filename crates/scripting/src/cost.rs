@@ -1,0 +1,65 @@
+//! Charges steps for work that takes much longer than a step of the VM.
+//!
+//! A script that writes cannot be killed, so only its budget of steps ends an endless loop. With these costs, the budget
+//! lasts about as long whatever the loop does. `benches/scripting.rs` measures the time of a step for each kind of work.
+//!
+//! The costs are part of dialect V2, and change only with a new dialect. Dialect V1 has none of them.
+
+use mlua::Result;
+
+use crate::natives::halted;
+use crate::run::Dialect;
+use crate::state::RunState;
+
+/// Work that a script has done, or is about to do.
+#[derive(Clone, Copy)]
+pub(crate) enum Work {
+    /// A command, an ACL check or a log line.
+    HostCall,
+    /// Writing a line to the server's log.
+    LogLine,
+    /// An error that the script catches.
+    Error,
+    /// The further work for an error that needs the whole call stack: a stack overflow, or an error of a Rust function.
+    StackWalk,
+    /// A call of `bit`, `cjson`, `cmsgpack`, `struct` or `redis.sha1hex`.
+    LibraryCall,
+    /// Compiling a source of this many bytes.
+    Compilation(usize),
+    /// Converting this many arguments or elements of a reply.
+    Values(usize),
+    /// Copying or hashing this many bytes.
+    CopiedBytes(usize),
+    /// Encoding or decoding this many values of JSON or MessagePack.
+    EncodedValues(usize),
+    /// Escaping or parsing this many bytes of JSON.
+    JsonBytes(usize),
+}
+
+impl Work {
+    const fn steps(self) -> u64 {
+        match self {
+            Self::HostCall => 64,
+            Self::LogLine | Self::Error => 512,
+            Self::LibraryCall => 8,
+            Self::StackWalk => 2048,
+            Self::Compilation(length) => 2048 + 2 * length as u64,
+            Self::Values(count) => 4 * count as u64,
+            // Only whole KiB count, so the wording of an error has no effect on the steps.
+            Self::CopiedBytes(length) => 64 * (length as u64 / 1024),
+            Self::EncodedValues(count) => 16 * count as u64,
+            Self::JsonBytes(length) => length as u64 / 4,
+        }
+    }
+}
+
+impl RunState {
+    /// Charges the running script. Fails if the script must halt.
+    #[inline]
+    pub(crate) fn charge<const N: usize>(&self, work: [Work; N]) -> Result<()> {
+        match self.dialect {
+            Dialect::V1 => Ok(()),
+            Dialect::V2 => self.meter.charge(work.into_iter().map(Work::steps).sum()).map_err(halted),
+        }
+    }
+}
