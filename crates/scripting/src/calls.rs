@@ -1,7 +1,7 @@
 //! Handles a script's calls to its [`Host`]: `redis.call`, `redis.acl_check_cmd` and `redis.log`.
 
 use crate::cost::Work;
-use crate::natives::halted;
+use crate::errors::halted;
 use crate::number::NumberText;
 use crate::reply_reader::{ReplyReader, Shape};
 use crate::run::{Halt, Host};

@@ -1,15 +1,9 @@
-//! Charges steps for work that takes much longer than a step of the VM.
+//! The steps that a script pays for work that takes much longer than a step of the VM.
 //!
 //! A script that writes cannot be killed, so only its budget of steps ends an endless loop. With these costs, the budget
 //! lasts about as long whatever the loop does. `benches/scripting.rs` measures the time of a step for each kind of work.
 //!
 //! The costs are part of dialect V2, and change only with a new dialect. Dialect V1 has none of them.
-
-use mlua::Result;
-
-use crate::natives::halted;
-use crate::run::Dialect;
-use crate::state::RunState;
 
 /// Work that a script has done, or is about to do.
 #[derive(Clone, Copy)]
@@ -37,7 +31,7 @@ pub(crate) enum Work {
 }
 
 impl Work {
-    const fn steps(self) -> u64 {
+    pub(crate) const fn steps(self) -> u64 {
         match self {
             Self::HostCall => 64,
             Self::LogLine | Self::Error => 512,
@@ -49,17 +43,6 @@ impl Work {
             Self::CopiedBytes(length) => 64 * (length as u64 / 1024),
             Self::EncodedValues(count) => 16 * count as u64,
             Self::JsonBytes(length) => length as u64 / 4,
-        }
-    }
-}
-
-impl RunState {
-    /// Charges the running script. Fails if the script must halt.
-    #[inline]
-    pub(crate) fn charge<const N: usize>(&self, work: [Work; N]) -> Result<()> {
-        match self.dialect {
-            Dialect::V1 => Ok(()),
-            Dialect::V2 => self.meter.charge(work.into_iter().map(Work::steps).sum()).map_err(halted),
         }
     }
 }

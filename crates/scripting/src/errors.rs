@@ -6,6 +6,8 @@
 
 use mlua::Error;
 
+use crate::run::Halt;
+
 /// Pairs of message prefixes in Luau and in Lua 5.1. The rest of each message is the same in both.
 const BEGINNINGS: [(&str, &str); 4] = [
     ("attempt to modify a readonly table", "Attempt to modify a readonly table"),
@@ -107,6 +109,11 @@ fn caller(traceback: &str) -> Option<&str> {
     let mut frames = traceback.lines().skip(1).map(str::trim_start);
     let frame = frames.find(|frame| !frame.starts_with("[C]") && !frame.starts_with("engine:"))?;
     frame.split_once(" in ").map(|(position, _)| position)
+}
+
+/// Builds the error that ends a halted script. The script's meter also stores the reason.
+pub(crate) fn halted(halt: Halt) -> Error {
+    Error::external(halt)
 }
 
 /// Whether the VM could not allocate memory.

@@ -3,12 +3,12 @@
 
 use crate::compile::compile;
 use crate::cost::Work;
-use crate::errors::{describe, is_out_of_memory, reword};
+use crate::errors::{describe, halted, is_out_of_memory, reword};
 use crate::random::{Random, address};
 use crate::run::{Dialect, Halt, LogLevel};
 use crate::state::{Request, RunState};
 use crate::translate::Origin;
-use mlua::{Error, FromLuaMulti, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Value};
+use mlua::{FromLuaMulti, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Value};
 use resp::Protocol;
 use sha1::{Digest, Sha1};
 use std::rc::Rc;
@@ -17,11 +17,6 @@ use std::rc::Rc;
 const BYTES_PER_STEP: u64 = 8;
 /// Moving or comparing this many elements costs one step.
 const WORK_PER_STEP: u64 = 8;
-
-/// Builds the error that ends a halted script. The meter in [`RunState`] also stores the reason.
-pub(crate) fn halted(halt: Halt) -> Error {
-    Error::external(halt)
-}
 
 /// Creates the table of Rust functions for the Luau code in `bridge/`.
 pub(crate) fn install(lua: &Lua, state: &Rc<RunState>) -> Result<Table> {

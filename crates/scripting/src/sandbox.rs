@@ -6,6 +6,7 @@
 
 use crate::collector::Collector;
 use crate::compile::{bridge_compiler, set_operators};
+use crate::errors::halted;
 use crate::mixed_tables::MixedTables;
 use crate::run::Dialect;
 use crate::state::RunState;
@@ -117,9 +118,9 @@ impl Sandbox {
     fn count_steps(&self, state: &Rc<RunState>) {
         let (state, collector) = (Rc::clone(state), Rc::clone(&self.collector));
         self.lua.set_interrupt(move |lua| {
-            state.meter.step().map_err(natives::halted)?;
+            state.meter.step().map_err(halted)?;
             let used_bytes = lua.used_memory();
-            if state.meter.record_memory(used_bytes).map_err(natives::halted)? || collector.is_due(used_bytes) {
+            if state.meter.record_memory(used_bytes).map_err(halted)? || collector.is_due(used_bytes) {
                 collector.interrupt(lua)?;
                 state.meter.record_collection(lua.used_memory());
             }

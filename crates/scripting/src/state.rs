@@ -1,5 +1,7 @@
 //! The state of the running script, for the Rust functions that live as long as the VM.
 
+use crate::cost::Work;
+use crate::errors::halted;
 use crate::meter::Meter;
 use crate::random::Random;
 use crate::run::{Dialect, LogLevel, Run};
@@ -70,6 +72,15 @@ impl RunState {
         self.protocol.set(Protocol::Resp2);
         self.now_ms.set(now_ms);
         self.request.set(Request::Command);
+    }
+
+    /// Charges the running script. Fails if the script must halt.
+    #[inline]
+    pub(crate) fn charge<const N: usize>(&self, work: [Work; N]) -> mlua::Result<()> {
+        match self.dialect {
+            Dialect::V1 => Ok(()),
+            Dialect::V2 => self.meter.charge(work.into_iter().map(Work::steps).sum()).map_err(halted),
+        }
     }
 
     /// The time that `os.clock` returns, in seconds. Each VM step counts as 100 ns, so all replicas see the same time.
