@@ -40,7 +40,8 @@ impl Transcript {
     fn check(&self, who: &str, port: u16) {
         assert_eq!(Client::connect(port).run("FLUSHALL").text(), "OK");
         let printed = redis_cli(port, &[], &self.script);
-        let printed: Vec<&str> = printed.lines().map(str::trim_end).filter(|line| !line.is_empty()).collect();
+        let is_reply = |line: &&str| !line.is_empty() && !is_elapsed_time(line);
+        let printed: Vec<&str> = printed.lines().map(str::trim_end).filter(is_reply).collect();
         let differs = printed.iter().zip(&self.expected).position(|(printed, expected)| printed != expected);
         let at = differs.unwrap_or_else(|| printed.len().min(self.expected.len()));
         let around =
@@ -49,6 +50,13 @@ impl Transcript {
         let is_equal = printed == expected;
         assert!(is_equal, "{}: {who} prints\n{}\ninstead of\n{}", self.name, around(&printed), around(&expected));
     }
+}
+
+/// Whether this is a line such as `(0.56s)`, which redis-cli prints after a command that took half a second or more.
+fn is_elapsed_time(line: &str) -> bool {
+    line.strip_prefix('(')
+        .and_then(|line| line.strip_suffix("s)"))
+        .is_some_and(|seconds| seconds.parse::<f64>().is_ok())
 }
 
 #[test]

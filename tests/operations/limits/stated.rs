@@ -30,7 +30,9 @@ pub(super) fn capped(arguments: &[&str], cap_bytes: u64) -> Server {
 
 /// Starts three masters with proxy ports, and caps the memory of each.
 pub(super) fn capped_cluster(cap_bytes: u64) -> Nodes {
-    let mut cluster = Nodes::create_with(3, 0, &["enable-debug-command yes", &format!("proxy-port {FREE_PORT}")]);
+    // On a busy machine, large input can stall a node for a second. A failover would turn large replies into -UNCERTAIN.
+    let directives = ["enable-debug-command yes", "election-timeout-ms 1500 3000", &format!("proxy-port {FREE_PORT}")];
+    let mut cluster = Nodes::create_with(3, 0, &directives);
     cluster.list.iter_mut().for_each(|node| node.cap_memory(cap_bytes));
     cluster
 }
