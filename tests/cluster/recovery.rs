@@ -38,6 +38,20 @@ fn first_shard(nodes: &Nodes, admin: &Admin) -> (String, Vec<usize>) {
     (shards[0]["slots"].as_str().expect("a text").replace(' ', ","), places)
 }
 
+/// Waits until no shard with most of its replicas on these nodes has a leader. `recover` leaves out a shard whose leader
+/// has not noticed the loss yet.
+fn await_leaderless(nodes: &Nodes, admin: &Admin, lost: &[usize]) {
+    let is_lost =
+        |replica: &&serde_json::Value| lost.iter().any(|at| replica["address"] == address(nodes.list[*at].port));
+    let has_stale_leader = |shard: &serde_json::Value| {
+        let replicas = shard["replicas"].as_array().expect("a list");
+        shard["leader"] != "" && 2 * replicas.iter().filter(is_lost).count() > replicas.len()
+    };
+    wait_for("shards without leaders", || {
+        (!admin.json("shards").as_array()?.iter().any(has_stale_leader)).then_some(())
+    });
+}
+
 #[test]
 fn one_survivor_of_three_continues_and_the_others_return_empty() {
     let mut nodes = Nodes::create_with(3, 0, &DIRECTIVES);
@@ -87,7 +101,7 @@ fn a_shard_without_a_copy_comes_from_a_backup() {
     let returned = Admin::of([&nodes.list[lost[0]]]);
     lost.iter().for_each(|at| nodes.list[*at].kill());
     admin.await_status(6, "has lost its majority");
-    wait_for("groups without leaders", || admin.json("shards")[0]["leader"].as_str()?.is_empty().then_some(()));
+    await_leaderless(&nodes, &admin, &lost);
     admin.says("recover --force", 1, "--allow-empty");
     admin.says("recover --force --allow-empty", 0, &format!("--slots {slots}"));
     let kept = count(&nodes, &left, "later");
