@@ -1,7 +1,7 @@
 //! The steps that a script pays for work that takes much longer than a step of the VM.
 //!
-//! A script that writes cannot be killed, so only its budget of steps ends an endless loop. With these costs, the budget
-//! lasts about as long whatever the loop does. `benches/scripting.rs` measures the time of a step for each kind of work.
+//! A script that writes cannot be killed, so only its budget of steps ends an endless loop. These costs keep the time of
+//! a step near that of an empty loop, which `benches/scripting.rs` measures. They do not cover the time inside a command.
 //!
 //! The costs are part of dialect V2, and change only with a new dialect. Dialect V1 has none of them.
 

@@ -54,6 +54,7 @@ impl Sandbox {
         let lua = Lua::new_with(libraries, LuaOptions::new())?;
         // Mark the globals as immutable, so that the bridge code calls Luau's own functions without looking them up.
         lua.globals().set_safeenv(true);
+        // The libraries of `extensions` charge the script through this state.
         lua.set_app_data(Rc::clone(state));
         let natives = natives::install(&lua, state)?;
         let shared = lua.create_table()?;

@@ -154,7 +154,7 @@ fn instructions_after_the_end_of_a_function_are_refused() {
     const NOP: u8 = 0x01;
     let code = assemble("m.x", "(func nop nop nop nop nop nop)", "");
     let body = code.windows(6).position(|bytes| bytes == [NOP; 6]).unwrap();
-    // The first 32 opcodes are those for control flow.
+    // The first 32 opcodes include all those for control flow.
     for (first, second) in (0..32).flat_map(|first| (0..=u8::MAX).map(move |second| (first, second))) {
         let mut damaged = code.clone();
         damaged[body..body + 4].copy_from_slice(&[END, first, second, 0]);

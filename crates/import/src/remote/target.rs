@@ -115,6 +115,7 @@ impl<'a> Target<'a> {
                 "{address} does not let the user check a copy: {why}. Give the user +{}",
                 CHECK_COMMANDS.join(" +")
             )),
+            // Only the permissions for the commands matter here. The real checks fail at any error.
             _ => Ok(()),
         })?;
         Ok(has_all_keys)

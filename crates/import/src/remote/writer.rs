@@ -124,8 +124,8 @@ enum Outcome<'a> {
     Written,
     /// The target has the key already.
     Exists,
-    /// The staging key has expired or was evicted, and the key's old value is still there. Once that value is deleted,
-    /// the final check tells which.
+    /// The staging key has expired or was evicted, so the key still has its old value. That value must be deleted, or
+    /// the final check would take it for the new one.
     NotReplaced,
     /// A large value has only the elements of its last chunk.
     TooShort,

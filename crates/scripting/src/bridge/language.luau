@@ -272,6 +272,7 @@ end
 
 -- The error as the script may see it. Raises again if the script was halted.
 local function explained(value)
+	-- Dialect V1 has no such function. The test itself takes no step.
 	if natives.charge_error then
 		natives.charge_error()
 	end

@@ -95,7 +95,7 @@ local convert_replacement = cached("replacements", function(replacement)
 	end))
 end)
 
--- Passes on the results of a plain search, which takes one step, and charges for the bytes that it has read.
+-- Charges for the bytes that a plain search has read, and returns the results of the search.
 local function after_search(text, start, ...)
 	local first = ...
 	start = start or 1
@@ -111,14 +111,16 @@ function strings.find(...)
 	if start ~= nil and not (type(start) == "number" and start <= #text and start > -1e9) then
 		start = math.min(position_argument(3, "find", nil, ...), #text + 1)
 	end
+	-- The VM counts the steps of a pattern, but not those of a plain search. That matters only in a long text.
+	local is_long = #text > 16000
 	if not is_plain then
 		local converted = shared.patterns[pattern] or convert_pattern(pattern)
 		-- Without special characters before the zero byte, Lua searches for the whole text.
-		if converted == pattern and #text <= 16000 or string.find(before_zero(pattern), "[%^$*+?.(%[%%-]") then
+		if converted == pattern and not is_long or string.find(before_zero(pattern), "[%^$*+?.(%[%%-]") then
 			return string.find(text, converted, start)
 		end
 	end
-	if #text > 16000 then
+	if is_long then
 		return after_search(text, start, string.find(text, pattern, start, true))
 	end
 	return string.find(text, pattern, start, true)
