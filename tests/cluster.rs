@@ -1,5 +1,4 @@
-//! Cluster mode with the usual tools and real clients: six nodes on one host (or three, or nine), which redis-cli joins
-//! into a cluster.
+//! Cluster mode with the usual tools and real clients: six nodes on one host (or three, or nine).
 //!
 //! ```text
 //! address_change      nodes that return at another address, or without their data

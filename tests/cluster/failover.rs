@@ -15,6 +15,29 @@ use crate::harness::{Client, Value, wait_for, wire};
 const KEYS: [&str; 6] = ["foo", "hello", "a", "b", "c", "d"];
 
 #[test]
+fn keys_survive_a_kill_of_their_master_and_of_all_nodes() {
+    let mut nodes = Nodes::create_with(6, 1, &["cluster-node-timeout 2000"]);
+    // Errors, such as redirections, are retried. A wrong value is never read again.
+    let run = |nodes: &Nodes, key: &str, line: String| {
+        wait_for(&line, || nodes.ask(nodes.master_of(0, key), &line).filter(|reply| !reply.is_error("")))
+    };
+    let write = |nodes: &Nodes, name: &str| {
+        for key in KEYS {
+            assert_eq!(run(nodes, key, format!("SET {{{key}}}{name} {name}")), Value::ok());
+        }
+    };
+    write(&nodes, "first");
+    let master = nodes.master_of(0, KEYS[0]);
+    kill_one(&mut nodes, master);
+    write(&nodes, "second");
+    kill_all(&mut nodes);
+    for key in KEYS {
+        let values = run(&nodes, key, format!("MGET {{{key}}}first {{{key}}}second"));
+        assert_eq!(values.elements(), ["first", "second"].map(Value::bulk), "{key}");
+    }
+}
+
+#[test]
 fn nothing_acknowledged_is_lost() {
     let mut nodes = Nodes::create_with(6, 1, &["cluster-node-timeout 2000"]);
     let load = Load::start(&nodes, "bare");

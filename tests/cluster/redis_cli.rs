@@ -18,9 +18,19 @@ fn expect(said: &str, lines: &[&str]) {
 
 const AGREED: [&str; 2] = ["[OK] All nodes agree about slots configuration.", "[OK] All 16384 slots covered."];
 
+/// Starts servers and runs `create` on them. Returns once the cluster can lose any one node.
+fn create(count: usize, replicas: usize) -> Nodes {
+    let nodes = Nodes::launch(count);
+    let addresses: Vec<String> = nodes.list.iter().map(|node| address(node.port)).collect();
+    let line = format!("create {} --cluster-replicas {replicas} --cluster-yes", addresses.join(" "));
+    expect(&cluster(&line.split(' ').collect::<Vec<_>>()), &AGREED);
+    nodes.await_whole();
+    nodes
+}
+
 #[test]
 fn three_masters_with_a_replica_each() {
-    let mut nodes = Nodes::create(6, 1);
+    let mut nodes = create(6, 1);
     let first = address(nodes.list[0].port);
     let first = first.as_str();
     let known = nodes.known(0);
@@ -109,7 +119,7 @@ fn nodes_come_and_go(nodes: &mut Nodes, first: &str) {
 #[ignore = "long: `cargo xtask verify` runs it"]
 fn three_masters_alone_and_three_with_two_replicas_each() {
     for (count, replicas) in [(3, 0), (9, 2)] {
-        let nodes = Nodes::create(count, replicas);
+        let nodes = create(count, replicas);
         expect(&cluster(&["check", &address(nodes.list[count - 1].port)]), &AGREED);
         let known = nodes.known(0);
         for at in nodes.masters(0) {

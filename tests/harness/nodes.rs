@@ -1,5 +1,4 @@
-//! The nodes of a cluster: servers on one host that redis-cli joins to a cluster, and ways to wait until it is
-//! complete.
+//! The nodes of a cluster: servers on one host, and ways to join them and to wait until the cluster is complete.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -17,9 +16,11 @@ pub(crate) const FREE_PORT: &str = "FREE-PORT";
 /// The voters of a shard, if there are enough nodes and no directive sets another number.
 const VOTERS: usize = 3;
 
-/// The servers. Those that redis-cli makes masters come first.
+const SLOT_COUNT: usize = 16_384;
+
+/// The servers. Those that begin as masters come first.
 pub(crate) struct Nodes {
-    /// In the order in which redis-cli was given them.
+    /// In the order in which they were started.
     pub(crate) list: Vec<Server>,
     /// Lines of every node's configuration file.
     directives: String,
@@ -69,8 +70,8 @@ impl Nodes {
         self
     }
 
-    /// Starts servers and has redis-cli make a cluster of them, with this many replicas of each master. Returns once
-    /// the cluster can lose any one node.
+    /// Starts servers and makes a cluster of them, with this many replicas of each master. Returns once the cluster
+    /// can lose any one node.
     pub(crate) fn create(count: usize, replicas: usize) -> Self {
         Self::create_with(count, replicas, &[])
     }
@@ -88,9 +89,7 @@ impl Nodes {
     }
 
     fn formed(self, replicas: usize) -> Self {
-        let said = self.form(replicas);
-        assert!(said.contains("[OK] All nodes agree about slots configuration."), "{said}");
-        assert!(said.contains("[OK] All 16384 slots covered."), "{said}");
+        self.form(replicas);
         self.await_whole();
         self
     }
@@ -122,15 +121,32 @@ impl Nodes {
         }
     }
 
-    /// Has redis-cli make a cluster; returns its output.
-    pub(crate) fn form(&self, replicas: usize) -> String {
-        let mut arguments = vec!["create".to_owned()];
-        arguments.extend(self.list.iter().map(|node| address(node.port)));
-        arguments.extend(["--cluster-replicas".to_owned(), replicas.to_string(), "--cluster-yes".to_owned()]);
-        let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-        let (succeeded, said) = redis_cli_cluster(&arguments);
-        assert!(succeeded, "redis-cli --cluster {}: {said}", arguments.join(" "));
-        said
+    /// Makes a cluster with the same steps and slot ranges as `redis-cli --cluster create`.
+    pub(crate) fn form(&self, replicas: usize) {
+        let count = self.list.len();
+        let masters = count / (replicas + 1);
+        let first_slot = |master: usize| (master * SLOT_COUNT + masters / 2) / masters;
+        for at in 0..masters {
+            let add_slots = format!("CLUSTER ADDSLOTSRANGE {} {}", first_slot(at), first_slot(at + 1) - 1);
+            assert_eq!(self.client(at).run(&add_slots), Value::ok());
+        }
+        for at in 1..count {
+            assert_eq!(self.client(at).run(&format!("CLUSTER MEET 127.0.0.1 {}", self.list[0].port)), Value::ok());
+        }
+        self.await_shown("all nodes", count, |node| !node.is("handshake"));
+        self.await_shown("all masters", masters, |node| !node.slots.is_empty());
+        for at in masters..count {
+            let replicate = format!("CLUSTER REPLICATE {}", self.id((at - 1) % masters));
+            wait_for("a new replica", || (self.client(at).run(&replicate) == Value::ok()).then_some(()));
+        }
+        self.await_shown("all replicas", count - masters, |node| node.master.is_some());
+    }
+
+    /// Waits until every node shows `count` nodes that meet the condition.
+    fn await_shown(&self, what: &str, count: usize, condition: fn(&Known) -> bool) {
+        for at in 0..self.list.len() {
+            wait_for(what, || (self.try_known(at)?.into_iter().filter(condition).count() == count).then_some(()));
+        }
     }
 
     /// A connection to the node at this index.
