@@ -57,12 +57,19 @@ impl Load {
     }
 
     /// Stops the writers and returns the results.
-    pub(crate) fn finish(self) -> Book {
+    pub(crate) fn finish(mut self) -> Book {
         self.stop.store(true, Ordering::Relaxed);
-        for writer in self.writers {
+        for writer in self.writers.drain(..) {
             writer.join().expect("writers do not panic");
         }
         std::mem::take(&mut *self.book.lock().expect("writers do not panic"))
+    }
+}
+
+impl Drop for Load {
+    /// The writers of a failed test must not run on beside the other tests of the process.
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
     }
 }
 

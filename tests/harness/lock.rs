@@ -1,5 +1,6 @@
-//! Locks that all tests of one target directory share. They are file locks, because nextest runs each test in its own
-//! process. The system releases a lock when its file is closed, also if the test is killed.
+//! Locks that all tests of one target directory share. They are file locks, which work between the threads of
+//! `cargo test` and between the processes of nextest. The system releases a lock when its file is closed, also if the
+//! test is killed.
 
 use std::fs::{self, File, TryLockError};
 use std::path::Path;

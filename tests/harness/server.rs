@@ -1,6 +1,8 @@
 //! Processes of servers: Cairn, or any other that speaks RESP.
 
 use std::fs::{self, File};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -289,11 +291,17 @@ pub(crate) fn free_port() -> u16 {
     let last = counter.read_exact_at(&mut bytes, 0).map_or_else(|_| std::process::id(), |()| u32::from_le_bytes(bytes));
     let span = u32::from(PORTS_END - PORTS_START);
     let port_at = |offset: u32| PORTS_START + u16::try_from(offset).expect("below the span");
-    let is_free = |port: u16| std::net::TcpListener::bind(wire::local(port)).is_ok();
     let offset = (1..=span)
         .map(|step| (last % span + step) % span)
         .find(|&offset| is_free(port_at(offset)) && is_free(port_at(offset) + 10_000))
         .expect("a free pair among ten thousand");
     counter.write_all_at(&offset.to_le_bytes(), 0).expect("the target directory is writable");
     port_at(offset)
+}
+
+fn is_free(port: u16) -> bool {
+    let Ok(listener) = TcpListener::bind(wire::local(port)) else { return false };
+    // Closing is not enough to stop listening: a process that another thread is just starting shares the socket.
+    let _ = TcpStream::from(OwnedFd::from(listener)).shutdown(Shutdown::Both);
+    true
 }

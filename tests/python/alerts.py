@@ -41,7 +41,8 @@ def start(number, *flags):
     command += ["--initial-members", *(f"127.0.0.1:{port}" for port in client_ports), *flags]
     if number == 0:
         mount = 'mount -t tmpfs -o size=2g none "$0" && exec "$@"'
-        command = ["unshare", "--mount", "sh", "-c", mount, directory, *command]
+        as_root = ["--user", "--map-root-user"] if os.geteuid() else []
+        command = ["unshare", "--mount", *as_root, "sh", "-c", mount, directory, *command]
     processes[number] = subprocess.Popen(command, stdout=subprocess.DEVNULL)
 
 

@@ -201,6 +201,9 @@ fn a_folder_that_cannot_be_removed_does_not_stop_the_log() {
     let held = dir.data().join("snap").join(GROUP.to_string()).join(".nfs01");
     fs::create_dir(&held).unwrap();
     let mut command = std::process::Command::new("unshare");
+    if !rustix::process::geteuid().is_root() {
+        command.args(["--user", "--map-root-user"]);
+    }
     command
         .args(["--mount", "sh", "-c", "mount -t tmpfs tmpfs \"$1\" || exit 77; shift; exec \"$@\"", "sh"])
         .arg(&held);
@@ -211,7 +214,8 @@ fn a_folder_that_cannot_be_removed_does_not_stop_the_log() {
         Ok(output) if output.status.success() => assert!(said(&output).contains("1 passed"), "{}", said(&output)),
         // The test has no permission to mount.
         Ok(output) if output.status.code() == Some(77) || output.stdout.is_empty() => {
-            skip::skip("namespaces", "mounting needs root");
+            skip::skip("namespaces", "mounting needs root or user namespaces");
+            return;
         }
         output => panic!("{}", output.map_or_else(|error| error.to_string(), |output| said(&output))),
     }
