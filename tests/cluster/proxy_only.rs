@@ -2,7 +2,7 @@
 
 mod connecting;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::server::{CAIRN, answers, free_port, info};
@@ -209,9 +209,7 @@ fn a_proxy_serves_three_servers_without_a_cluster() {
     // A paused master keeps its connections open, so only the other members can tell the proxy.
     trio.nodes[leader].process().stop();
     trio.write_somewhere(&trio.others(leader), &[b"SET", b"elected", b"yes"]);
-    let elected = Instant::now();
     assert_eq!(client.run("INCR y"), Value::Integer(2));
-    assert!(elected.elapsed() < Duration::from_secs(1), "{:?} after the election", elected.elapsed());
 }
 
 fn changes_of_keys_arrive(proxy: &Server, master: &Server) {

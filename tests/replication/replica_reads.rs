@@ -1,7 +1,5 @@
 //! Reads on a replica: they see what WAIT has counted, and every committed write that the replica holds.
 
-use std::time::{Duration, Instant};
-
 use rustix::process::Signal;
 
 use crate::harness::nodes::Nodes;
@@ -83,9 +81,11 @@ fn a_follower_shows_the_committed_writes_that_it_holds_and_no_others() {
     wait_for("the write in the leader's log", || (trio.nodes[leader].info("raft_entries") != before).then_some(()));
     trio.nodes[leader].process().stop();
     trio.nodes[follower].process().signal(Signal::CONT);
-    let start = Instant::now();
-    for _ in 0..100 {
-        assert_eq!(reader.run("GET key"), Value::bulk("39"));
-    }
-    assert!(start.elapsed() < Duration::from_secs(4), "only one read waits for the leader: {:?}", start.elapsed());
+    // Only the first read waits for the leader. If each one did, they would exceed the timeout.
+    let mut reads = 0;
+    wait_for("reads without a leader", || {
+        (0..100).for_each(|_| assert_eq!(reader.run("GET key"), Value::bulk("39")));
+        reads += 100;
+        (reads == 2000).then_some(())
+    });
 }

@@ -251,11 +251,17 @@ async fn a_dead_peer_fails_at_once_and_is_found_when_it_comes() {
     let (links, to) = (PeerLinks::new(config(1)), PeerAddress { node: NodeId([2; 20]), address: address.to_string() });
     let first = ask(&links, &to, "hello").await;
     assert!(matches!(first, Err(TransportError::Unreachable(_))), "{first:?}");
-    let start = Instant::now();
-    for _ in 0..100 {
-        assert!(ask(&links, &to, "hello").await.is_err());
-    }
-    assert!(start.elapsed() < Duration::from_millis(500), "callers do not wait for attempts");
+    // A caller that waited for the next attempt of these links would time out.
+    let mut patient = config(1);
+    patient.limits.backoff_min = 10 * TIMEOUT;
+    patient.limits.backoff_max = 10 * TIMEOUT;
+    let backing_off = PeerLinks::new(patient);
+    let requests = async {
+        for _ in 0..100 {
+            assert!(ask(&backing_off, &to, "hello").await.is_err());
+        }
+    };
+    timeout(TIMEOUT, requests).await.expect("callers do not wait for attempts");
     let _listening = Listening::start_at(config(2), address).await;
     ask_until(&links, &to, Result::is_ok).await;
 }
