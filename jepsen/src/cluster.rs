@@ -48,8 +48,6 @@ pub(crate) struct Cluster {
     pub(crate) program: PathBuf,
     /// The server of each node that still runs the previous release.
     pub(crate) old_programs: BTreeMap<usize, PathBuf>,
-    /// Whether there is such a node, or some node may still believe so.
-    pub(crate) has_old_nodes: Arc<AtomicBool>,
     /// Where the logs and the data are.
     pub(crate) directory: PathBuf,
     /// How long the cluster may take to start or to recover.
@@ -80,13 +78,12 @@ impl Cluster {
         directory: PathBuf,
         timeout: Duration,
     ) -> Self {
-        let (extras, is_slow, processes, old_programs, has_old_nodes) = Default::default();
+        let (extras, is_slow, processes, old_programs) = Default::default();
         Self {
             network,
             software,
             program,
             old_programs,
-            has_old_nodes,
             directory,
             timeout,
             members: (0..NODES).collect(),
@@ -99,7 +96,6 @@ impl Cluster {
     /// Makes the first nodes start with the server of the previous release.
     pub(crate) fn begin_with(&mut self, old_program: &Path) {
         self.old_programs = (0..NODES).map(|node| (node, old_program.to_owned())).collect();
-        self.has_old_nodes.store(true, Ordering::Relaxed);
     }
 
     /// The path of `cairn-admin`.

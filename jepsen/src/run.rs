@@ -67,12 +67,10 @@ pub(crate) fn run(plan: &Plan, cluster: &mut Cluster) -> Outcome<Run> {
     let struck = std::thread::scope(|scope| {
         let (mut threads, stop) = (Vec::new(), Stop(&stop));
         for (client, entrance) in clients {
-            let (stop, is_slow, has_old_nodes) =
-                (stop.0, Arc::clone(&cluster.is_slow), Arc::clone(&cluster.has_old_nodes));
+            let stop = stop.0;
+            let is_slow = Arc::clone(&cluster.is_slow);
             threads.push(scope.spawn(move || {
-                entrance
-                    .map_or(Ok(()), |entrance| entrance.enter())
-                    .map(|()| work(plan, client, clock, [stop, &is_slow, &has_old_nodes]))
+                entrance.map_or(Ok(()), |entrance| entrance.enter()).map(|()| work(plan, client, clock, stop, &is_slow))
             }));
         }
         let struck = rounds::strike_all(plan, cluster, clock, &mut run.strikes);
@@ -103,12 +101,7 @@ impl Drop for Stop<'_> {
 }
 
 /// Runs one client in step with its team until it is stopped. A delayed client skips the turns that it missed.
-fn work(
-    plan: &Plan,
-    mut client: Client,
-    clock: Clock,
-    [stop, is_slow, has_old_nodes]: [&AtomicBool; 3],
-) -> Vec<Operation> {
+fn work(plan: &Plan, mut client: Client, clock: Clock, stop: &AtomicBool, is_slow: &AtomicBool) -> Vec<Operation> {
     let period_us = 1_000_000 * plan.clients / plan.rate;
     let (team, teams) = ((client.number / TEAM) as u64, plan.clients.div_ceil(TEAM as u64));
     let offset_us = period_us * team / teams;
@@ -121,9 +114,6 @@ fn work(
         clock.wait_until(Duration::from_micros(turn * period_us + offset_us + client.random.below(JITTER_US)));
         let mut shared = Random::new(!plan.seed, turn * teams + team);
         let workload = *shared.choose(&workloads);
-        if workload.needs_this_release() && has_old_nodes.load(Ordering::Relaxed) {
-            continue;
-        }
         (client.workload, client.access) = (workload.name(), workload.access());
         workload.turn(&mut client, shared.choose(TAGS).0);
     }

@@ -73,9 +73,8 @@ pub(crate) trait Workload: Sync {
         Access::Cluster
     }
 
-    /// Whether it relies on something that neither Redis nor the previous release has. In an upgrade it begins when all
-    /// nodes are upgraded.
-    fn needs_this_release(&self) -> bool {
+    /// Whether it relies on something that a stock Redis Cluster lacks.
+    fn needs_cairn(&self) -> bool {
         false
     }
 
@@ -109,7 +108,7 @@ pub(crate) trait Workload: Sync {
 /// Fails with the reason if this machine or server does not support a workload.
 pub(crate) fn check(workload: &dyn Workload, cluster: &Cluster) -> Outcome {
     match workload.access() {
-        Access::Cluster if !workload.needs_this_release() => Ok(()),
+        Access::Cluster if !workload.needs_cairn() => Ok(()),
         Access::Tls => tls::check(cluster),
         _ => cluster.expect_cairn(),
     }

@@ -5,8 +5,8 @@ use rustix::process::Signal;
 use super::failover::Load;
 use crate::harness::nodes::Nodes;
 use crate::harness::server::CAIRN;
-use crate::harness::skip;
 use crate::harness::tools::released;
+use crate::harness::{Value, skip, wait_for};
 
 #[test]
 #[ignore = "long: `cargo xtask verify` runs it"]
@@ -25,6 +25,25 @@ fn a_cluster_is_upgraded_node_by_node() {
     let said = load.finish();
     assert!(said.contains(" twice 0 "), "{said}");
     upgrade(&mut nodes, &[1, 4, 5]);
+}
+
+/// An upgrade ends with this switch if the release has new formats. `hold-formats` keeps the first formats until then.
+#[test]
+fn a_cluster_switches_to_new_formats_without_a_failed_request() {
+    let nodes = Nodes::create_with(3, 0, &["hold-formats yes"]);
+    let load = Load::start(&nodes, "defaults");
+    // JSON needs newer formats than the first. The keys a, b and c are on three shards.
+    let write_json = |key: &str| nodes.client(nodes.master_of(0, key)).run(&format!("JSON.SET {{{key}}}json $ 1"));
+    for node in &nodes.list {
+        let refusal = write_json("a");
+        assert!(refusal.text().contains("hold-formats"), "{refusal:?}");
+        assert_eq!(node.client().run("CONFIG SET hold-formats no"), Value::ok());
+    }
+    for key in ["a", "b", "c"] {
+        wait_for("the new formats", || (write_json(key) == Value::ok()).then_some(()));
+    }
+    let said = load.finish();
+    assert!(said.contains(" failed 0 "), "{said}");
 }
 
 /// Upgrades these nodes under load, without a failed request.

@@ -1,18 +1,11 @@
 //! Restarts up to two nodes of the previous release with this one. So the following faults hit a cluster of mixed
 //! versions, and later ones the switch to the new formats.
 
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-
 use rustix::process::Signal;
 
 use super::{Area, Effect, Fault, Struck, Victim};
-use crate::clock::pause;
 use crate::cluster::Cluster;
 use crate::problem::{Outcome, Problem};
-
-/// In a healthy cluster, every node knows the versions of the others after this time.
-const NEGOTIATED_WITHIN: Duration = Duration::from_secs(4);
 
 /// The fault `upgrade`: a step of a rolling upgrade.
 pub(crate) struct Upgrade;
@@ -32,11 +25,7 @@ impl Fault for Upgrade {
 
     fn check(&self, cluster: &Cluster) -> Outcome {
         cluster.expect_cairn()?;
-        if cluster.has_old_nodes.load(Ordering::Relaxed) {
-            Ok(())
-        } else {
-            Err(Problem("it takes --upgrade-from".to_owned()))
-        }
+        if cluster.old_programs.is_empty() { Err(Problem("it takes --upgrade-from".to_owned())) } else { Ok(()) }
     }
 
     fn strike(&self, cluster: &mut Cluster, mut victim: Victim) -> Outcome<Struck> {
@@ -54,13 +43,6 @@ impl Fault for Upgrade {
             upgraded += usize::from(version(cluster)? != before);
         }
         let effect = Effect::new(upgraded > 0, format!("{upgraded} nodes show a new version"));
-        Ok(Struck::new(format!("nodes {nodes:?} are upgraded"), move |cluster| {
-            if cluster.has_old_nodes.load(Ordering::Relaxed) && cluster.old_programs.is_empty() {
-                cluster.wait_until_whole()?;
-                pause(NEGOTIATED_WITHIN);
-                cluster.has_old_nodes.store(false, Ordering::Relaxed);
-            }
-            Ok(effect)
-        }))
+        Ok(Struck::new(format!("nodes {nodes:?} are upgraded"), move |_| Ok(effect)))
     }
 }

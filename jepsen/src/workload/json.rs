@@ -14,7 +14,7 @@ impl Workload for Json {
         "json"
     }
 
-    fn needs_this_release(&self) -> bool {
+    fn needs_cairn(&self) -> bool {
         true
     }
 

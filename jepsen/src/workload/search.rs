@@ -19,7 +19,7 @@ impl Workload for Search {
         "search"
     }
 
-    fn needs_this_release(&self) -> bool {
+    fn needs_cairn(&self) -> bool {
         true
     }
 

@@ -19,7 +19,7 @@ impl Workload for Through {
         self.1
     }
 
-    fn needs_this_release(&self) -> bool {
+    fn needs_cairn(&self) -> bool {
         self.1 == Access::Proxy
     }
 

@@ -77,12 +77,14 @@ fn directives_that_do_not_apply_stop_the_start() {
 
 #[test]
 #[ignore = "long: `cargo xtask verify` runs it"]
-fn a_proxy_says_that_a_member_is_too_old() {
+fn a_proxy_serves_a_member_of_the_previous_release() {
     let Some(release) = released() else {
         return skip("previous-release", "its server was not built, because this checkout lacks its commit");
     };
     let member = lone_member(release, free_port(), &[]);
-    await_reason(&mut launch(&[member.port], &[]), "it runs an older release");
+    let proxy = start(&[member.port], &[]);
+    assert_eq!(proxy.client().run("INCR count"), Value::Integer(1));
+    assert_eq!(member.client().run("GET count"), Value::bulk("1"));
 }
 
 #[test]

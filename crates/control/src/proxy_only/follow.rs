@@ -142,16 +142,7 @@ impl Follower {
             Err(TransportError::Unreachable(why)) => return Err(Ended::Unreachable(why)),
             Err(TransportError::Lost) => return Err(Ended::Unreachable("it does not answer".to_owned())),
         };
-        let watched = match answer {
-            Some(Answer::Report(bytes)) => Watched::decode(&bytes),
-            Some(Answer::Refused(_)) => return Err(Ended::Unusable(TOO_OLD.to_owned())),
-            _ => None,
-        };
-        match watched {
-            Some(Watched::Report(report)) => Ok(report),
-            Some(Watched::Declined(why)) => Err(Ended::Unusable(why)),
-            None => Err(Ended::Unusable(UNREADABLE.to_owned())),
-        }
+        report_in(answer)
     }
 
     /// Records why a poll has failed, and drops the poller's report.
@@ -199,6 +190,32 @@ impl Follower {
     }
 }
 
+/// The report in the answer to a poll, or the reason why the node cannot serve this proxy.
+fn report_in(answer: Option<Answer>) -> Result<Report, Ended> {
+    let watched = match answer {
+        Some(Answer::Report(bytes)) => Watched::decode(&bytes),
+        Some(Answer::Refused(_)) => return Err(Ended::Unusable(TOO_OLD.to_owned())),
+        _ => None,
+    };
+    match watched {
+        Some(Watched::Report(report)) => Ok(report),
+        Some(Watched::Declined(why)) => Err(Ended::Unusable(why)),
+        None => Err(Ended::Unusable(UNREADABLE.to_owned())),
+    }
+}
+
 fn is_seed(to: &PeerAddress) -> bool {
     *to == any_node_at(&to.address)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_refuses_the_poll_is_too_old() {
+        let refusal = Answer::Refused("unknown request".to_owned());
+        assert!(matches!(report_in(Some(refusal)), Err(Ended::Unusable(why)) if why == TOO_OLD));
+        assert!(matches!(report_in(None), Err(Ended::Unusable(why)) if why == UNREADABLE));
+    }
 }
