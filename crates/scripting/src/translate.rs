@@ -23,8 +23,8 @@
 //! the call is needed.
 //!
 //! The parser nests at most 200 levels deep, and the output is at most a constant factor longer than the source. The
-//! output decides how many steps a script takes. So once this dialect is released, any change to the output needs a new
-//! dialect.
+//! output decides how many steps a script takes. Logs of version 0.3.0 use this dialect, so any change to the output
+//! needs a new dialect.
 
 mod assignments;
 mod expressions;
