@@ -6,8 +6,8 @@ mod files;
 mod kubernetes;
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
-fn the_debian_package_runs_under_systemd() {
+#[ignore = "long"]
+fn long_the_debian_package_runs_under_systemd() {
     // The task ends with `package/run.sh`.
     docker::xtask_or_skip(&["release", "--binary", crate::harness::server::CAIRN]);
 }

@@ -201,7 +201,7 @@ fn lose_master(all: &mut Classic) {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn the_classic_set_up_survives_the_loss_of_any_one() {
     let mut all = Classic::start();
     lose_master(&mut all);

@@ -98,7 +98,7 @@ fn missing_ca_certificates_are_named() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn a_store_that_never_answers_is_an_error() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let (directory, port) = (Directory::new(), silent.local_addr().expect("an address").port());

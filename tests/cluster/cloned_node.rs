@@ -9,7 +9,7 @@ use crate::harness::server::{CAIRN, FILE, free_port};
 use crate::harness::{Directory, Server, Value, wait_for};
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn a_copy_of_a_node_takes_nobodys_place() {
     let mut nodes = Nodes::create(6, 1);
     let master = nodes.master_of(0, "foo");

@@ -10,7 +10,7 @@ const KEYS: usize = 300;
 
 /// With five voters a shard has three hidden ones, so it survives the loss of both of its home nodes.
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn a_node_that_leads_two_shards_answers_for_both() {
     let mut nodes = Nodes::create_with(6, 1, &["cluster-replication-factor 5", "cluster-node-timeout 2000"]);
     let mut of_master = vec![BTreeSet::new(); 6];

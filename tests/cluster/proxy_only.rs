@@ -224,10 +224,22 @@ fn changes_of_keys_arrive(proxy: &Server, master: &Server) {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
-fn a_hundred_proxies_need_one_backend_connection_each() {
-    let mut trio = Trio::start(&["--maxclients", "100"]);
-    let proxies: Vec<Server> = (0..100).map(|at| start(&[trio.nodes[at % 3].port], &["--io-threads", "1"])).collect();
+#[ignore = "slow"]
+fn twenty_proxies_need_one_backend_connection_each() {
+    fill_maxclients_with_proxies(20);
+}
+
+#[test]
+#[ignore = "long"]
+fn long_a_hundred_proxies_need_one_backend_connection_each() {
+    fill_maxclients_with_proxies(100);
+}
+
+fn fill_maxclients_with_proxies(proxy_count: usize) {
+    let limit = proxy_count.to_string();
+    let mut trio = Trio::start(&["--maxclients", &limit]);
+    let proxies: Vec<Server> =
+        (0..proxy_count).map(|at| start(&[trio.nodes[at % 3].port], &["--io-threads", "1"])).collect();
     let mut subscribers: Vec<Client> = proxies[..20].iter().map(|proxy| subscriber(proxy.port)).collect();
     let mut clients: Vec<Client> = proxies.iter().map(Server::client).collect();
     let mut count = 0;
@@ -240,7 +252,7 @@ fn a_hundred_proxies_need_one_backend_connection_each() {
         subscribers.iter_mut().for_each(|subscriber| assert_eq!(next_message(subscriber), text));
     };
     all_work("before");
-    assert!(trio.nodes.iter().all(|node| answers(node.port) && node.info("proxy_only_nodes") == "100"));
+    assert!(trio.nodes.iter().all(|node| answers(node.port) && node.info("proxy_only_nodes") == limit));
     let leader = trio.leader();
     trio.nodes[leader].kill();
     all_work("after");

@@ -116,7 +116,7 @@ fn nodes_come_and_go(nodes: &mut Nodes, first: &str) {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn three_masters_alone_and_three_with_two_replicas_each() {
     for (count, replicas) in [(3, 0), (9, 2)] {
         let nodes = create(count, replicas);

@@ -9,7 +9,7 @@ use crate::harness::tools::released;
 use crate::harness::{Value, skip, wait_for};
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn a_cluster_is_upgraded_node_by_node() {
     let Some(release) = released() else {
         skip("previous-release", "its server was not built, because this checkout lacks its commit");

@@ -14,7 +14,7 @@ fn a_zone_of_three_can_be_lost() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn any_zone_of_three_can_be_lost() {
     let mut nodes = zones();
     for zone in 0..3 {

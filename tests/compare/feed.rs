@@ -33,13 +33,13 @@ fn random_commands_reach_a_replica() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn random_commands_reach_redis_8() {
     compare(&Valkey::start_redis_8(&DEBUG), Replica::Redis8);
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn random_commands_reach_redis_7() {
     compare(&Valkey::start_redis(&DEBUG), Replica::Redis7);
 }

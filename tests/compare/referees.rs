@@ -41,8 +41,8 @@ fn random_commands_flow_from_redis_7() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
-fn many_random_commands_flow_from_each_referee() {
+#[ignore = "long"]
+fn long_many_random_commands_flow_from_each_referee() {
     flow(Valkey::start_redis_8, redis_8_templates(), 25 * COMMANDS);
     flow(Valkey::start, valkey_templates(), 25 * COMMANDS);
     flow(Valkey::start_redis, templates(), 25 * COMMANDS);

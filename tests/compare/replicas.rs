@@ -8,18 +8,25 @@ use super::told;
 use crate::harness::trio::Trio;
 use crate::harness::{Client, Dice, TIMEOUT, Value, wait_within, wire};
 
-/// The number of commands.
-const COMMANDS: usize = 20_000;
 /// At least this many commands are sent before their replies are read.
 const PIPELINE: usize = 50;
 /// After this many pipelines the replicas are compared.
 const COMPARE_EVERY: usize = 40;
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
 fn random_commands_leave_all_replicas_with_equal_digests() {
+    compare_replicas(5_000);
+}
+
+#[test]
+#[ignore = "long"]
+fn long_random_commands_leave_all_replicas_with_equal_digests() {
+    compare_replicas(20_000);
+}
+
+fn compare_replicas(commands: usize) {
     let seed = told("CAIRN_TEST_SEED").unwrap_or(20_260_001);
-    let commands = told("CAIRN_TEST_COMMANDS").map_or(COMMANDS, |count| count.try_into().expect("a usize"));
+    let commands = told("CAIRN_TEST_COMMANDS").map_or(commands, |count| count.try_into().expect("a usize"));
     let mut trio = Trio::start(&["--enable-debug-command", "yes"]);
     let mut generator = Generator::new(Dice(seed));
     let (mut done, mut rounds, mut digests) = (0, 0, BTreeSet::new());

@@ -121,7 +121,7 @@ fn await_whole() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn a_cluster_in_containers_keeps_what_it_acknowledged() {
     if !make_image_or_skip() {
         return;
@@ -176,7 +176,7 @@ fn a_cluster_in_containers_keeps_what_it_acknowledged() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn an_application_with_a_sidecar_counts_on_when_the_master_is_killed() {
     if !make_image_or_skip() {
         return;

@@ -13,8 +13,8 @@ const ROLLED_OUT: &str = "kubectl rollout status statefulset/cairn --timeout 15m
 const PRELOADED: usize = 20_000;
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
-fn the_chart_is_operated_under_load_without_a_failed_write() {
+#[ignore = "long"]
+fn long_the_chart_is_operated_under_load_without_a_failed_write() {
     let Some(kube) = Kubernetes::start_or_skip() else { return };
     for step in [install, lose_a_volume, upgrade_while_a_pod_is_down, grow_by_one_shard, shrink_by_one_shard] {
         step(&kube);
@@ -139,8 +139,8 @@ fn check_writes(kube: &Kubernetes) -> usize {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
-fn the_manifests_keep_serving_while_pods_are_evicted_as_fast_as_the_budget_allows() {
+#[ignore = "long"]
+fn long_the_manifests_keep_serving_while_pods_are_evicted_as_fast_as_the_budget_allows() {
     let Some(kube) = Kubernetes::start_or_skip() else { return };
     kube.run("kubectl create secret generic cairn --from-literal password=sesame --from-literal cluster-secret=secret");
     let for_this_machine =

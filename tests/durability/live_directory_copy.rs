@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use crate::harness::server::{CAIRN, Process, answers, command, free_port};
 use crate::harness::{Client, Directory, Server, Value, wait_for};
 
-/// The number of copies of each kind. `CAIRN_TEST_COPIES` overrides it for long manual runs.
+/// The number of copies of each kind in the long test. `CAIRN_TEST_COPIES` overrides it.
 const COPIES: usize = 3;
 
 /// The lengths of the values; each has its own writer.
@@ -81,10 +81,6 @@ fn start(directory: &Directory, port: u16) -> Option<Process> {
     .then_some(process)
 }
 
-fn copies() -> usize {
-    std::env::var("CAIRN_TEST_COPIES").map_or(COPIES, |count| count.parse().expect("a number of copies"))
-}
-
 /// Copies the data of a server and starts another server on the copy. Returns whether the copy was complete: then it
 /// has every write that was acknowledged before, and is usable.
 fn is_whole(server: &Server, how: &str, acknowledged: [usize; LENGTHS.len()]) -> bool {
@@ -111,13 +107,25 @@ fn is_whole(server: &Server, how: &str, acknowledged: [usize; LENGTHS.len()]) ->
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn a_copy_of_a_server_at_work_has_what_was_acknowledged_or_is_refused() {
+    copy_under_load(1);
+}
+
+#[test]
+#[ignore = "long"]
+fn long_a_copy_of_a_server_at_work_has_what_was_acknowledged_or_is_refused() {
+    copy_under_load(
+        std::env::var("CAIRN_TEST_COPIES").map_or(COPIES, |count| count.parse().expect("a number of copies")),
+    );
+}
+
+fn copy_under_load(copies: usize) {
     let server = Server::start(&[]);
     let writers = Writers::start(server.port);
     wait_for("some data", || writers.acknowledged().iter().all(|count| *count > 200).then_some(()));
     let mut whole = 0;
-    for number in 0..copies() {
+    for number in 0..copies {
         for how in ["cp -r \"$1\" \"$2\"", "mkdir \"$2\" && tar -C \"$1\" -c . | tar -C \"$2\" -x"] {
             if number % 2 == 0 {
                 server.client().run("BGSAVE");
@@ -125,7 +133,7 @@ fn a_copy_of_a_server_at_work_has_what_was_acknowledged_or_is_refused() {
             whole += usize::from(is_whole(&server, how, writers.acknowledged()));
         }
     }
-    println!("{whole} of {} copies were whole", 2 * copies());
+    println!("{whole} of {} copies were whole", 2 * copies);
     let acknowledged = writers.stop();
     wait_for("a copy of a server that rests", || is_whole(&server, "cp -r \"$1\" \"$2\"", acknowledged).then_some(()));
 }

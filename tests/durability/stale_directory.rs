@@ -145,7 +145,6 @@ fn a_shard_starts_while_one_voter_is_dead() {
 
 /// The node's shard replicas are replaced, and its replica of the metadata group starts from scratch.
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
 fn a_restored_node_of_a_cluster_comes_back_by_itself() {
     let mut nodes = Nodes::create(3, 0);
     copy(&mut nodes.list[1]);

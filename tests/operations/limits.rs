@@ -160,7 +160,7 @@ fn a_stranger_that_does_not_read_is_closed() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn a_stranger_has_ten_seconds_for_the_handshake_and_a_minute_to_log_in() {
     let (authority, tls_port) = (Authority::new(), free_port());
     let mut encrypted = authority.server_with(&["--tls-port", &tls_port.to_string()]);

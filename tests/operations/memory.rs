@@ -93,16 +93,26 @@ fn allocated(server: &Server, client: &mut Client) -> u64 {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
-#[expect(clippy::cast_precision_loss, reason = "a ratio")]
+#[ignore = "slow"]
 fn memory_usage_is_within_a_fifth_of_what_the_allocator_says() {
+    compare_with_allocator(shapes().into_iter().step_by(3));
+}
+
+#[test]
+#[ignore = "long"]
+fn long_memory_usage_is_within_a_fifth_of_what_the_allocator_says() {
+    compare_with_allocator(shapes().into_iter());
+}
+
+#[expect(clippy::cast_precision_loss, reason = "a ratio")]
+fn compare_with_allocator(shapes: impl Iterator<Item = Shape>) {
     let server = Server::start(&["--appendonly", "yes", "--appendfsync", "no", "--save", ""]);
     let mut client = server.client();
     // The server allocates now what it needs for a load of any kind.
     run(&mut client, (0..LOADED_BYTES / 100).map(|number| format!("SET key:{number:012} {number}")));
     assert_eq!(client.run("FLUSHALL SYNC"), Value::ok());
     let mut wrong = Vec::new();
-    for Shape { name, commands, about_bytes } in shapes() {
+    for Shape { name, commands, about_bytes } in shapes {
         let count = LOADED_BYTES / about_bytes;
         let empty = allocated(&server, &mut client);
         let of_key = |number: u64| {

@@ -6,6 +6,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
 
+use crate::harness::namespace::Namespace;
 use crate::harness::room::Room;
 use crate::harness::server::{CAIRN, FILE, answers, free_port};
 use crate::harness::tools::run_python;
@@ -135,15 +136,29 @@ fn alerts_and_dashboard_find_what_they_ask_for() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
-fn each_alert_fires_for_its_fault() {
+#[ignore = "slow"]
+fn alerts_fire_when_nodes_die() {
+    provoke_alerts("kills");
+}
+
+#[test]
+#[ignore = "long"]
+fn long_each_alert_fires_for_its_fault() {
+    provoke_alerts("all");
+}
+
+fn provoke_alerts(faults: &str) {
     if Command::new("prometheus").arg("--version").output().is_err() {
         skip("debian-package", "prometheus is not installed");
         return;
     }
+    if !Namespace::may_mount_or_skip() {
+        return;
+    }
     let (_room, home) = (Room::take(3), Directory::new());
     let ports = [(); 9].map(|()| free_port().to_string());
-    let mut arguments = vec![CAIRN, concat!(env!("CARGO_MANIFEST_DIR"), "/deploy"), home.path().to_str().unwrap()];
+    let mut arguments =
+        vec![faults, CAIRN, concat!(env!("CARGO_MANIFEST_DIR"), "/deploy"), home.path().to_str().unwrap()];
     arguments.extend(ports.iter().map(String::as_str));
     run_python("alerts.py", free_port(), &arguments);
 }

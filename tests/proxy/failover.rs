@@ -9,14 +9,18 @@ use crate::harness::{Server, wait_for};
 
 #[test]
 fn clients_of_three_servers_notice_no_failover() {
-    suffer_each_fault(&mut trio());
+    fail_three_servers(1);
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
-fn clients_of_three_servers_notice_none_of_many_failovers() {
+#[ignore = "long"]
+fn long_clients_of_three_servers_notice_none_of_many_failovers() {
+    fail_three_servers(10);
+}
+
+fn fail_three_servers(rounds: usize) {
     let mut trio = trio();
-    for _ in 0..10 {
+    for _ in 0..rounds {
         let killed = suffer_each_fault(&mut trio);
         restart(&mut trio, killed);
         let master = trio.leader();
@@ -26,8 +30,18 @@ fn clients_of_three_servers_notice_none_of_many_failovers() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn clients_of_six_nodes_notice_no_failover_and_no_migration() {
+    fail_six_nodes(1);
+}
+
+#[test]
+#[ignore = "long"]
+fn long_clients_of_six_nodes_notice_no_failover_and_no_migration() {
+    fail_six_nodes(4);
+}
+
+fn fail_six_nodes(rounds: usize) {
     let directives = [format!("proxy-port {FREE_PORT}"), format!("proxy-timeout {PATIENT_MS}")];
     let mut nodes = Nodes::create_with(6, 1, &directives.each_ref().map(String::as_str));
     let master = |nodes: &Nodes| {
@@ -38,7 +52,7 @@ fn clients_of_six_nodes_notice_no_failover_and_no_migration() {
         let source = master(nodes);
         nodes.masters(0).into_iter().find(|at| *at != source).expect("three masters")
     };
-    for round in 0..4 {
+    for round in 0..rounds {
         let replica = nodes.replica_of(master(&nodes));
         faults::during(&nodes.list, || check(&mut nodes.client(replica), &["CLUSTER FAILOVER => OK"]));
         let paused = master(&nodes);

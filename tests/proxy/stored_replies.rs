@@ -61,7 +61,7 @@ pub(super) fn a_reply_outlives_its_master(trio: &mut Trio, master: usize, entry:
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn a_reply_that_is_too_large_to_store_is_uncertain_only_if_it_is_lost() {
     let mut trio = trio();
     trio.nodes.iter_mut().for_each(|node| node.cap_memory(CAP_BYTES));
@@ -79,7 +79,7 @@ fn a_reply_that_is_too_large_to_store_is_uncertain_only_if_it_is_lost() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn replies_that_are_too_large_together_are_uncertain_and_no_command_runs_twice() {
     let mut trio = trio();
     trio.nodes.iter_mut().for_each(|node| node.cap_memory(CAP_BYTES));
@@ -113,7 +113,7 @@ fn replies_that_are_too_large_together_are_uncertain_and_no_command_runs_twice()
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn replies_are_freed_when_their_clients_are_idle_or_gone() {
     let trio = trio();
     let [master, entry, _] = roles(&trio);

@@ -13,15 +13,30 @@ use crate::harness::{Directory, Server, Value, skip, wait_for};
 
 /// How many jobs each library finishes between two faults, at least.
 const JOBS_BETWEEN: usize = 10;
+/// A kill does not always hit a write. A test adds up to this many kills until one has.
+const EXTRA_KILLS_MAX: usize = 20;
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
-fn task_queues_lose_no_job_and_no_worker_in_twenty_kills() {
+#[ignore = "slow"]
+fn task_queues_lose_no_job_and_no_worker_in_three_kills() {
+    run_on_three_servers(3);
+}
+
+#[test]
+#[ignore = "long"]
+fn long_task_queues_lose_no_job_and_no_worker_in_twenty_kills() {
+    run_on_three_servers(20);
+}
+
+fn run_on_three_servers(kills: usize) {
     let mut trio = Trio::start(&["--proxy-port", FREE_PORT]);
     let [_, entry, _] = roles(&trio);
     // The pause keeps the fast libraries from starving RQ.
     let mut libraries = Libraries::start(vec!["celery", "rq", "dramatiq"], &trio.nodes[entry], "0.04", "");
-    for _ in 0..20 {
+    for done in 0..kills + EXTRA_KILLS_MAX {
+        if done >= kills && has_recovered_a_write(&trio.nodes[entry]) {
+            break;
+        }
         wait_for("three voters", || trio.all_vote().then_some(()));
         if trio.leader() == entry {
             faults::hand_over(&trio, entry, trio.others(entry)[0]);
@@ -35,8 +50,18 @@ fn task_queues_lose_no_job_and_no_worker_in_twenty_kills() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn libraries_without_hash_tags_run_on_three_shards_across_kills_and_a_rebalance() {
+    run_on_three_shards(1);
+}
+
+#[test]
+#[ignore = "long"]
+fn long_libraries_without_hash_tags_run_on_three_shards_across_kills_and_a_rebalance() {
+    run_on_three_shards(3);
+}
+
+fn run_on_three_shards(kills_per_phase: usize) {
     let mut names = vec!["celery", "rq", "dramatiq", "bullmq", "django_cache", "channels"];
     if Command::new("sidekiq").arg("--version").output().is_ok() {
         names.push("sidekiq");
@@ -47,13 +72,13 @@ fn libraries_without_hash_tags_run_on_three_shards_across_kills_and_a_rebalance(
     // The scripts of one queue conflict with each other. On a busy machine they can wait for longer than
     // redis-py's default timeout of five seconds, even without a fault.
     let mut libraries = Libraries::start(names, &nodes.list[0], "0.4", "socket_timeout=40");
-    kill_other_masters(&mut nodes, &mut libraries);
+    kill_other_masters(&mut nodes, &mut libraries, kills_per_phase);
 
     // The entry node's shard gives up most of its slots, so that the next kills hit nearly all keys.
     let target = other_masters(&nodes)[0];
     assert!(!nodes.client(target).run("CLUSTER MIGRATION IMPORT 0 4999").is_error(""));
     await_operations(&nodes);
-    kill_other_masters(&mut nodes, &mut libraries);
+    kill_other_masters(&mut nodes, &mut libraries, kills_per_phase);
 
     // The source of the rebalance dies as soon as it has begun. The key "b" is in one of the slots that migrated.
     let source = nodes.master_of(0, "b");
@@ -61,10 +86,20 @@ fn libraries_without_hash_tags_run_on_three_shards_across_kills_and_a_rebalance(
     assert!(nodes.client(0).run("ADMIN REBALANCE").text().contains("operations"));
     libraries.survive_kill(&mut nodes.list[source]);
     await_operations(&nodes);
-    kill_other_masters(&mut nodes, &mut libraries);
+    kill_other_masters(&mut nodes, &mut libraries, kills_per_phase);
+    for _ in 0..EXTRA_KILLS_MAX {
+        if has_recovered_a_write(&nodes.list[0]) {
+            break;
+        }
+        kill_other_masters(&mut nodes, &mut libraries, 1);
+    }
 
     assert!(counter(&nodes.list[0], "proxy_transactions") > 0, "no request has spanned shards");
     libraries.finish(&nodes.list[0]);
+}
+
+fn has_recovered_a_write(entry: &Server) -> bool {
+    counter(entry, "proxy_recovered_requests") > 0
 }
 
 /// Waits until all migrations and rebalances are done.
@@ -88,9 +123,9 @@ fn other_masters(nodes: &Nodes) -> Vec<usize> {
     })
 }
 
-/// Kills and restarts each master besides the first node. Returns once the cluster can lose another node.
-fn kill_other_masters(nodes: &mut Nodes, libraries: &mut Libraries) {
-    for master in other_masters(nodes) {
+/// Kills and restarts up to `count` masters besides the first node. Returns once the cluster can lose another node.
+fn kill_other_masters(nodes: &mut Nodes, libraries: &mut Libraries, count: usize) {
+    for master in other_masters(nodes).into_iter().take(count) {
         libraries.await_jobs();
         libraries.survive_kill(&mut nodes.list[master]);
         nodes.await_whole();
@@ -138,7 +173,7 @@ impl Libraries {
     /// Stops the programs, which then check their jobs.
     fn finish(self, entry: &Server) {
         end_working(self.programs);
-        assert!(counter(entry, "proxy_recovered_requests") > 0, "no kill has hit a write");
+        assert!(has_recovered_a_write(entry), "no kill has hit a write");
         assert_eq!(counter(entry, "proxy_uncertain_replies"), 0);
         for name in self.names {
             eprint!("{}", std::fs::read_to_string(self.directory.join(name)).expect("its output"));

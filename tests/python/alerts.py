@@ -1,7 +1,8 @@
 """Each alert of deploy/prometheus/alerts.yml fires after a real fault, and none fires for a healthy cluster.
 
-Arguments: a free port for Prometheus, the server's binary, the directory deploy, an empty directory, and three more
-free ports for each of three nodes. The rules run with their expressions as they are, but with short waiting times.
+Arguments: a free port for Prometheus, the faults (`all`, or only `kills`), the server's binary, the directory deploy,
+an empty directory, and three more free ports for each of three nodes. The rules run with their expressions as they
+are, but with short waiting times.
 """
 
 import contextlib
@@ -17,7 +18,7 @@ import urllib.request
 
 import redis
 
-prometheus_port, binary, deploy, home, *ports = sys.argv[1:]
+prometheus_port, faults, binary, deploy, home, *ports = sys.argv[1:]
 home, admin_binary = pathlib.Path(home), pathlib.Path(binary).with_name("cairn-admin")
 client_ports, http_ports, admin_ports = ports[0:3], ports[3:6], ports[6:9]
 rules = (pathlib.Path(deploy) / "prometheus" / "alerts.yml").read_text()
@@ -159,10 +160,7 @@ def check_restarts():
     expect("CairnLeaderChanges", meanwhile=restart_a_leader)
 
 
-try:
-    for number in range(3):
-        start(number)
-    check_healthy()
+def check_all():
     check_limits()
     check_restarts()
     check_faults()
@@ -172,6 +170,13 @@ try:
     start(1, "--cluster-enabled", "no")
     expect("CairnNotServing")
     assert not untested, untested
+
+
+try:
+    for number in range(3):
+        start(number)
+    check_healthy()
+    {"all": check_all, "kills": check_faults}[faults]()
 finally:
     for name in list(processes):
         stop(name)

@@ -112,9 +112,19 @@ fn a_cluster_is_recovered() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
-fn a_large_cluster_survives_the_loss_of_a_zone_and_grows() {
-    let report = sim::run(Mode::Large(30), 0, None);
+#[ignore = "slow"]
+fn a_cluster_survives_the_loss_of_a_zone_and_grows() {
+    lose_a_zone_and_grow(12);
+}
+
+#[test]
+#[ignore = "long"]
+fn long_a_large_cluster_survives_the_loss_of_a_zone_and_grows() {
+    lose_a_zone_and_grow(30);
+}
+
+fn lose_a_zone_and_grow(nodes: u8) {
+    let report = sim::run(Mode::Large(nodes), 0, None);
     assert_eq!(report.failure, None, "{}", report.figures);
 }
 
@@ -125,7 +135,7 @@ fn a_cluster_holds() {
 
 /// These seeds have a test of their own, so that they run in parallel with `a_cluster_holds`.
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn a_cluster_holds_with_other_seeds() {
     hold_within(Mode::Cluster, 0..0, 100..u64::MAX);
 }

@@ -152,7 +152,6 @@ fn consumer(port: u16) -> JoinHandle<BTreeMap<String, usize>> {
 
 /// Masters are replaced by CLUSTER FAILOVER again and again while one client pushes and others wait.
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
 fn no_element_is_lost_or_taken_twice() {
     const CONSUMERS: usize = 4;
     const PUSHES_PER_MASTER: usize = 50;

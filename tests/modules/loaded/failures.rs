@@ -89,7 +89,7 @@ fn declarations_and_modules_are_limited() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn modules_and_functions_share_a_limit() {
     let module = Built::of("bugs");
     let mut server = Server::start(&ENABLED);

@@ -56,7 +56,7 @@ fn a_pipeline_with_large_replies_keeps_its_order_and_runs_each_write_once() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn reads_that_are_pipelined() {
     let cluster = capped_cluster(8 * GIB);
     let client = &mut Client::connect(cluster.proxy_port(0));
@@ -69,7 +69,7 @@ fn reads_that_are_pipelined() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn scripts_across_shards_at_the_same_time() {
     let cluster = capped_cluster(6 * GIB);
     let (port, script) = (cluster.proxy_port(0), "local t = now() repeat redis.call('get', 'a') until now() > t + 5");
@@ -86,7 +86,7 @@ fn scripts_across_shards_at_the_same_time() {
 /// A transaction reserves the keys that it has lost before. So each attempt of this script reads a new key, which is
 /// named after the second in which another client writes it.
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn a_transaction_that_meets_only_conflicts() {
     let cluster = capped_cluster(6 * GIB);
     let (port, began) = (cluster.proxy_port(0), Instant::now());

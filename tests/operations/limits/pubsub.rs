@@ -38,7 +38,7 @@ fn next_number(subscriber: &mut Client) -> usize {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn a_slow_member() {
     let mut cluster = capped_cluster(GIB);
     let [publisher, slow, _] = &mut cluster.list[..] else { panic!("there are three nodes") };
@@ -46,7 +46,7 @@ fn a_slow_member() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn a_slow_sidecar() {
     let mut cluster = capped_cluster(GIB);
     let mut sidecar = proxy_only::start(&[cluster.list[0].port], &[]);

@@ -34,8 +34,8 @@ fn patterns_that_a_script_counts() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
-fn channels_that_a_script_counts() {
+#[ignore = "long"]
+fn long_channels_that_a_script_counts() {
     /// Each takes 13 bytes of 32 MiB.
     const CHANNELS_MAX: usize = 2_581_110;
     let server = capped(&[], 4 * GIB);

@@ -6,6 +6,7 @@
 //! # a comment
 //! COMMAND                  must succeed
 //! COMMAND => text          must fail with this text, and change no data
+//! long: COMMAND => text    the same, but the short form of the script leaves it out
 //! ```
 //!
 //! `«3 a§ »` stands for `a0 a1 a2 `. Spaces separate arguments; inside of one, `·` is a tab, `↵` a newline and
@@ -20,6 +21,8 @@ use crate::harness::{Client, Server, Value, wire};
 pub(super) const GIB: u64 = 1 << 30;
 /// In a debug build, a script needs minutes to reach its limit of steps.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(600);
+/// The prefix of a line that only a long test runs.
+const LONG: &str = "long: ";
 
 /// Starts a server with these arguments, and caps its memory.
 pub(super) fn capped(arguments: &[&str], cap_bytes: u64) -> Server {
@@ -76,6 +79,7 @@ pub(super) fn send(client: &mut Client, line: &str) -> Option<String> {
 fn run_paragraph(paragraph: &str, servers: &[Server], port: u16) {
     let digests = || servers.iter().map(|server| server.client().run("DEBUG DIGEST")).collect::<Vec<_>>();
     for line in paragraph.lines().filter(|line| !line.starts_with('#')) {
+        let line = line.trim_start_matches(LONG);
         let client = &mut Client::connect(port);
         client.set_timeout(REPLY_TIMEOUT);
         let Some((commands, expected)) = line.rsplit_once(" => ") else {
@@ -92,8 +96,12 @@ fn read_script(name: &str) -> String {
     fs::read_to_string(format!("{}/tests/operations/limits/{name}.txt", env!("CARGO_MANIFEST_DIR"))).expect(name)
 }
 
-fn run_script(name: &str, cap_bytes: u64) {
-    for paragraph in read_script(name).split("\n\n") {
+fn short_form(script: &str) -> String {
+    script.split_inclusive('\n').filter(|line| !line.starts_with(LONG)).collect()
+}
+
+fn run_script(script: &str, cap_bytes: u64) {
+    for paragraph in script.split("\n\n") {
         let server = capped(&["--enable-debug-command", "yes", "--enable-module-command", "yes"], cap_bytes);
         run_paragraph(paragraph, std::slice::from_ref(&server), server.port);
     }
@@ -101,12 +109,12 @@ fn run_script(name: &str, cap_bytes: u64) {
 
 #[test]
 fn counts_and_lengths() {
-    run_script("counts", GIB);
+    run_script(&read_script("counts"), GIB);
 }
 
 #[test]
 fn replies_that_repeat_a_value() {
-    run_script("replies", 6 * GIB);
+    run_script(&read_script("replies"), 6 * GIB);
 }
 
 #[test]
@@ -120,20 +128,36 @@ fn reads_that_are_pipelined_behind_a_write() {
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn large_sizes() {
-    run_script("sizes", 6 * GIB);
+    run_script(&short_form(&read_script("sizes")), 6 * GIB);
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "long"]
+fn long_large_sizes() {
+    run_script(&read_script("sizes"), 6 * GIB);
+}
+
+#[test]
+#[ignore = "slow"]
 fn the_largest_values_load_again() {
-    run_script("largest", 12 * GIB);
+    run_script(&read_script("largest"), 12 * GIB);
 }
 
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn transactions_across_shards() {
+    run_across_shards(&short_form(&read_script("across_shards")));
+}
+
+#[test]
+#[ignore = "long"]
+fn long_transactions_across_shards() {
+    run_across_shards(&read_script("across_shards"));
+}
+
+fn run_across_shards(script: &str) {
     let cluster = capped_cluster(6 * GIB);
-    run_paragraph(&read_script("across_shards"), &cluster.list, cluster.proxy_port(0));
+    run_paragraph(script, &cluster.list, cluster.proxy_port(0));
 }

@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_commands_are_shortened() {
+    fn a_long_command_is_shortened() {
         let shortening = TruncationLimits::default();
         let shorten = |line: &str| {
             let (mut bytes, mut ranges) = (Vec::new(), ArgumentRanges::new());

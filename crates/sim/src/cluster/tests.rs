@@ -212,7 +212,7 @@ fn a_join_continues_only_where_it_may_have_been_decided() {
 /// The node may have joined the lost cluster before it received any of that cluster's metadata. Then it knows no
 /// topology at all.
 #[test]
-#[ignore = "long: `cargo xtask verify` runs it"]
+#[ignore = "slow"]
 fn a_node_whose_cluster_is_lost_starts_over_after_a_restart() {
     let meets = |after_ms: u64| {
         let (seed, fate) = (Seed::new(after_ms), Fate::GoneForOneThatRestarts);

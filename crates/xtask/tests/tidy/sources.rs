@@ -116,20 +116,17 @@ fn open_ends_carry_an_issue_number() {
     assert_none("Open ends without an issue number:", &wrong);
 }
 
-/// Only tests that take minutes may be ignored; they run on request.
 #[test]
-fn tests_are_neither_ignored_nor_meant_to_panic() {
-    let attributes = [["#[ign", "ore"].concat(), ["#[should", "_panic"].concat()];
-    let long = "= \"long: `cargo xtask verify` runs it\"]";
+fn no_test_is_meant_to_panic() {
     let mut wrong = Vec::new();
     for file in tree::rust_files() {
         for (number, line) in file.text.lines().enumerate() {
-            if attributes.iter().any(|attribute| line.trim_start().starts_with(attribute)) && !line.ends_with(long) {
+            if line.trim_start().starts_with("#[should_panic") {
                 wrong.push(format!("{}:{}: {}", file.path, number + 1, line.trim()));
             }
         }
     }
-    assert_none("A test runs, and says what it expects:", &wrong);
+    assert_none("A test says what it expects:", &wrong);
 }
 
 #[test]

@@ -95,7 +95,7 @@ fn the_search_gives_up_at_its_limit() {
 
 /// A long history with as many concurrent clients as a real run is checked quickly.
 #[test]
-fn long_histories_with_many_clients_are_no_problem() {
+fn a_long_history_with_many_clients_is_no_problem() {
     let mut history = Vec::new();
     for round in 0..100_u64 {
         let start = round * 100;

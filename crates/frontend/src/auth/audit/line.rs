@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn long_names_and_lists_are_shortened() {
+    fn names_and_lists_that_are_too_long_are_shortened() {
         let name = "ü".repeat(NAME_BYTES_MAX);
         let value = parsed(Line::new(0, "x").text("name", format!("a{name}")));
         let text = value["name"].as_str().unwrap();
