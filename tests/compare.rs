@@ -75,11 +75,13 @@ const CARRIED: &str = "carried";
 const DIFFERENCES_MAX: usize = 30;
 
 #[test]
+#[ignore = "needs Valkey"]
 fn random_commands_have_equal_replies_with_protocol_2() {
     run_on_one_server(2);
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn random_commands_have_equal_replies_with_protocol_3() {
     run_on_one_server(3);
 }
@@ -355,6 +357,7 @@ fn every_command_is_compared_or_excused() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn command_info_agrees() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     let (mut valkey, mut cairn) = (valkey.client(), cairn.client());

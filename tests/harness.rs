@@ -5,6 +5,7 @@ pub(crate) mod lock;
 pub(crate) mod manual;
 pub(crate) mod namespace;
 pub(crate) mod nodes;
+mod outside;
 pub(crate) mod room;
 pub(crate) mod s3;
 pub(crate) mod server;
@@ -17,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+pub(crate) use outside::{assert_ignored, outside_program};
 pub(crate) use server::Server;
 pub(crate) use skip::skip;
 pub(crate) use wire::{Client, Value};

@@ -24,6 +24,8 @@
 //! harness       what all topics use; the folder `python` has their scripts for redis-py
 //! ```
 //!
+//! Plain `cargo test` ignores the tests that are slow or need an outside program. `cargo xtask test` runs them.
+//!
 //! No test sleeps for a time that is hopefully long enough: each waits for a condition, with a timeout. The processes
 //! of a test are killed when it ends, and their logs are shown if it fails.
 

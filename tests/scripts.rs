@@ -64,6 +64,7 @@ struct Step {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn scripts_answer_as_on_valkey() {
     let arguments = ["--enable-debug-command", "yes"];
     let (valkey, cairn) = (Valkey::start(&arguments), Server::start(&arguments));
@@ -75,6 +76,7 @@ fn scripts_answer_as_on_valkey() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn scripts_in_a_cluster_answer_as_on_valkey() {
     let arguments = "--enable-debug-command yes --cluster-enabled yes --cluster-require-full-coverage no \
                      --cluster-databases 4";
@@ -209,6 +211,7 @@ fn escaped(bytes: &mut impl Iterator<Item = u8>) -> u8 {
 
 /// Libraries that one server dumps are restored by the other, with each policy.
 #[test]
+#[ignore = "needs Valkey"]
 fn libraries_move_between_the_servers() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     for (from, to) in [(valkey.port, cairn.port), (cairn.port, valkey.port), (cairn.port, cairn.port)] {

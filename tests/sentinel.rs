@@ -70,6 +70,7 @@ fn told_master(sentinel: u16) -> Option<u16> {
 }
 
 #[test]
+#[ignore = "needs Python and redis-cli"]
 fn clients_find_the_leader_of_a_replicated_server() {
     let _room = Room::take(3);
     let (ports, sentinels): (Vec<u16>, Vec<u16>) = (0..3).map(|_| (free_port(), free_port())).unzip();
@@ -188,6 +189,7 @@ impl Classic {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_classic_set_up_survives_the_loss_of_its_master() {
     lose_master(&mut Classic::start());
 }
@@ -201,7 +203,7 @@ fn lose_master(all: &mut Classic) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs Python"]
 fn the_classic_set_up_survives_the_loss_of_any_one() {
     let mut all = Classic::start();
     lose_master(&mut all);

@@ -1,6 +1,8 @@
 //! Runs the binary as a user does. It must find the writes that a stock Redis Cluster loses, refuse unsupported
 //! options, and leave nothing behind.
 
+#[path = "../../tests/harness/outside.rs"]
+mod outside;
 #[path = "../../tests/harness/skip.rs"]
 mod skip;
 
@@ -8,7 +10,7 @@ use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 
 use serde_json::Value;
 
@@ -21,8 +23,14 @@ fn directory(name: &str) -> PathBuf {
     directory
 }
 
+/// Runs the binary, which needs redis-cli.
 fn jepsen(out: &Path, options: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_jepsen")).arg("--out").arg(out).args(options).output().expect("the program starts")
+    outside::outside_program(env!("CARGO_BIN_EXE_jepsen"))
+        .arg("--out")
+        .arg(out)
+        .args(options)
+        .output()
+        .expect("the program starts")
 }
 
 /// The one-line error that the binary prints when it cannot run.
@@ -59,6 +67,7 @@ fn processes_in(directory: &Path) -> Vec<String> {
 
 /// An isolated master keeps accepting writes for a second. Those writes are lost when its replica takes over.
 #[test]
+#[ignore = "needs namespaces, Redis 7 and redis-cli"]
 fn the_lost_writes_of_a_stock_redis_cluster_are_found() {
     let (out, plan) = (directory("redis"), concat!(env!("CARGO_MANIFEST_DIR"), "/plans/stock_redis.json"));
     let output = jepsen(&out, &["--server", "redis", "--plan", plan]);
@@ -78,6 +87,7 @@ fn the_lost_writes_of_a_stock_redis_cluster_are_found() {
 }
 
 #[test]
+#[ignore = "needs Redis 7 and redis-cli"]
 fn what_cannot_run_is_refused_in_one_line() {
     let out = directory("refused");
     let refusal = |options: &[&str]| refusal(&out, options);
@@ -92,6 +102,7 @@ fn what_cannot_run_is_refused_in_one_line() {
 }
 
 #[test]
+#[ignore = "needs Redis 7 and redis-cli"]
 fn a_port_that_is_taken_is_named() {
     let (_listener, port, first) = taken_port();
     let said = refusal(&directory("port"), &["--server", "redis", "--loopback", "--port", &first]);
@@ -99,6 +110,7 @@ fn a_port_that_is_taken_is_named() {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn a_server_that_never_answers_is_named_and_ended() {
     let out = directory("silent");
     let server = script(&out, "exec tail -f \"$0\"");
@@ -108,6 +120,7 @@ fn a_server_that_never_answers_is_named_and_ended() {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn an_interrupted_run_leaves_no_process_and_no_data() {
     let out = directory("interrupted");
     let server = script(&out, "kill -INT $PPID; exec tail -f \"$0\"");

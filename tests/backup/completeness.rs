@@ -59,6 +59,7 @@ fn size(server: &Server) -> Value {
 }
 
 #[test]
+#[ignore = "needs Redis 7"]
 fn a_missing_right_refuses_the_import_by_name() {
     let (tool, source, target) = (Tool::new(), Valkey::start_redis(&SOURCE), Server::start(&DEBUG));
     let mut there = source.client();
@@ -102,6 +103,7 @@ fn a_missing_right_refuses_the_import_by_name() {
 }
 
 #[test]
+#[ignore = "needs Redis 8"]
 fn a_type_that_cairn_lacks_refuses_the_import_or_is_listed() {
     let (tool, source, target) = (Tool::new(), Valkey::start_with_foreign_module(&SOURCE), Server::start(&DEBUG));
     fill(&mut source.client(), &["SET a 1", "FOREIGN.SET seats", "HSETEX h EX 1000 FIELDS 1 f v"]);
@@ -116,6 +118,7 @@ fn a_type_that_cairn_lacks_refuses_the_import_or_is_listed() {
 }
 
 #[test]
+#[ignore = "needs Redis 8"]
 fn keys_that_only_the_target_has_are_reported_or_deleted() {
     let (tool, source, target) = (Tool::new(), Valkey::start_redis_8(&SOURCE), Server::start(&DEBUG));
     fill(&mut target.client(), &["SET deleted 1", "SELECT 3", "SET deleted 1"]);
@@ -132,6 +135,7 @@ fn keys_that_only_the_target_has_are_reported_or_deleted() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn files_that_do_not_fit_together_or_lack_a_part_are_noticed() {
     let (tool, source, target) = (Tool::new(), Valkey::start(&SOURCE), Server::start(&[]));
     let mut there = source.client();
@@ -209,6 +213,7 @@ fn a_refused_restore_changes_nothing_and_a_large_value_arrives_whole() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_target_without_enough_memory_is_no_success() {
     let (tool, source, target) = (Tool::new(), Valkey::start(&SOURCE), Server::start(&DEBUG));
     fill(&mut source.client(), &["DEBUG POPULATE 2000 key 4000", "SAVE"]);
@@ -226,6 +231,7 @@ fn a_target_without_enough_memory_is_no_success() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_large_value_that_is_evicted_between_its_chunks_is_no_success() {
     let (tool, source, target) = (Tool::new(), Valkey::start(&SOURCE), Server::start(&DEBUG));
     let (mut there, mut dice) = (source.client(), crate::harness::Dice(1));
@@ -299,6 +305,7 @@ fn a_damaged_newest_backup_is_not_passed_over() {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn a_cluster_is_copied_whole_through_any_port_and_missing_slots_are_named() {
     let mut cluster = Nodes::create_with(
         3,
@@ -358,6 +365,7 @@ fn a_backup_says_what_it_waits_for_while_a_shard_has_no_majority() {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn a_backup_through_a_listener_is_told_the_addresses_of_that_listener() {
     let (outside, announced) = (free_port(), "outside.invalid:1");
     let server =
@@ -370,6 +378,7 @@ fn a_backup_through_a_listener_is_told_the_addresses_of_that_listener() {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn following_outlasts_a_store_that_fails_and_a_gap_in_a_log() {
     let (cluster, s3, tool) = (Nodes::create(3, 0), S3::start(), Tool::new());
     let with_store = |line: &str| {
@@ -457,6 +466,7 @@ fn following_does_not_join_two_histories_and_refills_a_store() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn each_side_has_its_own_login_and_tls_and_no_password_is_printed() {
     let (tool, [theirs, ours]) = (Tool::new(), [(); 2].map(|()| Authority::for_hosts("DNS:localhost")));
     let [source, target] = [(&theirs, "their-secret"), (&ours, "our-secret")].map(|(authority, password)| {

@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::harness::nodes::address;
 use crate::harness::s3::{BUCKET, S3, point_at};
 use crate::harness::server::CAIRN;
-use crate::harness::{Directory, Server, Value};
+use crate::harness::{Directory, Server, Value, outside_program};
 
 const PREFIX: &str = "~ann/100% größe";
 /// Where release 773ccbd has put the backups of that prefix.
@@ -106,9 +106,10 @@ fn a_store_that_never_answers_is_an_error() {
 }
 
 #[test]
+#[ignore = "needs strace"]
 fn a_directory_as_a_store_is_synced_before_its_manifest_counts() {
     let (server, directory, store) = (Server::start(&[]), Directory::new(), Directory::new());
-    let mut traced = Command::new("strace");
+    let mut traced = outside_program("strace");
     traced.args(["-f", "-y", "-e", "trace=fsync,fdatasync", "-o"]).arg(directory.join("trace"));
     traced.args([CAIRN, "--backup"]).arg(directory.join("backups")).args(["--from", &address(server.port)]);
     assert_says(run(traced.args(["--store", &format!("file://{}", store.path().display())])), true, "");

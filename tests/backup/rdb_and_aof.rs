@@ -154,17 +154,20 @@ fn goes_there_and_back(start: fn(&[&str]) -> Valkey, further: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs Redis 7"]
 fn a_file_of_redis_7_goes_there_and_back() {
     goes_there_and_back(Valkey::start_redis, &[]);
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_file_of_valkey_9_goes_there_and_back() {
     goes_there_and_back(Valkey::start, &["HPEXPIREAT fields 4000000000123 FIELDS 1 f"]);
 }
 
 /// An AOF is replayed as of the time of writing, so its commands still see keys that have expired since.
 #[test]
+#[ignore = "needs Redis 7"]
 fn an_append_only_file_is_loaded() {
     let directory = Directory::new();
     let path = directory.path().to_str().expect("a path of text");
@@ -222,6 +225,7 @@ fn a_ttl_that_a_logged_script_sets_counts_from_the_load() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn nothing_is_loaded_by_half() {
     const KEYS: i64 = 100_000;
     let directory = Directory::new();
@@ -315,6 +319,7 @@ fn import(file: &Path, port: u16, further: &[&str]) -> Output {
 }
 
 #[test]
+#[ignore = "needs Redis 7"]
 fn files_are_sent_to_running_servers() {
     let directory = Directory::new();
     let path = directory.path().to_str().expect("a path of text");
@@ -353,6 +358,7 @@ fn files_are_sent_to_running_servers() {
 
 /// On a managed service, the user may not run the commands that replicas or tools need.
 #[test]
+#[ignore = "needs Valkey"]
 fn a_running_server_is_copied_while_it_is_written_to() {
     let source = Valkey::start(&["--enable-debug-command", "yes"]);
     let mut client = source.client();

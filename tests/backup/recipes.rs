@@ -312,6 +312,7 @@ fn take_over(manual: &mut Manual, cairn: u16, source: &Valkey, hand_over: Place)
 }
 
 #[test]
+#[ignore = "needs Redis 7, Redis 8, redis-cli and Valkey"]
 fn recipes_work_on_one_server() {
     let (mut manual, mut site, source) = (manual(), Site::start(1, ""), Valkey::start_redis(&SOURCE));
     let cairn = site.sit_at(0, &mut manual);
@@ -358,6 +359,7 @@ fn recipes_work_on_one_server() {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn recipes_work_on_a_replicated_server() {
     let (mut manual, mut site) = (manual(), Site::start(3, ""));
     let has_votes = |node: &Server| node.info("role") == "master" && node.info("raft_voters") == "3";
@@ -392,6 +394,7 @@ fn redis_cluster() -> [Valkey; 3] {
 }
 
 #[test]
+#[ignore = "needs Redis 8, redis-cli and Valkey"]
 fn a_redis_8_cluster_is_imported_into_six_nodes_backed_up_destroyed_and_restored() {
     let (mut manual, single, sources) = (manual(), Valkey::start(&SOURCE), redis_cluster());
     let mut site = Site::start(6, "cluster-enabled yes\ncluster-replicas 1");

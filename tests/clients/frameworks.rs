@@ -1,6 +1,6 @@
 //! Clients and a task queue from Debian's packages: node-redis, php-redis with its sessions, and Sidekiq.
 //!
-//! `cargo xtask test` installs them if it runs as root. A test whose package is missing is skipped.
+//! A test whose package is missing is skipped.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -9,14 +9,14 @@ use crate::harness::nodes::Nodes;
 use crate::harness::server::Process;
 use crate::harness::tools::{await_work, end_working, python_script};
 use crate::harness::trio::Trio;
-use crate::harness::{Directory, Server, skip, wait_for};
+use crate::harness::{Directory, Server, outside_program, skip, wait_for};
 
 /// Where Debian has modules for Node.js.
 const MODULES: (&str, &str) = ("NODE_PATH", "/usr/share/nodejs");
 
 /// Whether a library is installed, that is, whether `program` can load it. If not, records that the test is skipped.
 fn has_or_skip(package: &str, program: &str, arguments: &[&str]) -> bool {
-    let mut command = Command::new(program);
+    let mut command = outside_program(program);
     command.args(arguments).env(MODULES.0, MODULES.1).stdout(Stdio::null()).stderr(Stdio::null());
     let has = command.status().is_ok_and(|status| status.success());
     if !has {
@@ -27,7 +27,7 @@ fn has_or_skip(package: &str, program: &str, arguments: &[&str]) -> bool {
 
 /// The command that runs a script of `tests/clients/frameworks`.
 fn script(program: &str, name: &str) -> Command {
-    let mut command = Command::new(program);
+    let mut command = outside_program(program);
     command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients/frameworks").join(name));
     command.env(MODULES.0, MODULES.1).stdin(Stdio::null());
     command
@@ -45,6 +45,7 @@ fn run_on_both(program: &str, name: &str) {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn node_redis_works() {
     if has_or_skip("node-redis", "node", &["-e", "require('redis')"]) {
         run_on_both("node", "client.js");
@@ -52,6 +53,7 @@ fn node_redis_works() {
 }
 
 #[test]
+#[ignore = "needs PHP"]
 fn php_keeps_its_sessions() {
     if has_or_skip("php-redis", "php", &["-r", "exit(extension_loaded('redis') ? 0 : 1);"]) {
         run_on_both("php", "sessions.php");
@@ -59,6 +61,7 @@ fn php_keeps_its_sessions() {
 }
 
 #[test]
+#[ignore = "needs Python and Sidekiq"]
 fn sidekiq_works_on_while_a_leader_is_killed() {
     if !has_or_skip("ruby-sidekiq", "ruby", &["-e", "require 'sidekiq'"]) {
         return;
@@ -72,7 +75,7 @@ fn sidekiq_works_on_while_a_leader_is_killed() {
         command.env("REDIS_URL", format!("redis://127.0.0.1:{port}/0"));
         Process::start(command, &directory.join(log))
     };
-    let mut sidekiq = Command::new("sidekiq");
+    let mut sidekiq = outside_program("sidekiq");
     sidekiq.args(["--concurrency", "4", "--require"]).args(script("ruby", "sidekiq_jobs.rb").get_args());
     let _worker = start(sidekiq, "sidekiq");
     let mut adding = start(script("ruby", "sidekiq_jobs.rb"), "adding");

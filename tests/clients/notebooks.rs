@@ -107,6 +107,7 @@ fn say(line: &str) {
 }
 
 #[test]
+#[ignore = "needs namespaces, Python, redis-cli, the notebooks and Valkey"]
 fn documents_about_redis_run_as_they_stand() {
     let Some(documents) = documents() else {
         skip("notebooks", "the documents are missing; CAIRN_TEST_SEEDS may name their directory");

@@ -60,6 +60,7 @@ fn is_elapsed_time(line: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs redis-cli and Valkey"]
 fn redis_cli_shows_what_it_shows_with_a_real_server() {
     let debug = ["--enable-debug-command", "yes"];
     let (valkey, cairn) = (Valkey::start(&debug), Server::start(&debug));

@@ -6,6 +6,7 @@ use crate::harness::trio::Trio;
 use crate::harness::{Directory, Server};
 
 #[test]
+#[ignore = "needs Python"]
 fn redis_py_works_with_both_protocols() {
     let server = Server::start(&[]);
     for protocol in ["2", "3"] {
@@ -14,6 +15,7 @@ fn redis_py_works_with_both_protocols() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn redis_py_logs_in() {
     let server = Server::start_with_password("open sesame".replace(' ', "-").as_str(), &[]);
     for protocol in ["2", "3"] {
@@ -22,12 +24,14 @@ fn redis_py_logs_in() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_patterns_of_courses_about_redis_work() {
     let server = Server::start(&[]);
     run_python("patterns.py", server.port, &[]);
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn celery_and_rq_work_on_while_a_leader_is_killed() {
     let mut trio = Trio::start(&[]);
     let directory = Directory::new();

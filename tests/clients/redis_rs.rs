@@ -25,6 +25,7 @@ fn with_both(check: impl Fn(u16, &str) -> RedisResult<()>) {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn pipelines_and_transactions_answer_in_order() {
     with_both(|port, protocol| {
         let mut connection = connect(port, "", 0, protocol)?;
@@ -60,6 +61,7 @@ fn pipelines_and_transactions_answer_in_order() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn transactions_that_watch_lose_no_increment() {
     const THREADS: usize = 4;
     const INCREMENTS: usize = 25;
@@ -86,6 +88,7 @@ fn transactions_that_watch_lose_no_increment() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn replies_have_the_types_of_their_protocol() {
     with_both(|port, protocol| {
         let mut connection = connect(port, "", 0, protocol)?;
@@ -135,6 +138,7 @@ fn replies_have_the_types_of_their_protocol() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn errors_have_their_kinds() {
     with_both(|port, protocol| {
         let mut connection = connect(port, "", 0, protocol)?;

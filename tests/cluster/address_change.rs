@@ -7,7 +7,7 @@ use crate::harness::wire::Value;
 use rustix::process::Signal;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs redis-cli"]
 fn nodes_come_back_elsewhere_or_empty() {
     let mut nodes = Nodes::create_with(6, 1, &["cluster-voter-replace-after-ms 2000", "cluster-node-timeout 2000"]);
     let master = nodes.master_of(0, "foo");

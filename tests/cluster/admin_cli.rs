@@ -38,6 +38,7 @@ fn a_rebalance_needs_room(nodes: &Nodes, admin: &Admin) {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_cluster_grows_and_shrinks_without_a_failed_request() {
     let (mut nodes, admin) = cluster("http-port FREE-PORT");
     let (load, new) = (Load::start(&nodes, "defaults"), new_node(&mut nodes));
@@ -98,7 +99,7 @@ fn grow_gives_spare_nodes_their_roles_and_ok_to_stop_protects_majorities() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs Python"]
 fn masters_change_and_nodes_restart_without_a_failed_request() {
     let backups = Directory::new();
     let (nodes, admin) = cluster(&format!("backup-dir {}", backups.path().display()));
@@ -120,7 +121,7 @@ fn masters_change_and_nodes_restart_without_a_failed_request() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs Python"]
 fn a_dead_master_is_replaced() {
     let (mut nodes, admin) = cluster("");
     let load = Load::start(&nodes, "bare");
@@ -180,7 +181,7 @@ fn imported(nodes: &Nodes, seen_from: usize) -> usize {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs Python and Valkey"]
 fn data_comes_in_and_comes_back_without_a_failed_request() {
     let (source, directory) = (Valkey::start(&["--enable-debug-command", "yes"]), Directory::new());
     let backups = directory.join("backups").display().to_string();
@@ -203,7 +204,7 @@ fn data_comes_in_and_comes_back_without_a_failed_request() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs Valkey"]
 fn an_import_goes_on_when_its_node_dies() {
     let source = Valkey::start(&["--enable-debug-command", "yes"]);
     assert_eq!(source.client().run("DEBUG POPULATE 3000"), Value::ok());
@@ -221,7 +222,7 @@ fn an_import_goes_on_when_its_node_dies() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs Python"]
 fn nodes_are_restarted_by_a_command_of_the_operator() {
     let (mut nodes, admin) = cluster("");
     let (load, directory) = (Load::start(&nodes, "defaults"), Directory::new());

@@ -1,15 +1,17 @@
 //! Cluster clients of other projects.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use redis::Commands;
 use redis::cluster::{ClusterClient, ClusterConnection, cluster_pipe};
 use redis::cluster_read_routing::RandomReplicaStrategy;
 
 use crate::harness::nodes::{Nodes, address};
+use crate::harness::outside_program;
 use crate::harness::tools::{redis_cli, run_python};
 
 #[test]
+#[ignore = "needs OpenSSL, Python, redis-benchmark and redis-cli"]
 fn real_clients() {
     let mut nodes = Nodes::create(6, 1);
     redis_cli_follows(&nodes);
@@ -94,7 +96,7 @@ fn value_of(connection: &mut ClusterConnection, key: &str, expected: usize) -> r
 /// `redis-benchmark --cluster` finds all masters and ends, and every key that it has set exists.
 fn redis_benchmark(nodes: &Nodes) {
     let port = nodes.list[3].port.to_string();
-    let mut command = Command::new("timeout");
+    let mut command = outside_program("timeout");
     command.args([
         "60",
         "redis-benchmark",

@@ -37,6 +37,7 @@ fn scan(nodes: &Nodes) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn a_master_without_replicas_is_drained_and_leaves() {
     let nodes = Nodes::create(4, 0);
     for number in 0..KEYS {

@@ -38,6 +38,7 @@ fn keys_survive_a_kill_of_their_master_and_of_all_nodes() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn nothing_acknowledged_is_lost() {
     let mut nodes = Nodes::create_with(6, 1, &["cluster-node-timeout 2000"]);
     let load = Load::start(&nodes, "bare");

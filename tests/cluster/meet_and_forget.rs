@@ -29,6 +29,7 @@ fn await_together(nodes: &Nodes, places: &[usize]) {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn nodes_meet_leave_and_return() {
     let nodes = Nodes::launch(5);
     // A missing node does not delay the others.

@@ -25,6 +25,7 @@ const WRITES: usize = 60;
 const CLIENTS: usize = 3;
 
 #[test]
+#[ignore = "needs namespaces, Python and redis-cli"]
 fn a_master_that_is_cut_off_acknowledges_nothing_that_is_lost() {
     let mut scene = Scene::build();
     let victim = scene.nodes.len() - 1;

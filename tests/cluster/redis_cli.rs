@@ -29,6 +29,7 @@ fn create(count: usize, replicas: usize) -> Nodes {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn three_masters_with_a_replica_each() {
     let mut nodes = create(6, 1);
     let first = address(nodes.list[0].port);
@@ -116,7 +117,7 @@ fn nodes_come_and_go(nodes: &mut Nodes, first: &str) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs redis-cli"]
 fn three_masters_alone_and_three_with_two_replicas_each() {
     for (count, replicas) in [(3, 0), (9, 2)] {
         let nodes = create(count, replicas);
@@ -152,6 +153,7 @@ fn keys_are_imported(nodes: &Nodes) {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn nodes_that_hold_keys_form_no_cluster() {
     let nodes = Nodes::launch(3);
     let mut client = nodes.client(1);

@@ -9,7 +9,7 @@ use crate::harness::tools::released;
 use crate::harness::{Value, skip, wait_for};
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs Python and the previous release"]
 fn a_cluster_is_upgraded_node_by_node() {
     let Some(release) = released() else {
         skip("previous-release", "its server was not built, because this checkout lacks its commit");
@@ -29,6 +29,7 @@ fn a_cluster_is_upgraded_node_by_node() {
 
 /// An upgrade ends with this switch if the release has new formats. `hold-formats` keeps the first formats until then.
 #[test]
+#[ignore = "needs Python"]
 fn a_cluster_switches_to_new_formats_without_a_failed_request() {
     let nodes = Nodes::create_with(3, 0, &["hold-formats yes"]);
     let load = Load::start(&nodes, "defaults");

@@ -33,6 +33,7 @@ fn tool(arguments: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn slots_move_under_load_and_whoever_dies() {
     let mut nodes = Nodes::create(6, 1);
     let ports: Vec<u16> = nodes.list.iter().map(|node| node.port).collect();

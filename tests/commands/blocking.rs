@@ -19,6 +19,7 @@ fn told(port: u16, protocol: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs Python and Valkey"]
 fn clients_wait_and_are_served_as_in_valkey() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     for protocol in ["2", "3"] {

@@ -43,6 +43,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 #[expect(clippy::too_many_lines, reason = "a list: a line for each command")]
 fn client_commands_answer_as_valkey_does() {
     let pair = Pair::start();
@@ -178,6 +179,7 @@ fn at(line: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn what_a_client_is_at_is_shown_to_others_and_inside_its_transactions() {
     let pair = Pair::start();
     let watched = |(mut client, mut other): (Client, Client)| {
@@ -224,6 +226,7 @@ fn what_a_client_is_at_is_shown_to_others_and_inside_its_transactions() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn client_reply_says_what_is_answered() {
     let pair = Pair::start();
     let answered = pair.agree_at_once(&[

@@ -125,6 +125,7 @@ fn carry(from: &mut Client, to: &mut Client, samples: Vec<Sample>) {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn values_travel_between_cairn_and_valkey() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     let samples = || samples().into_iter().chain(expiring_fields()).collect();
@@ -133,6 +134,7 @@ fn values_travel_between_cairn_and_valkey() {
 }
 
 #[test]
+#[ignore = "needs Redis 7"]
 fn values_travel_between_cairn_and_redis() {
     let (redis, cairn) = (Valkey::start_redis(&[]), Server::start(&[]));
     carry(&mut redis.client(), &mut cairn.client(), samples());
@@ -140,6 +142,7 @@ fn values_travel_between_cairn_and_redis() {
 }
 
 #[test]
+#[ignore = "needs Redis 7"]
 fn redis_checks_what_cairn_dumps_to_the_last_byte() {
     let (redis, cairn) = (Valkey::start_redis(&["--sanitize-dump-payload", "yes"]), Server::start(&[]));
     carry(&mut cairn.client(), &mut redis.client(), samples());

@@ -74,6 +74,7 @@ const SCRIPTS_AT_THE_LIMIT: &[&str] = &[
 ];
 
 #[test]
+#[ignore = "needs Valkey"]
 fn what_adds_data_is_refused_at_the_limit_as_by_valkey() {
     let (valkey, server) = (Valkey::start(&[]), Server::start(&[]));
     let mut told: Vec<Vec<Value>> = Vec::new();

@@ -30,6 +30,7 @@ fn show(client: &mut Client) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn keys_go_to_a_real_server_and_come_back() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     let (mut there, mut here) = (valkey.client(), cairn.client());
@@ -66,6 +67,7 @@ fn many_keys_move() {
 /// Sends the same lines to valkey-server and to Cairn, each with a target of its own. The replies must be equal, and so
 /// must the keys on both sides.
 #[test]
+#[ignore = "needs Valkey"]
 fn it_answers_as_valkey_does() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     let targets = [(); 2].map(|()| Server::start_with_password("secret", &[]));

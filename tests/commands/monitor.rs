@@ -93,6 +93,7 @@ const COMMANDS: [&str; 62] = [
 ];
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_monitor_sees_what_runs_and_no_secrets() {
     let debug = ["--enable-debug-command", "yes"];
     let (valkey, cairn) = (Valkey::start(&debug), Server::start(&debug));
@@ -112,6 +113,7 @@ fn a_monitor_sees_what_runs_and_no_secrets() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_monitor_may_ask_but_not_for_keys() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     let replies = |mut monitor: Client, mut other: Client| {

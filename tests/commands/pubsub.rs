@@ -148,11 +148,13 @@ const SCRIPT: Script<'_> = &[
 ];
 
 #[test]
+#[ignore = "needs Valkey"]
 fn subscribers_get_what_valkey_sends_with_protocol_2() {
     agree([2, 2, 2], SCRIPT);
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn subscribers_get_what_valkey_sends_with_protocol_3() {
     agree([3, 3, 3], SCRIPT);
     agree([2, 3, 3], SCRIPT);
@@ -209,6 +211,7 @@ const EVENTS: Script<'_> = &[
 ];
 
 #[test]
+#[ignore = "needs Valkey"]
 fn events_of_keys_are_those_of_valkey() {
     agree_in_order([2, 3, 2], EVENTS);
 }
@@ -290,6 +293,7 @@ fn a_subscriber_that_does_not_read_is_closed_and_affects_nobody_else() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn redis_py_publishes_and_subscribes() {
     let server = Server::start(&[]);
     let port = server.port.to_string();
@@ -316,6 +320,7 @@ fn a_replicated_server_publishes_to_all_nodes() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn a_cluster_tells_clients_on_all_nodes() {
     let mut nodes = Nodes::create(6, 1);
     let port = nodes.list[5].port.to_string();

@@ -164,6 +164,7 @@ const REFUSED: Script<'_> = &[
 ];
 
 #[test]
+#[ignore = "needs Valkey"]
 fn clients_are_told_what_valkey_tells_them() {
     let scripts = [KEYS, CHOICES, PREFIXES, REDIRECTED, REFUSED].concat();
     agree_in_order([3, 3, 2], &scripts);
@@ -236,6 +237,7 @@ fn a_blocked_client_is_told_and_does_not_keep_what_it_waited_for() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_cache_of_redis_py_is_never_stale() {
     let server = Server::start(&[]);
     run_python("caching.py", server.port, &[]);

@@ -28,18 +28,19 @@ enum Replica {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn random_commands_reach_a_replica() {
     compare(&Valkey::start(&DEBUG), Replica::Valkey);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs Redis 8"]
 fn random_commands_reach_redis_8() {
     compare(&Valkey::start_redis_8(&DEBUG), Replica::Redis8);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs Redis 7"]
 fn random_commands_reach_redis_7() {
     compare(&Valkey::start_redis(&DEBUG), Replica::Redis7);
 }

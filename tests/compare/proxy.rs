@@ -20,6 +20,7 @@ const COMPACTED: [(&str, &str); 5] = [
 ];
 
 #[test]
+#[ignore = "needs Valkey"]
 fn random_commands_have_equal_replies_on_three_shards() {
     let valkey = Valkey::start(&["--enable-debug-command", "yes", "--hz", "500"]);
     let nodes = Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}"), "enable-debug-command yes"]);

@@ -59,6 +59,7 @@ pub(super) fn all_templates() -> Vec<&'static str> {
 }
 
 #[test]
+#[ignore = "needs Redis 8"]
 fn random_commands_have_the_replies_of_redis_8() {
     let seed = told("CAIRN_TEST_SEED").unwrap_or(20_260_088);
     let arguments = ["--stream-node-max-entries", "3", "--appendfsync", "no"];
@@ -103,6 +104,7 @@ fn without_wording(reply: Value) -> Value {
 }
 
 #[test]
+#[ignore = "needs Redis 8"]
 fn every_option_of_redis_8_is_documented_here() {
     let (redis, cairn) = (Valkey::start_redis_8(&[]), Server::start(&[]));
     let [theirs, ours] = [redis.client(), cairn.client()].map(|mut client| {

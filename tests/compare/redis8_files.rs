@@ -46,6 +46,7 @@ fn carry(from: &mut Client, to: &mut Client, key: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs Redis 7 and Redis 8"]
 fn a_stream_keeps_its_state_in_files_and_payloads() {
     let redis = Valkey::start_redis_8(&[&DEBUG[..], &LOGGING].concat());
     let mut there = redis.client();
@@ -75,6 +76,7 @@ fn a_stream_keeps_its_state_in_files_and_payloads() {
 
 /// The trim leaves a chunk without entries, which Redis 8.8 would refuse.
 #[test]
+#[ignore = "needs Redis 8"]
 fn redis_8_loads_a_stream_that_was_deleted_and_trimmed() {
     let cairn = Server::start(&[]);
     let mut here = cairn.client();
@@ -100,6 +102,7 @@ fn a_stream_keeps_its_producers_when_its_slot_migrates() {
 }
 
 #[test]
+#[ignore = "needs Redis 8"]
 fn a_type_that_cairn_lacks_is_refused_by_key_or_listed() {
     let redis = Valkey::start_with_foreign_module(&LOGGING);
     let mut there = redis.client();
@@ -127,6 +130,7 @@ fn a_type_that_cairn_lacks_is_refused_by_key_or_listed() {
 }
 
 #[test]
+#[ignore = "needs Redis 7, Redis 8 and Valkey"]
 fn an_approximate_trim_with_a_limit_is_loaded() {
     for start in [Valkey::start_redis_8, Valkey::start, Valkey::start_redis] {
         let source = start(&[&DEBUG[..], &LOGGING, &["--stream-node-max-entries", "2"]].concat());
@@ -139,6 +143,7 @@ fn an_approximate_trim_with_a_limit_is_loaded() {
 }
 
 #[test]
+#[ignore = "needs Redis 7"]
 fn a_sort_that_only_redis_7_accepts_is_loaded() {
     let source = Valkey::start_redis(&[&DEBUG[..], &LOGGING].concat());
     let mut there = source.client();
@@ -149,6 +154,7 @@ fn a_sort_that_only_redis_7_accepts_is_loaded() {
 
 /// Redis 8.4 and later log these forms on the two sides of a slot migration.
 #[test]
+#[ignore = "needs Redis 8"]
 fn the_log_of_a_slot_migration_is_loaded() {
     let redis = Valkey::start_redis_8(&[]);
     fill(&mut redis.client(), &["RPUSH list a b"]);

@@ -26,16 +26,19 @@ const END: &str = "end-of-pipeline";
 type Start = fn(&[&str]) -> Valkey;
 
 #[test]
+#[ignore = "needs Redis 8"]
 fn random_commands_flow_from_redis_8() {
     flow(Valkey::start_redis_8, redis_8_templates(), COMMANDS);
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn random_commands_flow_from_valkey() {
     flow(Valkey::start, valkey_templates(), COMMANDS);
 }
 
 #[test]
+#[ignore = "needs Redis 7"]
 fn random_commands_flow_from_redis_7() {
     flow(Valkey::start_redis, templates(), COMMANDS);
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use super::loading::{DEBUG, fill, load, refusal};
 use crate::harness::server::info;
 use crate::harness::tools::Valkey;
-use crate::harness::{Client, Directory, Server, Value, wait_for};
+use crate::harness::{Client, Directory, Server, Value, outside_program, wait_for};
 
 const LOGGING: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
 const ENTRIES: [&str; 3] = ["XADD s 1-1 a 1", "XADD s 2-1 a 2", "XADD s 3-1 a 3"];
@@ -58,6 +58,7 @@ fn settle(here: &mut Client, replicas: &mut [Client]) {
 }
 
 #[test]
+#[ignore = "needs Redis 7, Redis 8 and Valkey"]
 fn replicas_get_counters_and_redis_8_gets_all_state() {
     let mut server = Server::start(&DEBUG);
     let mut here = server.client();
@@ -102,13 +103,14 @@ fn replicas_get_counters_and_redis_8_gets_all_state() {
 }
 
 #[test]
+#[ignore = "needs Redis 8, redis-cli and Valkey"]
 fn a_file_for_redis_has_all_state_and_one_for_valkey_counts_the_loss() {
     let (server, fetched) = (Server::start(&DEBUG), Directory::new());
     let mut here = server.client();
     fill(&mut here, &[&ENTRIES[..], &STATE, &["HSETEX h PXAT 4000000000000 FIELDS 1 f v"]].concat());
     for (format, start) in [("valkey", Valkey::start as fn(&[&str]) -> Valkey), ("redis", Valkey::start_redis_8)] {
         fill(&mut here, &[&format!("CONFIG SET rdb-hash-ttl-format {format}"), "SAVE"]);
-        let mut fetch = Command::new("redis-cli");
+        let mut fetch = outside_program("redis-cli");
         let done = fetch.args(["-p", &server.port.to_string(), "--rdb"]).arg(fetched.join("dump.rdb")).output();
         assert!(done.expect("redis-cli is installed").status.success());
         for directory in [&server.directory().join("data"), fetched.path()] {
@@ -137,6 +139,7 @@ fn an_import_from_cairn_has_all_state() {
 }
 
 #[test]
+#[ignore = "needs Redis 8 and Valkey"]
 fn a_backup_as_files_loads_in_the_chosen_server() {
     let (server, directory) = (Server::start(&DEBUG), Directory::new());
     let mut here = server.client();
@@ -155,6 +158,7 @@ fn a_backup_as_files_loads_in_the_chosen_server() {
 }
 
 #[test]
+#[ignore = "needs Redis 8 and Valkey"]
 fn a_logged_command_on_which_the_servers_disagree_is_refused() {
     let members = ["CONFIG SET zset-max-listpack-entries 0", "ZADD z 1 a 2 b", "SET d old"];
     for (line, question, form) in [
@@ -175,6 +179,7 @@ fn a_logged_command_on_which_the_servers_disagree_is_refused() {
 }
 
 #[test]
+#[ignore = "needs Redis 7, Redis 8 and Valkey"]
 fn similar_commands_on_which_the_servers_agree_are_loaded() {
     for start in [Valkey::start_redis_8, Valkey::start, Valkey::start_redis] {
         let source = start(&LOGGING);
@@ -191,6 +196,7 @@ fn similar_commands_on_which_the_servers_agree_are_loaded() {
 }
 
 #[test]
+#[ignore = "needs Redis 8"]
 fn the_defaults_of_redis_8_start() {
     let redis = Valkey::start_redis_8(&[]);
     let defaults: Vec<String> =

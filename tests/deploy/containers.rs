@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::docker::{docker, make_image_or_skip, run};
 use crate::harness::room::Room;
 use crate::harness::tools::{python, python_script};
-use crate::harness::{Directory, wait_within};
+use crate::harness::{Directory, outside_program, wait_within};
 
 const CLUSTER: &str = "deploy/docker-compose.yml";
 /// Where clients on this machine find the nodes of [`CLUSTER`].
@@ -39,8 +39,8 @@ impl Compose {
     }
 
     fn command(&self) -> Command {
-        let is_old = Command::new("docker-compose").arg("version").output().is_ok();
-        let mut command = Command::new(if is_old { "docker-compose" } else { "docker" });
+        let is_old = outside_program("docker-compose").arg("version").output().is_ok();
+        let mut command = outside_program(if is_old { "docker-compose" } else { "docker" });
         command.args(if is_old { &[][..] } else { &["compose"] }).args(["-p", PROJECT]);
         command.args(self.0.iter().flat_map(|file| ["-f", file]));
         command
@@ -89,7 +89,7 @@ fn python_in_container() -> Command {
     let home = run(Command::new(python()).args(["-c", "import sys; print(sys.base_prefix)"]));
     let environment = python().parent().and_then(Path::parent).expect("an environment").display().to_string();
     let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests");
-    let mut command = Command::new("docker");
+    let mut command = outside_program("docker");
     command.args(["run", "--rm", "-i", "--user", "0", "--network", &format!("{PROJECT}_default"), "--entrypoint", ""]);
     for path in ["/usr", &home, &environment, tests] {
         if path == "/usr" || !path.starts_with("/usr/") {
@@ -104,7 +104,7 @@ fn python_in_container() -> Command {
 /// Whether this node reports a master for every slot, and all voters for every shard.
 fn is_whole(port: u16) -> bool {
     let ask = |words: &[&str]| {
-        let output = Command::new("redis-cli").args(["-p", &port.to_string()]).args(words).output();
+        let output = outside_program("redis-cli").args(["-p", &port.to_string()]).args(words).output();
         output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
     };
     let nodes = ask(&["cluster", "nodes"]);
@@ -121,7 +121,7 @@ fn await_whole() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs Docker, Python and redis-cli"]
 fn a_cluster_in_containers_keeps_what_it_acknowledged() {
     if !make_image_or_skip() {
         return;
@@ -131,11 +131,11 @@ fn a_cluster_in_containers_keeps_what_it_acknowledged() {
     await_whole();
     for port in PLAIN_PORTS.map(|port| port.to_string()) {
         assert_eq!(
-            run(Command::new("redis-cli").args(["-p", &port, "MSET", "a", &port, "b", &port, "c", &port])),
+            run(outside_program("redis-cli").args(["-p", &port, "MSET", "a", &port, "b", &port, "c", &port])),
             "OK"
         );
         assert_eq!(
-            run(Command::new("redis-cli").args(["-p", &port, "MGET", "a", "b", "c"])),
+            run(outside_program("redis-cli").args(["-p", &port, "MGET", "a", "b", "c"])),
             [&port; 3].map(String::as_str).join("\n")
         );
     }
@@ -176,7 +176,7 @@ fn a_cluster_in_containers_keeps_what_it_acknowledged() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs Docker and redis-cli"]
 fn an_application_with_a_sidecar_counts_on_when_the_master_is_killed() {
     if !make_image_or_skip() {
         return;
@@ -189,8 +189,9 @@ fn an_application_with_a_sidecar_counts_on_when_the_master_is_killed() {
         wait_within(WHOLE_WITHIN, || Some(lines()).filter(|lines| lines.len() >= count)).expect("it counts")
     };
     let before = await_lines(1).len();
-    let is_master =
-        |at: &u16| run(Command::new("redis-cli").args(["-p", &(6379 + at).to_string(), "ROLE"])).starts_with("master");
+    let is_master = |at: &u16| {
+        run(outside_program("redis-cli").args(["-p", &(6379 + at).to_string(), "ROLE"])).starts_with("master")
+    };
     let master = (0..3).find(is_master).expect("a write was acknowledged");
     docker(&["kill", &compose.container(&format!("voter-{master}"))]);
     let lines = await_lines(before + 5);
@@ -199,7 +200,7 @@ fn an_application_with_a_sidecar_counts_on_when_the_master_is_killed() {
 
 /// The last output line of a container that fails to start.
 fn last_words(arguments: &[&str]) -> String {
-    let mut command = Command::new("docker");
+    let mut command = outside_program("docker");
     let output = command.args(["run", "--rm"]).args(arguments).output().expect("docker was there a moment ago");
     assert!(!output.status.success(), "{arguments:?} runs");
     let said = [output.stdout, output.stderr].concat();
@@ -207,6 +208,7 @@ fn last_words(arguments: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "needs Docker"]
 fn a_container_that_cannot_run_says_what_to_do() {
     if !make_image_or_skip() {
         return;
@@ -218,7 +220,7 @@ fn a_container_that_cannot_run_says_what_to_do() {
     // Two containers with one volume.
     let volume = format!("{PROJECT}-shared");
     let first = docker(&["run", "-d", "-v", &format!("{volume}:/data"), "cairn"]);
-    let answers = || Command::new("docker").args(["exec", &first, "redis-cli", "ping"]).output().ok();
+    let answers = || outside_program("docker").args(["exec", &first, "redis-cli", "ping"]).output().ok();
     let pong = wait_within(Duration::from_secs(60), || answers().filter(|said| said.stdout.starts_with(b"PONG")));
     let said = last_words(&["-v", &format!("{volume}:/data"), "cairn"]);
     // Does not use `--rm`, which removes the container only after `docker stop` has returned, so the volume would still
@@ -230,13 +232,14 @@ fn a_container_that_cannot_run_says_what_to_do() {
 }
 
 #[test]
+#[ignore = "needs Docker"]
 fn the_command_of_a_redis_image_runs_and_an_outage_is_unhealthy() {
     if !make_image_or_skip() {
         return;
     }
     let is_healthy = |container: &str| {
         let check = ["exec", container, "sh", "/usr/local/lib/cairn/healthcheck.sh"];
-        Command::new("docker").args(check).output().is_ok_and(|output| output.status.success())
+        outside_program("docker").args(check).output().is_ok_and(|output| output.status.success())
     };
     let becomes = |container: &str, wanted: bool| {
         wait_within(Duration::from_secs(60), || (is_healthy(container) == wanted).then_some(())).is_some()
@@ -253,7 +256,7 @@ fn the_command_of_a_redis_image_runs_and_an_outage_is_unhealthy() {
     let was_healthy = becomes(&first, true);
     let kill = ["exec", &first, "sh", "-c", "kill -9 $(cat 7002.pid 7003.pid)"];
     let has_noticed =
-        Command::new("docker").args(kill).status().is_ok_and(|status| status.success()) && becomes(&first, false);
+        outside_program("docker").args(kill).status().is_ok_and(|status| status.success()) && becomes(&first, false);
     let version = docker(&["exec", &first, "redis-sentinel", "--version"]);
     docker(&["rm", "--force", "--volumes", &first]);
     assert!(was_healthy && has_noticed && version.starts_with("Cairn"), "{was_healthy} {has_noticed} {version}");

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use crate::harness::lock::lock;
 use crate::harness::server::CAIRN;
-use crate::harness::skip;
+use crate::harness::{outside_program, skip};
 
 /// Makes the image. Without a Docker engine it records that the test is skipped, and returns `false`.
 pub(super) fn make_image_or_skip() -> bool {
@@ -13,7 +13,7 @@ pub(super) fn make_image_or_skip() -> bool {
 
 /// Runs a task that needs a Docker engine. Without one it records that the test is skipped, and returns `false`.
 pub(super) fn xtask_or_skip(arguments: &[&str]) -> bool {
-    let mut version = Command::new("docker");
+    let mut version = outside_program("docker");
     version.args(["version", "--format", "{{.Server.Version}}"]).stdout(Stdio::null()).stderr(Stdio::null());
     if !version.status().is_ok_and(|status| status.success()) {
         skip("docker", "no Docker engine answers");
@@ -43,5 +43,5 @@ pub(super) fn run(command: &mut Command) -> String {
 
 #[track_caller]
 pub(super) fn docker(arguments: &[&str]) -> String {
-    run(Command::new("docker").args(arguments))
+    run(outside_program("docker").args(arguments))
 }

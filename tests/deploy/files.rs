@@ -7,7 +7,7 @@ use std::process::Command;
 use super::docker::{attempt, run};
 use crate::harness::server::{CAIRN, FILE, answers, free_port};
 use crate::harness::tools::python;
-use crate::harness::{Directory, Server, wait_for};
+use crate::harness::{Directory, Server, outside_program, wait_for};
 use crate::operations::admin_cli::Admin;
 
 #[test]
@@ -24,6 +24,7 @@ fn the_template_starts_a_server() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn the_manifests_fit_the_api_of_kubernetes() {
     let listed = include_str!("../../deploy/kubernetes/kustomization.yaml")
         .split_whitespace()
@@ -38,11 +39,12 @@ fn the_manifests_fit_the_api_of_kubernetes() {
 
 /// Renders the Helm chart with these options.
 fn helm_template(options: &str) -> Result<String, String> {
-    let mut helm = Command::new(Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("helm").join("bin/helm"));
+    let mut helm = outside_program(Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("helm").join("bin/helm"));
     attempt(helm.args(["template", "shop", "deploy/helm/cairn"]).args(options.split_whitespace()))
 }
 
 #[test]
+#[ignore = "needs Helm and Python"]
 fn the_chart_fits_the_api_of_kubernetes() {
     let directory = Directory::new();
     let other = "--set tls.secretName=a,tls.authClients=true,auth.existingSecret=b,proxy.enabled=false,storage.className=c \
@@ -56,6 +58,7 @@ fn the_chart_fits_the_api_of_kubernetes() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_chart_writes_values_as_directives_and_refuses_wrong_ones() {
     let directory = Directory::new();
     let values = directory.join("values.yaml");

@@ -6,21 +6,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::process::Command;
 
 use crate::harness::server::{CAIRN, Process, answers, command, free_port};
-use crate::harness::{Client, Directory, Value, wait_for};
+use crate::harness::{Client, Directory, Value, outside_program, wait_for};
 
 /// How many values are set, one after another.
 const SETS: usize = 200;
 
 #[test]
+#[ignore = "needs strace"]
 fn a_reply_follows_a_sync_of_the_log() {
     let directory = Directory::new();
     let port = free_port();
     let trace = directory.join("trace");
     let server = command(CAIRN, port, &directory, &[]);
-    let mut traced = Command::new("strace");
+    let mut traced = outside_program("strace");
     // `-y` shows the path of each file, and `-s` is long enough to recognize a reply and a value.
     traced.args(["-f", "-y", "-s", "1000000", "-e"]);
     traced.arg("trace=write,writev,pwrite64,pwritev,sendto,sendmsg,fsync,fdatasync,sync_file_range,msync");

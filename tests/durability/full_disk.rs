@@ -189,26 +189,31 @@ fn fills_up_with(disk_mib: u64, length: usize, at_once: usize) {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn a_disk_that_fills_up_with_small_values_keeps_room_for_all_else() {
     fills_up_with(SMALLER_DISK_MIB, 100, 1000);
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn a_disk_that_fills_up_slowly_keeps_room_for_all_else() {
     fills_up_with(DISK_MIB, 20_000, 1);
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn a_disk_that_fills_up_quickly_keeps_room_for_all_else() {
     fills_up_with(DISK_MIB, 20_000, 200);
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn a_disk_that_fills_up_with_large_values_keeps_room_for_all_else() {
     fills_up_with(DISK_MIB, 3_000_000, 1);
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn many_clients_at_once_are_not_promised_the_same_room() {
     let Some(mut server) = OnSmallDisk::start_or_skip() else { return };
     let value = vec![b'v'; 3_000_000];
@@ -231,6 +236,7 @@ fn many_clients_at_once_are_not_promised_the_same_room() {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn a_command_that_the_log_has_no_room_for_is_refused_and_stops_no_other() {
     let Some(server) = OnSmallDisk::start_or_skip() else { return };
     let mut client = server.client();
@@ -246,6 +252,7 @@ fn a_command_that_the_log_has_no_room_for_is_refused_and_stops_no_other() {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn a_start_has_room_for_a_large_value_that_only_the_journal_has() {
     let Some(mut server) = OnSmallDisk::start_or_skip() else { return };
     assert_eq!(server.client().call(&[b"SET", b"key", &vec![b'v'; 14_000_000]]), Value::ok());
@@ -256,6 +263,7 @@ fn a_start_has_room_for_a_large_value_that_only_the_journal_has() {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn a_small_disk_takes_any_number_of_writes_that_add_nothing() {
     let Some(mut server) = OnSmallDisk::start_or_skip() else { return };
     let mut client = server.client();
@@ -279,6 +287,7 @@ fn a_small_disk_takes_any_number_of_writes_that_add_nothing() {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn a_snapshot_that_does_not_fit_is_given_up_and_told_of() {
     let Some(mut server) = OnSmallDisk::start_or_skip() else { return };
     let mut client = server.client();
@@ -323,6 +332,7 @@ fn a_snapshot_that_does_not_fit_is_given_up_and_told_of() {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn a_full_disk_stops_writes_and_neither_reads_nor_starts() {
     const KEYS: usize = 500;
     let Some(mut server) = OnSmallDisk::start_or_skip() else { return };
@@ -364,6 +374,7 @@ fn a_full_disk_stops_writes_and_neither_reads_nor_starts() {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn a_node_with_a_full_disk_can_change_its_list_of_replicas() {
     let Some(mut server) = OnSmallDisk::start_as_or_skip(DISK_MIB, &["--cluster-enabled", "yes"]) else { return };
     let mut client = server.client();
@@ -377,6 +388,7 @@ fn a_node_with_a_full_disk_can_change_its_list_of_replicas() {
 }
 
 #[test]
+#[ignore = "needs namespaces"]
 fn the_room_of_the_log_is_reserved_again_when_sled_has_shortened_its_file() {
     let Some(server) = OnSmallDisk::start_or_skip() else { return };
     let file = fs::OpenOptions::new().write(true).open(server.disk.join("raft/db")).expect("sled's file");

@@ -133,7 +133,7 @@ fn copy_under_load(copies: usize) {
             whole += usize::from(is_whole(&server, how, writers.acknowledged()));
         }
     }
-    println!("{whole} of {} copies were whole", 2 * copies);
+    eprintln!("{whole} of {} copies were whole", 2 * copies);
     let acknowledged = writers.stop();
     wait_for("a copy of a server that rests", || is_whole(&server, "cp -r \"$1\" \"$2\"", acknowledged).then_some(()));
 }

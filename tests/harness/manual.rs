@@ -6,13 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::s3::{S3, point_at};
 use super::server::{CAIRN, Process};
-use super::{Directory, wait_for};
+use super::{Directory, outside_program, wait_for};
 
 /// A block: its heading, and its index below that heading, from 0.
 pub(crate) type Place = (&'static str, usize);
@@ -81,7 +80,8 @@ impl Manual {
             text.push_str(&own);
             rest = &rest[length..];
         }
-        let (mut command, programs) = (Command::new("bash"), Path::new(CAIRN).parent().expect("it lies in a folder"));
+        let (mut command, programs) =
+            (outside_program("bash"), Path::new(CAIRN).parent().expect("it lies in a folder"));
         point_at(&mut command, "http", self.s3.port);
         command.env("PATH", format!("{}:{}", programs.display(), std::env::var("PATH").expect("there is a PATH")));
         // The tests compare digests.

@@ -10,6 +10,8 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use super::outside_program;
+
 /// A network or mount namespace, which is removed when dropped.
 pub(crate) struct Namespace {
     holder: Child,
@@ -30,7 +32,7 @@ impl Namespace {
 
     /// Whether this user may create a mount namespace. If not, records that the test is skipped.
     pub(crate) fn may_mount_or_skip() -> bool {
-        let mut command = Command::new("unshare");
+        let mut command = outside_program("unshare");
         command.arg("--mount").args(if is_root() { &[][..] } else { &["--user", "--map-root-user"] });
         command.args(["mount", "-t", "tmpfs", "tmpfs", "/tmp"]);
         let may = command.stderr(Stdio::null()).status().is_ok_and(|status| status.success());
@@ -62,7 +64,7 @@ impl Namespace {
     }
 
     fn new(apart: &'static [&'static str], script: &str) -> Self {
-        let mut command = Command::new("unshare");
+        let mut command = outside_program("unshare");
         command.args(apart).args(if is_root() { &[][..] } else { &["--user", "--map-root-user"] });
         Self::hold(command, apart, script)
     }
@@ -83,7 +85,7 @@ impl Namespace {
 
     /// A command that runs a program inside.
     pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
-        let mut command = Command::new("nsenter");
+        let mut command = outside_program("nsenter");
         command.args(["--target", &self.holder.id().to_string()]).args(self.apart);
         command.args(if is_root() { &[][..] } else { &["--user", "--preserve-credentials"] });
         command.arg("--").arg(program);

@@ -1,11 +1,11 @@
 //! The nodes of a cluster: servers on one host, and ways to join them and to wait until the cluster is complete.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use super::room::Room;
 use super::server::{CAIRN, FILE, answers, free_port};
-use super::{Client, Directory, Server, TIMEOUT, Value, wait_for, wire};
+use super::{Client, Directory, Server, TIMEOUT, Value, outside_program, wait_for, wire};
 
 /// The timeout of a polling request: a paused server accepts connections and never replies.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
@@ -312,7 +312,7 @@ pub(crate) fn address(port: u16) -> String {
 
 /// Runs `redis-cli --cluster`; returns whether it succeeded, and its output.
 pub(crate) fn redis_cli_cluster(arguments: &[impl AsRef<std::ffi::OsStr>]) -> (bool, String) {
-    let mut command = Command::new("redis-cli");
+    let mut command = outside_program("redis-cli");
     command.arg("--cluster").args(arguments).stdin(Stdio::null());
     let output = command.output().expect("redis-cli: run `cargo xtask test` once, it sets up what the tests need");
     let said = [output.stdout, output.stderr].concat();

@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
 use super::lock::lock;
-use super::{Client, Directory, wait_for, wire};
+use super::{Client, Directory, outside_program, wait_for, wire};
 
 /// Free ports are searched from here up to [`PORTS_END`]. Both these and the ports for peers, 10000 above, lie below
 /// the range that the system uses for outgoing connections.
@@ -270,7 +270,8 @@ pub(crate) const FILE: &str = "cairn.conf";
 
 /// The command that starts this binary as a server.
 pub(crate) fn command(program: &str, port: u16, directory: &Directory, arguments: &[String]) -> Command {
-    let mut command = Command::new(if program == POWER_CUT { CAIRN } else { program });
+    let mut command =
+        if [CAIRN, POWER_CUT].contains(&program) { Command::new(CAIRN) } else { outside_program(program) };
     if program == POWER_CUT {
         const { assert!(cfg!(debug_assertions), "only a build with debug assertions can lose what was not synced") };
         command.env("CAIRN_TEST_POWER_CUT", "1");

@@ -1,4 +1,4 @@
-//! The one way to skip a test. Tests of other crates include this file by its path.
+//! The one way to skip a test. Tests of other crates include this file by its path, beside `outside.rs`.
 //!
 //! A skipped test returns early, so the test runner reports it as passed. Therefore [`skip`] also appends a line to the
 //! file that `CAIRN_TEST_SKIPS` names. `cargo xtask test` prints and counts these lines, and fails on a skip that
@@ -8,8 +8,9 @@ use std::fs::File;
 use std::io::Write;
 
 /// Records that the current test does not run, because the machine lacks `prerequisite`, a name from
-/// `.config/skips.txt`. The caller then returns.
+/// `.config/skips.txt`. The caller then returns. Only an ignored test may skip.
 pub(crate) fn skip(prerequisite: &str, reason: &str) {
+    super::outside::assert_ignored(prerequisite);
     let thread = std::thread::current();
     let test = std::env::var("NEXTEST_TEST_NAME").unwrap_or_else(|_| thread.name().unwrap_or("a test").to_owned());
     let reason = reason.trim().replace(['\n', '\t'], " ");

@@ -43,11 +43,13 @@ fn contents(client: &mut Client) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn redis_py_uses_arrays_and_vector_sets_on_one_server_in_a_cluster_and_through_the_proxy() {
     run_redis_py("arrays_and_vectors.py", "vset.so");
 }
 
 #[test]
+#[ignore = "needs Redis 8"]
 fn cairn_follows_redis_and_redis_continues_from_what_cairn_has_dumped() {
     let (redis, cairn) = (Valkey::start_redis_8(&["--repl-diskless-sync-delay", "0"]), Server::start(&[]));
     let (there, here) = (&mut redis.client(), &mut cairn.client());
@@ -71,6 +73,7 @@ fn cairn_follows_redis_and_redis_continues_from_what_cairn_has_dumped() {
 
 /// Redis does not replicate a VADD that replaces a vector.
 #[test]
+#[ignore = "needs Redis 8"]
 fn a_live_import_copies_a_vector_that_was_replaced_meanwhile() {
     let (redis, cairn) = (Valkey::start_redis_8(&["--repl-diskless-sync", "no"]), Server::start(&[]));
     let (there, here, directory) = (&mut redis.client(), &mut cairn.client(), Directory::new());
@@ -86,6 +89,7 @@ fn a_live_import_copies_a_vector_that_was_replaced_meanwhile() {
 }
 
 #[test]
+#[ignore = "needs Redis 8"]
 fn redis_follows_cairn() {
     let (redis, cairn) = (Valkey::start_redis_8(&[]), Server::start(&[]));
     let (there, here) = (&mut redis.client(), &mut cairn.client());

@@ -4,6 +4,7 @@ use super::{refuses, run_redis_py};
 use crate::harness::{Server, Value};
 
 #[test]
+#[ignore = "needs Python"]
 fn redis_py_uses_json_on_one_server_in_a_cluster_and_through_the_proxy() {
     run_redis_py("json_documents.py", "rejson.so");
 }

@@ -9,7 +9,7 @@ mod failures;
 
 use super::every_type::{admin, admin_does};
 use super::{refuses, run_all};
-use crate::harness::{Client, Directory, Value};
+use crate::harness::{Client, Directory, Value, assert_ignored};
 
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/modules/loaded");
 const ENABLED: [&str; 4] = ["--enable-module-command", "local", "--enable-debug-command", "yes"];
@@ -22,6 +22,7 @@ struct Built {
 
 impl Built {
     fn of(name: &str) -> Self {
+        assert_ignored("clang");
         let directory = Directory::new();
         let path = directory.join(&format!("{name}.wasm")).display().to_string();
         admin_does(&format!("module build {SOURCES}/{name}.c -o {path}"));

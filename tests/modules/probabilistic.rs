@@ -5,6 +5,7 @@ use super::{refuses, run_redis_py};
 use crate::harness::{Server, Value};
 
 #[test]
+#[ignore = "needs Python"]
 fn redis_py_uses_filters_and_sketches_on_one_server_in_a_cluster_and_through_the_proxy() {
     run_redis_py("probabilistic.py", "redisbloom.so");
 }

@@ -8,6 +8,7 @@ use crate::harness::{Directory, Server, wait_for};
 const KEY: &str = "{shop}";
 
 #[test]
+#[ignore = "needs Python"]
 fn libraries_search_on_one_server_in_a_cluster_and_through_the_proxy() {
     let server = Server::start(&[]);
     let nodes = Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}")]);
@@ -17,6 +18,7 @@ fn libraries_search_on_one_server_in_a_cluster_and_through_the_proxy() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn libraries_find_everything_and_a_run_resumes_after_a_master_is_killed() {
     let mut nodes = Nodes::create_with(6, 1, &[&format!("proxy-port {FREE_PORT}"), "cluster-node-timeout 2000"]);
     let (master, directory) = (nodes.master_of(0, KEY), Directory::new());

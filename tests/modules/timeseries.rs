@@ -23,6 +23,7 @@ fn cluster() -> (Nodes, Admin, Client) {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn redis_py_uses_time_series_on_one_server_in_a_cluster_and_through_the_proxy() {
     run_redis_py("time_series.py", "redistimeseries.so");
 }

@@ -7,7 +7,7 @@ use crate::harness::nodes::address;
 use crate::harness::room::Room;
 use crate::harness::server::{CAIRN, FILE, answers, free_port};
 use crate::harness::tools::{Valkey, python_script};
-use crate::harness::{Directory, Server, Value, skip, wait_for};
+use crate::harness::{Directory, Server, Value, outside_program, skip, wait_for};
 use crate::security::tls::Authority;
 
 /// `cairn-admin`, with the flags that name its target nodes.
@@ -198,6 +198,7 @@ fn pages_of_other_sites_cannot_call_the_console() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn a_certificate_logs_in() {
     let (authority, port) = (Authority::new(), free_port().to_string());
     let server = authority.server_with(&["--admin-port", &port, "--tls-admin", "yes", "--tls-auth-clients-user", "CN"]);
@@ -213,6 +214,7 @@ fn a_certificate_logs_in() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn data_is_imported_saved_and_restored() {
     let (source, directory) = (Valkey::start(&[]), Directory::new());
     let backups = directory.join("backups").display().to_string();
@@ -248,6 +250,7 @@ fn a_replicated_server_is_recovered_only_when_its_majority_is_lost() {
 }
 
 #[test]
+#[ignore = "needs Redis 7"]
 fn a_stock_sentinel_follows_the_master() {
     let (servers, admin, _room) = replicated();
     let (directory, first) = (Directory::new(), servers[master(&servers)].port);
@@ -267,8 +270,9 @@ fn a_stock_sentinel_follows_the_master() {
 }
 
 #[test]
+#[ignore = "needs Chromium and Python"]
 fn the_console_shows_a_failover_and_an_outage() {
-    if Command::new("chromedriver").arg("--version").output().is_err() {
+    if outside_program("chromedriver").arg("--version").output().is_err() {
         skip("debian-package", "chromium-driver is not installed");
         return;
     }

@@ -42,6 +42,7 @@ fn wait_for_word(server: &mut Server, word: &str) {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn every_directive_of_valkey_starts() {
     let valkey = Valkey::start(&[]);
     let all = valkey.client().run("CONFIG GET *").elements();
@@ -54,6 +55,7 @@ fn every_directive_of_valkey_starts() {
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn a_rewritten_file_starts_with_the_same_values() {
     let mut server = start_with(
         "# mine\nnotify-keyspace-events \"\"\ndbfilename \"my dump.rdb\"\nproc-title-template \"{title} x\"\n",
@@ -74,6 +76,7 @@ fn a_rewritten_file_starts_with_the_same_values() {
 }
 
 #[test]
+#[ignore = "needs redis-cli and Valkey"]
 fn a_renamed_command_has_its_new_name_alone() {
     const SCRIPT: &str = "CONFIG GET port\nhidden\nhidden foo\nhidden GET\nFLUSHALL\nflushall x y\nPUT a 1\nSET a 2\nget a\nFETCH a\n\
                           FETCH\nMULTI\nPUT a 3\nFETCH a\nEXEC\nMULTI\nGET a\nEXEC\nCOMMAND INFO get flushall\nCOMMAND GETKEYS FETCH a\n\
@@ -182,6 +185,7 @@ fn systemd_hears_of_a_ready_server() {
 }
 
 #[test]
+#[ignore = "needs redis-cli and Valkey"]
 fn shutdown_refuses_what_contradicts_itself() {
     const SCRIPT: &str = "SHUTDOWN NOSAVE SAVE\nSHUTDOWN SAVE ABORT\nSHUTDOWN ABORT NOW\nSHUTDOWN ABORT\nSHUTDOWN foo\nSHUTDOWN NOW foo\n\
                           SHUTDOWN NOW ABORT\nSHUTDOWN SAFE ABORT\nSHUTDOWN FAILOVER\nSHUTDOWN NOW SAFE FAILOVER\n";

@@ -32,16 +32,19 @@ const CARGO: &str = r#"cargo() {
 const REFUSALS: [&str; 3] = ["Could not connect", "(error) LOADING", "(error) CLUSTERDOWN"];
 
 #[test]
+#[ignore = "needs namespaces and redis-cli"]
 fn the_commands_of_the_readme_print_what_it_shows() {
     follow("README.md");
 }
 
 #[test]
+#[ignore = "needs namespaces and redis-cli"]
 fn the_commands_of_the_tutorial_print_what_it_shows() {
     follow("docs/tutorial.md");
 }
 
 #[test]
+#[ignore = "needs clang, namespaces and redis-cli"]
 fn the_commands_of_the_page_on_modules_print_what_it_shows() {
     follow("docs/modules.md");
 }

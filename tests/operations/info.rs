@@ -68,6 +68,7 @@ const LINES: [&str; 40] = [
 ];
 
 #[test]
+#[ignore = "needs Valkey"]
 fn info_counts_as_valkey_does() {
     let (valkey, cairn) = (Valkey::start(&DEBUG), Server::start(&DEBUG));
     let [mut theirs, mut ours] = [valkey.client(), cairn.client()];
@@ -94,6 +95,7 @@ fn info_counts_as_valkey_does() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn what_memory_is_used_for_adds_up() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     let [mut theirs, mut ours] = [valkey.client(), cairn.client()];
@@ -144,6 +146,7 @@ fn resetstat_begins_anew() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn the_slow_log_shows_what_ran_for_long_and_for_whom() {
     let (valkey, cairn) = (Valkey::start(&DEBUG), Server::start(&DEBUG));
     let shown = [valkey.client(), cairn.client()].map(|mut client| {
@@ -205,6 +208,7 @@ fn the_slow_log_shows_what_ran_for_long_and_for_whom() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn latency_shows_spikes_and_histograms() {
     let (valkey, cairn) = (Valkey::start(&DEBUG), Server::start(&DEBUG));
     let replies = [valkey.client(), cairn.client()].map(|mut client| {
@@ -239,6 +243,7 @@ fn latency_shows_spikes_and_histograms() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn the_command_log_shows_what_is_large() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     let shown = [valkey.client(), cairn.client()].map(|mut client| {
@@ -274,6 +279,7 @@ fn the_command_log_shows_what_is_large() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn the_percentiles_of_info_can_be_chosen() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     let shown = [valkey.client(), cairn.client()].map(|mut client| {

@@ -160,7 +160,7 @@ fn a_stranger_that_does_not_read_is_closed() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs OpenSSL"]
 fn a_stranger_has_ten_seconds_for_the_handshake_and_a_minute_to_log_in() {
     let (authority, tls_port) = (Authority::new(), free_port());
     let mut encrypted = authority.server_with(&["--tls-port", &tls_port.to_string()]);
@@ -175,6 +175,7 @@ fn a_stranger_has_ten_seconds_for_the_handshake_and_a_minute_to_log_in() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_client_that_speaks_http_is_closed() {
     let mut cairn = Server::start(&[]);
     let valkey = Valkey::start(&[]);

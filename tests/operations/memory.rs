@@ -129,7 +129,7 @@ fn compare_with_allocator(shapes: impl Iterator<Item = Shape>) {
         let sum: f64 = asked.iter().map(|reply| reply.text().parse::<f64>().expect("a number")).sum();
         let said = sum / asked.len() as f64 * count as f64;
         let ratio = said / there as f64;
-        println!(
+        eprintln!(
             "{name}: {count} keys, {:.1} bytes each, MEMORY USAGE says {ratio:.3} of it",
             there as f64 / count as f64
         );

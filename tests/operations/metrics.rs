@@ -10,7 +10,7 @@ use crate::harness::namespace::Namespace;
 use crate::harness::room::Room;
 use crate::harness::server::{CAIRN, FILE, answers, free_port};
 use crate::harness::tools::run_python;
-use crate::harness::{Directory, Server, Value, skip, wait_for};
+use crate::harness::{Directory, Server, Value, outside_program, skip, wait_for};
 use crate::operations::admin_cli::Admin;
 
 /// The headers and the body of a response.
@@ -116,8 +116,9 @@ fn the_pages_say_how_a_node_is() {
 }
 
 #[test]
+#[ignore = "needs Prometheus and Python"]
 fn alerts_and_dashboard_find_what_they_ask_for() {
-    if Command::new("prometheus").arg("--version").output().is_err() {
+    if outside_program("prometheus").arg("--version").output().is_err() {
         skip("debian-package", "prometheus is not installed");
         return;
     }
@@ -136,7 +137,7 @@ fn alerts_and_dashboard_find_what_they_ask_for() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs namespaces, Prometheus and Python"]
 fn alerts_fire_when_nodes_die() {
     provoke_alerts("kills");
 }
@@ -148,7 +149,7 @@ fn long_each_alert_fires_for_its_fault() {
 }
 
 fn provoke_alerts(faults: &str) {
-    if Command::new("prometheus").arg("--version").output().is_err() {
+    if outside_program("prometheus").arg("--version").output().is_err() {
         skip("debian-package", "prometheus is not installed");
         return;
     }

@@ -17,6 +17,7 @@ fn cluster() -> Nodes {
 }
 
 #[test]
+#[ignore = "needs Python and Valkey"]
 fn a_plain_client_uses_a_cluster_as_one_server() {
     let nodes = cluster();
     for (at, protocol) in [(0, "2"), (1, "3")] {
@@ -71,6 +72,7 @@ fn saves_reach_every_master(nodes: &Nodes, keys: [&str; 3]) {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn the_only_shard_feeds_a_replica_until_there_is_another() {
     let nodes = Nodes::launch_with(2, &[&format!("proxy-port {FREE_PORT}")]);
     assert_eq!(nodes.client(0).run("CLUSTER ADDSLOTSRANGE 0 16000"), Value::ok());

@@ -2,14 +2,13 @@
 //! `tests/python/queues/main.py` runs their workers, and checks that each job runs once.
 
 use std::path::Path;
-use std::process::Command;
 
 use super::{counter, faults, roles};
 use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::server::Process;
 use crate::harness::tools::{end_working, python_script};
 use crate::harness::trio::Trio;
-use crate::harness::{Directory, Server, Value, skip, wait_for};
+use crate::harness::{Directory, Server, Value, outside_program, skip, wait_for};
 
 /// How many jobs each library finishes between two faults, at least.
 const JOBS_BETWEEN: usize = 10;
@@ -17,7 +16,7 @@ const JOBS_BETWEEN: usize = 10;
 const EXTRA_KILLS_MAX: usize = 20;
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs Python"]
 fn task_queues_lose_no_job_and_no_worker_in_three_kills() {
     run_on_three_servers(3);
 }
@@ -50,7 +49,7 @@ fn run_on_three_servers(kills: usize) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs Python and Sidekiq"]
 fn libraries_without_hash_tags_run_on_three_shards_across_kills_and_a_rebalance() {
     run_on_three_shards(1);
 }
@@ -63,7 +62,7 @@ fn long_libraries_without_hash_tags_run_on_three_shards_across_kills_and_a_rebal
 
 fn run_on_three_shards(kills_per_phase: usize) {
     let mut names = vec!["celery", "rq", "dramatiq", "bullmq", "django_cache", "channels"];
-    if Command::new("sidekiq").arg("--version").output().is_ok() {
+    if outside_program("sidekiq").arg("--version").output().is_ok() {
         names.push("sidekiq");
     } else {
         skip("debian-package", "ruby-sidekiq is not installed");

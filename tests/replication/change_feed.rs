@@ -1,13 +1,11 @@
 //! Cairn as the master of stock servers: full syncs, changes, partial resyncs, redis-cli, and feed consumers that do
 //! not read.
 
-use std::process::Command;
-
 use crate::harness::load::Load;
 use crate::harness::server::{POWER_CUT, info};
 use crate::harness::tools::Valkey;
 use crate::harness::trio::Trio;
-use crate::harness::{Client, Directory, Server, Value, wait_for};
+use crate::harness::{Client, Directory, Server, Value, outside_program, wait_for};
 use crate::replication::replicaof::contents;
 
 const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
@@ -60,21 +58,25 @@ fn leads(replica: &Valkey) {
 }
 
 #[test]
+#[ignore = "needs Redis 7"]
 fn a_redis_server_is_a_replica() {
     leads(&Valkey::start_redis(&DEBUG));
 }
 
 #[test]
+#[ignore = "needs Redis 8"]
 fn a_redis_8_server_is_a_replica() {
     leads(&Valkey::start_redis_8(&DEBUG));
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_valkey_server_is_a_replica() {
     leads(&Valkey::start(&DEBUG));
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_replica_goes_on_at_the_next_leader() {
     let mut trio = Trio::start(&DEBUG);
     let replica = Valkey::start(&DEBUG);
@@ -111,6 +113,7 @@ fn a_replica_goes_on_at_the_next_leader() {
 }
 
 #[test]
+#[ignore = "needs Redis 7 and redis-cli"]
 fn redis_cli_copies_the_data_to_a_file() {
     let server = Server::start(&DEBUG);
     let mut here = server.client();
@@ -118,7 +121,7 @@ fn redis_cli_copies_the_data_to_a_file() {
     let directory = Directory::new();
     let file = directory.join("dump.rdb");
     let file = file.to_str().expect("a path of text");
-    let done = Command::new("redis-cli").args(["-p", &server.port.to_string(), "--rdb", file]).output();
+    let done = outside_program("redis-cli").args(["-p", &server.port.to_string(), "--rdb", file]).output();
     let done = done.expect("redis-cli is installed");
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     let dir = directory.path().to_str().expect("a path of text");
@@ -147,6 +150,7 @@ fn a_reader_that_does_not_read_is_cut_and_delays_nobody() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_replica_that_has_more_than_the_shard_gets_a_full_copy() {
     let arguments = ["--enable-debug-command", "yes", "--appendonly", "yes", "--appendfsync", "no"];
     let mut server = Server::start_program(POWER_CUT, &arguments);

@@ -1,11 +1,10 @@
 //! Hash field TTLs sent to stock servers, by replication and in files: each server gets all TTLs, or is refused.
 
 use std::path::Path;
-use std::process::Command;
 
 use crate::harness::server::info;
 use crate::harness::tools::Valkey;
-use crate::harness::{Client, Directory, Server, Value, wait_for};
+use crate::harness::{Client, Directory, Server, Value, outside_program, wait_for};
 use crate::replication::replicaof::{DEBUG, await_equal, contents, fill};
 
 const SMALL: [&str; 3] = [
@@ -58,6 +57,7 @@ fn await_link(there: &mut Client, state: &str) {
 }
 
 #[test]
+#[ignore = "needs Redis 8 and Valkey"]
 fn redis_8_and_valkey_9_get_all_ttls() {
     let server = server_with_ttls();
     let mut here = server.client();
@@ -96,6 +96,7 @@ fn redis_8_and_valkey_9_get_all_ttls() {
 }
 
 #[test]
+#[ignore = "needs Redis 7"]
 fn redis_7_is_disconnected_before_it_loses_a_ttl() {
     let (mut server, replica) = (Server::start(&DEBUG), Valkey::start_redis(&DEBUG));
     let (mut here, mut there) = (server.client(), follow(&replica, &server));
@@ -120,6 +121,7 @@ fn redis_7_is_disconnected_before_it_loses_a_ttl() {
 }
 
 #[test]
+#[ignore = "needs Redis 8, redis-cli and Valkey"]
 fn files_have_the_format_that_the_directive_names() {
     let server = server_with_ttls();
     let mut here = server.client();
@@ -127,7 +129,7 @@ fn files_have_the_format_that_the_directive_names() {
     let (saved, fetched) = (text(&server.directory().join("data")), Directory::new());
     for (format, start) in [("valkey", Valkey::start as fn(&[&str]) -> Valkey), ("redis", Valkey::start_redis_8)] {
         fill(&mut here, &[&format!("CONFIG SET rdb-hash-ttl-format {format}"), "SAVE"]);
-        let mut fetch = Command::new("redis-cli");
+        let mut fetch = outside_program("redis-cli");
         let done = fetch.args(["-p", &server.port.to_string(), "--rdb"]).arg(fetched.join("dump.rdb")).output();
         assert!(done.expect("redis-cli is installed").status.success());
         for directory in [&saved, &text(fetched.path())] {

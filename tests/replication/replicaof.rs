@@ -47,6 +47,7 @@ pub(crate) fn await_equal(here: &mut Client, there: &mut Client) {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_server_that_is_restored_from_the_backup_of_a_replica_is_its_own_master() {
     let (source, replica, home) = (Valkey::start(&SOURCE), Server::start(&DEBUG), Directory::new());
     let (mut there, mut here) = (source.client(), replica.client());
@@ -108,16 +109,19 @@ fn follows(source: &Valkey, further: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs Redis 7"]
 fn a_redis_server_is_followed() {
     follows(&Valkey::start_redis(&SOURCE), &["SELECT 0"]);
 }
 
 #[test]
+#[ignore = "needs Redis 8"]
 fn a_redis_8_server_is_followed() {
     follows(&Valkey::start_redis_8(&SOURCE), &["SELECT 0"]);
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_valkey_server_is_followed() {
     let deadline = ["SELECT 0", "HSET fields f 1 g 2", "HPEXPIREAT fields 4000000000123 FIELDS 1 f"];
     follows(&Valkey::start(&SOURCE), &deadline);
@@ -160,6 +164,7 @@ fn cut_three_times(there: &mut Client) {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_replicated_server_follows_across_its_own_failover_and_takes_over() {
     let source = Valkey::start(&[&SOURCE[..], &["--repl-backlog-size", "64mb"]].concat());
     let (mut trio, mut there) = (Trio::start(&DEBUG), source.client());
@@ -192,6 +197,7 @@ fn a_replicated_server_follows_across_its_own_failover_and_takes_over() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn the_old_data_stays_until_the_copy_is_complete() {
     let source = Valkey::start(&[&SOURCE[..], &["--rdb-key-save-delay", "20000", "--rdbcompression", "no"]].concat());
     let server = Server::start(&DEBUG);
@@ -209,6 +215,7 @@ fn the_old_data_stays_until_the_copy_is_complete() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_transaction_of_100_mb_arrives_as_a_whole() {
     let (source, server) = (Valkey::start(&SOURCE), Server::start(&DEBUG));
     let (mut here, mut there) = (server.client(), source.client());
@@ -224,6 +231,7 @@ fn a_transaction_of_100_mb_arrives_as_a_whole() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL and Redis 7"]
 fn a_server_is_followed_over_tls() {
     let (authority, port) = (Authority::new(), free_port().to_string());
     let [certificate, key, ca] = ["server.crt", "server.key", "ca.crt"].map(|file| authority.path(file));
@@ -246,6 +254,7 @@ fn a_server_is_followed_over_tls() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_cluster_gets_the_changes_of_a_server_by_its_stream() {
     let source = Valkey::start(&[&SOURCE[..], &["--repl-backlog-size", "64mb"]].concat());
     let nodes = Nodes::create_with(3, 0, &["enable-debug-command yes", "cluster-databases 4"]);

@@ -35,6 +35,7 @@ fn assert_not_acknowledged(here: &mut Client, there: &mut Client) {
 }
 
 #[test]
+#[ignore = "needs Redis 8"]
 fn an_unknown_command_halts_replication_until_the_operator_acts() {
     let (source, mut server) = (Valkey::start_with_foreign_module(&SOURCE), Server::start(&DEBUG));
     let (mut here, mut there) = (server.client(), source.client());
@@ -62,6 +63,7 @@ fn an_unknown_command_halts_replication_until_the_operator_acts() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_failed_command_stays_unacknowledged_after_a_failover_and_a_restart() {
     let (source, mut trio) = (source(), Trio::start(&DEBUG));
     let (first, mut there) = (trio.leader(), source.client());
@@ -100,6 +102,7 @@ fn a_failed_command_stays_unacknowledged_after_a_failover_and_a_restart() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_copy_that_cannot_be_loaded_is_not_asked_for_again() {
     let (source, server) = (source(), Server::start(&DEBUG));
     let (mut here, mut there) = (server.client(), source.client());
@@ -161,6 +164,7 @@ fn a_copy_with_a_missing_key_replaces_nothing() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn the_stream_of_a_replica_begins_in_the_database_that_its_copy_names() {
     let (master, middle, server) = (source(), source(), Server::start(&DEBUG));
     let (mut top, mut there, mut here) = (master.client(), middle.client(), server.client());
@@ -185,6 +189,7 @@ fn the_stream_of_a_replica_begins_in_the_database_that_its_copy_names() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_source_that_cannot_follow_afterwards_does_not_hand_over() {
     let (listener, server) = (TcpListener::bind("127.0.0.1:0").expect("a port"), Server::start(&DEBUG));
     let mut here = server.client();

@@ -69,6 +69,7 @@ fn end(port: u16, running: &mut Client, script: &str, kill: &str) {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_loop_runs_until_it_is_killed() {
     let (valkey, cairn) = (Valkey::start(&THRESHOLD), Server::start(&THRESHOLD));
     let library = "#!lua name=endless\nredis.register_function('endless', function() while true do end end)";
@@ -93,6 +94,7 @@ fn a_loop_runs_until_it_is_killed() {
 
 /// Other clients are served or get the reply BUSY until it has ended.
 #[test]
+#[ignore = "needs Valkey"]
 fn a_script_that_has_written_is_not_killed() {
     let (valkey, cairn) = (Valkey::start(&THRESHOLD), Server::start(&THRESHOLD));
     let script = "redis.call('set', KEYS[1], 'written') for i = 1, 5e7 do end return redis.call('get', KEYS[1])";
@@ -135,6 +137,7 @@ fn a_search_without_an_end_is_ended() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_script_that_wants_too_much_memory_gets_an_error() {
     let cairn = Server::start(&[]);
     // The last script writes before it runs out of memory.
@@ -149,6 +152,7 @@ fn a_script_that_wants_too_much_memory_gets_an_error() {
 
 /// The reply is an array in an array in an array, until an error ends it.
 #[test]
+#[ignore = "needs Valkey"]
 fn a_reply_that_contains_itself_ends() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     for port in [valkey.port, cairn.port] {

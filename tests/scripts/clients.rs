@@ -12,6 +12,7 @@ const SCRIPTS: [&str; 3] = ["bullmq_jobs.py", "locks.py", "django_cache.py"];
 const KEY: &str = "{shop}";
 
 #[test]
+#[ignore = "needs Python"]
 fn queues_locks_and_caches_work() {
     for script in SCRIPTS {
         let server = Server::start(&[]);
@@ -20,6 +21,7 @@ fn queues_locks_and_caches_work() {
 }
 
 #[test]
+#[ignore = "needs Python"]
 fn they_work_on_while_leaders_are_killed() {
     let mut nodes = Nodes::create_with(6, 1, &["cluster-node-timeout 2000"]);
     let library = b"#!lua name=known\nredis.register_function('known', function() return 'everywhere' end)";

@@ -94,6 +94,7 @@ fn has_nan(reply: &Value) -> bool {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn generated_programs_answer_as_on_valkey() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     let (mut valkey, mut cairn) = (Client::connect(valkey.port), cairn.client());

@@ -26,6 +26,7 @@ fn subscriber(port: u16, command: &str) -> Client {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn scripts_see_the_server_and_the_server_shows_them() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     for port in [valkey.port, cairn.port] {

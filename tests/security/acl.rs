@@ -154,6 +154,7 @@ fn assert_equal(ours: &[String], expected: &[String]) {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn replies_and_refusals_are_those_of_valkey() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     assert_equal(&play(SCRIPT, cairn.port), &play(SCRIPT, valkey.port));

@@ -214,6 +214,7 @@ fn server_clients(client: &mut Client) -> usize {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn what_is_protected_is_refused_in_valkeys_words() {
     const COMMANDS: [&str; 6] = [
         "CONFIG SET dbfilename a.rdb",

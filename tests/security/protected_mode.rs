@@ -31,6 +31,7 @@ fn talk(namespace: &Namespace, script: &str, host: &str, port: u16) -> Option<St
 }
 
 #[test]
+#[ignore = "needs namespaces, Python and Valkey"]
 fn protected_mode_answers_other_hosts_as_valkey_does() {
     let namespace = Namespace::with_network(&format!("ip link set lo up\nip address add {ELSEWHERE}/32 dev lo"));
     let directory = Directory::new();
@@ -65,6 +66,7 @@ const NOWHERE: [&str; 2] = ["192.0.2.2", "192.0.2.3"];
 /// Where addresses move between machines, `ip_nonlocal_bind` is set. Then a socket can bind to any address, which does
 /// not prove that it is the machine's own.
 #[test]
+#[ignore = "needs namespaces"]
 fn a_machine_whose_sockets_may_have_any_address_finds_itself_among_the_members() {
     let any = "echo 1 > /proc/sys/net/ipv4/ip_nonlocal_bind";
     let namespace = Namespace::with_network(&format!("ip link set lo up\nip address add {ELSEWHERE}/32 dev lo\n{any}"));

@@ -4,7 +4,7 @@
 mod defaults;
 
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use redis::{ClientTlsConfig, Commands, Connection, TlsCertificates};
 use rustix::process::Signal;
@@ -13,7 +13,7 @@ use crate::harness::load::Load;
 use crate::harness::nodes::Nodes;
 use crate::harness::server::{CAIRN, free_port};
 use crate::harness::tools::{redis_cli, run_python};
-use crate::harness::{Client, Directory, Server, Value, wait_for};
+use crate::harness::{Client, Directory, Server, Value, outside_program, wait_for};
 
 /// A certificate authority and the certificates that it has signed. openssl creates the files.
 pub(crate) struct Authority(Directory, &'static str);
@@ -39,7 +39,7 @@ impl Authority {
     }
 
     fn openssl(&self, arguments: &[&str]) {
-        let output = Command::new("openssl").args(arguments).current_dir(self.0.path()).output().expect("openssl");
+        let output = outside_program("openssl").args(arguments).current_dir(self.0.path()).output().expect("openssl");
         assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
@@ -118,6 +118,7 @@ fn serial(client: &mut Client) -> String {
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Python and redis-cli"]
 fn real_clients_use_tls() {
     let authority = Authority::new();
     let server = authority.server();
@@ -135,6 +136,7 @@ fn real_clients_use_tls() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL and redis-cli"]
 fn every_port_can_have_tls() {
     let authority = Authority::new();
     let [proxy, sentinel, http] = [(); 3].map(|()| free_port());
@@ -158,7 +160,7 @@ fn every_port_can_have_tls() {
 
 /// What `openssl s_client` prints for this input.
 fn s_client(authority: &Authority, port: u16, version: &str, input: &str) -> String {
-    let mut command = Command::new("openssl");
+    let mut command = outside_program("openssl");
     let address = format!("127.0.0.1:{port}");
     command.args(["s_client", "-quiet", "-verify_return_error", version, "-connect", &address]);
     command.args(["-CAfile", "ca.crt", "-cert", "client.crt", "-key", "client.key"]).current_dir(authority.0.path());
@@ -210,6 +212,7 @@ fn new_certificates(authority: &Authority, mut server: Server, mut earlier: Conn
 }
 
 #[test]
+#[ignore = "needs OpenSSL and redis-cli"]
 fn certificates_with_faults_are_refused() {
     let authority = Authority::new();
     authority.request("old", &["-out", "old.csr"]);

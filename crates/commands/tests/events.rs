@@ -11,8 +11,8 @@
 //!                                     an empty line flushes the keyspace
 //! ```
 //!
-//! With `BLESS` set, the test rewrites the file with the events of a real valkey-server. Another test runs all golden
-//! scripts on such a server, and compares their events.
+//! With `BLESS` set and `--include-ignored`, the test rewrites the file with the events of a real valkey-server.
+//! Another test runs all golden scripts on such a server, and compares their events.
 
 #![allow(clippy::unwrap_used, reason = "tests may fail by panicking")]
 
@@ -120,6 +120,7 @@ fn commands_send_the_events_of_valkey() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn golden_scripts_send_the_events_of_valkey() {
     let mut valkey = Valkey::start();
     let list = |folder: &Path| fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect::<Vec<_>>();

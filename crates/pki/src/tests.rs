@@ -2,9 +2,11 @@
 
 mod chains;
 mod files;
+#[path = "../../../tests/harness/outside.rs"]
+mod outside;
 
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use crate::{Certificate, FileCertificate, read_certificates};
 
@@ -27,7 +29,7 @@ impl Directory {
     }
 
     fn try_shell(&self, line: &str) -> Output {
-        Command::new("sh").args(["-c", line]).current_dir(&self.0).output().unwrap()
+        outside::outside_program("sh").args(["-c", line]).current_dir(&self.0).output().unwrap()
     }
 
     fn shell(&self, line: &str) {
@@ -70,6 +72,7 @@ impl Drop for Directory {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn a_certificate_says_who_it_is_for() {
     let files = Directory::new("names");
     let uris = "subjectAltName=DNS:a.example,URI:urn:user:one,URI:urn:user:two";

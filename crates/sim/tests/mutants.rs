@@ -1,10 +1,13 @@
 //! Checks that the patches with seeded bugs in `mutants/` still apply. `cargo xtask sim --mutants` builds them and
 //! checks that they are caught.
 
+#[path = "../../../tests/harness/outside.rs"]
+mod outside;
+
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 #[test]
+#[ignore = "needs Git"]
 fn every_patch_still_applies() {
     let crate_dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     let root = crate_dir.join("../..");
@@ -13,7 +16,8 @@ fn every_patch_still_applies() {
     let top = || entries(crate_dir.join("mutants"));
     let patches = top().chain(top().filter(|path| path.is_dir()).flat_map(entries));
     for patch in patches.filter(|path| path.extension().is_some_and(|extension| extension == "patch")) {
-        let applied = Command::new("git").args(["apply", "--check"]).arg(&patch).current_dir(&root).status().unwrap();
+        let applied =
+            outside::outside_program("git").args(["apply", "--check"]).arg(&patch).current_dir(&root).status().unwrap();
         assert!(applied.success(), "{} does not apply any more", patch.display());
         count += 1;
     }

@@ -7,6 +7,8 @@ mod damage;
 mod durability;
 mod kill;
 mod log;
+#[path = "../../../tests/harness/outside.rs"]
+mod outside;
 mod payloads;
 #[path = "../../../tests/harness/skip.rs"]
 mod skip;

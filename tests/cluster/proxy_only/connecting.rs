@@ -76,7 +76,7 @@ fn directives_that_do_not_apply_stop_the_start() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs the previous release"]
 fn a_proxy_serves_a_member_of_the_previous_release() {
     let Some(release) = released() else {
         return skip("previous-release", "its server was not built, because this checkout lacks its commit");
@@ -106,7 +106,7 @@ fn a_proxy_serves_servers_that_replicaof_has_joined() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs OpenSSL"]
 fn a_proxy_uses_tls_between_nodes_and_obeys_acl_strict() {
     let authority = Authority::new();
     let [certificate, key, ca] = ["server.crt", "server.key", "ca.crt"].map(|file| authority.path(file));

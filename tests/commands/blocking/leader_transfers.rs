@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
@@ -12,7 +12,7 @@ use rustix::process::Signal;
 
 use super::{pair, waiting, waiting_clients};
 use crate::harness::nodes::Nodes;
-use crate::harness::{Client, Value, wait_for, wire};
+use crate::harness::{Client, Value, outside_program, wait_for, wire};
 
 /// Blocking commands on keys in the slot of `queue`.
 const CALLS: [&str; 8] = [
@@ -44,12 +44,13 @@ fn assert_sent_on(waiters: &mut [Client], ports: &[u16]) {
 
 /// `redis-cli -c`, which follows a redirection by itself.
 fn redis_cli(port: u16) -> Child {
-    let mut command = Command::new("redis-cli");
+    let mut command = outside_program("redis-cli");
     command.args(["-c", "-p", &port.to_string(), "BLPOP", "queue", "0"]);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("a redis-cli")
 }
 
 #[test]
+#[ignore = "needs redis-cli"]
 fn who_waits_is_sent_to_the_next_master() {
     let mut nodes = Nodes::create(6, 1);
     let old = nodes.master_of(0, "queue");

@@ -63,6 +63,7 @@ fn messages_reach_replicas_once_also_after_a_failover_and_a_restart() {
 }
 
 #[test]
+#[ignore = "needs Redis 7"]
 fn messages_of_a_redis_master_arrive_once_also_after_a_broken_link_and_a_restart() {
     let redis = Valkey::start_redis(&["--repl-diskless-sync-delay", "0"]);
     let (mut master, mut replica) = (redis.client(), start_replica_of(redis.port));

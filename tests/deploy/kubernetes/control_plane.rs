@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::deploy::docker::{attempt, docker, make_image_or_skip, run, xtask_or_skip};
 use crate::harness::room::Room;
-use crate::harness::wait_within;
+use crate::harness::{outside_program, wait_within};
 
 /// How long a step may take. A rollout of eight pods takes minutes.
 const TIMEOUT: Duration = Duration::from_secs(900);
@@ -36,7 +36,7 @@ impl Kubernetes {
         run(Command::new("sh").args(["-c", MAKE_PAUSE_IMAGE]));
         let tools = ["kubernetes", "helm"].map(|name| Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name(name));
         let [kubernetes, helm] = tools.each_ref().map(|path| path.display());
-        let mut command = Command::new("docker");
+        let mut command = outside_program("docker");
         command.args("run -d --init --hostname kube --network none --cgroupns private --tmpfs /run:exec".split(' '));
         command.args("--security-opt seccomp=unconfined -v /var/lib/k -w /repository".split(' '));
         command
@@ -55,7 +55,7 @@ impl Kubernetes {
     }
 
     fn shell(&self, script: &str) -> Command {
-        let mut command = Command::new("docker");
+        let mut command = outside_program("docker");
         command.args(["exec", &self.container, "bash", "-eo", "pipefail", "-c", script]);
         command
     }
@@ -97,7 +97,7 @@ impl Drop for Kubernetes {
             let said = attempt(&mut self.shell(&format!("set +e; {DIAGNOSIS}")));
             eprintln!("{}", said.unwrap_or_else(|said| said));
         }
-        let removed = attempt(Command::new("docker").args(["rm", "--force", "--volumes", &self.container]));
+        let removed = attempt(outside_program("docker").args(["rm", "--force", "--volumes", &self.container]));
         assert!(std::thread::panicking() || removed.is_ok(), "{removed:?}");
     }
 }

@@ -75,6 +75,7 @@ fn draw_command(dice: &mut Dice) -> String {
 }
 
 #[test]
+#[ignore = "needs clang and Redis 8"]
 fn the_api_answers_as_in_redis() {
     let (module, redis, mut dice) = (Built::of("api"), start_redis(), Dice(47));
     let cairn = Server::start(&module.flags());
@@ -111,6 +112,7 @@ fn the_api_answers_as_in_redis() {
 }
 
 #[test]
+#[ignore = "needs clang and Redis 8"]
 fn values_move_between_redis_and_cairn() {
     let (module, redis) = (Built::of("api"), start_redis());
     let (cairn, bare, theirs) = (Server::start(&module.flags()), Server::start(&[]), &mut redis.client());

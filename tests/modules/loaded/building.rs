@@ -3,10 +3,12 @@
 use std::fs;
 
 use super::{SOURCES, admin, admin_does, admin_refuses};
-use crate::harness::{Directory, Server, Value};
+use crate::harness::{Directory, Server, Value, assert_ignored, outside_program};
 
 #[test]
+#[ignore = "needs clang"]
 fn a_build_names_what_is_missing() {
+    assert_ignored("clang");
     let directory = Directory::new();
     let source = directory.join("module.c").display().to_string();
     for (statement, why) in [
@@ -23,6 +25,7 @@ fn a_build_names_what_is_missing() {
 }
 
 #[test]
+#[ignore = "needs clang"]
 fn the_makefile_of_the_manual_builds_a_module() {
     let (directory, page) = (Directory::new(), include_str!("../../../docs/module-api.md"));
     fs::write(directory.join("Makefile"), page.split("```").find_map(|block| block.strip_prefix("make")).unwrap())
@@ -31,9 +34,7 @@ fn the_makefile_of_the_manual_builds_a_module() {
     fs::write(directory.join("b.c"), "#include \"redismodule.h\"\n").unwrap();
     let programs = std::path::Path::new(env!("CARGO_BIN_EXE_cairn-admin")).parent().unwrap();
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
-    assert!(
-        std::process::Command::new("make").current_dir(directory.path()).env("PATH", path).status().unwrap().success()
-    );
+    assert!(outside_program("make").current_dir(directory.path()).env("PATH", path).status().unwrap().success());
     let server = Server::start(&super::ENABLED);
     admin_does(&format!("module load {} --into 127.0.0.1:{}", directory.join("module.wasm").display(), server.port));
     assert_eq!(server.client().run("API.ADD 3 key").elements(), [Value::bulk("1 3 1.5 3")]);

@@ -8,6 +8,7 @@ use crate::operations::admin_cli::Admin;
 
 /// The keys `a`, `b` and `c` are on three different shards.
 #[test]
+#[ignore = "needs clang"]
 fn a_module_reaches_all_nodes_and_its_commands_cross_shards() {
     let (api, bugs) = (Built::of("api"), Built::of("bugs"));
     let ports = ["admin", "proxy"].map(|name| format!("{name}-port {FREE_PORT}"));
@@ -46,6 +47,7 @@ fn a_module_reaches_all_nodes_and_its_commands_cross_shards() {
 }
 
 #[test]
+#[ignore = "needs clang"]
 fn replacing_a_module_under_load_loses_and_repeats_nothing() {
     const CALLS: u64 = 400;
     let module = Built::of("api");

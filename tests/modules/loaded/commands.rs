@@ -6,6 +6,7 @@ use super::{Built, ENABLED, greeting, refuses, run_all, tally};
 use crate::harness::{Directory, Server, Value};
 
 #[test]
+#[ignore = "needs clang"]
 fn a_module_is_loaded_replaced_and_unloaded() {
     let (module, mut server) = (Built::of("api"), Server::start(&ENABLED));
     let (client, load) = (&mut server.client(), format!("MODULE LOAD {}", module.path));
@@ -34,6 +35,7 @@ fn a_module_is_loaded_replaced_and_unloaded() {
 }
 
 #[test]
+#[ignore = "needs clang"]
 fn its_commands_are_described_counted_and_run_by_transactions_and_scripts() {
     let module = Built::of("api");
     let server = Server::start(&module.flags());
@@ -66,6 +68,7 @@ fn its_commands_are_described_counted_and_run_by_transactions_and_scripts() {
 }
 
 #[test]
+#[ignore = "needs clang"]
 fn acl_rules_and_the_audit_log_apply_to_its_commands() {
     let (module, directory) = (Built::of("api"), Directory::new());
     let [users, audit] = ["users.acl", "audit.log"].map(|name| directory.join(name).display().to_string());

@@ -7,6 +7,7 @@ use crate::harness::nodes::address;
 use crate::harness::{Directory, Server, Value, wait_for};
 
 #[test]
+#[ignore = "needs clang"]
 fn snapshots_backups_files_and_imports_have_the_module() {
     let (module, mut source, directory) = (Built::of("api"), Server::start(&ENABLED), Directory::new());
     run_all(&mut source.client(), &[&format!("MODULE LOAD {} 1 hello", module.path), "API.ADD 1 key", "BGREWRITEAOF"]);

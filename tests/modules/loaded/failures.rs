@@ -31,6 +31,7 @@ const BUGS: [(&str, &str); 19] = [
 ];
 
 #[test]
+#[ignore = "needs clang"]
 fn each_bug_is_undone_on_every_replica() {
     let module = Built::of("bugs");
     let mut trio = Trio::start(&module.flags());
@@ -61,6 +62,7 @@ fn each_bug_is_undone_on_every_replica() {
 }
 
 #[test]
+#[ignore = "needs clang"]
 fn a_change_through_a_pointer_is_stored_or_fails() {
     let module = Built::of("api");
     let server = Server::start(&module.flags());
@@ -72,6 +74,7 @@ fn a_change_through_a_pointer_is_stored_or_fails() {
 }
 
 #[test]
+#[ignore = "needs clang"]
 fn declarations_and_modules_are_limited() {
     let module = Built::of("bugs");
     let mut server = Server::start(&module.flags());
@@ -89,7 +92,7 @@ fn declarations_and_modules_are_limited() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "needs clang"]
 fn modules_and_functions_share_a_limit() {
     let module = Built::of("bugs");
     let mut server = Server::start(&ENABLED);

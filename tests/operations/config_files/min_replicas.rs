@@ -43,6 +43,7 @@ CONFIG SET min-replicas-max-lag 1
 "##;
 
 #[test]
+#[ignore = "needs redis-cli and Valkey"]
 fn a_master_needs_replicas_as_valkey_does() {
     let (server, valkey) = (Server::start(&[]), Valkey::start(&[]));
     let mut client = server.client();

@@ -9,6 +9,7 @@ fn number(client: &mut Client, field: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn clients_are_counted_as_by_valkey() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     let [theirs, ours] = [valkey.port, cairn.port].map(|port| {
@@ -27,6 +28,7 @@ fn clients_are_counted_as_by_valkey() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn memory_and_rewrites_are_measured() {
     let server = Server::start(&[]);
     let mut client = server.client();

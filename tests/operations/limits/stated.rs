@@ -113,11 +113,13 @@ fn counts_and_lengths() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replies_that_repeat_a_value() {
     run_script(&read_script("replies"), 6 * GIB);
 }
 
 #[test]
+#[ignore = "slow"]
 fn reads_that_are_pipelined_behind_a_write() {
     let server = capped(&[], 6 * GIB);
     let client = &mut server.client();

@@ -78,6 +78,7 @@ fn outcomes(port: u16) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn a_blocked_client_is_checked_again_as_in_valkey() {
     let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
     let (theirs, ours) = (outcomes(valkey.port), outcomes(cairn.port));

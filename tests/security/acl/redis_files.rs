@@ -56,6 +56,7 @@ fn files_with_comments_and_foreign_rules_load_and_are_saved() {
 }
 
 #[test]
+#[ignore = "needs Redis 7, Redis 8 and Valkey"]
 fn users_with_every_command_and_category_of_real_servers_are_imported() {
     let target = Server::start(&[]);
     let servers = [

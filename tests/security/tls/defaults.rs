@@ -1,13 +1,11 @@
 //! The certificates and keys that OpenSSL generates by default, in every role. The tests of `pki` cover the invalid
 //! cases.
 
-use std::process::Command;
-
 use super::{Authority, s_client};
 use crate::harness::nodes::Nodes;
 use crate::harness::server::{CAIRN, free_port};
 use crate::harness::tools::Valkey;
-use crate::harness::{Directory, Server, Value, wait_for};
+use crate::harness::{Directory, Server, Value, outside_program, wait_for};
 use crate::replication::replicaof::{SOURCE, fill};
 
 /// `ca` is self-signed with a P-521 key; `locked.key` holds that key encrypted with 3DES. `ca` has signed `client`,
@@ -46,11 +44,12 @@ fn words(line: &str) -> Vec<&str> {
 
 /// Runs a program. Returns its output if it fails.
 fn run(program: &str, line: &str) -> Result<(), String> {
-    let output = Command::new(program).args(words(line)).output().expect("it starts");
+    let output = outside_program(program).args(words(line)).output().expect("it starts");
     if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
 }
 
 #[test]
+#[ignore = "needs OpenSSL, Redis 7 and redis-cli"]
 fn the_defaults_of_openssl_work_in_every_role() {
     let files = files();
     as_a_server(&files);

@@ -143,6 +143,7 @@ fn number_from_env(name: &str) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn every_rule_has_the_same_effect_and_the_same_error() {
     let server = Server::start();
     let mut pair = Pair::new(&server);
@@ -157,6 +158,7 @@ fn every_rule_has_the_same_effect_and_the_same_error() {
 }
 
 #[test]
+#[ignore = "needs Valkey"]
 fn random_rules_and_calls_are_judged_alike() {
     let server = Server::start();
     let (mut pair, commands) = (Pair::new(&server), known_to_both(&mut server.client()));
@@ -175,6 +177,7 @@ fn random_rules_and_calls_are_judged_alike() {
 
 /// The commands that both Valkey and Cairn know must be in the same categories.
 #[test]
+#[ignore = "needs Valkey"]
 fn categories_have_the_same_commands() {
     let server = Server::start();
     let mut valkey = server.client();
@@ -203,6 +206,7 @@ fn categories_have_the_same_commands() {
 /// Compares the errors that a real client gets directly, in MULTI, in EXEC and in a script, and their entries in ACL
 /// LOG.
 #[test]
+#[ignore = "needs Valkey"]
 fn refused_clients_are_told_the_same() {
     let server = Server::start();
     let (mut pair, mut client, mut log) = (Pair::new(&server), server.client(), AclLog::default());

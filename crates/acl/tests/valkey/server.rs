@@ -1,10 +1,13 @@
 //! A real valkey-server for this test, on a socket in a directory of its own. The tests of `commands` include this file
 //! too.
 
+#[path = "../../../../tests/harness/outside.rs"]
+mod outside;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use resp::{parse_reply, write_command};
@@ -27,7 +30,7 @@ fn binary() -> PathBuf {
         return configured.into();
     }
     let python = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("python/bin/python");
-    let found = Command::new(python).args(["-c", FIND_VALKEY]).output();
+    let found = outside::outside_program(python).args(["-c", FIND_VALKEY]).output();
     let found = found.expect("run `cargo xtask test` once: it sets up what the tests need");
     String::from_utf8_lossy(&found.stdout).trim().into()
 }
@@ -40,7 +43,7 @@ impl Server {
         let name = format!("valkey-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
         std::fs::create_dir_all(&directory).unwrap();
-        let mut command = Command::new(binary());
+        let mut command = outside::outside_program(binary());
         command.args(["--port", "0", "--unixsocket", "socket", "--save", "", "--enable-debug-command", "yes"]);
         let mut process = command.current_dir(&directory).stdout(Stdio::piped()).spawn().expect("valkey-server starts");
         let output = BufReader::new(process.stdout.take().expect("it is piped"));

@@ -76,6 +76,7 @@ fn defaults_of_openssl(name: &str) -> Directory {
 const DEFAULTS: [(&str, &str); 5] = [("ca", "ca"), ("old", "ca"), ("sub", "ca"), ("big", "big"), ("bigold", "big")];
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn the_defaults_of_openssl_are_accepted_only_with_their_issuer_and_in_their_time() {
     let (files, same_names) = (defaults_of_openssl("defaults"), defaults_of_openssl("same-names"));
     files.request("other", P256, "");
@@ -96,6 +97,7 @@ fn the_defaults_of_openssl_are_accepted_only_with_their_issuer_and_in_their_time
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn only_an_authority_signs_certificates() {
     let files = defaults_of_openssl("issuers");
     files.leaf("leaf", "ca", "");
@@ -128,6 +130,7 @@ fn only_an_authority_signs_certificates() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn key_usage_and_critical_extensions_are_checked() {
     let files = Directory::new("usage");
     files.request("signer", P256, "-addext keyUsage=keyCertSign");
@@ -151,6 +154,7 @@ fn key_usage_and_critical_extensions_are_checked() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn the_common_name_is_the_host_only_without_alternative_names() {
     let files = Directory::new("hosts");
     files.request("ca", P256, "-addext 'nameConstraints=critical,permitted;DNS:a.example'");
@@ -202,6 +206,7 @@ fn handshake(
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn the_other_side_has_to_have_the_private_key() {
     let files = defaults_of_openssl("proof");
     let verifier = files.verifier("ca big", Peer::Node);

@@ -20,6 +20,7 @@ impl Directory {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn encrypted_keys_are_read_with_their_password() {
     let files = Directory::new("encrypted");
     for (kind, key) in [("rsa", "-newkey rsa:2048"), ("ec", P256), ("ec", P521)] {
@@ -45,6 +46,7 @@ fn encrypted_keys_are_read_with_their_password() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn the_command_in_an_error_converts_the_file() {
     let files = Directory::new("it's converted");
     files.request("own", P256, "");
@@ -76,6 +78,7 @@ fn the_command_in_an_error_converts_the_file() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn the_error_for_an_unsupported_key_says_how_to_replace_it() {
     let files = Directory::new("kinds");
     files.request("ed25519", "-newkey ed25519", "");

@@ -25,6 +25,7 @@ fn length_of(index: u64) -> usize {
 
 /// Appends and purges until it is killed. Prints the last index of the log after each acknowledgement.
 #[test]
+#[ignore = "a child process of another test"]
 fn child_writes_until_it_is_killed() {
     let Some(dir) = std::env::var_os(DIR) else { return };
     let withhold = std::env::var_os(WITHHOLD).map(|_| Duration::from_millis(1));
@@ -58,7 +59,7 @@ fn acknowledged_changes_survive_a_kill() {
             command.env(UPGRADE, "1");
         }
         let mut child = command
-            .args(["--exact", "tests::kill::child_writes_until_it_is_killed", "--nocapture"])
+            .args(["--exact", "tests::kill::child_writes_until_it_is_killed", "--ignored", "--nocapture"])
             .env(DIR, dir.data())
             .stdout(Stdio::null())
             .stderr(Stdio::piped())

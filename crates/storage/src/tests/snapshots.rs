@@ -180,6 +180,7 @@ const HELD_DIR: &str = "CAIRN_STORAGE_HELD_DIR";
 
 /// Run by the test below as a child process.
 #[test]
+#[ignore = "a child process of another test"]
 fn child_forgets_a_group() {
     let Some(dir) = std::env::var_os(HELD_DIR) else { return };
     let store = open(&Options::new(dir)).unwrap().store;
@@ -192,6 +193,7 @@ fn child_forgets_a_group() {
 /// On NFS a file that is removed while it is read keeps a hidden name, so its folder cannot be removed. The test
 /// imitates that by a mount that only the child process sees.
 #[test]
+#[ignore = "needs namespaces"]
 fn a_folder_that_cannot_be_removed_does_not_stop_the_log() {
     let dir = TestDir::new();
     let store = dir.open().store;
@@ -200,14 +202,18 @@ fn a_folder_that_cannot_be_removed_does_not_stop_the_log() {
     drop(store);
     let held = dir.data().join("snap").join(GROUP.to_string()).join(".nfs01");
     fs::create_dir(&held).unwrap();
-    let mut command = std::process::Command::new("unshare");
+    let mut command = outside::outside_program("unshare");
     if !rustix::process::geteuid().is_root() {
         command.args(["--user", "--map-root-user"]);
     }
     command
         .args(["--mount", "sh", "-c", "mount -t tmpfs tmpfs \"$1\" || exit 77; shift; exec \"$@\"", "sh"])
         .arg(&held);
-    command.arg(std::env::current_exe().unwrap()).args(["--exact", "tests::snapshots::child_forgets_a_group"]);
+    command.arg(std::env::current_exe().unwrap()).args([
+        "--ignored",
+        "--exact",
+        "tests::snapshots::child_forgets_a_group",
+    ]);
     let output = command.env(HELD_DIR, dir.data()).output();
     let said = |output: &std::process::Output| String::from_utf8_lossy(&output.stdout).into_owned();
     match output {

@@ -522,6 +522,7 @@ fn crates_of_ours_form_layers() {
 }
 
 #[test]
+#[ignore = "needs the sources of all dependencies"]
 fn pure_crates_reach_nothing_impure() {
     let mut wrong = Vec::new();
     for row in ROWS.iter().filter(|row| row.pure) {

@@ -2,7 +2,7 @@
 //!
 //! - `dependencies` checks in cargo's output which crates and libraries each crate uses, and that none is banned.
 //! - `cycles` finds modules of a crate that use each other.
-//! - `skips` checks that no test returns early without recording a skip.
+//! - `skips` checks why tests are ignored, and that none returns early without recording a skip.
 //! - `sources` checks Rust files: their length, their module head, forbidden words and formatting.
 //! - `texts` checks the whitespace, links and paths of all text files. It has further rules for the README, the
 //!   CHANGELOG and `crates/README.md`.
@@ -11,6 +11,8 @@
 
 mod cycles;
 mod dependencies;
+#[path = "../../../../tests/harness/outside.rs"]
+mod outside;
 mod skips;
 mod sources;
 mod texts;

@@ -147,7 +147,9 @@ fn exceptions_give_a_reason() {
 }
 
 #[test]
+#[ignore = "needs rustfmt"]
 fn the_code_is_formatted() {
+    crate::outside::assert_ignored("rustfmt");
     tree::cargo(&["fmt", "--all", "--check"]);
 }
 

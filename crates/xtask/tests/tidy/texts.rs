@@ -1,7 +1,6 @@
 //! Rules for all text files, and for the few that every reader opens first.
 
-use std::process::Command;
-
+use crate::outside::outside_program;
 use crate::{assert_none, tree};
 
 /// The hosts to which a text may link. Builds and tests connect to none of them.
@@ -253,10 +252,11 @@ fn anchor_of(heading: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs Git"]
 fn seeded_bugs_still_apply() {
     let mut wrong = Vec::new();
     for file in tree::files().iter().filter(|file| file.path.ends_with(".patch")) {
-        let mut git = Command::new("git");
+        let mut git = outside_program("git");
         let output = git.args(["apply", "--check", &file.path]).current_dir(tree::root()).output().expect("git runs");
         if !output.status.success() {
             wrong.push(format!("{}: {}", file.path, String::from_utf8_lossy(&output.stderr).trim()));
