@@ -11,15 +11,19 @@ use rustix::process::Signal;
 use crate::harness::namespace::Namespace;
 use crate::harness::server::{CAIRN, Process};
 use crate::harness::tools::python_script;
-use crate::harness::{Directory, wait_for};
+use crate::harness::{Directory, outside_program, wait_for};
 
 const STANDALONE: u16 = 24_400;
 const CLUSTER: std::ops::RangeInclusive<u16> = 24_300..=24_305;
 /// The ports of the servers that get the two backups, and of the metrics.
 const RESTORED: [u16; 2] = [24_401, 24_402];
 const HTTP: &str = "24500";
+/// The proxy port of a node of the cluster is its port plus this.
+const PROXY_OFFSET: u16 = 300;
 /// The releases that had `cairn-admin`, its API, metrics and backups.
-const WITH_TOOLS: [&str; 1] = ["773ccbd"];
+const WITH_TOOLS: [&str; 2] = ["773ccbd", "1eae81e"];
+/// The releases that had the types of Redis 8, search and loaded modules, and so have `replies.txt`.
+const WITH_MODULES: [&str; 1] = ["1eae81e"];
 
 fn folder(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(release)
@@ -45,7 +49,7 @@ fn opens_whole(release: &str) {
     // The data contains the ports of the nodes, which may be taken on this machine.
     let namespace = Namespace::with_network("ip link set lo up");
     let directory = Directory::new();
-    succeed(Command::new("tar").arg("xJf").arg(folder(release).join("data.tar.xz")).arg("-C").arg(directory.path()));
+    succeed(outside_program("tar").arg("xJf").arg(folder(release).join("data.tar.xz")).arg("-C").arg(directory.path()));
     let python = |script: &str, words: &[&str], ports: &[u16]| {
         let mut call = python_script(script);
         call.arg(folder(release)).args(words).args(ports.iter().map(ToString::to_string));
@@ -54,20 +58,31 @@ fn opens_whole(release: &str) {
     let standalone = start(&namespace, &directory, STANDALONE, &["--http-port", HTTP]);
     python("released.py", &[], &[STANDALONE]);
     let cluster: Vec<u16> = CLUSTER.collect();
-    let _nodes: Vec<Process> =
-        cluster.iter().map(|&port| start(&namespace, &directory, port, &["--cluster-enabled", "yes"])).collect();
+    let start_node = |port: u16| {
+        let proxy_port = (port + PROXY_OFFSET).to_string();
+        start(&namespace, &directory, port, &["--cluster-enabled", "yes", "--proxy-port", &proxy_port])
+    };
+    let _nodes: Vec<Process> = CLUSTER.map(start_node).collect();
     python("released.py", &[], &cluster);
     if !WITH_TOOLS.contains(&release) {
         return survives_the_new_layout(&namespace, &directory, standalone);
     }
     python("released_state.py", &["metrics", HTTP], &[]);
     python("released_state.py", &["state"], &[&[STANDALONE], &cluster[..]].concat());
+    let compare_replies = |port: u16| {
+        if WITH_MODULES.contains(&release) {
+            python("released_replies.py", &[], &[port]);
+        }
+    };
+    compare_replies(STANDALONE);
+    compare_replies(cluster[0] + PROXY_OFFSET);
     for (kind, port) in ["standalone", "cluster"].into_iter().zip(RESTORED) {
         let backup = directory.join(&format!("backup-{kind}"));
         succeed(Command::new(CAIRN).arg("--verify").arg(&backup));
         succeed(Command::new(CAIRN).arg("--restore").arg(&backup).arg("--dir").arg(directory.join(&port.to_string())));
         let _restored = start(&namespace, &directory, port, &[]);
         python("released_state.py", &["restored", &format!("{kind}.digest")], &[port]);
+        compare_replies(port);
     }
     survives_the_new_layout(&namespace, &directory, standalone);
 }
@@ -75,7 +90,7 @@ fn opens_whole(release: &str) {
 /// Writes large values until the directory has the layout with pointers, and kills the server.
 fn survives_the_new_layout(namespace: &Namespace, directory: &Directory, mut server: Process) {
     let cli = |words: &[&str]| {
-        let mut cli = Command::new("redis-cli");
+        let mut cli = outside_program("redis-cli");
         cli.args(["-p", &STANDALONE.to_string()]).args(words);
         String::from_utf8(namespace.call(&cli).output().expect("redis-cli").stdout).expect("it prints text")
     };
@@ -92,13 +107,21 @@ fn survives_the_new_layout(namespace: &Namespace, directory: &Directory, mut ser
 }
 
 #[test]
+#[ignore = "needs Python, redis-cli, xz, ip and network namespaces"]
 fn data_of_5789144_opens_whole() {
     opens_whole("5789144");
 }
 
 #[test]
+#[ignore = "needs Python, redis-cli, xz, ip and network namespaces"]
 fn data_and_backups_of_773ccbd_open_whole() {
     opens_whole("773ccbd");
+}
+
+#[test]
+#[ignore = "needs Python, redis-cli, xz, ip and network namespaces"]
+fn data_and_backups_of_1eae81e_open_whole() {
+    opens_whole("1eae81e");
 }
 
 fn list(release: &str, name: &str) -> String {

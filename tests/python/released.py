@@ -58,9 +58,9 @@ def standalone(port):
     compare("standalone.digest", digest(port, (0, 3)))
     offers("commands.txt", client.execute_command("COMMAND LIST"))
     offers("directives.txt", client.config_get("*"))
-    info = connect(port).execute_command("INFO", "everything")
-    fields = info if isinstance(info, dict) else dict(line.split(":", 1) for line in info.splitlines() if ":" in line)
-    offers("info-fields.txt", (f"{field}:" for field in fields))
+    # redis-py's own parser would rename the field `module`.
+    client.set_response_callback("INFO", str.splitlines)
+    offers("info-fields.txt", (line.partition(":")[0] + ":" for line in client.execute_command("INFO", "everything")))
     # The data can be changed and saved.
     assert client.set("new", 1) and client.save()
 
