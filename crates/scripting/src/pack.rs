@@ -204,7 +204,7 @@ fn unpack(arguments: &Arguments<'_>) -> Result<MultiValue> {
         return Err(arguments.invalid(3, "offset must be 1 or greater"));
     }
     // Treat a negative offset as one beyond the end of any data.
-    let mut position = usize::try_from(start - 1).unwrap_or(usize::MAX / 2);
+    let mut position = usize::try_from(start.saturating_sub(1)).unwrap_or(usize::MAX / 2);
     let too_short = || arguments.invalid(2, "data string too short");
     let mut format = Format::new(arguments, &text);
     let mut values = Vec::new();

@@ -172,6 +172,7 @@ fn unpacks_from_an_offset() {
         (r#"{struct.unpack("b", "abc", 4)}"#, "error: bad argument #2 to 'unpack' (data string too short)"),
         (r#"{struct.unpack("b", "abc", 0)}"#, "error: bad argument #3 to 'unpack' (offset must be 1 or greater)"),
         (r#"{struct.unpack("b", "abc", -1)}"#, "error: bad argument #2 to 'unpack' (data string too short)"),
+        (r#"{struct.unpack("b", "abc", 2^63)}"#, "error: bad argument #2 to 'unpack' (data string too short)"),
         (r#"{struct.unpack("", "abc", 100)}"#, "[100]"),
         (r#"{struct.unpack("<", "abc", 100)}"#, "error: bad argument #2 to 'unpack' (data string too short)"),
         (r#"{struct.unpack("", "abc", 4)}"#, "[4]"),
