@@ -125,7 +125,8 @@ impl MemoryGauge {
         let level = if lowest < self.initial_bytes.load(Ordering::Relaxed) { lowest.max(limit) } else { limit };
         let claimed = if has_claim { 0 } else { self.claimed_bytes.load(Ordering::Relaxed) };
         let promised = self.reserved_bytes.load(Ordering::Relaxed) + claimed;
-        let fits = used <= level + limit / TOLERANCE && used + promised + self.needed(bytes) <= level + limit / EXCESS;
+        let fits = used <= level.saturating_add(limit / TOLERANCE)
+            && used + promised + self.needed(bytes) <= level.saturating_add(limit / EXCESS);
         if fits || promised == 0 && !may_evict { self.reserve(bytes) } else { Admission::Soon }
     }
 

@@ -28,6 +28,9 @@ fn without_eviction_commands_are_refused_above_the_limit() {
     let tiny = MemoryGauge::default();
     tiny.record(0, 1, Never, || 5);
     assert_eq!(tiny.ask(1, false), Admission::No, "as in Redis, a limit of one byte refuses everything");
+    let huge = MemoryGauge::default();
+    huge.record(0, u64::MAX, Never, || 5);
+    assert_eq!(huge.ask(1, false), Admission::Yes, "the highest limit");
 }
 
 #[test]
