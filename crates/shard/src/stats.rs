@@ -300,8 +300,10 @@ impl Stats {
 
     /// The per-command statistics, summed over all threads and indexed like the command table.
     pub fn totals(&self) -> Vec<Totals> {
+        // Lock first. A reset after the counters were read would make `forgotten` greater than the totals.
+        let forgotten = self.forgotten.lock();
         let mut totals = self.all_time();
-        for (total, forgotten) in totals.iter_mut().zip(self.forgotten.lock().iter()) {
+        for (total, forgotten) in totals.iter_mut().zip(forgotten.iter()) {
             total.subtract(forgotten);
         }
         totals
