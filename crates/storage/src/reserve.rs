@@ -149,9 +149,10 @@ impl Reserve {
         let written_bytes = self.written_bytes.load(Ordering::Relaxed);
         let now = now();
         let mut last_sample = self.last_sample.lock();
+        // Another thread may have taken a newer sample while this one waited for the lock.
         let is_fresh = |sample: &&SpaceSample| {
             now.duration_since(sample.at) < RESAMPLE_AFTER
-                && written_bytes - sample.written_bytes < RESAMPLE_AFTER_BYTES
+                && written_bytes.saturating_sub(sample.written_bytes) < RESAMPLE_AFTER_BYTES
         };
         let free_bytes = match last_sample.as_ref().filter(is_fresh) {
             Some(sample) => sample.free_bytes,
