@@ -380,7 +380,8 @@ impl Connection {
         } else {
             // Redis counts whole seconds, and closes the connection once the count exceeds the limit. That is up to one
             // second later.
-            self.soft_limit_until.or_else(|| Instant::now().checked_add(Duration::from_secs(limit.soft_seconds + 1)))
+            let timeout = Duration::from_secs(limit.soft_seconds.saturating_add(1));
+            self.soft_limit_until.or_else(|| Instant::now().checked_add(timeout))
         };
     }
 
