@@ -80,7 +80,8 @@ impl ReplicationStream {
         link.send_command(&[b"PSYNC", b"?", b"-1"])?;
         let line = link.line()?;
         let position = line.strip_prefix("+FULLRESYNC ").and_then(|rest| rest.split_once(' '));
-        let position = position.and_then(|(id, offset)| Some((id.to_owned(), offset.parse().ok()?)));
+        let position =
+            position.and_then(|(id, offset)| Some((id.to_owned(), u64::try_from(offset.parse::<i64>().ok()?).ok()?)));
         let (id, offset) =
             position.ok_or_else(|| format!("{} refuses PSYNC: {}", link.address(), line.trim_start_matches('-')))?;
         Ok(Self { link, id, offset, unread: Vec::new(), commands: LogCommands::default(), report: Report::default() })

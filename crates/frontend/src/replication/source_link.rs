@@ -115,7 +115,9 @@ impl SourceLink {
         let words: Vec<&str> = line.split(' ').collect();
         match words[..] {
             ["+FULLRESYNC", id, offset] => {
-                let offset = offset.parse().map_err(|_| io::Error::other(format!("it has no offset: {line}")))?;
+                // An offset of Redis is signed, which leaves room to add the length of the stream.
+                let offset = offset.parse::<i64>().ok().and_then(|offset| u64::try_from(offset).ok());
+                let offset = offset.ok_or_else(|| io::Error::other(format!("it has no offset: {line}")))?;
                 Ok(PsyncReply::Full { id: id.to_owned(), offset })
             }
             ["+CONTINUE", id] => Ok(PsyncReply::Partial { id: Some(id.to_owned()) }),
