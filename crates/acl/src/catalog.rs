@@ -75,19 +75,25 @@ impl Catalog {
         let rows: Vec<_> = commands::rows().enumerate().map(|(number, spec)| Row::new(number, spec)).collect();
         assert!(rows.len() <= WORD_COUNT * 64, "a set has a bit for each of {} commands", rows.len());
         let mut catalog = Self { rows, categories: Vec::new(), all: CommandSet::EMPTY };
-        catalog.categories = commands::categories().map(|category| catalog.members(category)).collect();
+        catalog.categories = catalog.category_members();
         catalog.rows.iter().for_each(|row| catalog.all.insert(row.number));
         catalog
     }
 
-    /// Collects the commands that a rule about this category affects. As in Valkey, container commands (such as CONFIG)
+    /// Collects the commands that a rule about each category affects. As in Valkey, container commands (such as CONFIG)
     /// are in `@slow`, and a container includes all its subcommands.
-    fn members(&self, category: &str) -> CommandSet {
-        let members = self.commands().filter(|row| row.spec.categories().contains(&category));
-        members.fold(CommandSet::EMPTY, |mut set, row| {
-            set.change(&self.with_subcommands(row), true);
-            set
-        })
+    fn category_members(&self) -> Vec<CommandSet> {
+        let mut members = vec![CommandSet::EMPTY; commands::categories().count()];
+        for row in self.commands() {
+            let categories = row.spec.categories();
+            let affected = self.with_subcommands(row);
+            for (category, set) in commands::categories().zip(&mut members) {
+                if categories.contains(&category) {
+                    set.change(&affected, true);
+                }
+            }
+        }
+        members
     }
 
     /// Looks up the ACL data of a command.

@@ -161,13 +161,14 @@ pub fn group_of(spec: &Spec) -> Group {
     if spec.loaded.is_some() || spec.flags.contains(Flags::INTERNAL) {
         return Group::Module;
     }
-    let home = families().iter().find(|family| family.rows.iter().any(|row| row.name == spec.name));
-    home.expect("every row is some family's").group
+    row_of(spec).group
 }
 
 /// The rows of a container's subcommands.
 pub fn subcommands(container: &Spec) -> impl Iterator<Item = &'static Spec> {
-    rows().filter(move |row| row.container_name() == Some(container.name))
+    let row = find(hash(START, container.name.as_bytes()), |row| row == container.name);
+    let candidates = row.is_some_and(|row| row.has_subcommands).then(rows).into_iter().flatten();
+    candidates.filter(move |row| row.container_name() == Some(container.name))
 }
 
 /// Writes the reply to the HELP subcommand of a container. `container` must be in upper case.
@@ -194,6 +195,7 @@ const ONE_COMMAND: &str = "DEBUG";
 #[derive(Clone, Copy)]
 struct Row {
     spec: &'static Spec,
+    group: Group,
     has_subcommands: bool,
     position: RowNumber,
 }
@@ -231,21 +233,29 @@ pub fn row_number(spec: &Spec) -> RowNumber {
     if spec.flags.contains(Flags::INTERNAL) {
         return RowNumber { number: usize::MAX, is_quick: true };
     }
-    find(hash(START, spec.name.as_bytes()), |row| row == spec.name).expect("every row is in the table").position
+    row_of(spec).position
+}
+
+/// The entry of a built-in command.
+fn row_of(spec: &Spec) -> Row {
+    find(hash(START, spec.name.as_bytes()), |row| row == spec.name).expect("every row is in the table")
 }
 
 fn table() -> &'static Table {
     static TABLE: OnceLock<Table> = OnceLock::new();
     TABLE.get_or_init(|| {
         let mut slots = [None; TABLE_SLOTS];
-        for (number, spec) in rows().enumerate() {
-            let has_subcommands = rows().any(|row| row.container_name() == Some(spec.name));
+        let mut containers: Vec<&str> = rows().filter_map(Spec::container_name).collect();
+        containers.dedup();
+        let grouped = families().iter().flat_map(|family| family.rows.iter().map(|spec| (family.group, spec)));
+        for (number, (group, spec)) in grouped.enumerate() {
+            let has_subcommands = containers.contains(&spec.name);
             let mut at = hash(START, spec.name.as_bytes());
             while slots[at % TABLE_SLOTS].is_some() {
                 at = at.wrapping_add(1);
             }
             slots[at % TABLE_SLOTS] =
-                Some(Row { spec, has_subcommands, position: RowNumber { number, is_quick: spec.is_quick() } });
+                Some(Row { spec, group, has_subcommands, position: RowNumber { number, is_quick: spec.is_quick() } });
         }
         Table { slots, row_count: rows().count() }
     })
