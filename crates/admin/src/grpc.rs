@@ -5,20 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_api::{Cluster, Empty, Event};
+use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::codegen::Service as _;
 use tonic::{Request, Response, Status};
 use tonic_health::ServingStatus;
 
 use crate::caller::Caller;
 use crate::generated::admin_server::{Admin, AdminServer, SERVICE_NAME};
-use crate::{Host, REQUEST_BYTES_MAX};
+use crate::{Host, REQUEST_BYTES_MAX, Stream};
 
 /// The maximum number of concurrent calls on one connection.
 const CALLS_MAX: u32 = 16;
@@ -31,7 +31,11 @@ const UNAUTHENTICATED_TIMEOUT: Duration = Duration::from_secs(10);
 const PING_EVERY: Duration = Duration::from_secs(20);
 
 /// Serves one connection until it ends.
-pub async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + 'static, host: Box<dyn Host>) {
+pub fn serve(stream: Box<dyn Stream>, host: Box<dyn Host>) -> LocalBoxFuture<'static, ()> {
+    Box::pin(serve_connection(stream, host))
+}
+
+async fn serve_connection(stream: Box<dyn Stream>, host: Box<dyn Host>) {
     let caller = Arc::new(Caller::new(host));
     let admin = AdminServer::new(Calls(Arc::clone(&caller))).max_decoding_message_size(REQUEST_BYTES_MAX);
     let (reporter, health) = tonic_health::server::health_reporter();

@@ -13,17 +13,17 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper::http::uri::Authority;
 use hyper::server::conn::http1;
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::Code;
 
 use crate::caller::Caller;
-use crate::{Host, REQUEST_BYTES_MAX};
+use crate::{Host, REQUEST_BYTES_MAX, Stream};
 
 /// The time limit for receiving a request's headers, and again for its body.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,7 +61,11 @@ const JSON: &str = "application/json";
 type Answer = Result<(&'static str, Bytes), (StatusCode, String)>;
 
 /// Serves one connection until it ends.
-pub async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, host: Box<dyn Host>) {
+pub fn serve(stream: Box<dyn Stream>, host: Box<dyn Host>) -> LocalBoxFuture<'static, ()> {
+    Box::pin(serve_connection(stream, host))
+}
+
+async fn serve_connection(stream: Box<dyn Stream>, host: Box<dyn Host>) {
     let caller = &Caller::new(host);
     let respond = hyper::service::service_fn(|request| async move {
         let (status, (kind, content)) = match answer(request, caller).await {

@@ -19,7 +19,12 @@ pub mod http;
 
 use std::pin::Pin;
 
-use tokio::io::DuplexStream;
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
+
+/// An operator's connection. It is a trait object, so that hyper's servers are compiled in this crate only.
+pub trait Stream: AsyncRead + AsyncWrite + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
 
 /// What the admin ports need from the node, for one operator connection.
 pub trait Host: Send + Sync + 'static {

@@ -18,7 +18,8 @@ use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 
-use futures_util::future::{AbortHandle, abortable};
+use bytes::Bytes;
+use futures_util::future::{AbortHandle, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, poll_fn, unfold};
 use futures_util::{Stream, StreamExt};
 use raft::{Class, NodeId, PeerService};
@@ -48,6 +49,9 @@ const TLS_HANDSHAKE: u8 = 22;
 /// How many authenticated connections may be queued until tonic accepts them.
 const ADMITTED_MAX: usize = 16;
 
+/// [`PeerService::serve`] as a trait object.
+type DynService = Arc<dyn Fn(NodeId, Class, Bytes) -> BoxFuture<'static, Bytes> + Send + Sync>;
+
 /// The permits for authenticated connections.
 #[derive(Clone)]
 struct Permits {
@@ -62,12 +66,30 @@ impl PeerLinks {
     ///
     /// # Errors
     /// If the listener cannot serve at all.
-    pub async fn serve(
-        &self,
+    pub fn serve<'a>(
+        &'a self,
         listener: TcpListener,
         service: impl PeerService,
-        stop: impl Future<Output = ()> + Send,
-    ) -> io::Result<()> {
+        stop: impl Future<Output = ()> + Send + 'a,
+    ) -> BoxFuture<'a, io::Result<()>> {
+        let service: DynService = Arc::new(move |from, class, request| {
+            let service = service.clone();
+            Box::pin(async move { service.serve(from, class, request).await })
+        });
+        self.serve_erased(listener, service, Box::pin(stop))
+    }
+
+    /// Neither generic nor `async`, so that tonic's server is compiled in this crate only.
+    fn serve_erased<'a>(
+        &'a self,
+        listener: TcpListener,
+        service: DynService,
+        stop: BoxFuture<'a, ()>,
+    ) -> BoxFuture<'a, io::Result<()>> {
+        Box::pin(self.listen(listener, service, stop))
+    }
+
+    async fn listen(&self, listener: TcpListener, service: DynService, stop: BoxFuture<'_, ()>) -> io::Result<()> {
         let (stopping, stopped) = watch::channel(Stage::Open);
         let (admit, mut admitted) = mpsc::channel::<AuthenticatedConnection>(ADMITTED_MAX);
         let incoming = poll_fn(move |context| admitted.poll_recv(context).map(|next| next.map(Ok::<_, io::Error>)));
@@ -207,13 +229,13 @@ fn stages(stopped: watch::Receiver<Stage>) -> Pin<Box<dyn Stream<Item = Stage> +
 }
 
 /// The gRPC service, implemented with a [`PeerService`].
-struct GrpcService<S> {
-    service: S,
+struct GrpcService {
+    service: DynService,
     context: Arc<Context>,
     stopped: watch::Receiver<Stage>,
 }
 
-impl<S: PeerService> GrpcService<S> {
+impl GrpcService {
     fn exchange(
         &self,
         request: Request<Streaming<Message>>,
@@ -223,9 +245,10 @@ impl<S: PeerService> GrpcService<S> {
             return Err(Status::unauthenticated("the connection has not authenticated"));
         };
         let service = self.service.clone();
-        let serve = move |id, request: bytes::Bytes| {
-            let (service, request_bytes) = (service.clone(), request.len());
-            async move { ServedRequest { id, request_bytes, answer: service.serve(from, class, request).await } }
+        let serve = move |id, request: Bytes| {
+            let request_bytes = request.len();
+            let answer = service(from, class, request);
+            async move { ServedRequest { id, request_bytes, answer: answer.await } }
         };
         let exchange = Exchange {
             inbound: Some(request.into_inner()),
@@ -246,7 +269,7 @@ impl<S: PeerService> GrpcService<S> {
 }
 
 #[tonic::async_trait]
-impl<S: PeerService> Peer for GrpcService<S> {
+impl Peer for GrpcService {
     type ControlStream = BoxStream<Message>;
     type LogStream = BoxStream<Message>;
     type SnapshotStream = BoxStream<Message>;

@@ -53,11 +53,11 @@ impl OperatorPorts {
                 let http_connection = connection.clone();
                 let grpc = serve_each(self.grpc, CONNECTIONS_MAX, move |stream, client, activity| {
                     let host = connection(&stream, client, activity);
-                    admin::grpc::serve(stream, host)
+                    admin::grpc::serve(Box::new(stream), host)
                 });
                 let http = serve_each(self.http, CONNECTIONS_MAX, move |stream, client, activity| {
                     let host = http_connection(&stream, client, activity);
-                    admin::http::serve(stream, host)
+                    admin::http::serve(Box::new(stream), host)
                 });
                 tokio::join!(own.serve_admin_requests(programs), grpc, http);
             })
