@@ -3,7 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use platform::{DynLogStore, DynTransport, tasks};
+use platform::tasks::{self, LocalFuture};
+use platform::{DynLogStore, DynTransport};
 use raft::Status;
 use tokio::sync::watch;
 
@@ -22,7 +23,15 @@ use crate::sole_voter;
 use crate::upgrade::negotiation;
 
 /// Runs the node with this transport, until it stops.
-pub async fn run(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: DynTransport) -> io::Result<()> {
+pub fn run(
+    node: &Arc<ControlPlane>,
+    log_store: DynLogStore,
+    transport: DynTransport,
+) -> LocalFuture<'_, io::Result<()>> {
+    Box::pin(run_node(node, log_store, transport))
+}
+
+async fn run_node(node: &Arc<ControlPlane>, log_store: DynLogStore, transport: DynTransport) -> io::Result<()> {
     let addresses = node.cluster.as_ref().map(|cluster| Arc::clone(&cluster.addresses)).unwrap_or_default();
     let transport = PeerTransport::new(transport, addresses, Arc::clone(&node.formats.cut_off));
     node.network.set_transport(transport.clone());

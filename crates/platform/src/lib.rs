@@ -6,21 +6,15 @@
 
 pub mod tasks;
 
-mod clock;
 mod disk;
-mod log_store;
+mod log_bounds;
 mod random;
 mod socket;
 mod threads;
-mod transport;
 
-pub use clock::DynClock;
 pub use disk::{CreateFile, DiskSpace, NewFile, NoFile, ReadFile};
-pub use log_store::{DynLogStore, LogBounds};
+pub use log_bounds::LogBounds;
+pub use raft::{DynClock, DynLogStore, DynTransport};
 pub use random::Random;
 pub use socket::{Certificates, Connect, DynStream, Opening, Socket, Stream};
 pub use threads::{NodeThread, ThreadMain, Threads};
-pub use transport::DynTransport;
-
-/// A future that a trait object returns.
-type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;

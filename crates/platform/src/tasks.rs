@@ -14,12 +14,18 @@ use tokio::task::JoinHandle;
 use crate::threads::{NodeThread, ThreadMain, Threads};
 
 /// Starts a task on the current thread.
-#[expect(clippy::disallowed_methods, reason = "the spawn site")]
 pub fn spawn(task: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
+    spawn_boxed(Box::pin(task))
+}
+
+/// Takes a trait object, because tokio's code for a task is compiled once for each type of future.
+#[expect(clippy::disallowed_methods, reason = "the spawn site")]
+fn spawn_boxed(task: LocalFuture<'static, ()>) -> JoinHandle<()> {
     tokio::task::spawn_local(task)
 }
 
-/// One of several futures that run concurrently.
+/// A boxed future that stays on its thread. A large future crosses crates in this form, because the body of an
+/// `async fn` is compiled again in each crate that awaits it.
 pub type LocalFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
 /// Waits until one of these futures is ready, removes it and returns its result. The others continue with the next

@@ -4,7 +4,6 @@
 //! used from any thread; its async functions need a tokio runtime with time enabled.
 
 mod commits;
-pub(crate) mod local_log;
 pub(crate) mod observer;
 pub(crate) mod progress;
 pub(crate) mod reads;
@@ -12,6 +11,7 @@ mod stored;
 pub(crate) mod timers;
 mod transfer;
 
+use std::any::TypeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
@@ -20,6 +20,7 @@ use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, Fatal, RaftError};
 use openraft::{AsyncRuntime, ChangeMembers, Instant, Raft};
@@ -28,52 +29,47 @@ use tokio::task::coop::unconstrained;
 
 use crate::bindings::entry::{Body, MEMBERSHIP};
 use crate::bindings::log::{Log, LogState};
-use crate::bindings::responder::{Owners, ProposalResponder};
+use crate::bindings::responder::{DynOwner, Owners, ProposalResponder};
 use crate::bindings::runtime::{self, LocalInstant, SeededRuntime, TaskState};
-use crate::bindings::snapshot::{GroupSnapshots, Snapshots};
+use crate::bindings::snapshot::Snapshots;
 use crate::bindings::state::StateMachineAdapter;
 use crate::bindings::types::{Types, log_id};
-use crate::clock::Clock;
 use crate::config::{GroupConfig, PROPOSALS_MAX};
-use crate::group::local_log::{LocalLog, StoredLog};
+use crate::erased::{DynClock, DynLogStore, DynStateMachine, DynTransport};
 use crate::group::observer::{ClockPair, CommitHistory, Observer};
 use crate::group::progress::{Progress, SnapshotAttempts};
 use crate::group::reads::{ReadError, Reads};
 use crate::group::timers::LeaderContact;
 use crate::ids::{GroupId, LogId, ReplicaId};
 use crate::lease::Lease;
-use crate::log_store::LogStore;
+use crate::log_store::{LogChange, LogStore};
 use crate::member::{Member, next_voters};
-use crate::protocol::network::{self, AskEligible, Network};
+use crate::protocol::network::Network;
 use crate::protocol::serve::Server;
 use crate::state_machine::{ProposalOwner, Rejection, StateMachine};
 use crate::status::Status;
-use crate::transport::{Class, Transport};
+use crate::transport::Class;
 pub use stored::StoredSnapshot;
 
-/// One replica of a Raft group. `O` is the [`ProposalOwner`] type, which waits for the outcome of a proposal. The
-/// replica runs until [`Group::stop`]; dropping the handles does not stop it.
-pub struct Group<O: ProposalOwner> {
-    inner: Arc<Inner<O>>,
+/// One replica of a Raft group. It runs until [`Group::stop`]; dropping the handles does not stop it.
+#[derive(Clone)]
+pub struct Group {
+    inner: Arc<Inner>,
 }
 
-impl<O: ProposalOwner> Clone for Group<O> {
-    fn clone(&self) -> Self {
-        Self { inner: self.inner.clone() }
-    }
-}
-
-struct Inner<O: ProposalOwner> {
-    raft: Raft<Types<O>, StateMachineAdapter<O>>,
-    server: Arc<Server<O>>,
+struct Inner {
+    raft: Raft<Types, StateMachineAdapter>,
+    server: Arc<Server>,
     config: GroupConfig,
-    log: Arc<LogState<O>>,
-    local_log: Box<dyn LocalLog>,
-    owners: Arc<Owners<O>>,
+    log: Arc<LogState>,
+    store: DynLogStore,
+    transport: DynTransport,
+    /// The type of [`StateMachine::Owner`].
+    owner_type: TypeId,
+    owners: Arc<Owners>,
     progress: Arc<Progress>,
     lease: Arc<Lease>,
     reads: Arc<Reads>,
-    eligible: AskEligible,
     /// Whether this replica may vote and be elected. False for some time after a restart.
     may_vote: watch::Receiver<bool>,
     status: watch::Receiver<Status>,
@@ -109,7 +105,7 @@ impl std::fmt::Display for GroupError {
 
 impl std::error::Error for GroupError {}
 
-fn stopped<O: ProposalOwner>(fatal: &Fatal<Types<O>>) -> GroupError {
+fn stopped(fatal: &Fatal<Types>) -> GroupError {
     GroupError::Stopped(fatal.to_string())
 }
 
@@ -117,7 +113,7 @@ fn refused(why: &str) -> GroupError {
     GroupError::Refused(why.to_owned())
 }
 
-impl<O: ProposalOwner> Group<O> {
+impl Group {
     /// Opens a replica: loads its newest snapshot into the state machine, applies the log up to the commit index, and
     /// joins the group. A new replica waits for [`Group::initialize`] or for a leader.
     ///
@@ -127,38 +123,42 @@ impl<O: ProposalOwner> Group<O> {
     ///
     /// # Errors
     /// If the log or the snapshot is damaged, or the state machine rejected the snapshot. The text says which and why.
-    pub async fn open<L, T, C, M>(config: GroupConfig, log: L, transport: T, clock: C, machine: M) -> io::Result<Self>
-    where
-        L: LogStore,
-        T: Transport,
-        C: Clock,
-        M: StateMachine<Owner = O>,
-    {
-        let local = TaskState::new(config.seed, config.clock_rate_ppm, config.tick_schedule());
-        runtime::scope(local, Box::pin(Self::open_here(config, log, transport, clock, machine))).await
+    pub fn open<M: StateMachine>(
+        config: GroupConfig,
+        store: DynLogStore,
+        transport: DynTransport,
+        clock: DynClock,
+        machine: M,
+    ) -> BoxFuture<'static, io::Result<Self>> {
+        Self::open_erased(config, store, transport, clock, Box::new(machine))
     }
 
-    async fn open_here<L, T, C, M>(
+    /// Neither generic nor `async`: each crate that calls such a function compiles its body, and here that is all of openraft.
+    fn open_erased(
         config: GroupConfig,
-        store: L,
-        transport: T,
-        clock: C,
-        machine: M,
-    ) -> io::Result<Self>
-    where
-        L: LogStore,
-        T: Transport,
-        C: Clock,
-        M: StateMachine<Owner = O>,
-    {
+        store: DynLogStore,
+        transport: DynTransport,
+        clock: DynClock,
+        machine: DynStateMachine,
+    ) -> BoxFuture<'static, io::Result<Self>> {
+        let local = TaskState::new(config.seed, config.clock_rate_ppm, config.tick_schedule());
+        Box::pin(runtime::scope(local, Box::pin(Self::open_here(config, store, transport, clock, machine))))
+    }
+
+    async fn open_here(
+        config: GroupConfig,
+        store: DynLogStore,
+        transport: DynTransport,
+        clock: DynClock,
+        machine: DynStateMachine,
+    ) -> io::Result<Self> {
         let (group, me) = (config.group, config.me.replica);
         let log = Log::open(store.clone(), group, config.tail_bytes_max).await?;
-        let local_log = Box::new(StoredLog { store: store.clone(), group });
-        let snapshots: Arc<dyn Snapshots> = Arc::new(GroupSnapshots { store, group });
+        let snapshots = Snapshots { store: store.clone(), group };
+        let owner_type = machine.owner_type();
         let owners = Arc::new(Owners::new());
         let progress = Arc::new(Progress::new(config.snapshot_log_bytes, config.long_log_bytes_max));
         let state = StateMachineAdapter::new(machine, snapshots.clone(), owners.clone(), progress.clone());
-        let eligible = network::ask_eligible(transport.clone(), group, me, config.lease_length());
         let network = Network::new(transport.clone(), log.state().clone(), &config);
         let commits = network.commits.clone();
         let voted = log.has_voted();
@@ -182,12 +182,13 @@ impl<O: ProposalOwner> Group<O> {
                 commits,
             }),
             log: log_state.clone(),
-            local_log,
+            store,
+            transport,
+            owner_type,
             owners,
             progress: progress.clone(),
             lease: lease.clone(),
             reads: Arc::default(),
-            eligible,
             may_vote: may_vote.subscribe(),
             status: status_seen,
             stopping: watch::Sender::new(false),
@@ -198,7 +199,7 @@ impl<O: ProposalOwner> Group<O> {
         let reporting = log_state.clone();
         group.spawn(async move { reporting.report().await });
         group.spawn(group.inner.reads.clone().run(raft.clone(), group.inner.config.answer_timeout()));
-        group.spawn(group.clone().send_commit_queries(transport));
+        group.spawn(group.clone().send_commit_queries());
         raft.run();
         group.spawn(group.clone().run_timers());
         let observer = Observer {
@@ -306,7 +307,15 @@ impl<O: ProposalOwner> Group<O> {
     /// `owner` learns the outcome. After [`ProposalOwner::committed`] it is passed to [`StateMachine::apply`] together
     /// with its entry. After [`ProposalOwner::rejected`] the proposal never takes effect. If `owner` is dropped, the
     /// outcome is unknown.
-    pub fn propose(&self, payload: Bytes, owner: O, term: u64) {
+    ///
+    /// # Panics
+    /// If `O` is not the [`StateMachine::Owner`] of this group's state machine.
+    pub fn propose<O: ProposalOwner>(&self, payload: Bytes, owner: O, term: u64) {
+        assert!(TypeId::of::<O>() == self.inner.owner_type, "the owner belongs to another state machine");
+        self.propose_erased(payload, Box::new(owner), term);
+    }
+
+    fn propose_erased(&self, payload: Bytes, owner: DynOwner, term: u64) {
         assert!(payload.first().is_some_and(|&first| first != MEMBERSHIP), "an empty or reserved payload");
         let inner = &*self.inner;
         if *inner.stopping.borrow() || inner.status.borrow().stopped.is_some() {
@@ -408,7 +417,7 @@ impl<O: ProposalOwner> Group<O> {
     /// [`Durability`](crate::Durability). It may be older than the last committed entry, which other replicas may have
     /// synced first.
     pub fn synced(&self) -> Option<LogId> {
-        self.inner.local_log.synced()
+        self.inner.store.synced(self.id())
     }
 
     /// Syncs everything that this replica's log holds now.
@@ -416,12 +425,12 @@ impl<O: ProposalOwner> Group<O> {
     /// # Errors
     /// If the log store failed. The group then stops.
     pub async fn sync(&self) -> io::Result<()> {
-        self.inner.local_log.sync().await
+        self.inner.store.submit_and_wait(self.id(), LogChange::Sync).await
     }
 
     /// Whether the log store is still writing a large change. Other large writes should wait.
     pub fn is_writing_large(&self) -> bool {
-        self.inner.local_log.is_writing_large()
+        self.inner.store.is_writing_large()
     }
 
     /// On the leader: how many ms ago each other member last answered. Members that never answered are missing.
@@ -471,7 +480,7 @@ impl<O: ProposalOwner> Group<O> {
         changed.map(drop).map_err(|error| self.change_error(error))
     }
 
-    fn change_error(&self, error: RaftError<Types<O>, ClientWriteError<Types<O>>>) -> GroupError {
+    fn change_error(&self, error: RaftError<Types, ClientWriteError<Types>>) -> GroupError {
         match error {
             RaftError::Fatal(fatal) => stopped(&fatal),
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => self.not_leader(),
@@ -545,10 +554,10 @@ impl<O: ProposalOwner> Group<O> {
         self.inner.progress.limit_log(bytes_max);
     }
 
-    /// Answers a message that another replica of this group sent through [`Transport::request`]. Call this in the order
+    /// Answers a message that another replica of this group sent through [`crate::Transport::request`]. Call this in the order
     /// in which the messages arrived. The message is queued when the call returns, before the future is polled. Use
     /// [`crate::group_of`] to find the group that a message is addressed to.
-    pub fn serve(&self, class: Class, message: Bytes) -> impl Future<Output = Bytes> + Send + use<O> {
+    pub fn serve(&self, class: Class, message: Bytes) -> BoxFuture<'static, Bytes> {
         self.inner.server.serve(class, message)
     }
 

@@ -16,11 +16,11 @@ use openraft::entry::RaftPayload;
 use crate::bindings::entry::{Body, without_membership};
 use crate::bindings::log::Log;
 use crate::bindings::types::{Membership, RaftVote, StoredMembership, raft_log_id};
+use crate::erased::DynLogStore;
 use crate::ids::{GroupId, LogId};
 use crate::log_store::{LogChange, LogStore, SnapshotMeta, SnapshotReader, SnapshotWriter, StoredEntry};
 use crate::member::{Member, encode_stored};
 use crate::protocol::codec::encode_vote;
-use crate::state_machine::{ProposalOwner, Rejection};
 
 /// Writes the initial snapshot and log of a new group. The group must not be open meanwhile.
 pub struct RebuiltLog<L> {
@@ -97,7 +97,7 @@ impl<L: LogStore> RebuiltLog<L> {
 pub async fn force_sole_voter<L: LogStore>(store: &L, group: GroupId, me: &Member, term_min: u64) -> io::Result<()> {
     store.submit_and_wait(group, LogChange::Sync).await?;
     // Finish an interrupted installation of a snapshot, so that the log ends at the snapshot or later.
-    drop(Log::<L, NoOwner>::open(store.clone(), group, 0).await?);
+    drop(Log::open(DynLogStore::new(store.clone()), group, 0).await?);
     let (log, snapshot) = (store.load(group)?, store.newest_snapshot(group)?.map(|(meta, _)| meta.last));
     let ahead = snapshot.filter(|snapshot| log.last.is_none_or(|last| last.index < snapshot.index));
     let last = ahead.or(log.last);
@@ -111,15 +111,6 @@ pub async fn force_sole_voter<L: LogStore>(store: &L, group: GroupId, me: &Membe
         store.submit_and_wait(group, change).await?;
     }
     Ok(())
-}
-
-/// The owner of proposals for a log that gets none.
-enum NoOwner {}
-
-impl ProposalOwner for NoOwner {
-    fn committed(&mut self, _: LogId) {}
-
-    fn rejected(self, _: Rejection) {}
 }
 
 fn sole_voter(me: &Member) -> Membership {

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use platform::Threads;
 use platform::tasks::Workers;
-use raft::{Clock, CommittedEntry, LogId, SnapshotReader, StateMachine as _};
+use raft::{Clock, CommittedEntry, DynClock, LogId, SnapshotReader, StateMachine as _};
 use rdb::{FieldTtls, FileContents, FileOptions, FileWriter};
 use slot::SlotSet;
 
@@ -96,7 +96,7 @@ impl Replay {
         let users = Arc::new(Mutex::new(Bytes::new()));
         let newest = Arc::clone(&users);
         let on_settings = Box::new(move |settings: &ShardSettings| *newest.lock() = settings.users.payload.clone());
-        let replica = Replica::new(fence, inboxes, clock, on_settings, Arc::default(), &workers)?;
+        let replica = Replica::new(fence, inboxes, DynClock::new(clock), on_settings, Arc::default(), &workers)?;
         replica.begin(hash_key);
         replica.shard.transaction_history.get_or_init(Mutex::default);
         Ok(Self { replica, users })

@@ -26,14 +26,14 @@ use std::time::Duration;
 use keyspace::{Keyspace, Settings as KeyspaceSettings};
 use parking_lot::Mutex;
 use platform::tasks::Workers;
-use raft::{Clock, Group, GroupId, LogId, Member, ReplicaId, Role, Status};
+use raft::{DynClock, Group, GroupId, LogId, Member, ReplicaId, Role, Status};
 use tokio::sync::watch;
 
 use crate::inbox::Inbox;
 use crate::replica::follower_reads::ReadTimeouts;
 use crate::replica::host::ReplicaHost;
 use crate::replica::migrate_locks::MigrateLocks;
-use crate::shard::{BatchOwner, ServingState, Shard};
+use crate::shard::{ServingState, Shard};
 use crate::state::fence::Fence;
 use crate::state_machine::{OnSettings, StateMachine};
 use crate::stats::Stats;
@@ -70,7 +70,7 @@ pub struct Replica {
     pub machine: StateMachine,
     /// The term in which this replica leads. Raft refuses proposals that name another term.
     pub leading_term: AtomicU64,
-    group: OnceLock<Group<BatchOwner>>,
+    group: OnceLock<Group>,
     status: watch::Sender<Status>,
     /// The log index up to which each other member has synced its log. Only WAITAOF updates it.
     stored: Mutex<BTreeMap<ReplicaId, u64>>,
@@ -86,10 +86,10 @@ pub struct Replica {
 impl Replica {
     /// Creates a replica without data, whose Raft group is not open yet. Spawns its background tasks on the node's
     /// worker threads.
-    pub fn new<C: Clock>(
+    pub fn new(
         fence: Fence,
         inboxes: Arc<[Inbox]>,
-        clock: C,
+        clock: DynClock,
         on_settings: OnSettings,
         stats: Arc<Stats>,
         workers: &Workers,
@@ -121,12 +121,12 @@ impl Replica {
     }
 
     /// Stores the Raft group after it was opened.
-    pub fn opened(&self, group: Group<BatchOwner>) {
+    pub fn opened(&self, group: Group) {
         assert!(self.group.set(group).is_ok(), "a replica opens its group once");
     }
 
     /// The Raft group, if it is open.
-    pub fn group(&self) -> Option<&Group<BatchOwner>> {
+    pub fn group(&self) -> Option<&Group> {
         self.group.get()
     }
 

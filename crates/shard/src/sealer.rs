@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::replica::Replica;
 use crate::replica::host::ReplicaHost;
-use crate::shard::{BatchOwner, SealContext};
+use crate::shard::SealContext;
 
 /// How often to check for expired keys and overdue replies, if there can be any.
 const TICK: Duration = Duration::from_millis(100);
@@ -26,7 +26,7 @@ const TICK: Duration = Duration::from_millis(100);
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Seals the batches of a replica and proposes them, until the node stops.
-pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, group: raft::Group<BatchOwner>) {
+pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, group: raft::Group) {
     let (mut ticked, mut last_health_check) = (Instant::now(), Instant::now());
     let mut proposed_at_ns = 0;
     loop {
@@ -63,7 +63,7 @@ pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, g
 
 /// Seals and proposes all batches that are ready. If `tick` is true, an entry may be proposed even without commands, to
 /// advance the shard's clock. Returns whether anything was proposed.
-fn propose_due(node: &impl ReplicaHost, replica: &Replica, group: &raft::Group<BatchOwner>, mut tick: bool) -> bool {
+fn propose_due(node: &impl ReplicaHost, replica: &Replica, group: &raft::Group, mut tick: bool) -> bool {
     let mut proposed = false;
     loop {
         let term = replica.leading_term.load(Ordering::Acquire);

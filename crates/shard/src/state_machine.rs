@@ -44,7 +44,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use raft::{Clock, CommittedEntry, LogId, SnapshotReader};
+use raft::{Clock, CommittedEntry, DynClock, LogId, SnapshotReader};
 use resp::ArgumentRanges;
 use tokio::sync::{mpsc, oneshot};
 
@@ -60,7 +60,7 @@ use crate::state::users::USERS_CHANGED;
 use crate::state::{LastAccepted, ShardState};
 pub use blocked::BlockingRead;
 pub use feed::FeedCopy;
-use inline::{IdleApply, InlineApply};
+use inline::IdleApply;
 use reclaim::{Garbage, Reclaim};
 use rules::acknowledge;
 use turn::{EntryPosition, Turn};
@@ -90,15 +90,15 @@ pub type OnSettings = Box<dyn Fn(&ShardSettings) + Send>;
 pub struct StateMachine {
     jobs: mpsc::Sender<Job>,
     /// The state of apply, which lives as long as the apply thread.
-    inline: Weak<dyn InlineApply>,
+    inline: Weak<IdleApply>,
 }
 
 impl StateMachine {
     /// Creates a state machine, and the futures for its two threads. The first applies entries; the second encodes
     /// snapshots and frees large values.
-    pub(crate) fn new<C: Clock>(
+    pub(crate) fn new(
         shard: Arc<Shard>,
-        clock: C,
+        clock: DynClock,
         on_settings: OnSettings,
     ) -> (Self, impl Future<Output = ()>, impl Future<Output = ()>) {
         let (jobs, mut queue) = mpsc::channel(JOBS_MAX);
@@ -119,7 +119,7 @@ impl StateMachine {
         let reclaim = Reclaim { queue: garbage, shard: Arc::clone(&shard) };
         let apply = Box::new(Apply::new(shard, clock, on_settings, reclaim, encoder));
         let idle = Arc::new(IdleApply(Mutex::new(Some(apply))));
-        let inline = Arc::<IdleApply<C>>::downgrade(&idle);
+        let inline = Arc::downgrade(&idle);
         let work = async move {
             while let Some(job) = indexing::until_next_job(&indexed, &mut queue).await {
                 let mut apply = idle.0.lock().take().expect("only this loop takes the state");
@@ -179,9 +179,9 @@ impl raft::StateMachine for StateMachine {
     }
 }
 
-struct Apply<C> {
+struct Apply {
     shard: Arc<Shard>,
-    clock: C,
+    clock: DynClock,
     last_accepted: LastAccepted,
     applied_index: u64,
     settings: ShardSettings,
@@ -194,8 +194,8 @@ struct Apply<C> {
     deliveries: Vec<Delivery>,
 }
 
-impl<C: Clock> Apply<C> {
-    fn new(shard: Arc<Shard>, clock: C, on_settings: OnSettings, reclaim: Reclaim, encoder: Encoder) -> Self {
+impl Apply {
+    fn new(shard: Arc<Shard>, clock: DynClock, on_settings: OnSettings, reclaim: Reclaim, encoder: Encoder) -> Self {
         let deliveries = (0..shard.io_threads()).map(|_| Delivery::default()).collect();
         let (ranges, read_ranges) = (ArgumentRanges::default(), ArgumentRanges::default());
         let (last_accepted, settings) = (LastAccepted::default(), ShardSettings::default());
@@ -322,7 +322,7 @@ impl<C: Clock> Apply<C> {
     }
 
     /// Applies entries whose orphans were adopted, releases the data lock, and delivers the replies.
-    fn apply_in(&mut self, mut turn: Turn<'_, C>, entries: Vec<CommittedEntry<BatchOwner>>) {
+    fn apply_in(&mut self, mut turn: Turn<'_>, entries: Vec<CommittedEntry<BatchOwner>>) {
         let (shard, last_term) = (turn.shard, entries.last().map_or(0, |entry| entry.id.term));
         let mut owners = Vec::with_capacity(entries.len());
         for entry in entries {
@@ -354,7 +354,7 @@ impl<C: Clock> Apply<C> {
     }
 
     /// Applies one entry. Returns the entry's `BatchOwner`, which the caller must finish when the effects are visible.
-    fn apply_entry(&mut self, entry: CommittedEntry<BatchOwner>, turn: &mut Turn<'_, C>) -> Option<BatchOwner> {
+    fn apply_entry(&mut self, entry: CommittedEntry<BatchOwner>, turn: &mut Turn<'_>) -> Option<BatchOwner> {
         self.applied_index = entry.id.index;
         turn.reporting.begin_entry(entry.id.index);
         let payload = entry.payload?;

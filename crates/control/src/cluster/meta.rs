@@ -53,7 +53,7 @@ pub struct Undecided;
 /// This node's replica of the metadata group. It exists as long as the node belongs to this cluster.
 pub struct Meta {
     pub(crate) identity: Identity,
-    group: OnceLock<Group<MetaOwner>>,
+    group: OnceLock<Group>,
     shared: Arc<Shared>,
     status: watch::Sender<Status>,
     /// The newest term whose leader has reported the failed nodes.
@@ -98,11 +98,11 @@ impl Meta {
     }
 
     /// Sets the group, once it is open.
-    pub(crate) fn opened(&self, group: Group<MetaOwner>) {
+    pub(crate) fn opened(&self, group: Group) {
         assert!(self.group.set(group).is_ok(), "a replica opens its group once");
     }
 
-    pub(crate) fn group(&self) -> Option<&Group<MetaOwner>> {
+    pub(crate) fn group(&self) -> Option<&Group> {
         self.group.get()
     }
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{Clock, Group, GroupId, Member, NodeId, ReplicaId, Status};
-use shard::{BatchOwner, Replica};
+use shard::Replica;
 use topology::{ShardId, Standing};
 
 use crate::cluster::Cluster;
@@ -168,7 +168,7 @@ impl ControlPlane {
 }
 
 /// Transfers a group's leadership away whenever this node is its interim leader. Ends when the group stops.
-pub(crate) async fn leave_interim(node: Arc<ControlPlane>, replica: Arc<Replica>, group: Group<BatchOwner>) {
+pub(crate) async fn leave_interim(node: Arc<ControlPlane>, replica: Arc<Replica>, group: Group) {
     let (mut observed, mut of_group) = (replica.watch_status(), group.status());
     loop {
         tokio::select! {

@@ -134,8 +134,8 @@ impl PeerTransport {
 
     /// Returns a copy of this transport for Raft messages. The copy sends nothing while another process may be running
     /// as this node.
-    pub(crate) fn for_group(&self, process_lease: &Arc<ProcessLease>) -> Self {
-        Self { process_lease: Some(Arc::clone(process_lease)), ..self.clone() }
+    pub(crate) fn for_group(&self, process_lease: &Arc<ProcessLease>) -> DynTransport {
+        DynTransport::new(Self { process_lease: Some(Arc::clone(process_lease)), ..self.clone() })
     }
 
     pub(crate) fn addresses(&self) -> &Addresses {

@@ -32,11 +32,9 @@ impl Clone for Peers {
 }
 
 /// The remaining work for a request, after the steps that must happen in arrival order.
-enum Work<F, M> {
+enum Work {
     Answered(Bytes),
     Boxed(Pin<Box<dyn Future<Output = Bytes> + Send>>),
-    Raft(F),
-    Meta(M),
     ReadIndex(Arc<ControlPlane>, GroupId),
     Store(Arc<ControlPlane>, GroupId, u64),
     ReplicaLog(Arc<ControlPlane>, GroupId, ReplicaId),
@@ -93,8 +91,7 @@ impl PeerService for Peers {
             match (meta.as_ref().and_then(|meta| meta.group()), replica.as_ref().and_then(|replica| replica.group())) {
                 // Another process may be running as this node.
                 _ if !self.node.process.lease.is_valid() => Work::Answered(Bytes::new()),
-                (Some(group), _) => Work::Meta(group.serve(class, message)),
-                (None, Some(group)) => Work::Raft(group.serve(class, message)),
+                (Some(group), _) | (None, Some(group)) => Work::Boxed(group.serve(class, message)),
                 (None, None) => Work::Answered(Bytes::new()),
             }
         } else {
@@ -130,8 +127,6 @@ impl PeerService for Peers {
             match work {
                 Work::Answered(answer) => answer,
                 Work::Boxed(serving) => serving.await,
-                Work::Raft(serving) => serving.await,
-                Work::Meta(serving) => serving.await,
                 Work::TransferLeader(node, group, to) => reconciler::answer_transfer(node, group, to).await.encode(),
                 Work::Import(node, group, keys) => node.import(group, &keys).await.encode(),
                 Work::LoadScripts(node, group, chunk) => node.load_scripts(group, chunk).await.encode(),

@@ -35,8 +35,7 @@ use std::time::Duration;
 
 use platform::DynLogStore;
 use raft::{
-    Group, GroupId, GroupLog, LogChange, LogId, LogStore, Member, NodeId, PeerAddress, ProposalOwner, ReplicaId,
-    StoredMembers,
+    Group, GroupId, GroupLog, LogChange, LogId, LogStore, Member, NodeId, PeerAddress, ReplicaId, StoredMembers,
 };
 
 use crate::control_plane::ControlPlane;
@@ -349,7 +348,7 @@ pub(crate) async fn answer(node: &ControlPlane, group: GroupId, asker: ReplicaId
 
 /// Reports an open group's log as complete, and confirms whether its replica leads. `None` if the group was opened with
 /// a replica other than `held`.
-async fn log_state<O: ProposalOwner>(open: &Group<O>, held: ReplicaId, leads: bool) -> Option<LogState> {
+async fn log_state(open: &Group, held: ReplicaId, leads: bool) -> Option<LogState> {
     if open.me().replica != held {
         return None;
     }
@@ -375,7 +374,7 @@ pub(crate) async fn on_truncated(node: &ControlPlane, group: GroupId, replica: R
     }
 }
 
-async fn allow_log_revert<O: ProposalOwner>(open: &Group<O>, replica: ReplicaId) -> Answer {
+async fn allow_log_revert(open: &Group, replica: ReplicaId) -> Answer {
     match open.allow_log_revert(replica).await {
         Ok(()) => Answer::Accepted(None),
         Err(why) => Answer::Refused(why.to_string()),

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{Group, GroupId, LogId, Member, ProposalOwner, ReplicaId, Status};
+use raft::{Group, GroupId, LogId, Member, ReplicaId, Status};
 use tokio::time::Instant;
 
 use crate::control_plane::ControlPlane;
@@ -38,7 +38,7 @@ pub(crate) async fn save_loop(node: Arc<ControlPlane>) {
 
 /// Tracks the acknowledgements of one group and, while this replica leads, sends them to the other voters. Ends when
 /// the group stops.
-pub(crate) async fn track_acknowledgements<O: ProposalOwner>(node: Arc<ControlPlane>, group: Group<O>) {
+pub(crate) async fn track_acknowledgements(node: Arc<ControlPlane>, group: Group) {
     let (mut status, mut told, mut due) = (group.status(), Vec::new(), Instant::now());
     loop {
         let now = status.borrow_and_update().clone();
@@ -64,7 +64,7 @@ pub(crate) async fn track_acknowledgements<O: ProposalOwner>(node: Arc<ControlPl
 
 /// On the leader: the last log id that each member holds, including the leader itself. Only log ids of the current term
 /// are returned. Empty on other replicas.
-fn of_leader<O: ProposalOwner>(group: &Group<O>) -> impl Iterator<Item = (ReplicaId, LogId)> + use<O> {
+fn of_leader(group: &Group) -> impl Iterator<Item = (ReplicaId, LogId)> + use<> {
     let status = group.status();
     let term = Some(&*status.borrow()).filter(|status| status.leads()).map(|status| status.term);
     // For the leader's own log, use only entries that would survive a power cut.
@@ -74,12 +74,7 @@ fn of_leader<O: ProposalOwner>(group: &Group<O>) -> impl Iterator<Item = (Replic
 }
 
 /// Sends the acknowledgements to the other voters, if they have changed. Returns whether all voters have answered.
-async fn announce<O: ProposalOwner>(
-    node: &ControlPlane,
-    group: &Group<O>,
-    status: &Status,
-    told: &mut Vec<(ReplicaId, LogId)>,
-) -> bool {
+async fn announce(node: &ControlPlane, group: &Group, status: &Status, told: &mut Vec<(ReplicaId, LogId)>) -> bool {
     let Some(transport) = node.transport() else { return true };
     let upto = |replica: &ReplicaId| Some((*replica, node.quarantine.acknowledged.upto(group.id(), *replica)?));
     let known: Vec<_> = status.voters.keys().filter_map(upto).collect();

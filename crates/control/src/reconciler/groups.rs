@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use platform::tasks;
 use raft::{Group, GroupConfig, GroupId, LogChange, LogId, LogStore, StateMachine};
-use shard::{BatchOwner, Fence, Replica};
+use shard::{Fence, Replica};
 use topology::{ShardId, Topology};
 
 use super::Reconciler;
@@ -115,7 +115,7 @@ pub(super) async fn open_replica(reconciler: &Reconciler, identity: Identity) ->
 }
 
 /// Starts the tasks that bring a shard into the state that the topology specifies, while this replica leads.
-async fn start_reconciling(reconciler: Reconciler, shard: ShardId, replica: Arc<Replica>, group: Group<BatchOwner>) {
+async fn start_reconciling(reconciler: Reconciler, shard: ShardId, replica: Arc<Replica>, group: Group) {
     end_missed_migrations(&reconciler, shard, &replica).await;
     tasks::spawn(reconcile_migrations(reconciler.clone(), shard, Arc::clone(&replica), group.clone()));
     tasks::spawn(settle_migrations(reconciler.clone(), shard, Arc::clone(&replica)));
@@ -127,7 +127,7 @@ async fn open_group<M: StateMachine>(
     identity: &Identity,
     machine: M,
     catch_up_to: Option<LogId>,
-) -> io::Result<Group<M::Owner>> {
+) -> io::Result<Group> {
     let node = &reconciler.node;
     let me = member_at(identity.replica, node.id(), &node.endpoint());
     let config = GroupConfig { catch_up_to, ..node.group_config(identity.group, me) };

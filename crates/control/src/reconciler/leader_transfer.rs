@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{Group, GroupId, ReplicaId};
-use shard::{BatchOwner, Replica};
+use shard::Replica;
 
 use crate::cluster::Cluster;
 use crate::control_plane::ControlPlane;
@@ -99,7 +99,7 @@ async fn request_until_leading(node: &ControlPlane, refusal: &mut Option<NotDone
 
 /// Whether this node's replica must become a voter first: it is not one, or the topology is about to demote it. A
 /// demoted leader would have to transfer leadership again.
-fn needs_vote(cluster: &Cluster, group: &Group<BatchOwner>) -> bool {
+fn needs_vote(cluster: &Cluster, group: &Group) -> bool {
     !group.status().borrow().voters.contains_key(&group.me().replica)
         || !is_wanted_to_vote(cluster, group.id(), group.me().replica)
 }
@@ -128,7 +128,7 @@ enum TransferReply {
     Refused(NotDone),
 }
 
-async fn ask_leader(node: &ControlPlane, home: &Replica, group: &Group<BatchOwner>) -> TransferReply {
+async fn ask_leader(node: &ControlPlane, home: &Replica, group: &Group) -> TransferReply {
     let Some(transport) = node.transport() else { return TransferReply::Refused(NOT_READY.into()) };
     let Some(leader) = home.status().leader else { return TransferReply::Refused(DEAD.into()) };
     let request = Request::TransferLeader { group: group.id(), to: group.me().replica };
@@ -141,7 +141,7 @@ async fn ask_leader(node: &ControlPlane, home: &Replica, group: &Group<BatchOwne
 }
 
 /// Asks the topology to make this node's replica a voter, and waits until the replica votes.
-async fn become_voter(node: &ControlPlane, cluster: &Cluster, group: &Group<BatchOwner>) -> Result<(), NotDone> {
+async fn become_voter(node: &ControlPlane, cluster: &Cluster, group: &Group) -> Result<(), NotDone> {
     let topology = cluster.topology().ok_or(NOT_READY)?;
     let changes = topology::promote(&topology, cluster.me());
     if !changes.is_empty() {

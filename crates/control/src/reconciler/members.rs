@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use raft::{Group, GroupError, Member, NodeId, ProposalOwner, Status};
+use raft::{Group, GroupError, Member, NodeId, Status};
 use topology::{Change, Endpoint, MemberStep, Members, ReplicaId, Standing, Topology, generation_of, next_step};
 
 /// How long one step of a membership change may take. After that it is tried again.
@@ -20,11 +20,7 @@ pub(super) enum CallerAction {
 
 /// Takes the next step towards the membership that the topology specifies. Returns the step instead if the caller must
 /// carry it out.
-pub(super) async fn change_members<O: ProposalOwner>(
-    group: &Group<O>,
-    of: topology::Group,
-    topology: &Topology,
-) -> Option<CallerAction> {
+pub(super) async fn change_members(group: &Group, of: topology::Group, topology: &Topology) -> Option<CallerAction> {
     let status = group.status().borrow().clone();
     // A leader from before a recovery must not add the new replicas to its group.
     if !status.leads() || !status.ready || generation_of(status.term) < topology.generation(of) {
@@ -86,8 +82,8 @@ fn is_counted_on(status: &Status, learner: ReplicaId, topology: &Topology) -> bo
 
 /// Changes the voters to `voters`. If this leader is not among them, returns the replica to which it must first
 /// transfer leadership. If none of the new voters votes yet, this leader stays a voter for one more step.
-async fn change_voters<O: ProposalOwner>(
-    group: &Group<O>,
+async fn change_voters(
+    group: &Group,
     status: &Status,
     mut voters: BTreeSet<raft::ReplicaId>,
 ) -> Option<raft::ReplicaId> {

@@ -24,8 +24,7 @@ use bytes::Bytes;
 use platform::tasks;
 use raft::{Class, Clock, Group, GroupId, Transport};
 use shard::{
-    BatchOwner, Chunk, Export, FrozenKeys, ImportHead, KeysImport, MigrationOutcome, Replica, SLOT_MIGRATION_FORMAT,
-    SlotAssignment,
+    Chunk, Export, FrozenKeys, ImportHead, KeysImport, MigrationOutcome, Replica, SLOT_MIGRATION_FORMAT, SlotAssignment,
 };
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -75,12 +74,7 @@ enum StopReason {
 type DrivenMigrations = Rc<RefCell<BTreeSet<u64>>>;
 
 /// Drives the shard's migrations while this replica leads. Runs as long as the replica is open.
-pub(super) async fn reconcile_migrations(
-    reconciler: Reconciler,
-    shard: ShardId,
-    replica: Arc<Replica>,
-    group: Group<BatchOwner>,
-) {
+pub(super) async fn reconcile_migrations(reconciler: Reconciler, shard: ShardId, replica: Arc<Replica>, group: Group) {
     let cluster = reconciler.cluster();
     let (mut route_changes, mut status) = (cluster.watch_routes(), group.status());
     let driven = DrivenMigrations::default();

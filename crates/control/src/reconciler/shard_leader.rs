@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raft::{Clock, Group};
-use shard::{BatchOwner, FencedSlots, Replica};
+use shard::{FencedSlots, Replica};
 use topology::{Change, ShardId};
 
 use super::members::{CallerAction, change_members};
@@ -13,12 +13,7 @@ use crate::propagation::functions::FunctionsProposer;
 
 /// While this replica leads its shard: reconciles the members, the fence and the functions with the topology, and
 /// reports the results to the topology. Ends when the replica stops.
-pub(super) async fn reconcile_shard(
-    reconciler: Reconciler,
-    shard: ShardId,
-    replica: Arc<Replica>,
-    group: Group<BatchOwner>,
-) {
+pub(super) async fn reconcile_shard(reconciler: Reconciler, shard: ShardId, replica: Arc<Replica>, group: Group) {
     let cluster = reconciler.cluster();
     let mut checks = CheckSchedule::new(&reconciler, group.status());
     let mut functions = FunctionsProposer::default();
@@ -66,12 +61,7 @@ pub(super) async fn reconcile_shard(
 
 /// On an interim leader: reconciles the group's members, because the replica that can take over may have to become a
 /// voter first.
-async fn change_members_as_interim(
-    reconciler: &Reconciler,
-    shard: ShardId,
-    replica: &Replica,
-    group: &Group<BatchOwner>,
-) {
+async fn change_members_as_interim(reconciler: &Reconciler, shard: ShardId, replica: &Replica, group: &Group) {
     let Some(topology) = reconciler.cluster().topology() else { return };
     match change_members(group, topology::Group::Shard(shard), &topology).await {
         Some(CallerAction::Report(change)) => report_changes(&reconciler.node, vec![change]).await,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{Clock, Group, Status};
-use shard::{BatchOwner, Replica, ServingState};
+use shard::{Replica, ServingState};
 use topology::{NodeId, Shard, ShardId};
 
 use super::Reconciler;
@@ -15,7 +15,7 @@ use crate::peer::messages::Request;
 
 /// Watches the Raft status of a replica's group: updates the state that client connections see, and announces this node
 /// if it leads.
-pub(super) async fn watch(reconciler: Reconciler, shard: ShardId, replica: Arc<Replica>, group: Group<BatchOwner>) {
+pub(super) async fn watch(reconciler: Reconciler, shard: ShardId, replica: Arc<Replica>, group: Group) {
     let (cluster, node) = (reconciler.cluster(), &reconciler.node);
     let (mut status, mut route_changes) = (group.status(), cluster.watch_routes());
     let (mut hidden, mut holds_clients) = (HiddenLeaderState::default(), false);

@@ -20,7 +20,7 @@ use std::time::Duration;
 use config::Settings;
 use platform::{DynLogStore, tasks};
 use raft::{Group, GroupId, LogStore, Member, NodeId, PeerAddress, ReplicaId, Role};
-use shard::{BatchOwner, Replica};
+use shard::Replica;
 use tokio::sync::mpsc;
 
 use crate::control_plane::ControlPlane;
@@ -47,7 +47,7 @@ pub(crate) async fn open_group(
     replica: &Replica,
     log_store: DynLogStore,
     transport: PeerTransport,
-) -> io::Result<Group<BatchOwner>> {
+) -> io::Result<Group> {
     let settings = node.config.current();
     let listed = InitialMembers::in_settings(&settings, node.process.member_index);
     let manifest = node.local.load_manifest()?;
@@ -155,7 +155,7 @@ async fn replace_if_superseded(
 /// On the bootstrapping node: starts the group once all initial voters have accepted the invitation.
 async fn start_group(
     node: &ControlPlane,
-    group: &Group<BatchOwner>,
+    group: &Group,
     identity: &Identity,
     transport: &PeerTransport,
 ) -> io::Result<()> {
@@ -284,7 +284,7 @@ async fn ask_to_join(
 }
 
 /// Makes sure that a learner becomes a voter, even if the leader that added it is gone.
-async fn ask_to_become_voter(group: Group<BatchOwner>, listed: InitialMembers, transport: PeerTransport) {
+async fn ask_to_become_voter(group: Group, listed: InitialMembers, transport: PeerTransport) {
     let mut status = group.status();
     loop {
         tokio::time::sleep(ASK_TO_BECOME_VOTER_EVERY).await;
@@ -309,7 +309,7 @@ async fn ask_to_become_voter(group: Group<BatchOwner>, listed: InitialMembers, t
 /// On the leader: promotes the fresh replicas of nodes in `initial-members` to voters, one after the other, as long as
 /// the node runs. Also finishes a joint consensus change that an earlier leader has left unfinished. Until that change
 /// ends, the group needs two majorities and cannot add members.
-pub(crate) async fn admit_newcomers(group: Group<BatchOwner>, mut newcomers: mpsc::Receiver<Member>) {
+pub(crate) async fn admit_newcomers(group: Group, mut newcomers: mpsc::Receiver<Member>) {
     let mut next = None;
     loop {
         let member = match next.take() {
@@ -355,7 +355,7 @@ async fn next_request_of_same_node(member: &Member, newcomers: &mut mpsc::Receiv
     }
 }
 
-async fn finish_change(group: &Group<BatchOwner>) {
+async fn finish_change(group: &Group) {
     let is_mine = {
         let status = group.status();
         let status = status.borrow();
@@ -368,7 +368,7 @@ async fn finish_change(group: &Group<BatchOwner>) {
 
 /// On the leader: adds a learner, waits until it has caught up, and makes it a voter in place of the node's previous
 /// replica.
-async fn make_voter(group: &Group<BatchOwner>, member: Member) -> Result<(), raft::GroupError> {
+async fn make_voter(group: &Group, member: Member) -> Result<(), raft::GroupError> {
     let status = group.status().borrow().clone();
     let stale = status.learners.values().filter(|known| known.node != member.node || known.replica != member.replica);
     let stale: BTreeSet<_> =

@@ -219,11 +219,7 @@ pub(crate) fn admit(node: &ControlPlane, member: Member) -> Answer {
 /// Asks for admission again whenever the node has no contact with a leader, because the group may have reassigned the
 /// node's vote to another server. If the vote was reassigned, this task drops the replica and fails the node. Runs as
 /// long as the node does.
-pub(crate) async fn watch_admission(
-    node: Arc<ControlPlane>,
-    group: raft::Group<shard::BatchOwner>,
-    transport: PeerTransport,
-) {
+pub(crate) async fn watch_admission(node: Arc<ControlPlane>, group: raft::Group, transport: PeerTransport) {
     loop {
         tokio::time::sleep(ASK_AGAIN_EVERY).await;
         let status = group.status().borrow().clone();

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft::{Clock, Group, Member, ReplicaId, Status};
-use shard::{BatchOwner, Replica};
+use shard::Replica;
 use topology::{MemberStep, Members, Standing, next_step};
 
 use crate::control_plane::ControlPlane;
@@ -113,7 +113,7 @@ pub(crate) fn voters(seen: &[MemberState]) -> BTreeSet<ReplicaId> {
 }
 
 /// On the leader: collects the state of all members and applicants, as input for [`voters`].
-pub(crate) fn inspect_members(node: &ControlPlane, group: &Group<BatchOwner>) -> Vec<(Member, MemberState)> {
+pub(crate) fn inspect_members(node: &ControlPlane, group: &Group) -> Vec<(Member, MemberState)> {
     let (status, heard_ms) = (group.status().borrow().clone(), group.heard_ms_ago());
     let (me, now_ns) = (group.me().replica, node.clock.monotonic_ns());
     let server_lost_ms = node.config.current().cluster_voter_replace_after_ms;
@@ -174,7 +174,7 @@ pub(crate) fn needs_vote_only_member(seen: &[(Member, MemberState)]) -> bool {
 
 /// Maintains the voter set as long as the node runs. While the node leads, this changes the members step by step. A
 /// vote-only node that leads transfers its leadership instead.
-pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group<BatchOwner>) {
+pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
     let mut status = group.status();
     let (mut is_guarded, mut has_even_votes) = (false, false);
     loop {
@@ -221,7 +221,7 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group<BatchOwner>) {
     }
 }
 
-async fn take_step(node: &ControlPlane, group: &Group<BatchOwner>, status: &Status, local: Member) {
+async fn take_step(node: &ControlPlane, group: &Group, status: &Status, local: Member) {
     if status.is_joint() {
         return report("finishing a change of voters", group.finish_change(true)).await;
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use control::ControlPlane;
 use keyspace::DATABASE_COUNT;
-use platform::DynClock;
 use resp::{ArgumentRanges, ErrorLine};
 use shard::{
     Catalog, Functions, ImportStopped, Importer, Libraries, ReplicaHost as _, RestorePolicy, SEMANTICS_FORMAT, Stage,
@@ -17,7 +16,7 @@ const OLD_SEARCH: &str = "search indexes need a newer version on some node of th
 /// Runs the commands that create the data. Clients do not see the data before [`Self::finish`] or `follow`.
 pub struct Loader {
     control: Arc<ControlPlane>,
-    importer: Importer<DynClock>,
+    importer: Importer,
     functions: Functions,
     are_functions_changed: bool,
     /// Set if the commands come from a replication stream, where FUNCTION commands may arrive twice. The functions are

@@ -23,10 +23,10 @@ use tokio::sync::Notify;
 
 use crate::bindings::entry::Entry;
 use crate::bindings::types::{RaftLogId, RaftVote, Types, log_id, raft_log_id};
+use crate::erased::DynLogStore;
 use crate::ids::{GroupId, LogId};
 use crate::log_store::{Durability, GroupLog, LogChange, LogStore};
 use crate::protocol::codec::{decode_vote, encode_vote};
-use crate::state_machine::ProposalOwner;
 
 /// The error message of a replica that stops because its group has lost entries that the replica has applied. At the
 /// next start, a new replica must replace the stopped one.
@@ -37,15 +37,15 @@ pub const COMMITTED_ENTRIES_LOST: &str =
 const READ_BYTES_MAX: usize = 1 << 20;
 
 /// The state that the log, its readers and the task that runs [`LogState::report`] share.
-pub(crate) struct LogState<O: ProposalOwner> {
-    inner: Mutex<Inner<O>>,
+pub(crate) struct LogState {
+    inner: Mutex<Inner>,
     /// The sequence number of the newest durable append.
     durable: AtomicU64,
     failed: AtomicBool,
     changed: Notify,
 }
 
-struct Inner<O: ProposalOwner> {
+struct Inner {
     tail: VecDeque<Entry>,
     tail_first: u64,
     tail_bytes: usize,
@@ -57,11 +57,11 @@ struct Inner<O: ProposalOwner> {
     /// The sequence number of the newest append. `flushes` has openraft's callback for each append that is not durable
     /// yet.
     appends: u64,
-    flushes: VecDeque<(u64, IOFlushed<Types<O>>)>,
+    flushes: VecDeque<(u64, IOFlushed<Types>)>,
     error: Option<String>,
 }
 
-impl<O: ProposalOwner> LogState<O> {
+impl LogState {
     fn new(loaded: &GroupLog, vote: Option<RaftVote>, tail_bytes_max: usize) -> Self {
         Self {
             inner: Mutex::new(Inner {
@@ -178,7 +178,7 @@ impl<O: ProposalOwner> LogState<O> {
     }
 }
 
-impl<O: ProposalOwner> Inner<O> {
+impl Inner {
     fn check(&self) -> io::Result<()> {
         match &self.error {
             Some(text) => Err(io::Error::other(text.clone())),
@@ -247,21 +247,16 @@ impl<O: ProposalOwner> Inner<O> {
 }
 
 /// The log of one group, as openraft uses it. Clones of it serve as openraft's log readers.
-pub(crate) struct Log<L, O: ProposalOwner> {
+#[derive(Clone)]
+pub(crate) struct Log {
     group: GroupId,
-    store: L,
-    state: Arc<LogState<O>>,
+    store: DynLogStore,
+    state: Arc<LogState>,
 }
 
-impl<L: Clone, O: ProposalOwner> Clone for Log<L, O> {
-    fn clone(&self) -> Self {
-        Self { group: self.group, store: self.store.clone(), state: self.state.clone() }
-    }
-}
-
-impl<L: LogStore, O: ProposalOwner> Log<L, O> {
+impl Log {
     /// Loads the group's log state from the store.
-    pub(crate) async fn open(store: L, group: GroupId, tail_bytes_max: usize) -> io::Result<Self> {
+    pub(crate) async fn open(store: DynLogStore, group: GroupId, tail_bytes_max: usize) -> io::Result<Self> {
         let mut loaded = store.load(group)?;
         let vote = match loaded.vote.take() {
             Some(bytes) => Some(decode_vote(bytes).ok_or_else(|| damaged(group, "the vote cannot be read"))?),
@@ -317,7 +312,7 @@ impl<L: LogStore, O: ProposalOwner> Log<L, O> {
         }
     }
 
-    pub(crate) fn state(&self) -> &Arc<LogState<O>> {
+    pub(crate) fn state(&self) -> &Arc<LogState> {
         &self.state
     }
 
@@ -378,7 +373,7 @@ fn bounds(range: &impl RangeBounds<u64>, last: Option<LogId>) -> (u64, u64) {
     (from, to)
 }
 
-impl<L: LogStore, O: ProposalOwner> RaftLogReader<Types<O>> for Log<L, O> {
+impl RaftLogReader<Types> for Log {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: R,
@@ -430,10 +425,10 @@ impl<L: LogStore, O: ProposalOwner> RaftLogReader<Types<O>> for Log<L, O> {
     }
 }
 
-impl<L: LogStore, O: ProposalOwner> RaftLogStorage<Types<O>> for Log<L, O> {
+impl RaftLogStorage<Types> for Log {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> io::Result<RaftLogState<Types<O>>> {
+    async fn get_log_state(&mut self) -> io::Result<RaftLogState<Types>> {
         let inner = self.state.inner.lock();
         Ok(RaftLogState { last_purged_log_id: inner.purged.map(raft_log_id), last_log_id: inner.last.map(raft_log_id) })
     }
@@ -461,7 +456,7 @@ impl<L: LogStore, O: ProposalOwner> RaftLogStorage<Types<O>> for Log<L, O> {
         Ok(self.state.inner.lock().committed.map(raft_log_id))
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types<O>>) -> io::Result<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,

@@ -1,4 +1,4 @@
-//! Connects a proposal with its owner: the [`ProposalOwner`] that waits for the proposal's outcome.
+//! Connects a proposal with its owner: the [`ProposalOwner`] that waits for its outcome.
 //!
 //! openraft keeps a [`ProposalResponder`] for each proposal. When the entry is committed, the responder puts the
 //! proposal's owner into [`Owners`] under the entry's log id. The state machine takes the owner from there when it
@@ -19,13 +19,32 @@ use crate::bindings::types::{RaftLogId, Types, log_id};
 use crate::ids::LogId;
 use crate::state_machine::{ProposalOwner, Rejection};
 
+/// Any [`ProposalOwner`].
+pub(crate) type DynOwner = Box<dyn OwnerObject>;
+
+/// The dyn-compatible form of [`ProposalOwner`].
+pub(crate) trait OwnerObject: Any + Send {
+    fn committed(&mut self, id: LogId);
+    fn rejected(self: Box<Self>, reason: Rejection);
+}
+
+impl<O: ProposalOwner> OwnerObject for O {
+    fn committed(&mut self, id: LogId) {
+        ProposalOwner::committed(self, id);
+    }
+
+    fn rejected(self: Box<Self>, reason: Rejection) {
+        ProposalOwner::rejected(*self, reason);
+    }
+}
+
 /// The proposal owners that wait for entries that are committed but not applied yet, in log order.
-pub(crate) struct Owners<O> {
-    committed: Mutex<VecDeque<(LogId, O)>>,
+pub(crate) struct Owners {
+    committed: Mutex<VecDeque<(LogId, DynOwner)>>,
     proposals: AtomicUsize,
 }
 
-impl<O> Owners<O> {
+impl Owners {
     pub(crate) fn new() -> Self {
         Self { committed: Mutex::new(VecDeque::new()), proposals: AtomicUsize::new(0) }
     }
@@ -37,7 +56,7 @@ impl<O> Owners<O> {
 
     /// Takes the proposal owner that waits for entry `id`. Owners of earlier entries are dropped, which means "outcome
     /// unknown", because those entries will not be applied here.
-    pub(crate) fn take(&self, id: LogId) -> Option<O> {
+    pub(crate) fn take(&self, id: LogId) -> Option<DynOwner> {
         let mut committed = self.committed.lock();
         while committed.front().is_some_and(|(front, _)| front.index < id.index) {
             committed.pop_front();
@@ -56,25 +75,25 @@ impl<O> Owners<O> {
 
 /// Receives the outcome of one proposal from openraft. If openraft drops the responder without a result, the proposal's
 /// owner is dropped too, which means "outcome unknown".
-pub(crate) struct ProposalResponder<O> {
-    owner: Option<O>,
-    owners: Arc<Owners<O>>,
+pub(crate) struct ProposalResponder {
+    owner: Option<DynOwner>,
+    owners: Arc<Owners>,
 }
 
-impl<O> ProposalResponder<O> {
-    pub(crate) fn new(owner: O, owners: Arc<Owners<O>>) -> Self {
+impl ProposalResponder {
+    pub(crate) fn new(owner: DynOwner, owners: Arc<Owners>) -> Self {
         owners.proposals.fetch_add(1, Ordering::Relaxed);
         Self { owner: Some(owner), owners }
     }
 }
 
-impl<O> Drop for ProposalResponder<O> {
+impl Drop for ProposalResponder {
     fn drop(&mut self) {
         self.owners.proposals.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-impl<O: ProposalOwner, T: Send + 'static> Responder<Types<O>, T> for ProposalResponder<O> {
+impl<T: Send + 'static> Responder<Types, T> for ProposalResponder {
     fn on_commit(&mut self, id: RaftLogId) {
         if let Some(mut owner) = self.owner.take() {
             let id = log_id(&id);
@@ -85,7 +104,7 @@ impl<O: ProposalOwner, T: Send + 'static> Responder<Types<O>, T> for ProposalRes
 
     fn on_complete(mut self, result: T) {
         let Some(owner) = self.owner.take() else { return };
-        let Some(Err(error)) = (&result as &dyn Any).downcast_ref::<ClientWriteResult<Types<O>>>() else { return };
+        let Some(Err(error)) = (&result as &dyn Any).downcast_ref::<ClientWriteResult<Types>>() else { return };
         // Only `ForwardToLeader` means that the proposal never entered the log. With `LogEntryDiscarded` and all other
         // errors the outcome is unknown, so the proposal's owner is dropped.
         if let ClientWriteError::ForwardToLeader(forward) = error {

@@ -16,6 +16,7 @@ use std::future::Future;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use openraft::AsyncRuntime;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -203,10 +204,12 @@ impl AsyncRuntime for SeededRuntime {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        match LOCAL.try_with(TaskState::child) {
-            Ok(child) => tokio::spawn(scope(child, future)),
-            Err(_) => tokio::spawn(future),
-        }
+        // tokio's code for a task is compiled once for each type of future.
+        let task: BoxFuture<'static, T::Output> = Box::pin(future);
+        tokio::spawn(match LOCAL.try_with(TaskState::child) {
+            Ok(child) => Box::pin(scope(child, task)),
+            Err(_) => task,
+        })
     }
 
     fn sleep(duration: Duration) -> time::Sleep {

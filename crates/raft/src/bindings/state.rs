@@ -1,4 +1,4 @@
-//! Implements openraft's state machine trait on top of a [`StateMachine`]. It passes on the committed entries with
+//! Implements openraft's state machine trait on top of a [`crate::StateMachine`]. It passes on the committed entries with
 //! their proposal owners, and it writes and installs snapshots.
 //!
 //! The state machine lives only in memory, so it is empty after a start. openraft then installs the newest snapshot and
@@ -13,67 +13,45 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapsh
 use openraft::{Instant, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 
-use crate::bindings::responder::Owners;
+use crate::bindings::responder::{DynOwner, Owners};
 use crate::bindings::runtime::LocalInstant;
-use crate::bindings::snapshot::{BoxFuture, SnapshotData, Snapshots, Source};
+use crate::bindings::snapshot::{SnapshotData, Snapshots};
 use crate::bindings::types::{
     CommittedLeaderId, Membership, RaftLogId, RaftSnapshotMeta, StoredMembership, Types, log_id, raft_log_id,
 };
+use crate::erased::DynStateMachine;
 use crate::group::progress::Progress;
-use crate::ids::LogId;
 use crate::log_store::SnapshotMeta;
 use crate::member::{decode_stored, encode_stored};
-use crate::state_machine::{CommittedEntry, Frozen, ProposalOwner, StateMachine};
+use crate::state_machine::{CommittedEntry, Frozen};
 
-/// The most entries and bytes in one call of [`StateMachine::apply`]; a single larger entry is still passed.
+/// The most entries and bytes in one call of [`crate::StateMachine::apply`]; a single larger entry is still passed.
 const APPLY_ENTRIES_MAX: usize = 256;
 const APPLY_BYTES_MAX: usize = 1 << 20;
 
 type RaftSnapshot = Snapshot<CommittedLeaderId, u64, crate::member::Member, SnapshotData>;
 
-/// A state machine as a trait object, so that [`Group`](crate::Group) needs a type parameter only for the proposal
-/// owners.
-trait AnyStateMachine<O>: Send {
-    fn apply(&mut self, entries: Vec<CommittedEntry<O>>) -> BoxFuture<'_, ()>;
-    fn freeze(&mut self) -> BoxFuture<'_, Box<dyn Frozen>>;
-    fn install(&mut self, last: LogId, source: Source) -> BoxFuture<'_, io::Result<()>>;
-}
-
-impl<M: StateMachine> AnyStateMachine<M::Owner> for M {
-    fn apply(&mut self, entries: Vec<CommittedEntry<M::Owner>>) -> BoxFuture<'_, ()> {
-        Box::pin(StateMachine::apply(self, entries))
-    }
-
-    fn freeze(&mut self) -> BoxFuture<'_, Box<dyn Frozen>> {
-        Box::pin(async move { Box::new(StateMachine::freeze(self).await) as Box<dyn Frozen> })
-    }
-
-    fn install(&mut self, last: LogId, source: Source) -> BoxFuture<'_, io::Result<()>> {
-        Box::pin(StateMachine::install(self, last, source))
-    }
-}
-
-/// Adapts a [`StateMachine`] to openraft's state machine trait.
-pub(crate) struct StateMachineAdapter<O: ProposalOwner> {
+/// Adapts a [`crate::StateMachine`] to openraft's state machine trait.
+pub(crate) struct StateMachineAdapter {
     /// openraft requires `Sync`, but a state machine is only `Send`. The lock is never taken, because the code uses
     /// `get_mut`.
-    machine: Mutex<Box<dyn AnyStateMachine<O>>>,
-    snapshots: Arc<dyn Snapshots>,
-    owners: Arc<Owners<O>>,
+    machine: Mutex<DynStateMachine>,
+    snapshots: Snapshots,
+    owners: Arc<Owners>,
     progress: Arc<Progress>,
     applied: Option<RaftLogId>,
     membership: StoredMembership,
 }
 
-impl<O: ProposalOwner> StateMachineAdapter<O> {
-    pub(crate) fn new<M: StateMachine<Owner = O>>(
-        machine: M,
-        snapshots: Arc<dyn Snapshots>,
-        owners: Arc<Owners<O>>,
+impl StateMachineAdapter {
+    pub(crate) fn new(
+        machine: DynStateMachine,
+        snapshots: Snapshots,
+        owners: Arc<Owners>,
         progress: Arc<Progress>,
     ) -> Self {
         Self {
-            machine: Mutex::new(Box::new(machine)),
+            machine: Mutex::new(machine),
             snapshots,
             owners,
             progress,
@@ -83,21 +61,21 @@ impl<O: ProposalOwner> StateMachineAdapter<O> {
     }
 }
 
-/// The entries for one call of [`StateMachine::apply`], with the responders to notify and the membership to record
+/// The entries for one call of [`crate::StateMachine::apply`], with the responders to notify and the membership to record
 /// afterwards.
-struct Batch<O: ProposalOwner> {
-    entries: Vec<CommittedEntry<O>>,
-    responders: Vec<ApplyResponder<Types<O>>>,
+struct Batch {
+    entries: Vec<CommittedEntry<DynOwner>>,
+    responders: Vec<ApplyResponder<Types>>,
     membership: Option<(RaftLogId, Membership)>,
     last: RaftLogId,
     bytes: usize,
 }
 
-impl<O: ProposalOwner> StateMachineAdapter<O> {
+impl StateMachineAdapter {
     /// Waits for the next entry, and batches it with the following entries that are ready.
-    async fn next_batch<S>(&self, entries: &mut S) -> io::Result<Option<Batch<O>>>
+    async fn next_batch<S>(&self, entries: &mut S) -> io::Result<Option<Batch>>
     where
-        S: Stream<Item = io::Result<EntryResponder<Types<O>>>> + Unpin + Send,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
         let Some(first) = entries.next().await else { return Ok(None) };
         let mut next = first?;
@@ -124,7 +102,7 @@ impl<O: ProposalOwner> StateMachineAdapter<O> {
     }
 }
 
-impl<O: ProposalOwner> RaftStateMachine<Types<O>> for StateMachineAdapter<O> {
+impl RaftStateMachine<Types> for StateMachineAdapter {
     type SnapshotData = SnapshotData;
     type SnapshotBuilder = Builder;
 
@@ -134,7 +112,7 @@ impl<O: ProposalOwner> RaftStateMachine<Types<O>> for StateMachineAdapter<O> {
 
     async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        S: Stream<Item = io::Result<EntryResponder<Types<O>>>> + Unpin + Send,
+        S: Stream<Item = io::Result<EntryResponder<Types>>> + Unpin + Send,
     {
         let mut entries = entries.fuse();
         while let Some(batch) = self.next_batch(&mut entries).await? {
@@ -187,12 +165,12 @@ impl<O: ProposalOwner> RaftStateMachine<Types<O>> for StateMachineAdapter<O> {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
-        newest(&*self.snapshots)
+        newest(&self.snapshots)
     }
 }
 
 /// Opens the newest snapshot, and converts it to openraft's snapshot type.
-fn newest(snapshots: &dyn Snapshots) -> io::Result<Option<RaftSnapshot>> {
+fn newest(snapshots: &Snapshots) -> io::Result<Option<RaftSnapshot>> {
     let Some((meta, source)) = snapshots.newest()? else { return Ok(None) };
     let last_membership =
         decode_stored(meta.membership.clone()).ok_or_else(|| invalid("the membership of a snapshot cannot be read"))?;
@@ -208,7 +186,7 @@ fn invalid(what: &str) -> io::Error {
 pub(crate) struct Builder {
     /// The mutex is never locked. It only makes this type `Sync`, which openraft requires.
     frozen: Mutex<Box<dyn Frozen>>,
-    snapshots: Arc<dyn Snapshots>,
+    snapshots: Snapshots,
     progress: Arc<Progress>,
     /// How many bytes of entries were applied between the previous snapshot and this frozen state.
     log_bytes: u64,
@@ -234,7 +212,7 @@ impl Builder {
     }
 }
 
-impl<O: ProposalOwner> RaftSnapshotBuilder<Types<O>> for Builder {
+impl RaftSnapshotBuilder<Types> for Builder {
     type SnapshotData = SnapshotData;
 
     /// Abandons a snapshot that cannot be written, without returning an error. An error would make openraft stop the
@@ -243,7 +221,7 @@ impl<O: ProposalOwner> RaftSnapshotBuilder<Types<O>> for Builder {
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let begun = LocalInstant::now();
         match self.write(begun).await {
-            Ok(()) => newest(&*self.snapshots)?.ok_or_else(|| invalid("the snapshot just written is gone")),
+            Ok(()) => newest(&self.snapshots)?.ok_or_else(|| invalid("the snapshot just written is gone")),
             Err(damage) if damage.kind() == io::ErrorKind::InvalidData => Err(damage),
             Err(error) => {
                 tracing::warn!(%error, "a snapshot was given up, and is tried again later; the log keeps what it would have held");

@@ -9,10 +9,9 @@ use tokio::sync::futures::Notified;
 use super::Group;
 use crate::ids::ReplicaId;
 use crate::protocol::message::{self, Route};
-use crate::state_machine::ProposalOwner;
 use crate::transport::{Class, Transport};
 
-impl<O: ProposalOwner> Group<O> {
+impl Group {
     /// How long a follower waits for its leader's commit index. A client waits for this, so it is short.
     pub const COMMIT_QUERY_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -54,15 +53,16 @@ impl<O: ProposalOwner> Group<O> {
     }
 
     /// Sends the queries of [`Self::ask_commit_index`], until the future is dropped.
-    pub(super) async fn send_commit_queries<T: Transport>(self, transport: T) {
-        self.inner.server.commits.queries.run(|| self.query_leader(&transport)).await;
+    pub(super) async fn send_commit_queries(self) {
+        self.inner.server.commits.queries.run(|| self.query_leader()).await;
     }
 
-    async fn query_leader<T: Transport>(&self, transport: &T) -> Option<u64> {
+    async fn query_leader(&self) -> Option<u64> {
         let leader = self.inner.status.borrow().leader.clone().filter(|leader| leader.replica != self.me().replica)?;
         let query =
             message::encode_commit_query(&Route { group: self.id(), to: leader.replica, from: self.me().replica });
-        let answer = transport.request(&leader.address(), Class::Control, query.into(), Self::COMMIT_QUERY_TIMEOUT);
+        let answer =
+            self.inner.transport.request(&leader.address(), Class::Control, query.into(), Self::COMMIT_QUERY_TIMEOUT);
         message::read_commit_answer(answer.await.ok()?)
     }
 }

@@ -19,11 +19,11 @@ use crate::bindings::state::StateMachineAdapter;
 use crate::bindings::types::{Types, log_id};
 use crate::clock::Clock;
 use crate::config::GroupConfig;
+use crate::erased::DynClock;
 use crate::group::progress::Progress;
 use crate::ids::{LogId, ReplicaId};
 use crate::lease::Lease;
 use crate::member::next_voters;
-use crate::state_machine::ProposalOwner;
 use crate::status::{Role, Status};
 
 /// If the lease clock and openraft's clock drift apart by more than this between two checks, the machine was suspended.
@@ -33,13 +33,13 @@ const CLOCK_JUMP_MAX_NS: u64 = 5_000_000;
 const WALL_JUMP_MAX_MS: u64 = 20;
 
 /// The task that watches openraft for one Raft group, and publishes the group's status and lease.
-pub(crate) struct Observer<O: ProposalOwner, C> {
-    pub(crate) raft: Raft<Types<O>, StateMachineAdapter<O>>,
+pub(crate) struct Observer {
+    pub(crate) raft: Raft<Types, StateMachineAdapter>,
     pub(crate) config: GroupConfig,
-    pub(crate) clock: C,
+    pub(crate) clock: DynClock,
     pub(crate) lease: Arc<Lease>,
     pub(crate) progress: Arc<Progress>,
-    pub(crate) log: Arc<LogState<O>>,
+    pub(crate) log: Arc<LogState>,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) clocks: ClockPair,
     pub(crate) history: CommitHistory,
@@ -104,7 +104,7 @@ impl ClockPair {
     }
 }
 
-impl<O: ProposalOwner, C: Clock> Observer<O, C> {
+impl Observer {
     /// Runs until openraft stops.
     pub(crate) async fn run(mut self) {
         let mut server = self.raft.server_metrics();
@@ -166,7 +166,7 @@ impl<O: ProposalOwner, C: Clock> Observer<O, C> {
         changed
     }
 
-    fn status(&mut self, server: &RaftServerMetrics<Types<O>>, data: &RaftDataMetrics<Types<O>>) -> Status {
+    fn status(&mut self, server: &RaftServerMetrics<Types>, data: &RaftDataMetrics<Types>) -> Status {
         let membership = server.membership_config.membership();
         let mut status = Status {
             role: match server.state {
@@ -209,7 +209,7 @@ impl<O: ProposalOwner, C: Clock> Observer<O, C> {
 
     /// Computes the end of the lease: until then this replica may answer reads without asking its peers. Returns 0 if
     /// it has no lease.
-    fn lease_until_ns(&mut self, status: &Status, data: &RaftDataMetrics<Types<O>>) -> u64 {
+    fn lease_until_ns(&mut self, status: &Status, data: &RaftDataMetrics<Types>) -> u64 {
         let now_ns = self.clock.monotonic_ns();
         let now = LocalInstant::now();
         self.clocks.check(now_ns, self.clock.wall_ms(), now);

@@ -17,7 +17,6 @@ use crate::bindings::runtime::SeededRuntime;
 use crate::bindings::state::StateMachineAdapter;
 use crate::bindings::types::Types;
 use crate::member::Member;
-use crate::state_machine::ProposalOwner;
 
 /// The most callers that may wait for a ReadIndex round; further ones get an error.
 const CALLERS_MAX: usize = 65_536;
@@ -74,11 +73,7 @@ impl Reads {
     }
 
     /// Runs ReadIndex rounds whenever callers wait, until the future is dropped.
-    pub(crate) async fn run<O: ProposalOwner>(
-        self: Arc<Self>,
-        raft: Raft<Types<O>, StateMachineAdapter<O>>,
-        timeout: Duration,
-    ) {
+    pub(crate) async fn run(self: Arc<Self>, raft: Raft<Types, StateMachineAdapter>, timeout: Duration) {
         loop {
             self.wake.notified().await;
             loop {
@@ -96,10 +91,7 @@ impl Reads {
     }
 }
 
-async fn round<O: ProposalOwner>(
-    raft: &Raft<Types<O>, StateMachineAdapter<O>>,
-    timeout: Duration,
-) -> Result<(), ReadError> {
+async fn round(raft: &Raft<Types, StateMachineAdapter>, timeout: Duration) -> Result<(), ReadError> {
     let asked = SeededRuntime::timeout(timeout, raft.get_read_linearizer(ReadPolicy::ReadIndex)).await;
     let linearizer = match asked {
         Err(_) => return Err(ReadError::Timeout),

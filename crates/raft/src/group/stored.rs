@@ -6,10 +6,9 @@ use bytes::Bytes;
 
 use super::Group;
 use crate::bindings::entry::Entry;
-use crate::bindings::snapshot::Source;
+use crate::erased::DynSnapshotReader;
 use crate::ids::LogId;
-use crate::log_store::{SnapshotReader as _, StoredEntry};
-use crate::state_machine::ProposalOwner;
+use crate::log_store::{LogStore as _, SnapshotReader as _, StoredEntry};
 
 /// The newest snapshot of a replica. It stays readable after a newer one has replaced it.
 pub struct StoredSnapshot {
@@ -17,7 +16,7 @@ pub struct StoredSnapshot {
     pub last: LogId,
     /// The length of its content in bytes.
     pub length_bytes: u64,
-    source: Source,
+    source: DynSnapshotReader,
 }
 
 impl StoredSnapshot {
@@ -30,7 +29,7 @@ impl StoredSnapshot {
     }
 }
 
-impl<O: ProposalOwner> Group<O> {
+impl Group {
     /// Opens the newest snapshot of this replica; `None` if there is none yet.
     ///
     /// # Errors
@@ -48,7 +47,7 @@ impl<O: ProposalOwner> Group<O> {
     pub async fn stored_entries(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<StoredEntry>> {
         let entries = match self.inner.log.tail(from, to, bytes_max) {
             Some(entries) => entries.iter().map(Entry::to_stored).collect(),
-            None => self.inner.local_log.read(from, to.min(self.inner.log.tail_first()), bytes_max).await?,
+            None => self.inner.store.read(self.id(), from, to.min(self.inner.log.tail_first()), bytes_max).await?,
         };
         Ok(entries.into_iter().map(crate::bindings::entry::without_membership).collect())
     }

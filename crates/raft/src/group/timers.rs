@@ -15,7 +15,6 @@ use tokio::time;
 
 use super::Group;
 use crate::bindings::runtime::{LocalInstant, SeededRuntime};
-use crate::state_machine::ProposalOwner;
 
 /// For how many lengths of a lease a replica that declines the leadership leaves an election to the other voters.
 const YIELD_LEASES: u32 = 8;
@@ -56,7 +55,7 @@ impl LeaderContact {
     }
 }
 
-impl<O: ProposalOwner> Group<O> {
+impl Group {
     /// Runs the timers until openraft stops.
     pub(super) async fn run_timers(self) {
         let (raft, contact) = (&self.inner.raft, &self.inner.server.contact);

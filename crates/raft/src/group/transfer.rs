@@ -10,9 +10,9 @@ use super::{Group, GroupError, refused, stopped};
 use crate::bindings::runtime::SeededRuntime;
 use crate::ids::ReplicaId;
 use crate::lease::Lease;
-use crate::state_machine::ProposalOwner;
+use crate::protocol::network::ask_eligible;
 
-impl<O: ProposalOwner> Group<O> {
+impl Group {
     /// Transfers leadership to another voter, if that voter confirms that it can be elected. The caller must have
     /// stopped proposing. The leader first withdraws its lease. Then it waits up to the length of a lease until the
     /// target has the whole log. Only then does the transfer begin.
@@ -35,7 +35,7 @@ impl<O: ProposalOwner> Group<O> {
         };
         // Check that the target can be elected BEFORE the transfer begins. Once it has begun, openraft sends no more
         // heartbeats, even if the target cannot be elected.
-        if !(inner.eligible)(&target).await {
+        if !ask_eligible(&inner.transport, &inner.config, &target).await {
             return Err(refused(
                 "the target does not answer, has a full disk, or has just started and may not vote yet",
             ));

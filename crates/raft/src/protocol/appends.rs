@@ -30,7 +30,6 @@ use crate::bindings::log::LogState;
 use crate::bindings::runtime::SeededRuntime;
 use crate::bindings::types::{RaftLogId, Types};
 use crate::protocol::commits::FollowerCommit;
-use crate::state_machine::ProposalOwner;
 
 /// The most unanswered appends to one follower. Each carries at most 1 MiB of entries, or one larger entry.
 const IN_FLIGHT_MAX: usize = 16;
@@ -40,12 +39,12 @@ const IN_FLIGHT_MAX: usize = 16;
 const NOTICE_DELAY: Duration = Duration::from_millis(10);
 
 /// The result of one request, in the form that openraft expects.
-pub(crate) type Answer<O> = Result<StreamAppendResult<Types<O>>, RPCError<Types<O>>>;
+pub(crate) type Answer = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
 /// A stream that sends the append requests of `input` to one follower, and yields their answers in order. It ends after
 /// the first answer that is not a success; openraft then starts another stream at the follower's real position.
-pub(crate) struct Appends<O: ProposalOwner, Input, Send, Sending: Future> {
-    requests: Requests<O, Input>,
+pub(crate) struct Appends<Input, Send, Sending: Future> {
+    requests: Requests<Input>,
     send: Send,
     sending: FuturesOrdered<Sending>,
     /// The last log id of each unanswered request.
@@ -53,16 +52,15 @@ pub(crate) struct Appends<O: ProposalOwner, Input, Send, Sending: Future> {
     ended: bool,
 }
 
-impl<O, Input, Send, Sending> Appends<O, Input, Send, Sending>
+impl<Input, Send, Sending> Appends<Input, Send, Sending>
 where
-    O: ProposalOwner,
-    Input: Stream<Item = AppendEntriesRequest<Types<O>>> + Unpin,
-    Send: FnMut(&AppendEntriesRequest<Types<O>>) -> Sending + Unpin,
-    Sending: Future<Output = Answer<O>>,
+    Input: Stream<Item = AppendEntriesRequest<Types>> + Unpin,
+    Send: FnMut(&AppendEntriesRequest<Types>) -> Sending + Unpin,
+    Sending: Future<Output = Answer>,
 {
     /// Creates the stream. `send` must start sending a request as soon as it is called. `log` is the log from which
     /// openraft takes the entries.
-    pub(crate) fn new(input: Input, log: Arc<LogState<O>>, commit: Arc<FollowerCommit>, send: Send) -> Self {
+    pub(crate) fn new(input: Input, log: Arc<LogState>, commit: Arc<FollowerCommit>, send: Send) -> Self {
         let requests = Requests {
             input,
             log,
@@ -90,16 +88,15 @@ where
     }
 }
 
-impl<O, Input, Send, Sending> Stream for Appends<O, Input, Send, Sending>
+impl<Input, Send, Sending> Stream for Appends<Input, Send, Sending>
 where
-    O: ProposalOwner,
-    Input: Stream<Item = AppendEntriesRequest<Types<O>>> + Unpin,
-    Send: FnMut(&AppendEntriesRequest<Types<O>>) -> Sending + Unpin,
-    Sending: Future<Output = Answer<O>>,
+    Input: Stream<Item = AppendEntriesRequest<Types>> + Unpin,
+    Send: FnMut(&AppendEntriesRequest<Types>) -> Sending + Unpin,
+    Sending: Future<Output = Answer>,
 {
-    type Item = Answer<O>;
+    type Item = Answer;
 
-    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Answer<O>>> {
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Answer>> {
         let this = self.get_mut();
         loop {
             this.send_ready(context);
@@ -123,9 +120,9 @@ where
 }
 
 /// The stream of openraft's requests. It delays the requests that have no entries.
-struct Requests<O: ProposalOwner, Input> {
+struct Requests<Input> {
     input: Input,
-    log: Arc<LogState<O>>,
+    log: Arc<LogState>,
     commit: Arc<FollowerCommit>,
     /// The last log id of the most recently sent request. `sent_commit` is the commit index in that request.
     sent: Option<RaftLogId>,
@@ -138,13 +135,12 @@ struct Requests<O: ProposalOwner, Input> {
     is_delaying: bool,
 }
 
-impl<O, Input> Requests<O, Input>
+impl<Input> Requests<Input>
 where
-    O: ProposalOwner,
-    Input: Stream<Item = AppendEntriesRequest<Types<O>>> + Unpin,
+    Input: Stream<Item = AppendEntriesRequest<Types>> + Unpin,
 {
     /// Polls for the next request to send, and holds back commit notices. `idle` is true if no request is in flight.
-    fn poll_next(&mut self, context: &mut Context<'_>, idle: bool) -> Poll<Option<AppendEntriesRequest<Types<O>>>> {
+    fn poll_next(&mut self, context: &mut Context<'_>, idle: bool) -> Poll<Option<AppendEntriesRequest<Types>>> {
         // If `input` woke this task although the log has no new entry, its next request only carries the commit index:
         // it is a commit notice.
         let is_notice = self.is_waiting && !self.has_entries();
@@ -176,7 +172,7 @@ where
 }
 
 /// The last log id that the follower has after accepting the request.
-fn last<O: ProposalOwner>(request: &AppendEntriesRequest<Types<O>>) -> Option<RaftLogId> {
+fn last(request: &AppendEntriesRequest<Types>) -> Option<RaftLogId> {
     request.entries.last().map(|entry| entry.id).or(request.prev_log_id)
 }
 

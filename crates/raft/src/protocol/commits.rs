@@ -21,7 +21,6 @@ use tokio::sync::{Notify, watch};
 
 use crate::bindings::types::Types;
 use crate::ids::ReplicaId;
-use crate::state_machine::ProposalOwner;
 
 /// When `Commits::followers` reaches this size, it drops the followers that no replication client references, because
 /// they have left the group.
@@ -93,7 +92,7 @@ impl FollowerCommit {
 }
 
 /// The commit index that a follower knows after it has accepted this request.
-pub(crate) fn committed_by<O: ProposalOwner>(request: &AppendEntriesRequest<Types<O>>) -> u64 {
+pub(crate) fn committed_by(request: &AppendEntriesRequest<Types>) -> u64 {
     let last = request.entries.last().map(|entry| entry.id).or(request.prev_log_id);
     last.zip(request.leader_commit).map_or(0, |(last, commit)| last.index().min(commit.index()))
 }

@@ -28,7 +28,6 @@ use crate::bindings::types::{RaftVote, Types, raft_log_id};
 use crate::ids::{GroupId, LogId, ReplicaId};
 use crate::log_store::SnapshotMeta;
 use crate::protocol::codec::{Reader, put_log_id, put_vote};
-use crate::state_machine::ProposalOwner;
 use crate::transport::Pieces;
 
 const VERSION: u8 = 1;
@@ -118,7 +117,7 @@ pub(crate) fn read_header(message: Bytes) -> Option<(MessageKind, Route, Reader)
     Some((kind, Route { group, to, from }, reader))
 }
 
-pub(crate) fn encode_append<O: ProposalOwner>(route: &Route, request: &AppendEntriesRequest<Types<O>>) -> Pieces {
+pub(crate) fn encode_append(route: &Route, request: &AppendEntriesRequest<Types>) -> Pieces {
     let is_large = |entry: &Entry| entry.body.0.len() >= PIECE_BYTES_MIN;
     let copied = |entry: &Entry| ENTRY_HEADER_BYTES + if is_large(entry) { 0 } else { entry.body.0.len() };
     let entry_bytes: usize = request.entries.iter().map(copied).sum();
@@ -142,7 +141,7 @@ pub(crate) fn encode_append<O: ProposalOwner>(route: &Route, request: &AppendEnt
     pieces
 }
 
-pub(crate) fn read_append<O: ProposalOwner>(mut reader: Reader) -> Option<AppendEntriesRequest<Types<O>>> {
+pub(crate) fn read_append(mut reader: Reader) -> Option<AppendEntriesRequest<Types>> {
     let vote = reader.vote()?;
     let previous = reader.log_id()?;
     let leader_commit = reader.log_id()?.map(raft_log_id);
@@ -164,7 +163,7 @@ pub(crate) fn read_append<O: ProposalOwner>(mut reader: Reader) -> Option<Append
     Some(AppendEntriesRequest { vote, prev_log_id: previous.map(raft_log_id), entries, leader_commit })
 }
 
-pub(crate) fn encode_append_answer<O: ProposalOwner>(answer: &AppendEntriesResponse<Types<O>>) -> Bytes {
+pub(crate) fn encode_append_answer(answer: &AppendEntriesResponse<Types>) -> Bytes {
     let mut out = done(1 + 17);
     match answer {
         AppendEntriesResponse::Success => out.put_u8(0),
@@ -181,7 +180,7 @@ pub(crate) fn encode_append_answer<O: ProposalOwner>(answer: &AppendEntriesRespo
     out.freeze()
 }
 
-pub(crate) fn read_append_answer<O: ProposalOwner>(mut reader: Reader) -> Option<AppendEntriesResponse<Types<O>>> {
+pub(crate) fn read_append_answer(mut reader: Reader) -> Option<AppendEntriesResponse<Types>> {
     let answer = match reader.u8()? {
         0 => AppendEntriesResponse::Success,
         1 => AppendEntriesResponse::PartialSuccess(reader.log_id()?.map(raft_log_id)),
@@ -193,11 +192,7 @@ pub(crate) fn read_append_answer<O: ProposalOwner>(mut reader: Reader) -> Option
     Some(answer)
 }
 
-pub(crate) fn encode_vote<O: ProposalOwner>(
-    route: &Route,
-    kind: MessageKind,
-    request: &VoteRequest<Types<O>>,
-) -> Bytes {
+pub(crate) fn encode_vote(route: &Route, kind: MessageKind, request: &VoteRequest<Types>) -> Bytes {
     let mut out = header(kind, route, 17 + 17 + 1);
     put_vote(&mut out, &request.vote);
     put_log_id(&mut out, request.last_log_id.as_ref());
@@ -205,7 +200,7 @@ pub(crate) fn encode_vote<O: ProposalOwner>(
     out.freeze()
 }
 
-pub(crate) fn read_vote<O: ProposalOwner>(mut reader: Reader) -> Option<VoteRequest<Types<O>>> {
+pub(crate) fn read_vote(mut reader: Reader) -> Option<VoteRequest<Types>> {
     let mut request = VoteRequest::new(reader.vote()?, reader.log_id()?.map(raft_log_id));
     request.leadership_transfer = reader.bool()?;
     reader.end()?;
@@ -234,7 +229,7 @@ pub(crate) fn read_commit_answer(answer: Bytes) -> Option<u64> {
     Some(index)
 }
 
-pub(crate) fn encode_vote_answer<O: ProposalOwner>(answer: &VoteResponse<Types<O>>) -> Bytes {
+pub(crate) fn encode_vote_answer(answer: &VoteResponse<Types>) -> Bytes {
     let mut out = done(17 + 1 + 17);
     put_vote(&mut out, &answer.vote);
     out.put_u8(u8::from(answer.vote_granted));
@@ -242,14 +237,14 @@ pub(crate) fn encode_vote_answer<O: ProposalOwner>(answer: &VoteResponse<Types<O
     out.freeze()
 }
 
-pub(crate) fn read_vote_answer<O: ProposalOwner>(mut reader: Reader) -> Option<VoteResponse<Types<O>>> {
+pub(crate) fn read_vote_answer(mut reader: Reader) -> Option<VoteResponse<Types>> {
     let (vote, granted) = (reader.vote()?, reader.bool()?);
     let last = reader.log_id()?.map(raft_log_id);
     reader.end()?;
     Some(VoteResponse::new(vote, last, granted))
 }
 
-pub(crate) fn encode_transfer<O: ProposalOwner>(route: &Route, request: &TransferLeaderRequest<Types<O>>) -> Bytes {
+pub(crate) fn encode_transfer(route: &Route, request: &TransferLeaderRequest<Types>) -> Bytes {
     let mut out = header(MessageKind::Transfer, route, 17 + 8 + 17);
     put_vote(&mut out, request.from_leader());
     out.put_u64(*request.to_node_id());
@@ -257,13 +252,13 @@ pub(crate) fn encode_transfer<O: ProposalOwner>(route: &Route, request: &Transfe
     out.freeze()
 }
 
-pub(crate) fn read_transfer<O: ProposalOwner>(mut reader: Reader) -> Option<TransferLeaderRequest<Types<O>>> {
+pub(crate) fn read_transfer(mut reader: Reader) -> Option<TransferLeaderRequest<Types>> {
     let request = TransferLeaderRequest::new(reader.vote()?, reader.u64()?, reader.log_id()?.map(raft_log_id));
     reader.end()?;
     Some(request)
 }
 
-pub(crate) fn encode_transfer_answer<O: ProposalOwner>(answer: &TransferLeaderResponse<Types<O>>) -> Bytes {
+pub(crate) fn encode_transfer_answer(answer: &TransferLeaderResponse<Types>) -> Bytes {
     let mut out = done(1 + 34);
     match answer {
         Ok(()) => out.put_u8(0),
@@ -281,7 +276,7 @@ pub(crate) fn encode_transfer_answer<O: ProposalOwner>(answer: &TransferLeaderRe
     out.freeze()
 }
 
-pub(crate) fn read_transfer_answer<O: ProposalOwner>(mut reader: Reader) -> Option<TransferLeaderResponse<Types<O>>> {
+pub(crate) fn read_transfer_answer(mut reader: Reader) -> Option<TransferLeaderResponse<Types>> {
     let answer = match reader.u8()? {
         0 => Ok(()),
         1 => Err(TransferLeaderError::VoteChanged { expected: reader.vote()?, actual: reader.vote()? }),

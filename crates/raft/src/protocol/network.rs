@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{Either, select};
+use futures_util::future::{BoxFuture, Either, select};
 use futures_util::stream::{BoxStream, Stream, StreamExt};
 use openraft::RaftNetworkFactory;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -23,9 +23,10 @@ use openraft::storage::Snapshot;
 
 use crate::bindings::log::LogState;
 use crate::bindings::runtime;
-use crate::bindings::snapshot::{BoxFuture, SnapshotData};
+use crate::bindings::snapshot::SnapshotData;
 use crate::bindings::types::{CommittedLeaderId, RaftVote, Types};
 use crate::config::GroupConfig;
+use crate::erased::DynTransport;
 use crate::ids::{GroupId, ReplicaId};
 use crate::log_store::SnapshotReader;
 use crate::member::Member;
@@ -33,7 +34,6 @@ use crate::protocol::appends::Appends;
 use crate::protocol::codec::Reader;
 use crate::protocol::commits::{Commits, FollowerCommit, committed_by};
 use crate::protocol::message::{self, MessageKind, Route, Status};
-use crate::state_machine::ProposalOwner;
 use crate::transport::{Class, PeerAddress, Pieces, Transport, TransportError};
 
 /// The most bytes of a snapshot in one message.
@@ -42,9 +42,9 @@ const CHUNK_BYTES_MAX: usize = 256 << 10;
 const TIMEOUT_PER_MIB: Duration = Duration::from_secs(1);
 
 /// Creates a client for each of openraft's replication tasks.
-pub(crate) struct Network<T, O: ProposalOwner> {
-    transport: T,
-    log: Arc<LogState<O>>,
+pub(crate) struct Network {
+    transport: DynTransport,
+    log: Arc<LogState>,
     pub(crate) commits: Arc<Commits>,
     group: GroupId,
     me: ReplicaId,
@@ -55,9 +55,9 @@ pub(crate) struct Network<T, O: ProposalOwner> {
 }
 
 /// Sends the messages of one group to one peer.
-pub(crate) struct Client<T, O: ProposalOwner> {
-    transport: T,
-    log: Arc<LogState<O>>,
+pub(crate) struct Client {
+    transport: DynTransport,
+    log: Arc<LogState>,
     commit: Arc<FollowerCommit>,
     to: PeerAddress,
     route: Route,
@@ -81,14 +81,14 @@ impl Drop for UnansweredAppend {
     }
 }
 
-impl<T: Transport, O: ProposalOwner> Network<T, O> {
-    pub(crate) fn new(transport: T, log: Arc<LogState<O>>, config: &GroupConfig) -> Self {
+impl Network {
+    pub(crate) fn new(transport: DynTransport, log: Arc<LogState>, config: &GroupConfig) -> Self {
         let (timeout, disk_timeout) = (config.answer_timeout(), config.disk_timeout());
         let (group, me) = (config.group, config.me.replica);
         Self { transport, log, commits: Arc::default(), group, me, timeout, disk_timeout }
     }
 
-    fn client(&self, target: u64, member: &Member, append_class: Class) -> Client<T, O> {
+    fn client(&self, target: u64, member: &Member, append_class: Class) -> Client {
         Client {
             transport: self.transport.clone(),
             log: self.log.clone(),
@@ -103,45 +103,37 @@ impl<T: Transport, O: ProposalOwner> Network<T, O> {
     }
 }
 
-impl<T: Transport, O: ProposalOwner> RaftNetworkFactory<Types<O>> for Network<T, O> {
-    type Network = Client<T, O>;
+impl RaftNetworkFactory<Types> for Network {
+    type Network = Client;
 
-    async fn new_client(&mut self, target: u64, member: &Member) -> Client<T, O> {
+    async fn new_client(&mut self, target: u64, member: &Member) -> Client {
         self.client(target, member, Class::Log)
     }
 
-    async fn new_heartbeat_client(&mut self, target: u64, member: &Member) -> Client<T, O> {
+    async fn new_heartbeat_client(&mut self, target: u64, member: &Member) -> Client {
         self.client(target, member, Class::Control)
     }
 }
 
 /// Asks a member whether it can be elected. False if it does not answer or has restarted recently.
-pub(crate) type AskEligible = Box<dyn Fn(&Member) -> BoxFuture<'static, bool> + Send + Sync>;
-
-/// Creates the [`AskEligible`] function for replica `me` of a group. `within` is the timeout of an answer.
-pub(crate) fn ask_eligible<T: Transport>(transport: T, group: GroupId, me: ReplicaId, within: Duration) -> AskEligible {
-    Box::new(move |member| {
-        let message = message::encode_eligible(&Route { group, to: member.replica, from: me });
-        let answer = transport.request(&member.address(), Class::Control, message.into(), within);
-        Box::pin(async move {
-            let answer = answer.await.ok().and_then(message::read_answer);
-            answer.is_some_and(|(status, _)| status == Status::Done)
-        })
-    })
+pub(crate) async fn ask_eligible(transport: &DynTransport, config: &GroupConfig, member: &Member) -> bool {
+    let message = message::encode_eligible(&Route { group: config.group, to: member.replica, from: config.me.replica });
+    let answer = transport.request(&member.address(), Class::Control, message.into(), config.lease_length()).await;
+    answer.ok().and_then(message::read_answer).is_some_and(|(status, _)| status == Status::Done)
 }
 
-type Error<O> = RPCError<Types<O>>;
+type Error = RPCError<Types>;
 
-fn unreachable<O: ProposalOwner>(why: &str) -> Error<O> {
+fn unreachable(why: &str) -> Error {
     Unreachable::from_string(why).into()
 }
 
-fn lost<O: ProposalOwner>(why: &str) -> Error<O> {
+fn lost(why: &str) -> Error {
     NetworkError::from_string(why).into()
 }
 
 /// Returns the body of a `Done` answer, or the error that openraft expects.
-fn check_answer<O: ProposalOwner>(answer: Result<Bytes, TransportError>) -> Result<Reader, Error<O>> {
+fn check_answer(answer: Result<Bytes, TransportError>) -> Result<Reader, Error> {
     match answer {
         Err(TransportError::Unreachable(why)) => Err(unreachable(&why)),
         Err(TransportError::Lost) => Err(lost("no answer before the deadline")),
@@ -159,18 +151,18 @@ fn extra_timeout(bytes: usize) -> Duration {
     TIMEOUT_PER_MIB.saturating_mul(u32::try_from(bytes >> 20).unwrap_or(u32::MAX))
 }
 
-fn unread<O: ProposalOwner>() -> Error<O> {
+fn unread() -> Error {
     unreachable("the peer's answer cannot be read")
 }
 
-impl<T: Transport, O: ProposalOwner> Client<T, O> {
+impl Client {
     /// Sends a request to the peer at once. The returned future waits for the answer.
     fn ask(
         &self,
         class: Class,
         message: Pieces,
         timeout: Duration,
-    ) -> impl Future<Output = Result<Reader, Error<O>>> + Send + use<T, O> {
+    ) -> impl Future<Output = Result<Reader, Error>> + Send + use<> {
         let answer = self.transport.request(&self.to, class, message, timeout);
         async move { check_answer(answer.await) }
     }
@@ -185,8 +177,8 @@ impl<T: Transport, O: ProposalOwner> Client<T, O> {
 
     fn append(
         &self,
-        request: &AppendEntriesRequest<Types<O>>,
-    ) -> impl Future<Output = Result<StreamAppendResult<Types<O>>, Error<O>>> + Send + use<T, O> {
+        request: &AppendEntriesRequest<Types>,
+    ) -> impl Future<Output = Result<StreamAppendResult<Types>, Error>> + Send + use<> {
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.id).or(previous);
         let (commit, committed) = (self.commit.clone(), committed_by(request));
@@ -195,8 +187,7 @@ impl<T: Transport, O: ProposalOwner> Client<T, O> {
         let answer = self.ask(self.append_class, message, timeout);
         async move {
             let _unanswered = unanswered;
-            let answer: AppendEntriesResponse<Types<O>> =
-                message::read_append_answer(answer.await?).ok_or_else(unread)?;
+            let answer: AppendEntriesResponse<Types> = message::read_append_answer(answer.await?).ok_or_else(unread)?;
             if previous.is_none() && matches!(answer, AppendEntriesResponse::Conflict) {
                 return Err(unread());
             }
@@ -208,14 +199,14 @@ impl<T: Transport, O: ProposalOwner> Client<T, O> {
     }
 }
 
-impl<T: Transport, O: ProposalOwner> NetStreamAppend<Types<O>> for Client<T, O> {
+impl NetStreamAppend<Types> for Client {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types<O>>, Error<O>>>, Error<O>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, Error>>, Error>>
     where
-        S: Stream<Item = AppendEntriesRequest<Types<O>>> + Send + Unpin + 'static,
+        S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
         let client = &*self;
         // A heartbeat client gets a dummy `FollowerCommit`. Heartbeats are never delayed, and their task must not
@@ -226,48 +217,40 @@ impl<T: Transport, O: ProposalOwner> NetStreamAppend<Types<O>> for Client<T, O> 
     }
 }
 
-impl<T: Transport, O: ProposalOwner> NetVote<Types<O>> for Client<T, O> {
-    async fn vote(
-        &mut self,
-        request: VoteRequest<Types<O>>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<Types<O>>, Error<O>> {
+impl NetVote<Types> for Client {
+    async fn vote(&mut self, request: VoteRequest<Types>, option: RPCOption) -> Result<VoteResponse<Types>, Error> {
         let message = message::encode_vote(&self.route, MessageKind::Vote, &request);
         let answer = self.ask(Class::Control, message.into(), option.hard_ttl()).await?;
         message::read_vote_answer(answer).ok_or_else(unread)
     }
 
-    async fn pre_vote(
-        &mut self,
-        request: VoteRequest<Types<O>>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<Types<O>>, Error<O>> {
+    async fn pre_vote(&mut self, request: VoteRequest<Types>, option: RPCOption) -> Result<VoteResponse<Types>, Error> {
         let message = message::encode_vote(&self.route, MessageKind::PreVote, &request);
         let answer = self.ask(Class::Control, message.into(), option.hard_ttl()).await?;
         message::read_vote_answer(answer).ok_or_else(unread)
     }
 }
 
-impl<T: Transport, O: ProposalOwner> NetTransferLeader<Types<O>> for Client<T, O> {
+impl NetTransferLeader<Types> for Client {
     async fn transfer_leader(
         &mut self,
-        request: TransferLeaderRequest<Types<O>>,
+        request: TransferLeaderRequest<Types>,
         _option: RPCOption,
-    ) -> Result<TransferLeaderResponse<Types<O>>, Error<O>> {
+    ) -> Result<TransferLeaderResponse<Types>, Error> {
         let message = message::encode_transfer(&self.route, &request);
         let answer = self.ask(Class::Control, message.into(), self.timeout).await?;
         message::read_transfer_answer(answer).ok_or_else(unread)
     }
 }
 
-impl<T: Transport, O: ProposalOwner> NetBackoff<Types<O>> for Client<T, O> {
+impl NetBackoff<Types> for Client {
     /// Returns `None`, so that openraft uses the backoff from the group's configuration.
     fn backoff(&self) -> Option<Backoff> {
         None
     }
 }
 
-impl<T: Transport, O: ProposalOwner> NetSnapshot<Types<O>> for Client<T, O> {
+impl NetSnapshot<Types> for Client {
     type SnapshotData = SnapshotData;
 
     async fn full_snapshot(
@@ -276,7 +259,7 @@ impl<T: Transport, O: ProposalOwner> NetSnapshot<Types<O>> for Client<T, O> {
         snapshot: Snapshot<CommittedLeaderId, u64, Member, SnapshotData>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
-    ) -> Result<SnapshotResponse<Types<O>>, StreamingError<Types<O>>> {
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let sending = pin!(self.send_snapshot(vote, snapshot.snapshot));
         match select(pin!(cancel), sending).await {
             Either::Left((closed, _)) => Err(closed.into()),
@@ -285,13 +268,13 @@ impl<T: Transport, O: ProposalOwner> NetSnapshot<Types<O>> for Client<T, O> {
     }
 }
 
-impl<T: Transport, O: ProposalOwner> Client<T, O> {
+impl Client {
     /// Sends a snapshot in chunks, one message at a time, so that it does not delay other messages.
     async fn send_snapshot(
         &self,
         vote: RaftVote,
         data: SnapshotData,
-    ) -> Result<SnapshotResponse<Types<O>>, StreamingError<Types<O>>> {
+    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let SnapshotData::Stored(mut source, meta) = data else {
             return Err(unreachable("the snapshot is not in the store").into());
         };
@@ -311,7 +294,7 @@ impl<T: Transport, O: ProposalOwner> Client<T, O> {
         Ok(SnapshotResponse::new(vote))
     }
 
-    async fn ask_snapshot(&self, message: Bytes) -> Result<Reader, Error<O>> {
+    async fn ask_snapshot(&self, message: Bytes) -> Result<Reader, Error> {
         // Ten times the usual timeout, because the receiver installs the whole snapshot before it answers the last
         // message.
         let timeout = self.timeout.saturating_add(extra_timeout(message.len())).saturating_mul(10);

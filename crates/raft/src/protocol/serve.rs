@@ -43,22 +43,21 @@ use crate::member::decode_stored;
 use crate::protocol::codec::Reader;
 use crate::protocol::commits::{Commits, committed_by};
 use crate::protocol::message::{self, MessageKind, Status};
-use crate::state_machine::ProposalOwner;
 use crate::transport::Class;
 
 type Answer = Pin<Box<dyn Future<Output = Bytes> + Send>>;
 
 /// Answers the peers of one group.
-pub(crate) struct Server<O: ProposalOwner> {
-    pub(crate) raft: Raft<Types<O>, StateMachineAdapter<O>>,
+pub(crate) struct Server {
+    pub(crate) raft: Raft<Types, StateMachineAdapter>,
     pub(crate) group: GroupId,
     pub(crate) me: ReplicaId,
-    pub(crate) snapshots: Arc<dyn Snapshots>,
+    pub(crate) snapshots: Snapshots,
     /// True once every lease that this replica may have granted before its restart has expired.
     pub(crate) may_vote: watch::Receiver<bool>,
     /// True while this replica refuses to be the target of a leader transfer.
     pub(crate) declines_leadership: AtomicBool,
-    pub(crate) log: Arc<LogState<O>>,
+    pub(crate) log: Arc<LogState>,
     /// How long the answer to a heartbeat may wait for the disk.
     pub(crate) heartbeat_disk_wait: Duration,
     pub(crate) receiving: Mutex<Option<IncomingSnapshot>>,
@@ -77,7 +76,7 @@ fn answer(status: Status) -> Answer {
     Box::pin(ready(message::encode_status(status)))
 }
 
-impl<O: ProposalOwner> Server<O> {
+impl Server {
     /// Handles one message from a peer. If the order of the message matters, it is in openraft's queue when this
     /// function returns.
     pub(crate) fn serve(self: &Arc<Self>, class: Class, message: Bytes) -> Answer {
@@ -141,7 +140,7 @@ impl<O: ProposalOwner> Server<O> {
     }
 
     /// Encodes the answer to an append that commits the log up to `committed`.
-    fn answer_append(&self, answer: &AppendEntriesResponse<Types<O>>, committed: u64) -> Bytes {
+    fn answer_append(&self, answer: &AppendEntriesResponse<Types>, committed: u64) -> Bytes {
         if matches!(answer, AppendEntriesResponse::Success) {
             // Store the commit index BEFORE the leader gets the answer. After that WAIT counts this replica, so reads
             // here must wait until that index is applied.

@@ -16,7 +16,9 @@ use super::state_machine::{Memory, Outcome, Outcomes, TestOwner, TestStateMachin
 use crate::bindings::runtime::SeededRuntime;
 use crate::memory::MemoryLogStore;
 use crate::transport::{Class, PeerAddress, Pieces, Transport, TransportError};
-use crate::{Clock, Group, GroupConfig, GroupId, LogId, Member, NodeId, ReplicaId, Status};
+use crate::{
+    Clock, DynClock, DynLogStore, DynTransport, Group, GroupConfig, GroupId, LogId, Member, NodeId, ReplicaId, Status,
+};
 
 /// How long a message takes in one direction, in virtual time.
 pub(super) const LATENCY: Duration = Duration::from_millis(1);
@@ -36,7 +38,7 @@ type Delivery = (Instant, Bytes, oneshot::Sender<Bytes>);
 /// The simulated network between all nodes. A cut link between two nodes loses requests and answers.
 #[derive(Default)]
 pub(super) struct Links {
-    groups: BTreeMap<NodeId, Group<TestOwner>>,
+    groups: BTreeMap<NodeId, Group>,
     cut: BTreeSet<(NodeId, NodeId)>,
     queues: BTreeMap<(NodeId, NodeId, Class), mpsc::Sender<Delivery>>,
     /// How many requests were sent.
@@ -143,7 +145,7 @@ pub(super) struct Replica {
     pub(super) store: MemoryLogStore,
     pub(super) memory: Arc<Mutex<Memory>>,
     pub(super) clock: TestClock,
-    group: Option<Group<TestOwner>>,
+    group: Option<Group>,
     starts: u64,
 }
 
@@ -233,7 +235,14 @@ impl Cluster {
         (self.configure)(&mut config);
         let transport = TestTransport { me: replica.member.node, links: self.links.clone() };
         let machine = TestStateMachine { memory: replica.memory.clone(), start: self.start };
-        let group = Group::open(config, replica.store.clone(), transport, replica.clock.clone(), machine).await?;
+        let group = Group::open(
+            config,
+            DynLogStore::new(replica.store.clone()),
+            DynTransport::new(transport),
+            DynClock::new(replica.clock.clone()),
+            machine,
+        )
+        .await?;
         self.links.lock().groups.insert(replica.member.node, group.clone());
         replica.group = Some(group);
         Ok(())
@@ -248,7 +257,7 @@ impl Cluster {
         group.stop().await;
     }
 
-    pub(super) fn group(&self, number: usize) -> Group<TestOwner> {
+    pub(super) fn group(&self, number: usize) -> Group {
         self.replicas[number].group.clone().unwrap()
     }
 

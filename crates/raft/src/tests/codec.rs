@@ -6,7 +6,6 @@ use bytes::{Bytes, BytesMut};
 use openraft::entry::{RaftEntry, RaftPayload};
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 
-use super::state_machine::TestOwner;
 use crate::bindings::entry::{Body, Entry};
 use crate::bindings::types::{Membership, RaftVote, StoredMembership, Types, raft_log_id};
 use crate::member::{Member, decode_stored, encode_stored};
@@ -30,7 +29,7 @@ fn membership() -> Membership {
     Membership::new(vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])], nodes).unwrap()
 }
 
-fn append() -> AppendEntriesRequest<Types<TestOwner>> {
+fn append() -> AppendEntriesRequest<Types> {
     AppendEntriesRequest {
         vote: RaftVote::new_committed(7, 1),
         prev_log_id: Some(id(6, 41)),
@@ -57,7 +56,7 @@ fn an_append_survives_the_way_without_a_copy() {
     assert_eq!(message::group_of(&bytes), Some(GroupId(9)));
     let (kind, route, body) = message::read_header(bytes.clone()).unwrap();
     assert_eq!((kind, route), (MessageKind::Append, ROUTE));
-    let read = message::read_append::<TestOwner>(body).unwrap();
+    let read = message::read_append(body).unwrap();
     assert_eq!(read.entries, request.entries);
     assert_eq!(
         (read.vote, read.prev_log_id, read.leader_commit),
@@ -76,7 +75,7 @@ fn a_snapshots_membership_survives() {
 
 #[test]
 fn votes_survive() {
-    let mut request = VoteRequest::<Types<TestOwner>>::new(RaftVote::new(8, 3), None);
+    let mut request = VoteRequest::<Types>::new(RaftVote::new(8, 3), None);
     request.leadership_transfer = true;
     let bytes = message::encode_vote(&ROUTE, MessageKind::PreVote, &request);
     let (kind, _, body) = message::read_header(bytes).unwrap();
@@ -90,7 +89,7 @@ fn damaged_messages_are_refused_or_read() {
     let bytes = message::encode_append(&ROUTE, &append()).into_bytes();
     for length in 0..bytes.len() {
         if let Some((_, _, body)) = message::read_header(bytes.slice(..length)) {
-            assert!(message::read_append::<TestOwner>(body).is_none(), "a part of {length} bytes was read");
+            assert!(message::read_append(body).is_none(), "a part of {length} bytes was read");
         }
     }
     for at in 0..bytes.len() {
@@ -98,7 +97,7 @@ fn damaged_messages_are_refused_or_read() {
             let mut damaged = bytes.to_vec();
             damaged[at] = value;
             let read = message::read_header(damaged.into());
-            let read = read.and_then(|(_, _, body)| message::read_append::<TestOwner>(body));
+            let read = read.and_then(|(_, _, body)| message::read_append(body));
             for entry in read.into_iter().flat_map(|request| request.entries) {
                 let _ = entry.get_membership();
             }

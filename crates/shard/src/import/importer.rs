@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::Clock;
+use raft::{Clock, DynClock};
 
 use crate::batch::Batch;
 use crate::entry::{self, CommandHead, IMPORT_FORMAT};
@@ -49,9 +49,9 @@ impl fmt::Display for ImportStopped {
 }
 
 /// Collects the commands of an import into entries, and proposes them on the leader.
-pub struct Importer<C> {
+pub struct Importer {
     replica: Arc<Replica>,
-    clock: C,
+    clock: DynClock,
     /// The state of the import after the last proposed entry.
     last: Import,
     /// The entry that was proposed and is not known to be applied.
@@ -70,14 +70,14 @@ struct Proposed {
     bytes: usize,
 }
 
-impl<C: Clock> Importer<C> {
+impl Importer {
     /// Begins an import at the given stage. `id` is a random number that identifies this importer.
     ///
     /// # Errors
     /// If the import cannot begin now.
     pub async fn begin(
         replica: Arc<Replica>,
-        clock: C,
+        clock: DynClock,
         id: u64,
         source: String,
         stage: Stage,
@@ -104,7 +104,7 @@ impl<C: Clock> Importer<C> {
     }
 
     /// Resumes the shard's unfinished import; `None` if there is none. `id` is a random number.
-    pub fn resume(replica: Arc<Replica>, clock: C, id: u64) -> Option<Self> {
+    pub fn resume(replica: Arc<Replica>, clock: DynClock, id: u64) -> Option<Self> {
         let present = replica.shard.data.read().import.clone()?;
         let last = Import { id, after: present.id, ..present };
         Some(Self { replica, clock, last, proposed: None, commands: Vec::new(), indexes: Vec::new() })

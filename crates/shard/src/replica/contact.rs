@@ -3,7 +3,7 @@
 //! A partitioned follower still names its old leader, and a partitioned leader still believes that it leads. Only the
 //! time since the last message reveals the partition.
 
-use raft::{Group, Member, NodeId, ProposalOwner, ReplicaId};
+use raft::{Group, Member, NodeId, ReplicaId};
 
 use crate::replica::Replica;
 
@@ -12,7 +12,7 @@ use crate::replica::Replica;
 pub(crate) const SILENT_AFTER_MS: u64 = 2000;
 
 /// Whether a replica has recently heard from its leader or, if it leads, from a majority.
-pub fn is_in_touch<O: ProposalOwner>(group: &Group<O>) -> bool {
+pub fn is_in_touch(group: &Group) -> bool {
     group.silent_ms().is_some_and(|ms| ms < SILENT_AFTER_MS)
 }
 

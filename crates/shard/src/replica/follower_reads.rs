@@ -16,7 +16,7 @@ use raft::Group;
 use tokio::time::{Instant, timeout};
 
 use crate::replica::Replica;
-use crate::shard::{BatchOwner, ServingState};
+use crate::shard::ServingState;
 
 /// How long a read waits for committed entries to be applied. Only a long queue of entries or a snapshot takes so long.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,7 +57,7 @@ impl Replica {
         let Some(group) = self.group() else { return true };
         let (held, mut committed) = (group.last_index(), group.commit_index());
         if committed < held && self.may_ask(committed) {
-            let asking = timeout(Group::<BatchOwner>::COMMIT_QUERY_TIMEOUT, self.follow_leader(group, held));
+            let asking = timeout(Group::COMMIT_QUERY_TIMEOUT, self.follow_leader(group, held));
             if asking.await.is_err() {
                 self.read_timeouts.leader_at.store(committed, Ordering::Relaxed);
                 committed = group.commit_index();
@@ -75,7 +75,7 @@ impl Replica {
 
     /// Waits until the entries up to `held`, the follower's last log index, are applied. Entries that the leader has
     /// not committed yet are not waited for.
-    async fn follow_leader(&self, group: &Group<BatchOwner>, held: u64) {
+    async fn follow_leader(&self, group: &Group, held: u64) {
         let asking = async {
             // Without an answer, any of the entries may be committed. The leader's next commit notice will show which.
             let committed = group.ask_commit_index().await.unwrap_or(held);

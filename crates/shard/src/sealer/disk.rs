@@ -8,7 +8,7 @@ use raft::Group;
 
 use crate::replica::Replica;
 use crate::replica::host::ReplicaHost;
-use crate::shard::{BatchOwner, Shard};
+use crate::shard::Shard;
 
 fn data_bytes(shard: &Shard) -> u64 {
     shard.data_bytes.load(Ordering::Relaxed)
@@ -16,7 +16,7 @@ fn data_bytes(shard: &Shard) -> u64 {
 
 /// Measures the free space, and limits the length of the log accordingly. Called before each batch, because fast writes
 /// fill a small disk within a second.
-pub(super) fn measure(node: &impl ReplicaHost, shard: &Shard, group: &Group<BatchOwner>) {
+pub(super) fn measure(node: &impl ReplicaHost, shard: &Shard, group: &Group) {
     if let Some(disk) = node.disk_space() {
         shard.disk.measure(disk, data_bytes(shard));
         group.limit_log(shard.disk.log_bytes_max());
@@ -25,7 +25,7 @@ pub(super) fn measure(node: &impl ReplicaHost, shard: &Shard, group: &Group<Batc
 
 /// Warns if the disk is nearly full, requests snapshots that make space, and transfers leadership if the disk is full.
 /// Called every second.
-pub(super) fn handle_low_space<H: ReplicaHost>(node: &Arc<H>, replica: &Arc<Replica>, group: &Group<BatchOwner>) {
+pub(super) fn handle_low_space<H: ReplicaHost>(node: &Arc<H>, replica: &Arc<Replica>, group: &Group) {
     let Some(disk) = node.disk_space() else { return };
     let (shard, gauge) = (&replica.shard, &replica.shard.disk);
     let (attempts, log_bytes) = (group.snapshot_attempts(), replica.status().log_bytes);

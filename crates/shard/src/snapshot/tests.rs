@@ -37,7 +37,8 @@ fn new_keyspace() -> Keyspace {
 fn machine() -> (StateMachine, Arc<Shard>, impl Future<Output = ()>) {
     let inboxes: Arc<[Inbox]> = Arc::new([Inbox::default()]);
     let shard = Arc::new(Shard::new(new_keyspace(), Fence::All, inboxes, Arc::default()));
-    let (machine, apply, reclaim) = StateMachine::new(Arc::clone(&shard), NoClock, Box::new(|_| ()));
+    let (machine, apply, reclaim) =
+        StateMachine::new(Arc::clone(&shard), raft::DynClock::new(NoClock), Box::new(|_| ()));
     (machine, shard, async move {
         tokio::join!(apply, reclaim);
     })

@@ -30,7 +30,7 @@ pub struct BlockingRead {
     pub stale: bool,
 }
 
-impl<C: Clock> Apply<C> {
+impl Apply {
     /// Runs the read again, and blocks its client if it finds nothing. No entry is applied in between, so no change is
     /// missed.
     pub(super) fn read_or_block(&self, read: BlockingRead) {
@@ -68,7 +68,7 @@ impl<C: Clock> Apply<C> {
     }
 }
 
-impl<C: Clock> Turn<'_, C> {
+impl Turn<'_> {
     /// Runs a blocking command of an entry, and blocks its client if it finds nothing. Returns the command instead, if it is
     /// deferred.
     pub(super) fn run_or_block<'a>(

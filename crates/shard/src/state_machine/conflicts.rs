@@ -7,7 +7,6 @@
 
 use std::sync::atomic::Ordering;
 
-use raft::Clock;
 use resp::ArgumentRanges;
 
 use super::Turn;
@@ -57,7 +56,7 @@ pub(super) struct DeferredItem<'a> {
     pub(super) locked: Option<KeySet>,
 }
 
-impl<C: Clock> Turn<'_, C> {
+impl Turn<'_> {
     /// Whether any item may have to be deferred.
     #[inline]
     pub(super) fn may_defer(&self) -> bool {

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::Ordering;
 
-use raft::Clock;
 use slot::Slot;
 
 use super::items::holds;
@@ -11,8 +10,8 @@ use crate::entry::{EntryError, Item, Reader};
 
 /// Applies an entry of evictions. The result is the same as in Cairn 0.1.0, which sees each eviction as a transaction
 /// of one DEL. `is_local` means that this replica proposed the entry, so it counts the evicted keys.
-pub(super) fn evict<C: Clock>(
-    turn: &mut Turn<'_, C>,
+pub(super) fn evict(
+    turn: &mut Turn<'_>,
     reader: &mut Reader<'_>,
     position: &mut EntryPosition,
     is_local: bool,

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use commands::{Change, FeedEncoder, FeedMark, Spec};
 use keyspace::{Context, Effects, Expired, Semantics, TouchedKey};
-use raft::Clock;
 use rdb::FileContents;
 use resp::{Arguments, Protocol, Reply};
 use tokio::sync::oneshot;
@@ -45,7 +44,7 @@ impl Propagation {
     }
 }
 
-impl<C: Clock> Turn<'_, C> {
+impl Turn<'_> {
     /// Runs a command on the data, and propagates its changes.
     pub(super) fn run_write(&mut self, spec: &Spec, arguments: Arguments<'_>, context: &Context, reply: &mut Reply) {
         let mark = reply.mark();
@@ -149,7 +148,7 @@ fn propagate_indexes(told: &mut FeedEncoder, commands: &[Vec<u8>]) {
 }
 
 /// Applies a feed entry, which records that the feed has a consumer.
-pub(super) fn apply_feed_entry<C: Clock>(turn: &mut Turn<'_, C>, reader: &mut Reader<'_>) -> Applied {
+pub(super) fn apply_feed_entry(turn: &mut Turn<'_>, reader: &mut Reader<'_>) -> Applied {
     let clock_ms = turn.data.clock_ms();
     let next = Feed::after_entry(turn.data.feed.as_ref(), reader.array()?, clock_ms);
     let next = next.ok_or(EntryError::Malformed("a change feed that this version does not know"))?;

@@ -1,7 +1,6 @@
 //! Applies an entry of an import ([`crate::import`]).
 
 use keyspace::DATABASE_COUNT;
-use raft::Clock;
 use resp::{Protocol, Reply};
 use slot::SlotSet;
 
@@ -13,11 +12,7 @@ use crate::shard::Failure;
 
 /// Runs the commands of an import entry, if the entry is the next one of its import. If a command of the source's
 /// replication stream fails, the import halts.
-pub(super) fn import<C: Clock>(
-    turn: &mut Turn<'_, C>,
-    reader: &mut Reader<'_>,
-    position: &mut EntryPosition,
-) -> Applied {
+pub(super) fn import(turn: &mut Turn<'_>, reader: &mut Reader<'_>, position: &mut EntryPosition) -> Applied {
     let mut next =
         Import::parse(reader.array()?).ok_or(EntryError::Malformed("an import that this version does not know"))?;
     if !next.follows(turn.data.import.as_ref()) {
@@ -55,7 +50,7 @@ pub(super) fn import<C: Clock>(
 
 /// Prepares the keyspace for the import stage of this entry. Depending on the stage, it drops the invisible importing
 /// keys, makes them visible, or removes the old data.
-fn begin_stage<C: Clock>(turn: &mut Turn<'_, C>, next: &Import) {
+fn begin_stage(turn: &mut Turn<'_>, next: &Import) {
     let was_async_loading = turn.data.import.as_ref().is_some_and(|import| import.stage == Stage::AsyncLoading);
     if was_async_loading && (next.number == 0 || next.stage == Stage::Ended) {
         turn.data.keyspace.begin_command();
@@ -79,8 +74,8 @@ fn begin_stage<C: Clock>(turn: &mut Turn<'_, C>, next: &Import) {
 }
 
 /// Runs a command on the importing keys, which clients cannot see yet.
-fn run_on_importing_keys<C: Clock>(
-    turn: &mut Turn<'_, C>,
+fn run_on_importing_keys(
+    turn: &mut Turn<'_>,
     reader: &mut Reader<'_>,
     position: &mut EntryPosition,
     reply: &mut Reply,
@@ -98,7 +93,7 @@ fn run_on_importing_keys<C: Clock>(
 }
 
 /// Flushes all databases, because an import replaces their keys. Also ends the change feed.
-fn empty<C: Clock>(turn: &mut Turn<'_, C>) {
+fn empty(turn: &mut Turn<'_>) {
     turn.end_feed();
     turn.data.keyspace.begin_command();
     (0..DATABASE_COUNT).for_each(|database| {

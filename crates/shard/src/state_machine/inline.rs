@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
-use raft::{Clock, CommittedEntry};
+use raft::CommittedEntry;
 use resp::{ArgumentRanges, Arguments};
 
 use super::{Apply, Turn};
@@ -32,16 +32,11 @@ const CHEAP_SET_OPTIONS: [&str; 7] = ["NX", "XX", "EX", "PX", "EXAT", "PXAT", "K
 type Entries = Vec<CommittedEntry<BatchOwner>>;
 
 /// The state of apply, unless the apply thread is running a job with it.
-pub(super) struct IdleApply<C>(pub(super) Mutex<Option<Box<Apply<C>>>>);
+pub(super) struct IdleApply(pub(super) Mutex<Option<Box<Apply>>>);
 
-/// [`IdleApply`] without the type of its clock.
-pub(super) trait InlineApply: Send + Sync {
+impl IdleApply {
     /// Applies the entries on this thread if that is quick. Otherwise returns them.
-    fn try_apply(&self, entries: Entries) -> Result<(), Entries>;
-}
-
-impl<C: Clock> InlineApply for IdleApply<C> {
-    fn try_apply(&self, mut entries: Entries) -> Result<(), Entries> {
+    pub(super) fn try_apply(&self, mut entries: Entries) -> Result<(), Entries> {
         let bytes: usize = entries.iter().filter_map(|entry| entry.payload.as_ref()).map(bytes::Bytes::len).sum();
         let mut idle = (bytes <= INLINE_BYTES_MAX).then(|| self.0.lock());
         let Some(apply) = idle.as_mut().and_then(|idle| idle.as_mut()) else { return Err(entries) };
@@ -107,7 +102,7 @@ mod tests {
     #[derive(Clone)]
     struct NoClock;
 
-    impl Clock for NoClock {
+    impl raft::Clock for NoClock {
         fn monotonic_ns(&self) -> u64 {
             0
         }
@@ -135,7 +130,8 @@ mod tests {
     async fn only_cheap_entries_of_an_idle_shard_are_applied_inline() {
         let (keyspace, inboxes) = (Keyspace::new(Settings::new([3, 4])), Arc::new([Inbox::default()]));
         let shard = Arc::new(Shard::new(keyspace, Fence::All, inboxes, Arc::default()));
-        let (mut machine, apply, _reclaim) = StateMachine::new(Arc::clone(&shard), NoClock, Box::new(|_| ()));
+        let (mut machine, apply, _reclaim) =
+            StateMachine::new(Arc::clone(&shard), raft::DynClock::new(NoClock), Box::new(|_| ()));
         let (inline, sleeper) = (machine.inline.upgrade().unwrap(), machine.clone());
         let is_inline = |sequence, line: &str| inline.try_apply(entry(sequence, line)).is_ok();
         let test = async {

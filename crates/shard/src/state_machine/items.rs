@@ -3,7 +3,6 @@
 
 use commands::{Handler, Spec};
 use keyspace::{Context, Keyspace, Semantics};
-use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply};
 use slot::Slot;
 
@@ -19,8 +18,8 @@ use crate::state::fence::Fence;
 use crate::transaction::{LOCKED, Obstacle};
 
 /// Runs the commands and transactions of an entry whose clients are not on this node.
-pub(super) fn run_without_replies<C: Clock>(
-    turn: &mut Turn<'_, C>,
+pub(super) fn run_without_replies(
+    turn: &mut Turn<'_>,
     reader: &mut Reader<'_>,
     position: &mut EntryPosition,
 ) -> Applied {
@@ -34,8 +33,8 @@ pub(super) fn run_without_replies<C: Clock>(
 
 /// Runs the commands and transactions of an entry that this node proposed, and collects the replies. The batch's
 /// unlogged reads run in between.
-pub(super) fn run_with_replies<C: Clock>(
-    turn: &mut Turn<'_, C>,
+pub(super) fn run_with_replies(
+    turn: &mut Turn<'_>,
     reader: &mut Reader<'_>,
     position: &mut EntryPosition,
     batch: &Batch,
@@ -92,8 +91,8 @@ pub(super) fn run_with_replies<C: Clock>(
 }
 
 /// Retries the commands of blocked clients that come next in the batch.
-fn run_launched<'o, C: Clock>(
-    turn: &mut Turn<'_, C>,
+fn run_launched<'o>(
+    turn: &mut Turn<'_>,
     reader: &mut Reader<'_>,
     position: &mut EntryPosition,
     ops: &mut std::iter::Peekable<impl Iterator<Item = &'o Op>>,
@@ -105,8 +104,8 @@ fn run_launched<'o, C: Clock>(
 }
 
 /// Runs the next command or transaction of an entry. Returns the item instead, if it is deferred because of a lock.
-pub(super) fn run_item<'a, C: Clock>(
-    turn: &mut Turn<'_, C>,
+pub(super) fn run_item<'a>(
+    turn: &mut Turn<'_>,
     reader: &mut Reader<'a>,
     position: &mut EntryPosition,
     reply: &mut Reply,
@@ -138,8 +137,8 @@ pub(super) fn run_item<'a, C: Clock>(
 }
 
 /// Runs the next item of an entry, after its tag.
-fn run_untagged<C: Clock>(
-    turn: &mut Turn<'_, C>,
+fn run_untagged(
+    turn: &mut Turn<'_>,
     reader: &mut Reader<'_>,
     position: &mut EntryPosition,
     reply: &mut Reply,
@@ -185,8 +184,8 @@ fn run_untagged<C: Clock>(
 }
 
 /// Runs the next `count` commands. Skips those that follow a script which has ended the item.
-fn run_commands<C: Clock>(
-    turn: &mut Turn<'_, C>,
+fn run_commands(
+    turn: &mut Turn<'_>,
     reader: &mut Reader<'_>,
     position: &mut EntryPosition,
     count: u32,
@@ -205,8 +204,8 @@ fn run_commands<C: Clock>(
 }
 
 /// Runs the commands of a transaction. If one of its scripts meets an obstacle, the whole transaction is undone.
-fn run_transaction<C: Clock>(
-    turn: &mut Turn<'_, C>,
+fn run_transaction(
+    turn: &mut Turn<'_>,
     reader: &mut Reader<'_>,
     position: &mut EntryPosition,
     count: u32,
@@ -271,8 +270,8 @@ pub(super) fn holds(keyspace: &Keyspace, condition: &PreconditionRef<'_>) -> boo
 }
 
 /// Runs one command of an entry. In a transaction it may be a read.
-pub(super) fn run_command<C: Clock>(
-    turn: &mut Turn<'_, C>,
+pub(super) fn run_command(
+    turn: &mut Turn<'_>,
     head: CommandHead,
     arguments: Arguments<'_>,
     context: &Context,
@@ -305,14 +304,7 @@ pub(super) fn run_command<C: Clock>(
 
 /// Runs a piggybacked read: a read that followed a write of its connection. It is in the batch, but not in the log
 /// entry.
-fn run_read<C: Clock>(
-    turn: &mut Turn<'_, C>,
-    ranges: &mut ArgumentRanges,
-    raw: &[u8],
-    database: u8,
-    seed: u64,
-    reply: &mut Reply,
-) {
+fn run_read(turn: &mut Turn<'_>, ranges: &mut ArgumentRanges, raw: &[u8], database: u8, seed: u64, reply: &mut Reply) {
     let arguments = resp::parse_stored(raw, ranges).expect("a piggybacked read was decoded before");
     let mut context = Context::of_entry(usize::from(database), turn.data.clock_ms(), seed);
     context.no_touch = turn.no_touch;

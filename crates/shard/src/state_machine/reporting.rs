@@ -118,7 +118,7 @@ impl Reporting {
     }
 }
 
-impl<C: Clock> Turn<'_, C> {
+impl Turn<'_> {
     /// Asks the observer again which changes to collect. Called at the start of a [`Turn`] and whenever readers have
     /// had the lock, because one of them may be the first client with CLIENT TRACKING.
     pub(super) fn renew_interest(&mut self) {

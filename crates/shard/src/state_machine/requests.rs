@@ -1,6 +1,5 @@
 //! Applies the items that belong to a request of a proxy. [`crate::exactly_once`] has the rules.
 
-use raft::Clock;
 use resp::Reply;
 
 use super::{Applied, Turn};
@@ -9,12 +8,12 @@ use crate::exactly_once::RequestTag;
 use crate::exactly_once::marker::Marker;
 
 /// Calls `run` for the next command or transaction if its request is open, and stores the reply.
-pub(super) fn run_once<'a, C: Clock>(
-    turn: &mut Turn<'a, C>,
+pub(super) fn run_once<'a>(
+    turn: &mut Turn<'a>,
     tag: RequestTag,
     reader: &mut Reader<'_>,
     reply: &mut Reply,
-    run: impl FnOnce(&mut Turn<'a, C>, &mut Reader<'_>, &mut Reply) -> Applied,
+    run: impl FnOnce(&mut Turn<'a>, &mut Reader<'_>, &mut Reply) -> Applied,
 ) -> Applied {
     let (table, now_ms) = (&turn.shard.reply_table, turn.data.clock_ms());
     if !table.lock().admit(tag.id, tag.index, now_ms) {

@@ -4,8 +4,6 @@ use bytes::Bytes;
 use keyspace::Keyspace;
 use resp::Reply;
 
-use raft::Clock;
-
 use super::Applied;
 use super::turn::Turn;
 use crate::batch::Batch;
@@ -47,7 +45,7 @@ pub(super) fn apply_fence_entry(data: &mut Data, reader: &mut Reader<'_>, header
 }
 
 /// Applies an entry with all function libraries and search indexes. Returns whether the shard accepted them.
-pub(super) fn replace_functions<C: Clock>(turn: &mut Turn<'_, C>, reader: &mut Reader<'_>) -> Result<bool, EntryError> {
+pub(super) fn replace_functions(turn: &mut Turn<'_>, reader: &mut Reader<'_>) -> Result<bool, EntryError> {
     let words = reader.array()?;
     let version = std::str::from_utf8(words.name()).ok().and_then(|text| text.parse().ok());
     let (Some(version), Some(payload)) = (version, words.get(1)) else {

@@ -38,7 +38,7 @@ const LOCAL_READ_IN_MODULE: &str = "ERR a module that writes cannot call MEMORY 
 const OVER_BUDGET: &str = "ERR the script was undone: it took more steps than a script may";
 const OUT_OF_MEMORY: &str = "ERR the script was undone: it needs more memory than a script may use";
 
-impl<C: Clock> Turn<'_, C> {
+impl Turn<'_> {
     /// Prepares for the scripts of an entry. Sets how many databases they may use, and applies the time and the
     /// subscriber counts from the entry's trailer.
     pub(super) fn begin_scripts(&mut self, header: &Header, trailer: Option<&[u8]>) -> Applied {
@@ -236,7 +236,7 @@ impl<C: Clock> Turn<'_, C> {
     }
 }
 
-impl<C: Clock> Turn<'_, C> {
+impl Turn<'_> {
     /// Returns a VM hook that marks a long-running script as slow for other threads. The hook never stops the script,
     /// because each replica has its own clock and they would disagree.
     fn watch_script(&self) -> Rc<dyn Fn() -> Option<Halt>> {
@@ -252,8 +252,8 @@ impl<C: Clock> Turn<'_, C> {
 }
 
 /// The host that runs a script's commands while its entry is applied.
-struct ApplyHost<'t, 'a, C> {
-    turn: &'t mut Turn<'a, C>,
+struct ApplyHost<'t, 'a> {
+    turn: &'t mut Turn<'a>,
     rules: ScriptRules,
     context: &'t Context,
     /// See [`Turn::watch_script`].
@@ -269,7 +269,7 @@ struct ApplyHost<'t, 'a, C> {
     has_read_locally: bool,
 }
 
-impl<C: Clock> ApplyHost<'_, '_, C> {
+impl ApplyHost<'_, '_> {
     fn run_lua(&mut self, found: &ResolvedScript, call: ScriptCall<'_>, reply: &mut Reply) -> Result<(), Halt> {
         let hash = found.script.as_ref().map(|(hash, _)| scripts::show_hash(hash)).unwrap_or_default();
         let (keys, values): (Vec<_>, Vec<_>) = (call.keys().collect(), call.values().collect());
@@ -337,7 +337,7 @@ impl<C: Clock> ApplyHost<'_, '_, C> {
     }
 }
 
-impl<C: Clock> RuledHost for ApplyHost<'_, '_, C> {
+impl RuledHost for ApplyHost<'_, '_> {
     fn rules(&mut self) -> &mut ScriptRules {
         &mut self.rules
     }
@@ -351,7 +351,7 @@ impl<C: Clock> RuledHost for ApplyHost<'_, '_, C> {
     }
 }
 
-impl<C: Clock> Host for ApplyHost<'_, '_, C> {
+impl Host for ApplyHost<'_, '_> {
     fn call(&mut self, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
         let Some(spec) = self.rules.check(self.turn.scope().rules_fence(), command, reply)? else { return Ok(()) };
         match self.turn.scope().obstacle(spec, command) {

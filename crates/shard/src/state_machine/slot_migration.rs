@@ -1,7 +1,6 @@
 //! Applies the steps of slot migrations: see [`crate::slot_migration`].
 
 use keyspace::Semantics;
-use raft::Clock;
 use resp::Arguments;
 
 use super::{Applied, Turn};
@@ -13,7 +12,7 @@ use crate::state::fence::{Fence, FencedSlots};
 const UNKNOWN: EntryError = EntryError::Malformed("a slot migration step that this version does not know");
 
 /// Applies an entry with one step of a slot migration.
-pub(super) fn step<C: Clock>(turn: &mut Turn<'_, C>, reader: &mut Reader<'_>, header: Header) -> Applied {
+pub(super) fn step(turn: &mut Turn<'_>, reader: &mut Reader<'_>, header: Header) -> Applied {
     let words = reader.array()?;
     match words.name() {
         b"SLOTS" => take_slots(turn, SlotAssignment::parse(words).ok_or(UNKNOWN)?),
@@ -31,7 +30,7 @@ pub(super) fn step<C: Clock>(turn: &mut Turn<'_, C>, reader: &mut Reader<'_>, he
 }
 
 /// Sets the slots that the shard serves, and ends the migrations whose outcome is decided.
-fn take_slots<C: Clock>(turn: &mut Turn<'_, C>, next: SlotAssignment) {
+fn take_slots(turn: &mut Turn<'_>, next: SlotAssignment) {
     let data = &mut *turn.data;
     if data.fence.version().is_none_or(|version| version >= next.version) {
         return;
@@ -97,7 +96,7 @@ fn close(data: &mut Data, words: Arguments<'_>) -> Applied {
     Ok(())
 }
 
-fn import<C: Clock>(turn: &mut Turn<'_, C>, reader: &mut Reader<'_>, head: &ImportHead, header: Header) -> Applied {
+fn import(turn: &mut Turn<'_>, reader: &mut Reader<'_>, head: &ImportHead, header: Header) -> Applied {
     let version = turn.data.fence.version().unwrap_or(u64::MAX);
     let taken = turn.data.migrations.take_chunk(head, version);
     turn.data.keyspace.begin_command();

@@ -18,7 +18,7 @@ use crate::transaction::table::Commit;
 const UNKNOWN: EntryError = EntryError::Malformed("a step of a transaction that this version does not know");
 
 /// Applies an encoded [`LogStep`], and writes its reply.
-pub(super) fn apply_step<C: Clock>(turn: &mut Turn<'_, C>, encoded: &[u8], reply: &mut Reply) -> Applied {
+pub(super) fn apply_step(turn: &mut Turn<'_>, encoded: &[u8], reply: &mut Reply) -> Applied {
     let is_done = match LogStep::decode(Bytes::copy_from_slice(encoded)).ok_or(UNKNOWN)? {
         LogStep::Prepare { id, timeout_ms, part } => {
             let data = &mut *turn.data;
@@ -61,7 +61,7 @@ pub(super) fn apply_step<C: Clock>(turn: &mut Turn<'_, C>, encoded: &[u8], reply
     Ok(())
 }
 
-fn finish<C: Clock>(turn: &mut Turn<'_, C>, id: TransactionId, is_committed: bool) -> Applied {
+fn finish(turn: &mut Turn<'_>, id: TransactionId, is_committed: bool) -> Applied {
     let data = &mut *turn.data;
     let Some(part) = data.transactions.finish(id, &mut data.keyspace) else { return Ok(()) };
     if is_committed {
@@ -74,7 +74,7 @@ fn finish<C: Clock>(turn: &mut Turn<'_, C>, id: TransactionId, is_committed: boo
 }
 
 /// Adds a step to the history, if the shard keeps one.
-fn record<C: Clock>(turn: &Turn<'_, C>, id: TransactionId, step: impl FnOnce() -> TransactionStep) {
+fn record(turn: &Turn<'_>, id: TransactionId, step: impl FnOnce() -> TransactionStep) {
     if let Some(history) = turn.shard.transaction_history.get() {
         let (index, time_ms) = (turn.index, turn.data.clock_ms());
         history.lock().events.push(TransactionEvent { index, time_ms, id, step: step() });
@@ -82,7 +82,7 @@ fn record<C: Clock>(turn: &Turn<'_, C>, id: TransactionId, step: impl FnOnce() -
 }
 
 /// Runs the writes of a committed part, as they ran in its workspace.
-fn run_writes<C: Clock>(turn: &mut Turn<'_, C>, part: &Part) -> Applied {
+fn run_writes(turn: &mut Turn<'_>, part: &Part) -> Applied {
     let (settings, mut ranges, mut reply) = (*turn.data.settings(), ArgumentRanges::default(), turn.unread_reply());
     let (index_update_count, labelled_change_count) =
         (turn.data.index_update_count(), turn.data.labelled_change_count());

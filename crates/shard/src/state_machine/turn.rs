@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use commands::{FeedMark, Flags, Handler, NOT_SERVED, Spec};
 use keyspace::{Context, Keyspace, Semantics};
 use parking_lot::RwLockWriteGuard;
-use raft::Clock;
+use raft::{Clock, DynClock};
 use resp::{Arguments, Reply};
 use slot::Slot;
 
@@ -31,10 +31,10 @@ const TURN_NS: u64 = 50_000;
 
 /// The state of apply while it holds the data lock. Between commands it periodically yields the lock to waiting
 /// readers.
-pub(super) struct Turn<'a, C> {
+pub(super) struct Turn<'a> {
     pub(super) shard: &'a Shard,
     pub(super) data: RwLockWriteGuard<'a, Data>,
-    pub(super) clock: &'a C,
+    pub(super) clock: &'a DynClock,
     pub(super) reclaim: &'a Reclaim,
     /// The log index of the running entry.
     pub(super) index: u64,
@@ -71,15 +71,15 @@ pub(super) struct Turn<'a, C> {
     pub(super) ahead: Prefetcher,
 }
 
-impl<'a, C: Clock> Turn<'a, C> {
-    pub(super) fn new(shard: &'a Shard, clock: &'a C, reclaim: &'a Reclaim) -> Self {
+impl<'a> Turn<'a> {
+    pub(super) fn new(shard: &'a Shard, clock: &'a DynClock, reclaim: &'a Reclaim) -> Self {
         Self::with_lock(shard, shard.data.write(), clock, reclaim)
     }
 
     pub(super) fn with_lock(
         shard: &'a Shard,
         data: RwLockWriteGuard<'a, Data>,
-        clock: &'a C,
+        clock: &'a DynClock,
         reclaim: &'a Reclaim,
     ) -> Self {
         let mut turn = Self {

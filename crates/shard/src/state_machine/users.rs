@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use keyspace::Context;
-use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply, parse_stored, write_command};
 
 use super::Turn;
@@ -32,8 +31,8 @@ pub(super) fn replace_users(settings: &mut ShardSettings, reader: &mut Reader<'_
 }
 
 /// Runs a command whose arguments are followed by its caller's ACL rules.
-pub(super) fn run_with_rules<C: Clock>(
-    turn: &mut Turn<'_, C>,
+pub(super) fn run_with_rules(
+    turn: &mut Turn<'_>,
     head: CommandHead,
     arguments: Arguments<'_>,
     context: &Context,

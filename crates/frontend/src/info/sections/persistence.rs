@@ -22,7 +22,7 @@ pub(super) fn persistence(node: &Service, lines: &mut Lines) {
     let is_saving = state.running_since_ms().is_some() || Arc::strong_count(&home.shard.saving) > 1;
     lines.add("rdb_bgsave_in_progress", u8::from(is_saving));
     lines.add("rdb_last_save_time", node.last_save_seconds());
-    let gave_up = |group: &raft::Group<_>| group.snapshot_attempts().failure.is_some();
+    let gave_up = |group: &raft::Group| group.snapshot_attempts().failure.is_some();
     let is_failing = node.control.replicas().iter().any(|replica| replica.group().is_some_and(gave_up));
     lines.add("rdb_last_bgsave_status", if is_failing || state.failed_ms.is_some() { "err" } else { "ok" });
     let seconds = |ms: Option<u64>| ms.map_or_else(|| "-1".to_owned(), |ms| (ms / 1000).to_string());

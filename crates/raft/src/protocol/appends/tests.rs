@@ -10,19 +10,12 @@ use super::*;
 use crate::bindings::entry::{Body, Entry};
 use crate::bindings::log::Log;
 use crate::bindings::types::raft_log_id;
+use crate::erased::DynLogStore;
 use crate::ids::{GroupId, LogId};
 use crate::memory::MemoryLogStore;
-use crate::state_machine::Rejection;
 
-struct Nobody;
-
-impl ProposalOwner for Nobody {
-    fn committed(&mut self, _: LogId) {}
-    fn rejected(self, _: Rejection) {}
-}
-
-type Request = AppendEntriesRequest<Types<Nobody>>;
-type Asked = (Option<u64>, usize, oneshot::Sender<Answer<Nobody>>);
+type Request = AppendEntriesRequest<Types>;
+type Asked = (Option<u64>, usize, oneshot::Sender<Answer>);
 
 fn id(index: u64) -> RaftLogId {
     raft_log_id(LogId { term: 1, index })
@@ -37,17 +30,17 @@ fn request(previous: u64, last: u64) -> Request {
 }
 
 struct Bench {
-    log: Arc<LogState<Nobody>>,
+    log: Arc<LogState>,
     commit: Arc<FollowerCommit>,
     requests: mpsc::Sender<Request>,
     asked: mpsc::Receiver<Asked>,
-    answers: Pin<Box<dyn Stream<Item = Answer<Nobody>> + Send>>,
+    answers: Pin<Box<dyn Stream<Item = Answer> + Send>>,
 }
 
 impl Bench {
     async fn new() -> Self {
         pause();
-        let log = Log::<_, Nobody>::open(MemoryLogStore::new(), GroupId(1), 1 << 20).await.unwrap();
+        let log = Log::open(DynLogStore::new(MemoryLogStore::new()), GroupId(1), 1 << 20).await.unwrap();
         let log = log.state().clone();
         let (requests, mut queue) = mpsc::channel(8);
         let input = futures_util::stream::poll_fn(move |context| queue.poll_recv(context));
@@ -87,7 +80,7 @@ impl Bench {
     }
 
     /// Checks that exactly one request was sent, and returns the sender for its answer.
-    fn one(&mut self, last: u64, entries: usize) -> oneshot::Sender<Answer<Nobody>> {
+    fn one(&mut self, last: u64, entries: usize) -> oneshot::Sender<Answer> {
         assert!(self.heard().is_empty());
         let mut asked = self.asked();
         assert_eq!(asked.len(), 1);
@@ -97,7 +90,7 @@ impl Bench {
     }
 }
 
-fn accept(answer: oneshot::Sender<Answer<Nobody>>, index: u64) {
+fn accept(answer: oneshot::Sender<Answer>, index: u64) {
     assert!(answer.send(Ok(Ok(Some(id(index))))).is_ok(), "the answer is waited for");
 }
 

@@ -46,7 +46,8 @@ impl Side {
         let inboxes: Arc<[Inbox]> = Arc::new([Inbox::default()]);
         let keyspace = Keyspace::new(Settings::new([3, 4]));
         let shard = Arc::new(Shard::new(keyspace, Fence::closed(), inboxes, Arc::default()));
-        let (machine, apply, reclaim) = StateMachine::new(Arc::clone(&shard), NoClock, Box::new(|_| ()));
+        let (machine, apply, reclaim) =
+            StateMachine::new(Arc::clone(&shard), raft::DynClock::new(NoClock), Box::new(|_| ()));
         let work = async move {
             tokio::join!(apply, reclaim);
         };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft::Clock;
+use crate::clock::Clock;
 
 /// Any [`Clock`]. Cheap to clone.
 #[derive(Clone)]

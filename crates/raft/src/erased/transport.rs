@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft::{Class, NodeId, PeerAddress, PeerLink, Pieces, Traffic, Transport, TransportError};
+use futures_util::future::BoxFuture;
 
-use crate::BoxFuture;
+use crate::ids::NodeId;
+use crate::transport::{Class, PeerAddress, PeerLink, Pieces, Traffic, Transport, TransportError};
 
 type Response = Result<Bytes, TransportError>;
 
