@@ -27,8 +27,10 @@ pub(crate) use wire::{Client, Value};
 /// busy.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The time between two checks of a condition.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// The bounds of the time between two checks of a condition. The time grows with the wait, because checks take CPU time
+/// from the servers.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(50);
 
 /// Checks a condition again and again until it returns a value.
 ///
@@ -40,15 +42,15 @@ pub(crate) fn wait_for<T>(what: &str, condition: impl FnMut() -> Option<T>) -> T
 
 /// Checks a condition again and again until it returns a value or the timeout has passed.
 pub(crate) fn wait_within<T>(timeout: Duration, mut condition: impl FnMut() -> Option<T>) -> Option<T> {
-    let deadline = Instant::now() + timeout;
+    let start = Instant::now();
     loop {
         if let Some(answer) = condition() {
             return Some(answer);
         }
-        if Instant::now() >= deadline {
+        if start.elapsed() >= timeout {
             return None;
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep((start.elapsed() / 20).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX));
     }
 }
 

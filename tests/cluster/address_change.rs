@@ -51,7 +51,7 @@ fn one_at_another_address(nodes: &mut Nodes) {
         assert_data(nodes);
         // Logs use the node's human-readable name.
         nodes.list[victim].kill();
-        let named = format!("node {id} (anna) does not answer");
+        let named = format!("node 127.0.0.1:{} (anna) does not answer", nodes.list[victim].port);
         wait_for("its name in a log", || {
             let mut others = (0..6).filter(|&at| at != victim);
             others.any(|at| nodes.list[at].process().output().contains(&named)).then_some(())

@@ -279,11 +279,12 @@ pub(crate) fn switch_to_tls(nodes: &mut Nodes) {
     all.iter().for_each(|&at| assert_eq!(nodes.client(at).run("CONFIG REWRITE"), Value::ok()));
     authority.sign("server", "renewed", &[]);
 
-    let master = nodes.master_of(0, "foo");
-    let other = all.iter().copied().find(|at| *at != master).expect("there are several");
-    let to_master = format!("127.0.0.1:{}", tls_ports[master]);
-    wait_for("a redirection to a TLS port", || {
-        authority.redis_cli(tls_ports[other], "client", "GET foo\n").contains(&to_master).then_some(())
+    // All links reconnect at once, so on a busy machine the shard may elect another master.
+    let master = wait_for("a redirection to a TLS port", || {
+        let master = nodes.master_of(0, "foo");
+        let other = all.iter().copied().find(|at| *at != master).expect("there are several");
+        let to_master = format!("127.0.0.1:{}", tls_ports[master]);
+        authority.redis_cli(tls_ports[other], "client", "GET foo\n").contains(&to_master).then_some(master)
     });
     nodes.list[master].kill();
     let before = load.acknowledged();
