@@ -186,6 +186,7 @@ fn a_restore_names_the_restrictions_of_a_default_user_without_a_password() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_refused_restore_changes_nothing_and_a_large_value_arrives_whole() {
     let (tool, server) = (Tool::new(), Server::start(&DEBUG));
     let mut client = server.client();

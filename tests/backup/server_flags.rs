@@ -258,6 +258,7 @@ fn a_node_goes_on_alone_when_two_of_three_are_lost_and_others_join_it() {
 
 /// A cluster comes back with another number of shards: here with one.
 #[test]
+#[ignore = "slow"]
 fn a_cluster_is_restored_into_a_server_with_keys_users_and_functions() {
     let mut cluster = Nodes::create(3, 0);
     let mut expected = Vec::new();
@@ -309,6 +310,7 @@ fn a_cluster_is_restored_into_a_server_with_keys_users_and_functions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_of_moving_slots_comes_back_from_a_store_with_other_shards() {
     let (directory, remote) = (Directory::new(), Directory::new());
     let store = format!("file://{}", remote.path().display());

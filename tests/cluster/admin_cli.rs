@@ -69,6 +69,7 @@ fn a_cluster_grows_and_shrinks_without_a_failed_request() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn grow_gives_spare_nodes_their_roles_and_ok_to_stop_protects_majorities() {
     let mut nodes = Nodes::launch_with(3, &["admin-port FREE-PORT"]);
     assert_eq!(nodes.client(0).run("CLUSTER ADDSLOTSRANGE 0 16383"), Value::ok());

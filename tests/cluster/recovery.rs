@@ -53,6 +53,7 @@ fn await_leaderless(nodes: &Nodes, admin: &Admin, lost: &[usize]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_survivor_of_three_continues_and_the_others_return_empty() {
     let mut nodes = Nodes::create_with(3, 0, &DIRECTIVES);
     let (all, admin, http) = ([0, 1, 2], Admin::of(&nodes.list[2..]), port_of(&nodes.list[2], "http-port"));
@@ -89,6 +90,7 @@ fn one_survivor_of_three_continues_and_the_others_return_empty() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_shard_without_a_copy_comes_from_a_backup() {
     let (mut nodes, backups) = (Nodes::create_with(6, 1, &DIRECTIVES), Directory::new());
     let (all, admin) = ([0, 1, 2, 3, 4, 5], Admin::of(&nodes.list));

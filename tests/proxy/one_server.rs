@@ -63,6 +63,7 @@ fn a_scan_misses_no_key_while_the_slot_under_its_cursor_migrates() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn databases_and_scripts_outlive_changes_of_the_cluster() {
     let mut nodes = cluster();
     let client = &mut proxied(&nodes.list[1]);

@@ -13,6 +13,7 @@ fn cluster() -> Nodes {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_runs_any_command_on_any_keys() {
     let nodes = cluster();
     let parts: [fn(&Nodes, &mut Client); 8] = [

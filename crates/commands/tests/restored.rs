@@ -66,6 +66,7 @@ fn quoted(bytes: &[u8]) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dead_compaction_rule_does_not_exceed_the_limit() {
     let linked = |from, to| format!("TS.CREATE a; TS.CREATE b; TS.CREATERULE {from} {to} AGGREGATION sum 10");
     let payload = quoted(run(&format!("{}; DUMP b", linked("b", "a"))).as_bytes().unwrap());

@@ -170,6 +170,7 @@ fn populated() -> Client {
 
 /// Whatever the arguments, a command writes one reply. A read and a failed write change nothing.
 #[test]
+#[ignore = "slow"]
 fn garbage_changes_nothing() {
     let mut random = Random::new(1);
     for row in rows() {

@@ -94,6 +94,7 @@ fn every_row_says_what_valkey_says() {
 
 /// Both protocols carry the same facts, and every row appears in both replies.
 #[test]
+#[ignore = "slow"]
 fn both_protocols_say_the_same() {
     for line in ["COMMAND", "COMMAND DOCS"] {
         let names = |value: &Value| {

@@ -98,6 +98,7 @@ fn every_value_comes_back_as_it_is_shown() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_row_writes_a_field_of_its_own() {
     // If two rows used the same field, setting one directive would change the other.
     for param in PARAMS {

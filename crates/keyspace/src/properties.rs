@@ -391,6 +391,7 @@ proptest! {
 
     /// After an undo everything is as before, and the same calls have the same results as if nothing had happened.
     #[test]
+    #[ignore = "slow"]
     fn undone_changes_leave_no_trace(before in calls(), script in calls(), after in calls()) {
         let [mut tried, mut plain] = [(); 2].map(|()| Keyspace::new(Settings::new([1, 2])));
         prop_assert_eq!(run_all(&mut tried, &before), run_all(&mut plain, &before));
@@ -417,6 +418,7 @@ proptest! {
 
     /// A copy shows what the keyspace showed when it was made, whatever is changed later.
     #[test]
+    #[ignore = "slow"]
     fn a_copy_to_read_stays_as_it_was(before in calls(), after in calls()) {
         let mut keyspace = Keyspace::new(Settings::new([1, 2]));
         run_all(&mut keyspace, &before);

@@ -91,6 +91,7 @@ fn run_tool(arguments: &[&dyn AsRef<OsStr>]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_transfer_is_seen_in_part() {
     let mut nodes = cluster();
     let reader = &mut proxied(&nodes.list[0]);

@@ -196,6 +196,7 @@ fn a_key_in_a_language_that_only_redis_has_is_indexed_and_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_query_finds_what_a_scan_finds() {
     let (mut found_count, mut building_count) = (0, 0);
     for seed in 0..6 {

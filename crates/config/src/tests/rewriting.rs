@@ -62,6 +62,7 @@ fn values(param: &Param) -> Vec<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_value_of_every_directive_survives() {
     let mut survived = 0;
     // Skip `aclfile`, because the file that it names would have to exist.

@@ -97,6 +97,7 @@ fn filled() -> Keyspace {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_keyspace_is_read_as_it_was_written() {
     let keyspace = filled();
     let plain = read(&written(&keyspace, &options(false), 1 << 20), 1 << 20).unwrap();

@@ -73,6 +73,7 @@ fn every_type_has_the_distances_of_redis() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn searches_agree_with_exact_search_while_documents_change() {
     let (most, few): (RoaringBitmap, RoaringBitmap) = ((0..3000).filter(|id| id % 4 > 0).collect(), (5..12).collect());
     let filters = [

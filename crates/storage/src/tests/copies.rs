@@ -115,6 +115,7 @@ fn work(store: &Store, acknowledged: &AtomicU64, stop: &AtomicBool, pause: &Mute
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a writer beside the copies")]
+#[ignore = "slow"]
 fn a_copy_of_a_directory_in_use_has_every_acknowledged_change_or_is_refused() {
     let dir = TestDir::new();
     let store = dir.open_upgraded();

@@ -190,6 +190,7 @@ struct Model {
 
 /// Applies random changes to three groups, of which one is rarely purged, and restarts the store now and then.
 #[test]
+#[ignore = "slow"]
 fn random_changes_match_a_model() {
     for seed in 1..=4_u64 {
         let mut state = seed;

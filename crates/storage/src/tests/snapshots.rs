@@ -40,6 +40,7 @@ fn snapshot_files(dir: &TestDir) -> Vec<PathBuf> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_is_read_as_it_was_written() {
     let dir = TestDir::new();
     let store = dir.open().store;

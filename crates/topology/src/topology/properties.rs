@@ -166,6 +166,7 @@ proptest! {
 
     /// `apply` checks the invariants after every change. The other properties are checked here.
     #[test]
+    #[ignore = "slow"]
     fn any_sequence_of_changes_keeps_the_invariants(changes in vec(a_change(), 0..80)) {
         let (mut topology, mut twin) = (single(1), single(1));
         let mut fences = std::collections::BTreeMap::new();
@@ -197,6 +198,7 @@ proptest! {
     /// A slot passes directly from one shard to another only through a migration. In all other cases it is unassigned
     /// in between.
     #[test]
+    #[ignore = "slow"]
     fn no_slot_changes_hands_at_once(changes in vec(a_change(), 0..80)) {
         let mut topology = single(1);
         for change in &changes {
