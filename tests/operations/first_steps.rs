@@ -23,7 +23,7 @@ use crate::harness::{Directory, TIMEOUT, wait_for, wait_within};
 const CARGO: &str = r#"cargo() {
     case "$*" in
         "run --release") target/release/cairn-server > server.log 2>&1 & ;;
-        "build --release" | "xtask test") ;;
+        "build --release" | "test") ;;
         *) return 1 ;;
     esac
 }"#;

@@ -1,7 +1,7 @@
-//! Installs Debian packages, but only if a program is missing and this user may install it.
+//! Installs Debian packages, if this user may.
 //!
-//! Installing `redis-server` must not start a server, now or at the next boot, because it would take port 6379, which
-//! `cargo run` uses. Debian prevents that by the file `/usr/sbin/policy-rc.d`. Ours exists only while apt-get runs, and
+//! Installing a package must not start its service, now or at the next boot.
+//! Debian prevents that by the file `/usr/sbin/policy-rc.d`. Ours exists only while apt-get runs, and
 //! never replaces an existing one.
 
 use std::fs;
@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use crate::stage::{Error, Outcome, expect_success, output_of};
 
 /// The packages that also install a service, which has the name of its package.
-const SERVICES: [&str; 2] = ["redis-server", "prometheus"];
+const SERVICES: [&str; 1] = ["prometheus"];
 
 const POLICY: &str = "/usr/sbin/policy-rc.d";
 const POLICY_TEXT: &str = "#!/bin/sh\n# Written by Cairn's `cargo xtask test` while it installs packages.\nexit 101\n";
@@ -23,8 +23,7 @@ pub(crate) fn install(packages: &[&str]) -> Outcome {
     if !Path::new("/usr/bin/apt-get").exists() {
         return Err(Error::Failed(format!("the tests need what Debian packages as: {}", packages.join(" "))));
     }
-    let user = output_of(Command::new("id").arg("-u")).unwrap_or_default();
-    if user.trim() != "0" {
+    if !is_root() {
         return Err(Error::Failed(format!("the tests need packages, and only root may install them: {by_hand}")));
     }
     let _policy = Policy::hold()?;
@@ -48,6 +47,11 @@ pub(crate) fn install(packages: &[&str]) -> Outcome {
 pub(crate) fn is_installed(package: &str) -> bool {
     let status = output_of(Command::new("dpkg-query").args(["--show", "--showformat=${db:Status-Status}", package]));
     status.is_some_and(|status| status == "installed")
+}
+
+/// Whether this process runs as root.
+pub(crate) fn is_root() -> bool {
+    output_of(Command::new("id").arg("-u")).is_some_and(|user| user.trim() == "0")
 }
 
 fn apt_get() -> Command {

@@ -4,27 +4,22 @@ use clap_builder::{ArgMatches, Command, arg};
 
 use crate::options::binary;
 use crate::stage::{Error, Outcome};
-use crate::{bench, cluster, diff, jepsen, sim};
+use crate::{bench, cluster, diff, jepsen, release, sim, suite};
 
 fn command() -> Command {
     let tasks = [
         Command::new("verify")
-            .about("Check formatting, lints, documentation and tests; writes nothing")
-            .arg(arg!(--fast "Formatting, lints and the house rules only")),
+            .about("Check formatting, lints, the house rules and the documentation; writes nothing")
+            .arg(arg!(--fast "Leave out the documentation")),
         Command::new("fix").about("Write what can be written: formatting, trailing space, the tables in docs/"),
         Command::new("proto").about("Generate the code of the services from proto/"),
-        Command::new("test").about("Set up what the tests need (once), then run everything that CI runs").args([
-            arg!(--long "Also run the long tests"),
-            arg!(--ci "Fail on a skipped test that is not on the list"),
-        ]),
+        suite::command(),
         cluster::command(),
         Command::new("image")
             .about("Make the container image `cairn`, without a registry")
             .arg(binary("The server to put in (default: the one that was built last)")),
         Command::new("kubernetes").about("Install Kubernetes, Helm and the image `cairn-host` for the long tests"),
-        Command::new("release")
-            .about("Make the archive, the Debian package and the image, with their checksums, in target/dist")
-            .arg(binary("The server to release, with cairn-admin beside it (default: builds both)")),
+        release::command(),
         sim::command(),
         diff::command(),
         jepsen::command(),

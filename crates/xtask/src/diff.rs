@@ -33,9 +33,9 @@ pub(crate) fn command() -> Command {
 pub(crate) fn diff(tree: &Tree, options: &ArgMatches) -> Outcome {
     let mut stages = Stages::new();
     let tools = stages.step("set-up", || setup::set_up(tree))?;
-    let mut tests = tree.cargo(["test", "--locked", "--quiet", "-p", "cairn", "--test", "main", "--"]);
-    tests.args(["compare::random", "--nocapture"]);
-    tests.env("CAIRN_TEST_PYTHON", &tools.python).env("CAIRN_TEST_VALKEY", &tools.valkey);
+    let mut tests = tree.cargo(["test", "--locked", "--quiet", "--test", "main", "--"]);
+    tests.args(["compare::random", "--include-ignored", "--nocapture"]);
+    setup::provide(tree, &tools, &mut tests);
     for (option, variable) in OPTIONS {
         tests.envs(options.get_raw(option).into_iter().flatten().map(|value| (variable, value)));
     }

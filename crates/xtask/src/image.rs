@@ -11,7 +11,6 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::apt;
 use crate::stage::{Error, Outcome, expect_success, output_of};
 use crate::tree::Tree;
 
@@ -47,9 +46,7 @@ tar --exclude=./dev -c . | docker import - \"$1\"";
 
 /// Makes the image of this server, or else of the newest one.
 pub(crate) fn image(tree: &Tree, program: Option<PathBuf>) -> Outcome {
-    if !has_engine() {
-        return Err(Error::Failed("no Docker engine answers: install docker.io and start it".into()));
-    }
+    require_engine()?;
     let program = match program.or_else(|| newest_program(tree)) {
         Some(program) => program,
         None => tree.build("release")?,
@@ -72,9 +69,14 @@ pub(crate) fn image(tree: &Tree, program: Option<PathBuf>) -> Outcome {
     expect_success(Command::new("docker").args(["build", "--quiet", "--tag", IMAGE]).arg(&context))
 }
 
+/// Whether a Docker engine answers that has no base image yet.
+pub(crate) fn lacks_base() -> bool {
+    has_engine() && !has_base()
+}
+
 /// Makes the base image ahead of the tests, if a Docker engine answers.
 pub(crate) fn prepare_base(tree: &Tree) -> Outcome {
-    if has_engine() && !has_base() { debootstrap(tree, BASE, BASE_PACKAGES) } else { Ok(()) }
+    if lacks_base() { debootstrap(tree, BASE, BASE_PACKAGES) } else { Ok(()) }
 }
 
 /// Makes the image `cairn-host`, unless it exists.
@@ -83,6 +85,14 @@ pub(crate) fn prepare_host(tree: &Tree) -> Outcome {
         return Ok(());
     }
     debootstrap(tree, HOST, &format!("{BASE_PACKAGES},{HOST_PACKAGES}"))
+}
+
+/// Fails unless a Docker engine answers.
+pub(crate) fn require_engine() -> Outcome {
+    if !has_engine() {
+        return Err(Error::Failed("no Docker engine answers: install docker.io and start it".into()));
+    }
+    Ok(())
 }
 
 fn has_engine() -> bool {
@@ -120,7 +130,7 @@ fn last_stage(dockerfile: &str) -> Outcome<String> {
 /// Makes an image from Debian's packages.
 fn debootstrap(tree: &Tree, name: &str, packages: &str) -> Outcome {
     if output_of(Command::new("debootstrap").arg("--version")).is_none() {
-        apt::install(&["debootstrap"])?;
+        return Err(Error::Failed(format!("making the image {name} needs root, and `apt-get install debootstrap`")));
     }
     let root = tree.target().join("image/base");
     fs::create_dir_all(&root).map_err(|error| Error::Failed(format!("{}: {error}", root.display())))?;

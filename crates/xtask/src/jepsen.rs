@@ -38,7 +38,7 @@ pub(crate) fn jepsen(tree: &Tree, matches: &ArgMatches) -> Outcome {
     std::process::exit(status.code().unwrap_or(1));
 }
 
-/// The run for CI, on the programs that [`crate::suite::build_black_box`] has built.
+/// The run for CI, on the programs that the build of the tests has left.
 pub(crate) fn in_ci(tree: &Tree) -> Command {
     let mut command = program(tree);
     command.args(["--seconds", SECONDS_IN_CI]);

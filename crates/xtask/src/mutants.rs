@@ -115,7 +115,7 @@ fn build(tree: &Tree, mutants: &[Mutant]) -> Outcome {
         switched.map_err(|error| Error::Failed(format!("{}: {error}", path.display())))?;
     }
     copy_changed(&files, &patched, &copy)?;
-    expect_success(sim::optimised_build(tree)?.current_dir(copy).env("CARGO_TARGET_DIR", tree.target()))
+    expect_success(sim::optimised_build(tree).current_dir(copy).env("CARGO_TARGET_DIR", tree.target()))
 }
 
 /// Searches for a seed that fails with the bug. Returns the simulator's failure message.

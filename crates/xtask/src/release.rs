@@ -1,63 +1,152 @@
-//! `release`: the archive, the Debian package and the image, with their checksums, in `target/dist`.
+//! `release`: the files of a release for this machine's architecture, with their checksums, in `target/dist`.
 //!
-//! The package is tried under systemd in a container before the checksums are written (`tests/deploy/package`).
+//! The binaries and their manual pages are first collected in `target/stage`. One shell script of `release/` then packs
+//! each artifact from there, so all artifacts have the same binaries. The task uploads nothing:
+//! `.github/workflows/release.yml` runs it on each architecture, and publishes the files.
 
-use std::path::PathBuf;
+#[cfg(test)]
+mod tests;
+
+use std::env::consts::ARCH;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::image::{image, prepare_host};
-use crate::stage::{Error, Outcome, Stages, expect_success, output_of};
+use clap_builder::{ArgMatches, arg};
+
+use crate::options::binary;
+use crate::stage::{Error, Outcome, Stages, expect_success, not_started};
 use crate::tree::Tree;
+use crate::{image, setup};
 
-/// Shell scripts that run in the root of the repository. `$BUILT` is the folder with the programs. The package takes its files
-/// from `target/stage` (see `Cargo.toml`).
-const STEPS: [(&str, &str); 5] = [
-    (
-        "files",
-        r#"rm -rf target/stage target/dist
-        mkdir -p target/stage/bin target/stage/man target/stage/completions target/dist
-        cp -r README.md CHANGELOG.md LICENSE docs deploy target/stage
-        for program in cairn-server cairn-admin; do strip -o target/stage/bin/$program "$BUILT/$program"; done
-        cd target/stage
-        ln -s cairn-server bin/cairn-sentinel
-        bin/cairn-admin man man
-        for shell in bash zsh fish; do bin/cairn-admin completions $shell > completions/$shell; done"#,
-    ),
-    (
-        "archive",
-        r#"tar -C target --owner=0 --group=0 --transform "s/^stage/$NAME/" -czf "target/dist/$NAME.tar.gz" stage"#,
-    ),
-    ("package", "cargo deb -p cairn --no-build --no-strip --output target/dist/"),
-    ("trial of the package", "sh tests/deploy/package/run.sh target/dist/*.deb"),
-    (
-        "checksums",
-        r#"cd target/dist
-        docker save -o "$NAME-image.tar" cairn
-        gzip "$NAME-image.tar"
-        sha256sum -- * > SHA256SUMS
-        ls -l "$PWD"/*"#,
-    ),
-];
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Builds all release artifacts. `cairn-admin` must be next to `server`; without `server`, both binaries are built.
-pub(crate) fn release(tree: &Tree, server: Option<PathBuf>) -> Outcome {
-    let server = server.map_or_else(|| tree.build("release-lto"), Ok)?;
-    let server = server.canonicalize().map_err(|why| Error::Failed(format!("{}: {why}", server.display())))?;
+/// The packages of conda-forge that make the wheel and the chart.
+const TOOLS: &str = "python=3.13 wheel auditwheel=6.6 patchelf kubernetes-helm";
+
+/// The command line of the task.
+pub(crate) fn command() -> clap_builder::Command {
+    clap_builder::Command::new("release")
+        .about("Make the archive, the Debian package, the wheel, the chart and the image, in target/dist")
+        .arg(binary("The server to release, with cairn-admin beside it (default: builds both)"))
+        .arg(arg!(--tag <TAG> "Fail unless this Git tag names the version, and the changelog has a section for it"))
+}
+
+/// Makes all artifacts, and tries them. The checksums come last, so only a complete release has them.
+pub(crate) fn release(tree: &Tree, options: &ArgMatches) -> Outcome {
+    if let Some(tag) = options.get_one::<String>("tag") {
+        let changelog = tree.root().join("CHANGELOG.md");
+        check_tag(tag, &fs::read_to_string(&changelog).map_err(|error| Error::file(&changelog, &error))?)?;
+    }
+    image::require_engine()?;
     let mut stages = Stages::new();
-    if output_of(&mut tree.cargo(["deb", "--version"])).is_none() {
-        stages.step("cargo-deb", || expect_success(&mut tree.cargo(["install", "--locked", "cargo-deb"])))?;
+    let scripts = stages.step("tools", || Scripts::prepare(tree, tree.target()))?;
+    let server = match options.get_one::<PathBuf>("binary") {
+        Some(server) => server.canonicalize().map_err(|error| Error::file(server, &error))?,
+        None => tree.build("release-lto")?,
+    };
+    check_server(&server)?;
+    stages.step("stage", || expect_success(scripts.command("stage").arg(server.with_file_name(""))))?;
+    for artifact in ["archive", "debian", "wheel", "chart"] {
+        stages.step(artifact, || scripts.run(artifact))?;
     }
-    stages.step("image", || image(tree, Some(server.clone())))?;
-    stages.step("image for the trial", || prepare_host(tree))?;
-    let name = format!("cairn-{}-{}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH);
-    for (step, script) in STEPS {
+    stages.step("image", || {
+        image::image(tree, Some(scripts.stage.join("bin/cairn-server")))?;
+        scripts.run("image")
+    })?;
+    stages.step("trial", || {
+        image::prepare_host(tree)?;
+        scripts.run("trial")
+    })?;
+    let mut checksums = Command::new("sh");
+    checksums.args(["-ec", "sha256sum -- * > SHA256SUMS; ls -l \"$PWD\"/*"]).current_dir(&scripts.dist);
+    stages.step("checksums", || expect_success(&mut checksums))
+}
+
+/// Runs the scripts of `release/` in the root of the repository. They get each path as a variable, such as `$STAGE`.
+struct Scripts {
+    root: PathBuf,
+    /// The programs of [`TOOLS`].
+    tools: PathBuf,
+    /// The files to pack, laid out as in the archive.
+    stage: PathBuf,
+    /// Intermediate files.
+    scratch: PathBuf,
+    /// The artifacts.
+    dist: PathBuf,
+}
+
+impl Scripts {
+    /// Installs the tools, and creates empty directories in `output`.
+    fn prepare(tree: &Tree, output: &Path) -> Outcome<Self> {
+        let tools = tree.target().join("release-tools");
+        setup::install_from_conda(TOOLS, &tools)?;
+        Ok(Self {
+            root: tree.root().to_owned(),
+            tools: tools.join("bin"),
+            stage: empty_directory(output.join("stage"))?,
+            scratch: empty_directory(output.join("release-scratch"))?,
+            dist: empty_directory(output.join("dist"))?,
+        })
+    }
+
+    fn run(&self, script: &str) -> Outcome {
+        expect_success(&mut self.command(script))
+    }
+
+    fn command(&self, script: &str) -> Command {
         let mut shell = Command::new("sh");
+        shell.arg(format!("crates/xtask/src/release/{script}.sh")).current_dir(&self.root);
+        shell.envs([("TOOLS", &self.tools), ("STAGE", &self.stage), ("SCRATCH", &self.scratch), ("DIST", &self.dist)]);
+        shell.envs([("VERSION", VERSION), ("ARCH", ARCH)]);
         shell
-            .args(["-euc", script])
-            .current_dir(tree.root())
-            .env("NAME", &name)
-            .env("BUILT", server.with_file_name(""));
-        stages.step(step, || expect_success(&mut shell))?;
     }
-    stages.finish()
+}
+
+fn empty_directory(path: PathBuf) -> Outcome<PathBuf> {
+    if path.exists() {
+        fs::remove_dir_all(&path).map_err(|error| Error::file(&path, &error))?;
+    }
+    fs::create_dir_all(&path).map_err(|error| Error::file(&path, &error))?;
+    Ok(path)
+}
+
+fn check_tag(tag: &str, changelog: &str) -> Outcome {
+    if tag.strip_prefix('v') != Some(VERSION) {
+        return Err(Error::Failed(format!("the tag is {tag}, but the version in Cargo.toml needs the tag v{VERSION}")));
+    }
+    if !changelog.lines().any(|line| line.strip_prefix("## ") == Some(VERSION)) {
+        return Err(Error::Failed(format!("CHANGELOG.md has no `## {VERSION}`: move the unreleased changes there")));
+    }
+    Ok(())
+}
+
+/// Checks that the server has the version of this tree, and that its allocator suits all kernels of the architecture.
+fn check_server(server: &Path) -> Outcome {
+    let mut command = Command::new(server);
+    // With this setting, jemalloc prints its statistics to standard error when the process exits.
+    command.arg("--version").env("_RJEM_MALLOC_CONF", "stats_print:true");
+    let output = command.output().map_err(|error| not_started(&command, &error))?;
+    let version = String::from_utf8_lossy(&output.stdout);
+    if !version.contains(&format!(" v={VERSION} ")) {
+        let server = server.display();
+        return Err(Error::Failed(format!("{server} reports `{}`: build version {VERSION}", version.trim())));
+    }
+    check_page_size(ARCH, &String::from_utf8_lossy(&output.stderr))
+}
+
+/// jemalloc's page size is fixed at build time, and jemalloc aborts on a kernel with larger pages. Arm kernels have pages
+/// of 4, 16 or 64 KiB. jemalloc 5.3.1 chooses 64 KiB for them, unless the environment of the build overrides that. A
+/// trial on a machine with small pages would not notice a wrong size.
+fn check_page_size(arch: &str, statistics: &str) -> Outcome {
+    let needed_bytes: u32 = if arch == "aarch64" { 64 * 1024 } else { 4 * 1024 };
+    match statistics.lines().find_map(|line| line.strip_prefix("Page size: ")?.parse::<u32>().ok()) {
+        Some(page_bytes) if page_bytes >= needed_bytes => Ok(()),
+        Some(page_bytes) => Err(Error::Failed(format!(
+            "jemalloc supports pages of {page_bytes} bytes, but {arch} kernels have up to {needed_bytes}: \
+             build with JEMALLOC_SYS_WITH_LG_PAGE={}",
+            needed_bytes.ilog2()
+        ))),
+        None => Err(Error::Failed("the server's jemalloc did not report its page size".into())),
+    }
 }

@@ -4,14 +4,13 @@
 //! --from S` (N seeds from S on, or from 0; it stops at the first that fails). It exits with 0 if every seed passed.
 //! Otherwise it exits with another code, after a line that begins with `seed S failed`.
 
-use std::fs;
 use std::process::Command;
 
 use clap_builder::{Arg, ArgAction, ArgMatches, arg, value_parser};
 
 use crate::mutants;
 use crate::options::value;
-use crate::stage::{Error, Outcome, Stages, expect_success};
+use crate::stage::{Outcome, Stages, expect_success};
 use crate::tree::Tree;
 
 /// The flags that choose a mode.
@@ -61,7 +60,7 @@ pub(crate) fn sim(tree: &Tree, options: &ArgMatches) -> Outcome {
     }
     let mut stages = Stages::new();
     let mut run = if count >= OPTIMISED_FROM || options.contains_id("nodes") {
-        stages.step("build", || expect_success(&mut optimised_build(tree)?))?;
+        stages.step("build", || expect_success(&mut optimised_build(tree)))?;
         Command::new(tree.target().join("debug/sim"))
     } else {
         tree.cargo(["run", "--locked", "--quiet", "-p", "sim", "--"])
@@ -71,16 +70,7 @@ pub(crate) fn sim(tree: &Tree, options: &ArgMatches) -> Outcome {
     stages.finish()
 }
 
-/// Builds the simulator with our crates optimised and their assertions on. It is built as part of a test, so that Cargo takes the
-/// libraries that all tests share.
-pub(crate) fn optimised_build(tree: &Tree) -> Outcome<Command> {
-    let mut cargo = tree.cargo(["test", "--quiet", "--workspace", "--test", "seeds", "--no-run"]);
-    let manifest = fs::read_to_string(tree.root().join("Cargo.toml"));
-    let manifest = manifest.map_err(|error| Error::Failed(format!("Cargo.toml: {error}")))?;
-    for name in
-        manifest.lines().filter_map(|line| line.strip_prefix("    \"crates/")?.strip_suffix("\",")?.rsplit('/').next())
-    {
-        cargo.arg("--config").arg(format!("profile.dev.package.{name}.opt-level=2"));
-    }
-    Ok(cargo)
+/// Builds the simulator with optimisation, and with its assertions on.
+pub(crate) fn optimised_build(tree: &Tree) -> Command {
+    tree.cargo(["build", "--quiet", "--package", "sim", "--config", "profile.dev.opt-level=2"])
 }

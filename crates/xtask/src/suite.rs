@@ -1,13 +1,15 @@
-//! Runs all tests with cargo-nextest, in two parallel lanes.
+//! `test`: runs `cargo test`, and then all that it leaves out.
 //!
-//! - The *black-box* lane runs jepsen once, and then the tests that start servers. It mostly waits, and its tests have
-//!   deadlines.
-//! - The *background* lane builds and runs the unit tests, the simulated seeds, the house rules and the examples in the
-//!   documentation. It only computes, and runs at the lowest priority.
+//! The second part uses cargo-nextest, in two parallel lanes:
+//!
+//! - The *black-box* lane runs jepsen once, and then the ignored tests that start servers. It mostly waits, and its
+//!   tests have deadlines.
+//! - The *background* lane runs the lints, the other ignored tests, and the tests of the development tools. It only
+//!   computes, and runs at the lowest priority.
 //!
 //! No failed test is retried. `skips.rs` reports the tests that could not run on this machine.
 
-pub(crate) mod nextest;
+mod nextest;
 mod skips;
 
 use std::fs::{self, File};
@@ -15,95 +17,133 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::process::Command;
 
+use clap_builder::{ArgMatches, arg};
+
 use self::nextest::Nextest;
 use self::skips::SkipLog;
-use crate::jepsen;
-use crate::setup::Tools;
-use crate::stage::{Error, Outcome, Stages, expect_success};
+use crate::setup::system::Missing;
+use crate::setup::{self, Tools, previous_release};
+use crate::stage::{Error, Outcome, Stages, expect_success, timed};
 use crate::tree::Tree;
+use crate::{image, jepsen, verify};
 
 /// Selects the black-box tests: `tests/main.rs` and `jepsen/tests/main.rs`.
 const BLACK_BOX: &str = "binary(=main)";
+/// Selects the packages that are not among the workspace's `default-members`, which `cargo test` runs.
+const TOOLS: &str = "package(=sim) or package(=xtask) or package(=jepsen)";
 
-/// One run of all tests.
-pub(crate) struct Suite<'a> {
-    pub(crate) tree: &'a Tree,
-    pub(crate) tools: &'a Tools,
-    pub(crate) nextest: &'a Nextest,
-    /// Also runs the tests that are marked as long.
-    pub(crate) with_long: bool,
-    /// Allows only the skips that CI may have.
-    pub(crate) is_ci: bool,
-    /// Adjusts every command that compiles.
-    pub(crate) compile: fn(Command) -> Command,
+/// The task and its options.
+pub(crate) fn command() -> clap_builder::Command {
+    clap_builder::Command::new("test")
+        .about("Run `cargo test`, the lints, and the tests that need other programs")
+        .args([
+            arg!(--install "Install the system packages that are missing; needs root on Debian"),
+            arg!(--rest "Run only what `cargo test` leaves out"),
+            arg!(--long "Also run the long tests"),
+            arg!(--ci "As --install, and fail on a skipped test that CI must run"),
+        ])
 }
 
-/// Builds the black-box tests and the programs that they start.
-pub(crate) fn build_black_box(tree: &Tree) -> Command {
-    // Always selects the whole workspace: with another selection, libraries get other features and are built again.
-    tree.cargo(["test", "--locked", "--workspace", "--test", "main", "--no-run"])
+/// Checks the machine, fetches what the tests need, and runs them.
+pub(crate) fn test(tree: &Tree, options: &ArgMatches) -> Outcome {
+    let may_install = options.get_flag("install") || options.get_flag("ci");
+    let mut stages = Stages::new();
+    let missing = Missing::find(tree);
+    stages.step("prerequisites", || if may_install { missing.install() } else { missing.check() })?;
+    let (result, took) = timed(|| {
+        let tools = stages.step("downloads", || setup::set_up(tree))?;
+        let nextest = Nextest::set_up(tree)?;
+        stages.check("format", verify::format(tree));
+        stages.check_work("Python", || verify::python::check(tree, &tools));
+        if !options.get_flag("rest") {
+            stages.check("cargo test", tree.cargo(["test", "--locked", "--no-fail-fast"]));
+        }
+        stages.step("build", || build(tree))?;
+        let suite = Suite { tree, tools, nextest, skips: SkipLog::create(tree)?, with_long: options.get_flag("long") };
+        suite.run(&mut stages)?;
+        stages.check_work("skips", || suite.skips.report(options.get_flag("ci")));
+        Ok(())
+    });
+    stages.print_times();
+    eprintln!("== in all {:.0} s; some stages ran side by side", took.as_secs_f64());
+    result?;
+    stages.finish()
+}
+
+/// Builds all tests and the previous release, and meanwhile the base of the container image.
+#[expect(clippy::disallowed_methods, reason = "one thread waits for the network, the other for the compiler")]
+fn build(tree: &Tree) -> Outcome {
+    std::thread::scope(|scope| {
+        let base = scope.spawn(|| image::prepare_base(tree));
+        expect_success(&mut tree.cargo(["test", "--locked", "--workspace", "--no-run"]))?;
+        previous_release::build(tree)?;
+        base.join().expect("the thread only waits for commands")
+    })
+}
+
+/// One run of the two lanes.
+struct Suite<'a> {
+    tree: &'a Tree,
+    tools: Tools,
+    nextest: Nextest,
+    skips: SkipLog,
+    /// Also runs the tests whose names begin with `long_`.
+    with_long: bool,
 }
 
 impl Suite<'_> {
     /// Runs both lanes, and adds their results to `stages`. The output of the background lane comes last.
     #[expect(clippy::disallowed_methods, reason = "a thread waits for the commands of the second lane")]
-    pub(crate) fn run(&self, stages: &mut Stages) -> Outcome {
-        let skips = SkipLog::create(self.tree)?;
-        let black_box = self.black_box(&skips)?;
+    fn run(&self, stages: &mut Stages) -> Outcome {
+        // The runner gets a list of the binaries, because its own call of Cargo would wait for the lints.
+        let binaries = self.tree.target().join("test-binaries.json");
+        let mut list = self.nextest.command(self.tree, ["list", "--locked", "--workspace"]);
+        list.args(["--list-type", "binaries-only", "--message-format", "json"]);
+        expect_success(list.stdout(File::create(&binaries).map_err(|error| Error::file(&binaries, &error))?))?;
         let log = self.tree.target().join("background-tests.log");
         let background = std::thread::scope(|scope| {
-            let background = scope.spawn(|| self.run_background(&skips, &log));
-            stages.check("jepsen", jepsen::in_ci(self.tree));
-            stages.check("black-box tests", black_box);
+            let background = scope.spawn(|| self.run_background(&binaries, &log));
+            let mut jepsen = jepsen::in_ci(self.tree);
+            setup::provide(self.tree, &self.tools, &mut jepsen);
+            stages.check("jepsen", jepsen);
+            stages.check("black-box tests", self.tests(&binaries, "only", BLACK_BOX, 2 * cores()));
             background.join().expect("the lane only waits for commands")
         })?;
         let output = fs::read(&log).and_then(|output| io::stdout().write_all(&output));
         output.map_err(|error| Error::file(&log, &error))?;
         stages.merge(background);
-        stages.check_work("skips", || skips.report(self.is_ci));
         Ok(())
     }
 
-    /// The command that runs the black-box tests. It gets a list of their binaries, because a call of Cargo would wait
-    /// for the build in the background lane.
-    fn black_box(&self, skips: &SkipLog) -> Outcome<Command> {
-        let binaries = self.tree.target().join("black-box-binaries.json");
-        let mut list = self.nextest.command(self.tree, ["list", "--locked", "--workspace", "--test", "main"]);
-        list.args(["--list-type", "binaries-only", "--message-format", "json"]);
-        let file = File::create(&binaries).map_err(|error| Error::file(&binaries, &error))?;
-        expect_success((self.compile)(list).stdout(file))?;
-        let mut tests = self.run_tests(skips, 2 * cores());
-        tests.arg("--binaries-metadata").arg(binaries);
-        Ok(tests)
-    }
-
-    fn run_background(&self, skips: &SkipLog, log: &Path) -> Outcome<Stages> {
-        let build = self.tree.cargo(["test", "--locked", "--workspace", "--no-run"]);
-        let mut tests = self.run_tests(skips, cores() + 1);
-        tests.args(["--locked", "--workspace", "--filterset", &format!("not {BLACK_BOX}")]);
-        // nextest does not run examples.
-        let examples = self.tree.cargo(["test", "--locked", "--workspace", "--no-fail-fast", "--doc"]);
+    fn run_background(&self, binaries: &Path, log: &Path) -> Outcome<Stages> {
+        let commands = [
+            ("lints", verify::lints(self.tree)),
+            ("tests of the tools", self.tests(binaries, "default", TOOLS, cores())),
+            ("other ignored tests", self.tests(binaries, "only", &format!("not {BLACK_BOX}"), cores())),
+        ];
         let failed = |error| Error::file(log, &error);
         let output = File::create(log).map_err(failed)?;
         let mut stages = Stages::new();
-        for (name, command) in [("build of the unit tests", build), ("doc tests", examples), ("unit tests", tests)] {
-            let mut command = with_lowest_priority(&(self.compile)(command));
+        for (name, command) in commands {
+            let mut command = with_lowest_priority(&command);
             command.stdout(output.try_clone().map_err(failed)?).stderr(output.try_clone().map_err(failed)?);
             stages.check(name, command);
         }
         Ok(stages)
     }
 
-    fn run_tests(&self, skips: &SkipLog, threads: usize) -> Command {
+    /// Runs the tests that `filter` selects. `run_ignored` is the value of nextest's option of that name.
+    fn tests(&self, binaries: &Path, run_ignored: &str, filter: &str, threads: usize) -> Command {
         // The flag overrides NEXTEST_RETRIES.
         let mut tests = self.nextest.command(self.tree, ["run", "--retries", "0"]);
-        tests.env("CAIRN_TEST_PYTHON", &self.tools.python).env("CAIRN_TEST_VALKEY", &self.tools.valkey);
-        tests.env("CAIRN_TEST_SKIPS", &skips.path);
+        tests.args(["--run-ignored", run_ignored, "--filterset", filter]).arg("--binaries-metadata").arg(binaries);
+        setup::provide(self.tree, &self.tools, &mut tests);
+        tests.env("CAIRN_TEST_SKIPS", &self.skips.path);
         if std::env::var_os("NEXTEST_TEST_THREADS").is_none() {
             tests.args(["--test-threads", &threads.to_string()]);
         }
         if self.with_long {
-            tests.args(["--run-ignored", "all"]);
+            tests.args(["--profile", "long"]);
         }
         tests
     }

@@ -1,6 +1,6 @@
 //! The paths of the repository and of its target directory.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -36,8 +36,22 @@ impl Tree {
     /// A call of the cargo that runs this program, in the root directory.
     pub(crate) fn cargo<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> Command {
         let cargo = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
-        let mut command = Command::new(cargo);
-        command.current_dir(&self.root).args(arguments);
+        let mut command = self.command(cargo);
+        command.args(arguments);
+        command
+    }
+
+    /// A call of a program that may start a build, in the root directory.
+    pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        let mut command = Command::new(program);
+        command.current_dir(&self.root);
+        // `cargo run` has set these variables for xtask. The build script of `ring` watches them, so a build that
+        // inherited them would not be shared with a plain `cargo test`.
+        for (name, _) in std::env::vars_os() {
+            if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+                command.env_remove(name);
+            }
+        }
         command
     }
 

@@ -1,13 +1,19 @@
 //! Code shared by the fuzz targets for files.
 
-use import::{Batch, Reader, ReaderOptions, Replay, Report, ReadStatus};
+use import::{Batch, ReadStatus, Reader, ReaderOptions, Replay, Report};
 
 /// The time, in ms since 1970.
 const NOW_MS: u64 = 1_700_000_000_000;
 
 /// Reads a file that arrives in pieces of this length. Returns its commands, or the error.
 fn read(file: &[u8], is_log: bool, step: usize) -> (Batch, Report, Result<Option<u64>, (u64, String)>) {
-    let mut reader = Reader::new(ReaderOptions { now_ms: NOW_MS, replaces: true, is_log, keeps_expired: is_log, skips_unsupported: true });
+    let mut reader = Reader::new(ReaderOptions {
+        now_ms: NOW_MS,
+        replaces: true,
+        is_log,
+        keeps_expired: is_log,
+        skips_unsupported: true,
+    });
     let (mut batch, mut report, mut pieces) = (Batch::default(), Report::default(), file.chunks(step.max(1)));
     loop {
         match reader.read(&mut batch, usize::MAX, &mut report) {

@@ -34,8 +34,8 @@ impl Nextest {
 
     /// A call of the runner in the root directory.
     pub(crate) fn command<'a>(&self, tree: &Tree, arguments: impl IntoIterator<Item = &'a str>) -> Command {
-        let mut command = Command::new(&self.program);
-        command.current_dir(tree.root()).arg("nextest").args(arguments);
+        let mut command = tree.command(&self.program);
+        command.arg("nextest").args(arguments);
         command
     }
 

@@ -17,6 +17,7 @@ mod skips;
 mod sources;
 mod texts;
 mod tree;
+mod workspace;
 
 /// Fails if `wrong` is not empty. Prints the broken `rule` and one problem per line.
 fn assert_none(rule: &str, wrong: &[String]) {

@@ -54,49 +54,77 @@ fn hold_within(mode: Mode, first: Range<u64>, range: Range<u64>) {
     assert!(completed_count > completed_min, "clients got only {completed_count} answers: such runs prove little");
 }
 
+/// The short form for `cargo test`.
 #[test]
+fn one_seed_of_a_shard_holds_with_blocked_clients_and_with_scripts() {
+    for mode in [Mode::Shard, Mode::Waiting, Mode::Scripts] {
+        hold_one(mode);
+    }
+}
+
+/// The short form for `cargo test`.
+#[test]
+fn one_seed_of_a_cluster_holds() {
+    hold_one(Mode::Cluster);
+}
+
+fn hold_one(mode: Mode) {
+    let report = sim::run(mode, 1, None);
+    assert_eq!(report.failure, None, "{mode:?}, seed 1\n{}", report.plan);
+    assert!(report.completed_count > 0, "clients got no answer");
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_shard_holds() {
     hold(Mode::Shard, 12);
 }
 
 /// A write that a majority has acknowledged survives if one voter loses what it had not synced.
 #[test]
+#[ignore = "slow"]
 fn a_relaxed_shard_holds() {
     hold(Mode::Relaxed, 5);
 }
 
 /// With blocking pops, no element is popped twice or lost.
 #[test]
+#[ignore = "slow"]
 fn a_shard_with_waiting_clients_holds() {
     hold(Mode::Waiting, 11);
 }
 
 /// A script has the same result on every replica.
 #[test]
+#[ignore = "slow"]
 fn a_shard_with_scripts_holds() {
     hold(Mode::Scripts, 4);
 }
 
 /// What the leader evicts is gone on all replicas, and nothing else is.
 #[test]
+#[ignore = "slow"]
 fn a_shard_at_its_memory_limit_holds() {
     hold(Mode::Memory, 3);
 }
 
 /// Keys keep their values and expiry times when their slots migrate, whichever leader dies.
 #[test]
+#[ignore = "slow"]
 fn slot_migrations_hold() {
     hold(Mode::Moves, 4);
 }
 
 /// Through the proxy port every command runs once, and a failover or a slot migration causes no error.
 #[test]
+#[ignore = "slow"]
 fn proxy_clients_notice_no_failover() {
     hold(Mode::Proxy, 5);
 }
 
 /// Transactions across shards are atomic and strictly serializable, and leave no lock behind.
 #[test]
+#[ignore = "slow"]
 fn transactions_across_shards_hold() {
     // Seed 0 has a long outage, and takes longer than these three together.
     hold_within(Mode::Transactions, 1..4, 0..u64::MAX);
@@ -104,6 +132,7 @@ fn transactions_across_shards_hold() {
 
 /// A cluster continues from its best surviving copies, and lost nodes never use their old replicas.
 #[test]
+#[ignore = "slow"]
 fn a_cluster_is_recovered() {
     for seed in 0..3 {
         let report = sim::run(Mode::Recovery, seed, None);
@@ -129,6 +158,7 @@ fn lose_a_zone_and_grow(nodes: u8) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_holds() {
     hold_within(Mode::Cluster, 0..2, 0..100);
 }
@@ -141,6 +171,7 @@ fn a_cluster_holds_with_other_seeds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_same_seed_gives_the_same_trace() {
     for (mode, seed) in [(Mode::Shard, 1000), (Mode::Shard, 1001), (Mode::Cluster, 1000)] {
         let (one, other) = (sim::run(mode, seed, None), sim::run(mode, seed, None));

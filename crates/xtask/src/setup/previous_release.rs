@@ -1,0 +1,69 @@
+//! Builds the server of Cairn's previous release from its commit, for the tests of upgrades.
+//!
+//! Only that release's own crates are compiled. It gets today's lock file and profile, so it shares the libraries that
+//! the tests have built.
+
+use std::fs;
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::process::Command;
+
+use crate::stage::{Error, Outcome, expect_success, output_of};
+use crate::tree::Tree;
+
+/// The commit of the previous release.
+const COMMIT: &str = "1eae81e";
+
+/// Builds `target/released/cairn-server`, once. Does nothing if this checkout lacks the commit.
+pub(crate) fn build(tree: &Tree) -> Outcome {
+    let home = tree.target().join("released");
+    let server = home.join("cairn-server");
+    let stamp = home.join("stamp");
+    if server.exists() && fs::read_to_string(&stamp).is_ok_and(|built| built == COMMIT) {
+        return Ok(());
+    }
+    let failed = |error| Error::file(&home, &error);
+    if home.exists() {
+        fs::remove_dir_all(&home).map_err(failed)?;
+    }
+    if output_of(git(tree).args(["cat-file", "-e", &format!("{COMMIT}^{{commit}}")])).is_none() {
+        eprintln!("== this checkout lacks the commit {COMMIT}, so the tests of upgrades will be skipped");
+        return Ok(());
+    }
+    let source = home.join("source");
+    let archive = home.join("source.tar");
+    fs::create_dir_all(&source).map_err(failed)?;
+    expect_success(git(tree).args(["archive", "--output"]).arg(&archive).arg(COMMIT))?;
+    expect_success(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&source))?;
+    share_libraries(tree.root(), &source).map_err(failed)?;
+    // In the build of a test, libraries have the same features as in today's tests.
+    let mut build = tree.cargo(["test", "--workspace", "--test", "main", "--no-run", "--manifest-path"]);
+    build.arg(source.join("Cargo.toml")).env("CARGO_INCREMENTAL", "0");
+    // The builds share their intermediate files, but not the folder of their binaries.
+    expect_success(build.env("CARGO_BUILD_BUILD_DIR", tree.target()).env("CARGO_TARGET_DIR", &home))?;
+    fs::copy(home.join("debug/cairn-server"), &server).map_err(failed)?;
+    fs::write(&stamp, COMMIT).map_err(failed)
+}
+
+fn git(tree: &Tree) -> Command {
+    let mut git = Command::new("git");
+    git.current_dir(tree.root());
+    git
+}
+
+/// Gives the release today's lock file, features and profile, and empties its black-box tests.
+fn share_libraries(today: &Path, source: &Path) -> io::Result<()> {
+    fs::copy(today.join("Cargo.lock"), source.join("Cargo.lock"))?;
+    let current = fs::read_to_string(today.join("Cargo.toml"))?;
+    let mut manifest = fs::read_to_string(source.join("Cargo.toml"))?;
+    manifest.replace_range(library_settings(&manifest), &current[library_settings(&current)]);
+    fs::write(source.join("Cargo.toml"), manifest)?;
+    fs::write(source.join("tests/main.rs"), "//! No tests.\n")
+}
+
+/// Where a manifest has the features of libraries, and the profile of the tests.
+fn library_settings(manifest: &str) -> Range<usize> {
+    let start = |table| manifest.find(table).expect("each release has both tables");
+    start("\n[workspace.dependencies]")..start("\n[profile.release]")
+}
