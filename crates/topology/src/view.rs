@@ -117,7 +117,8 @@ struct ShardRoute {
     place: Option<usize>,
     /// Whether a majority of the shard's voters is reachable.
     can_decide: bool,
-    has_slots: bool,
+    /// The number of the shard's open slots.
+    slot_count: usize,
 }
 
 /// A shard with slots, and who leads it.
@@ -180,7 +181,7 @@ impl View {
             let place = leader.and_then(|leader| index_of(&nodes, leader.node));
             let open = shard.open_slots();
             let shard_index = u16::try_from(shards.len()).expect("there are no more shards than nodes");
-            open.iter().for_each(|slot| slots[slot.index()] = shard_index);
+            open.ranges().for_each(|range| slots[range.first().index()..=range.last().index()].fill(shard_index));
             if let Some(place) = place {
                 let node = &mut nodes[place];
                 // If a node leads other shards but not its home shard, show it in the first shard that it leads. Its
@@ -192,11 +193,11 @@ impl View {
                 node.config_epoch = node.config_epoch.max(shard.config_epoch);
                 node.slots.union_with(&open);
             }
-            let (can_decide, has_slots) = (can_decide(shard, overlay), !open.is_empty());
-            shards.push(ShardRoute { id, leader, place, can_decide, has_slots });
+            let can_decide = can_decide(shard, overlay);
+            shards.push(ShardRoute { id, leader, place, can_decide, slot_count: open.len() });
         }
         follow(&mut nodes, &shards);
-        let coverage = coverage(&nodes, &shards, &slots);
+        let coverage = coverage(&nodes, &shards);
         let (cluster, version, functions) = (topology.cluster(), topology.version(), topology.functions().clone());
         let migrations = topology.past_migrations().iter().chain(topology.migrations()).cloned().collect();
         let operations =
@@ -275,7 +276,7 @@ impl View {
 
     /// The shards that have slots, each with its leader, sorted by id.
     pub fn led(&self) -> impl Iterator<Item = ShardLeader> + '_ {
-        self.shards.iter().filter(|shard| shard.has_slots).map(|shard| ShardLeader {
+        self.shards.iter().filter(|shard| shard.slot_count > 0).map(|shard| ShardLeader {
             shard: shard.id,
             term: shard.leader.map_or(0, |leader| leader.term),
             node: shard.place,
@@ -349,15 +350,15 @@ fn follow(nodes: &mut [ViewNode], shards: &[ShardRoute]) {
     }
 }
 
-fn coverage(nodes: &[ViewNode], shards: &[ShardRoute], slots: &[u16]) -> Coverage {
+fn coverage(nodes: &[ViewNode], shards: &[ShardRoute]) -> Coverage {
     let mut coverage = Coverage::default();
-    for shard in slots.iter().filter_map(|&place| shards.get(usize::from(place))) {
-        coverage.assigned += 1;
+    for shard in shards {
+        coverage.assigned += shard.slot_count;
         match shard.place.map(|place| nodes[place].mark) {
-            Some(Mark::Live) if !shard.can_decide => coverage.undecided += 1,
-            Some(Mark::Live) => coverage.ok += 1,
-            Some(Mark::Suspected) => coverage.suspected += 1,
-            Some(Mark::Failed) | None => coverage.failed += 1,
+            Some(Mark::Live) if !shard.can_decide => coverage.undecided += shard.slot_count,
+            Some(Mark::Live) => coverage.ok += shard.slot_count,
+            Some(Mark::Suspected) => coverage.suspected += shard.slot_count,
+            Some(Mark::Failed) | None => coverage.failed += shard.slot_count,
         }
     }
     coverage
