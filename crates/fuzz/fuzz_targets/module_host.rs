@@ -44,9 +44,9 @@ fn instructions(calls: &[[u8; 5]]) -> String {
     for [function, arguments @ ..] in calls {
         let (name, parameters, result) = IMPORTS[usize::from(*function) % IMPORTS.len()];
         for (parameter, byte) in parameters.split_whitespace().zip(arguments) {
-            write!(text, "{parameter}.const {} ", argument(*byte)).unwrap();
+            write!(text, "{parameter}.const {} ", argument(*byte)).expect("a string grows");
         }
-        write!(text, "call ${name} {} ", if result.is_empty() { "" } else { "drop" }).unwrap();
+        write!(text, "call ${name} {} ", if result.is_empty() { "" } else { "drop" }).expect("a string grows");
     }
     text
 }
@@ -70,7 +70,7 @@ fn assemble(at_load: &[[u8; 5]], at_run: &[[u8; 5]], own: &[u8]) -> Vec<u8> {
             (func (export "cairn_run") (param i32 i32 i32 i32 i32) (result i32) {at_run} i32.const 0))"#,
         IMPORTS.map(import).concat()
     );
-    wat::parse_str(text).unwrap()
+    wat::parse_str(text).expect("the text is a valid module")
 }
 
 struct DataHost(Keyspace);
@@ -97,7 +97,7 @@ impl Host for DataHost {
 /// Returns the outcome and the fuel that is left.
 fn run(module: &Module, protocol: Protocol) -> (Result<(), Stop>, u64) {
     let (mut ranges, mut fuel, mut reply) = (ArgumentRanges::default(), 300_000, Reply::new(protocol));
-    let arguments = resp::parse_stored(b"*2\r\n$3\r\nm.x\r\n$1\r\nk\r\n", &mut ranges).unwrap();
+    let arguments = resp::parse_stored(b"*2\r\n$3\r\nm.x\r\n$1\r\nk\r\n", &mut ranges).expect("it is a command");
     let mut host = DataHost(Keyspace::new(Settings::new([1, 2])));
     let outcome = module.run(0, &mut Run { arguments, database: 0, fuel: &mut fuel }, &mut host, &mut reply);
     let length = resp::parse_reply(reply.as_bytes()).expect("a reply is RESP").map(|(_, length)| length);
@@ -106,7 +106,10 @@ fn run(module: &Module, protocol: Protocol) -> (Result<(), Stop>, u64) {
     (outcome, fuel)
 }
 
-fuzz_target!(|input: (Option<[u8; 5]>, Vec<[u8; 5]>, Vec<(u16, u8)>, &[u8])| {
+/// The host calls at the load and in the command, the bytes of the code to overwrite, and the module's data.
+type Input<'a> = (Option<[u8; 5]>, Vec<[u8; 5]>, Vec<(u16, u8)>, &'a [u8]);
+
+fuzz_target!(|input: Input<'_>| {
     let (at_load, at_run, damage, own) = input;
     let mut code = assemble(at_load.as_slice(), &at_run, own);
     for (position, byte) in damage {

@@ -18,8 +18,8 @@ pub(crate) fn words(line: &str) -> Vec<Vec<u8>> {
                         b'a' => word.push(7),
                         b'b' => word.push(8),
                         b'x' => {
-                            let digits = [bytes.next().unwrap(), bytes.next().unwrap()];
-                            word.push(u8::from_str_radix(std::str::from_utf8(&digits).unwrap(), 16).unwrap());
+                            let digits: String = bytes.by_ref().take(2).map(char::from).collect();
+                            word.push(u8::from_str_radix(&digits, 16).expect("two hexadecimal digits follow"));
                         }
                         other => word.push(other),
                     },

@@ -50,7 +50,7 @@ impl Client {
         write_command(&mut bytes, words.iter().map(Vec::as_slice));
         let arguments = parse_stored(&bytes, &mut ranges).expect("just written");
         if arguments.name().eq_ignore_ascii_case(b"select") {
-            self.database = std::str::from_utf8(&words[1]).unwrap().parse().unwrap();
+            self.database = String::from_utf8_lossy(&words[1]).parse().expect("the script names a database");
             reply.ok();
             return reply;
         }
