@@ -102,7 +102,7 @@ impl Client {
     pub(crate) fn call(&mut self, words: &[&[u8]]) -> Value {
         self.try_call(words).unwrap_or_else(|error| {
             let line: Vec<_> = words.iter().map(|word| String::from_utf8_lossy(word)).collect();
-            panic!("no reply to {}: {error}", line.join(" "))
+            panic!("no reply to {:.500}: {error}", line.join(" "))
         })
     }
 

@@ -143,7 +143,10 @@ fn a_script_that_wants_too_much_memory_gets_an_error() {
     // The last script writes before it runs out of memory.
     let written = format!("redis.call('set', KEYS[1], 1) {}", GREEDY[1]);
     for script in GREEDY.into_iter().chain([written.as_str()]) {
-        let reply = begin(cairn.port, script).reply().expect("the server lives");
+        let mut running = begin(cairn.port, script);
+        // On a busy machine, a debug build needs more than the usual timeout to fill a gigabyte with small tables.
+        running.set_timeout(Duration::from_secs(300));
+        let reply = running.reply().expect("the server lives");
         let is_error = reply.is_error("ERR ");
         assert!(is_error, "{script}: a reply of {} bytes", reply.text().len());
         assert_at_ease(cairn.port, script);

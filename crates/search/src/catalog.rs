@@ -231,3 +231,20 @@ fn encode<const N: usize>(words: [&[u8]; N]) -> Vec<u8> {
     write_command(&mut raw, words);
     raw
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_number_of_indexes_is_limited() {
+        let create = |number: usize| encode([b"FT.CREATE", number.to_string().as_bytes(), b"SCHEMA", b"tag", b"TAG"]);
+        let add = |catalog: Catalog, number| {
+            catalog.changed(parse_stored(&create(number), &mut ArgumentRanges::default()).unwrap())
+        };
+        let nearly_full = Catalog::load(&(1..4096).map(create).collect::<Vec<_>>()).unwrap();
+        let full = add(nearly_full, 4096).unwrap();
+        let refusal = format!("{:?}", add(full, 4097).err());
+        assert!(refusal.contains("limited to 4096 indexes"), "{refusal}");
+    }
+}
