@@ -17,7 +17,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: ${{ inputs.long && 180 || 60 }}
+    timeout-minutes: ${{ inputs.long && 240 || 90 }}
     # The tests need Debian's packages. They also create namespaces, mounts and containers, which needs privileges.
     container:
       image: rust:1.95-bookworm

@@ -20,7 +20,11 @@ pub(super) fn xtask_or_skip(arguments: &[&str]) -> bool {
         return false;
     }
     let _only_build = lock("container-image");
-    run(Command::new(env!("CARGO")).arg("xtask").args(arguments));
+    // `cargo xtask test` names its own binary, because Cargo would wait for the lints that run beside the tests.
+    match std::env::var_os("CAIRN_TEST_XTASK") {
+        Some(xtask) => run(outside_program(xtask).args(arguments)),
+        None => run(Command::new(env!("CARGO")).arg("xtask").args(arguments)),
+    };
     true
 }
 

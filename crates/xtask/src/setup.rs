@@ -58,6 +58,8 @@ pub(crate) fn provide(tree: &Tree, tools: &Tools, command: &mut Command) {
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap_or_default());
     command.env("PATH", path).env("CAIRN_TEST_PYTHON", &tools.python).env("CAIRN_TEST_VALKEY", &tools.valkey);
+    // Without cached bytecode, each Python process would compile its libraries again.
+    command.env_remove("PYTHONDONTWRITEBYTECODE").env("PYTHONPYCACHEPREFIX", tree.target().join("python/bytecode"));
 }
 
 /// Provides what `tests/deploy/kubernetes/node.sh` needs.

@@ -23,7 +23,7 @@ use self::nextest::Nextest;
 use self::skips::SkipLog;
 use crate::setup::system::Missing;
 use crate::setup::{self, Tools, previous_release};
-use crate::stage::{Error, Outcome, Stages, expect_success, timed};
+use crate::stage::{Error, Outcome, Stages, expect_success, timed, with_lowest_priority};
 use crate::tree::Tree;
 use crate::{image, jepsen, verify};
 
@@ -39,6 +39,7 @@ pub(crate) fn command() -> clap_builder::Command {
         .args([
             arg!(--install "Install the system packages that are missing; needs root on Debian"),
             arg!(--rest "Run only what `cargo test` leaves out"),
+            arg!(--"no-run" "Only fetch and build what the tests need"),
             arg!(--long "Also run the long tests"),
             arg!(--ci "As --install, and fail on a skipped test that CI must run"),
         ])
@@ -53,6 +54,9 @@ pub(crate) fn test(tree: &Tree, options: &ArgMatches) -> Outcome {
     let (result, took) = timed(|| {
         let tools = stages.step("downloads", || setup::set_up(tree))?;
         let nextest = Nextest::set_up(tree)?;
+        if options.get_flag("no-run") {
+            return stages.step("build", || build(tree));
+        }
         stages.check("format", verify::format(tree));
         stages.check_work("Python", || verify::python::check(tree, &tools));
         if !options.get_flag("rest") {
@@ -71,11 +75,13 @@ pub(crate) fn test(tree: &Tree, options: &ArgMatches) -> Outcome {
 }
 
 /// Builds all tests and the previous release, and meanwhile the base of the container image.
+///
+/// The compiler has the lowest priority, because CI runs `cargo test` beside it.
 #[expect(clippy::disallowed_methods, reason = "one thread waits for the network, the other for the compiler")]
 fn build(tree: &Tree) -> Outcome {
     std::thread::scope(|scope| {
         let base = scope.spawn(|| image::prepare_base(tree));
-        expect_success(&mut tree.cargo(["test", "--locked", "--workspace", "--no-run"]))?;
+        expect_success(&mut with_lowest_priority(&tree.cargo(["test", "--locked", "--workspace", "--no-run"])))?;
         previous_release::build(tree)?;
         base.join().expect("the thread only waits for commands")
     })
@@ -139,6 +145,7 @@ impl Suite<'_> {
         tests.args(["--run-ignored", run_ignored, "--filterset", filter]).arg("--binaries-metadata").arg(binaries);
         setup::provide(self.tree, &self.tools, &mut tests);
         tests.env("CAIRN_TEST_SKIPS", &self.skips.path);
+        tests.env("CAIRN_TEST_XTASK", self.tree.target().join("debug/xtask"));
         if std::env::var_os("NEXTEST_TEST_THREADS").is_none() {
             tests.args(["--test-threads", &threads.to_string()]);
         }
@@ -151,20 +158,4 @@ impl Suite<'_> {
 
 fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
-}
-
-/// The same command, which gets only the CPU time that other processes leave.
-fn with_lowest_priority(command: &Command) -> Command {
-    let mut nice = Command::new("nice");
-    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
-    for (name, value) in command.get_envs() {
-        match value {
-            Some(value) => nice.env(name, value),
-            None => nice.env_remove(name),
-        };
-    }
-    if let Some(directory) = command.get_current_dir() {
-        nice.current_dir(directory);
-    }
-    nice
 }

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 
-use crate::stage::{Error, Outcome, expect_success, output_of};
+use crate::stage::{Error, Outcome, expect_success, output_of, with_lowest_priority};
 use crate::tree::Tree;
 
 /// The commit of the previous release.
@@ -41,7 +41,8 @@ pub(crate) fn build(tree: &Tree) -> Outcome {
     let mut build = tree.cargo(["test", "--workspace", "--test", "main", "--no-run", "--manifest-path"]);
     build.arg(source.join("Cargo.toml")).env("CARGO_INCREMENTAL", "0");
     // The builds share their intermediate files, but not the folder of their binaries.
-    expect_success(build.env("CARGO_BUILD_BUILD_DIR", tree.target()).env("CARGO_TARGET_DIR", &home))?;
+    build.env("CARGO_BUILD_BUILD_DIR", tree.target()).env("CARGO_TARGET_DIR", &home);
+    expect_success(&mut with_lowest_priority(&build))?;
     fs::copy(home.join("debug/cairn-server"), &server).map_err(failed)?;
     fs::write(&stamp, COMMIT).map_err(failed)
 }
