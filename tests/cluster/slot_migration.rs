@@ -1,11 +1,12 @@
 //! Slot migration while clients write: no write is lost or duplicated, whichever node dies meanwhile.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::harness::load::Load;
 use crate::harness::nodes::{Nodes, address, redis_cli_cluster};
 use crate::harness::wire::encode;
-use crate::harness::{Client, Dice, Value, wait_for};
+use crate::harness::{Client, Dice, Value, wait_for, wait_within};
 
 /// Sends a command to the master of its keys. Like a cluster client, it starts at `at` and follows redirections.
 fn ask(nodes: &Nodes, at: &mut usize, line: &str) -> Value {
@@ -82,6 +83,27 @@ fn slots_move_under_load_and_whoever_dies() {
     book.check(&mut nodes.client(other));
     nodes.list[now].restart();
     nodes.await_whole();
+}
+
+#[test]
+fn lifting_the_rate_limit_ends_the_pause_of_a_migration() {
+    let nodes = Nodes::create(3, 0);
+    let target = nodes.master_of(0, "{b}");
+    let mut source = nodes.client(nodes.master_of(0, "{a}"));
+    let mut dice = Dice(1);
+    let noise: Vec<u8> = (0..1 << 15).flat_map(|_| dice.bits().to_le_bytes()).collect();
+    assert_eq!(source.call(&[b"SET", b"{a}key", &noise]), Value::ok());
+    assert_eq!(source.run("CONFIG SET cluster-move-bytes-per-second 1"), Value::ok());
+    let used = || nodes.list[target].info("used_memory_dataset").parse::<usize>().expect("a number");
+    let before = used();
+    let slot = source.run("CLUSTER KEYSLOT {a}").text();
+    let migrate = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", nodes.id(target));
+    assert_eq!(source.run(&migrate), Value::ok());
+    wait_for("the key at the target", || (used() >= before + noise.len()).then_some(()));
+    let has_migrated = |source: &mut Client| source.run("EXISTS {a}key").is_error("MOVED ").then_some(());
+    assert_eq!(wait_within(Duration::from_millis(500), || has_migrated(&mut source)), None);
+    assert_eq!(source.run("CONFIG SET cluster-move-bytes-per-second 0"), Value::ok());
+    wait_for("the end of the migration", || has_migrated(&mut source));
 }
 
 #[test]

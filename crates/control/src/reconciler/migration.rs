@@ -391,13 +391,18 @@ impl MigrationDriver {
         // Do not slow down a manual migration, because a client may be waiting for the slot.
         let percent = if has_more_chunks && !self.known.manual { settings.cluster_move_busy_percent } else { 100 };
         let for_clients = pace.pause(percent, sent, Instant::now(), node.resources.stats.commands());
-        let for_limit = match settings.cluster_move_bytes_per_second {
-            0 => Duration::ZERO,
-            per_second => Duration::from_secs_f64(bytes as f64 / per_second as f64),
-        };
-        let pause = for_clients.max(for_limit);
-        if !pause.is_zero() {
-            tokio::time::sleep(pause).await;
+        let start = Instant::now();
+        loop {
+            // Under a low limit the pause takes hours, and the operator may raise the limit meanwhile.
+            let for_limit = match node.config.current().cluster_move_bytes_per_second {
+                0 => Duration::ZERO,
+                per_second => Duration::from_secs_f64(bytes as f64 / per_second as f64),
+            };
+            let remaining = for_clients.max(for_limit).saturating_sub(start.elapsed());
+            if remaining.is_zero() {
+                return;
+            }
+            tokio::time::sleep(remaining.min(POLL_EVERY)).await;
         }
     }
 
