@@ -25,6 +25,17 @@ fn who_is_left_without_a_majority_says_so() {
 }
 
 #[test]
+fn a_node_timeout_of_zero_fails_only_a_node_that_is_down() {
+    let mut nodes = Nodes::create_with(3, 0, &["cluster-node-timeout 0"]);
+    let dead = nodes.id(2);
+    nodes.list[2].kill();
+    wait_for("one failed node", || {
+        let shown = nodes.client(0).run("CLUSTER NODES").text();
+        shown.lines().all(|line| line.contains(",fail ") == line.starts_with(&dead)).then_some(())
+    });
+}
+
+#[test]
 fn a_replica_that_is_not_heard_is_not_shown_as_one() {
     let mut nodes = Nodes::create(6, 1);
     let master = nodes.master_of(0, "foo");

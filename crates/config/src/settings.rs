@@ -447,6 +447,12 @@ impl Settings {
         }
     }
 
+    /// How long a node must be silent to count as failing. It is at least the election timeout, because even a healthy
+    /// node is silent between two heartbeats.
+    pub fn node_timeout_ms(&self) -> u64 {
+        self.cluster_node_timeout_ms.max(self.election_timeout_ms.min_ms)
+    }
+
     /// How many threads serve connections on a machine with this many cores.
     ///
     /// Reads scale with these threads, but each of them has to be woken for the replies to each log entry. The default

@@ -407,7 +407,7 @@ pub const PARAMS: &[Param] = &[
         integer(0, INT_MAX, |s| s.cluster_node_timeout_ms as i64, |s, v| s.cluster_node_timeout_ms = v as u64),
         "15000",
         "Milliseconds without contact after which a node is shown as failing. Failover does not wait for this timeout: \
-         see election-timeout-ms.",
+         see election-timeout-ms. A value below the shortest election timeout acts as that timeout.",
     ),
     Param::new(
         "cluster-require-full-coverage",

@@ -75,7 +75,7 @@ impl DuplicateNodes {
         let runs = |id: NodeId| cluster.overlay.lock().mark_of(id) != Mark::Failed;
         let mut found = duplicates(topology, &cluster.announced_by_all(), cluster.me());
         found.retain(|(id, _)| runs(*id));
-        let sure_after_ms = node.config.current().cluster_node_timeout_ms.saturating_mul(2);
+        let sure_after_ms = node.config.current().node_timeout_ms().saturating_mul(2);
         for (id, conflict) in self.newly_confirmed(found, node.clock.monotonic_ns() / 1_000_000, sure_after_ms) {
             tracing::warn!("node {id} at {} and this node announce {conflict}", named(topology, id));
         }

@@ -71,7 +71,7 @@ pub(super) async fn reconcile_meta(reconciler: Reconciler, meta: Arc<Meta>) {
         }
         let now_ns = node.clock.monotonic_ns();
         let liveness = health.liveness(&topology, &group.heard_ms_ago(), reconciler.cluster().me(), now_ns);
-        let after_ms = node.config.current().cluster_node_timeout_ms;
+        let after_ms = node.config.current().node_timeout_ms();
         if let Some(failed) = health.due_report(&liveness, after_ms, now_ns) {
             let report = FailedNodes { cluster: meta.identity.group, term: meta.status().term, failed };
             reconciler.cluster().record_failed(&report);

@@ -65,7 +65,7 @@ impl Service {
     fn rules(&self) -> MasterSettings {
         MasterSettings {
             quorum: QUORUM,
-            down_after_ms: self.config.current().cluster_node_timeout_ms,
+            down_after_ms: self.config.current().node_timeout_ms(),
             ..MasterSettings::default()
         }
     }
