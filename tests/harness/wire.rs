@@ -126,7 +126,8 @@ impl Client {
     pub(crate) fn raw_reply(&mut self) -> io::Result<(Value, Vec<u8>)> {
         self.input.drain(..self.at);
         self.at = 0;
-        let value = self.value()?;
+        // After a timeout, the next call begins the same reply again.
+        let value = self.value().inspect_err(|_| self.at = 0)?;
         Ok((value, self.input[..self.at].to_vec()))
     }
 

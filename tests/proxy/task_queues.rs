@@ -11,27 +11,30 @@ use crate::harness::trio::Trio;
 use crate::harness::{Directory, Server, Value, outside_program, skip, wait_for};
 
 /// How many jobs each library finishes between two faults, at least.
-const JOBS_BETWEEN: usize = 10;
+const JOBS_BETWEEN: usize = 3;
+/// The same in a long test.
+const JOBS_BETWEEN_LONG: usize = 10;
 /// A kill does not always hit a write. A test adds up to this many kills until one has.
 const EXTRA_KILLS_MAX: usize = 20;
 
 #[test]
 #[ignore = "needs Python"]
 fn task_queues_lose_no_job_and_no_worker_in_three_kills() {
-    run_on_three_servers(3);
+    run_on_three_servers(3, JOBS_BETWEEN);
 }
 
 #[test]
 #[ignore = "long"]
 fn long_task_queues_lose_no_job_and_no_worker_in_twenty_kills() {
-    run_on_three_servers(20);
+    run_on_three_servers(20, JOBS_BETWEEN_LONG);
 }
 
-fn run_on_three_servers(kills: usize) {
+fn run_on_three_servers(kills: usize, jobs_between: usize) {
     let mut trio = Trio::start(&["--proxy-port", FREE_PORT]);
     let [_, entry, _] = roles(&trio);
     // The pause keeps the fast libraries from starving RQ.
-    let mut libraries = Libraries::start(vec!["celery", "rq", "dramatiq"], &trio.nodes[entry], "0.04", "");
+    let mut libraries =
+        Libraries::start(vec!["celery", "rq", "dramatiq"], &trio.nodes[entry], "0.04", "", jobs_between);
     for done in 0..kills + EXTRA_KILLS_MAX {
         if done >= kills && has_recovered_a_write(&trio.nodes[entry]) {
             break;
@@ -51,16 +54,16 @@ fn run_on_three_servers(kills: usize) {
 #[test]
 #[ignore = "needs Python and Sidekiq"]
 fn libraries_without_hash_tags_run_on_three_shards_across_kills_and_a_rebalance() {
-    run_on_three_shards(1);
+    run_on_three_shards(1, JOBS_BETWEEN);
 }
 
 #[test]
 #[ignore = "long"]
 fn long_libraries_without_hash_tags_run_on_three_shards_across_kills_and_a_rebalance() {
-    run_on_three_shards(3);
+    run_on_three_shards(3, JOBS_BETWEEN_LONG);
 }
 
-fn run_on_three_shards(kills_per_phase: usize) {
+fn run_on_three_shards(kills_per_phase: usize, jobs_between: usize) {
     let mut names = vec!["celery", "rq", "dramatiq", "bullmq", "django_cache", "channels"];
     if outside_program("sidekiq").arg("--version").output().is_ok() {
         names.push("sidekiq");
@@ -70,7 +73,7 @@ fn run_on_three_shards(kills_per_phase: usize) {
     let mut nodes = Nodes::create_with(6, 1, &[&format!("proxy-port {FREE_PORT}")]);
     // The scripts of one queue conflict with each other. On a busy machine they can wait for longer than
     // redis-py's default timeout of five seconds, even without a fault.
-    let mut libraries = Libraries::start(names, &nodes.list[0], "0.4", "socket_timeout=40");
+    let mut libraries = Libraries::start(names, &nodes.list[0], "0.4", "socket_timeout=40", jobs_between);
     kill_other_masters(&mut nodes, &mut libraries, kills_per_phase);
 
     // The entry node's shard gives up most of its slots, so that the next kills hit nearly all keys.
@@ -136,11 +139,12 @@ struct Libraries {
     names: Vec<&'static str>,
     programs: Vec<Process>,
     directory: Directory,
+    jobs_between: usize,
 }
 
 impl Libraries {
     /// Each library waits for `pause_s` seconds between two jobs. `main.py` says which ones use `url_options`.
-    fn start(names: Vec<&'static str>, entry: &Server, pause_s: &str, url_options: &str) -> Self {
+    fn start(names: Vec<&'static str>, entry: &Server, pause_s: &str, url_options: &str, jobs_between: usize) -> Self {
         let (port, directory) = (entry.proxy_port().to_string(), Directory::new());
         // They start one after the other, because all workers booting at once would starve the servers.
         let start = |name: &&str| {
@@ -150,13 +154,13 @@ impl Libraries {
             await_runs(&mut program, &runs, 1);
             program
         };
-        Self { programs: names.iter().map(start).collect(), names, directory }
+        Self { programs: names.iter().map(start).collect(), names, directory, jobs_between }
     }
 
     /// Waits until each library has run more jobs.
     fn await_jobs(&mut self) {
         let files: Vec<_> = self.names.iter().map(|name| self.directory.join(&format!("{name}.runs"))).collect();
-        let goals: Vec<usize> = files.iter().map(|runs| run_count(runs) + JOBS_BETWEEN).collect();
+        let goals: Vec<usize> = files.iter().map(|runs| run_count(runs) + self.jobs_between).collect();
         for ((program, runs), goal) in self.programs.iter_mut().zip(&files).zip(goals) {
             await_runs(program, runs, goal);
         }

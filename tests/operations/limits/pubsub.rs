@@ -1,40 +1,71 @@
 //! The buffers for Pub/Sub messages between nodes. A paused node misses messages, and the publisher does not notice.
 
+use std::time::Duration;
+
 use rustix::process::Signal;
 
 use super::stated::{GIB, capped_cluster};
 use crate::cluster::proxy_only;
 use crate::harness::{Client, Server, Value, wait_for};
 
-/// Messages of 64 KiB that exceed a buffer of 32 MB and the buffers of the sockets.
-const MESSAGE_COUNT: usize = 800;
+/// The sizes of the messages for a paused node. The first message is in flight, and the next two exceed the buffer of
+/// 32 MB. They are few and large, because the link to a paused node breaks within two seconds, which empties the buffer.
+const BURST_BYTES: [usize; 4] = [100, 17 << 20, 17 << 20, 100];
 
 /// Publishes on `publisher` while `slow` is paused. Then the subscriber of `slow` must get later messages in order.
 fn overflow_buffer(publisher: &mut Server, slow: &mut Server) {
-    let (mut subscriber, mut client) = (slow.client(), publisher.client());
-    // A full buffer arrives at once, which would exceed the subscriber's own limit.
-    assert_eq!(subscriber.call(&[b"CONFIG", b"SET", b"client-output-buffer-limit", b"pubsub 0 0 0"]), Value::ok());
-    assert_eq!(subscriber.run("SUBSCRIBE news").elements()[0].text(), "subscribe");
-    let mut publish = |number: usize| {
-        let message = format!("{number:<65535}");
-        assert!(!client.call(&[b"PUBLISH", b"news", message.as_bytes()]).is_error(""));
-    };
-    publish(0);
-    assert_eq!(next_number(&mut subscriber), 0);
-
-    slow.process().stop();
-    (1..=MESSAGE_COUNT).for_each(publish);
-    slow.process().signal(Signal::CONT);
-    let mut received = vec![next_number(&mut subscriber)];
-    while received.last() != Some(&MESSAGE_COUNT) {
-        received.push(next_number(&mut subscriber));
-    }
-    assert!(received.len() < MESSAGE_COUNT && received.is_sorted_by(|a, b| a < b), "{received:?}");
-    wait_for("the log line", || publisher.process().output().contains("too slowly, and misses some").then_some(()));
+    let mut channel = Channel::open(publisher, slow);
+    let missed_count = wait_for("the log line", || {
+        slow.process().stop();
+        let burst = BURST_BYTES.map(|bytes| channel.publish(bytes));
+        slow.process().signal(Signal::CONT);
+        channel.catch_up();
+        let missed = burst.iter().filter(|number| !channel.received.contains(number));
+        publisher.process().output().contains("too slowly, and misses some").then(|| missed.count())
+    });
+    assert!(missed_count > 0 && channel.received.is_sorted_by(|a, b| a < b), "{:?}", channel.received);
 }
 
-fn next_number(subscriber: &mut Client) -> usize {
-    subscriber.reply().expect("a message").elements()[2].text().trim().parse().expect("a number")
+/// A publisher and a subscriber of numbered messages.
+struct Channel {
+    publisher: Client,
+    subscriber: Client,
+    published_count: usize,
+    received: Vec<usize>,
+}
+
+impl Channel {
+    fn open(from: &Server, to: &Server) -> Self {
+        let mut subscriber = to.client();
+        // A full buffer arrives at once, which would exceed the subscriber's own limit.
+        assert_eq!(subscriber.call(&[b"CONFIG", b"SET", b"client-output-buffer-limit", b"pubsub 0 0 0"]), Value::ok());
+        assert_eq!(subscriber.run("SUBSCRIBE news").elements()[0].text(), "subscribe");
+        subscriber.set_timeout(Duration::from_millis(200));
+        let mut channel = Self { publisher: from.client(), subscriber, published_count: 0, received: Vec::new() };
+        channel.catch_up();
+        assert_eq!(channel.received[0], 1);
+        channel
+    }
+
+    /// Returns the number of the message, counted from 1.
+    fn publish(&mut self, bytes: usize) -> usize {
+        self.published_count += 1;
+        let message = format!("{:<10}{}", self.published_count, "x".repeat(bytes));
+        assert!(!self.publisher.call(&[b"PUBLISH", b"news", message.as_bytes()]).is_error(""));
+        self.published_count
+    }
+
+    /// Publishes small messages until one of them arrives.
+    fn catch_up(&mut self) {
+        let earlier = self.published_count;
+        wait_for("a new message", || {
+            self.publish(0);
+            let message = self.subscriber.reply().ok()?;
+            let number = message.elements()[2].text()[..10].trim().parse().expect("a number");
+            self.received.push(number);
+            (number > earlier).then_some(())
+        });
+    }
 }
 
 #[test]
