@@ -110,7 +110,7 @@ impl Tally {
         let blocks = self.loaded_rows.iter().map(OnceLock::get);
         let loaded = blocks.flat_map(|block| (0..BLOCK_ROWS).map(move |at| block.map(|rows| &rows[at])));
         for (row, total) in self.rows.iter().map(Some).chain(loaded).zip(totals) {
-            // A thread has never seen most commands.
+            // Most commands are unused, and their histograms are empty.
             let Some(row) = row.filter(|row| read(&row.calls) > 0 || read(&row.rejected) > 0) else { continue };
             total.calls += read(&row.calls);
             total.timed += read(&row.timed);
