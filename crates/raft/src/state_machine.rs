@@ -50,6 +50,13 @@ pub trait StateMachine: Send + 'static {
     /// Applies committed entries in log order, each once. Returns when readers can see their effects.
     fn apply(&mut self, entries: Vec<CommittedEntry<Self::Owner>>) -> impl Future<Output = ()> + Send;
 
+    /// Whether the state as of the last applied entry may become a snapshot. The answer may change only in
+    /// [`Self::apply`] and [`Self::install`]. A snapshot that is due meanwhile is frozen after the first entry that
+    /// makes it true. Called on the raft thread. Must not block.
+    fn can_freeze(&self) -> bool {
+        true
+    }
+
     /// Freezes the state as of the last applied entry, for a snapshot. Must be fast, so the state has to be
     /// copy-on-write.
     fn freeze(&mut self) -> impl Future<Output = Self::Frozen> + Send;

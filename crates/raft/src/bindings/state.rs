@@ -6,6 +6,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::entry::RaftEntry;
@@ -41,6 +42,10 @@ pub(crate) struct StateMachineAdapter {
     progress: Arc<Progress>,
     applied: Option<RaftLogId>,
     membership: StoredMembership,
+    /// A snapshot is due, and waits for [`crate::StateMachine::can_freeze`].
+    is_freeze_deferred: bool,
+    /// The deferred snapshot, frozen, until openraft asks for it. By then the state machine may refuse again.
+    frozen: Option<Builder>,
 }
 
 impl StateMachineAdapter {
@@ -57,7 +62,16 @@ impl StateMachineAdapter {
             progress,
             applied: None,
             membership: StoredMembership::default(),
+            is_freeze_deferred: false,
+            frozen: None,
         }
+    }
+
+    /// Ends the wait of a deferred snapshot. Returns the snapshot if it is frozen already.
+    fn take_deferred(&mut self) -> Option<Builder> {
+        self.is_freeze_deferred = false;
+        self.progress.set_frozen(false);
+        self.frozen.take()
     }
 }
 
@@ -91,7 +105,8 @@ impl StateMachineAdapter {
             }
             let id = log_id(&entry.id);
             batch.entries.push(CommittedEntry { id, payload: entry.into_payload(), owner: self.owners.take(id) });
-            if batch.entries.len() >= APPLY_ENTRIES_MAX || batch.bytes >= APPLY_BYTES_MAX {
+            // A deferred snapshot must get its chance after each entry.
+            if self.is_freeze_deferred || batch.entries.len() >= APPLY_ENTRIES_MAX || batch.bytes >= APPLY_BYTES_MAX {
                 return Ok(Some(batch));
             }
             match entries.next().now_or_never().flatten() {
@@ -116,19 +131,31 @@ impl RaftStateMachine<Types> for StateMachineAdapter {
     {
         let mut entries = entries.fuse();
         while let Some(batch) = self.next_batch(&mut entries).await? {
+            let begun = LocalInstant::now();
             self.machine.get_mut().apply(batch.entries).await;
+            self.progress.add_apply_time(LocalInstant::now() - begun);
             if let Some((id, membership)) = batch.membership {
                 self.membership = StoredMembership::new(Some(id), membership);
             }
             self.progress.advance(log_id(&batch.last), batch.bytes as u64);
             self.applied = Some(batch.last);
             batch.responders.into_iter().for_each(|responder| responder.send(()));
+            if self.is_freeze_deferred && self.machine.get_mut().can_freeze() {
+                self.is_freeze_deferred = false;
+                self.frozen = Some(self.get_snapshot_builder().await);
+                self.progress.set_frozen(true);
+            }
         }
         Ok(())
     }
 
     async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
-        if self.applied.is_some() { Some(self.get_snapshot_builder().await) } else { None }
+        self.applied?;
+        if let Some(frozen) = self.take_deferred() {
+            return Some(frozen);
+        }
+        self.is_freeze_deferred = !self.machine.get_mut().can_freeze();
+        if self.is_freeze_deferred { None } else { Some(self.get_snapshot_builder().await) }
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
@@ -138,6 +165,7 @@ impl RaftStateMachine<Types> for StateMachineAdapter {
             snapshots: self.snapshots.clone(),
             progress: self.progress.clone(),
             log_bytes: self.progress.log_bytes(),
+            apply_time: self.progress.apply_time(),
             last: self.applied,
             membership: self.membership.clone(),
         }
@@ -153,12 +181,14 @@ impl RaftStateMachine<Types> for StateMachineAdapter {
             }
             SnapshotData::Abandoned => return Err(invalid("a snapshot that was given up")),
         };
+        drop(self.take_deferred());
+        let begun = LocalInstant::now();
         self.machine.get_mut().install(log_id(&id), source).await?;
         self.applied = Some(id);
         self.membership = meta.last_membership.clone();
         *self.progress.applied.lock() = Some(log_id(&id));
         if let Some((stored, _)) = self.snapshots.newest()? {
-            self.progress.snapshot_installed(&stored);
+            self.progress.snapshot_installed(&stored, LocalInstant::now() - begun);
         }
         self.progress.changed.notify_one();
         Ok(())
@@ -190,6 +220,8 @@ pub(crate) struct Builder {
     progress: Arc<Progress>,
     /// How many bytes of entries were applied between the previous snapshot and this frozen state.
     log_bytes: u64,
+    /// How long it took to apply those entries.
+    apply_time: Duration,
     last: Option<RaftLogId>,
     membership: StoredMembership,
 }
@@ -207,7 +239,7 @@ impl Builder {
             SnapshotMeta { last, membership: encode_stored(&self.membership), length_bytes: sink.length_bytes() };
         sink.finish(meta.clone()).await?;
         let left = self.progress.log_bytes().saturating_sub(self.log_bytes);
-        self.progress.snapshot_written(&meta, left, LocalInstant::now() - begun);
+        self.progress.snapshot_written(&meta, left, self.apply_time, LocalInstant::now() - begun);
         Ok(())
     }
 }

@@ -17,6 +17,7 @@ pub(crate) type DynStateMachine = Box<dyn MachineObject>;
 pub(crate) trait MachineObject: Send {
     fn owner_type(&self) -> TypeId;
     fn apply(&mut self, entries: Vec<CommittedEntry<DynOwner>>) -> BoxFuture<'_, ()>;
+    fn can_freeze(&self) -> bool;
     fn freeze(&mut self) -> BoxFuture<'_, Box<dyn Frozen>>;
     fn install(&mut self, last: LogId, chunks: DynSnapshotReader) -> BoxFuture<'_, io::Result<()>>;
 }
@@ -34,6 +35,10 @@ impl<M: StateMachine> MachineObject for M {
             owner: owner.map(downcast),
         });
         Box::pin(StateMachine::apply(self, typed.collect()))
+    }
+
+    fn can_freeze(&self) -> bool {
+        StateMachine::can_freeze(self)
     }
 
     fn freeze(&mut self) -> BoxFuture<'_, Box<dyn Frozen>> {

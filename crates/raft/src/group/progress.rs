@@ -19,6 +19,29 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 const RETRY_AFTER_TIMES: u32 = 4;
 /// A long log has this many times the size of the newest snapshot.
 const LONG_LOG_TIMES: u64 = 3;
+/// A snapshot is due when the entries since the newest one took this long to apply, because a restart replays them.
+const APPLY_TIME_MAX: Duration = Duration::from_secs(10);
+/// The entries must also have taken this many times as long as the newest snapshot took to write or load. That bounds
+/// the share of its time that a large state machine spends on snapshots.
+const APPLY_TIME_TIMES: u32 = 5;
+/// This much of each call of apply does not count. It is the switch between threads, which a replay pays only once for
+/// hundreds of entries.
+const APPLY_OVERHEAD: Duration = Duration::from_micros(200);
+
+/// What a restart would cost.
+#[derive(Default)]
+struct RestartTime {
+    /// How long the newest snapshot took to write or load.
+    snapshot: Duration,
+    /// How long the entries after it took to apply.
+    apply: Duration,
+}
+
+impl RestartTime {
+    fn needs_snapshot(&self) -> bool {
+        self.apply > APPLY_TIME_MAX.max(self.snapshot.saturating_mul(APPLY_TIME_TIMES))
+    }
+}
 
 /// The results of a replica's snapshots since its start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,6 +68,9 @@ pub(crate) struct Progress {
     log_bytes: AtomicU64,
     /// The length of the newest snapshot.
     snapshot_bytes: AtomicU64,
+    restart_time: Mutex<RestartTime>,
+    /// A deferred snapshot is frozen, and openraft has not begun to write it.
+    is_frozen: AtomicBool,
     pub(crate) attempts: watch::Sender<SnapshotAttempts>,
     /// Wakes the observer task when the last applied entry has a new term, when a snapshot is due, or when a majority
     /// has answered a heartbeat.
@@ -67,6 +93,8 @@ impl Progress {
             applied: Mutex::new(None),
             log_bytes: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),
+            restart_time: Mutex::default(),
+            is_frozen: AtomicBool::new(false),
             attempts: watch::Sender::default(),
             changed: Notify::new(),
             asked: AtomicBool::new(false),
@@ -86,14 +114,40 @@ impl Progress {
         self.log_bytes.load(Ordering::Relaxed)
     }
 
+    /// How long the entries since the newest snapshot took to apply.
+    pub(crate) fn apply_time(&self) -> Duration {
+        self.restart_time.lock().apply
+    }
+
+    /// Records the duration of one call of apply.
+    pub(crate) fn add_apply_time(&self, duration: Duration) {
+        if let Some(counted) = duration.checked_sub(APPLY_OVERHEAD) {
+            self.restart_time.lock().apply += counted;
+        }
+    }
+
+    /// Records whether a deferred snapshot is frozen and waits to be written.
+    pub(crate) fn set_frozen(&self, is_frozen: bool) {
+        self.is_frozen.store(is_frozen, Ordering::Relaxed);
+        if is_frozen {
+            self.changed.notify_one();
+        }
+    }
+
     /// Decides whether to request a snapshot now. One is due if the log since the newest snapshot exceeds the
-    /// limits of the group's configuration, if the log exceeds `disk_bytes_max`, or if [`Progress::request_soon`]
-    /// was called. Returns true once per snapshot, and again some time after a failed attempt.
+    /// limits of the group's configuration or `disk_bytes_max`, if that log took long to apply, or if
+    /// [`Progress::request_soon`] was called. Returns true once per snapshot, and again some time after a failed attempt.
     pub(crate) fn should_snapshot(&self) -> bool {
+        // Repeat this request, because openraft ignores it until it has seen that the previous one was deferred.
+        if self.is_frozen.load(Ordering::Relaxed) {
+            return true;
+        }
         if self.retry_at.lock().take_if(|at| LocalInstant::now() >= *at).is_some() {
             self.asked.store(false, Ordering::Relaxed);
         }
-        let is_due = self.outgrown(self.log_bytes()) || self.is_requested_soon.load(Ordering::Relaxed);
+        let is_due = self.outgrown(self.log_bytes())
+            || self.restart_time.lock().needs_snapshot()
+            || self.is_requested_soon.load(Ordering::Relaxed);
         is_due && !self.asked.swap(true, Ordering::Relaxed)
     }
 
@@ -124,8 +178,16 @@ impl Progress {
         }
     }
 
-    /// Records that this replica has written a snapshot.
-    pub(crate) fn snapshot_written(&self, meta: &SnapshotMeta, log_bytes_left: u64, duration: Duration) {
+    /// Records that this replica has written a snapshot. `covered` is [`Self::apply_time`] when the state was frozen.
+    pub(crate) fn snapshot_written(
+        &self,
+        meta: &SnapshotMeta,
+        log_bytes_left: u64,
+        covered: Duration,
+        duration: Duration,
+    ) {
+        let apply = self.apply_time().saturating_sub(covered);
+        *self.restart_time.lock() = RestartTime { snapshot: duration, apply };
         self.snapshot_finished(meta, log_bytes_left, |attempts| {
             attempts.written_count += 1;
             attempts.failure = None;
@@ -134,7 +196,8 @@ impl Progress {
     }
 
     /// Records that a snapshot was received from the leader, or loaded at the start.
-    pub(crate) fn snapshot_installed(&self, meta: &SnapshotMeta) {
+    pub(crate) fn snapshot_installed(&self, meta: &SnapshotMeta, duration: Duration) {
+        *self.restart_time.lock() = RestartTime { snapshot: duration, apply: Duration::ZERO };
         self.snapshot_finished(meta, 0, |_| ());
     }
 
@@ -181,5 +244,29 @@ mod tests {
         assert_eq!([0, 20, 50, 100, 1000].map(longest_log), [64, 64, 150, 256, 1000].map(Some));
         progress.limit_log(80);
         assert_eq!(longest_log(50), Some(80), "the disk is small");
+    }
+
+    #[test]
+    fn quick_entries_cause_no_snapshot_by_time() {
+        let progress = Progress::new(64, 256);
+        (0..500_000).for_each(|_| progress.add_apply_time(Duration::from_micros(100)));
+        assert!(!progress.should_snapshot());
+    }
+
+    #[test]
+    fn a_slow_snapshot_allows_more_apply_time() {
+        let progress = Progress::new(64, 256);
+        let meta = SnapshotMeta { last: LogId { term: 1, index: 1 }, membership: bytes::Bytes::new(), length_bytes: 0 };
+        let seconds_until_due = || {
+            (1..1000).find(|_| {
+                progress.add_apply_time(Duration::from_secs(1));
+                progress.should_snapshot()
+            })
+        };
+        assert_eq!(seconds_until_due(), Some(11));
+        progress.snapshot_written(&meta, 0, progress.apply_time(), Duration::from_secs(20));
+        assert_eq!(seconds_until_due(), Some(101));
+        progress.snapshot_installed(&meta, Duration::from_secs(8));
+        assert_eq!(seconds_until_due(), Some(41));
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time;
 
 use super::cluster::{Cluster, GROUP, simulate};
-use super::state_machine::Outcome;
+use super::state_machine::{Outcome, PART, SLOW};
 use crate::bindings::types::{RaftVote, StoredMembership};
 use crate::log_store::{LogChange, LogStore, SnapshotMeta, SnapshotWriter, StoredEntry};
 use crate::member::encode_stored;
@@ -142,6 +142,47 @@ fn a_short_log_is_purged_on_request() {
         cluster.wait_for("a snapshot", |cluster| cluster.status(0).snapshot >= Some(last)).await;
         time::sleep(Duration::from_secs(60)).await;
         assert_eq!(cluster.group(0).snapshot_attempts().written_count, 1);
+    });
+}
+
+#[test]
+fn a_snapshot_waits_for_the_first_entry_that_completes_a_write() {
+    simulate(async {
+        let mut cluster = Cluster::formed(3, 49).await;
+        let leader = cluster.leader().await;
+        let follower = cluster.follower().await;
+        let term = cluster.status(leader).term;
+        cluster.propose_in(leader, term, PART);
+        time::sleep(Duration::from_secs(1)).await;
+        cluster.group(follower).request_snapshot_soon();
+        let group = cluster.group(leader).clone();
+        let mut taking = Box::pin(group.take_snapshot());
+        assert!(time::timeout(Duration::from_secs(30), &mut taking).await.is_err());
+        assert_eq!(cluster.status(follower).snapshot, None);
+
+        // The next write begins at once, and never ends.
+        let [_, end, _] = [PART, b"end", PART].map(|payload| cluster.propose_in(leader, term, payload));
+        let Outcome::Applied(end) = cluster.outcome(end).await else { panic!("the leader has changed") };
+        assert_eq!(time::timeout(Duration::from_secs(2), taking).await, Ok(Ok(end)));
+        cluster.wait_for("the follower's snapshot", |cluster| cluster.status(follower).snapshot == Some(end)).await;
+        cluster.write().await;
+        time::sleep(Duration::from_secs(30)).await;
+        assert_eq!([leader, follower].map(|number| cluster.group(number).snapshot_attempts().written_count), [1, 1]);
+    });
+}
+
+#[test]
+fn a_short_log_of_slow_entries_causes_a_snapshot() {
+    simulate(async {
+        let mut cluster = Cluster::formed(1, 50).await;
+        let term = cluster.status(0).term;
+        let mut counts = Vec::new();
+        for _ in 0..8 {
+            cluster.propose_in(0, term, SLOW);
+            time::sleep(Duration::from_secs(20)).await;
+            counts.push(cluster.group(0).snapshot_attempts().written_count);
+        }
+        assert_eq!(counts, [0, 0, 0, 1, 1, 1, 1, 2]);
     });
 }
 

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -12,6 +13,11 @@ use crate::ids::LogId;
 use crate::log_store::SnapshotReader;
 use crate::protocol::codec::Reader;
 use crate::state_machine::{CommittedEntry, Frozen, ProposalOwner, Rejection, StateMachine};
+
+/// The state cannot be frozen directly after a payload that ends with this.
+pub(super) const PART: &[u8] = b"part of a write";
+/// A payload that ends with this takes three seconds to apply.
+pub(super) const SLOW: &[u8] = b"slow write";
 
 /// One notification that the owner of a proposal received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +87,9 @@ impl StateMachine for TestStateMachine {
 
     async fn apply(&mut self, entries: Vec<CommittedEntry<TestOwner>>) {
         for entry in entries {
+            if entry.payload.as_ref().is_some_and(|payload| payload.ends_with(SLOW)) {
+                tokio::time::sleep(Duration::from_secs(3)).await;
+            }
             let mut memory = self.memory.lock();
             let elapsed = (Instant::now() - self.start).as_millis();
             memory.trace.push((entry.id, elapsed));
@@ -93,6 +102,10 @@ impl StateMachine for TestStateMachine {
                 owner.record(Outcome::Applied(entry.id));
             }
         }
+    }
+
+    fn can_freeze(&self) -> bool {
+        self.memory.lock().entries.last().is_none_or(|(_, payload)| !payload.ends_with(PART))
     }
 
     async fn freeze(&mut self) -> TestFrozen {
