@@ -136,14 +136,16 @@ fn run_of(code: Code<'_>, dialect: Dialect) -> Run<'_> {
         dialect,
         seed: 0,
         steps_max: u64::MAX,
+        memory_bytes_max: usize::MAX,
+        keeps_variables: false,
         watch: None,
     }
 }
 
 fn time(engine: &mut Engine, name: &str, units: u32, code: Code<'_>) {
-    let [old, new] = [Dialect::V1, Dialect::V2].map(|dialect| best_seconds(engine, dialect, units, code));
+    let [old, new] = [Dialect::V2, Dialect::V3].map(|dialect| best_seconds(engine, dialect, units, code));
     println!(
-        "{name:28} {:10.3} µs {:9.1} ns each {:6.2} x dialect V1",
+        "{name:28} {:10.3} µs {:9.1} ns each {:6.2} x dialect V2",
         new * 1e6,
         new * 1e9 / f64::from(units),
         new / old

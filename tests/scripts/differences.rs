@@ -7,10 +7,11 @@ use crate::harness::Value;
 /// A part of a line whose replies may differ, and the reason.
 const LINES: &[(&str, &str)] = &[
     ("return cjson.encode(2 / 3)", "settings of a library end with the script that made them"),
-    ("FCALL count_calls 0", "a library's variables do not outlive a call, so counting in one is an error"),
-    ("redis.call('set', 'k', 1) return type(redis.call('info'))", "after a write, a script cannot ask about the node"),
-    ("redis.call('set', 'k', 1) return type(redis.call('role'))", "after a write, a script cannot ask about the node"),
-    ("redis.call('object', 'idletime', 'k')", "after a write, a script cannot ask about the node"),
+    ("return 5 // 2", "Luau's own syntax runs"),
+    ("x += 1 return x", "Luau's own syntax runs"),
+    ("return 0b101", "Luau's own syntax runs"),
+    (";return 1", "dialect V1 accepts it, so it runs"),
+    ("EVAL @locals 0", "Luau does not count constants among the 200 local variables"),
     ("SCRIPT HELP", "there is no debugger"),
     ("FUNCTION HELP", "the lines are made from the command table"),
     ("FCALL late 0", "the error says what is wrong, instead of that a field is missing"),

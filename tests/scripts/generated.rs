@@ -31,6 +31,25 @@ const PRELUDE: &str = "\
       return shown \
     end ";
 
+/// Parts of programs that only Luau runs, each with a part of Valkey's error.
+const ONLY_LUAU: [(&str, &str); 15] = [
+    ("local a = 1 a ", "'=' expected near"),
+    ("return 7 // 2", "Error compiling"),
+    ("return `a`", "Error compiling"),
+    ("do continue end", "Error compiling"),
+    ("local a: number", "Error compiling"),
+    ("type T = number", "Error compiling"),
+    ("(1 :: any)", "Error compiling"),
+    ("return if true", "Error compiling"),
+    ("function f<T>", "Error compiling"),
+    ("@native", "Error compiling"),
+    ("1_000", "malformed number near '1_000'"),
+    ("0b11", "malformed number near '0b11'"),
+    ("[[", "nesting of [[...]] is deprecated"),
+    ("for k, v in {} do", "attempt to call a table value"),
+    ("bit32.band", "nonexistent global variable 'bit32'"),
+];
+
 struct Generator {
     rules: BTreeMap<&'static str, Vec<&'static str>>,
     state: u64,
@@ -96,7 +115,17 @@ fn has_nan(reply: &Value) -> bool {
 #[test]
 #[ignore = "needs Valkey"]
 fn generated_programs_answer_as_on_valkey() {
-    let (valkey, cairn) = (Valkey::start(&[]), Server::start(&[]));
+    compare_with_valkey(&Server::start(&[]), &ONLY_LUAU);
+}
+
+#[test]
+#[ignore = "needs Valkey"]
+fn generated_programs_answer_as_on_valkey_with_the_formats_of_0_3_0() {
+    compare_with_valkey(&Server::start(&["--hold-formats", "0.3.0"]), &[]);
+}
+
+fn compare_with_valkey(cairn: &Server, extensions: &[(&str, &str)]) {
+    let valkey = Valkey::start(&[]);
     let (mut valkey, mut cairn) = (Client::connect(valkey.port), cairn.client());
     // The first script waits until the new shard accepts entries with scripts.
     assert_eq!(cairn.call(&[b"EVAL", b"return 1", b"0"]), Value::Integer(1));
@@ -108,6 +137,10 @@ fn generated_programs_answer_as_on_valkey() {
         let (expected, found) = (run(&mut valkey, &programs), run(&mut cairn, &programs));
         for (program, (expected, found)) in programs.iter().zip(expected.iter().zip(&found)) {
             results += usize::from(!expected.is_error(""));
+            let is_refused = |error: &str| matches!(expected, Value::Error(text) if text.contains(error));
+            if extensions.iter().any(|(part, error)| program.contains(part) && is_refused(error)) {
+                continue;
+            }
             if !(differences::is_reworded(expected, found) || has_nan(expected) && has_nan(found)) {
                 different.push(format!("{program:?}\n    valkey {expected:?}\n    cairn  {found:?}"));
             }

@@ -198,6 +198,8 @@ fn run(engine: &mut Engine, body: &[u8]) -> Outcome {
         dialect: scripting::Dialect::V2,
         seed: 0,
         steps_max: STEPS_MAX,
+        memory_bytes_max: usize::MAX,
+        keeps_variables: false,
         watch: None,
     };
     let mut reply = Reply::new(Protocol::Resp3);

@@ -8,7 +8,7 @@
 //! | a weak table loses entries | no metatable of the script has a `__mode` meanwhile |
 //! | a removed key that is set again gets another place in its table | none runs until the script has allocated 16 MiB |
 //!
-//! Both need Luau's incremental collector to be stopped. In dialect V1 it runs.
+//! Both need Luau's incremental collector to be stopped. In dialect V1 it runs. Dialect V3 collects as V2 does.
 
 use std::cell::Cell;
 

@@ -1,6 +1,6 @@
 //! Compiles Lua source code into functions of the Luau VM.
 //!
-//! Dialect V1 compiles a source as Luau. Dialect V2 compiles the output of `translate.rs`.
+//! Dialect V1 compiles a source as Luau. Dialects V2 and V3 compile the output of `translate.rs`.
 //!
 //! The VM resolves globals once, when it loads a function, because its table of globals is marked as immutable. But
 //! `KEYS` and `ARGV` change with every script execution. This dead assignment, placed before the source, tells the
@@ -48,7 +48,7 @@ pub(crate) fn bridge_compiler(dialect: Dialect) -> Compiler {
     compiler(ORDINARY_FUNCTIONS.into_iter().filter(|name| dialect == Dialect::V1 || *name != "rawlen"))
 }
 
-/// Stores the operator functions that translated sources call in a VM of dialect V2.
+/// Stores the operator functions that translated sources call.
 pub(crate) fn set_operators(lua: &Lua, operators: Table) -> Result<()> {
     lua.set_named_registry_value(OPERATORS, operators)
 }
@@ -75,7 +75,7 @@ pub(crate) fn compile(
     if dialect == Dialect::V1 {
         return load(&[CHANGING_GLOBALS, &declare_arg(source)].concat(), compiler(ORDINARY_FUNCTIONS));
     }
-    let translation = translate(source, origin).map_err(|error| syntax_error(name, &error))?;
+    let translation = translate(source, origin, dialect).map_err(|error| syntax_error(name, &error))?;
     // The builtin instructions for these functions would bypass the checks in `bridge/`.
     let checked = ["math.ldexp", "rawset"].into_iter().chain(translation.tracks_holes.then_some("table.insert"));
     let operators: Table = lua.named_registry_value(OPERATORS)?;

@@ -3,7 +3,8 @@
 //! A script that writes cannot be killed, so only its budget of steps ends an endless loop. These costs keep the time of
 //! a step near that of an empty loop, which `benches/scripting.rs` measures. They do not cover the time inside a command.
 //!
-//! The costs are part of dialect V2, and change only with a new dialect. Dialect V1 has none of them.
+//! The costs are part of dialect V2, and change only with a new dialect. Dialect V1 has none of them. In dialect V3
+//! they bring the next poll of `Run::watch` nearer.
 
 /// Work that a script has done, or is about to do.
 #[derive(Clone, Copy)]

@@ -8,6 +8,9 @@ use mlua::Error;
 
 use crate::run::Halt;
 
+/// What Luau raises when an allocation fails. In dialect V3 a script cannot raise it; see `bridge/v3.luau`.
+pub(crate) const NO_MEMORY: &[u8] = b"not enough memory";
+
 /// Pairs of message prefixes in Luau and in Lua 5.1. The rest of each message is the same in both.
 const BEGINNINGS: [(&str, &str); 4] = [
     ("attempt to modify a readonly table", "Attempt to modify a readonly table"),

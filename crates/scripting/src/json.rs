@@ -26,7 +26,7 @@ use std::rc::Rc;
 use mlua::{Function, Lua, Result, Table, Value};
 
 use crate::cost::Work;
-use crate::mixed_tables::MixedTables;
+use crate::encoder_checks::EncoderChecks;
 use crate::pack::arguments::define;
 use options::Options;
 
@@ -53,7 +53,7 @@ fn library(lua: &Lua, options: &Rc<Cell<Options>>, next: &Function) -> Result<Ta
     define(lua, &library, "encode", move |arguments| {
         let value = arguments.only()?;
         let (text, value_count) =
-            encode::encode(value, of_encode.get(), &next_of_encode, MixedTables::of(arguments.lua))?;
+            encode::encode(value, of_encode.get(), &next_of_encode, EncoderChecks::of(arguments.lua))?;
         arguments.charge([Work::EncodedValues(value_count), Work::JsonBytes(text.len())])?;
         arguments.lua.create_string(text)
     })?;

@@ -23,6 +23,10 @@ pub struct Library {
     /// Pins the library to one dialect. It is set if the library does not load in the same way in both dialects. A
     /// release without [`Dialect::V2`] cannot read a library that is pinned to V2.
     pub only_dialect: Option<Dialect>,
+    /// Whether a call may change something that a later call sees. If not, [`Run::keeps_variables`] has no effect.
+    ///
+    /// [`Run::keeps_variables`]: crate::Run::keeps_variables
+    pub has_variables: bool,
 }
 
 /// A function that FCALL can call.
@@ -175,7 +179,7 @@ mod tests {
         let function =
             |name: &&str| Function { name: (*name).to_owned(), description: None, flags: ScriptFlags::default() };
         let functions = functions.iter().map(function).collect();
-        Library { name: name.to_owned(), code: Vec::new(), functions, only_dialect: None }
+        Library { name: name.to_owned(), code: Vec::new(), functions, only_dialect: None, has_variables: false }
     }
 
     fn names(libraries: &Libraries) -> Vec<&str> {

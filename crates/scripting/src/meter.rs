@@ -4,19 +4,22 @@
 //! count depends only on the script and its data. Once there is a reason to halt, every further step fails: if a
 //! `pcall` in the script catches the error, the next step raises it again.
 
-use crate::run::{Halt, Run};
+use crate::run::{Dialect, Halt, Run};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 /// [`Run::watch`] is polled once per this many VM steps. The steps between two polls are called a slice.
 const POLL_INTERVAL_STEPS: u64 = 4096;
+/// The same in dialect V3, where only the watch ends a loop. One step can take milliseconds on a long string.
+const V3_POLL_INTERVAL_STEPS: u64 = 256;
 /// Over its whole execution, a script may allocate this many times the VM's memory limit, because garbage collection
-/// frees memory again.
+/// frees memory again. Dialect V3 has no such limit.
 const ALLOCATIONS_FACTOR: usize = 64;
 
 /// The remaining step and memory budget of the running script, and whether the script was halted.
 #[derive(Default)]
 pub(crate) struct Meter {
+    is_v3: bool,
     /// The steps left until the `watch` callback is polled again; 0 once the script is halted.
     slice: Cell<u64>,
     /// The steps left in the budget, not counting those in `slice`.
@@ -35,6 +38,14 @@ pub(crate) struct Meter {
 type Watch = Rc<dyn Fn() -> Option<Halt>>;
 
 impl Meter {
+    pub(crate) fn new(dialect: Dialect) -> Self {
+        Self { is_v3: dialect == Dialect::V3, ..Self::default() }
+    }
+
+    const fn poll_interval_steps(&self) -> u64 {
+        if self.is_v3 { V3_POLL_INTERVAL_STEPS } else { POLL_INTERVAL_STEPS }
+    }
+
     /// Starts metering a script.
     pub(crate) fn begin(&self, run: &Run<'_>) {
         self.begin_with(run.steps_max);
@@ -54,6 +65,9 @@ impl Meter {
     /// because the memory limit is near.
     #[inline]
     pub(crate) fn record_memory(&self, used_bytes: usize) -> Result<bool, Halt> {
+        if self.is_v3 {
+            return Ok(used_bytes > self.collect_above_bytes.get());
+        }
         let grown = used_bytes.saturating_sub(self.used_bytes.replace(used_bytes));
         match self.allocations_left_bytes.get().checked_sub(grown) {
             Some(left) => {
@@ -78,7 +92,7 @@ impl Meter {
 
     /// Starts metering with a step budget, but without a `watch` callback and without a limit on allocations.
     pub(crate) fn begin_with(&self, steps_max: u64) {
-        let slice = steps_max.min(POLL_INTERVAL_STEPS);
+        let slice = steps_max.min(self.poll_interval_steps());
         self.slice.set(slice);
         self.rest.set(steps_max - slice);
         self.steps_max.set(steps_max);
@@ -117,6 +131,13 @@ impl Meter {
         self.next_slice()
     }
 
+    /// In dialect V3, makes the next step poll the watch.
+    pub(crate) fn poll_soon(&self) {
+        if self.is_v3 {
+            self.rest.set(self.rest.get() + self.slice.take());
+        }
+    }
+
     #[cold]
     fn next_slice(&self) -> Result<(), Halt> {
         self.slice.set(0);
@@ -127,7 +148,7 @@ impl Meter {
         if let Some(halt) = watch.and_then(|watch| watch()) {
             return Err(self.halt(halt));
         }
-        let slice = self.rest.get().min(POLL_INTERVAL_STEPS);
+        let slice = self.rest.get().min(self.poll_interval_steps());
         if slice == 0 {
             return Err(self.halt(Halt::OverBudget));
         }

@@ -20,7 +20,7 @@ mod tests;
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 
 use crate::cost::Work;
-use crate::mixed_tables::MixedTables;
+use crate::encoder_checks::EncoderChecks;
 use crate::pack::arguments::{Arguments, define};
 
 pub(crate) fn install(lua: &Lua) -> Result<Table> {
@@ -41,9 +41,9 @@ fn pack(arguments: &Arguments<'_>) -> Result<LuaString> {
     if arguments.count() == 0 {
         return Err(arguments.invalid(0, "MessagePack pack needs input."));
     }
-    let (mut packed, mut value_count, mixed) = (Vec::new(), 0, MixedTables::of(arguments.lua));
+    let (mut packed, mut value_count, checks) = (Vec::new(), 0, EncoderChecks::of(arguments.lua));
     for position in 1..=arguments.count() {
-        value_count += encode::write_value(&mut packed, arguments.get(position).unwrap_or(&Value::Nil), 0, &mixed)?;
+        value_count += encode::write_value(&mut packed, arguments.get(position).unwrap_or(&Value::Nil), 0, &checks)?;
     }
     arguments.charge([Work::EncodedValues(value_count), Work::CopiedBytes(packed.len())])?;
     arguments.lua.create_string(packed)

@@ -3,7 +3,7 @@
 
 use crate::compile::compile;
 use crate::cost::Work;
-use crate::errors::{describe, halted, is_out_of_memory, reword};
+use crate::errors::{NO_MEMORY, describe, halted, is_out_of_memory, reword};
 use crate::random::{Random, address};
 use crate::run::{Dialect, Halt, LogLevel};
 use crate::state::{Request, RunState};
@@ -60,7 +60,7 @@ pub(crate) fn install(lua: &Lua, state: &Rc<RunState>) -> Result<Table> {
         run.charge([Work::LibraryCall, Work::Values(20), Work::CopiedBytes(text.len())])?;
         Ok(sha1hex(&text))
     })?;
-    if state.dialect != Dialect::V1 {
+    if state.dialect == Dialect::V2 {
         natives.add("charge_error", |_, run, ()| run.charge([Work::Error]))?;
     }
     Ok(natives.table)
@@ -90,7 +90,7 @@ fn explain(lua: &Lua, state: &RunState, (error, own): (Value, Option<LuaString>)
     let text = match &error {
         Value::String(text) => {
             let text = text.as_bytes();
-            if text.ends_with(b"not enough memory") {
+            if *text == *NO_MEMORY || state.dialect != Dialect::V3 && text.ends_with(NO_MEMORY) {
                 return Err(halted(state.meter.halt(Halt::OutOfMemory)));
             }
             let position = own.and_then(|own| text.strip_suffix(&*own.as_bytes()));
@@ -106,7 +106,7 @@ fn explain(lua: &Lua, state: &RunState, (error, own): (Value, Option<LuaString>)
     if state.meter.is_halted() {
         return Err(halted(state.meter.halt(Halt::Killed)));
     }
-    if matches!(error, Value::Error(_)) || text.ends_with(b"stack overflow") {
+    if matches!(error, Value::Error(_)) || state.dialect == Dialect::V2 && text.ends_with(b"stack overflow") {
         state.charge([Work::StackWalk])?;
     }
     state.charge([Work::CopiedBytes(text.len())])?;
@@ -123,8 +123,15 @@ fn compile_text(
     state.meter.charge(source.len() as u64 / BYTES_PER_STEP).map_err(halted)?;
     state.charge([Work::Compilation(source.len())])?;
     let name = name.to_string_lossy().replace('\0', " ");
-    match compile(lua, state.dialect, Origin::Loaded, &source, &name, &globals) {
-        Ok(function) if state.dialect == Dialect::V1 => (function, Value::Nil).into_lua_multi(lua),
+    let compile_as = |syntax| compile(lua, syntax, Origin::Loaded, &source, &name, &globals);
+    let compiled = compile_as(state.syntax).or_else(|error| match error {
+        mlua::Error::SyntaxError { .. } if state.syntax == Dialect::V3 => {
+            compile_as(Dialect::V1).map_err(|other| if is_out_of_memory(&other) { other } else { error })
+        }
+        _ => Err(error),
+    });
+    match compiled {
+        Ok(function) if state.syntax == Dialect::V1 => (function, Value::Nil).into_lua_multi(lua),
         Ok(function) => function.into_lua_multi(lua),
         Err(error) if is_out_of_memory(&error) => Err(error),
         Err(error) => (Value::Nil, describe(&error)).into_lua_multi(lua),

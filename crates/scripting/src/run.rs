@@ -22,8 +22,13 @@ pub struct Run<'a> {
     pub seed: u64,
     /// How many VM steps the script may take. If it takes more, it is halted with [`Halt::OverBudget`].
     pub steps_max: u64,
-    /// A callback that is polled every few thousand steps and may halt the script. Only scripts that run as reads use
-    /// it, because its result may depend on the clock and on SCRIPT KILL.
+    /// Lowers the engine's memory limit for this run. Only [`Dialect::V3`] heeds it.
+    pub memory_bytes_max: usize,
+    /// Whether a function sees the variables of its library as the last such run in this engine has left them.
+    /// Otherwise it sees them as they are after loading. Only [`Dialect::V3`] heeds it.
+    pub keeps_variables: bool,
+    /// A callback that is polled every 256 steps (4096 in V1 and V2) and may halt the script. A run that replicas repeat
+    /// has none, because its result may depend on the clock and on SCRIPT KILL.
     pub watch: Option<Rc<dyn Fn() -> Option<Halt>>>,
 }
 
@@ -33,8 +38,10 @@ pub struct Run<'a> {
 pub enum Dialect {
     /// The dialect for log entries of formats 2 and 3. Its results and its step counts never change.
     V1,
-    /// The dialect for newer log entries, and for reads outside of the log.
+    /// The dialect for log entries of formats 4 to 6. Its results and its step counts never change.
     V2,
+    /// The dialect for runs that no replica repeats. It accepts the sources of both others, and may change.
+    V3,
 }
 
 /// The script or function to run.

@@ -6,8 +6,8 @@
 
 use crate::collector::Collector;
 use crate::compile::{bridge_compiler, set_operators};
+use crate::encoder_checks::EncoderChecks;
 use crate::errors::halted;
-use crate::mixed_tables::MixedTables;
 use crate::run::Dialect;
 use crate::state::RunState;
 use crate::{bits, json, msgpack, natives, pack};
@@ -18,17 +18,16 @@ use std::rc::Rc;
 const LANGUAGE: &str = include_str!("bridge/language.luau");
 const SERVER: &str = include_str!("bridge/server.luau");
 /// The Luau sources that override parts of [`LANGUAGE`] in dialect V2, in the order of loading.
-const V2_LIBRARIES: [&str; 3] = [
-    include_str!("bridge/v2/basics.luau"),
-    include_str!("bridge/v2/strings.luau"),
-    include_str!("bridge/v2/tables.luau"),
-];
+const V2_BASICS: &str = include_str!("bridge/v2/basics.luau");
+const V2_LIBRARIES: [&str; 2] = [include_str!("bridge/v2/strings.luau"), include_str!("bridge/v2/tables.luau")];
 const V2_OPERATORS: &str = include_str!("bridge/v2/operators.luau");
+const V3: &str = include_str!("bridge/v3.luau");
 
 /// A VM, and the functions of its bridge (`bridge/*.luau`) that start scripts.
 pub(crate) struct Sandbox {
     pub(crate) lua: Lua,
-    pub(crate) dialect: Dialect,
+    /// [`RunState::syntax`].
+    pub(crate) syntax: Dialect,
     pub(crate) collector: Rc<Collector>,
     /// `run(calls, script, ...)` returns whether the script succeeded, its result or error text, and the position of
     /// the error.
@@ -60,13 +59,28 @@ impl Sandbox {
         let shared = lua.create_table()?;
         let load = |source| load_bridge(&lua, state.dialect, source);
         let language: Table = load(LANGUAGE)?.call(&natives)?;
-        if state.dialect == Dialect::V2 {
-            for source in V2_LIBRARIES {
-                load(source)?.call::<()>((&natives, &language, &shared))?;
-            }
-            MixedTables::install(&lua, language.get("mixed")?);
-            set_operators(&lua, load(V2_OPERATORS)?.call((&natives, &language, &shared))?)?;
+        let parts = (&natives, &language, &shared);
+        if state.dialect != Dialect::V1 {
+            load(V2_BASICS)?.call::<()>(parts)?;
         }
+        if state.dialect == Dialect::V3 {
+            load(V3)?.call::<()>(parts)?;
+        }
+        if state.syntax != Dialect::V1 {
+            for source in V2_LIBRARIES {
+                load(source)?.call::<()>(parts)?;
+            }
+            let operators: Table = load(V2_OPERATORS)?.call(parts)?;
+            if state.dialect == Dialect::V3 {
+                operators.set("iterator", shared.get::<Function>("iterator")?)?;
+            }
+            set_operators(&lua, operators)?;
+        }
+        lua.set_app_data(match state.dialect {
+            Dialect::V1 => EncoderChecks::V1,
+            Dialect::V2 => EncoderChecks::V2(language.get("mixed")?),
+            Dialect::V3 => EncoderChecks::V3(Rc::clone(state)),
+        });
         let server: Table = load(SERVER)?.call((natives, &language, extensions(&lua)?))?;
 
         let strings: Table = language.get::<Table>("globals")?.get("string")?;
@@ -84,7 +98,7 @@ impl Sandbox {
             library_globals: server.get("library_globals")?,
             keys: lua.create_string("KEYS")?,
             arguments: lua.create_string("ARGV")?,
-            dialect: state.dialect,
+            syntax: state.syntax,
             collector: Rc::new(Collector::new(shared.get("metatables")?)),
             lua,
         };
@@ -124,6 +138,7 @@ impl Sandbox {
             if state.meter.record_memory(used_bytes).map_err(halted)? || collector.is_due(used_bytes) {
                 collector.interrupt(lua)?;
                 state.meter.record_collection(lua.used_memory());
+                state.meter.poll_soon();
             }
             Ok(VmState::Continue)
         });

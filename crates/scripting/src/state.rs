@@ -12,6 +12,8 @@ use std::cell::Cell;
 pub(crate) struct RunState {
     /// The dialect of the VM.
     pub(crate) dialect: Dialect,
+    /// The dialect in which the VM compiles. It is V1 in the VM that runs Luau's own syntax for V3.
+    pub(crate) syntax: Dialect,
     pub(crate) meter: Meter,
     /// [`Run::seed`].
     pub(crate) seed: Cell<u64>,
@@ -39,11 +41,12 @@ pub(crate) enum Request {
 }
 
 impl RunState {
-    pub(crate) fn new(dialect: Dialect) -> Self {
+    pub(crate) fn new(dialect: Dialect, syntax: Dialect) -> Self {
         let state = Self {
             dialect,
+            syntax,
             seed: Cell::new(0),
-            meter: Meter::default(),
+            meter: Meter::new(dialect),
             random: Cell::new(Random::new(0)),
             has_used_random: Cell::new(false),
             protocol: Cell::new(Protocol::Resp2),
@@ -79,7 +82,7 @@ impl RunState {
     pub(crate) fn charge<const N: usize>(&self, work: [Work; N]) -> mlua::Result<()> {
         match self.dialect {
             Dialect::V1 => Ok(()),
-            Dialect::V2 => self.meter.charge(work.into_iter().map(Work::steps).sum()).map_err(halted),
+            Dialect::V2 | Dialect::V3 => self.meter.charge(work.into_iter().map(Work::steps).sum()).map_err(halted),
         }
     }
 

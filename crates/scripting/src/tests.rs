@@ -5,7 +5,9 @@ mod dialects;
 mod functions;
 mod host;
 mod sandbox;
+mod v3;
 mod valkey;
+mod variables;
 
 use crate::{Code, Engine, Halt, Host, Run};
 use host::TestHost;
@@ -23,6 +25,8 @@ pub(crate) fn run_of<'a>(hash: &'a str, body: &'a [u8]) -> Run<'a> {
         dialect: crate::Dialect::V2,
         seed: 0,
         steps_max: 1_000_000,
+        memory_bytes_max: usize::MAX,
+        keeps_variables: false,
         watch: None,
     }
 }

@@ -1,5 +1,5 @@
-//! Translates Lua 5.1 into Luau that gives the same results. [`Dialect::V2`](crate::Dialect::V2) compiles only
-//! translated code.
+//! Translates Lua 5.1 into Luau that gives the same results. [`Dialect::V2`] compiles only translated code.
+//! [`Dialect::V3`] gets the same output without `_L_mix`.
 //!
 //! One pass parses the source by the grammar of Lua 5.1, with its error texts, and writes each token on its original
 //! line. Where Luau has other rules, the output calls a function of `bridge/v2/operators.luau`:
@@ -23,8 +23,8 @@
 //! the call is needed.
 //!
 //! The parser nests at most 200 levels deep, and the output is at most a constant factor longer than the source. The
-//! output decides how many steps a script takes. Logs of version 0.3.0 use this dialect, so any change to the output
-//! needs a new dialect.
+//! output decides how many steps a script takes. Logs of version 0.3.0 use dialect V2, so its output must
+//! not change.
 
 mod assignments;
 mod expressions;
@@ -35,8 +35,11 @@ mod scopes;
 mod statements;
 #[cfg(test)]
 mod tests;
+mod variables;
 
+use crate::run::Dialect;
 use parser::Parser;
+pub(crate) use variables::has_variables;
 
 /// The names of the functions that translated code uses from the table that `bridge/v2/operators.luau` returns.
 const OPERATORS: [&str; 19] = [
@@ -65,6 +68,8 @@ const OPERATORS: [&str; 19] = [
 /// script execution. The other globals do not exist, but Luau would replace calls of their functions with builtin
 /// instructions.
 const DYNAMIC_GLOBALS: &str = "if false then KEYS,ARGV,bit32,buffer,integer,vector=nil end ";
+/// Dialect V3 allows the instructions for `bit32`, as V1 does.
+const V3_DYNAMIC_GLOBALS: &str = "if false then KEYS,ARGV,buffer,integer,vector=nil end ";
 
 /// Where a source comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,7 +116,7 @@ struct Metamethods {
 }
 
 /// Translates a source.
-pub(crate) fn translate(source: &[u8], origin: Origin) -> Result<Translation, SyntaxError> {
+pub(crate) fn translate(source: &[u8], origin: Origin, dialect: Dialect) -> Result<Translation, SyntaxError> {
     let mentions = |word: &str| source.windows(word.len()).any(|window| window == word.as_bytes());
     let shares_values = origin == Origin::Loaded || mentions("loadstring") || mentions("load(");
     // A computed name such as `'__' .. name` can be any metamethod.
@@ -122,8 +127,8 @@ pub(crate) fn translate(source: &[u8], origin: Origin) -> Result<Translation, Sy
         equality: has_any || mentions("__eq"),
         mode: has_any || mentions("__mode"),
     };
-    let mut parser = Parser::new(source, origin, metamethods)?;
-    parser.out.push(prologue(origin));
+    let mut parser = Parser::new(source, origin, dialect, metamethods)?;
+    parser.out.push(prologue(origin, dialect));
     parser.chunk()?;
     parser.out.push("end");
     Ok(Translation { tracks_holes: parser.tracks_holes || shares_values, code: parser.out.finish() })
@@ -131,9 +136,10 @@ pub(crate) fn translate(source: &[u8], origin: Origin) -> Result<Translation, Sy
 
 /// Builds the code that precedes the source on its first line. `_L_nil` is assigned so that the compiler does not know
 /// its value.
-fn prologue(origin: Origin) -> String {
+fn prologue(origin: Origin, dialect: Dialect) -> String {
     let operators: String = OPERATORS.iter().map(|name| format!("local _L_{name}=(...).{name} ")).collect();
     // Prefer the global `type`, because the compiler turns a call of it into a builtin instruction.
     let type_of = if origin == Origin::Registration { "_L_kind" } else { "type" };
-    format!("{DYNAMIC_GLOBALS}{operators}local _L_type={type_of} local _L_nil _L_nil=nil return function(...)")
+    let globals = if dialect == Dialect::V3 { V3_DYNAMIC_GLOBALS } else { DYNAMIC_GLOBALS };
+    format!("{globals}{operators}local _L_type={type_of} local _L_nil _L_nil=nil return function(...)")
 }

@@ -2,10 +2,11 @@
 
 use crate::calls::{Buffers, Calls};
 use crate::compile::compile;
-use crate::errors::{describe, is_out_of_memory};
-use crate::header::{Header, NAME_RULE, ScriptFlags, is_name, library_name};
+use crate::errors::{NO_MEMORY, describe, is_out_of_memory};
+use crate::header::{NAME_RULE, ScriptFlags, is_name, library_name};
 use crate::json;
 use crate::libraries::{Function, Library};
+use crate::library_cache::LibraryCache;
 use crate::reply_writer::{FieldNames, ReplyWriter};
 use crate::run::{Code, Dialect, Halt, Host, Run};
 use crate::sandbox::Sandbox;
@@ -15,7 +16,6 @@ use mlua::{LuaString, MultiValue, Table, Value};
 use resp::{ErrorLine, Reply};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::Arc;
 
 /// How many compiled scripts are cached. Above this limit, the scripts that were not used since the last cleanup are
 /// evicted.
@@ -35,9 +35,9 @@ pub(crate) struct Vm {
     names: FieldNames,
     buffers: Buffers,
     scripts: BTreeMap<String, Script>,
-    /// The compiled code of each library, by the library's name. Only the most recently used version of a library is
-    /// cached.
-    libraries: BTreeMap<String, (Arc<Library>, mlua::Function)>,
+    libraries: LibraryCache,
+    /// In dialect V3, the memory that the last cleanup could not free: above all, the variables of libraries.
+    retained_bytes: usize,
     memory_bytes_max: usize,
     is_fresh: bool,
 }
@@ -54,8 +54,8 @@ type Outcome = (bool, Value, Option<LuaString>);
 
 impl Vm {
     /// Creates a VM that may use this much memory, compiled scripts included. An empty one needs about 300 KiB.
-    pub(crate) fn new(dialect: Dialect, memory_bytes_max: usize) -> Self {
-        let state = Rc::new(RunState::new(dialect));
+    pub(crate) fn new(dialect: Dialect, syntax: Dialect, memory_bytes_max: usize) -> Self {
+        let state = Rc::new(RunState::new(dialect, syntax));
         let sandbox = Sandbox::new(&state).expect("the bridge runs in a new VM");
         let names = FieldNames::new(&sandbox.lua).expect("a new VM has memory for a few strings");
         Self {
@@ -64,7 +64,8 @@ impl Vm {
             names,
             buffers: Buffers::new(),
             scripts: BTreeMap::new(),
-            libraries: BTreeMap::new(),
+            libraries: LibraryCache::default(),
+            retained_bytes: 0,
             memory_bytes_max,
             is_fresh: true,
         }
@@ -72,29 +73,65 @@ impl Vm {
 
     /// Runs a script to its end, and writes its reply or its error to `reply`.
     pub(crate) fn run(&mut self, run: &Run<'_>, host: &mut dyn Host, reply: &mut Reply) -> Result<(), Halt> {
-        let memory_bytes_max = self.free_memory();
+        let is_v3 = self.state.dialect == Dialect::V3;
+        // To mlua, 0 means no limit.
+        let limit_bytes = self.memory_bytes_max.min(if is_v3 { run.memory_bytes_max.max(1) } else { usize::MAX });
+        let memory_bytes_max = self.free_memory(limit_bytes);
         json::reset(&self.sandbox.lua);
         let outcome = self.execute(run, memory_bytes_max, host);
         self.sandbox.limit_memory(0);
-        let protocol = self.state.protocol.get();
-        let halt = self.state.meter.end();
         self.buffers.shrink();
         if self.state.has_used_random.take() {
             host.record_random_use();
         }
-        if let Some(halt) = halt {
-            return Err(halt);
-        }
+        let meter = &self.state.meter;
         match outcome {
+            _ if meter.is_halted() => {}
             Ok((true, result, _)) => {
-                let length_max = reply.len() + self.memory_bytes_max.min(REPLY_BYTES_MAX);
-                ReplyWriter { names: &self.names, reply, script_protocol: protocol, length_max }.write(&result);
+                let length_max = reply.len() + limit_bytes.min(REPLY_BYTES_MAX);
+                let script_protocol = self.state.protocol.get();
+                let meter = is_v3.then_some(meter);
+                ReplyWriter { names: &self.names, reply, script_protocol, length_max, meter }.write(&result);
+            }
+            // The bridge's error handler had no memory to run. An error of the script always has a location.
+            Ok((false, Value::String(text), None)) if is_v3 && *text.as_bytes() == *NO_MEMORY => {
+                meter.halt(Halt::OutOfMemory);
             }
             Ok((false, text, location)) => reply.error(error_line(&text, location.as_ref())),
-            Err(error) if is_out_of_memory(&error) => return Err(Halt::OutOfMemory),
+            Err(error) if is_out_of_memory(&error) => {
+                meter.halt(Halt::OutOfMemory);
+            }
             Err(error) => reply.error(error_of(&error)),
         }
-        Ok(())
+        let Some(halt) = meter.end() else { return Ok(()) };
+        if is_v3 {
+            self.clean_up_after_halt(run);
+        }
+        Err(halt)
+    }
+
+    /// Drops what a halted function may have left half done.
+    fn clean_up_after_halt(&mut self, run: &Run<'_>) {
+        let Code::Function { libraries, name } = run.code else { return };
+        let Some((library, _)) = libraries.find(name) else { return };
+        if !self.libraries.has_callbacks(&library.name) {
+            // The bridge may still be collecting registrations. Loading nothing ends that.
+            let _ = self.sandbox.load_library.call::<()>(());
+        } else if run.keeps_variables {
+            self.forget_variables(Some(&library.name));
+        }
+    }
+
+    /// Drops the variables of one library, or of all.
+    pub(crate) fn forget_variables(&mut self, library: Option<&str>) {
+        if self.libraries.forget_variables(library) {
+            self.retained_bytes = 0;
+        }
+    }
+
+    /// Whether a script is compiled and cached.
+    pub(crate) fn has_script(&self, hash: &str) -> bool {
+        self.scripts.contains_key(hash)
     }
 
     /// Compiles the script if it is not cached, and runs it. Compiling costs no steps, because another replica may have
@@ -133,10 +170,25 @@ impl Vm {
                 })
             }
             Code::Function { libraries, name } => {
-                let Some((library, _)) = libraries.find(name) else {
+                let Some((library, function)) = libraries.find(name) else {
                     return Ok((false, Value::String(lua.create_string("ERR Function not found")?), None));
                 };
-                let code = library_code(&self.sandbox, &mut self.libraries, library)?;
+                let cached = self.libraries.compiled(&self.sandbox, library)?;
+                if self.state.dialect == Dialect::V3 && (run.keeps_variables || !library.has_variables) {
+                    return lua.scope(|scope| {
+                        let calls =
+                            scope.create_function_mut(|lua, arguments: MultiValue| calls.answer(lua, &arguments))?;
+                        begin();
+                        if cached.callbacks.is_empty() {
+                            match self.sandbox.load_library.call::<(bool, Value)>(&cached.code)? {
+                                (true, Value::Table(registered)) => cached.keep(&registered)?,
+                                (_, text) => return Ok((false, text, None)),
+                            }
+                        }
+                        self.sandbox.run.call((calls, cached.callbacks.get(&function.name), keys, arguments))
+                    });
+                }
+                let code = &cached.code;
                 let name = lua.create_string(name.to_ascii_lowercase())?;
                 lua.scope(|scope| {
                     let calls =
@@ -148,10 +200,9 @@ impl Vm {
         }
     }
 
-    /// Compiles a script for SCRIPT LOAD.
+    /// Compiles a script, and caches it.
     pub(crate) fn check(&mut self, hash: &str, body: &[u8]) -> Result<(), ErrorLine> {
-        Header::parse(body)?;
-        self.free_memory();
+        self.free_memory(self.memory_bytes_max);
         if !self.scripts.contains_key(hash) {
             let function = compile_script(&self.sandbox, body).map_err(|error| error_of(&error))?;
             self.scripts.insert(hash.to_owned(), Script { function, used: true });
@@ -162,13 +213,13 @@ impl Vm {
     /// Runs the code of a library once for FUNCTION LOAD, and returns what it registers.
     pub(crate) fn load_library(&mut self, code: &[u8]) -> Result<Library, ErrorLine> {
         let name = library_name(code)?;
-        let memory_bytes_max = self.free_memory();
+        let memory_bytes_max = self.free_memory(self.memory_bytes_max);
         self.state.reset(0, 0);
         self.state.meter.begin_with(LOAD_STEPS_MAX);
         self.state.meter.limit_memory(self.used_bytes(), memory_bytes_max);
         self.sandbox.limit_memory(memory_bytes_max);
-        let Sandbox { lua, dialect, library_globals, load_library, .. } = &self.sandbox;
-        let registered = compile(lua, *dialect, Origin::Registration, code, "=user_function", library_globals)
+        let Sandbox { lua, syntax, library_globals, load_library, .. } = &self.sandbox;
+        let registered = compile(lua, *syntax, Origin::Registration, code, "=user_function", library_globals)
             .map_err(|error| ErrorLine::err(format!("Error compiling function: {}", describe(&error))))
             .and_then(|function| {
                 let failed = |text: String| ErrorLine::err(format!("Error registering functions: {text}"));
@@ -187,7 +238,13 @@ impl Vm {
             None => {}
         }
         let functions = functions(&registered?).map_err(|error| error_of(&error))?;
-        Ok(Library { name, code: code.to_vec(), functions: checked(functions)?, only_dialect: None })
+        Ok(Library {
+            name,
+            code: code.to_vec(),
+            functions: checked(functions)?,
+            only_dialect: None,
+            has_variables: true,
+        })
     }
 
     /// Whether nothing has run in this VM yet.
@@ -205,13 +262,15 @@ impl Vm {
     ///
     /// Returns how much memory the script may use. A VM that has run scripts before gets only half of the limit. So a
     /// script that fits into a used VM also fits into a fresh one, whatever the garbage collector does, and replicas
-    /// agree on the outcome.
-    fn free_memory(&mut self) -> usize {
+    /// agree on the outcome. Dialect V3 always gets the whole limit.
+    fn free_memory(&mut self, limit_bytes: usize) -> usize {
         if std::mem::take(&mut self.is_fresh) {
-            return self.memory_bytes_max;
+            return limit_bytes;
         }
-        let half = self.memory_bytes_max / 2;
-        let is_full = self.used_bytes() > IDLE_BYTES_MAX.min(half / 2);
+        let is_v3 = self.state.dialect == Dialect::V3;
+        let used_bytes = self.used_bytes();
+        self.retained_bytes = self.retained_bytes.min(used_bytes);
+        let is_full = used_bytes - self.retained_bytes > IDLE_BYTES_MAX.min(limit_bytes / if is_v3 { 16 } else { 4 });
         if self.scripts.len() >= SCRIPTS_MAX || is_full {
             self.scripts.retain(|_, script| std::mem::take(&mut script.used));
             if self.scripts.len() >= SCRIPTS_MAX {
@@ -219,16 +278,19 @@ impl Vm {
             }
         }
         if is_full {
-            self.libraries.clear();
+            self.libraries.shrink();
         }
         // Only a finalizer could fail here, and scripts cannot have finalizers.
         let _ = self.sandbox.collector.prepare(&self.sandbox.lua, is_full);
-        half
+        if is_v3 && is_full {
+            self.retained_bytes = self.used_bytes();
+        }
+        if is_v3 { limit_bytes } else { limit_bytes / 2 }
     }
 }
 
 fn compile_script(sandbox: &Sandbox, body: &[u8]) -> mlua::Result<mlua::Function> {
-    compile(&sandbox.lua, sandbox.dialect, Origin::Script, body, "=user_script", &sandbox.script_globals)
+    compile(&sandbox.lua, sandbox.syntax, Origin::Script, body, "=user_script", &sandbox.script_globals)
 }
 
 /// Builds the outcome for a script that does not compile.
@@ -237,20 +299,6 @@ fn refused(lua: &mlua::Lua, error: &mlua::Error) -> mlua::Result<Outcome> {
         return Err(error.clone());
     }
     Ok((false, Value::String(lua.create_string(error_of(error))?), None))
-}
-
-/// The compiled code of a library. It comes from the cache if the library has not changed.
-fn library_code<'a>(
-    sandbox: &Sandbox,
-    cache: &'a mut BTreeMap<String, (Arc<Library>, mlua::Function)>,
-    library: &Arc<Library>,
-) -> mlua::Result<&'a mlua::Function> {
-    if !cache.get(&library.name).is_some_and(|(known, _)| Arc::ptr_eq(known, library)) {
-        let Sandbox { lua, dialect, function_globals, .. } = sandbox;
-        let function = compile(lua, *dialect, Origin::Library, &library.code, "=user_function", function_globals)?;
-        cache.insert(library.name.clone(), (Arc::clone(library), function));
-    }
-    Ok(&cache[&library.name].1)
 }
 
 /// Collects the functions that a library has registered, in the order of registration.

@@ -162,7 +162,7 @@ local function sorted_keys(list)
 	return keys
 end
 
--- The tables in which a script has set or removed an object key; see `mixed_tables.rs`. Empty in dialect V1.
+-- The tables in which a script has set or removed an object key; see `encoder_checks.rs`. Empty in dialect V1.
 local mixed = raw_setmetatable({}, { __mode = "k" })
 
 local function pairs(list)

@@ -6,7 +6,7 @@
 use mlua::{Error, Function, Result, Table, Value};
 
 use super::options::{InvalidNumbers, Options};
-use crate::mixed_tables::MixedTables;
+use crate::encoder_checks::EncoderChecks;
 use crate::pack::arguments::{STACK_MAX, check_length, type_name, write_number};
 
 /// The maximum nesting depth, even if `encode_max_depth` allows more. Redis has about the same limit.
@@ -19,7 +19,7 @@ struct Encoder<'a> {
     options: Options,
     /// Lua's own `next`, which returns the entry after a key.
     next: &'a Function,
-    mixed: MixedTables,
+    checks: EncoderChecks,
     text: Vec<u8>,
     open: Vec<OpenTable>,
     value_count: usize,
@@ -38,12 +38,18 @@ enum LastWritten {
 }
 
 /// Returns the text, and how many values it has.
-pub(super) fn encode(value: &Value, options: Options, next: &Function, mixed: MixedTables) -> Result<(Vec<u8>, usize)> {
-    let mut encoder = Encoder { options, next, mixed, text: Vec::new(), open: Vec::new(), value_count: 0 };
+pub(super) fn encode(
+    value: &Value,
+    options: Options,
+    next: &Function,
+    checks: EncoderChecks,
+) -> Result<(Vec<u8>, usize)> {
+    let mut encoder = Encoder { options, next, checks, text: Vec::new(), open: Vec::new(), value_count: 0 };
     encoder.write_value(value)?;
     while let Some(open) = encoder.open.pop() {
         encoder.write_next(open)?;
         check_length(encoder.text.len())?;
+        encoder.checks.check_progress(encoder.text.len())?;
     }
     Ok((encoder.text, encoder.value_count))
 }
@@ -77,7 +83,7 @@ impl Encoder<'_> {
                 LastWritten::Element { index: 0, length }
             }
             None => {
-                self.mixed.check_order(table)?;
+                self.checks.check_order(table)?;
                 self.text.push(b'{');
                 LastWritten::Entry(Value::Nil)
             }

@@ -2,22 +2,28 @@
 
 use mlua::{Error, Result, Table, Value};
 
-use crate::mixed_tables::MixedTables;
+use crate::encoder_checks::EncoderChecks;
 use crate::pack::arguments::{check_length, double_bits, single_bits, truncate};
 
 /// A table that is nested this deep becomes nil. That also stops tables that contain themselves.
 const NESTING_MAX: usize = 16;
 
 /// Returns how many values it has written, nested ones included.
-pub(super) fn write_value(packed: &mut Vec<u8>, value: &Value, nesting: usize, mixed: &MixedTables) -> Result<usize> {
+pub(super) fn write_value(
+    packed: &mut Vec<u8>,
+    value: &Value,
+    nesting: usize,
+    checks: &EncoderChecks,
+) -> Result<usize> {
     check_length(packed.len())?;
+    checks.check_progress(packed.len())?;
     let mut nested_count = 0;
     match value {
         Value::Boolean(value) => packed.push(if *value { 0xc3 } else { 0xc2 }),
         Value::Integer(number) => write_number(packed, *number as f64),
         Value::Number(number) => write_number(packed, *number),
         Value::String(text) => write_string(packed, &text.as_bytes())?,
-        Value::Table(table) if nesting < NESTING_MAX => nested_count = write_table(packed, table, nesting, mixed)?,
+        Value::Table(table) if nesting < NESTING_MAX => nested_count = write_table(packed, table, nesting, checks)?,
         _ => packed.push(0xc0),
     }
     Ok(1 + nested_count)
@@ -68,21 +74,21 @@ fn write_string(packed: &mut Vec<u8>, text: &[u8]) -> Result<()> {
     Ok(())
 }
 
-fn write_table(packed: &mut Vec<u8>, table: &Table, nesting: usize, mixed: &MixedTables) -> Result<usize> {
-    let (count, is_array) = measure(table)?;
+fn write_table(packed: &mut Vec<u8>, table: &Table, nesting: usize, checks: &EncoderChecks) -> Result<usize> {
+    let (count, is_array) = measure(table, checks)?;
     let mut value_count = 0;
     if is_array {
         write_count(packed, 0x90, 0xdc, count);
         for index in 1..=count {
-            value_count += write_value(packed, &table.raw_get(index)?, nesting + 1, mixed)?;
+            value_count += write_value(packed, &table.raw_get(index)?, nesting + 1, checks)?;
         }
         return Ok(value_count);
     }
-    mixed.check_order(table)?;
+    checks.check_order(table)?;
     write_count(packed, 0x80, 0xde, count);
     table.for_each(|key: Value, value: Value| {
-        value_count += write_value(packed, &key, nesting + 1, mixed)?;
-        value_count += write_value(packed, &value, nesting + 1, mixed)?;
+        value_count += write_value(packed, &key, nesting + 1, checks)?;
+        value_count += write_value(packed, &value, nesting + 1, checks)?;
         Ok(())
     })?;
     Ok(value_count)
@@ -92,8 +98,8 @@ fn write_table(packed: &mut Vec<u8>, table: &Table, nesting: usize, mixed: &Mixe
 /// integers from 1 to that count.
 ///
 /// A key that is a table or a function is refused unless it is the only key, because replicas do not agree on the order
-/// of such keys.
-fn measure(table: &Table) -> Result<(u32, bool)> {
+/// of such keys. Dialect V3 allows it.
+fn measure(table: &Table, checks: &EncoderChecks) -> Result<(u32, bool)> {
     let (mut count, mut largest, mut only_indexes, mut is_ordered) = (0u32, 0, true, true);
     table.for_each(|key: Value, _: bool| {
         count += 1;
@@ -107,7 +113,7 @@ fn measure(table: &Table) -> Result<(u32, bool)> {
         }
         Ok(())
     })?;
-    if !is_ordered && count > 1 {
+    if !is_ordered && count > 1 && !checks.allows_any_order() {
         return Err(Error::runtime("a table with a table or a function as a key, and with other keys, has no order"));
     }
     Ok((count, only_indexes && largest == i64::from(count)))

@@ -9,7 +9,7 @@ use crate::{Code, Dialect, Engine, Halt, Libraries, Run};
 use resp::{Protocol, Reply};
 use std::collections::BTreeSet;
 
-fn outcome(engine: &mut Engine, run: &Run<'_>) -> Result<String, Halt> {
+pub(super) fn outcome(engine: &mut Engine, run: &Run<'_>) -> Result<String, Halt> {
     let mut reply = Reply::new(Protocol::Resp2);
     engine.run(run, &mut TestHost::new(), &mut reply)?;
     Ok(escaped(reply.as_bytes()))
@@ -101,9 +101,9 @@ fn a_library_of_one_dialect_is_restored_and_runs_in_that_one() {
         let library = engine.restore_library(code.as_bytes()).unwrap();
         assert_eq!(library.only_dialect, only_dialect, "{code}");
         let loaded = engine.load_library(code.as_bytes()).ok();
-        assert_eq!(loaded.as_ref(), (only_dialect != Some(Dialect::V1)).then_some(&library), "{code}");
+        assert_eq!(loaded.as_ref(), Some(&library), "{code}");
         let libraries = Libraries::default().with(library, false).unwrap();
-        for (dialect, text) in [Dialect::V1, Dialect::V2].into_iter().zip(replies) {
+        for (dialect, text) in [(Dialect::V1, replies[0]), (Dialect::V2, replies[1]), (Dialect::V3, replies[1])] {
             let run = Run { code: Code::Function { libraries: &libraries, name: b"f" }, dialect, ..run_of("", b"") };
             assert_eq!(outcome(&mut engine, &run), Ok(format!(r"${}\r\n{text}\r\n", text.len())), "{code}");
         }

@@ -19,6 +19,8 @@ fn call(engine: &mut Engine, libraries: &Libraries, name: &str) -> String {
         dialect: crate::Dialect::V2,
         seed: 0,
         steps_max: 100_000,
+        memory_bytes_max: usize::MAX,
+        keeps_variables: false,
         watch: None,
     };
     let mut reply = Reply::new(Protocol::Resp2);
@@ -173,6 +175,6 @@ fn a_library_that_a_fresh_vm_has_accepted_is_restored_in_a_used_one() {
     let code = format!("#!lua name=lib\n{greedy}\nredis.register_function('f' .. #t + #s, function() end)");
     let mut engine = Engine::new(40 << 20);
     engine.load_library(code.as_bytes()).unwrap();
-    assert!(engine.load_library(code.as_bytes()).is_err(), "the VM is used now");
+    assert!(!engine.is_fresh());
     assert_eq!(engine.restore_library(code.as_bytes()).unwrap().only_dialect, None);
 }

@@ -8,10 +8,10 @@
 //! do local _L_t0, _L_k0, _L_t1, _L_v0, _L_v1 = t, i, u, a, b  _L_t1.x = _L_v1; _L_t0[_L_k0] = _L_v0; end
 //! ```
 
-use super::Origin;
 use super::expressions::{Key, Kind, Last, Suffixed};
 use super::parser::{DEPTH_MAX, Parsed, Parser};
 use super::scopes::LOCALS_MAX;
+use super::{Dialect, Origin};
 
 /// An assignment target, and the output position of the `,` or `=` after it.
 struct Target<'a> {
@@ -44,7 +44,7 @@ impl<'a> Parser<'a> {
         let checks = self.library_state_checks(&targets, &values);
         let has_free_locals = self.scopes.locals_count() + 3 * targets.len() <= LOCALS_MAX;
         let key_check = self.key_check_in_place(&targets[0].place);
-        let has_unchecked_key = key_check.is_none() && may_have_object_key(&targets[0].place);
+        let has_unchecked_key = key_check.is_none() && self.needs_key_check(&targets[0].place);
         if has_free_locals && (has_unchecked_key || self.needs_temporaries(&targets, &values)) {
             self.assign_through_temporaries(&targets, &values);
         } else if let Some(check) = key_check {
@@ -75,10 +75,15 @@ impl<'a> Parser<'a> {
         checks
     }
 
+    /// Whether the key of a target may be a table, a function or a coroutine, and the dialect tracks such keys.
+    fn needs_key_check(&self, place: &Suffixed<'a>) -> bool {
+        self.dialect == Dialect::V2 && matches!(place.last, Last::Index { key: Key::Variable | Key::Other, .. })
+    }
+
     /// The [`object_key_check`] of a target that needs one, if its key can be evaluated twice.
     fn key_check_in_place(&self, place: &Suffixed<'a>) -> Option<String> {
         let Last::Index { open, close, key } = place.last else { return None };
-        if key == Key::Plain || !place.is_path || key == Key::Other && self.metamethods.index {
+        if !self.needs_key_check(place) || !place.is_path || key == Key::Other && self.metamethods.index {
             return None;
         }
         let text = |range| str::from_utf8(self.out.text(range)).ok().filter(|text| !text.contains('\n'));
@@ -124,7 +129,7 @@ impl<'a> Parser<'a> {
                 self.tracks_holes = true;
                 store = format!("if _L_type({key})=='number' then _L_hole({table},{key}) end {store}");
             }
-            if may_have_object_key(place) {
+            if self.needs_key_check(place) {
                 store.insert_str(0, &object_key_check(&table, &key));
             }
             if self.may_set_mode(place) {
@@ -137,11 +142,6 @@ impl<'a> Parser<'a> {
         let (before, after) = (format!("do local {}=", names.join(",")), format!(";{}end", stores.concat()));
         self.out.wrap(targets[0].place.start, before, &after);
     }
-}
-
-/// Whether the key of a target may be a table, a function or a coroutine.
-fn may_have_object_key(place: &Suffixed<'_>) -> bool {
-    matches!(place.last, Last::Index { key: Key::Variable | Key::Other, .. })
 }
 
 /// Generates the statement that tells `bridge/` about a table whose order an address changes.

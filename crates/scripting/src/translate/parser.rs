@@ -4,7 +4,7 @@
 use super::lexer::{Lexer, Token};
 use super::output::Output;
 use super::scopes::{LOCALS_MAX, Scopes};
-use super::{Metamethods, Origin, SyntaxError};
+use super::{Dialect, Metamethods, Origin, SyntaxError};
 
 /// How deep blocks and expressions may nest, as in Lua.
 pub(super) const DEPTH_MAX: usize = 200;
@@ -25,6 +25,7 @@ pub(super) struct Parser<'a> {
     pub(super) scopes: Scopes<'a>,
     pub(super) out: Output,
     pub(super) origin: Origin,
+    pub(super) dialect: Dialect,
     pub(super) metamethods: Metamethods,
     pub(super) inline_tests_left: usize,
     /// The output position of the table constructor that the current `return` returns as the script's reply.
@@ -34,7 +35,7 @@ pub(super) struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    pub(super) fn new(source: &'a [u8], origin: Origin, metamethods: Metamethods) -> Parsed<Self> {
+    pub(super) fn new(source: &'a [u8], origin: Origin, dialect: Dialect, metamethods: Metamethods) -> Parsed<Self> {
         let mut lexer = Lexer::new(source);
         Ok(Self {
             token: lexer.next()?,
@@ -44,6 +45,7 @@ impl<'a> Parser<'a> {
             scopes: Scopes::new(),
             out: Output::new(),
             origin,
+            dialect,
             metamethods,
             inline_tests_left: INLINE_TESTS_MAX,
             reply_start: None,

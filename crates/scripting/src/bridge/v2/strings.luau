@@ -121,7 +121,8 @@ function strings.find(...)
 		end
 	end
 	if is_long then
-		return after_search(text, start, string.find(text, pattern, start, true))
+		-- Only dialect V3 has `search`.
+		return after_search(text, start, (shared.search or string.find)(text, pattern, start, true))
 	end
 	return string.find(text, pattern, start, true)
 end

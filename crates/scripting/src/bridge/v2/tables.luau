@@ -8,6 +8,8 @@
 local natives, language, shared = ...
 local globals, tables, text_of, charge = language.globals, language.globals.table, language.text_of, language.charge
 local text_argument, int_argument, wrong_type = shared.text_argument, shared.int_argument, shared.wrong_type
+-- Only dialect V3 has it.
+local long_move = shared.move
 
 -- Lists with holes ---------------------------------------------------------------------------------------------------
 
@@ -142,7 +144,8 @@ function tables.insert(...)
 		-- The list is resized when it gets its new last element, before the others move.
 		rawset(list, count + 1, rawget(list, count))
 		length(list)
-		table.move(list, math.max(place, 1), count - 1, math.max(place, 1) + 1)
+		local move = count > 65536 and long_move or table.move
+		move(list, math.max(place, 1), count - 1, math.max(place, 1) + 1)
 	end
 	for index = 0, place, -1 do
 		rawset(list, index + 1, rawget(list, index))
@@ -165,7 +168,8 @@ function tables.remove(...)
 	if place >= 1 and place <= count then
 		local value = rawget(list, place)
 		charge(count - place)
-		table.move(list, place + 1, count, place)
+		local move = count > 65536 and long_move or table.move
+		move(list, place + 1, count, place)
 		rawset(list, count, nil)
 		return value
 	end

@@ -1,0 +1,49 @@
+//! What `cjson.encode` and `cmsgpack.pack` check while they work, by dialect.
+//!
+//! Luau places an object key (a table, a function or a coroutine) by its address, and that moves other keys. They stay
+//! moved when the object is gone. So the order of such a table differs between replicas, which matters in V1 and V2.
+
+use crate::errors::halted;
+use crate::run::Halt;
+use crate::state::RunState;
+use mlua::{Error, Lua, Result, Table, Value};
+use std::rc::Rc;
+
+/// It is stored in the VM's application data.
+#[derive(Clone, Default)]
+pub(crate) enum EncoderChecks {
+    #[default]
+    V1,
+    /// Has as its keys the tables in which a script has set or removed an object key; see `bridge/v2/basics.luau`.
+    V2(Table),
+    V3(Rc<RunState>),
+}
+
+impl EncoderChecks {
+    pub(crate) fn of(lua: &Lua) -> Self {
+        lua.app_data_ref::<Self>().as_deref().cloned().unwrap_or_default()
+    }
+
+    /// Whether the output may depend on the addresses of keys.
+    pub(crate) const fn allows_any_order(&self) -> bool {
+        matches!(self, Self::V3(_))
+    }
+
+    /// Fails if replicas may disagree on the order of a table's keys.
+    pub(crate) fn check_order(&self, table: &Table) -> Result<()> {
+        let Self::V2(tables) = self else { return Ok(()) };
+        if tables.raw_get::<bool>(table)? && table.pairs::<Value, Value>().nth(1).is_some() {
+            return Err(Error::runtime("a table that has had a table or a function as a key has no order"));
+        }
+        Ok(())
+    }
+
+    /// Fails if the script must halt. Call it for each value, because a small table can contain another one many times.
+    pub(crate) fn check_progress(&self, output_bytes: usize) -> Result<()> {
+        let Self::V3(state) = self else { return Ok(()) };
+        if output_bytes > state.meter.memory_bytes_max() {
+            state.meter.halt(Halt::OutOfMemory);
+        }
+        state.meter.step().map_err(halted)
+    }
+}
