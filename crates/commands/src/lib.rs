@@ -19,6 +19,7 @@
 //! 1. Write its golden script, `scripts/<family>/<command>`: what a client types and sees. Take the replies from a real
 //!    Redis or Valkey.
 //! 2. Add a row to `COMMANDS` of the family's file: `Spec::read` or `Spec::write`, then the modifiers for its flags.
+//!    A write that can add more than its own length needs `.grows(..)`.
 //! 3. Write the handler below the rows. It has three steps, in this order: take every argument from `args` and finish
 //!    with `args.end()?`; call the keyspace; write the reply. Operations on data belong in the `keyspace` crate, as
 //!    methods of the value type. A command with options parses them into a private struct. Most handlers have 5 to 25
@@ -62,6 +63,8 @@ mod data;
 mod describe;
 mod error;
 mod feed;
+mod growth;
+mod growth_rules;
 mod key_scope;
 mod loaded;
 mod node;
@@ -90,12 +93,13 @@ pub use error::{
     StringError, TimeoutError,
 };
 pub use feed::{Change, FeedEncoder, FeedMark, StreamState, without_stream_state};
+pub use growth::{allocation_estimate, growth};
 pub use key_scope::{sort_patterns, uses_all_keys, uses_unnamed_keys};
 pub use keyspace::Context;
 pub use loaded::manifest::{ModuleManifest, StoredModule};
 pub use loaded::module_table::ModuleTable;
-pub use module_api::RedisGaps;
 pub use module_api::{Cursor, Outcome as QueryOutcome, QueryHost};
+pub use module_api::{Growth, RedisGaps};
 pub use modules::{MODULES, is_library as is_module_library, listed as listed_modules};
 pub use node::acl::AclCommand;
 pub use node::admin::AdminCommand;

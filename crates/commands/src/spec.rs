@@ -14,6 +14,7 @@ pub use key_use::KeySpecFlags;
 pub use module::Origin;
 
 use keyspace::{Context, Keyspace};
+use module_api::GrowthRule;
 use resp::{Arguments, Reply};
 
 use crate::args::Args;
@@ -306,6 +307,8 @@ pub struct Spec {
     pub stores_result: Option<WriteFn>,
     /// What the command waits for if it finds nothing. `None`: the command never blocks.
     pub waits: Option<Waits>,
+    /// How much data a call can add: see [`crate::growth()`].
+    pub(crate) growth: GrowthRule,
     /// The command tips of COMMAND INFO: hints for proxies and tests.
     pub tips: &'static [&'static str],
     /// Set if a built-in module adds the command.
@@ -328,6 +331,7 @@ impl Spec {
             variable_use,
             stores_result,
             waits,
+            growth: GrowthRule::Length,
             tips: &[],
             origin: None,
             loaded: None,
@@ -409,6 +413,12 @@ impl Spec {
     pub(crate) const fn waits(mut self, waits: Waits) -> Self {
         self.waits = Some(waits);
         self.flags(Flags::BLOCKING)
+    }
+
+    /// States the growth of a write that can add more than its own length.
+    pub(crate) const fn grows(mut self, growth: GrowthRule) -> Self {
+        self.growth = growth;
+        self
     }
 
     /// Sets the command tips.

@@ -19,6 +19,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests may fail by panicking")]
 
+mod growth;
 mod quoting;
 mod support;
 mod thresholds;

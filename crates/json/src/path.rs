@@ -10,7 +10,7 @@ mod syntax;
 
 use module_api::Outcome;
 
-pub(crate) use select::{Match, clamped, locations, values};
+pub(crate) use select::{Match, clamped, locations, measure, values};
 pub(crate) use syntax::Selector;
 
 /// A path as the client has written it. As in Redis, it is parsed only if the key exists.
@@ -27,6 +27,12 @@ impl Path<'_> {
 
     pub(crate) fn is_root(self) -> bool {
         matches!(self.0, "$" | ".")
+    }
+
+    /// Whether the path is valid and can have several matches. Most other paths are told without parsing.
+    pub(crate) fn can_match_many(self) -> bool {
+        (self.0.contains(['*', '?', ',', ':']) || self.0.contains(".."))
+            && self.parse().is_ok_and(|selectors| !selectors.iter().all(Selector::is_single))
     }
 
     /// Whether the path has a name such as `[' a']`, which Redis reads as `['a']`.

@@ -3,7 +3,7 @@
 use keyspace::{Context, Keyspace};
 use resp::Reply;
 
-use crate::{Args, Outcome, Query};
+use crate::{Args, GrowthRule, Outcome, Query};
 
 /// The handler of a command that cannot change the keyspace.
 pub type ReadFn = fn(&Keyspace, &mut Args<'_>, &Context, &mut Reply) -> Outcome;
@@ -61,6 +61,8 @@ pub struct Command {
     pub handler: Handler,
     /// `None` if the change feed carries the command as it is.
     pub rewrite: Option<Rewrite>,
+    /// How much data a call can add.
+    pub growth: GrowthRule,
     /// The first version of Redis's module that has the command.
     pub since: &'static str,
     /// The arguments, in the notation of `commands/spec/syntax.rs`.
@@ -86,6 +88,7 @@ impl Command {
             is_fast: false,
             is_dangerous: false,
             handler,
+            growth: GrowthRule::Length,
             rewrite: None,
             since,
             syntax,
@@ -96,6 +99,12 @@ impl Command {
     /// Sets [`Self::keys`].
     pub const fn with_keys(mut self, keys: Keys) -> Self {
         self.keys = keys;
+        self
+    }
+
+    /// States the growth of a write that can add more than its own length.
+    pub const fn grows(mut self, growth: GrowthRule) -> Self {
+        self.growth = growth;
         self
     }
 

@@ -12,6 +12,7 @@ mod budget;
 mod command;
 mod error;
 mod fields;
+mod growth;
 mod query;
 mod reply;
 
@@ -22,6 +23,7 @@ pub use budget::{Budget, BudgetCheck};
 pub use command::{Command, Handler, Keys, ReadFn, Rewrite, WriteFn};
 pub use error::{Error, Outcome};
 pub use fields::Fields;
+pub use growth::{EstimateFn, Growth, GrowthRule, SizeFn};
 pub use query::{Cursor, Query, QueryHost, Record, Records, Scope};
 pub use reply::write_fields;
 

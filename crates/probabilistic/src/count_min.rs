@@ -31,8 +31,12 @@ pub(crate) struct CountMinSketch {
 impl CountMinSketch {
     /// `None` if the sketch would be empty or too large.
     pub(crate) fn new(width: u64, depth: u64) -> Option<Self> {
-        let len = table_len::<u32>(depth, width).filter(|len| *len > 0 && depth <= DEPTH_MAX)?;
+        let len = Self::counter_count(width, depth)?;
         Some(Self { counters: Paged::new(len), width: width as u32, depth: depth as u32, total: 0 })
+    }
+
+    fn counter_count(width: u64, depth: u64) -> Option<usize> {
+        table_len::<u32>(depth, width).filter(|len| *len > 0 && depth <= DEPTH_MAX)
     }
 
     pub(crate) fn estimate(&self, item: &[u8]) -> u32 {

@@ -45,6 +45,14 @@ pub(crate) struct Options {
     pub(crate) expansion: u16,
 }
 
+impl Options {
+    /// The size of the first table; `None` if it is too large.
+    fn table_bytes(self, capacity: u64) -> Option<usize> {
+        let bucket_size = u64::from(self.bucket_size);
+        table_len::<u8>((capacity / bucket_size).next_power_of_two(), bucket_size)
+    }
+}
+
 /// Why a filter cannot take an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
@@ -78,9 +86,7 @@ impl CuckooFilter {
         if options.expansion > 0 {
             options.expansion = options.expansion.next_power_of_two();
         }
-        let bucket_size = u64::from(options.bucket_size);
-        let len =
-            table_len::<u8>((capacity / bucket_size).next_power_of_two(), bucket_size).ok_or(Refusal::TooLarge)?;
+        let len = options.table_bytes(capacity).ok_or(Refusal::TooLarge)?;
         Ok(Self { tables: vec![Paged::new(len)], item_count: 0, deleted_count: 0, options })
     }
 

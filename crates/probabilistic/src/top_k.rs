@@ -60,9 +60,8 @@ struct Entry {
 impl TopK {
     /// `None` if the value would be empty or too large.
     pub(crate) fn new(k: u64, width: u64, depth: u64, decay: f64) -> Option<Self> {
-        let len =
-            table_len::<Cell>(depth, width).filter(|len| (1..=CELLS_BYTES_MAX / size_of::<Cell>()).contains(len))?;
-        ((1..=K_MAX).contains(&k) && depth <= DEPTH_MAX && decay > 0.0 && decay <= 1.0).then(|| Self {
+        let len = Self::cell_count(k, width, depth)?;
+        (decay > 0.0 && decay <= 1.0).then(|| Self {
             cells: Paged::new(len),
             heap: Paged::new(k as usize),
             width: width as u32,
@@ -71,6 +70,17 @@ impl TopK {
             items_bytes: 0,
             seed: 0,
         })
+    }
+
+    fn cell_count(k: u64, width: u64, depth: u64) -> Option<usize> {
+        let len =
+            table_len::<Cell>(depth, width).filter(|len| (1..=CELLS_BYTES_MAX / size_of::<Cell>()).contains(len))?;
+        ((1..=K_MAX).contains(&k) && depth <= DEPTH_MAX).then_some(len)
+    }
+
+    /// The size of a new value, with the reference counts of its items.
+    fn new_bytes(k: u64, width: u64, depth: u64) -> Option<usize> {
+        Some(Self::cell_count(k, width, depth)? * size_of::<Cell>() + k as usize * size_of::<(Entry, [usize; 2])>())
     }
 
     /// Whether the heap can take new items of this total length.

@@ -126,6 +126,13 @@ pub fn dumped_bytes(value: &Value) -> usize {
     out.len() - 1
 }
 
+/// An upper estimate of the memory that [`restore`] needs. It decodes nothing.
+pub fn restored_bytes_estimate(payload: &[u8]) -> usize {
+    // A string is decompressed and then copied. A collection also gets an index, and a snapshot copies a module's value.
+    let is_string = payload.first() == Some(&crate::value_type::STRING);
+    crate::string::decompressed_bytes_max(payload) * if is_string { 2 } else { 4 }
+}
+
 /// Decodes a DUMP payload. The value gets the encoding that the settings require. `None` if it is a hash whose fields
 /// have all expired by `now_ms`, in ms since 1970.
 ///

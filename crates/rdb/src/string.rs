@@ -129,6 +129,25 @@ fn checked(length: u64, bytes_max: usize) -> Read<usize> {
     length.map_or_else(|| bad("a string longer than any may be"), Ok)
 }
 
+/// An upper bound of the length that `encoded` has once all its strings are decompressed.
+///
+/// Whatever looks like the head of a compressed string counts as one, so this needs no parser for each type. For random
+/// bytes the bound is less than twice their length.
+pub(crate) fn decompressed_bytes_max(encoded: &[u8]) -> usize {
+    /// Three bytes of LZF give at most 264.
+    const RATIO_MAX: usize = 88;
+    let gain = |at: usize| {
+        let mut input = Input::new(&encoded[at + 1..]);
+        let compressed = usize::try_from(read_length(&mut input).ok()?).ok()?;
+        let length = checked(read_length(&mut input).ok()?, STREAM_CHUNK_BYTES_MAX).ok()?;
+        // LZF begins with a run of literals.
+        input.bytes(compressed).ok()?.first().filter(|control| **control < 0x20)?;
+        length.min(compressed * RATIO_MAX).checked_sub(compressed)
+    };
+    let heads = (0..encoded.len()).filter(|at| encoded[*at] == SPECIAL | COMPRESSED);
+    heads.filter_map(gain).fold(encoded.len(), usize::saturating_add).min(encoded.len() * RATIO_MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -20,7 +20,7 @@ const SIMILAR: &str = "key query=(ELE element|FP32 blob|VALUES values=(count:int
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    Command::new("VADD",        -5, Grow(write::add),            "8.0.0", ADD,                             "Adds an element to a vector set, or replaces its vector."),
+    Command::new("VADD",        -5, Grow(write::add),            "8.0.0", ADD,                             "Adds an element to a vector set, or replaces its vector.").grows(write::ADD_GROWTH),
     Command::new("VREM",         3, Write(write::remove),        "8.0.0", "key element",                   "Removes an element."),
     Command::new("VSETATTR",     4, Grow(write::set_attributes), "8.0.0", "key element attributes",        "Sets or removes the attributes of an element.").fast(),
     Command::new("VSIM",        -4, Read(similar::similar),      "8.0.0", SIMILAR,                         "Returns the elements that are most similar to a vector."),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 /// The matrix is saved with its set, and each VADD and VSIM multiplies by it.
-const CELLS_MAX: usize = 1 << 24;
+pub(crate) const CELLS_MAX: usize = 1 << 24;
 
 #[derive(Clone)]
 pub(crate) struct Projection {

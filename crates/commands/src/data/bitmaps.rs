@@ -3,6 +3,7 @@
 mod field;
 
 use keyspace::{BitOperation, Context, Keyspace, STRING_BYTES_MAX, StringRef, combine_bits, parse_integer};
+use module_api::GrowthRule;
 use resp::Reply;
 
 use crate::args::Args;
@@ -13,14 +14,27 @@ const ONE: Keys = Keys::One(1);
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::write("SETBIT",      Exactly(4), ONE, setbit,             "Sets a bit of a string and returns what it was.").denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
+    Spec::write("SETBIT",      Exactly(4), ONE, setbit,             "Sets a bit of a string and returns what it was.").denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows(SETBIT_GROWTH),
     Spec::read ("GETBIT",      Exactly(3), ONE, getbit,             "Returns a bit of a string.").fast(),
     Spec::read ("BITCOUNT",    AtLeast(2), ONE, bitcount,           "Counts the bits of a string that are set."),
     Spec::read ("BITPOS",      AtLeast(3), ONE, bitpos,             "Finds the first bit of a string that is set, or that is not."),
-    Spec::write("BITOP",       AtLeast(4), Keys::Range { first: 2, last: -1, step: 1 }, bitop, "Combines strings bit by bit and stores the result.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]),
-    Spec::write("BITFIELD",    AtLeast(2), ONE, field::bitfield,    "Reads and changes integers within a string.").denyoom().variable_use(&[KeySpecFlags::READ_AND_CHANGE.with(KeySpecFlags::VARIABLE)], field::key_use),
+    Spec::write("BITOP",       AtLeast(4), Keys::Range { first: 2, last: -1, step: 1 }, bitop, "Combines strings bit by bit and stores the result.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(BITOP_GROWTH),
+    Spec::write("BITFIELD",    AtLeast(2), ONE, field::bitfield,    "Reads and changes integers within a string.").denyoom().variable_use(&[KeySpecFlags::READ_AND_CHANGE.with(KeySpecFlags::VARIABLE)], field::key_use).grows(field::GROWTH),
     Spec::read ("BITFIELD_RO", AtLeast(2), ONE, field::bitfield_ro, "Reads integers within a string.").fast(),
 ];
+
+const SETBIT_GROWTH: GrowthRule = GrowthRule::Extends(|arguments| {
+    let offset = bit_offset(arguments.get(2)?).ok()?;
+    matches!(arguments.get(3)?, b"0" | b"1").then_some(offset / 8 + 1)
+});
+
+const BITOP_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
+    operation(arguments.get(1)?).ok()?;
+    arguments
+        .iter()
+        .skip(3)
+        .try_fold(0, |longest, key| Some(keyspace.string(context, key).ok()?.map_or(0, StringRef::len).max(longest)))
+});
 
 /// Parses a bit offset, which must lie within the longest possible string.
 fn bit_offset(text: &[u8]) -> Result<usize, CommandError> {

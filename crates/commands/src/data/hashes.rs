@@ -13,6 +13,7 @@ use resp::{Protocol, Reply};
 use crate::args::Args;
 use crate::data::scan::{ScanExtra, ScanOptions};
 use crate::error::{CommandError, CommandResult};
+use crate::growth_rules::DECIMAL;
 use crate::node::session::SessionCommand;
 use crate::spec::{Arity::*, Flags, KeySpecFlags, Keys, Spec};
 
@@ -31,7 +32,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("HSTRLEN",      Exactly(3), Keys::One(1), hstrlen,      "Returns the length of a field's value.").fast().uses(&[KeySpecFlags::INSPECT]),
     Spec::write("HDEL",         AtLeast(3), Keys::One(1), hdel,         "Removes fields of a hash.").fast().uses(&[KeySpecFlags::DISCARD]),
     Spec::write("HINCRBY",      Exactly(4), Keys::One(1), hincrby,      "Adds to the integer in a field of a hash.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
-    Spec::write("HINCRBYFLOAT", Exactly(4), Keys::One(1), hincrbyfloat, "Adds to the number in a field of a hash.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
+    Spec::write("HINCRBYFLOAT", Exactly(4), Keys::One(1), hincrbyfloat, "Adds to the number in a field of a hash.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows(DECIMAL),
     Spec::read ("HRANDFIELD",   AtLeast(2), Keys::One(1), hrandfield,   "Returns random fields of a hash.").tips(&["nondeterministic_output"]),
     Spec::write("HEXPIRE",      AtLeast(6), Keys::One(1), expiry::hexpire,      "Lets fields of a hash expire after seconds.").fast(),
     Spec::write("HPEXPIRE",     AtLeast(6), Keys::One(1), expiry::hpexpire,     "Lets fields of a hash expire after milliseconds.").fast(),

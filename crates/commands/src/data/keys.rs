@@ -16,6 +16,7 @@ mod transfer;
 pub use migrate::MigrateArgs;
 
 use keyspace::{Context, DATABASE_COUNT, EventClass, Keyspace};
+use module_api::GrowthRule;
 use resp::{Arguments, Reply};
 
 use crate::args::Args;
@@ -39,7 +40,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("TYPE",            Exactly(2), Keys::One(1), value_type,          "Returns the type of the value at a key.").fast().uses(&[KeySpecFlags::INSPECT]),
     Spec::write("RENAME",          Exactly(3), TWO,          rename,              "Renames a key, over what has the new name.").uses(&[KeySpecFlags::TAKE, KeySpecFlags::OVERWRITE]),
     Spec::write("RENAMENX",        Exactly(3), TWO,          renamenx,            "Renames a key unless the new name is taken.").fast().uses(&[KeySpecFlags::TAKE, KeySpecFlags::CREATE]),
-    Spec::write("COPY",            AtLeast(3), TWO,          copy,                "Copies a value to another key.").denyoom().uses(&[KeySpecFlags::READ, KeySpecFlags::OVERWRITE]),
+    Spec::write("COPY",            AtLeast(3), TWO,          copy,                "Copies a value to another key.").denyoom().uses(&[KeySpecFlags::READ, KeySpecFlags::OVERWRITE]).grows(COPY_GROWTH),
     Spec::write("MOVE",            Exactly(3), Keys::One(1), move_key,            "Moves a key to another database.").fast().uses(&[KeySpecFlags::READ_AND_CHANGE]),
     Spec::write("EXPIRE",          AtLeast(3), Keys::One(1), expiry::expire,      "Lets a key expire after seconds.").fast(),
     Spec::write("PEXPIRE",         AtLeast(3), Keys::One(1), expiry::pexpire,     "Lets a key expire after milliseconds.").fast(),
@@ -53,10 +54,10 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("RANDOMKEY",       Exactly(1), Keys::None,   scan::randomkey,     "Returns some key.").tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"]),
     Spec::read ("KEYS",            Exactly(2), Keys::None,   scan::keys,          "Returns the keys that match a pattern.").flags(Flags::DANGEROUS).tips(&["request_policy:all_shards", "nondeterministic_output_order"]),
     Spec::read ("SCAN",            AtLeast(2), Keys::None,   scan::scan,          "Walks over the keys, step by step.").tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"]),
-    Spec::write("SORT",            AtLeast(2), SORTED,       sort::sort,          "Returns the elements of a collection in order, or stores them.").denyoom().flags(Flags::DANGEROUS.with(Flags::COLLECTIONS)).uses(&[KeySpecFlags::READ, KeySpecFlags::READ, KeySpecFlags::OVERWRITE]),
+    Spec::write("SORT",            AtLeast(2), SORTED,       sort::sort,          "Returns the elements of a collection in order, or stores them.").denyoom().flags(Flags::DANGEROUS.with(Flags::COLLECTIONS)).uses(&[KeySpecFlags::READ, KeySpecFlags::READ, KeySpecFlags::OVERWRITE]).grows(sort::GROWTH),
     Spec::read ("SORT_RO",         AtLeast(2), SORTED_RO,    sort::sort_ro,       "Returns the elements of a collection in order.").flags(Flags::DANGEROUS.with(Flags::COLLECTIONS)).uses(&[KeySpecFlags::READ, KeySpecFlags::READ]),
     Spec::read ("DUMP",            Exactly(2), Keys::One(1), transfer::dump,      "Returns a value as RESTORE takes it, here and in Redis.").tips(&["nondeterministic_output"]),
-    Spec::write("RESTORE",         AtLeast(4), Keys::One(1), transfer::restore,   "Creates a key from what DUMP has answered, here or in Redis.").denyoom().flags(Flags::DANGEROUS).uses(&[KeySpecFlags::OVERWRITE]),
+    Spec::write("RESTORE",         AtLeast(4), Keys::One(1), transfer::restore,   "Creates a key from what DUMP has answered, here or in Redis.").denyoom().flags(Flags::DANGEROUS).uses(&[KeySpecFlags::OVERWRITE]).grows(transfer::GROWTH),
     Spec::node ("MIGRATE",         AtLeast(6), NodeCommand::Migrate,              "Moves keys to another server, or copies them there.").with_keys(MIGRATED).flags(Flags::WRITES.with(Flags::DANGEROUS)).uses(&[KeySpecFlags::TAKE, KeySpecFlags::TAKE.with(KeySpecFlags::INCOMPLETE)]).tips(&["nondeterministic_output"]),
     Spec::container("OBJECT", "About how values are kept."),
     Spec::read ("OBJECT|ENCODING", Exactly(3), Keys::One(2), object::encoding,    "Returns how a value is kept.").uses(&[KeySpecFlags::INSPECT]).tips(&["nondeterministic_output"]),
@@ -82,6 +83,7 @@ pub(crate) const MIGRATING: &[Spec] = &[Spec::write(
     "Creates a key as RESTORE does, in a slot that is imported.",
 )
 .denyoom()
+.grows(transfer::GROWTH)
 .flags(Flags::DANGEROUS)
 .flags(Flags::KEYSPACE)
 .flags(Flags::ASKING)
@@ -160,6 +162,9 @@ fn database(args: &mut Args<'_>) -> Result<usize, CommandError> {
     }
     usize::try_from(database).ok().filter(|&database| database < DATABASE_COUNT).ok_or(CommandError::DatabaseOutOfRange)
 }
+
+const COPY_GROWTH: GrowthRule =
+    GrowthRule::OfValues(|keyspace, arguments, context| keyspace.key_bytes(context, arguments.get(1)?));
 
 fn copy(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let (from, to) = (args.bytes()?, args.bytes()?);

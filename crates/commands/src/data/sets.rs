@@ -6,6 +6,7 @@ use resp::{Mark, Reply};
 use crate::args::Args;
 use crate::data::scan::{ScanExtra, ScanOptions};
 use crate::error::{CommandError, CommandResult};
+use crate::growth_rules::{SET_DIFFERENCE, SET_INTERSECTION, SET_UNION};
 use crate::spec::{Arity::*, KeySpecFlags, Keys, Spec};
 
 const ALL: Keys = Keys::Range { first: 1, last: -1, step: 1 };
@@ -35,11 +36,11 @@ pub(crate) const COMMANDS: &[Spec] = &[
     // From the documentation of Redis 8.10: redis.io/docs/latest/commands/sdiffcard and sunioncard.
     Spec::read ("SDIFFCARD",   AtLeast(3), COUNTED,      sdiffcard,   "Counts the first set's members that no other set has."),
     Spec::read ("SUNIONCARD",  AtLeast(3), COUNTED,      sunioncard,  "Counts the members that any set has."),
-    Spec::write("SINTERSTORE", AtLeast(3), ALL,          sinterstore, "Stores the members that all sets have.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]),
+    Spec::write("SINTERSTORE", AtLeast(3), ALL,          sinterstore, "Stores the members that all sets have.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(SET_INTERSECTION),
     Spec::read ("SUNION",      AtLeast(2), ALL,          sunion,      "Returns the members that any set has.").tips(&["nondeterministic_output_order"]),
-    Spec::write("SUNIONSTORE", AtLeast(3), ALL,          sunionstore, "Stores the members that any set has.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]),
+    Spec::write("SUNIONSTORE", AtLeast(3), ALL,          sunionstore, "Stores the members that any set has.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(SET_UNION),
     Spec::read ("SDIFF",       AtLeast(2), ALL,          sdiff,       "Returns the first set's members that no other set has.").tips(&["nondeterministic_output_order"]),
-    Spec::write("SDIFFSTORE",  AtLeast(3), ALL,          sdiffstore,  "Stores the first set's members that no other set has.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]),
+    Spec::write("SDIFFSTORE",  AtLeast(3), ALL,          sdiffstore,  "Stores the first set's members that no other set has.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(SET_DIFFERENCE),
 ];
 
 fn sadd(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {

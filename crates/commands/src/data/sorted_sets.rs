@@ -13,6 +13,7 @@ use crate::data::pops::Pops;
 use crate::data::scan::{ScanExtra, ScanOptions};
 use crate::data::sets::{Draws, check_drawn, positive, write_finished_scan};
 use crate::error::{CommandError, CommandResult};
+use crate::growth_rules::{SORTED_DIFFERENCE, SORTED_INTERSECTION, SORTED_UNION};
 use crate::spec::{Arity::*, KeySpecFlags, Keys, Spec};
 
 const ONE: Keys = Keys::One(1);
@@ -43,7 +44,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("ZREVRANGEBYSCORE", AtLeast(4), ONE,     range::zrevrangebyscore, "As ZRANGEBYSCORE, in reverse order."),
     Spec::read ("ZRANGEBYLEX",      AtLeast(4), ONE,     range::zrangebylex,      "Returns members within a range of names."),
     Spec::read ("ZREVRANGEBYLEX",   AtLeast(4), ONE,     range::zrevrangebylex,   "As ZRANGEBYLEX, in reverse order."),
-    Spec::write("ZRANGESTORE",      AtLeast(5), FROM_TO, range::zrangestore,      "Stores the members that ZRANGE would return.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]),
+    Spec::write("ZRANGESTORE",      AtLeast(5), FROM_TO, range::zrangestore,      "Stores the members that ZRANGE would return.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(range::STORE_GROWTH),
     Spec::write("ZREMRANGEBYRANK",  Exactly(4), ONE,     range::zremrangebyrank,  "Removes members within a range of ranks.").uses(&[KeySpecFlags::DISCARD]),
     Spec::write("ZREMRANGEBYSCORE", Exactly(4), ONE,     range::zremrangebyscore, "Removes members within a range of scores.").uses(&[KeySpecFlags::DISCARD]),
     Spec::write("ZREMRANGEBYLEX",   Exactly(4), ONE,     range::zremrangebylex,   "Removes members within a range of names.").uses(&[KeySpecFlags::DISCARD]),
@@ -59,9 +60,9 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("ZINTER",           AtLeast(3), COUNTED, algebra::zinter,         "Returns the members that all sorted sets have."),
     Spec::read ("ZDIFF",            AtLeast(3), COUNTED, algebra::zdiff,          "Returns the first one's members that no other has."),
     Spec::read ("ZINTERCARD",       AtLeast(3), COUNTED, algebra::zintercard,     "Counts the members that all sorted sets have."),
-    Spec::write("ZUNIONSTORE",      AtLeast(4), STORED,  algebra::zunionstore,    "Stores what ZUNION would return.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]),
-    Spec::write("ZINTERSTORE",      AtLeast(4), STORED,  algebra::zinterstore,    "Stores what ZINTER would return.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]),
-    Spec::write("ZDIFFSTORE",       AtLeast(4), STORED,  algebra::zdiffstore,     "Stores what ZDIFF would return.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]),
+    Spec::write("ZUNIONSTORE",      AtLeast(4), STORED,  algebra::zunionstore,    "Stores what ZUNION would return.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(SORTED_UNION),
+    Spec::write("ZINTERSTORE",      AtLeast(4), STORED,  algebra::zinterstore,    "Stores what ZINTER would return.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(SORTED_INTERSECTION),
+    Spec::write("ZDIFFSTORE",       AtLeast(4), STORED,  algebra::zdiffstore,     "Stores what ZDIFF would return.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(SORTED_DIFFERENCE),
 ];
 
 /// The conditions of ZADD, and which members its reply counts.

@@ -50,7 +50,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("XRANGE",     AtLeast(4), Keys::One(1), xrange,     "Returns the stream entries between two ids."),
     Spec::read ("XREVRANGE",  AtLeast(4), Keys::One(1), xrevrange,  "Returns the stream entries between two ids, the last one first."),
     Spec::read ("XREAD",      AtLeast(4), READ,         xread,      "Returns the stream entries of several streams behind an id of each.").waits(WAITS),
-    Spec::write("XREADGROUP", AtLeast(7), READ_GROUP,   xreadgroup, "Gives new or pending stream entries to a consumer of a group.").waits(Waits { has_reply: Some(read::has_reply), ..WAITS }).uses(&[KeySpecFlags::READ]),
+    Spec::write("XREADGROUP", AtLeast(7), READ_GROUP,   xreadgroup, "Gives new or pending stream entries to a consumer of a group.").waits(Waits { has_reply: Some(read::has_reply), ..WAITS }).uses(&[KeySpecFlags::READ]).grows(read::GROWTH),
     Spec::write("XACK",       AtLeast(4), Keys::One(1), xack,       "Acknowledges stream entries and returns how many were pending.").fast(),
     Spec::write("XNACK",      AtLeast(7), Keys::One(1), xnack,      "Releases pending stream entries, for others to claim at once.").fast(),
     Spec::read ("XPENDING",   AtLeast(3), Keys::One(1), xpending,   "Returns what a group was given and has not acknowledged.").tips(NONDETERMINISTIC),

@@ -7,11 +7,13 @@ mod lcs;
 mod set;
 mod several;
 
-use keyspace::{Context, EventClass, Keyspace, StringRef};
+use keyspace::{Context, EventClass, Keyspace, STRING_BYTES_MAX, StringRef, parse_integer};
+use module_api::GrowthRule;
 use resp::Reply;
 
 use crate::args::Args;
 use crate::error::{CommandResult, StringError};
+use crate::growth_rules::DECIMAL;
 use crate::spec::{Arity::*, KeySpecFlags, Keys, Spec};
 
 const ALL: Keys = Keys::Range { first: 1, last: -1, step: 1 };
@@ -35,13 +37,13 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("STRLEN",      Exactly(2), Keys::One(1), strlen,          "Returns the length of a string.").fast().uses(&[KeySpecFlags::INSPECT]),
     Spec::read ("GETRANGE",    Exactly(4), Keys::One(1), getrange,        "Returns a part of a string."),
     Spec::read ("SUBSTR",      Exactly(4), Keys::One(1), getrange,        "Returns a part of a string, as GETRANGE does."),
-    Spec::write("SETRANGE",    Exactly(4), Keys::One(1), setrange,        "Writes over a part of a string.").denyoom(),
+    Spec::write("SETRANGE",    Exactly(4), Keys::One(1), setrange,        "Writes over a part of a string.").denyoom().grows(SETRANGE_GROWTH),
     Spec::write("INCR",        Exactly(2), Keys::One(1), counter::incr,   "Adds one to the integer at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
     Spec::write("DECR",        Exactly(2), Keys::One(1), counter::decr,   "Takes one from the integer at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
     Spec::write("INCRBY",      Exactly(3), Keys::One(1), counter::incrby, "Adds to the integer at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
     Spec::write("DECRBY",      Exactly(3), Keys::One(1), counter::decrby, "Takes from the integer at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
-    Spec::write("INCRBYFLOAT", Exactly(3), Keys::One(1), counter::incrbyfloat, "Adds to the number at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
-    Spec::write("INCREX",      AtLeast(2), Keys::One(1), increx::increx, "Adds to the number at a key within bounds, and changes when it expires.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
+    Spec::write("INCRBYFLOAT", Exactly(3), Keys::One(1), counter::incrbyfloat, "Adds to the number at a key.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows(DECIMAL),
+    Spec::write("INCREX",      AtLeast(2), Keys::One(1), increx::increx, "Adds to the number at a key within bounds, and changes when it expires.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows(DECIMAL),
     Spec::read ("DIGEST",      Exactly(2), Keys::One(1), comparison::digest, "Returns a digest of the string at a key.").fast(),
     Spec::write("DELEX",       AtLeast(2), Keys::One(1), comparison::delex, "Removes a key if the string at it meets a condition.").fast().variable_use(&[KeySpecFlags::DISCARD.with(KeySpecFlags::VARIABLE)], comparison::key_use),
     Spec::write("DELIFEQ",     Exactly(3), Keys::One(1), comparison::delifeq, "Removes a key if the string at it is this one.").fast().uses(&[KeySpecFlags::REMOVE]),
@@ -113,6 +115,12 @@ fn byte_range(first: i64, last: i64, length: usize) -> (usize, usize) {
     let end = from_end(last).unwrap_or(0).saturating_add(1).min(length);
     (start.min(end), end)
 }
+
+const SETRANGE_GROWTH: GrowthRule = GrowthRule::Extends(|arguments| {
+    let offset = usize::try_from(parse_integer(arguments.get(2)?)?).ok()?;
+    let length = arguments.get(3)?.len();
+    offset.checked_add(length).filter(|end| length > 0 && *end <= STRING_BYTES_MAX)
+});
 
 fn setrange(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let (key, offset, bytes) = (args.bytes()?, args.integer()?, args.bytes()?);

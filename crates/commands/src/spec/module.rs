@@ -67,5 +67,6 @@ impl Spec {
         let flags = if is_core { flags } else { flags.with(Flags::MODULE) };
         let origin = Some(Origin { module, family, command });
         Self { flags, key_uses, origin, ..Self::new(command.name, arity, keys, handler, command.summary) }
+            .grows(command.growth)
     }
 }

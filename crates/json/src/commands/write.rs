@@ -100,13 +100,8 @@ fn set_at(old: &Node, root: &mut Node, path: Path<'_>, value: &Node, condition: 
 
 /// Adds the member that the last selector names, if its object exists in `old` and lacks it in `root`.
 fn add_member(old: &Node, root: &mut Node, selectors: &[Selector], value: &Node) -> Outcome<bool> {
-    let is_single = |selector: &Selector| match selector {
-        Selector::Keys(keys) => keys.len() == 1,
-        Selector::Indexes(indexes) => indexes.len() == 1,
-        _ => false,
-    };
     let (last, parent) =
-        selectors.split_last().filter(|_| selectors.iter().all(is_single)).ok_or("Err wrong static path")?;
+        selectors.split_last().filter(|_| selectors.iter().all(Selector::is_single)).ok_or("Err wrong static path")?;
     let mut budget = Budget::for_document(old.value().size());
     let Selector::Keys(keys) = last else {
         let exists = !path::values(selectors, old.value(), &mut budget)?.is_empty();

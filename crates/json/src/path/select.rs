@@ -35,6 +35,19 @@ pub(crate) fn locations<'a>(path: &'a [Selector], root: Value<'a>, budget: &mut 
     Ok(matches)
 }
 
+/// How many matches [`locations`] collects before it ends or fails, and how many bytes they take.
+pub(crate) fn measure(path: &[Selector], root: Value<'_>, budget: &mut Budget) -> (usize, usize) {
+    let mut count = 0;
+    let mut levels = 0;
+    let _ = Query::new(root, budget).walk(path, root, &mut |query, _| {
+        count += 1;
+        levels += query.location.len();
+        query.budget.spend(EDIT_STEPS * query.location.len())?;
+        if count + levels > MATCHES_MAX { Err(RESULT_TOO_LARGE.into()) } else { Ok(()) }
+    });
+    (count, count * size_of::<Match<'_>>() + levels * size_of::<Step<'_>>())
+}
+
 struct Query<'a, 'b> {
     root: Value<'a>,
     budget: &'b mut Budget,

@@ -17,6 +17,17 @@ pub(crate) enum Selector {
     Filter(Condition),
 }
 
+impl Selector {
+    /// Whether the selector names one member or one element.
+    pub(crate) fn is_single(&self) -> bool {
+        match self {
+            Self::Keys(keys) => keys.len() == 1,
+            Self::Indexes(indexes) => indexes.len() == 1,
+            _ => false,
+        }
+    }
+}
+
 pub(crate) enum Condition {
     /// `a || b`
     Any(Vec<Self>),

@@ -1,12 +1,13 @@
 //! The `BF.*` commands.
 
-use keyspace::{Context, Keyspace};
+use keyspace::{Context, Keyspace, ModuleData};
 use module_api::Handler::{Grow, Read};
-use module_api::{Args, Command, Error, Outcome, write_fields};
+use module_api::{Args, Command, Error, GrowthRule, Outcome, write_fields};
 use resp::{Protocol, Reply};
 
-use super::{BloomFilter, HASH_64, Refusal};
+use super::{BloomFilter, HASH_64, LN_2_SQUARED, Refusal};
 use crate::dump::{Misplaced, place_chunk, read_chunk};
+use crate::table_len;
 
 const RESERVE: &str = "key error_rate:double capacity:integer [EXPANSION expansion:integer] [NONSCALING]";
 const INSERT: &str = "key [CAPACITY capacity:integer] [ERROR error:double] [EXPANSION expansion:integer] [NOCREATE] \
@@ -14,17 +15,17 @@ const INSERT: &str = "key [CAPACITY capacity:integer] [ERROR error:double] [EXPA
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    Command::new("BF.RESERVE",  -4, Grow(reserve),     "1.0.0", RESERVE,                     "Creates an empty Bloom filter.").fast(),
+    Command::new("BF.RESERVE",  -4, Grow(reserve),     "1.0.0", RESERVE,                     "Creates an empty Bloom filter.").fast().grows(RESERVE_GROWTH),
     Command::new("BF.ADD",       3, Grow(add),         "1.0.0", "key item",                  "Adds an item to a Bloom filter."),
     Command::new("BF.MADD",     -3, Grow(add_many),    "1.0.0", "key item...",               "Adds items to a Bloom filter."),
-    Command::new("BF.INSERT",   -4, Grow(insert),      "1.0.0", INSERT,                      "Adds items, with options for a new filter."),
+    Command::new("BF.INSERT",   -4, Grow(insert),      "1.0.0", INSERT,                      "Adds items, with options for a new filter.").grows(INSERT_GROWTH),
     Command::new("BF.EXISTS",    3, Read(exists),      "1.0.0", "key item",                  "Tells whether an item may have been added."),
     Command::new("BF.MEXISTS",  -3, Read(exists_many), "1.0.0", "key item...",               "Tells for each item whether it may have been added."),
     Command::new("BF.CARD",      2, Read(count),       "2.4.4", "key",                       "Returns how many items were added as new.").fast(),
     Command::new("BF.INFO",     -2, Read(info),        "1.0.0", "key [field=(CAPACITY|SIZE|FILTERS|ITEMS|EXPANSION)]", "Describes a Bloom filter.").fast(),
     Command::new("BF.DEBUG",     2, Read(debug),       "1.0.0", "key",                       "Describes the layers of a Bloom filter."),
     Command::new("BF.SCANDUMP",  3, Read(scan_dump),   "1.0.0", "key iterator:integer",      "Returns the next chunk of a Bloom filter."),
-    Command::new("BF.LOADCHUNK", 4, Grow(load_chunk),  "1.0.0", "key iterator:integer data", "Restores a chunk that BF.SCANDUMP has returned."),
+    Command::new("BF.LOADCHUNK", 4, Grow(load_chunk),  "1.0.0", "key iterator:integer data", "Restores a chunk that BF.SCANDUMP has returned.").grows(LOAD_GROWTH),
 ];
 
 const CAPACITY_MAX: i64 = 1 << 30;
@@ -48,6 +49,25 @@ struct Options {
 impl Options {
     const DEFAULT: Self = Self { capacity: 100, error_rate: 0.01, expansion: 2, scales: true };
 
+    /// The size of a new filter with this many items; `None` if its first layer is too large.
+    fn table_bytes(self, item_count: usize) -> Option<usize> {
+        let scales = self.scales && self.expansion > 0;
+        let layer_bytes =
+            |capacity: f64, rate| table_len::<u8>(1, (capacity * -libm::log(rate) / LN_2_SQUARED / 8.0) as u64);
+        let mut error_rate = self.error_rate.min(ERROR_RATE_MAX) / if scales { 2.0 } else { 1.0 };
+        let mut capacity = self.capacity as f64;
+        let mut bytes = layer_bytes(capacity, error_rate)?;
+        let mut items_left = item_count.saturating_sub(capacity as usize);
+        while scales && items_left > 0 {
+            capacity *= self.expansion as f64;
+            error_rate /= 2.0;
+            let Some(next_bytes) = layer_bytes(capacity, error_rate) else { break };
+            bytes += next_bytes;
+            items_left = items_left.saturating_sub(capacity as usize);
+        }
+        Some(bytes)
+    }
+
     fn create(self) -> Outcome<BloomFilter> {
         let (error_rate, scales) = (self.error_rate.min(ERROR_RATE_MAX), self.scales && self.expansion > 0);
         BloomFilter::new(self.capacity as u64, error_rate, self.expansion as u32, scales)
@@ -59,8 +79,10 @@ fn is_rate(rate: &f64) -> bool {
     *rate > 0.0 && *rate < 1.0
 }
 
-fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
-    let key = args.bytes()?;
+const RESERVE_GROWTH: GrowthRule =
+    GrowthRule::Creates(|arguments| reserve_options(&mut Args::new(arguments, 2)).ok()?.table_bytes(0));
+
+fn reserve_options(args: &mut Args<'_>) -> Outcome<Options> {
     let error_rate = Some(args.double_or("ERR bad error rate")?).filter(is_rate);
     let error_rate = error_rate.ok_or("ERR error rate must be in the range (0.000000, 1.000000)")?;
     let capacity = args.integer_or("ERR bad capacity")?;
@@ -86,10 +108,16 @@ fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, repl
     if !(0..=EXPANSION_MAX).contains(&expansion) {
         return Err("ERR expansion must be in the range [0, 32768]".into());
     }
+    Ok(Options { capacity, error_rate, expansion, scales })
+}
+
+fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    let key = args.bytes()?;
+    let options = reserve_options(args)?;
     if keyspace.read_module::<BloomFilter>(context, key)?.is_some() {
         return Err("ERR item exists".into());
     }
-    keyspace.put_module(context, key, Options { capacity, error_rate, expansion, scales }.create()?);
+    keyspace.put_module(context, key, options.create()?);
     reply.ok();
     Ok(())
 }
@@ -110,8 +138,15 @@ fn add_many(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, rep
     Ok(())
 }
 
-fn insert(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
-    let (key, mut options, mut creates) = (args.bytes()?, Options::DEFAULT, true);
+const INSERT_GROWTH: GrowthRule = GrowthRule::Creates(|arguments| {
+    let mut args = Args::new(arguments, 2);
+    insert_options(&mut args).ok()??.table_bytes(args.remaining())
+});
+
+/// Takes the arguments before the items. `None`: NOCREATE.
+fn insert_options(args: &mut Args<'_>) -> Outcome<Option<Options>> {
+    let mut options = Options::DEFAULT;
+    let mut creates = true;
     while !args.keyword("ITEMS") {
         if args.keyword("CAPACITY") {
             options.capacity = args.integer_in(1..=CAPACITY_MAX, "Bad capacity")?;
@@ -131,7 +166,13 @@ fn insert(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply
     if args.is_empty() {
         return Err(args.wrong_arity());
     }
-    write_results(&add_items(keyspace, context, key, args, creates.then_some(options))?, reply);
+    Ok(creates.then_some(options))
+}
+
+fn insert(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    let key = args.bytes()?;
+    let options = insert_options(args)?;
+    write_results(&add_items(keyspace, context, key, args, options)?, reply);
     Ok(())
 }
 
@@ -277,6 +318,11 @@ fn scan_dump(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply:
     reply.bulk(chunk);
     Ok(())
 }
+
+const LOAD_GROWTH: GrowthRule = GrowthRule::Creates(|arguments| {
+    arguments.get(2).filter(|cursor| *cursor == b"1")?;
+    Some(BloomFilter::from_header(arguments.get(3)?)?.allocated_bytes())
+});
 
 fn load_chunk(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let (key, cursor, chunk) = (args.bytes()?, args.integer_or("ERR Second argument must be numeric")?, args.bytes()?);

@@ -2,7 +2,7 @@
 
 use keyspace::{Context, Keyspace};
 use module_api::Handler::{Grow, Read};
-use module_api::{Args, Command, Keys, Outcome, write_fields};
+use module_api::{Args, Command, GrowthRule, Keys, Outcome, write_fields};
 use resp::Reply;
 
 use super::CountMinSketch;
@@ -11,11 +11,11 @@ const MERGE: &str = "destination:key numkeys:integer source:key@1... [WEIGHTS we
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    Command::new("CMS.INITBYDIM",  4, Grow(create_by_size),  "2.0.0", "key width:integer depth:integer",        "Creates a count-min sketch of a given size.").fast(),
-    Command::new("CMS.INITBYPROB", 4, Grow(create_by_error), "2.0.0", "key error:double probability:double",    "Creates a count-min sketch of a given accuracy.").fast(),
+    Command::new("CMS.INITBYDIM",  4, Grow(create_by_size),  "2.0.0", "key width:integer depth:integer",        "Creates a count-min sketch of a given size.").fast().grows(BY_SIZE_GROWTH),
+    Command::new("CMS.INITBYPROB", 4, Grow(create_by_error), "2.0.0", "key error:double probability:double",    "Creates a count-min sketch of a given accuracy.").fast().grows(BY_ERROR_GROWTH),
     Command::new("CMS.INCRBY",    -4, Grow(add),             "2.0.0", "key items=(item increment:integer)...",  "Adds to the counts of items."),
     Command::new("CMS.QUERY",     -3, Read(query),           "2.0.0", "key item...",                            "Estimates the counts of items."),
-    Command::new("CMS.MERGE",     -4, Grow(merge),           "2.0.0", MERGE,                                    "Stores the weighted sum of count-min sketches.").with_keys(Keys::Merge),
+    Command::new("CMS.MERGE",     -4, Grow(merge),           "2.0.0", MERGE,                                    "Stores the weighted sum of count-min sketches.").with_keys(Keys::Merge).grows(MERGE_GROWTH),
     Command::new("CMS.INFO",       2, Read(info),            "2.0.0", "key",                                    "Describes a count-min sketch.").fast(),
 ];
 
@@ -24,22 +24,45 @@ const MERGED_COUNTERS_MAX: usize = 1 << 30;
 
 const NO_KEY: &str = "CMS: key does not exist";
 
-fn create_by_size(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
-    let key = new_key(keyspace, args, context)?;
-    let width = args.integer_in(1..=i64::MAX, "CMS: invalid width")?;
-    let depth = args.integer_in(1..=i64::MAX, "CMS: invalid depth")?;
-    create(keyspace, context, key, (width, depth), reply)
+const BY_SIZE_GROWTH: GrowthRule =
+    GrowthRule::Creates(|arguments| table_bytes(given_size(&mut Args::new(arguments, 2)).ok()?));
+const BY_ERROR_GROWTH: GrowthRule =
+    GrowthRule::Creates(|arguments| table_bytes(size_for_error(&mut Args::new(arguments, 2)).ok()?));
+/// The sums are built beside the destination, and then replace it.
+const MERGE_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
+    Some(read(keyspace, context, arguments.get(1)?).ok()?.counters.allocated_bytes())
+});
+
+fn table_bytes((width, depth): (i64, i64)) -> Option<usize> {
+    Some(CountMinSketch::counter_count(width as u64, depth as u64)? * size_of::<u32>())
 }
 
-fn create_by_error(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
-    let key = new_key(keyspace, args, context)?;
+/// Takes a width and a depth.
+fn given_size(args: &mut Args<'_>) -> Outcome<(i64, i64)> {
+    let width = args.integer_in(1..=i64::MAX, "CMS: invalid width")?;
+    let depth = args.integer_in(1..=i64::MAX, "CMS: invalid depth")?;
+    Ok((width, depth))
+}
+
+/// Takes an error and its probability, and returns a width and a depth.
+fn size_for_error(args: &mut Args<'_>) -> Outcome<(i64, i64)> {
     let mut fraction = |error| -> Outcome<f64> {
         Ok(Some(args.double_or(error)?).filter(|number| *number > 0.0 && *number < 1.0).ok_or(error)?)
     };
     let (error, probability) = (fraction("CMS: invalid overestimation value")?, fraction("CMS: invalid prob value")?);
     // Redis computes the depth in single precision.
     let depth = (libm::log10f(probability as f32) / libm::log10f(0.5)).ceil();
-    create(keyspace, context, key, ((2.0 / error).ceil() as i64, depth as i64), reply)
+    Ok(((2.0 / error).ceil() as i64, depth as i64))
+}
+
+fn create_by_size(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    let key = new_key(keyspace, args, context)?;
+    create(keyspace, context, key, given_size(args)?, reply)
+}
+
+fn create_by_error(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    let key = new_key(keyspace, args, context)?;
+    create(keyspace, context, key, size_for_error(args)?, reply)
 }
 
 fn new_key<'a>(keyspace: &Keyspace, args: &mut Args<'a>, context: &Context) -> Outcome<&'a [u8]> {

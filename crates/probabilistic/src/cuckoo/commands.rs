@@ -1,8 +1,8 @@
 //! The `CF.*` commands.
 
-use keyspace::{Context, Keyspace};
+use keyspace::{Context, Keyspace, ModuleData};
 use module_api::Handler::{Grow, Read, Write};
-use module_api::{Args, Command, Error, Outcome, write_fields};
+use module_api::{Args, Command, Error, GrowthRule, Outcome, write_fields};
 use resp::{Protocol, Reply};
 
 use super::format::HEADER_BYTES;
@@ -15,11 +15,11 @@ const INSERT: &str = "key [CAPACITY capacity:integer] [NOCREATE] ITEMS item...";
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    Command::new("CF.RESERVE",  -3, Grow(reserve),         "1.0.0", RESERVE,                     "Creates an empty cuckoo filter.").fast(),
-    Command::new("CF.ADD",       3, Grow(add::<false>),    "1.0.0", "key item",                  "Adds an item to a cuckoo filter."),
-    Command::new("CF.ADDNX",     3, Grow(add::<true>),     "1.0.0", "key item",                  "Adds an item, unless the filter may contain it."),
-    Command::new("CF.INSERT",   -4, Grow(insert::<false>), "1.0.0", INSERT,                      "Adds items, with options for a new filter."),
-    Command::new("CF.INSERTNX", -4, Grow(insert::<true>),  "1.0.0", INSERT,                      "Adds the items that the filter does not contain."),
+    Command::new("CF.RESERVE",  -3, Grow(reserve),         "1.0.0", RESERVE,                     "Creates an empty cuckoo filter.").fast().grows(RESERVE_GROWTH),
+    Command::new("CF.ADD",       3, Grow(add::<false>),    "1.0.0", "key item",                  "Adds an item to a cuckoo filter.").grows(ADD_GROWTH),
+    Command::new("CF.ADDNX",     3, Grow(add::<true>),     "1.0.0", "key item",                  "Adds an item, unless the filter may contain it.").grows(ADD_GROWTH),
+    Command::new("CF.INSERT",   -4, Grow(insert::<false>), "1.0.0", INSERT,                      "Adds items, with options for a new filter.").grows(INSERT_GROWTH),
+    Command::new("CF.INSERTNX", -4, Grow(insert::<true>),  "1.0.0", INSERT,                      "Adds the items that the filter does not contain.").grows(INSERT_GROWTH),
     Command::new("CF.DEL",       3, Write(delete),         "1.0.0", "key item",                  "Deletes one occurrence of an item."),
     Command::new("CF.COMPACT",   2, Write(compact),        "2.0.0", "key",                       "Frees the tables that a cuckoo filter does not need."),
     Command::new("CF.EXISTS",    3, Read(exists),          "1.0.0", "key item",                  "Tells whether a cuckoo filter may contain an item."),
@@ -28,7 +28,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::new("CF.INFO",      2, Read(info),            "1.0.0", "key",                       "Describes a cuckoo filter.").fast(),
     Command::new("CF.DEBUG",     2, Read(debug),           "1.0.0", "key",                       "Describes a cuckoo filter in one line."),
     Command::new("CF.SCANDUMP",  3, Read(scan_dump),       "1.0.0", "key iterator:integer",      "Returns the next chunk of a cuckoo filter."),
-    Command::new("CF.LOADCHUNK", 4, Grow(load_chunk),      "1.0.0", "key iterator:integer data", "Restores a chunk that CF.SCANDUMP has returned."),
+    Command::new("CF.LOADCHUNK", 4, Grow(load_chunk),      "1.0.0", "key iterator:integer data", "Restores a chunk that CF.SCANDUMP has returned.").grows(LOAD_GROWTH),
 ];
 
 const DEFAULT_CAPACITY: i64 = 1024;
@@ -46,11 +46,15 @@ fn create(capacity: i64, options: Options) -> Outcome<CuckooFilter> {
         .map_err(|_| "ERR Insufficient memory to create filter: the limit is 500 MiB".into())
 }
 
-fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
-    if !args.remaining().is_multiple_of(2) {
-        return Err(args.wrong_arity());
-    }
-    let (key, capacity, mut options) = (args.bytes()?, args.integer_or("Bad capacity")?, DEFAULT_OPTIONS);
+const RESERVE_GROWTH: GrowthRule = GrowthRule::Creates(|arguments| {
+    let (capacity, options) = reserve_options(&mut Args::new(arguments, 2)).ok()?;
+    options.table_bytes(capacity as u64)
+});
+
+/// Takes the capacity and the options.
+fn reserve_options(args: &mut Args<'_>) -> Outcome<(i64, Options)> {
+    let capacity = args.integer_or("Bad capacity")?;
+    let mut options = DEFAULT_OPTIONS;
     while !args.is_empty() {
         if let Some(count) = option(args, "MAXITERATIONS", 1, u16::MAX)? {
             options.max_iterations = count;
@@ -63,6 +67,15 @@ fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, repl
     if !(2 * i64::from(options.bucket_size)..=CAPACITY_MAX).contains(&capacity) {
         return Err("Capacity must be in the range [2 * BUCKETSIZE, 1073741824]".into());
     }
+    Ok((capacity, options))
+}
+
+fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    if !args.remaining().is_multiple_of(2) {
+        return Err(args.wrong_arity());
+    }
+    let key = args.bytes()?;
+    let (capacity, options) = reserve_options(args)?;
     if keyspace.read_module::<CuckooFilter>(context, key)?.is_some() {
         return Err(EXISTS.into());
     }
@@ -81,6 +94,8 @@ fn option(args: &mut Args<'_>, name: &str, min: u16, max: u16) -> Outcome<Option
     value.map(Some).ok_or_else(|| Error::new(format!("{name}: value must be in the range [{min}, {max}]")))
 }
 
+const ADD_GROWTH: GrowthRule = GrowthRule::Creates(|_| DEFAULT_OPTIONS.table_bytes(DEFAULT_CAPACITY as u64));
+
 fn add<const NX: bool>(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let key = args.bytes()?;
     let added = add_items(keyspace, context, key, args, Some(DEFAULT_CAPACITY), NX)?[0];
@@ -88,13 +103,14 @@ fn add<const NX: bool>(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &C
     Ok(())
 }
 
-fn insert<const NX: bool>(
-    keyspace: &mut Keyspace,
-    args: &mut Args<'_>,
-    context: &Context,
-    reply: &mut Reply,
-) -> Outcome {
-    let (key, mut capacity, mut creates) = (args.bytes()?, DEFAULT_CAPACITY, true);
+const INSERT_GROWTH: GrowthRule = GrowthRule::Creates(|arguments| {
+    DEFAULT_OPTIONS.table_bytes(insert_capacity(&mut Args::new(arguments, 2)).ok()?? as u64)
+});
+
+/// Takes the arguments before the items, and returns the capacity of a new filter. `None`: NOCREATE.
+fn insert_capacity(args: &mut Args<'_>) -> Outcome<Option<i64>> {
+    let mut capacity = DEFAULT_CAPACITY;
+    let mut creates = true;
     while !args.keyword("ITEMS") {
         if args.keyword("CAPACITY") {
             capacity = args.integer_or("Bad capacity")?;
@@ -111,8 +127,19 @@ fn insert<const NX: bool>(
     if args.is_empty() {
         return Err(args.wrong_arity());
     }
+    Ok(creates.then_some(capacity))
+}
+
+fn insert<const NX: bool>(
+    keyspace: &mut Keyspace,
+    args: &mut Args<'_>,
+    context: &Context,
+    reply: &mut Reply,
+) -> Outcome {
+    let key = args.bytes()?;
+    let capacity = insert_capacity(args)?;
     reply.array(args.remaining());
-    for result in add_items(keyspace, context, key, args, creates.then_some(capacity), NX)? {
+    for result in add_items(keyspace, context, key, args, capacity, NX)? {
         match reply.protocol() {
             Protocol::Resp3 if !NX => reply.boolean(result.is_ok()),
             _ => reply.integer(result.map_or(-1, i64::from)),
@@ -234,6 +261,11 @@ fn scan_dump(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply:
     }
     Ok(())
 }
+
+const LOAD_GROWTH: GrowthRule = GrowthRule::Creates(|arguments| {
+    arguments.get(2).filter(|cursor| *cursor == b"1")?;
+    Some(CuckooFilter::from_header(arguments.get(3)?)?.allocated_bytes())
+});
 
 fn load_chunk(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let (key, cursor, chunk) = (args.bytes()?, args.integer_or("Invalid position")?, args.bytes()?);

@@ -2,11 +2,11 @@
 
 use keyspace::{Context, Keyspace, format_double};
 use module_api::Handler::{Grow, Read};
-use module_api::{Args, Command, Keys, Outcome, write_fields};
+use module_api::{Args, Command, GrowthRule, Keys, Outcome, write_fields};
 use resp::Reply;
 
-use super::TDigest;
 use super::distribution::Distribution;
+use super::{COMPRESSION_MAX, Centroid, TDigest};
 
 const MERGE: &str = "destination:key numkeys:integer source:key@1... [COMPRESSION compression:integer] [OVERRIDE]";
 const TRIMMED: &str = "key low_cut_quantile:double high_cut_quantile:double";
@@ -16,7 +16,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::new("TDIGEST.CREATE",      -2, Grow(create),           "2.4.0", "key [COMPRESSION compression:integer]", "Creates an empty t-digest.").fast(),
     Command::new("TDIGEST.RESET",        2, Grow(reset),            "2.4.0", "key",                         "Removes all observations of a t-digest.").fast(),
     Command::new("TDIGEST.ADD",         -3, Grow(add),              "2.4.0", "key value:double...",         "Adds observations to a t-digest."),
-    Command::new("TDIGEST.MERGE",       -4, Grow(merge),            "2.4.0", MERGE,                         "Adds the observations of t-digests to another one.").with_keys(Keys::Merge),
+    Command::new("TDIGEST.MERGE",       -4, Grow(merge),            "2.4.0", MERGE,                         "Adds the observations of t-digests to another one.").with_keys(Keys::Merge).grows(MERGE_GROWTH),
     Command::new("TDIGEST.MIN",          2, Read(extreme::<false>), "2.4.0", "key",                         "Returns the smallest observation.").fast(),
     Command::new("TDIGEST.MAX",          2, Read(extreme::<true>),  "2.4.0", "key",                         "Returns the largest observation.").fast(),
     Command::new("TDIGEST.QUANTILE",    -3, Read(quantile),         "2.4.0", "key quantile:double...",      "Estimates the values at quantiles.").fast(),
@@ -83,6 +83,13 @@ fn add(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &
     reply.ok();
     Ok(())
 }
+
+/// A source adds its centroids each time that it is named, until the result is full.
+const MERGE_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
+    let digests = arguments.iter().skip(1).filter_map(|key| keyspace.peek_module::<TDigest>(context, key));
+    let count: usize = digests.map(|digest| digest.centroids.len()).sum();
+    Some(2 * count.min(TDigest::new(COMPRESSION_MAX)?.capacity()) * size_of::<Centroid>())
+});
 
 fn merge(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let key = args.bytes()?;

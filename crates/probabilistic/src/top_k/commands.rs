@@ -2,7 +2,7 @@
 
 use keyspace::{Context, Keyspace, format_double};
 use module_api::Handler::{Grow, Read};
-use module_api::{Args, Command, Outcome};
+use module_api::{Args, Command, GrowthRule, Outcome};
 use resp::Reply;
 
 use super::TopK;
@@ -11,7 +11,7 @@ const RESERVE: &str = "key topk:integer [params=(width:integer depth:integer dec
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
-    Command::new("TOPK.RESERVE", -3, Grow(reserve),   "2.0.0", RESERVE,                                 "Creates an empty top-k.").fast(),
+    Command::new("TOPK.RESERVE", -3, Grow(reserve),   "2.0.0", RESERVE,                                 "Creates an empty top-k.").fast().grows(RESERVE_GROWTH),
     Command::new("TOPK.ADD",     -3, Grow(add),       "2.0.0", "key item...",                           "Counts items, and returns those that they expel."),
     Command::new("TOPK.INCRBY",  -4, Grow(increment), "2.0.0", "key items=(item increment:integer)...", "Adds to the counts of items, and returns those that they expel."),
     Command::new("TOPK.QUERY",   -3, Read(query),     "2.0.0", "key item...",                           "Tells for each item whether it is among the top k."),
@@ -28,14 +28,13 @@ const BAD_INCREMENT: &str = "TopK: increment must be an integer greater or equal
 const TOO_LARGE: &str = "ERR Insufficient memory to create topk data structure: the limits are a k of 100000, a depth \
                          of 256 and 256 MiB";
 
-fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
-    if !matches!(args.remaining(), 2 | 5) {
-        return Err(args.wrong_arity());
-    }
-    let key = args.bytes()?;
-    if keyspace.exists(context, key) {
-        return Err("TopK: key already exists".into());
-    }
+const RESERVE_GROWTH: GrowthRule = GrowthRule::Creates(|arguments| {
+    let (k, width, depth, _) = parameters(&mut Args::new(arguments, 2)).ok()?;
+    TopK::new_bytes(k, width, depth)
+});
+
+/// Takes k, the width, the depth and the decay.
+fn parameters(args: &mut Args<'_>) -> Outcome<(u64, u64, u64, f64)> {
     let size = |args: &mut Args<'_>, error| args.integer_in(1..=u32::MAX.into(), error).map(i64::cast_unsigned);
     let k = size(args, "TopK: invalid k")?;
     let (width, depth, decay) = match args.is_empty() {
@@ -45,6 +44,18 @@ fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, repl
     if decay <= 0.0 || decay > 1.0 {
         return Err(BAD_DECAY.into());
     }
+    Ok((k, width, depth, decay))
+}
+
+fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
+    if !matches!(args.remaining(), 2 | 5) {
+        return Err(args.wrong_arity());
+    }
+    let key = args.bytes()?;
+    if keyspace.exists(context, key) {
+        return Err("TopK: key already exists".into());
+    }
+    let (k, width, depth, decay) = parameters(args)?;
     keyspace.put_module(context, key, TopK::new(k, width, depth, decay).ok_or(TOO_LARGE)?);
     reply.ok();
     Ok(())

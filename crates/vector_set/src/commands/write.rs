@@ -2,12 +2,12 @@
 
 use hnsw::Graph;
 use keyspace::{Context, Keyspace};
-use module_api::{Args, Outcome};
+use module_api::{Args, Growth, GrowthRule, Outcome};
 use resp::Reply;
 
 use super::{BAD_VECTOR, EFFORT_MAX, dimension_mismatch, take_components, to_vector};
 use crate::format::DEFAULT_DEGREE;
-use crate::projection::Projection;
+use crate::projection::{CELLS_MAX, Projection};
 use crate::set::VectorSet;
 use crate::vector::{DIMENSIONS_MAX, Quantization, Space};
 
@@ -49,6 +49,14 @@ impl<'a> Addition<'a> {
         Ok(Self { reduced_dimensions, components, name, attributes, quantization, degree, effort })
     }
 
+    /// The size of the element's links, and of the matrix of a new set. `None` if that matrix is too large.
+    fn added_bytes(&self, is_new_set: bool) -> Option<usize> {
+        /// Two neighbours on the lowest layer and one above it, each with a link in both directions.
+        const BYTES_PER_DEGREE: usize = 48;
+        let cells = self.reduced_dimensions.filter(|_| is_new_set).unwrap_or(0) * self.components.len();
+        (cells <= CELLS_MAX).then(|| cells * size_of::<f32>() + self.degree * BYTES_PER_DEGREE)
+    }
+
     fn new_set(&self) -> Outcome<VectorSet> {
         let too_large = "ERR REDUCE needs a matrix of more than 2^24 cells: reduce to fewer dimensions";
         let projection =
@@ -75,6 +83,16 @@ impl<'a> Addition<'a> {
         })
     }
 }
+
+pub(super) const ADD_GROWTH: GrowthRule = GrowthRule::Varies(
+    |arguments| {
+        let addition = Addition::parse(&mut Args::new(arguments, 2)).ok();
+        addition.and_then(|addition| addition.added_bytes(true)).map_or(Growth::Length, Growth::at_most)
+    },
+    |keyspace, arguments, context| {
+        Addition::parse(&mut Args::new(arguments, 2)).ok()?.added_bytes(!keyspace.exists(context, arguments.get(1)?))
+    },
+);
 
 pub(super) fn add(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let (key, mut addition) = (args.bytes()?, Addition::parse(args)?);

@@ -1,6 +1,7 @@
 //! BITFIELD and BITFIELD_RO.
 
 use keyspace::{BitField, Context, EventClass, Keyspace, Overflow, STRING_BYTES_MAX, parse_integer};
+use module_api::GrowthRule;
 use resp::{Arguments, Reply};
 
 use crate::args::Args;
@@ -88,6 +89,12 @@ pub(super) fn key_use(arguments: Arguments<'_>) -> KeySpecFlags {
     let is_write = args.keyword("SET") || args.keyword("INCRBY");
     if is_write && args.remaining() >= 3 { KeySpecFlags::READ_AND_CHANGE } else { KeySpecFlags::READ }
 }
+
+pub(super) const GROWTH: GrowthRule = GrowthRule::Extends(|arguments| {
+    let operations = Operation::parse_all(&mut Args::new(arguments, 2)).ok()?;
+    let ends = operations.into_iter().filter(Operation::is_write).map(|operation| operation.field.end_bytes());
+    ends.max().filter(|end| *end <= STRING_BYTES_MAX)
+});
 
 pub(super) fn bitfield(
     keyspace: &mut Keyspace,

@@ -1,11 +1,13 @@
 //! GEOSEARCH and GEORADIUS, including the variants that store their result.
 
 use keyspace::{Context, Found, Keyspace, Position, Search, Shape, SortedSetValue, parse_integer};
+use module_api::{Growth, GrowthRule};
 use resp::{Arguments, Reply};
 
 use super::{position, unit_m, write_distance, write_position};
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult, GeoError};
+use crate::growth_rules::SORTED_MEMBER_BYTES;
 use crate::spec::{KeyPositions, KeySpecFlags, Keys, KeywordKeys};
 
 /// GEORADIUS may name a destination key after its unit argument. In GEORADIUSBYMEMBER that argument is one position
@@ -30,6 +32,23 @@ fn find_stored(arguments: Arguments<'_>) -> Option<KeyPositions> {
     }
     let (next, end) = stored.map_or((0, 0), |stored| (stored, stored + 1));
     Some(KeyPositions { also: Some(1), next, end, step: 1 })
+}
+
+pub(super) const STORE_GROWTH: GrowthRule = GrowthRule::OfValues(|k, a, c| stored_bytes(k, a, c, Form::OptionsStored));
+pub(super) const BY_RADIUS_GROWTH: GrowthRule =
+    GrowthRule::Varies(growth, |k, a, c| stored_bytes(k, a, c, Form::Coordinates(true)));
+pub(super) const BY_MEMBER_GROWTH: GrowthRule =
+    GrowthRule::Varies(growth, |k, a, c| stored_bytes(k, a, c, Form::Member(true)));
+
+fn growth(arguments: Arguments<'_>) -> Growth {
+    Growth::of_values_if(find_stored(arguments).is_some_and(|keys| keys.count() > 1))
+}
+
+/// Runs the search, because its result is usually a tiny part of the source.
+fn stored_bytes(keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context, form: Form) -> Option<usize> {
+    let (query, source) = parse(keyspace, &mut Args::new(arguments, 1), context, form).ok()?;
+    let (found, _) = query.run(source);
+    Some(found.iter().map(|found| 3 * found.member.len() + SORTED_MEMBER_BYTES).sum())
 }
 
 /// The syntax variants of the search commands.

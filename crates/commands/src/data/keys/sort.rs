@@ -16,6 +16,7 @@ use keyspace::{
     Context, DataError, Keyspace, ListValue, Member, Semantics, SetValue, SortedSetValue, StringRef, Value, ValueType,
     parse_double,
 };
+use module_api::{Growth, GrowthRule};
 use resp::{Arguments, Reply};
 
 use crate::args::Args;
@@ -67,12 +68,66 @@ impl<'a> SortOptions<'a> {
         Ok(this)
     }
 
+    /// The pattern of BY, if the weights are compared as texts.
+    fn text_weights(&self) -> Option<&'a [u8]> {
+        self.by.filter(|_| self.is_alphabetic && !self.keeps_order)
+    }
+
     /// Applies LIMIT to `count` elements, and returns the index range to reply with.
     fn window(&self, count: usize) -> Range<usize> {
         let (offset, limit) = self.limit.unwrap_or((0, -1));
         let start = usize::try_from(offset.max(0)).unwrap_or(usize::MAX).min(count);
         let shown = usize::try_from(limit).unwrap_or(usize::MAX);
         start..start.saturating_add(shown).min(count)
+    }
+}
+
+/// STORE keeps the outputs. BY with ALPHA holds a copy of each weight while it sorts.
+pub(super) const GROWTH: GrowthRule = GrowthRule::Varies(
+    |arguments| {
+        let options = SortOptions::parse(&mut Args::new(arguments, 2), true);
+        Growth::of_values_if(options.is_ok_and(|options| options.store.is_some() || options.text_weights().is_some()))
+    },
+    estimate,
+);
+
+/// Does not sort: with LIMIT, it assumes that the elements with the longest outputs are stored.
+fn estimate(keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) -> Option<usize> {
+    /// An element and its weight in the vectors of [`sorted`].
+    const SORTED_BYTES: usize = 96;
+    const FRAMING_BYTES: usize = 8;
+    /// The command fails when its outputs or its weights reach this size.
+    const COPIED_BYTES_MAX: usize = 1 << 30;
+    let key = arguments.get(1)?;
+    let options = SortOptions::parse(&mut Args::new(arguments, 2), true).ok()?;
+    let elements = elements(keyspace, context, (key, keyspace.value_type(context, key)?), |count| 0..count).ok()?;
+    let stored_count = options.store.map_or(0, |_| options.window(elements.len()).len());
+    let patterns = if options.get.is_empty() { vec![&b"#"[..]] } else { options.get.clone() };
+    let mut weights = 0;
+    let mut total = 0_usize;
+    let mut longest = 0;
+    for element in &elements {
+        let length = |pattern: &[u8]| looked_up_length(keyspace, context, pattern, element).unwrap_or(0);
+        weights += options.text_weights().map_or(0, length);
+        if stored_count > 0 && total.min(stored_count.saturating_mul(longest)) < COPIED_BYTES_MAX {
+            let bytes: usize = patterns.iter().map(|pattern| FRAMING_BYTES + length(pattern)).sum();
+            total = total.saturating_add(bytes);
+            longest = bytes.max(longest);
+        }
+    }
+    let stored = total.min(stored_count.saturating_mul(longest)).min(COPIED_BYTES_MAX);
+    // The chunks of a list have spare capacity.
+    Some(elements.len() * SORTED_BYTES + COPIED_BYTES_MAX.min(weights) + stored + stored / 2)
+}
+
+/// The length of what a pattern gives for an element. Copies no value.
+fn looked_up_length(keyspace: &Keyspace, context: &Context, pattern: &[u8], element: &[u8]) -> Option<usize> {
+    if pattern == b"#" {
+        return Some(element.len());
+    }
+    match key_of_pattern(pattern, element)? {
+        (key, None) => Some(keyspace.string(context, &key).ok()??.len()),
+        (key, Some(field)) => Some(keyspace.read_hash(context, &key).ok()??.get(field)?.len()),
     }
 }
 

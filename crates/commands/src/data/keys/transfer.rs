@@ -1,6 +1,7 @@
 //! DUMP and RESTORE, which serialize values so that they can move between servers.
 
 use keyspace::{Context, EventClass, Keyspace, Semantics};
+use module_api::GrowthRule;
 use rdb::PayloadError;
 use resp::Reply;
 
@@ -49,6 +50,8 @@ impl RestoreOptions {
         Ok(this)
     }
 }
+
+pub(super) const GROWTH: GrowthRule = GrowthRule::Adds(|arguments| arguments.get(3).map(rdb::restored_bytes_estimate));
 
 pub(super) fn restore(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let (key, mut time) = (args.bytes()?, args.clone());

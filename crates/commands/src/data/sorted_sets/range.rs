@@ -3,11 +3,13 @@
 use std::ops::Range;
 
 use keyspace::{Context, Keyspace, SortedSetValue, parse_double};
+use module_api::GrowthRule;
 use resp::Reply;
 
 use super::write_members;
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult};
+use crate::growth_rules::SORTED_MEMBER_BYTES;
 
 /// What the bounds of a range refer to: ranks, scores, or member names (BYLEX).
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -284,6 +286,12 @@ pub(super) fn zrevrangebylex(
 ) -> CommandResult {
     query(keyspace, args, context, reply, Some(By::Name), Some(true))
 }
+
+pub(super) const STORE_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
+    let query = RangeQuery::parse(&mut Args::new(arguments, 3), None, None, true).ok()?;
+    let set = keyspace.read::<SortedSetValue>(context, arguments.get(2)?).ok()??;
+    Some(set.range(query.ranks(set)).map(|(member, _)| 2 * member.len() + SORTED_MEMBER_BYTES).sum())
+});
 
 pub(super) fn zrangestore(
     keyspace: &mut Keyspace,

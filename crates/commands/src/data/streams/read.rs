@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use keyspace::{Context, Edit, Keyspace, StreamEntry, StreamGroup, StreamId, StreamValue};
+use module_api::{Growth, GrowthRule};
 use resp::{Arguments, Reply};
 
 use super::groups::touch_consumer;
@@ -19,6 +20,7 @@ use super::{now, shown};
 use crate::args::Args;
 use crate::blocking::block_ms;
 use crate::error::{CommandError, CommandResult, StreamError};
+use crate::growth_rules::distinct;
 use crate::reply_limit::ReplyBudget;
 use crate::spec::KeyPositions;
 
@@ -99,6 +101,18 @@ impl<'a> Request<'a> {
             return Err(StreamError::BoundBelowCount.into());
         }
         Ok(request)
+    }
+
+    /// How many entries the call can make pending.
+    fn pending_max(&self) -> usize {
+        let asks_for_new = |id: &[u8]| id == b">" || parse_id(id, 0).is_ok_and(|id| id == NEW);
+        let stream_count = self.streams.iter().filter(|(_, id)| !self.is_unacknowledged && asks_for_new(id)).count();
+        self.count.saturating_mul(stream_count).min(self.bounds.count)
+    }
+
+    /// Each stream stores the name of a new consumer.
+    fn copied_name_bytes(&self) -> usize {
+        self.group.map_or(0, |(_, consumer)| consumer.len() * self.streams.len())
     }
 }
 
@@ -200,6 +214,35 @@ pub(super) fn xread(k: &Keyspace, args: &mut Args<'_>, context: &Context, reply:
     }
     streams.end();
     Ok(())
+}
+
+/// What a delivered entry takes in the pending lists of its group and its consumer.
+const PENDING_BYTES: usize = 160;
+
+pub(super) const GROWTH: GrowthRule = GrowthRule::Varies(growth, estimate);
+
+fn growth(arguments: Arguments<'_>) -> Growth {
+    /// A higher count usually stands for "all", and says nothing about the growth.
+    const COUNT_MAX: usize = 1 << 20;
+    match Request::parse(&mut Args::new(arguments, 1), &Context::of_entry(0, 0, 0), true) {
+        Ok(request) if request.pending_max() > COUNT_MAX => Growth::OfValues,
+        Ok(request) => Growth::at_most(request.pending_max() * PENDING_BYTES + request.copied_name_bytes()),
+        Err(_) => Growth::Length,
+    }
+}
+
+fn estimate(keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) -> Option<usize> {
+    let request = Request::parse(&mut Args::new(arguments, 1), context, true).ok()?;
+    let (group, _) = request.group?;
+    let pending_max = request.pending_max();
+    let mut count = 0;
+    for key in distinct(request.streams.iter().map(|(key, _)| *key)) {
+        let stream = keyspace.read::<StreamValue>(context, key).ok()??;
+        if let Some(from) = stream.group(group)?.last_id.next() {
+            count += stream.range(from, StreamId::MAX).take(pending_max - count).count();
+        }
+    }
+    Some(count * PENDING_BYTES + request.copied_name_bytes())
 }
 
 pub(super) fn xreadgroup(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {

@@ -1,0 +1,54 @@
+//! The growth of a call, as its row states it.
+//!
+//! Sizes are those that the keyspace accounts for. A copy, or a string of zeros, shares its memory at first. It counts in
+//! full, because later writes and a restart allocate it.
+
+use keyspace::{Context, Keyspace};
+use module_api::{Growth, GrowthRule};
+use resp::Arguments;
+
+use crate::spec::Spec;
+
+/// A snapshot encodes a module's value in one piece. The node then holds the value, a flat copy, and a buffer that may
+/// have doubled. A node without room for these would fail at every snapshot.
+const TABLE_COPIES: usize = 4;
+
+/// How much data a call can add. `spec` must be the row that [`crate::resolve`] returned for these arguments.
+#[inline]
+pub fn growth(spec: &Spec, arguments: Arguments<'_>) -> Growth {
+    match spec.growth {
+        GrowthRule::Length => Growth::Length,
+        GrowthRule::Adds(size) | GrowthRule::Extends(size) => Growth::at_most(size(arguments).map_or(0, with_overhead)),
+        GrowthRule::Creates(size) => Growth::at_most(TABLE_COPIES * size(arguments).map_or(0, with_overhead)),
+        GrowthRule::OfValues(_) => Growth::OfValues,
+        GrowthRule::Varies(classify, _) => classify(arguments),
+    }
+}
+
+/// An upper estimate of the bytes that a call needs with the present values, without its reply. 0 for a call of
+/// [`Growth::Length`]. The lookups count neither as hits or misses nor as accesses.
+pub fn allocation_estimate(spec: &Spec, keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) -> u64 {
+    if growth(spec, arguments) == Growth::Length {
+        return 0;
+    }
+    let mut context = context.in_database(context.database);
+    context.no_touch = true;
+    context.ignore_missed();
+    let present = || keyspace.key_bytes(&context, arguments.get(1)?);
+    let bytes = match spec.growth {
+        GrowthRule::Length => None,
+        GrowthRule::Adds(size) => size(arguments),
+        GrowthRule::Creates(size) => size(arguments).filter(|_| present().is_none()).map(|size| TABLE_COPIES * size),
+        GrowthRule::Extends(size) => size(arguments).and_then(|size| {
+            let string = keyspace.string(&context, arguments.get(1)?).ok()?;
+            size.checked_sub(string.map_or(0, keyspace::StringRef::len))
+        }),
+        GrowthRule::OfValues(estimate) | GrowthRule::Varies(_, estimate) => estimate(keyspace, arguments, &context),
+    };
+    bytes.map_or(0, with_overhead) as u64
+}
+
+/// Adds the headers of the chunks or pages in which a large value is stored.
+fn with_overhead(bytes: usize) -> usize {
+    bytes.saturating_add(bytes / 100)
+}
