@@ -29,7 +29,7 @@ use std::collections::BTreeSet;
 use keyspace::{Collection, Context, Expired, Keyspace, Semantics, TouchedKey};
 use resp::{Arguments, Value, parse_reply, write_command};
 
-use crate::spec::Spec;
+use crate::spec::{Handler, Spec};
 
 /// Under `Semantics::V1`, a key is propagated again if a command changes it again after this many other keys.
 pub(crate) const LOOK_BACK_KEYS: usize = 64;
@@ -211,9 +211,20 @@ impl FeedEncoder {
         self.field_expiry_ms.take()
     }
 
+    /// Whether [`Self::propagate`] needs the command's whole reply. Otherwise it needs only the code of an error.
+    pub fn needs_reply(spec: &Spec, semantics: Semantics) -> bool {
+        match Propagation::of(spec, semantics) {
+            Propagation::Popped { .. } | Propagation::Members => true,
+            Propagation::Stream(_) => spec.name != "XCLAIM",
+            _ => false,
+        }
+    }
+
     /// Propagates the changes of a command.
     pub fn propagate(&mut self, keyspace: &Keyspace, change: &Change<'_>) {
-        let is_error = change.reply.first() == Some(&b'-');
+        // Whether a read fails because of its size depends on the replica's limit for the reply.
+        let is_read = matches!(change.spec.handler, Handler::Read(_)) && change.spec.stores_result.is_none();
+        let is_error = change.reply.starts_with(if is_read { b"-WRONGTYPE" } else { b"-" });
         let how = if is_error { Propagation::Nothing } else { Propagation::of(change.spec, change.context.semantics) };
         if !matches!(how, Propagation::Value) {
             self.propagate_expired(change.expired);
@@ -337,6 +348,7 @@ impl<'a> Change<'a> {
     }
 
     fn reply_value(&self) -> Option<Value> {
+        debug_assert!(FeedEncoder::needs_reply(self.spec, self.context.semantics), "the reply may be incomplete");
         parse_reply(self.reply).ok().flatten().map(|(value, _)| value)
     }
 }

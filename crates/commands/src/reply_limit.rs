@@ -16,7 +16,7 @@ fn logged_bytes_max(context: &Context) -> usize {
     if context.semantics == Semantics::V1 || context.is_replayed { usize::MAX } else { REPLY_BYTES_MAX }
 }
 
-/// The largest reply to a read.
+/// The largest reply to a read, unless the limit of its encoder allows more.
 pub(crate) fn reply_bytes_max(context: &Context) -> usize {
     if context.is_in_script { logged_bytes_max(context) } else { REPLY_BYTES_MAX }
 }

@@ -18,9 +18,12 @@
 //! | `push(n)`           | `*n`            | `>n`         |
 //! | `attribute(n)`      | left out        | <code>\|n</code> |
 
+mod limit;
+
 use crate::arguments::push_bulk;
 use crate::error::ProtocolError;
 use crate::number::{Decimal, push_line};
+use limit::State;
 
 /// The version of the protocol that a client uses. `HELLO` changes it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -40,7 +43,9 @@ pub enum Protocol {
 pub struct Reply {
     buffer: Vec<u8>,
     protocol: Protocol,
-    discard: bool,
+    state: State,
+    /// The length at which the buffer overflows. See [`Self::set_limit`].
+    limit: usize,
     /// The length that the buffer may reach inside of [`Self::bounded`].
     length_max: usize,
     /// Where the replies begin that share one bound.
@@ -49,7 +54,10 @@ pub struct Reply {
 
 /// A position in a [`Reply`] to which it can be rolled back.
 #[derive(Clone, Copy, Debug)]
-pub struct Mark(usize);
+pub struct Mark {
+    length: usize,
+    has_overflowed: bool,
+}
 
 /// An array, map or set whose length [`Reply::finish`] writes later. Without that call the reply is invalid, unless it
 /// is rolled back to a position before the aggregate.
@@ -79,12 +87,19 @@ impl Reply {
 
     /// Creates an encoder that appends to `buffer`. [`Reply::into_bytes`] returns the buffer.
     pub const fn over(buffer: Vec<u8>, protocol: Protocol) -> Self {
-        Self { buffer, protocol, discard: false, length_max: usize::MAX, bound_start: None }
+        Self { buffer, protocol, state: State::Writing, limit: usize::MAX, length_max: usize::MAX, bound_start: None }
     }
 
     /// Creates an encoder that discards everything, for commands whose replies nobody needs.
     pub const fn discarding(protocol: Protocol) -> Self {
-        Self { buffer: Vec::new(), protocol, discard: true, length_max: usize::MAX, bound_start: None }
+        Self {
+            buffer: Vec::new(),
+            protocol,
+            state: State::Discarding,
+            limit: usize::MAX,
+            length_max: usize::MAX,
+            bound_start: None,
+        }
     }
 
     /// The protocol that the encoder writes.
@@ -99,7 +114,7 @@ impl Reply {
 
     /// Whether everything is discarded. Then a command can skip work that only its reply needs.
     pub const fn is_discarding(&self) -> bool {
-        self.discard
+        !matches!(self.state, State::Writing)
     }
 
     /// How many bytes the buffer holds.
@@ -138,58 +153,34 @@ impl Reply {
         std::mem::swap(&mut self.buffer, buffer);
     }
 
-    /// Removes the written bytes and keeps the capacity.
+    /// Removes the written bytes and keeps the capacity. Ends an overflow.
     pub fn clear(&mut self) {
-        self.buffer.clear();
+        self.rollback(Mark { length: 0, has_overflowed: false });
     }
 
     /// Returns the current end of the buffer, for a later `rollback` or `since`.
     pub const fn mark(&self) -> Mark {
-        Mark(self.buffer.len())
+        Mark { length: self.buffer.len(), has_overflowed: self.has_overflowed() }
     }
 
-    /// Removes everything that was written after the mark, which must belong to the current buffer.
+    /// Removes everything that was written after the mark, which must belong to the current buffer. Ends an overflow that
+    /// began after the mark.
     pub fn rollback(&mut self, mark: Mark) {
-        debug_assert!(mark.0 <= self.buffer.len(), "the mark is of another buffer");
-        self.buffer.truncate(mark.0);
+        debug_assert!(mark.length <= self.buffer.len(), "the mark is of another buffer");
+        self.buffer.truncate(mark.length);
+        if self.has_overflowed() && !mark.has_overflowed {
+            self.state = State::Writing;
+        }
     }
 
     /// The bytes that were written after the mark; empty if the buffer was rolled back beyond it.
     pub fn since(&self, mark: Mark) -> &[u8] {
-        self.buffer.get(mark.0..).unwrap_or_default()
-    }
-
-    /// Calls `write`, which appends one reply. If its bulk strings take the reply past `bytes_max`, nothing is appended and
-    /// the result is `None`. The buffer stops growing at that point.
-    #[inline]
-    pub fn bounded<T>(&mut self, bytes_max: usize, write: impl FnOnce(&mut Self) -> T) -> Option<T> {
-        let (mark, discard) = (self.mark(), self.discard);
-        self.length_max = self.bound_start.unwrap_or(mark).0.saturating_add(bytes_max);
-        let result = write(self);
-        self.length_max = usize::MAX;
-        if self.discard == discard {
-            return Some(result);
-        }
-        self.discard = discard;
-        self.rollback(mark);
-        None
-    }
-
-    /// Makes [`Self::bounded`] count from this mark, so that the replies of a transaction or a pipeline share one bound.
-    pub const fn set_bound_start(&mut self, start: Option<Mark>) {
-        self.bound_start = start;
-    }
-
-    /// Whether a bulk string of this length is written.
-    #[inline]
-    const fn accepts(&mut self, bytes: usize) -> bool {
-        self.discard |= self.buffer.len() + bytes > self.length_max;
-        !self.discard
+        self.buffer.get(mark.length..).unwrap_or_default()
     }
 
     /// Appends bytes that are already encoded replies.
     pub fn raw(&mut self, replies: &[u8]) {
-        if !self.discard {
+        if self.accepts(replies.len()) {
             self.buffer.extend_from_slice(replies);
         }
     }
@@ -217,7 +208,7 @@ impl Reply {
     /// Writes an integer.
     #[inline]
     pub fn integer(&mut self, value: i64) {
-        if !self.discard {
+        if self.accepts(1) {
             push_line(&mut self.buffer, b':', value < 0, value.unsigned_abs());
         }
     }
@@ -230,7 +221,7 @@ impl Reply {
     /// Writes a bulk string, which may hold any bytes.
     #[inline]
     pub fn bulk(&mut self, bytes: impl AsRef<[u8]>) {
-        if self.accepts(bytes.as_ref().len()) {
+        if self.accepts_bulk(bytes.as_ref().len()) {
             push_bulk(&mut self.buffer, bytes.as_ref());
         }
     }
@@ -238,7 +229,7 @@ impl Reply {
     /// Writes the concatenation of `parts` as one bulk string.
     pub fn bulk_parts<'a>(&mut self, parts: impl Iterator<Item = &'a [u8]> + Clone) {
         let length = parts.clone().map(<[u8]>::len).sum();
-        if self.accepts(length) {
+        if self.accepts_bulk(length) {
             push_line(&mut self.buffer, b'$', false, length as u64);
             parts.for_each(|part| self.buffer.extend_from_slice(part));
             self.buffer.extend_from_slice(b"\r\n");
@@ -343,7 +334,7 @@ impl Reply {
     /// after it are moved.
     #[expect(clippy::needless_pass_by_value, reason = "a length is written only once")]
     pub fn finish(&mut self, deferred: Deferred, count: usize) {
-        if self.discard {
+        if self.is_discarding() {
             return;
         }
         let Deferred { at, kind } = deferred;
@@ -377,7 +368,7 @@ impl Reply {
 
     #[inline]
     fn header(&mut self, kind: u8, count: usize) {
-        if !self.discard {
+        if self.accepts(1) {
             push_line(&mut self.buffer, kind, false, count as u64);
         }
     }
@@ -394,11 +385,12 @@ impl Reply {
     }
 
     fn text_line(&mut self, kind: u8, text: &[u8]) {
-        if self.discard {
+        // The type comes first, so that an error is recognized even if its text overflows.
+        self.raw(&[kind]);
+        if !self.accepts(text.len()) {
             return;
         }
-        self.buffer.reserve(text.len() + 3);
-        self.buffer.push(kind);
+        self.buffer.reserve(text.len() + 2);
         let line_safe = |&byte: &u8| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte };
         self.buffer.extend(text.iter().map(line_safe));
         self.buffer.extend_from_slice(b"\r\n");

@@ -7,6 +7,7 @@
 //! The script has already finished, so nothing here may halt it: only the replica that serves the client writes the
 //! reply, and all replicas must agree on the outcome. A result that is too large or too deep becomes an error reply.
 
+use crate::meter::Meter;
 use crate::number::NumberText;
 use mlua::{Lua, LuaString, Result, Table, Value};
 use resp::{Protocol, Reply};
@@ -35,6 +36,8 @@ pub(crate) struct ReplyWriter<'a> {
     pub(crate) script_protocol: Protocol,
     /// The reply may grow up to this length.
     pub(crate) length_max: usize,
+    /// Counts a step for each value, so that the script can be halted. Only dialect V3 has it.
+    pub(crate) meter: Option<&'a Meter>,
 }
 
 impl FieldNames {
@@ -55,17 +58,23 @@ impl FieldNames {
 }
 
 impl ReplyWriter<'_> {
-    /// Writes the result of the script, or an error instead of it.
+    /// Writes the result of the script, or an error instead of it. Writes nothing if the script is halted meanwhile.
     pub(crate) fn write(&mut self, result: &Value) {
         let mark = self.reply.mark();
         if !self.reply.is_discarding() && self.value(result, 0).is_err() {
             self.reply.rollback(mark);
-            self.reply.error("ERR the reply of the script is too large");
+            if !self.meter.is_some_and(Meter::is_halted) {
+                self.reply.error("ERR the reply of the script is too large");
+            }
         }
     }
 
     fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
-        if self.reply.len() > self.length_max {
+        // A reply that has overflowed never reaches `length_max`, and tables may form cycles.
+        if self.reply.is_discarding() {
+            return Ok(());
+        }
+        if self.reply.len() > self.length_max || self.meter.is_some_and(|meter| meter.step().is_err()) {
             return Err(mlua::Error::StackError);
         }
         match value {
