@@ -2,9 +2,11 @@
 
 pub(crate) mod admin_cli;
 mod config_files;
+mod every_write;
 mod first_steps;
 mod info;
 mod limits;
 mod memory;
 pub(crate) mod metrics;
+mod slow_commands;
 mod startup;

@@ -4,8 +4,10 @@
 //! cluster          a cluster that looks like one server
 //! deposed_leader   on the normal port: a master that is replaced while it has writes in flight
 //! failover         masters that are killed, paused or hand over, and slots that migrate, under load
+//! large_replies    replies that exceed the limits of their client
 //! no_majority      proxy-timeout and disconnect-when-unavailable
 //! one_server       databases, CONFIG, SCAN and loaded scripts are those of one server
+//! pipelines        MULTI and PUBLISH in a pipeline share log entries
 //! pubsub           subscriber counts, sharded channels and keyspace notifications of the whole cluster
 //! stored_replies   replies that are lost with their master; when they are freed; scripts that imitate errors
 //! task_queues      task queues and Django while masters are killed and slots migrate
@@ -21,8 +23,10 @@ mod cluster;
 mod deposed_leader;
 mod failover;
 mod faults;
+mod large_replies;
 mod no_majority;
 mod one_server;
+mod pipelines;
 mod pubsub;
 mod stored_replies;
 mod task_queues;

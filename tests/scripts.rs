@@ -28,6 +28,7 @@
 mod bad_input;
 mod clients;
 mod differences;
+mod effects;
 mod generated;
 mod replication;
 mod server_state;

@@ -27,6 +27,14 @@ groups:
           summary: "{{ $labels.instance }} does not hear a majority of its shard"
           description: "Clients of this shard cannot write. Start the other nodes, or restore the network between them."
 
+      - alert: CairnShardStalled
+        expr: max by (shard) (cairn_shard_stalled_seconds) > 0
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "Shard {{ $labels.shard }} has made no progress for {{ $value | humanizeDuration }}"
+          description: "Its clients wait for a slow command. `cairn-admin status` names the command and its client."
+
       - alert: CairnNotServing
         expr: cairn_up == 0
         for: 5m

@@ -197,7 +197,10 @@ fn indexes_follow_transactions_scripts_and_evictions() {
     let search = "redis.call('FT.SEARCH', 'items', 'first')[1]";
     let mut eval = |script: String| client.call(&[b"EVAL", script.as_bytes(), b"0"]);
     assert_eq!(eval(format!("return {search}")), Value::Integer(1));
-    assert!(eval(format!("redis.call('SET', 'count', {search})")).text().contains("cannot write after"));
+    assert_eq!(
+        eval(format!("redis.call('SET', 'count', {search}) return tonumber(redis.call('GETDEL', 'count'))")),
+        Value::Integer(1)
+    );
     assert_eq!(eval(format!("redis.call('HSET', 'item:2', 'name', 'first') return {search}")), Value::Integer(2));
     assert!(
         eval("redis.call('DEL', 'item:1') local t = {} while true do t[#t + 1] = ('x'):rep(2^20) .. #t end".into())

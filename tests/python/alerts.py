@@ -38,6 +38,8 @@ def start(number, *flags):
         admin_ports[number],
         "--cluster-node-timeout",
         "2000",
+        "--enable-debug-command",
+        "yes",
     ]
     command += ["--initial-members", *(f"127.0.0.1:{port}" for port in client_ports), *flags]
     if number == 0:
@@ -160,7 +162,15 @@ def check_restarts():
     expect("CairnLeaderChanges", meanwhile=restart_a_leader)
 
 
+def check_stall():
+    with socket.create_connection(("127.0.0.1", client_ports[1])) as sleeper:
+        sleeper.sendall(b"DEBUG SLEEP 12\r\n")
+        expect("CairnShardStalled")
+        assert sleeper.recv(5) == b"+OK\r\n"
+
+
 def check_all():
+    check_stall()
     check_limits()
     check_restarts()
     check_faults()

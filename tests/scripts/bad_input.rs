@@ -92,11 +92,12 @@ fn a_loop_runs_until_it_is_killed() {
     }
 }
 
-/// Other clients are served or get the reply BUSY until it has ended.
+/// With the formats of 0.3.0 the log holds the script. Other clients are served or get the reply BUSY until it has ended.
 #[test]
 #[ignore = "needs Valkey"]
-fn a_script_that_has_written_is_not_killed() {
-    let (valkey, cairn) = (Valkey::start(&THRESHOLD), Server::start(&THRESHOLD));
+fn a_script_in_the_log_that_has_written_is_not_killed() {
+    let valkey = Valkey::start(&THRESHOLD);
+    let cairn = Server::start(&[THRESHOLD, ["--hold-formats", "0.3.0"]].concat());
     let script = "redis.call('set', KEYS[1], 'written') for i = 1, 5e7 do end return redis.call('get', KEYS[1])";
     for port in [valkey.port, cairn.port] {
         let mut running = begin(port, script);

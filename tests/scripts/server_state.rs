@@ -260,8 +260,8 @@ fn a_library_that_an_earlier_release_cannot_compile_is_refused_while_formats_are
 }
 
 #[test]
-fn a_script_cannot_store_what_differs_between_replicas() {
-    let server = Server::start(&[]);
+fn a_script_in_the_log_cannot_store_what_differs_between_replicas() {
+    let server = Server::start(&["--hold-formats", "0.3.0"]);
     let mut client = server.client();
     assert_eq!(client.run("SET k v"), Value::ok());
     for read in ["redis.call('memory', 'usage', 'k')", "redis.call('object', 'idletime', 'k')"] {

@@ -25,6 +25,7 @@ pub fn problems(cluster: &Cluster) -> Vec<Problem> {
     found.extend(cluster.nodes.iter().filter_map(|node| of_node(cluster, node)));
     let of_shard = |shard: &Shard| Some(Problem { shard: shard.id.clone(), ..of_shard(cluster, shard)? });
     found.extend(cluster.shards.iter().filter_map(of_shard));
+    found.extend(cluster.shards.iter().filter_map(of_stall));
     found.sort_by_key(|problem| !problem.is_outage);
     found
 }
@@ -146,6 +147,22 @@ fn of_shard(cluster: &Cluster, shard: &Shard) -> Option<Problem> {
     let desired = cluster.wanted_voters as usize;
     (ready < desired)
         .then(|| warning("member", format!("{name} has {ready} of {desired} voters up to date"), STOP_NO_NODE))
+}
+
+/// Names a replica that makes no progress. It prefers the leader, which knows the client.
+fn of_stall(shard: &Shard) -> Option<Problem> {
+    let stalled = shard.replicas.iter().filter(|replica| replica.stalled_seconds > 0);
+    let Replica { address, stalled_command, stalled_client, .. } =
+        stalled.min_by_key(|replica| replica.address != shard.leader)?;
+    let client = if stalled_client.is_empty() { String::new() } else { format!(" of client {stalled_client}") };
+    let advice = match &**stalled_command {
+        "" => "wait: a slow read may hold its data; `SLOWLOG GET` there names it afterwards".to_owned(),
+        "EVAL" | "EVALSHA" => format!("wait for {stalled_command}{client}, or send `SCRIPT KILL` there"),
+        "FCALL" => format!("wait for FCALL{client}, or send `FUNCTION KILL` there"),
+        _ => format!("wait for {stalled_command}{client}"),
+    };
+    let problem = warning("stall", format!("{} makes no progress on {address}", shard.name()), &advice);
+    Some(Problem { is_outage: *address == shard.leader, shard: shard.id.clone(), ..problem })
 }
 
 fn warning(topic: &str, text: String, advice: &str) -> Problem {

@@ -7,6 +7,7 @@ pub(crate) mod data_files;
 pub(crate) mod encodings;
 pub(crate) mod eviction;
 pub(crate) mod feed;
+pub(crate) mod hold_formats;
 pub(crate) mod ignored;
 pub(crate) mod listeners;
 pub(crate) mod location;

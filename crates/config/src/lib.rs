@@ -50,6 +50,7 @@ pub use directives::allowed::Allowed;
 pub use directives::audit::{Audit, AuditRules};
 pub use directives::data_files::DataFiles;
 pub use directives::feed::ReplicaFieldTtls;
+pub use directives::hold_formats::HoldFormats;
 pub use directives::listeners::Listener;
 pub use directives::percentiles::Percentile;
 pub use directives::replication::ReplicationSettings;

@@ -17,6 +17,7 @@ use crate::directives::allowed::Allowed;
 use crate::directives::audit::{self, Audit};
 use crate::directives::data_files::DataFiles;
 use crate::directives::feed::FeedSettings;
+use crate::directives::hold_formats::HoldFormats;
 use crate::directives::listeners::{self, Listener};
 use crate::directives::percentiles::Percentile;
 use crate::directives::ports;
@@ -237,8 +238,8 @@ pub struct Settings {
     pub cluster_move_bytes_per_second: u64,
     /// The share of its time, from 1 to 100 percent, that a busy master spends on slot migration.
     pub cluster_move_busy_percent: u32,
-    /// Whether to write only formats that the previous release can read.
-    pub hold_formats: bool,
+    /// The earlier release that must be able to read all that the cluster writes.
+    pub hold_formats: HoldFormats,
     /// The range from which the randomized election timeout is drawn.
     pub election_timeout_ms: ElectionTimeout,
     /// The client addresses of all voters that form the shard, including this node; empty: this node is the only one.

@@ -13,6 +13,7 @@ use super::params::{DirectiveScope, Param, ParamKind, listed_address, listed_hos
 use super::settings::{EndpointType, LogLevel, Settings, Supervised};
 use super::{users, words};
 use crate::command_line::backups;
+use crate::directives::hold_formats::HoldFormats;
 use crate::directives::{
     allowed, audit, ciphers, data_files, encodings, eviction, feed, location, notifications, observability, ports,
     replication, search, sentinel, tls,
@@ -535,10 +536,14 @@ pub const PARAMS: &[Param] = &[
     Param::new(
         "hold-formats",
         DirectiveScope::Node,
-        ParamKind::Flag { get: |s| s.hold_formats, set: |s, v| s.hold_formats = v },
+        ParamKind::Choice {
+            words: &["yes", "no", "0.3.0"],
+            get: |s| s.hold_formats as usize,
+            set: |s, v| s.hold_formats = HoldFormats::ALL[v],
+        },
         "no",
-        "With yes on any node, the whole cluster writes only formats that Cairn 0.1.0 can read, so that an upgrade can \
-         be rolled back.",
+        "With 0.3.0 on any node, the whole cluster writes only formats that Cairn 0.3.0 can read, so that an upgrade can \
+         be rolled back. With yes, it writes only those of 0.1.0.",
     ),
     // Directives of Redis Cluster.
     Param::new(

@@ -19,6 +19,7 @@ mod monitor;
 mod output_buffer;
 mod participant;
 mod proxy;
+mod reply_limit;
 mod retry;
 mod socket_io;
 mod submit;
@@ -200,8 +201,10 @@ impl Connection {
                     self.await_replies().await;
                     Box::pin(self.session.routing.take_slot(&self.io.node, slot)).await;
                 }
-                Next::Start | Next::GoodReplicas | Next::Index => tokio::time::sleep(START_POLL_EVERY).await,
-                Next::Busy => Box::pin(self.wait_for_script()).await,
+                Next::Start | Next::GoodReplicas | Next::Index | Next::LongScript => {
+                    tokio::time::sleep(START_POLL_EVERY).await
+                }
+                Next::Busy => Box::pin(self.wait_for_data()).await,
                 Next::Locked(keys) => Box::pin(self.wait_to_read(*keys)).await,
                 Next::Formats => Box::pin(self.wait_for_formats()).await,
                 Next::Memory(bytes) => Box::pin(self.session.wait_for_memory(bytes)).await,
@@ -256,9 +259,13 @@ impl Connection {
         let (replica, wall_ms) = (Rc::clone(&self.replica), self.io.node.control.time_ms());
         let mut reading = ReadAccess::new(&replica, wall_ms, self.session.context.next_seed(), self.exchange.barrier);
         let mut fetched_until = 0;
+        self.exchange.needs_limit = true;
         let next = loop {
-            if self.exchange.reply.len() >= self.flush_bytes {
+            if self.exchange.reply.len() >= self.flush_bytes || self.exchange.is_over_limit() {
                 break Next::Flush;
+            }
+            if std::mem::take(&mut self.exchange.needs_limit) {
+                self.exchange.reply.set_limit(self.reply_bytes_max());
             }
             if self.consumed >= fetched_until {
                 let (database, rest) = (self.session.context.database(), &self.input[self.consumed..]);
@@ -280,6 +287,8 @@ impl Connection {
             }
         };
         drop(reading);
+        // Replies that arrive later are limited where they are built.
+        self.exchange.reply.set_limit(usize::MAX);
         self.claim.take_if(|_| !matches!(next, Next::Locked(_) | Next::ReadBarrier));
         if self.limits.authenticated != self.session.login.is_authenticated() {
             // Refresh the limits now: otherwise a client that has just logged in would count as unauthenticated until

@@ -4,14 +4,13 @@ use resp::ErrorLine;
 use shard::{Functions, Replica};
 
 use crate::service::Service;
-use crate::slow_scripts::BUSY;
 
 /// Returns the current function libraries of the cluster, or of the only shard.
 ///
 /// # Errors
-/// If a slow script holds the shard's data lock.
+/// If the libraries of the topology cannot be loaded.
 pub(crate) fn current_functions(node: &Service, replica: &Replica) -> Result<Functions, ErrorLine> {
-    let local = replica.shard.try_read_data().ok_or(BUSY)?.scripts.functions.clone();
+    let local = replica.shard.functions();
     match node.control.functions() {
         Some(newest) if newest.version > local.version => {
             Functions::load(newest.version, newest.payload.to_vec().into(), &local.modules)

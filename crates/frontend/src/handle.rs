@@ -89,6 +89,7 @@ impl Setup {
         let acl_log = Arc::new(AclRefusals::new(&clients, config));
         let stats = Arc::new(Stats::new(stats_hooks(&clients, &acl_log)));
         configure_stats(&stats, config);
+        stats.memory.set_probe(memory.sample);
         let subscriber_index = Arc::new(SubscriberIndex::new(io_threads));
         let tracking = Arc::new(Tracking::new(Arc::clone(&clients), Arc::clone(&subscriber_index)));
         let notifier = Notifier::new(config, &subscriber_index, &tracking);
@@ -232,6 +233,7 @@ impl Frontend {
             backend,
             notifier,
         });
+        crate::info::sections::offer_to_scripts(&service);
         service.follow_settings();
         service.follow_users();
         service.limit_clients();

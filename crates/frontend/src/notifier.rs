@@ -83,6 +83,12 @@ impl Notifier {
         if self.has_classes.load(Ordering::Relaxed) { *self.classes.read() } else { EventClasses::NONE }
     }
 
+    /// Whether a write may cause a keyspace notification for any subscriber, on this node or on another.
+    pub(crate) fn may_send_events(&self, has_remote_subscribers: bool) -> bool {
+        self.subscriber_index.has_event_subscribers(ChangeSource::Masters)
+            || self.has_classes.load(Ordering::Relaxed) && (has_remote_subscribers || self.has_subscribers())
+    }
+
     /// Whether any subscriber may get notifications about key misses.
     pub(crate) fn wants_misses(&self) -> bool {
         self.classes().contains(EventClass::KeyMiss) && (self.has_subscribers() || self.miss_stream().is_some())

@@ -21,6 +21,8 @@ pub(crate) struct NodeScripts {
     pub(crate) compiling: tokio::sync::Semaphore,
     /// The slow scripts that are running on the threads from `threads`.
     pub(crate) running: RunningScripts,
+    /// The scripts that this node's proxy runs across shards.
+    pub(crate) across_shards: RunningScripts,
 }
 
 impl NodeScripts {
@@ -32,6 +34,14 @@ impl NodeScripts {
             read_file,
             compiling: tokio::sync::Semaphore::new(1),
             running: RunningScripts::default(),
+            across_shards: RunningScripts::default(),
         }
+    }
+
+    /// The scripts across shards that count as slow. Each of their commands takes a round trip, so that takes longer
+    /// than for other scripts.
+    pub(crate) fn slow_across_shards(&self, now_ns: u64) -> Vec<std::sync::Arc<shard::RunningScript>> {
+        const SLOW_NS: u64 = 500_000_000;
+        self.across_shards.begun_by(now_ns.saturating_sub(SLOW_NS))
     }
 }

@@ -27,6 +27,7 @@ mod deferred;
 mod dispatch;
 mod exchange;
 mod exec;
+mod held;
 mod indexes;
 mod info;
 mod limits;

@@ -29,6 +29,6 @@ pub use platform::{
     Opening, Random, Socket, Stream, ThreadMain, Threads,
 };
 pub use shard::{
-    FileServer, ImportStopped, Probe, Replay, RequestId, SlotOwnership, TransactionEvent, TransactionHistory,
-    TransactionId, TransactionStep, entry_time_ms,
+    FileServer, ImportStopped, MemorySample, Probe, Replay, RequestId, SlotOwnership, TransactionEvent,
+    TransactionHistory, TransactionId, TransactionStep, entry_time_ms,
 };

@@ -30,7 +30,7 @@ pub use reader::{Restored, SnapshotReader};
 pub use writer::SnapshotWriter;
 
 /// The newest snapshot format that can be read.
-pub const FORMAT: u32 = 8;
+pub const FORMAT: u32 = 9;
 /// The oldest snapshot format. Formats differ in what the caller's section of the snapshot may contain, and in whether
 /// importing keys are allowed. So the caller chooses the format.
 pub const FIRST_FORMAT: u32 = 3;

@@ -153,7 +153,7 @@ fn without_disk(config: &Config, id: NodeId, tls: &Tls, audit: Arc<AuditTrail>) 
         clock: DynClock::new(SystemClock),
         random: Arc::new(SystemRandom),
         threads: Arc::new(OsThreads::new(settings.io_threads_on(cores), set_priority)),
-        memory: crate::process::allocator::PROBE,
+        memory: crate::process::allocator::probe(crate::process::memory_limit::sample),
         system: System {
             cpu_times,
             create_file: Arc::new(|_: &str| no_disk::refuse()),

@@ -16,6 +16,7 @@
 //! The command of a blocked client belongs to no run. The client gets its reply as soon as the command finds an
 //! element.
 
+pub(crate) mod outcome;
 mod placing;
 mod staged;
 
@@ -34,6 +35,7 @@ use crate::entry::{
 use crate::import::Import;
 use crate::inbox::{Delivery, Route};
 use crate::state::fence::{self, FencedSlots};
+use outcome::Outcome;
 pub use staged::Staged;
 
 /// A batch accepts no further commands beyond this size, unless it is empty. When the batch is sealed, the commands of
@@ -98,7 +100,7 @@ fn slot_of_item(reader: &mut entry::Reader<'_>) -> Option<Slot> {
             }
             slot
         }
-        Item::Close(_) | Item::Step(_) => None,
+        Item::Close(_) | Item::Step(_) | Item::Evaluated { .. } => None,
     }
 }
 
@@ -121,6 +123,8 @@ pub(crate) struct Run {
     pub(crate) no_touch: bool,
     /// CLIENT TRACKING: the keys that the commands read are tracked for the client.
     pub(crate) is_tracked: bool,
+    /// The client's limit for all replies of the run.
+    pub(crate) reply_bytes_max: usize,
 }
 
 /// Counts the bytes that proposed evictions will free. This guard is dropped once the evictions are applied, or once it
@@ -143,6 +147,14 @@ impl Drop for PendingEvictions {
     }
 }
 
+/// The lengths of a batch's vectors.
+#[derive(Clone, Copy, Default)]
+struct BatchSize {
+    payload: usize,
+    ops: usize,
+    runs: usize,
+}
+
 /// The commands of many connections that become one log entry. A batch is open (it accepts commands) or sealed (it is
 /// encoded as an entry).
 #[derive(Default)]
@@ -150,6 +162,12 @@ pub(crate) struct Batch {
     payload: Vec<u8>,
     /// The entry, kept so that the batch can be sealed again if Raft rejects it.
     sealed: Option<Bytes>,
+    /// The entry that evaluation has made of `sealed`, and the outcomes of its evaluated items.
+    evaluated: Option<(Bytes, Vec<Outcome>)>,
+    /// How many runs, from the first on, must be evaluated.
+    evaluated_run_count: usize,
+    /// The size of the batch's end, from the first run on that cannot be evaluated.
+    unevaluable: Option<BatchSize>,
     items: u32,
     kind: EntryKind,
     has_scripts: bool,
@@ -301,6 +319,11 @@ impl Batch {
     /// Moves a connection's staged commands into the batch, which leaves `staged` empty.
     pub(crate) fn add(&mut self, staged: &mut Staged, route: Route, protocol: Protocol) {
         assert!(!staged.is_empty(), "a run answers at least one command");
+        let added = BatchSize {
+            payload: staged.items.len().saturating_sub(entry::HEADER_BYTES),
+            ops: staged.ops.len(),
+            runs: 1,
+        };
         if self.payload.is_empty() && staged.items.len() > BATCH_BYTES_MAX {
             // Take over the large buffer. Copying it would keep the sealer task waiting for the batch's lock.
             self.payload = std::mem::take(&mut staged.items);
@@ -326,8 +349,49 @@ impl Batch {
             other => other,
         }));
         let (no_touch, is_tracked) = (staged.no_touch, staged.is_tracked);
-        self.runs.push(Run { route, protocol, ops: offset(staged.ops.len()), no_touch, is_tracked });
+        let reply_bytes_max = staged.reply_bytes_max.unwrap_or(usize::MAX);
+        self.runs.push(Run { route, protocol, ops: offset(staged.ops.len()), no_touch, is_tracked, reply_bytes_max });
+        self.place_run(added, staged);
         staged.clear();
+    }
+
+    /// Evaluation covers a prefix of the batch, and knows neither steps of transactions nor the closing of requests. So
+    /// the run that was just added overtakes these if it needs evaluation. It is concurrent with the runs that it passes.
+    fn place_run(&mut self, added: BatchSize, staged: &Staged) {
+        fn move_ahead<T>(all: &mut [T], added: usize, passed: usize) {
+            let start = all.len() - added - passed;
+            all[start..].rotate_left(passed);
+        }
+        let is_unevaluable = staged.has_steps || staged.has_closes;
+        if staged.needs_evaluation && staged.kind == EntryKind::Commands && !is_unevaluable {
+            let passed = self.unevaluable.unwrap_or_default();
+            move_ahead(&mut self.payload, added.payload, passed.payload);
+            move_ahead(&mut self.ops, added.ops, passed.ops);
+            move_ahead(&mut self.runs, added.runs, passed.runs);
+            self.evaluated_run_count = self.runs.len() - passed.runs;
+        } else if is_unevaluable || self.unevaluable.is_some() {
+            debug_assert!(!staged.has_scripts, "a step is a run of its own");
+            let end = self.unevaluable.get_or_insert_default();
+            *end = BatchSize { payload: end.payload + added.payload, ops: end.ops + added.ops, runs: end.runs + 1 };
+        }
+    }
+
+    /// The runs up to the last one with a script, or with a write of unknown growth.
+    pub(crate) fn runs_to_evaluate(&self) -> &[Run] {
+        &self.runs[..self.evaluated_run_count]
+    }
+
+    pub(crate) fn set_evaluated(&mut self, entry: Bytes, outcomes: Vec<Outcome>) {
+        self.evaluated = Some((entry, outcomes));
+    }
+
+    pub(crate) fn take_outcomes(&mut self) -> Vec<Outcome> {
+        self.evaluated.take().map(|(_, outcomes)| outcomes).unwrap_or_default()
+    }
+
+    /// Whether apply has work for this batch that its entry does not show: reads, or long replies of evaluation.
+    pub(crate) fn has_unlogged_work(&self) -> bool {
+        !self.reads.is_empty() || self.evaluated.iter().flat_map(|(_, outcomes)| outcomes).any(Outcome::is_large)
     }
 
     /// Whether the entry needs a trailer with the inputs of its scripts (the time and the subscriber counts).
@@ -338,6 +402,7 @@ impl Batch {
     /// Encodes the batch as a log entry by writing its header and trailer. A batch that was sealed before gets a new
     /// header and trailer.
     pub(crate) fn seal(&mut self, now_ms: u64, seed: u64, sequence: u64, trailer: Option<&[u8]>) -> Bytes {
+        self.evaluated = None;
         let mut payload = match self.sealed.take() {
             Some(entry) => entry::split_trailer(&entry).expect("this batch has written it").0.to_vec(),
             None => std::mem::take(&mut self.payload),
@@ -350,7 +415,7 @@ impl Batch {
         let header = entry::Header { version, kind, now_ms, seed, sequence, items, databases };
         entry::seal(&mut payload, header);
         if let Some(trailer) = trailer {
-            entry::put_trailer(&mut payload, trailer);
+            entry::put_trailer(&mut payload, &[trailer]);
         }
         let entry = Bytes::from(payload);
         self.sealed = Some(entry.clone());
@@ -380,6 +445,8 @@ impl Batch {
         let mut staged = Staged::default();
         (staged.has_scripts, staged.has_users, staged.wants_v2) = (self.has_scripts, self.has_users, self.wants_v2);
         staged.is_tracked = run.is_tracked;
+        staged.reply_bytes_max = Some(run.reply_bytes_max);
+        staged.needs_evaluation = self.evaluated_run_count > 0;
         staged
     }
 
@@ -390,7 +457,7 @@ impl Batch {
 
     /// Whether the batch was last sealed into this entry.
     pub(crate) fn is_sealed_as(&self, entry: &Bytes) -> bool {
-        self.sealed.as_ref() == Some(entry)
+        self.evaluated.as_ref().map(|(evaluated, _)| evaluated).or(self.sealed.as_ref()) == Some(entry)
     }
 
     /// Whether the batch was never sealed.

@@ -8,7 +8,7 @@
 //! header, 32 bytes, integers little-endian
 //!   0  u8   format version: the oldest one that can express everything in the entry
 //!   1  u8   kind: 0 commands, 1 settings, 2 fence; version >= 2: 3 functions; version >= 3: 4 users,
-//!           5 slot migration, 13 import, 20 feed
+//!           5 slot migration, 13 import, 20 feed; version >= 7: 6 evaluated commands, 7 a part of their effects
 //!   2  u8   0, or in version 2: how many databases scripts may use, if clients may not use all 16
 //!   3  u8   0, or in version 4: 1 if the entry ends with a trailer
 //!   4  u64  now_ms, the leader's clock, never less than in an earlier entry
@@ -22,6 +22,8 @@
 //!                         then each command: u8 head, RESP array
 //!   u8 5  version >= 5, closes a request of a proxy (exactly_once.rs): its id
 //!   u8 6  version >= 6, a step of a transaction across shards (transaction/step.rs): u32 length, the step
+//!   u8 7  kind 6, an evaluated command or transaction: u64 number of its effects, u32 length, and with a tag the reply
+//!         to store, unless that is too long
 //!   tag: in version >= 5, a command or a transaction of a request follows one of these
 //!         u8 2 | request id | u8 1 for RESP3 | u32 index in the request
 //!         u8 3: the command that follows the last one with tag 2 or 3 in its request
@@ -37,6 +39,7 @@
 //! import (kind 13): an RESP array with the state of the import (import.rs), then commands as in kind 0, which are the items
 //! feed (kind 20): one RESP array (feed.rs)
 //! trailer, after the items of an entry with scripts: their inputs (scripts/inputs.rs), then u32 length of the inputs
+//! trailer of kinds 6 and 7: effects (entry/effects.rs), then u32 length
 //! ```
 //!
 //! Version 4 adds the trailer, and changes the semantics of some commands (`semantics.rs` in the `commands` crate). The
@@ -48,12 +51,15 @@
 //! Version 6 adds transactions across shards. In a cluster, its scripts with a tag may use all slots of the shard and all
 //! databases, and are undone if they need another shard.
 //!
+//! Version 7 has no scripts, but their effects (`evaluation.rs`). Evaluated items come before the other items.
+//!
 //! The deletions of evicted keys form an entry of their own. Deletions need no randomness, so the seed
 //! [`EVICTION_SEED`] marks such an entry. Each item is a transaction of one DEL, with the key's revision as the
 //! precondition. So Cairn 0.1.0 can read these entries too.
 //!
 //! A replica that cannot read an entry stops ([`EntryError`]); it never guesses.
 
+pub(crate) mod effects;
 pub(crate) mod keys;
 
 use keyspace::{DATABASE_COUNT, Semantics, WatchMark};
@@ -69,7 +75,7 @@ pub(crate) const HEADER_BYTES: usize = 32;
 /// The first entry format, which Cairn 0.1.0 reads.
 pub const FIRST_ENTRY_FORMAT: u8 = 1;
 /// The newest entry format that this version reads.
-pub const NEWEST_ENTRY_FORMAT: u8 = 6;
+pub const NEWEST_ENTRY_FORMAT: u8 = 7;
 /// The first entry format with commands that run scripts.
 pub const SCRIPTS_FORMAT: u8 = 2;
 /// The first entry format that can hold imported data.
@@ -86,6 +92,8 @@ pub const SEMANTICS_FORMAT: u8 = 4;
 pub const REQUESTS_FORMAT: u8 = 5;
 /// The first entry format with transactions across shards.
 pub const TRANSACTIONS_FORMAT: u8 = 6;
+/// The first entry format with the effects of scripts in place of the scripts.
+pub const EFFECTS_FORMAT: u8 = 7;
 
 /// The number of databases of a keyspace.
 pub(crate) const ALL_DATABASES: u8 = DATABASE_COUNT as u8;
@@ -103,6 +111,7 @@ const TAG_NEXT: u8 = 3;
 const TAG_BLOCKING: u8 = 4;
 const ITEM_CLOSE: u8 = 5;
 const ITEM_STEP: u8 = 6;
+const ITEM_EVALUATED: u8 = 7;
 
 /// The byte that precedes a command: its database and flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -180,6 +189,10 @@ pub(crate) enum EntryKind {
     #[default]
     /// Commands of clients. An entry with no commands is a *tick*: it only advances the shard's clock.
     Commands,
+    /// Commands of clients, of which the leader has evaluated the first ones.
+    Evaluated,
+    /// A part of the effects of the next [`Self::Evaluated`] entry.
+    EffectsPart,
     /// Settings of the shard: names and values of directives.
     Settings,
     /// Changes of the slots that the shard serves.
@@ -261,6 +274,8 @@ pub(crate) fn seal(bytes: &mut [u8], header: Header) {
         EntryKind::Import => 13,
         EntryKind::SlotMigrations => 5,
         EntryKind::Users => 4,
+        EntryKind::Evaluated => 6,
+        EntryKind::EffectsPart => 7,
         EntryKind::Feed => 20,
     };
     bytes[2..4].copy_from_slice(&[if header.databases < ALL_DATABASES { header.databases } else { 0 }, 0]);
@@ -270,11 +285,13 @@ pub(crate) fn seal(bytes: &mut [u8], header: Header) {
     bytes[28..32].copy_from_slice(&header.items.to_le_bytes());
 }
 
-/// Appends a trailer to a sealed entry.
-pub(crate) fn put_trailer(bytes: &mut Vec<u8>, trailer: &[u8]) {
+/// Appends the pieces of a trailer to a sealed entry.
+pub(crate) fn put_trailer(bytes: &mut Vec<u8>, pieces: &[&[u8]]) {
+    let length = pieces.iter().map(|piece| piece.len()).sum::<usize>();
     bytes[HAS_TRAILER_AT] = 1;
-    bytes.extend_from_slice(trailer);
-    bytes.extend_from_slice(&u32::try_from(trailer.len()).expect("a trailer is bounded").to_le_bytes());
+    bytes.reserve_exact(length + size_of::<u32>());
+    pieces.iter().for_each(|piece| bytes.extend_from_slice(piece));
+    bytes.extend_from_slice(&u32::try_from(length).expect("a trailer is bounded").to_le_bytes());
 }
 
 /// Splits an entry into its main part (header and commands) and its optional trailer.
@@ -319,8 +336,19 @@ pub(crate) fn put_close(bytes: &mut Vec<u8>, id: RequestId) {
 /// Appends an encoded step of a transaction across shards.
 pub(crate) fn put_step(bytes: &mut Vec<u8>, step: &[u8]) {
     bytes.push(ITEM_STEP);
-    bytes.extend_from_slice(&u32::try_from(step.len()).expect("a transaction is bounded").to_le_bytes());
-    bytes.extend_from_slice(step);
+    put_counted(bytes, step);
+}
+
+/// Appends an evaluated command or transaction.
+pub(crate) fn put_evaluated(bytes: &mut Vec<u8>, effects: u64, stored_reply: &[u8]) {
+    bytes.push(ITEM_EVALUATED);
+    bytes.extend_from_slice(&effects.to_le_bytes());
+    put_counted(bytes, stored_reply);
+}
+
+fn put_counted(bytes: &mut Vec<u8>, counted: &[u8]) {
+    bytes.extend_from_slice(&u32::try_from(counted.len()).expect("a command is bounded").to_le_bytes());
+    bytes.extend_from_slice(counted);
 }
 
 /// Begins a transaction of `commands` commands. Append each of them with [`put_transaction_command`].
@@ -366,6 +394,8 @@ pub(crate) enum Item<'a> {
     Close(RequestId),
     /// An encoded step of a transaction across shards. No command follows.
     Step(&'a [u8]),
+    /// An evaluated command or transaction, with the number of its effects. No command follows.
+    Evaluated { effects: u64, stored_reply: &'a [u8] },
 }
 
 impl Item<'_> {
@@ -374,7 +404,7 @@ impl Item<'_> {
         match self {
             Self::Command => 1,
             Self::Transaction { commands, .. } => *commands,
-            Self::Close(_) | Self::Step(_) => 0,
+            Self::Close(_) | Self::Step(_) | Self::Evaluated { .. } => 0,
         }
     }
 }
@@ -403,6 +433,11 @@ impl<'a> Reader<'a> {
     /// Whether a single command comes next, as opposed to a transaction.
     pub(crate) fn is_at_command(&self) -> bool {
         self.rest().get(self.tag_bytes()) == Some(&ITEM_COMMAND)
+    }
+
+    /// Whether an evaluated item comes next.
+    pub(crate) fn is_at_evaluated(&self) -> bool {
+        self.rest().get(self.tag_bytes()) == Some(&ITEM_EVALUATED)
     }
 
     /// The length of the next item's tag; 0 if the item has none.
@@ -446,6 +481,9 @@ impl<'a> Reader<'a> {
         match self.take::<1>()?[0] {
             ITEM_CLOSE => Ok(Item::Close(RequestId::from_bytes(self.take()?))),
             ITEM_STEP => Ok(Item::Step(self.take_counted()?)),
+            ITEM_EVALUATED => {
+                Ok(Item::Evaluated { effects: u64::from_le_bytes(self.take()?), stored_reply: self.take_counted()? })
+            }
             ITEM_COMMAND => Ok(Item::Command),
             ITEM_TRANSACTION => {
                 let conditions = u16::from_le_bytes(self.take()?);
@@ -551,6 +589,8 @@ fn read_header(bytes: &[u8]) -> Result<Header, EntryError> {
             13 => EntryKind::Import,
             5 => EntryKind::SlotMigrations,
             4 => EntryKind::Users,
+            6 => EntryKind::Evaluated,
+            7 => EntryKind::EffectsPart,
             20 => EntryKind::Feed,
             _ => return Err(EntryError::Malformed("a kind that this version does not know")),
         },

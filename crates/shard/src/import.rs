@@ -28,8 +28,6 @@
 //! During an import, no key expires by itself and none is evicted. The source, or a later command of the import,
 //! removes keys.
 
-pub(crate) mod importer;
-
 use resp::Arguments;
 
 /// A halted import stores its reason in the replication id field, after this prefix.

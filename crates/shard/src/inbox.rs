@@ -56,6 +56,8 @@ pub struct Delivery {
     pub parts: Vec<(Route, usize)>,
     /// Connections whose client is blocked now. Their replies come later.
     pub blocked: Vec<Route>,
+    /// Connections with a reply that was dropped, because it exceeded their limit.
+    pub overflowed: Vec<Route>,
     /// The commands that have not run because a key was locked. They follow the replies of their connection.
     pub returned: Vec<(Route, Box<Returned>)>,
     /// The Pub/Sub messages that scripts of these connections have published, in order. They are sent before the
@@ -111,6 +113,17 @@ impl Inbox {
     pub(crate) fn take(&self) -> String {
         let deliveries = std::mem::take(&mut *self.queue.lock());
         deliveries.iter().map(|delivery| String::from_utf8_lossy(&delivery.bytes).into_owned()).collect()
+    }
+
+    /// Drains the inbox and returns the commands that have not run, for tests.
+    #[cfg(test)]
+    pub(crate) fn take_returned(&self) -> Vec<Staged> {
+        self.queue
+            .lock()
+            .drain(..)
+            .flat_map(|delivery| delivery.returned)
+            .map(|(_, returned)| returned.staged)
+            .collect()
     }
 
     /// Passes each arriving delivery to `hand_out`, and never returns. Runs as a task of the I/O thread.

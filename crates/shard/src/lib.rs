@@ -4,6 +4,7 @@
 //!
 //! 1. A connection stages its commands (`batch`), and adds them to the open batch (`shard`).
 //! 2. The sealer (`sealer`) seals the batch into a log entry (`entry`), and proposes the entry to the group.
+//!    The scripts of a batch run before that, and the entry gets their writes (`evaluation`).
 //! 3. The state machine (`state_machine`) applies the committed entry to the data and the fence (`state`). It also
 //!    handles blocked commands (`blocked`) and snapshots (`snapshot`).
 //! 4. `changes` reports the changed keys to the node.
@@ -16,7 +17,7 @@
 //! - `transaction` runs this shard's part of transactions across shards, and locks their keys.
 //! - `limits` tracks the memory limit, and chooses the keys that the leader evicts there.
 //! - `feed` produces the replication stream for Redis replicas. Every node retains its most recent bytes in a backlog.
-//! - `import` proposes data from Redis files or from a running server.
+//! - `importer` proposes data from Redis files or from a running server.
 //! - `replay` replays the snapshot and the log of a backup, without a Raft group.
 //!
 //! This crate knows nothing of connections, sessions, directives, or why a node holds a replica. It uses its node only
@@ -26,9 +27,11 @@ mod batch;
 mod blocked;
 mod changes;
 mod entry;
+mod evaluation;
 mod exactly_once;
 mod feed;
 mod import;
+mod importer;
 mod inbox;
 mod limits;
 mod precondition;
@@ -53,17 +56,19 @@ pub use changes::stream::{StreamBatch, StreamCursor, StreamKind};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, gate, missed_events};
 pub use commands::ModuleTable;
 pub use entry::{
-    FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, REQUESTS_FORMAT, SCRIPTS_FORMAT,
-    SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, Shortage, TRANSACTIONS_FORMAT, USERS_FORMAT, entry_time_ms,
+    EFFECTS_FORMAT, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, REQUESTS_FORMAT,
+    SCRIPTS_FORMAT, SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, Shortage, TRANSACTIONS_FORMAT, USERS_FORMAT,
+    entry_time_ms,
 };
 pub use exactly_once::marker::Marker;
 pub use exactly_once::table::RequestState;
 pub use exactly_once::{RequestId, SessionId};
 pub use feed::Feed;
 pub use feed::backlog::{Backlog, BacklogState, CutOff, FeedConsumer};
-pub use import::importer::{ImportStopped, Importer};
 pub use import::{Import, Stage, one_line};
+pub use importer::{ImportStopped, Importer};
 pub use inbox::{Delivery, Inbox, Returned, Route};
+pub use limits::headroom::{Headroom, MemorySample, NodeMemory};
 pub use limits::memory::{Admission, MemoryGauge};
 pub use pubsub::message::PubSubMessage;
 pub use pubsub::subscribers::NodeSubscribers;
@@ -74,6 +79,7 @@ pub use replica::host::ReplicaHost;
 pub use replica::probe::Probe;
 pub use scripting::{Halt, Libraries, Library, RestorePolicy, Suspension};
 pub use scripts::call_log::{CallLog, LoggedCall};
+pub use scripts::running::RunningScript;
 pub use scripts::suspended::{ProxiedCall, ScriptFailure, ScriptRequest, ScriptResult, SuspendedScript};
 pub use scripts::{
     Caller, CallerRules, DeniedCallback, FUNCTIONS_CHANGED, Functions, NO_SCRIPT, ReadCall, ReadCallback, ReadOutcome,
@@ -83,10 +89,14 @@ pub use scripts::{
 pub use sealer::seal_batches;
 pub use search::{Catalog, IndexStats};
 pub use shard::key_waiters::PlaceInLine;
-pub use shard::refusals::{MISCONF, NO_SWAPDB, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN, WriteRefusal};
+pub use shard::refusals::{
+    MISCONF, NO_SWAPDB, NODE_OOM, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN, WriteRefusal,
+};
+pub use shard::reply_limit::{REPLY_BYTES_MIN, REPLY_DROPPED};
 pub use shard::{
     AWAIT_MAX_NS, AddOutcome, BatchOwner, COMMAND_BYTES_MAX, ClosingSlots, DiskReservation, EntryFormats, HOLD_MAX_NS,
-    ImportStatus, KeysImport, LARGE_BYTES, MemoryReservation, STALLED_AFTER_NS, ServingState, Shard, UnblockOutcome,
+    ImportStatus, KeyCounts, KeysImport, LARGE_BYTES, MemoryReservation, STALLED_AFTER_NS, ServingState, Shard, Stall,
+    Summary, UnblockOutcome, Usage,
 };
 pub use slot_migration::export::{Chunk, Export, FrozenKeys};
 pub use slot_migration::held_slots::HeldSlots;

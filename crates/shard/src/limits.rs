@@ -2,8 +2,9 @@
 //!
 //! At `maxmemory` the leader chooses keys after each entry, and proposes their deletion (`evictor.rs`). `memory.rs` decides
 //! whether commands may add data. A command that needs more memory waits for eviction
-//! (`shard/memory_limit.rs`).
+//! (`shard/memory_limit.rs`). `headroom.rs` tracks the memory that the operating system allows the voters.
 
 pub(crate) mod disk;
 pub(crate) mod evictor;
+pub(crate) mod headroom;
 pub(crate) mod memory;

@@ -1,10 +1,9 @@
 //! The scripts and functions of a shard. They are replicated state: entries change them, and snapshots contain them.
 //!
-//! A script that writes is a command of an entry like any other, and its commands run on the keyspace of every replica
-//! (`state_machine/scripts.rs`). Apply undoes the changes of a script that is halted. Unless a script is known to write,
-//! the leader runs it as a read first (`scripts/read.rs`), because only a read can be killed. The entry carries the time
-//! and the leader's counts of subscribers (`scripts/inputs.rs`). The VM is in the crate `scripting`, which sees neither
-//! keys nor replicas.
+//! A script that writes runs once, on the leader, and the log gets its writes (`evaluation.rs`). Unless a script is known
+//! to write, the leader tries it as a read first (`scripts/read.rs`), which needs no entry. Entries of formats 2 to 6 hold
+//! the scripts themselves, and every replica runs those (`state_machine/scripts.rs`). The VM is in the crate
+//! `scripting`, which sees neither keys nor replicas.
 //!
 //! The command of a loaded module runs as a script does (`scripts/module_commands.rs`).
 
@@ -16,6 +15,7 @@ mod module_calls;
 mod module_commands;
 mod read;
 mod rules;
+pub(crate) mod running;
 mod scope;
 pub(crate) mod suspended;
 mod table;
@@ -23,18 +23,18 @@ mod table;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use commands::{ModuleTable, StoredModule};
-use resp::ErrorLine;
+use commands::{ModuleTable, ScriptCommand, StoredModule};
+use resp::{Arguments, ErrorLine, Reply};
 use scripting::{Dialect, Libraries, Library};
 use search::Catalog;
 use wasm_modules::Modules;
 
 use crate::entry::{SCRIPTS_FORMAT, SEMANTICS_FORMAT};
 
-pub(crate) use callers::take_caller;
 pub use callers::{Caller, CallerRules, DeniedCallback};
+pub(crate) use callers::{NO_RULES, take_caller};
+pub(crate) use engine::{MEMORY_BYTES_MAX, OUT_OF_MEMORY, renew_engine, with_engine};
 pub use engine::{check_script, load_library, restore_libraries, restore_library};
-pub(crate) use engine::{renew_engine, with_engine};
 pub(crate) use inputs::ScriptInputs;
 pub use module_commands::log_module_line;
 pub(crate) use module_commands::{RuledHost, run_module_command};
@@ -43,7 +43,6 @@ pub use read::{ReadCall, ReadCallback, ReadOutcome, ReadStop, ScriptView, run_as
 pub use rules::{NO_SCRIPT, ResolvedScript, parse_hash, show_hash};
 pub(crate) use rules::{NOT_LOCAL, ScriptRules, code_of};
 pub use scope::ScriptScope;
-pub(crate) use table::TooManyScripts;
 pub use table::{ScriptHash, ScriptTable};
 
 /// A shard's script cache and function libraries, and the other state that scripts in entries need.
@@ -57,6 +56,33 @@ pub struct Scripts {
     pub callers: ScriptTable,
     /// The replicated time and Pub/Sub subscriber counts that scripts see when they run in a log entry.
     pub(crate) inputs: ScriptInputs,
+}
+
+/// Runs SCRIPT LOAD or SCRIPT FLUSH. Returns whether the command has succeeded.
+pub(crate) fn manage_cache(
+    table: &mut ScriptTable,
+    command: ScriptCommand,
+    arguments: Arguments<'_>,
+    reply: &mut Reply,
+) -> bool {
+    let result = match command {
+        ScriptCommand::Load => {
+            let body = arguments.get(2).unwrap_or_default();
+            let hash = commands::script_hash(body);
+            let loaded = table.load(hash, body).map(|()| reply.bulk(show_hash(&hash)));
+            loaded.map_err(
+                |table::TooManyScripts| "ERR SCRIPT LOAD keeps 64mb of scripts at most: SCRIPT FLUSH makes room",
+            )
+        }
+        ScriptCommand::Flush => {
+            table.flush();
+            reply.ok();
+            Ok(())
+        }
+        // The other script commands are never proposed.
+        _ => Err("ERR this command is not part of the log"),
+    };
+    result.inspect_err(|why| reply.error(why)).is_ok()
 }
 
 /// The reply when proposed functions are not newer than the shard's, because another client has changed them.

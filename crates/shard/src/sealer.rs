@@ -6,7 +6,9 @@
 
 mod disk;
 mod lease;
+mod stall_log;
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,7 +19,10 @@ use tokio::time::Instant;
 
 use crate::replica::Replica;
 use crate::replica::host::ReplicaHost;
-use crate::shard::SealContext;
+use crate::shard::{Evaluated, SealContext, Sealed};
+
+/// The wait for the apply thread's evaluation of a batch.
+type Evaluation = Pin<Box<dyn Future<Output = (Sealed, Option<Evaluated>)> + Send>>;
 
 /// How often to check for expired keys and overdue replies, if there can be any.
 const TICK: Duration = Duration::from_millis(100);
@@ -29,11 +34,20 @@ const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, group: raft::Group) {
     let (mut ticked, mut last_health_check) = (Instant::now(), Instant::now());
     let mut proposed_at_ns = 0;
+    let mut stall_log = stall_log::StallLog::default();
+    let mut evaluation: Option<Evaluation> = None;
     loop {
         // A node can hold many idle replicas, so each should wake up rarely.
         let until_tick = if may_be_due(&replica) { TICK } else { HEALTH_CHECK_INTERVAL };
         let tick = tokio::select! {
             biased;
+            (sealed, result) = async { evaluation.as_mut().expect("there is one").await }, if evaluation.is_some() => {
+                evaluation = None;
+                for Sealed { payload, owner, term, .. } in replica.shard.end_evaluation(sealed, result) {
+                    group.propose(payload, owner, term);
+                }
+                false
+            }
             () = replica.shard.due.notified() => false,
             () = tokio::time::sleep_until(ticked + until_tick) => true,
         };
@@ -43,6 +57,8 @@ pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, g
             replica.shard.give_up_overdue(now_ns, replica.leads() && replica.holds_lease(now_ns));
             lease::check(&replica, now_ns);
             replica.shard.retry();
+            replica.shard.retry_lock_waiters();
+            stall_log.record(group.id(), replica.shard.stall(now_ns));
             if last_health_check.elapsed() >= HEALTH_CHECK_INTERVAL {
                 last_health_check = ticked;
                 disk::handle_low_space(&node, &replica, &group);
@@ -55,7 +71,8 @@ pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, g
         disk::measure(&*node, &replica.shard, &group);
         let quiet = now_ns.saturating_sub(proposed_at_ns) >= TICK.as_nanos() as u64;
         let evicts = replica.leads() && replica.shard.memory.wants_eviction();
-        if propose_due(&*node, &replica, &group, evicts || tick && quiet && has_expired(&*node, &replica)) {
+        let needs_entry = evicts || tick && quiet && has_expired(&*node, &replica);
+        if propose_due(&*node, &replica, &group, needs_entry, &mut evaluation) {
             proposed_at_ns = now_ns;
         }
     }
@@ -63,7 +80,13 @@ pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, g
 
 /// Seals and proposes all batches that are ready. If `tick` is true, an entry may be proposed even without commands, to
 /// advance the shard's clock. Returns whether anything was proposed.
-fn propose_due(node: &impl ReplicaHost, replica: &Replica, group: &raft::Group, mut tick: bool) -> bool {
+fn propose_due(
+    node: &impl ReplicaHost,
+    replica: &Replica,
+    group: &raft::Group,
+    mut tick: bool,
+    evaluation: &mut Option<Evaluation>,
+) -> bool {
     let mut proposed = false;
     loop {
         let term = replica.leading_term.load(Ordering::Acquire);
@@ -77,6 +100,10 @@ fn propose_due(node: &impl ReplicaHost, replica: &Replica, group: &raft::Group, 
             is_expiry_behind: replica.shard.is_removal_behind(node.time_ms()),
         };
         let Some(sealed) = replica.shard.seal(context) else { return proposed };
+        if sealed.needs_evaluation {
+            *evaluation = Some(Box::pin(replica.machine.clone().evaluate(sealed)));
+            return true;
+        }
         group.propose(sealed.payload, sealed.owner, sealed.term);
         proposed = true;
     }
@@ -105,9 +132,10 @@ fn may_be_due(replica: &Replica) -> bool {
     !replica.shard.is_idle() || (replica.leads() && (has_ttls || evicts)) || lease::is_relied_on(replica)
 }
 
-/// Whether a key or a session of the reply table has expired, so that an entry must remove it.
+/// Whether a key or a session of the reply table has expired, so that an entry must remove it. The next entry also
+/// drops the parts of a batch whose last entry Raft has rejected.
 fn has_expired(node: &impl ReplicaHost, replica: &Replica) -> bool {
     let shard = &replica.shard;
     let next_ms = shard.next_expiry_ms.load(Ordering::Relaxed).min(shard.reply_table.lock().next_expiry_ms());
-    replica.leads() && next_ms <= node.time_ms()
+    replica.leads() && (next_ms <= node.time_ms() || shard.has_pending_parts.load(Ordering::Relaxed))
 }

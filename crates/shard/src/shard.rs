@@ -18,7 +18,8 @@
 //!
 //! **When a batch is sealed.** The rule is like Nagle's algorithm without its timer. A batch is sealed when all earlier
 //! batches are answered, or when it is large (see open.rs) and fewer than [`IN_FLIGHT_MAX`] entries are in flight. In
-//! flight means proposed and not yet committed.
+//! flight means proposed and not yet committed. A batch that needs evaluation ([`crate::evaluation`]) waits until all
+//! earlier entries are applied, and nothing is sealed while it is evaluated.
 //!
 //! **Order.** Every entry carries a sequence number that begins at 0 with each leadership. Apply ignores an entry whose
 //! number does not follow that of the last accepted one. So if Raft rejects one entry, the later ones have no effect
@@ -34,8 +35,11 @@
 
 mod batch_owner;
 mod blocked;
+mod counting;
+mod data_access;
 mod deposed;
 mod disk_space;
+mod evaluating;
 mod fault_timer;
 mod formats;
 mod importing;
@@ -45,21 +49,22 @@ mod modules;
 mod observed;
 mod open;
 mod outcomes;
+mod progress;
 mod proposing;
 mod redirecting;
 pub(crate) mod refusals;
+pub(crate) mod reply_limit;
 mod requests;
 mod sealing;
 mod slot_migration;
+mod summary;
 mod transactions;
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use commands::ModuleTable;
 use keyspace::Keyspace;
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock};
 use resp::Protocol;
 use slot::Slot;
 use tokio::sync::Notify;
@@ -72,7 +77,9 @@ use crate::exactly_once::table::ReplyTable;
 use crate::feed::backlog::Backlog;
 use crate::inbox::{Delivery, Inbox, Route};
 use crate::limits::disk::DiskGauge;
+use crate::limits::headroom::Headroom;
 use crate::limits::memory::MemoryGauge;
+use crate::scripts::Functions;
 use crate::shard::key_waiters::KeyWaiters;
 use crate::shard::refusals::WriteRefusal;
 use crate::slot_migration::held_slots::HeldSlots;
@@ -85,14 +92,18 @@ use crate::transaction::queue::LockQueue;
 pub use batch_owner::BatchOwner;
 pub use blocked::UnblockOutcome;
 pub use disk_space::DiskReservation;
+pub(crate) use evaluating::Evaluated;
+use evaluating::EvaluatedScript;
 pub use fault_timer::STALLED_AFTER_NS;
 pub use formats::EntryFormats;
 pub(crate) use importing::Failure;
 pub use importing::ImportStatus;
 pub use memory_limit::MemoryReservation;
 use open::PendingBatches;
-pub(crate) use sealing::SealContext;
+pub use progress::Stall;
+pub(crate) use sealing::{SealContext, Sealed};
 pub use slot_migration::{ClosingSlots, KeysImport};
+pub use summary::{KeyCounts, Summary, Usage};
 
 /// At most this many entries are in flight.
 pub(crate) const IN_FLIGHT_MAX: u32 = 4;
@@ -110,9 +121,6 @@ const REMOVAL_BEHIND_MS: u64 = 50;
 /// Writing this many bytes keeps a disk busy for a second or more. So a write of this size waits until no other large
 /// write is in flight, and small writes wait for at most one large write.
 pub const LARGE_BYTES: usize = 32 << 20;
-
-/// How long to wait for the data lock before checking whether a slow script holds it.
-const LOCK_WAIT: Duration = Duration::from_millis(2);
 
 /// The maximum size of a command or transaction. An entry must fit into one message between nodes.
 pub const COMMAND_BYTES_MAX: usize = 600 << 20;
@@ -152,10 +160,15 @@ pub struct Shard {
     /// In a cluster: builds the redirects for clients when another replica leads.
     redirect: OnceLock<Redirect>,
     open: Mutex<PendingBatches>,
-    /// The data, and the slots that the shard serves. Only apply writes it; all threads read it.
+    /// The data, and the slots that the shard serves. Only apply writes it, and only apply may block on the lock: other
+    /// threads use [`Self::read_data`].
     pub data: RwLock<Data>,
-    /// A copy of the modules in `data`, with the version of the functions. Reading it never waits for a slow command.
-    modules: RwLock<(u64, ModuleTable)>,
+    lock_waiters: data_access::LockWaiters,
+    /// A leaf lock, as are the next two.
+    summary: Mutex<Summary>,
+    pub(crate) progress: progress::Progress,
+    /// A copy of the functions in `data`. Reading it never waits for a slow command.
+    functions: RwLock<Functions>,
     /// The replication backlog: the recent bytes of the change feed, which consumers can still read.
     pub backlog: Arc<Backlog>,
     /// The replies to the last requests of proxies. It is replicated state, but has its own lock, so that the Raft
@@ -203,6 +216,9 @@ pub struct Shard {
     /// The start time of the slow script that apply is running, by the monotonic clock; 0 if there is none. The script
     /// holds the data lock until it ends.
     pub(crate) slow_script_since_ns: Arc<AtomicU64>,
+    evaluated_script: EvaluatedScript,
+    /// Apply holds parts of a batch's effects, and waits for the batch's last entry.
+    pub(crate) has_pending_parts: Arc<AtomicBool>,
     /// When a transaction across shards has last changed each [`Queried`], by the monotonic clock; 0 if none has.
     queried_transaction_ns: [AtomicU64; 2],
     /// Copies of the keyspace's revision and of the log's clock, readable without the data lock.
@@ -216,6 +232,8 @@ pub struct Shard {
     pub disk: DiskGauge,
     /// The shard's memory usage and limit.
     pub memory: MemoryGauge,
+    /// The memory that the operating system still allows the shard's voters.
+    pub headroom: Headroom,
     /// The slots on which commands wait during a slot migration.
     pub held_slots: HeldSlots,
     /// The entry format versions that this replica can read and that its Raft group may write.
@@ -246,8 +264,8 @@ pub struct Shard {
 
 /// Stores a sealed batch until its clients get their replies, or until it is held to be proposed again.
 struct OutstandingBatch {
-    /// The length of the batch's entry.
-    bytes: usize,
+    /// The length of the batch's entries.
+    bytes: AtomicUsize,
     batch: Mutex<Option<Batch>>,
     sealed_ns: u64,
     /// The term in which the batch was sealed.
@@ -287,11 +305,15 @@ impl Shard {
             in_cluster,
             redirect: OnceLock::new(),
             tally: stats.tally(),
+            headroom: Headroom::new(Arc::clone(&stats.memory)),
             blocked: Mutex::new(BlockedCommands::new(stats.check_blocked())),
             stats,
             open: Mutex::default(),
+            summary: Mutex::new(Summary::empty(fence.clone())),
             data: RwLock::new(Data::new(keyspace, fence)),
-            modules: RwLock::default(),
+            lock_waiters: data_access::LockWaiters::default(),
+            progress: progress::Progress::default(),
+            functions: RwLock::default(),
             backlog: Arc::default(),
             reply_table: Mutex::default(),
             lock_queue: Arc::default(),
@@ -315,6 +337,8 @@ impl Shard {
             open_databases: AtomicU8::new(ALL_DATABASES),
             closing: AtomicBool::new(false),
             slow_script_since_ns: Arc::default(),
+            evaluated_script: EvaluatedScript::default(),
+            has_pending_parts: Arc::default(),
             queried_transaction_ns: Default::default(),
             revision: AtomicU64::new(0),
             clock_ms: AtomicU64::new(0),
@@ -404,22 +428,6 @@ impl Shard {
         Some(self.slow_script_since_ns.load(Ordering::Relaxed)).filter(|since_ns| *since_ns > 0)
     }
 
-    /// Locks the data for reading; `None` while a slow script holds the lock.
-    pub fn try_read_data(&self) -> Option<RwLockReadGuard<'_, Data>> {
-        loop {
-            if let Some(data) = self.data.try_read() {
-                return Some(data);
-            }
-            if self.slow_script_since_ns().is_some() {
-                return None;
-            }
-            // The writer either releases the lock soon, or is marked as a slow script.
-            if let Some(data) = self.data.try_read_for(LOCK_WAIT) {
-                return Some(data);
-            }
-        }
-    }
-
     /// Changes the serving state. If leadership ends, sealed batches wait for their outcome. Batches that still wait to
     /// be proposed are refused only once another replica leads, because this replica may lead again.
     pub(crate) fn set_serving_state(&self, serving_state: ServingState) {
@@ -507,7 +515,7 @@ impl Shard {
 
     /// Whether a large entry is in flight.
     pub(crate) fn has_large_in_flight(&self) -> bool {
-        self.open.lock().tickets.iter().any(|ticket| ticket.bytes >= LARGE_BYTES)
+        self.open.lock().tickets.iter().any(|ticket| ticket.bytes.load(Ordering::Relaxed) >= LARGE_BYTES)
     }
 
     /// Whether no sealed batch is outstanding: each has its replies, or is held to be proposed again. Once true, this

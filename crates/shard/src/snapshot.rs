@@ -50,7 +50,7 @@ use crate::state::{LastAccepted, ShardState};
 use crate::transaction::table::TransactionTable;
 
 /// The newest format of snapshots that this version reads.
-pub const NEWEST_SNAPSHOT_FORMAT: u8 = 8;
+pub const NEWEST_SNAPSHOT_FORMAT: u8 = 9;
 const _: () = assert!(NEWEST_SNAPSHOT_FORMAT as u32 == rdb::FORMAT);
 
 /// The snapshot format that adds scripts. It has no tagged sections yet.
@@ -61,6 +61,9 @@ const WITH_SECTIONS: u32 = 5;
 const WITH_SEMANTICS: u32 = 6;
 /// The snapshot format that adds the `REPLY_TABLE` section.
 const WITH_REQUESTS: u32 = 7;
+/// The snapshot format that adds the `TRANSACTIONS` section. The next format has the same layout. Its number tells
+/// version 0.3.0 that the group writes entries which that version cannot read.
+const WITH_TRANSACTIONS: u32 = 8;
 const USERS: u8 = 1;
 const CALLERS: u8 = 2;
 const SLOT_MIGRATIONS: u8 = 3;
@@ -106,7 +109,8 @@ impl Encoder {
     ) -> FrozenState {
         let (sender, chunks) = mpsc::channel(CHUNKS_AHEAD_MAX);
         let format = match (rest.sections().is_empty(), rest.scripts.is_new()) {
-            _ if rest.entry_format >= TRANSACTIONS_FORMAT => rdb::FORMAT,
+            _ if rest.entry_format > TRANSACTIONS_FORMAT => rdb::FORMAT,
+            _ if rest.entry_format == TRANSACTIONS_FORMAT => WITH_TRANSACTIONS,
             _ if rest.entry_format >= REQUESTS_FORMAT => WITH_REQUESTS,
             _ if rest.entry_format >= SEMANTICS_FORMAT => WITH_SEMANTICS,
             (false, _) => WITH_SECTIONS,

@@ -19,6 +19,7 @@
 
 mod blocked;
 mod conflicts;
+mod effects;
 mod eviction;
 mod feed;
 mod import;
@@ -39,7 +40,7 @@ mod users;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -48,17 +49,20 @@ use raft::{Clock, CommittedEntry, DynClock, LogId, SnapshotReader};
 use resp::ArgumentRanges;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::batch::Batch;
 use crate::entry::{EntryError, EntryKind, IMPORT_FORMAT, Reader, SCRIPTS_FORMAT, SLOT_MIGRATION_FORMAT, USERS_FORMAT};
+use crate::evaluation::evaluate;
 use crate::inbox::Delivery;
 use crate::limits::evictor::Evictor;
 use crate::scripts::FUNCTIONS_CHANGED;
-use crate::shard::{BatchOwner, Queried, Shard};
+use crate::shard::{BatchOwner, Evaluated, Queried, Sealed, Shard};
 use crate::snapshot::{self, Encoder, FrozenState, ShardMetadata};
 use crate::state::data::Data;
 use crate::state::settings::ShardSettings;
 use crate::state::users::USERS_CHANGED;
 use crate::state::{LastAccepted, ShardState};
 pub use blocked::BlockingRead;
+use effects::PendingParts;
 pub use feed::FeedCopy;
 use inline::IdleApply;
 use reclaim::{Garbage, Reclaim};
@@ -69,12 +73,11 @@ use turn::{EntryPosition, Turn};
 const JOBS_MAX: usize = 64;
 /// How many large values may wait to be freed.
 const GARBAGE_MAX: usize = 64;
-/// The most expired keys that are removed before the commands of one entry. Later entries remove the rest.
-const EXPIRED_KEYS_PER_ENTRY: usize = 64;
 
 /// A task for the apply thread, which runs them in order.
 enum Job {
     Apply(Vec<CommittedEntry<BatchOwner>>, oneshot::Sender<()>),
+    Evaluate(Sealed, oneshot::Sender<(Sealed, Option<Evaluated>)>),
     Freeze(oneshot::Sender<FrozenState>),
     Install(u64, Pin<Box<dyn Future<Output = io::Result<ShardState>> + Send>>, oneshot::Sender<io::Result<()>>),
     Sleep(Duration, oneshot::Sender<()>),
@@ -91,6 +94,7 @@ pub struct StateMachine {
     jobs: mpsc::Sender<Job>,
     /// The state of apply, which lives as long as the apply thread.
     inline: Weak<IdleApply>,
+    has_pending_parts: Arc<AtomicBool>,
 }
 
 impl StateMachine {
@@ -103,6 +107,7 @@ impl StateMachine {
     ) -> (Self, impl Future<Output = ()>, impl Future<Output = ()>) {
         let (jobs, mut queue) = mpsc::channel(JOBS_MAX);
         let (garbage, mut garbage_queue) = mpsc::channel(GARBAGE_MAX);
+        let has_pending_parts = Arc::clone(&shard.has_pending_parts);
         let freed_for = Arc::clone(&shard);
         let freeing = async move {
             while let Some(Garbage { what, objects }) = garbage_queue.recv().await {
@@ -116,18 +121,24 @@ impl StateMachine {
             tokio::join!(freeing, encoding);
         };
         let indexed = Arc::clone(&shard);
+        let work_clock = clock.clone();
         let reclaim = Reclaim { queue: garbage, shard: Arc::clone(&shard) };
         let apply = Box::new(Apply::new(shard, clock, on_settings, reclaim, encoder));
         let idle = Arc::new(IdleApply(Mutex::new(Some(apply))));
         let inline = Arc::downgrade(&idle);
         let work = async move {
-            while let Some(job) = indexing::until_next_job(&indexed, &mut queue).await {
+            while let Some(job) = indexing::until_next_job(&indexed, &work_clock, &mut queue).await {
                 let mut apply = idle.0.lock().take().expect("only this loop takes the state");
+                // The time for a snapshot depends on its size, and is no stall.
+                if !matches!(job, Job::Install(..) | Job::Freeze(..)) {
+                    indexed.begin_work(work_clock.monotonic_ns());
+                }
                 apply.run(job).await;
                 *idle.0.lock() = Some(apply);
+                indexed.end_work();
             }
         };
-        (Self { jobs, inline }, work, reclaiming)
+        (Self { jobs, inline, has_pending_parts }, work, reclaiming)
     }
 
     /// Blocks the apply thread for the given time (DEBUG SLEEP).
@@ -143,6 +154,16 @@ impl StateMachine {
     pub async fn read_or_block(&self, read: BlockingRead) {
         // If the apply thread is gone, the node and its connections are stopping.
         drop(self.jobs.send(Job::Read(Box::new(read))).await);
+    }
+
+    /// Evaluates a sealed batch on the apply thread. The result goes to [`Shard::end_evaluation`].
+    pub(crate) async fn evaluate(self, sealed: Sealed) -> (Sealed, Option<Evaluated>) {
+        let (done, evaluated) = oneshot::channel();
+        match self.ask(Job::Evaluate(sealed, done), evaluated).await {
+            Some(evaluated) => evaluated,
+            // The node is stopping.
+            None => std::future::pending().await,
+        }
     }
 
     async fn ask<T>(&self, job: Job, answer: oneshot::Receiver<T>) -> Option<T> {
@@ -161,6 +182,10 @@ impl raft::StateMachine for StateMachine {
         let Some(Err(entries)) = self.inline.upgrade().map(|inline| inline.try_apply(entries)) else { return };
         let (done, applied) = oneshot::channel();
         self.ask(Job::Apply(entries, done), applied).await;
+    }
+
+    fn can_freeze(&self) -> bool {
+        !self.has_pending_parts.load(Ordering::Relaxed)
     }
 
     async fn freeze(&mut self) -> FrozenState {
@@ -183,6 +208,9 @@ struct Apply {
     shard: Arc<Shard>,
     clock: DynClock,
     last_accepted: LastAccepted,
+    parts: PendingParts,
+    /// An evaluated entry was applied since the last evaluation.
+    was_evaluation_applied: bool,
     applied_index: u64,
     settings: ShardSettings,
     on_settings: OnSettings,
@@ -203,6 +231,8 @@ impl Apply {
             shard,
             clock,
             last_accepted,
+            parts: PendingParts::default(),
+            was_evaluation_applied: false,
             applied_index: 0,
             settings,
             on_settings,
@@ -220,6 +250,11 @@ impl Apply {
             Job::Apply(entries, done) => {
                 self.apply_entries(entries);
                 let _ = done.send(());
+            }
+            Job::Evaluate(sealed, done) => {
+                let was_applied = std::mem::take(&mut self.was_evaluation_applied);
+                let result = evaluate(&self.shard, &self.clock, self.last_accepted, was_applied, &sealed);
+                drop(done.send((sealed, result)));
             }
             Job::Freeze(done) => {
                 let (keyspace, fence, scripts, migrations, import, feed) = {
@@ -268,6 +303,7 @@ impl Apply {
 
     fn replace(&mut self, last: u64, mut state: ShardState) {
         self.applied_index = last;
+        self.parts = PendingParts::default();
         self.last_accepted = state.last_accepted;
         self.settings = state.settings;
         (self.on_settings)(&self.settings);
@@ -356,27 +392,28 @@ impl Apply {
     /// Applies one entry. Returns the entry's `BatchOwner`, which the caller must finish when the effects are visible.
     fn apply_entry(&mut self, entry: CommittedEntry<BatchOwner>, turn: &mut Turn<'_>) -> Option<BatchOwner> {
         self.applied_index = entry.id.index;
+        turn.shard.progress.record_entry(|| self.clock.monotonic_ns());
         turn.reporting.begin_entry(entry.id.index);
+        self.parts.begin_term(entry.id.term);
         let payload = entry.payload?;
         let opened = Reader::open(&payload, &mut self.ranges);
         let (header, mut reader) = opened.unwrap_or_else(|why| panic!("entry {}: {why}", entry.id));
         turn.shard.formats.record(header.version).unwrap_or_else(|why| panic!("entry {}: {why}", entry.id));
         let mut owner = entry.owner;
-        if !self.last_accepted.accept(entry.id.term, header.sequence) {
+        let is_accepted = self.parts.accept(&mut self.last_accepted, (entry.id, &payload), &header, &mut reader);
+        let is_accepted = is_accepted.unwrap_or_else(|why| panic!("entry {}: {why}", entry.id));
+        // A part changes nothing, so that the last entry of its batch meets the state that was evaluated.
+        if !is_accepted || header.kind == EntryKind::EffectsPart {
             return owner;
         }
-        // During an import, keys do not expire here. Only the source server removes them.
-        let expired_max = if turn.data.import.is_some() { 0 } else { EXPIRED_KEYS_PER_ENTRY };
-        turn.data.remove_expired(header.now_ms, expired_max);
-        turn.shard.reply_table.lock().remove_expired(turn.data.clock_ms());
-        let batch = owner.as_mut().and_then(BatchOwner::take);
-        turn.handle_effects();
-        turn.begin_feed_entry();
-        turn.serve_blocked_reads();
-        let mut position = EntryPosition { header, number: 0, is_import: false };
-        turn.ahead.begin(header.items);
-        (turn.index, turn.conflicts.is_entry_stopped) = (entry.id.index, false);
+        let mut batch = owner.as_mut().and_then(BatchOwner::take);
+        if header.kind == EntryKind::Evaluated {
+            turn.effects = self.parts.complete(batch.as_mut().map(Batch::take_outcomes).unwrap_or_default());
+            self.was_evaluation_applied = true;
+        }
+        turn.begin_entry(entry.id.index, &header);
         turn.begin_scripts(&header, reader.trailer).unwrap_or_else(|why| panic!("entry {}: {why}", entry.id));
+        let mut position = EntryPosition { header, number: 0, is_import: false };
         let result = match (header.kind, &batch) {
             (EntryKind::Settings, _) => {
                 let applied = rules::change_settings(&mut self.settings, &mut turn.data, &mut reader, header);
@@ -409,17 +446,22 @@ impl Apply {
             (EntryKind::Commands, own) if header.is_eviction() => {
                 eviction::evict(turn, &mut reader, &mut position, own.is_some())
             }
-            (EntryKind::Commands, Some(batch)) if !batch.has_no_clients => items::run_with_replies(
-                turn,
-                &mut reader,
-                &mut position,
-                batch,
-                &mut self.read_ranges,
-                &mut self.deliveries,
-            ),
-            (EntryKind::Commands, _) => items::run_without_replies(turn, &mut reader, &mut position),
+            (EntryKind::Commands | EntryKind::Evaluated, Some(batch)) if !batch.has_no_clients => {
+                items::run_with_replies(
+                    turn,
+                    &mut reader,
+                    &mut position,
+                    batch,
+                    &mut self.read_ranges,
+                    &mut self.deliveries,
+                )
+            }
+            (EntryKind::Commands | EntryKind::Evaluated | EntryKind::EffectsPart, _) => {
+                items::run_without_replies(turn, &mut reader, &mut position)
+            }
         };
         result.unwrap_or_else(|why| panic!("entry {}: {why}", entry.id));
+        turn.end_entry(&header);
         owner
     }
 
@@ -428,6 +470,7 @@ impl Apply {
     fn publish(&self) {
         let (deadline, expires, bytes) = {
             let data = self.shard.data.read();
+            self.shard.publish_summary(&data);
             self.shard.revision.store(data.revision(), Ordering::Relaxed);
             self.shard.clock_ms.store(data.clock_ms(), Ordering::Relaxed);
             self.shard.serves_any.store(data.serves_any(), Ordering::Relaxed);
@@ -440,6 +483,7 @@ impl Apply {
         self.evictor.record(&self.shard, &self.settings, &self.clock);
         self.shard.expires_actively.store(expires, Ordering::Relaxed);
         self.shard.next_expiry_ms.store(deadline.unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.shard.has_pending_parts.store(!self.parts.is_empty(), Ordering::Relaxed);
         self.shard.applied(self.applied_index, self.last_accepted.term, self.last_accepted.sequence);
     }
 }

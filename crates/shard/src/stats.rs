@@ -20,9 +20,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use acl::{Reason, User};
 use commands::{Flags, RowNumber, Spec};
 use parking_lot::Mutex;
-use resp::Arguments;
+use resp::{Arguments, Reply};
 
 use crate::blocked::CheckPermissions;
+use crate::limits::headroom::NodeMemory;
 
 pub use command_log::CommandLog;
 pub(crate) use command_log::TruncationLimits;
@@ -42,6 +43,7 @@ const IO_COUNTER_SETS: usize = 16;
 #[derive(Default)]
 pub struct Stats {
     names: StatsHooks,
+    info: std::sync::OnceLock<Box<InfoHook>>,
     counts: [IoCounters; IO_COUNTER_SETS],
     /// Errors that clients got as replies.
     pub error_count: AtomicU64,
@@ -72,6 +74,8 @@ pub struct Stats {
     pub leader_changes: AtomicU64,
     /// The time up to which the last complete backup reaches, in ms since 1970; 0 if none was reported.
     pub backup_ms: AtomicU64,
+    /// The memory that the node may still allocate.
+    pub memory: Arc<NodeMemory>,
     rates: Mutex<Rates>,
 }
 
@@ -86,6 +90,9 @@ pub struct StatsHooks {
     /// Checks that a blocked client still has the permission for its command.
     pub check_blocked: Option<Arc<CheckPermissions>>,
 }
+
+/// Runs INFO with these arguments.
+type InfoHook = dyn Fn(Arguments<'_>, &mut Reply) + Send + Sync;
 
 /// The callback for a command that the ACL denies in a script: see [`StatsHooks::denied`].
 pub type ScriptDeniedHook = dyn Fn(u64, &User, Reason, &[u8]) + Send + Sync;
@@ -165,9 +172,27 @@ impl Stats {
         Self { names, ..Self::default() }
     }
 
+    /// Sets how scripts run INFO. Only the first call has an effect.
+    pub fn set_info(&self, info: Box<InfoHook>) {
+        self.info.get_or_init(|| info);
+    }
+
+    /// Runs INFO for a script.
+    pub(crate) fn write_info(&self, arguments: Arguments<'_>, reply: &mut Reply) {
+        match self.info.get() {
+            Some(info) => info(arguments, reply),
+            None => reply.error("ERR INFO is not available before the node has started"),
+        }
+    }
+
     /// Reports that the ACL denied a command in a script of this client.
     pub(crate) fn denied(&self, client: u64, user: &User, reason: Reason, object: &[u8]) {
         (self.names.denied)(client, user, reason, object);
+    }
+
+    /// The address of a client; empty if it has disconnected.
+    pub(crate) fn client_address(&self, client: u64) -> String {
+        (self.names.client)(client).0
     }
 
     /// Returns the ACL check for blocked commands: see [`StatsHooks::check_blocked`].

@@ -32,6 +32,7 @@ pub struct Workspace {
     slots: Option<SlotSet>,
     seed: u64,
     write_bytes: usize,
+    grown_bytes: u64,
     has_seen_expiry: bool,
 }
 
@@ -41,7 +42,7 @@ impl Workspace {
         let (time_ms, settings) = (time_ms.max(data.clock_ms()), *data.settings());
         let part = Part { time_ms, reads: ReadSet::Keys(Vec::new()), settings, writes: Vec::new() };
         let (keyspace, copied) = (data.empty_copy(), BTreeSet::new());
-        Self { keyspace, part, copied, slots: None, seed, write_bytes: 0, has_seen_expiry: false }
+        Self { keyspace, part, copied, slots: None, seed, write_bytes: 0, grown_bytes: 0, has_seen_expiry: false }
     }
 
     /// Creates a workspace with all keys of the shard.
@@ -142,6 +143,7 @@ impl Workspace {
         if operation.is_trial {
             self.keyspace.begin_undo();
         }
+        let bytes_before = self.keyspace.allocated_bytes();
         commands::run_write(spec, &mut self.keyspace, arguments, &context, reply);
         if operation.is_trial {
             self.keyspace.undo_changes();
@@ -150,8 +152,20 @@ impl Workspace {
         let has_changed = self.keyspace.take_effects().changed || commands::uses_all_keys(spec);
         if has_changed && !operation.is_trial {
             self.write_bytes += operation.raw.len();
+            self.grown_bytes =
+                (self.grown_bytes + self.keyspace.allocated_bytes() as u64).saturating_sub(bytes_before as u64);
             self.part.writes.push((self.seed, operation.clone()));
         }
+    }
+
+    /// An upper estimate of the memory that a command needs beyond its length. Its keys must have been copied.
+    pub fn allocation_estimate(&self, operation: &Operation, (spec, arguments): (&Spec, Arguments<'_>)) -> u64 {
+        commands::allocation_estimate(spec, &self.keyspace, arguments, &operation.context(self.part.time_ms, self.seed))
+    }
+
+    /// By how much the writes have grown the data.
+    pub fn grown_bytes(&self) -> u64 {
+        self.grown_bytes
     }
 
     /// The memory that a copied key uses.

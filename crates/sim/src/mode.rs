@@ -69,7 +69,7 @@ pub fn run(mode: Mode, seed: u64, show: Option<Show>) -> Report {
         Mode::Shard => of_shard(shard::Plan::draw(root)),
         Mode::Relaxed => of_shard(shard::Plan::draw_relaxed(root)),
         Mode::Waiting => of_shard(shard::Plan::draw_waiting(root)),
-        Mode::Scripts => of_shard(shard::Plan::draw_scripts(root)),
+        Mode::Scripts => of_shard(shard::Plan::draw_scripts(root, seed.is_multiple_of(2))),
         Mode::Memory => of_shard(shard::Plan::draw_memory(root)),
         Mode::Cluster => of_cluster(cluster::Plan::draw(root)),
         Mode::Moves => of_cluster(cluster::Plan::draw_migrations(root)),

@@ -8,7 +8,7 @@ use crate::harness::{Server, Value, wait_for};
 const CAP_BYTES: u64 = 3 << 30;
 
 /// The bugs of `bugs.c`, each with a part of its error.
-const BUGS: [(&str, &str); 19] = [
+const BUGS: [(&str, &str); 18] = [
     ("divide", "divides by zero"),
     ("null", "null pointer"),
     ("pointer", "invalid pointer"),
@@ -24,7 +24,6 @@ const BUGS: [(&str, &str); 19] = [
     ("nested", "32 levels"),
     ("itself", "too deeply"),
     ("shutdown", "cannot call 'shutdown'"),
-    ("local", "MEMORY USAGE"),
     ("iterator", "while it iterates"),
     ("reply", "larger than 256mb"),
     ("loop", "more steps"),
@@ -43,6 +42,7 @@ fn each_bug_is_undone_on_every_replica() {
         refuses(client, &format!("BUGS.RUN undone {bug}"), why);
         assert_eq!(client.run("BUGS.RUN kept none"), Value::Integer(1), "the global variable is reset after {bug}");
     }
+    run_all(client, &["BUGS.RUN measured local"]);
     refuses(client, "BUGS.READ undone none", "readonly");
     refuses(client, "EVAL redis.call('rpush','undone',1)redis.pcall('bugs.run','undone','null') 0", "null pointer");
     run_all(client, &["MULTI", "RPUSH kept before", "BUGS.RUN undone null", "RPUSH kept after"]);

@@ -5,6 +5,8 @@ use std::time::Duration;
 use super::stated::{GIB, capped, send};
 use crate::harness::{Client, Server, Value, wait_for, wire};
 
+/// With these formats an entry carries the counts of subscribers.
+const SCRIPTS_IN_THE_LOG: [&str; 2] = ["--hold-formats", "0.3.0"];
 const PUBLISH_AFTER_A_WRITE: &str = "EVAL redis.call('del','none')redis.call('publish','channel','message') 0";
 
 /// Sends a command that subscribes to these names, and reads the confirmations.
@@ -27,7 +29,7 @@ fn one_more_is_too_many(server: &Server, command: &str, last: String) {
 
 #[test]
 fn patterns_that_a_script_counts() {
-    let server = capped(&[], GIB);
+    let server = capped(&SCRIPTS_IN_THE_LOG, GIB);
     let (mut subscriber, pattern) = (server.client(), |number| format!("{number}{}", "x".repeat(1 << 20)));
     (0..31).for_each(|number| subscribe(&mut subscriber, "PSUBSCRIBE", &[pattern(number)]));
     one_more_is_too_many(&server, "PSUBSCRIBE", pattern(31));
@@ -38,7 +40,7 @@ fn patterns_that_a_script_counts() {
 fn long_channels_that_a_script_counts() {
     /// Each takes 13 bytes of 32 MiB.
     const CHANNELS_MAX: usize = 2_581_110;
-    let server = capped(&[], 4 * GIB);
+    let server = capped(&SCRIPTS_IN_THE_LOG, 4 * GIB);
     let mut subscribers: Vec<Client> = (0..10).map(|_| server.client()).collect();
     let names: Vec<String> = (0..CHANNELS_MAX).map(|number| number.to_string()).collect();
     for (at, names) in names.chunks(10_000).enumerate() {

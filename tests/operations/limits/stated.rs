@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! # a comment
+//! #! --flag value          further arguments of the server
 //! COMMAND                  must succeed
 //! COMMAND => text          must fail with this text, and change no data
 //! long: COMMAND => text    the same, but the short form of the script leaves it out
@@ -24,10 +25,16 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(600);
 /// The prefix of a line that only a long test runs.
 const LONG: &str = "long: ";
 
+/// Caps the memory of a server. INFO makes the server notice that at once.
+fn cap(server: &mut Server, cap_bytes: u64) {
+    server.cap_memory(cap_bytes);
+    server.client().run("INFO memory");
+}
+
 /// Starts a server with these arguments, and caps its memory.
 pub(super) fn capped(arguments: &[&str], cap_bytes: u64) -> Server {
     let mut server = Server::start(arguments);
-    server.cap_memory(cap_bytes);
+    cap(&mut server, cap_bytes);
     server
 }
 
@@ -36,7 +43,7 @@ pub(super) fn capped_cluster(cap_bytes: u64) -> Nodes {
     // On a busy machine, large input can stall a node for a second. A failover would turn large replies into -UNCERTAIN.
     let directives = ["enable-debug-command yes", "election-timeout-ms 1500 3000", &format!("proxy-port {FREE_PORT}")];
     let mut cluster = Nodes::create_with(3, 0, &directives);
-    cluster.list.iter_mut().for_each(|node| node.cap_memory(cap_bytes));
+    cluster.list.iter_mut().for_each(|node| cap(node, cap_bytes));
     cluster
 }
 
@@ -102,7 +109,9 @@ fn short_form(script: &str) -> String {
 
 fn run_script(script: &str, cap_bytes: u64) {
     for paragraph in script.split("\n\n") {
-        let server = capped(&["--enable-debug-command", "yes", "--enable-module-command", "yes"], cap_bytes);
+        let mut flags = vec!["--enable-debug-command", "yes", "--enable-module-command", "yes"];
+        flags.extend(paragraph.lines().filter_map(|line| line.strip_prefix("#! ")).flat_map(str::split_whitespace));
+        let server = capped(&flags, cap_bytes);
         run_paragraph(paragraph, std::slice::from_ref(&server), server.port);
     }
 }

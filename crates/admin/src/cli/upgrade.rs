@@ -11,6 +11,9 @@ use tonic::Status;
 use super::arguments::Upgrade;
 use super::{CliResult, Operator};
 
+const WAY_BACK: &str = "Once no node runs 0.3.0, the cluster writes formats that 0.3.0 cannot read. To be able to go \
+    back, put `hold-formats 0.3.0` into the configuration files before the last node restarts.";
+
 impl Operator {
     pub(super) async fn upgrade(&mut self, upgrade: &Upgrade) -> CliResult {
         let cluster = self.cluster().await?;
@@ -32,6 +35,10 @@ impl Operator {
         // Check all nodes first, so that a bad file does not stop the upgrade halfway.
         for node in nodes.iter().filter(|_| upgrade.command.is_none()) {
             self.client.restart(NodeRequest { node: node.id.clone(), dry_run: true, ..NodeRequest::default() }).await?;
+        }
+        let mut processes = nodes.iter().filter_map(|node| node.process.as_ref());
+        if processes.any(|process| process.needs_restart && process.version == "0.3.0") {
+            self.print_status(WAY_BACK);
         }
         let mut outcome = Outcome::default();
         for (count, node) in nodes.iter().enumerate() {

@@ -246,13 +246,22 @@ pub struct Replica {
     /// Why the node cannot read the replica's log; empty if it can.
     #[prost(string, tag = "15")]
     pub log_error: ::prost::alloc::string::String,
+    /// How long the replica has made no progress; 0 below 5 seconds.
+    #[prost(uint64, tag = "16")]
+    pub stalled_seconds: u64,
+    /// The name of the command that stalls the replica; empty if it runs none.
+    #[prost(string, tag = "17")]
+    pub stalled_command: ::prost::alloc::string::String,
+    /// The id and address of that command's client; empty if another node has accepted the command.
+    #[prost(string, tag = "18")]
+    pub stalled_client: ::prost::alloc::string::String,
 }
 /// A problem that needs attention.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Problem {
-    /// "leader", "member", "move", "damage" or "disk".
+    /// "leader", "member", "move", "damage", "disk" or "stall".
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
     /// Whether the problem causes errors for clients.

@@ -178,7 +178,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::script("SCRIPT|FLUSH",  AtLeast(2), ScriptCommand::Flush,  "Forgets all scripts.").flags(TABLE).tips(ALL_NODES),
     Spec::script("SCRIPT|EXISTS", AtLeast(3), ScriptCommand::Exists, "Tells which scripts the server knows.").flags(TABLE).tips(ALL_KNOW),
     Spec::script("SCRIPT|SHOW",   Exactly(3), ScriptCommand::Show,   "Returns a script by its SHA-1.").flags(TABLE),
-    Spec::script("SCRIPT|KILL",   Exactly(2), ScriptCommand::Kill,   "Ends the running script if it has not written.").flags(KILLS).tips(ONE_SHARD),
+    Spec::script("SCRIPT|KILL",   Exactly(2), ScriptCommand::Kill,   "Ends the running script, and undoes its writes.").flags(KILLS).tips(ONE_SHARD),
     Spec::script("SCRIPT|DEBUG",  AtLeast(3), ScriptCommand::Debug,  "Sets how the next scripts are debugged.").flags(Flags::NOSCRIPT),
     Spec::script("SCRIPT|HELP",   Exactly(2), ScriptCommand::Help,   "Lists the subcommands.").flags(ALWAYS),
 
@@ -190,7 +190,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::script("FUNCTION|LIST",    AtLeast(2), ScriptCommand::FunctionList,    "Lists the libraries.").flags(Flags::NOSCRIPT).tips(&["nondeterministic_output_order"]),
     Spec::script("FUNCTION|DUMP",    Exactly(2), ScriptCommand::FunctionDump,    "Returns all libraries as bytes for RESTORE.").flags(Flags::NOSCRIPT),
     Spec::script("FUNCTION|STATS",   Exactly(2), ScriptCommand::FunctionStats,   "Returns what is running, and counts of libraries and functions.").flags(KILLS).tips(ANYWHERE),
-    Spec::script("FUNCTION|KILL",    Exactly(2), ScriptCommand::FunctionKill,    "Ends the running function if it has not written.").flags(KILLS).tips(ONE_SHARD),
+    Spec::script("FUNCTION|KILL",    Exactly(2), ScriptCommand::FunctionKill,    "Ends the running function, and undoes its writes.").flags(KILLS).tips(ONE_SHARD),
     Spec::script("FUNCTION|HELP",    Exactly(2), ScriptCommand::FunctionHelp,    "Lists the subcommands.").flags(ALWAYS),
 ];
 

@@ -1,7 +1,8 @@
 //! Exchanges profiles between the members of a shard: their failover priority, and their address for clients.
 //!
 //! Every node polls the other members of its shards once a second. When a node is silent, its last answer is retained.
-//! A node of an earlier version refuses the request, and gets the default profile.
+//! A node of an earlier version refuses the request, and gets the default profile. In the same round, a leader asks
+//! its followers for their memory (replicas/headroom.rs).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +15,11 @@ use crate::failover::profile::{DEFAULT_PRIORITY, Profile};
 use crate::peer::addresses::PeerTransport;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask_each;
+use crate::replicas::headroom;
 
 /// The pause between two rounds of requests.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// The pause between two rounds while it is unknown whether the leader serves clients.
+/// The pause between two rounds while it is unknown whether the leader serves clients, or while memory runs out.
 const ASK_LEADER_EVERY: Duration = Duration::from_millis(100);
 /// How long a node may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
@@ -28,13 +30,15 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
         let home = node.home();
         let before = home.status();
         let asked = shard_peers(&node);
-        let answers = ask_each(&transport, &asked, &Request::Profile, ANSWER_WITHIN).await;
+        let profiles = ask_each(&transport, &asked, &Request::Profile, ANSWER_WITHIN);
+        let (answers, is_memory_tight) = tokio::join!(profiles, headroom::poll(&node, &transport, ANSWER_WITHIN));
         let profile = |answer| if let Answer::Profile(profile) = answer { profile } else { Profile::default() };
         let round = asked.iter().zip(answers).map(|(other, answer)| (other.node, answer.map(profile)));
         node.failover.profiles.record(round.collect(), &node.clock);
         node.forget_ended_promotions();
         let is_unclear = |leader: &Member| node.cluster.is_none() && !node.may_serve_in(leader, before.term);
-        let pause = if before.leader.as_ref().is_some_and(is_unclear) { ASK_LEADER_EVERY } else { ASK_EVERY };
+        let is_urgent = is_memory_tight || before.leader.as_ref().is_some_and(is_unclear);
+        let pause = if is_urgent { ASK_LEADER_EVERY } else { ASK_EVERY };
         let has_changed = |now: &Status| {
             now.membership_index != before.membership_index || now.leader != before.leader || now.term != before.term
         };

@@ -72,9 +72,8 @@ impl ControlPlane {
         }
         match request {
             Request::SlotBytes(_, slots) => {
-                let bytes =
-                    slots.parse().ok().and_then(|slots| Some(replica.shard.try_read_data()?.least_bytes_of(&slots)));
-                Answer::Index(bytes.unwrap_or(0))
+                let data = replica.shard.read_data_unless_script().await;
+                Answer::Index(slots.parse().ok().zip(data).map_or(0, |(slots, data)| data.least_bytes_of(&slots)))
             }
             Request::CheckCapacity(_, bytes) => {
                 let why = replica.shard.lacks_capacity_for_migration(*bytes);

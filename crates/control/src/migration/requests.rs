@@ -170,7 +170,8 @@ impl ControlPlane {
             negotiation::agree_now(self, &replica).await;
         }
         // A new shard must have the hash key (seed) for its hash tables before it takes any data.
-        let has_key = replica.shard.try_read_data().is_some_and(|data| data.settings().hash_key != [0; 2]);
+        let has_key =
+            replica.shard.read_data_within(APPLIED_WITHIN).await.is_some_and(|data| data.settings().hash_key != [0; 2]);
         if !has_key || !replica.shard.formats.allows(SLOT_MIGRATION_FORMAT) {
             return Answer::NotNow;
         }

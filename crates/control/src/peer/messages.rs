@@ -118,6 +118,8 @@ pub(crate) enum Request {
     /// Which groups of this cluster were recovered, and which replica of the metadata group does this node have? Added in
     /// message format 5.
     Recoveries(GroupId, NodeId),
+    /// To how many bytes may your replica of this shard grow? Nodes up to version 0.3.0 refuse the request.
+    MemoryCapacity(GroupId),
 }
 
 /// The nodes that have failed, according to the leader of the metadata group. All other nodes count as alive.

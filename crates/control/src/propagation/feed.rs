@@ -91,7 +91,7 @@ impl ControlPlane {
 
     /// Whether a feed entry must be proposed: the shard has no feed yet, or the feed's last PING is too old.
     fn is_feed_due(&self, replica: &Replica) -> bool {
-        // A slow script may hold the data lock for a while.
+        // A slow command may hold the data lock for a while.
         let Some(data) = replica.shard.try_read_data() else { return false };
         let every_ms = self.config.current().feed.ping_seconds.saturating_mul(1000);
         data.feed.as_ref().is_none_or(|feed| self.time_ms() >= feed.read_ms.saturating_add(every_ms))

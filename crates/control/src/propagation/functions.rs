@@ -55,12 +55,12 @@ impl ControlPlane {
     pub async fn all_read_entries_of(&self, format: u8) -> bool {
         // The only shard may have written the format already, under a leader that this node has never polled.
         let is_written = self.cluster.is_none() && self.home().shard.formats.written() >= format;
-        if is_written && !self.config.current().hold_formats {
+        if is_written && !self.config.current().hold_formats.is_first() {
             return true;
         }
         let all_read = || {
             let others = self.other_nodes().into_iter().map(|other| other.node);
-            self.formats.common(others, self.config.current().hold_formats).entry >= format
+            negotiation::writable(self, others).entry >= format
         };
         if !all_read() {
             negotiation::ask_now(self).await;
@@ -127,8 +127,7 @@ impl ControlPlane {
     /// The version of the functions that a shard has applied, if this node leads it.
     pub(crate) fn functions_version(&self, group: GroupId) -> Option<u64> {
         let replica = self.replica_of(group).filter(|replica| replica.leads())?;
-        let version = replica.shard.try_read_data()?.functions_version();
-        Some(version)
+        Some(replica.shard.functions_version())
     }
 }
 
@@ -146,8 +145,7 @@ impl FunctionsProposer {
     /// Proposes the functions of the topology, if they are newer than those of the shard.
     pub(crate) async fn maybe_propose(&mut self, node: &ControlPlane, replica: &Replica, functions: &Functions) {
         let (now_ns, next) = (node.clock.monotonic_ns(), (replica.status().term, functions.version));
-        let has_older =
-            || replica.shard.try_read_data().is_some_and(|data| data.functions_version() < functions.version);
+        let has_older = || replica.shard.functions_version() < functions.version;
         if !self.is_due(next, now_ns) || !has_older() {
             return;
         }

@@ -143,7 +143,7 @@ pub(super) async fn settle_migrations(reconciler: Reconciler, shard: ShardId, re
         if topology.as_ref().is_some_and(is_drained) && replica.shard.reply_table_usage().1 > 0 {
             continue;
         }
-        let version = replica.shard.try_read_data().and_then(|data| data.fence.version()).unwrap_or(0);
+        let version = replica.shard.summary().fence.version().unwrap_or(0);
         let settled = unsettled.iter().filter(|known| known.phase_version <= version);
         let numbers: Vec<u64> = settled.map(|known| known.number).collect();
         if !numbers.is_empty() {
@@ -167,7 +167,7 @@ pub(super) fn slots_of(topology: &Topology, shard: ShardId) -> Option<SlotAssign
 }
 
 fn is_behind(replica: &Replica, version: u64) -> bool {
-    replica.shard.try_read_data().is_some_and(|data| data.fence.version().is_some_and(|known| known < version))
+    replica.shard.summary().fence.version().is_some_and(|known| known < version)
 }
 
 /// Whether all members of the shard read the entry format for slot migrations.
@@ -314,14 +314,9 @@ impl MigrationDriver {
         self.send_round(&mut copy, true, CLOSED_MAX).await.map_err(|_| StopReason::Interrupted)
     }
 
-    /// Whether the shard's log allows a new copy of the keys. Waits while a slow script holds the data lock.
+    /// Whether the shard's log allows a new copy of the keys.
     async fn may_begin_copy(&self) -> bool {
-        loop {
-            match self.replica.shard.try_read_data().map(|data| data.may_begin_copy(self.known.number)) {
-                Some(may_begin) => return may_begin,
-                None => tokio::time::sleep(AGAIN_AFTER).await,
-            }
-        }
+        self.replica.shard.read_data().await.may_begin_copy(self.known.number)
     }
 
     /// If the target has no slots yet, waits until the target has its voters.
@@ -355,7 +350,7 @@ impl MigrationDriver {
         let now = loop {
             match self.replica.shard.freeze() {
                 Some(now) => break now,
-                None => tokio::time::sleep(AGAIN_AFTER).await,
+                None => drop(self.replica.shard.read_data().await),
             }
         };
         let export = Export::new(self.known.slots.clone(), copy.earlier.replace(now.clone()), now.clone());
@@ -445,8 +440,7 @@ impl MigrationDriver {
     /// Sends the scripts of SCRIPT LOAD to the target, except those in `earlier`, and updates `earlier`. Gives up at the
     /// first chunk that the target does not take.
     async fn send_scripts(&self, earlier: &mut BTreeSet<Bytes>) {
-        let loaded = self.replica.shard.try_read_data().map(|data| data.scripts.table.loaded().cloned().collect());
-        let loaded: BTreeSet<Bytes> = loaded.unwrap_or_default();
+        let loaded: BTreeSet<Bytes> = self.replica.shard.read_data().await.scripts.table.loaded().cloned().collect();
         let (mut left, group) = (loaded.difference(earlier).cloned().collect(), GroupId(self.known.target.shard.0));
         *earlier = loaded;
         while let Some(chunk) = scripts::next_chunk(&mut left) {

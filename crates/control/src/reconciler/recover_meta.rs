@@ -45,7 +45,7 @@ async fn check(reconciler: &Reconciler) -> Result<Identity, NotDone> {
         return Err("The metadata group has a leader again".into());
     }
     node.formats
-        .check_topology(&[], node.config.current().hold_formats, WITH_RECOVERIES)
+        .check_topology(&[], node.config.current().hold_formats.is_first(), WITH_RECOVERIES)
         .map_err(|why| why.to_string())?;
     Ok(meta.identity.clone())
 }

@@ -85,7 +85,7 @@ fn fence(
 ) {
     let desired = known.fence();
     let (version, keyless) = {
-        // If a slow script holds the data lock, leave this to the next check.
+        // If a slow command holds the data lock, leave this to the next check.
         let Some(data) = replica.shard.try_read_data() else { return };
         (data.fence.version().unwrap_or(u64::MAX), data.settings().hash_key == [0; 2])
     };

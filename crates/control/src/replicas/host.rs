@@ -41,6 +41,7 @@ impl ReplicaHost for ControlPlane {
     }
 
     fn check_memory(&self) {
+        self.resources.stats.memory.measure();
         let bytes = |replica: Arc<Replica>| replica.shard.data_bytes.load(Ordering::Relaxed);
         (self.resources.record_data_bytes)(self.replicas().into_iter().map(bytes).sum());
     }

@@ -7,12 +7,15 @@
 //! - A group may write a format that all of its members read. Data that an older format can express is still written in
 //!   the older format.
 //! - The formats of a failed node do not count for the change that removes or replaces that node, nor while that
-//!   operation runs. Its `hold-formats` still counts.
+//!   operation runs. Its `hold-formats yes` still counts.
 //! - A recovery needs only the formats of the nodes that answer.
 //! - While any node of the cluster has `hold-formats yes`, no group begins to write anything newer than `FIRST`.
+//! - No group begins to write anything newer than [`Formats::V0_3`] until every node of the cluster has reported a newer
+//!   snapshot format. So any node can still get a replica of any shard. A node with `hold-formats 0.3.0` reports the
+//!   snapshot format of 0.3.0, because that version accepts no new field in the answer.
 //! - The metadata group writes the oldest format that can express its state. That is `FIRST` until the cluster uses a
 //!   newer feature, such as functions.
-//! - A node's data directory keeps the format of 0.2 until all nodes run a later version without `hold-formats`.
+//! - A node's data directory keeps the format of 0.2 until all nodes run a later version without `hold-formats yes`.
 //! - A group never returns to an older format. A member whose binary cannot read the group's format would stop at the
 //!   first such entry. So that member is *cut off*: the leader sends it no messages until it is upgraded. A member
 //!   that has never answered is cut off too, but is not reported as outdated.
@@ -24,6 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use config::HoldFormats;
 use parking_lot::Mutex;
 use raft::{GroupId, NodeId};
 use shard::{FIRST_ENTRY_FORMAT, NEWEST_ENTRY_FORMAT, NEWEST_SNAPSHOT_FORMAT};
@@ -46,6 +50,9 @@ impl Formats {
     /// The formats that version 0.1.0 reads.
     pub const FIRST: Self =
         Self { entry: FIRST_ENTRY_FORMAT, topology: topology::FIRST_FORMAT, snapshot: 3, message: 1 };
+    /// The formats that version 0.3.0 reads.
+    pub const V0_3: Self =
+        Self { entry: shard::TRANSACTIONS_FORMAT, topology: topology::WITH_RECOVERIES, snapshot: 8, message: 5 };
     /// The formats that this release can read.
     pub const OWN: Self = Self {
         entry: NEWEST_ENTRY_FORMAT,
@@ -65,7 +72,7 @@ impl Formats {
     }
 
     /// The newest formats that both nodes read.
-    fn common(self, other: Self) -> Self {
+    pub(crate) fn common(self, other: Self) -> Self {
         let (ours, theirs) = (self.versions(), other.versions());
         Self::of(std::array::from_fn(|at| ours[at].min(theirs[at])))
     }
@@ -82,7 +89,7 @@ impl std::fmt::Display for Formats {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NodeFormats {
     pub(crate) reads: Formats,
-    /// Whether the node has `hold-formats` set.
+    /// Whether the node has `hold-formats yes`.
     pub(crate) holds: bool,
 }
 
@@ -104,6 +111,24 @@ impl FormatAgreement {
     /// The formats that this node reads.
     pub(crate) const fn local(&self) -> Formats {
         self.local
+    }
+
+    /// This node's answer to a request for its formats. The entry format is always the true one, so that a group which
+    /// writes it already does not cut this node off.
+    pub(crate) fn answer(&self, hold: HoldFormats) -> NodeFormats {
+        let snapshot = if hold == HoldFormats::V0_3 { Formats::V0_3.snapshot } else { self.local.snapshot };
+        NodeFormats { reads: Formats { snapshot, ..self.local }, holds: hold.is_first() }
+    }
+
+    /// Whether groups may go beyond [`Formats::V0_3`], given all other nodes of the cluster. `None` if that depends on
+    /// a node that has never answered.
+    pub(crate) fn is_past_0_3(&self, nodes: &[NodeId], hold: HoldFormats) -> Option<bool> {
+        let others = self.others.lock();
+        let mut answers = nodes.iter().filter_map(|node| others.get(node).copied()).chain([self.answer(hold)]);
+        if answers.any(|said| said.holds || said.reads.snapshot <= Formats::V0_3.snapshot) {
+            return Some(false);
+        }
+        nodes.iter().all(|node| others.contains_key(node)).then_some(true)
     }
 
     /// Records another node's answer.
@@ -140,7 +165,7 @@ impl FormatAgreement {
     }
 
     /// The newest formats that a group may begin to write, given its members on `others`. `holds` says whether this
-    /// node has `hold-formats` set.
+    /// node has `hold-formats yes`.
     pub(crate) fn common(&self, others: impl Iterator<Item = NodeId>, holds: bool) -> Formats {
         if holds || self.others.lock().values().any(|said| said.holds) {
             return Formats::FIRST;
@@ -149,7 +174,7 @@ impl FormatAgreement {
     }
 
     /// Checks whether the metadata group may begin to write this topology format, given its members on `others`.
-    /// `holds` says whether this node has `hold-formats` set.
+    /// `holds` says whether this node has `hold-formats yes`.
     pub(crate) fn check_topology(&self, others: &[NodeId], holds: bool, format: u8) -> Result<(), Refusal> {
         let (answered, silent): (Vec<NodeId>, Vec<NodeId>) =
             others.iter().copied().partition(|node| self.has_answered(*node));
@@ -222,6 +247,23 @@ mod tests {
         // `hold-formats` applies even if it is set on a node that is not a member of the group.
         agreement.heard(node(3), NodeFormats { reads: NEWER, holds: true });
         assert_eq!(common(false), Formats::FIRST);
+    }
+
+    #[test]
+    fn one_node_that_runs_or_holds_0_3_holds_the_cluster() {
+        let agreement = FormatAgreement::new(Formats::OWN);
+        let is_past = |hold| agreement.is_past_0_3(&[node(1), node(2)], hold);
+        agreement.heard(node(1), NodeFormats { reads: Formats::V0_3, holds: false });
+        assert_eq!(is_past(HoldFormats::No), Some(false), "a mixed cluster does not wait for the silent node");
+        agreement.heard(node(1), agreement.answer(HoldFormats::No));
+        assert_eq!(is_past(HoldFormats::No), None);
+        agreement.heard(node(2), agreement.answer(HoldFormats::No));
+        assert_eq!([HoldFormats::No, HoldFormats::V0_3].map(is_past), [Some(true), Some(false)]);
+        agreement.heard(node(2), agreement.answer(HoldFormats::V0_3));
+        assert_eq!(is_past(HoldFormats::No), Some(false));
+        assert!(!agreement.is_level_with(node(2)), "each round asks whether it still holds");
+        assert_eq!(agreement.reads(node(2)).entry, NEWEST_ENTRY_FORMAT, "it is never cut off");
+        assert_eq!(agreement.is_past_0_3(&[node(1)], HoldFormats::No), Some(true), "it has left the cluster");
     }
 
     #[test]

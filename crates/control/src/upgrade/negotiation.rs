@@ -22,7 +22,7 @@ use crate::upgrade::formats::{Formats, NodeFormats};
 const CAIRN_VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The pause between two rounds of requests. An upgraded node may stay cut off until the next round.
 const ASK_EVERY: Duration = Duration::from_secs(2);
-/// The pause between two rounds while some replica on this node is not open yet.
+/// The pause between two rounds while some replica on this node is not open yet, or the topology is unknown.
 const ASK_WHILE_OPENING_EVERY: Duration = Duration::from_millis(100);
 
 /// How many nodes a round asks in turn, besides those that it must ask. So the cost of a node does not grow with the
@@ -31,7 +31,7 @@ const ASKED_IN_TURN: usize = 8;
 
 /// This node's answer to a request for its formats.
 pub(crate) fn local_formats(node: &ControlPlane) -> NodeFormats {
-    NodeFormats { reads: node.formats.local(), holds: node.config.current().hold_formats }
+    node.formats.answer(node.config.current().hold_formats)
 }
 
 impl ControlPlane {
@@ -48,6 +48,10 @@ pub(crate) async fn poll(node: &ControlPlane, log_store: &DynLogStore, round: us
     // Update followers too, so that a new leader knows at once which formats it may write.
     let is_open = node.replicas().iter().all(|replica| agree(node, replica));
     agree_on_topology(node);
+    if !knows_nodes(node) {
+        return ASK_WHILE_OPENING_EVERY;
+    }
+    node.replicas().iter().for_each(|replica| replica.shard.formats.count_round(replica.leads()));
     if is_open && is_upgrade_final(node) {
         log_store.allow_newest_format();
     }
@@ -71,11 +75,35 @@ fn nodes_of_round(node: &ControlPlane, round: usize) -> Vec<PeerAddress> {
     others
 }
 
-/// Whether this node will not go back to 0.2: all nodes run a later version, and none has `hold-formats` set.
+/// Whether this node knows which other nodes there are.
+fn knows_nodes(node: &ControlPlane) -> bool {
+    node.cluster.as_ref().is_none_or(|cluster| cluster.topology().is_some())
+}
+
+/// Whether this node will not go back to 0.2: all nodes run a later version, and none has `hold-formats yes`.
 fn is_upgrade_final(node: &ControlPlane) -> bool {
-    let knows_nodes = node.cluster.as_ref().is_none_or(|cluster| cluster.topology().is_some());
+    writable(node, node.other_nodes().into_iter().map(|other| other.node)).entry >= SEMANTICS_FORMAT
+}
+
+/// Whether no node of the cluster runs or holds 0.3.0 or an earlier version. `None` if that is not known yet.
+fn is_past_0_3(node: &ControlPlane) -> Option<bool> {
+    if !knows_nodes(node) {
+        return None;
+    }
     let others = node.other_nodes().into_iter().map(|other| other.node);
-    knows_nodes && node.formats.common(others, node.config.current().hold_formats).entry >= SEMANTICS_FORMAT
+    let counted: Vec<NodeId> = others.filter(|other| !is_failed_and_being_removed(node, *other)).collect();
+    node.formats.is_past_0_3(&counted, node.config.current().hold_formats)
+}
+
+/// The newest formats that a group may begin to write, given its members on `others`.
+pub(crate) fn writable(node: &ControlPlane, others: impl Iterator<Item = NodeId>) -> Formats {
+    let common = node.formats.common(others, node.config.current().hold_formats.is_first());
+    if is_past_0_3(node) == Some(true) { common } else { common.common(Formats::V0_3) }
+}
+
+/// The release to which a node must be upgraded to read `format`. `read` selects the kind of format.
+fn release_that_reads(format: u8, read: impl Fn(Formats) -> u8) -> &'static str {
+    if format <= read(Formats::V0_3) { "0.3.0" } else { CAIRN_VERSION }
 }
 
 /// Records another node's answer about its formats. Without an answer, the node's last answer still applies.
@@ -128,7 +156,7 @@ fn check_format(node: &ControlPlane, meta: &Meta, format: u8, ignored: Option<No
     }
     let members = topology.meta().iter().map(|replica| NodeId(replica.node.0));
     let others: Vec<NodeId> = members.filter(|other| *other != node.id() && Some(*other) != ignored).collect();
-    node.formats.check_topology(&others, node.config.current().hold_formats, format)
+    node.formats.check_topology(&others, node.config.current().hold_formats.is_first(), format)
 }
 
 /// Checks whether the metadata group may write these changes. If they remove or replace a failed node, that node need
@@ -136,7 +164,11 @@ fn check_format(node: &ControlPlane, meta: &Meta, format: u8, ignored: Option<No
 pub(crate) fn check_changes(node: &ControlPlane, meta: &Meta, commands: &[Vec<Change>]) -> Result<(), Refusal> {
     // A recovery cannot wait for the lost nodes. The admin API has checked the nodes that answer.
     if commands.iter().flatten().any(|change| matches!(change, Change::Recover { .. })) {
-        return node.formats.check_topology(&[], node.config.current().hold_formats, topology::batch_format(commands));
+        return node.formats.check_topology(
+            &[],
+            node.config.current().hold_formats.is_first(),
+            topology::batch_format(commands),
+        );
     }
     let ignored = removed_by(commands).filter(|removed| node.has_failed(*removed));
     check_format(node, meta, topology::batch_format(commands), ignored)
@@ -169,8 +201,9 @@ pub(crate) async fn forbids_joining(node: &ControlPlane, topology: &Topology, jo
     // The answer is not recorded, because that node does not belong to the cluster yet.
     let said = formats_in(ask(node.transport()?, joiner, &Request::Formats).await)?;
     (said.reads.topology < topology.format()).then(|| {
+        let release = release_that_reads(topology.format(), |reads| reads.topology);
         format!(
-            "the cluster has functions, users or search indexes, which the node's version does not know: it needs Cairn {CAIRN_VERSION} or later"
+            "the cluster has functions, users or search indexes, which the node's version does not know: it needs Cairn {release} or later"
         )
     })
 }
@@ -181,8 +214,8 @@ fn agree(node: &ControlPlane, replica: &Replica) -> bool {
     let Some(group) = replica.group().map(raft::Group::id) else { return false };
     let others = other_members(node, &replica.status());
     let counted = others.iter().copied().filter(|other| !is_failed_and_being_removed(node, *other));
-    let common = node.formats.common(counted, node.config.current().hold_formats);
-    let written = replica.shard.formats.allow(common.entry);
+    let written = replica.shard.formats.allow(writable(node, counted).entry);
+    replica.shard.formats.set_awaits_answers(is_past_0_3(node).is_none());
     let leads = replica.leads() || node.is_interim_leader(group);
     cut_off(node, group, to_check(node, group, others, leads), written, |reads| reads.entry);
     true
@@ -220,11 +253,12 @@ fn other_members(node: &ControlPlane, status: &Status) -> BTreeSet<NodeId> {
 /// answered.
 fn cut_off(node: &ControlPlane, group: GroupId, others: BTreeSet<NodeId>, written: u8, read: impl Fn(Formats) -> u8) {
     let too_old = others.into_iter().filter(|other| read(node.formats.reads(*other)) < written).collect();
+    let release = release_that_reads(written, read);
     for other in node.formats.set_cut_off(group, &too_old) {
         tracing::warn!(
             %group, node = node.name_of(other),
             "a member runs an older version, which cannot read what the group writes (entries of format {written}): it gets nothing \
-             more until it runs Cairn {CAIRN_VERSION} or later"
+             more until it runs Cairn {release} or later"
         );
     }
 }

@@ -1,6 +1,8 @@
 //! The readiness checks of a node, for load balancers, Kubernetes and systemd.
 
+use raft::Clock;
 use resp::ErrorLine;
+use shard::Fence;
 use slot::SLOT_COUNT;
 
 use super::CallResult;
@@ -16,6 +18,18 @@ pub(crate) fn assigned_and_unavailable_slots(node: &Service) -> Option<(usize, u
         None if node.control.upstream().is_some() => None,
         None => Some((all, if node.control.home().is_in_touch() { 0 } else { all })),
     }
+}
+
+/// How many slots have a leader and a majority, but a replica on this node that makes no progress.
+fn stalled_slots(node: &Service) -> usize {
+    let now_ns = node.clock.monotonic_ns();
+    let replicas = node.control.replicas();
+    let stalled = replicas.iter().filter(|replica| replica.is_in_touch() && replica.shard.stall(now_ns).is_some());
+    let slot_count = |fence: &Fence| match fence {
+        Fence::All => usize::from(SLOT_COUNT),
+        Fence::Slots(fenced) => fenced.slots.len(),
+    };
+    stalled.map(|replica| slot_count(&replica.shard.summary().fence)).sum()
 }
 
 /// Checks that clients of this node get some data. The error says what the node waits for.
@@ -39,6 +53,9 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
         Some((0, _)) if !node.config.current().initial_members.is_empty() => "the cluster is being formed",
         Some((assigned, unavailable)) if assigned > 0 && unavailable == assigned => {
             "no shard has a leader and a majority that this node reaches"
+        }
+        Some((assigned, unavailable)) if assigned > 0 && unavailable + stalled_slots(node) >= assigned => {
+            "no shard makes progress: `cairn-admin status` names the slow command"
         }
         _ => return Ok(()),
     };

@@ -7,7 +7,6 @@ use admin_api::{
     Cluster, Histogram, Incident, Node, Process, RecentActivity, Replica, Setting, SettingList, Shard, Warning,
 };
 use control::LocalCopy;
-use keyspace::DATABASE_COUNT;
 use raft::Clock;
 use shard::ReplicaHost as _;
 
@@ -72,8 +71,7 @@ fn latency(node: &Service) -> Histogram {
 fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) -> Shard {
     let open = replicas.iter().find(|replica| replica.group().is_some_and(|group| group.id() == copy.group));
     let meta = node.control.cluster().and_then(control::Cluster::meta).filter(|meta| meta.id() == copy.group);
-    // While a slow script holds a shard's data, the keys of that shard are not counted.
-    let data = open.and_then(|replica| replica.shard.try_read_data());
+    let stall = open.and_then(|replica| replica.shard.stall(node.clock.monotonic_ns())).unwrap_or_default();
     let local = Replica {
         is_in_touch: open.is_some_and(|replica| replica.is_in_touch()) || meta.is_some_and(|meta| !meta.is_cut_off()),
         applied_index: open.map_or(0, |replica| replica.shard.applied_index()),
@@ -85,9 +83,12 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) ->
         log_error: copy.error.unwrap_or_default(),
         memory_bytes: open.map_or(0, |replica| replica.shard.memory.used_bytes()),
         memory_limit_bytes: open.map_or(0, |replica| replica.shard.memory.limit_bytes()),
+        stalled_seconds: stall.seconds,
+        stalled_command: stall.command,
+        stalled_client: stall.client,
         ..Replica::default()
     };
-    let keys = data.map_or(0, |data| (0..DATABASE_COUNT).map(|at| data.key_count(at) as u64).sum());
+    let keys = open.map_or(0, |replica| replica.shard.summary().key_count() as u64);
     Shard { id: copy.group.to_string(), keys, replicas: vec![local], ..Shard::default() }
 }
 

@@ -43,6 +43,8 @@ pub(crate) struct Mailbox {
     index: Cell<u64>,
     /// A reply in `replies` does not come from an applied entry.
     has_failure: Cell<bool>,
+    /// A reply in `replies` is a placeholder for one that was too large.
+    has_overflowed: Cell<bool>,
     /// The connection's last command is blocked, so its reply may never come.
     blocked: Cell<bool>,
     waker: Cell<Option<Waker>>,
@@ -85,6 +87,7 @@ impl Mailboxes {
             returned: Cell::default(),
             index: Cell::default(),
             has_failure: Cell::default(),
+            has_overflowed: Cell::default(),
             blocked: Cell::default(),
             waker: Cell::default(),
             is_closed: Cell::new(table.are_closed),
@@ -154,6 +157,9 @@ impl Mailboxes {
             if let Some(mailbox) = table.mailbox(route) {
                 mailbox.returned.set(Some(returned));
             }
+        }
+        for mailbox in delivery.overflowed.iter().filter_map(|route| table.mailbox(*route)) {
+            mailbox.has_overflowed.set(true);
         }
         // Mark the blocked connections BEFORE delivering the replies: a reply may belong to a command that was blocked
         // only for a moment.
@@ -289,6 +295,11 @@ impl Mailbox {
     /// Whether one of the replies that have arrived since the last call does not come from an applied entry.
     pub(crate) fn take_failure(&self) -> bool {
         self.has_failure.take()
+    }
+
+    /// Whether apply has dropped a reply since the last call, because it was too large.
+    pub(crate) fn take_overflow(&self) -> bool {
+        self.has_overflowed.take()
     }
 
     /// Whether the buffered replies satisfy the predicate `is_so`.

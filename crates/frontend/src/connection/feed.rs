@@ -136,7 +136,7 @@ impl Connection {
         let permit = self.copy_permit(stream).await?;
         let replica = node.control.home();
         let contents = loop {
-            if let Some(data) = replica.shard.try_read_data() {
+            if let Some(data) = replica.shard.read_data_within(FEED_START_POLL_EVERY).await {
                 let contents = || FileContents::of(&data.keyspace, &data.scripts.functions.payload);
                 break [contents(), contents()];
             }

@@ -88,7 +88,7 @@ impl Connection {
         else {
             return Ok(None);
         };
-        let marks = self.marks(&migration.keys);
+        let marks = self.marks(&migration.keys).await;
         let given = self.io.node.control.hand_off_slot(slot, source, target).await;
         given.map_err(|why| error_line(why).to_string())?;
         Ok(Some(marks.iter().filter(|mark| mark.present).count()))
@@ -139,7 +139,7 @@ impl Connection {
     /// Runs DUMP and PEXPIRETIME on the keys, and returns the dumps of those that exist.
     async fn pack(&mut self, keys: &[Vec<u8>]) -> Result<Vec<DumpedKey>, Refusal> {
         // Record the keys' watch marks BEFORE the dumps, so that a change in between is noticed.
-        let marks = self.marks(keys);
+        let marks = self.marks(keys).await;
         let database = self.session.context.database_byte();
         let mut replies = Vec::new();
         for key in keys {
@@ -150,6 +150,8 @@ impl Connection {
                     replies.extend(self.run_staged().await);
                 }
                 self.exchange.staged.read(database, &raw);
+                // These replies are not for the client.
+                self.exchange.staged.reply_bytes_max = Some(usize::MAX);
             }
         }
         replies.extend(self.run_staged().await);
@@ -168,9 +170,9 @@ impl Connection {
         Ok(packed)
     }
 
-    fn marks(&self, keys: &[Vec<u8>]) -> Vec<WatchMark> {
+    async fn marks(&self, keys: &[Vec<u8>]) -> Vec<WatchMark> {
+        let data = self.session.replica.shard.read_data().await;
         let wall_ms = self.io.node.control.time_ms();
-        let data = self.session.replica.shard.data.read();
         let context = Context::of_read(self.session.context.database(), data.clock_ms(), wall_ms, 0);
         keys.iter().map(|key| data.watch_mark(&context, key)).collect()
     }

@@ -9,15 +9,15 @@ use platform::DynStream;
 use platform::tasks::{self, LocalFuture};
 use resp::{ArgumentRanges, Reply};
 use shard::{
-    Admission, Claim, ClaimState, Data, KeyRefusal, KeySet, LOCKED, LogStep, MISCONF, Marker, MemoryReservation, OOM,
-    Part, PlaceInLine, Replica, RequestState, Shard, TRANSACTIONS_FORMAT, TransactionId, Workspace,
+    Admission, Claim, ClaimState, Data, KeyRefusal, KeySet, LOCKED, LogStep, MISCONF, Marker, MemoryReservation,
+    NODE_OOM, Part, PlaceInLine, Replica, RequestState, Shard, TRANSACTIONS_FORMAT, TransactionId, Workspace,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::{Connection, SHARD_TIMEOUT};
 use crate::proxy::transaction::step::{AttemptId, RunReply, RunStep, Step, UNSUPPORTED, WATCH_FAILED};
-use crate::proxy::transaction::{BYTES_MAX, TOO_MANY_BYTES, TOO_MANY_REPLY_BYTES};
+use crate::proxy::transaction::{BYTES_MAX, NO_MEMORY_FOR_REPLIES, TOO_MANY_BYTES, TOO_MANY_REPLY_BYTES};
 use crate::replication::good_replicas::GoodReplicas;
 use crate::service::Service;
 use crate::session::too_few_replicas;
@@ -28,6 +28,8 @@ const RESERVE_FOR: Duration = Duration::from_millis(400);
 const TIME_BEHIND_MAX_MS: u64 = 25;
 /// How long a woken client stays first in its line, unless its transaction ends sooner.
 const FIRST_IN_LINE_FOR: Duration = Duration::from_millis(250);
+/// A workspace may grow by this much without any headroom, so that scripts with `allow-oom` can run.
+const GROWTH_BYTES_MIN: u64 = 1 << 20;
 
 /// What a backend connection holds for a transaction.
 #[derive(Default)]
@@ -66,7 +68,7 @@ impl Connection {
         let (node, replica) = (Arc::clone(&self.io.node), Arc::clone(&self.session.replica));
         let outcome = match step {
             Step::Reserve(attempt, keys) => self.reserve(attempt, keys, &replica.shard).await,
-            Step::Run(attempt, run) => self.run_in_workspace(attempt, &run, &replica.shard),
+            Step::Run(attempt, run) => self.run_in_workspace(attempt, &run, &replica.shard).await,
             Step::Validate { attempt, is_last } => self.validate(attempt, is_last, &replica).await,
             Step::Prepare { attempt, id, checks_memory } => {
                 let step = |part| LogStep::Prepare { id, timeout_ms: attempt.lease_ms, part };
@@ -89,9 +91,11 @@ impl Connection {
             Step::Decide(id) => decide(&node, &replica, id, &mut self.exchange.reply).await,
             Step::CacheScript(body) => self.log(&LogStep::CacheScript(body), 0).await,
             Step::FindScript { hash, wants_body } => {
-                find_script(&replica.shard, &hash, wants_body, &mut self.exchange.reply)
+                find_script(&replica.shard, &hash, wants_body, &mut self.exchange.reply).await
             }
-            Step::Functions(known_version) => write_functions(&replica.shard, known_version, &mut self.exchange.reply),
+            Step::Functions(known_version) => {
+                write_functions(&replica.shard, known_version, &mut self.exchange.reply).await
+            }
             Step::Await { database, keys, raw } => return self.await_keys(database, keys, &raw, stream).await,
         };
         if let Err(failure) = outcome {
@@ -136,10 +140,10 @@ impl Connection {
         Ok(())
     }
 
-    fn run_in_workspace(&mut self, attempt: AttemptId, run: &RunStep, shard: &Shard) -> Outcome {
+    async fn run_in_workspace(&mut self, attempt: AttemptId, run: &RunStep, shard: &Shard) -> Outcome {
         let (control, touches) = (Arc::clone(&self.io.node.control), !self.session.context.is_no_touch());
         let (known, mut ranges) = (self.participation(attempt), ArgumentRanges::default());
-        let data = shard.try_read_data().ok_or(Failure::NotHere)?;
+        let data = shard.read_data_unless_script().await.ok_or(Failure::NotHere)?;
         if let Some(proposed_ms) = run.begin_ms {
             let now_ms = control.time_ms();
             let time_ms = proposed_ms.clamp(now_ms.saturating_sub(TIME_BEHIND_MAX_MS), now_ms);
@@ -155,15 +159,25 @@ impl Connection {
         // Release the lock BEFORE the commands run: they may take long, and use only the copies.
         drop(data);
         let mut replies = Reply::new(resp::Protocol::Resp2);
+        replies.set_limit(shard.reply_bytes_max());
         for operation in &run.operations {
             let (spec, arguments) = operation.parse(&mut ranges).ok_or(Failure::Status(UNSUPPORTED))?;
             let is_too_large = |key| workspace.key_bytes(operation.database, key) > BYTES_MAX;
             if spec.name == "DUMP" && arguments.get(1).is_some_and(is_too_large) {
                 return Err(Failure::Error(TOO_MANY_BYTES));
             }
+            // The leader holds the growth in the workspace first, and frees it before apply.
+            let needed_bytes = workspace.allocation_estimate(operation, (spec, arguments));
+            if needed_bytes.saturating_add(workspace.grown_bytes()) > shard.headroom.free_bytes().max(GROWTH_BYTES_MIN)
+            {
+                return Err(Failure::Error(NODE_OOM));
+            }
             workspace.run(operation, (spec, arguments), &mut replies);
             if replies.len() > shard::COMMAND_BYTES_MAX {
                 return Err(Failure::Error(TOO_MANY_REPLY_BYTES));
+            }
+            if replies.has_overflowed() {
+                return Err(Failure::Error(NO_MEMORY_FOR_REPLIES));
             }
         }
         let (time_ms, needs_entry) = (workspace.time_ms(), workspace.needs_entry());
@@ -181,7 +195,7 @@ impl Connection {
             return Err(Failure::NotHere);
         }
         let workspace = self.participation(attempt).workspace.as_ref().ok_or(Failure::NotHere)?;
-        if !workspace.part().is_valid(&*replica.shard.try_read_data().ok_or(Failure::NotHere)?) {
+        if !workspace.part().is_valid(&*replica.shard.read_data_unless_script().await.ok_or(Failure::NotHere)?) {
             return Err(Failure::Conflict);
         }
         self.participation.take_if(|_| is_last);
@@ -201,8 +215,9 @@ impl Connection {
         let Participation { reservation, workspace, .. } = std::mem::take(self.participation(attempt));
         self.participation = None;
         let workspace = workspace.ok_or(Failure::NotHere)?;
+        let grown_bytes = workspace.grown_bytes();
         let (bytes, part, shard) = (workspace.write_bytes(), workspace.into_part(), &replica.shard);
-        let _memory = admit(&node, &replica, &part, bytes, checks_memory).await?;
+        let _memory = admit(&node, &replica, &part, bytes, grown_bytes, checks_memory).await?;
         if shard.held_slots.is_any() && part.uses_slot(|slot| shard.held_slots.holds(slot)) {
             return Err(Failure::NotHere);
         }
@@ -281,25 +296,26 @@ async fn check_format(node: &Service, replica: &Replica) -> Outcome {
     if is_allowed() { Ok(()) } else { Err(Failure::Status(UNSUPPORTED)) }
 }
 
-/// Checks the writes of a part against `min-replicas-to-write`, the disk and `maxmemory`, and reserves their memory.
+/// Checks the writes of a part against `min-replicas-to-write`, the disk and the memory, and reserves their memory.
 async fn admit(
     node: &Service,
     replica: &Arc<Replica>,
     part: &Part,
     bytes: usize,
+    grown_bytes: u64,
     checks_memory: bool,
 ) -> Result<MemoryReservation, Failure> {
-    let (shard, mut reserved) = (&replica.shard, MemoryReservation::default());
+    let shard = &replica.shard;
+    let mut reserved = MemoryReservation::with_growth(grown_bytes.saturating_sub(bytes as u64));
     match node.good_replicas(replica) {
         GoodReplicas::TooFew if bytes > 0 => return Err(Failure::Error(too_few_replicas(true))),
         GoodReplicas::Undecided if bytes > 0 => return Err(Failure::NotHere),
         _ => (),
     }
-    let (lacks_disk, is_limited) = (!shard.disk.has_space(bytes), shard.memory.is_limited());
-    if !(checks_memory && (lacks_disk || is_limited) && part.adds_data()) {
+    if !(checks_memory && part.adds_data()) {
         return Ok(reserved);
     }
-    if lacks_disk {
+    if !shard.disk.has_space(bytes) {
         return Err(Failure::Error(MISCONF));
     }
     let admission = match reserved.ask(shard, bytes) {
@@ -310,7 +326,7 @@ async fn admit(
     };
     match admission {
         Ok(Admission::Yes) => Ok(reserved),
-        Ok(Admission::No) => Err(Failure::Error(OOM)),
+        Ok(Admission::No) => Err(Failure::Error(reserved.refusal())),
         Ok(Admission::Soon) | Err(_) => Err(Failure::NotHere),
     }
 }
@@ -322,13 +338,13 @@ async fn decide(node: &Service, replica: &Replica, id: TransactionId, reply: &mu
         Ok(RequestState::Closed(_) | RequestState::Forgotten) => (),
         Ok(RequestState::Open) | Err(_) => return Err(Failure::NotHere),
     }
-    let data = replica.shard.try_read_data().ok_or(Failure::NotHere)?;
+    let data = replica.shard.read_data_unless_script().await.ok_or(Failure::NotHere)?;
     reply.integer(data.transactions.commits().get(&id).map_or(0, |commit| commit.time_ms.max(1).cast_signed()));
     Ok(())
 }
 
-fn find_script(shard: &Shard, hash: &[u8], wants_body: bool, reply: &mut Reply) -> Outcome {
-    let data = shard.try_read_data().ok_or(Failure::NotHere)?;
+async fn find_script(shard: &Shard, hash: &[u8], wants_body: bool, reply: &mut Reply) -> Outcome {
+    let data = shard.read_data_unless_script().await.ok_or(Failure::NotHere)?;
     match shard::parse_hash(hash).and_then(|hash| data.scripts.table.get(&hash)) {
         Some(body) => reply.bulk(if wants_body { &body[..] } else { b"" }),
         None => reply.integer(0),
@@ -336,8 +352,8 @@ fn find_script(shard: &Shard, hash: &[u8], wants_body: bool, reply: &mut Reply) 
     Ok(())
 }
 
-fn write_functions(shard: &Shard, known_version: Option<u64>, reply: &mut Reply) -> Outcome {
-    let data = shard.try_read_data().ok_or(Failure::NotHere)?;
+async fn write_functions(shard: &Shard, known_version: Option<u64>, reply: &mut Reply) -> Outcome {
+    let data = shard.read_data_unless_script().await.ok_or(Failure::NotHere)?;
     let functions = &data.scripts.functions;
     if known_version == Some(functions.version) {
         reply.integer(0);

@@ -18,6 +18,7 @@ impl Connection {
     pub(super) async fn forward(&mut self) {
         let forward_queue = std::mem::take(&mut self.exchange.forward_queue);
         let mut forwarder = self.session.begin_forwarding(forward_queue, self.exchange.reply.protocol());
+        forwarder.reply_bytes_max = self.forwarded_bytes_max();
         let start = self.exchange.reply.len();
         forwarder.run(self.session.context.next_seed(), &mut self.exchange.reply).await;
         let published = std::mem::take(&mut forwarder.published);
@@ -25,9 +26,17 @@ impl Connection {
         self.session.publish_for_scripts(&published).await;
     }
 
+    /// The limit at which forwarding stops. A client without replies is not closed, so all its commands must run.
+    fn forwarded_bytes_max(&self) -> Option<usize> {
+        (!self.exchange.is_muted()).then(|| self.reply_bytes_max())
+    }
+
     /// Takes the client's state back from a forwarder, whose replies begin at offset `start`.
     fn end_forwarding(&mut self, forwarder: Forwarder, start: usize) {
         self.record_outcome(start, forwarder.has_failed);
+        if forwarder.has_dropped_reply {
+            self.exchange.record_dropped_reply();
+        }
         self.session.proxy.has_waited = forwarder.has_failed;
         self.session.proxy.end_forwarding(forwarder);
     }
@@ -39,6 +48,8 @@ impl Connection {
         let mut forwarder = self.session.begin_forwarding(forward_queue, protocol);
         let (ending, ended) = watch::channel(None);
         forwarder.ending = Some(ended);
+        // The parts of a query may be much larger than its reply.
+        forwarder.reply_bytes_max = self.forwarded_bytes_max().filter(|_| !spec.is_query());
         let waits_on = WaitsOn::Copies(Arc::new(ending));
         let blocked = ShownAsBlocked::new(&self.session.client, &self.io.node.clients, waits_on, spec.name);
         let (mailbox, mut reply) = (Rc::clone(&self.mailbox), Reply::new(protocol));

@@ -1,4 +1,4 @@
-//! The waits after which a command is dispatched again: for a read barrier, a leader, the end of a slow script, or the
+//! The waits after which a command is dispatched again: for a read barrier, a leader, the end of a slow command, or the
 //! negotiation of log entry formats.
 
 use std::sync::Arc;
@@ -23,7 +23,10 @@ const SLOT_POLL_EVERY: Duration = Duration::from_millis(2);
 /// read.
 const FORMATS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How often a waiting command checks whether the slow script that holds the data has ended.
+/// How often a command that waits for the data checks `busy-reply-threshold`.
+const BUSY_POLL_EVERY: Duration = Duration::from_millis(10);
+
+/// How often a waiting script checks the entry formats.
 const SCRIPT_POLL_EVERY: Duration = Duration::from_millis(2);
 
 /// Whether this replica may answer reads.
@@ -90,17 +93,16 @@ impl Connection {
         }
     }
 
-    /// Waits for the end of the script that holds the shard's data lock. After `busy-reply-threshold` the command gets
-    /// a BUSY error.
-    pub(super) async fn wait_for_script(&mut self) {
+    /// Waits until the shard's data can be read. If a script holds it, the command gets a BUSY error after
+    /// `busy-reply-threshold`.
+    pub(super) async fn wait_for_data(&mut self) {
         self.await_replies().await;
-        while self.session.replica.shard.slow_script_since_ns().is_some() {
-            if is_busy_for_long(&self.io.node, &self.session.replica) {
-                self.exchange.denied = Some(BUSY);
+        while !is_busy_for_long(&self.io.node, &self.session.replica) {
+            if self.session.replica.shard.read_data_within(BUSY_POLL_EVERY).await.is_some() {
                 return;
             }
-            tokio::time::sleep(SCRIPT_POLL_EVERY).await;
         }
+        self.exchange.denied = Some(BUSY);
     }
 
     /// Waits until all members of the shard can read log entries that contain scripts. The shard asks its members for
@@ -109,7 +111,7 @@ impl Connection {
         let shard = Arc::clone(&self.session.replica.shard);
         let format = self.session.login.scripts_format();
         let allowed = async {
-            while !shard.formats.is_negotiated() || !shard.formats.allows(format) {
+            while !shard.formats.is_settled() || !shard.formats.allows(format) {
                 tokio::time::sleep(SCRIPT_POLL_EVERY).await;
             }
         };

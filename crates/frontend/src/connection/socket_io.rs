@@ -44,7 +44,7 @@ const UNAUTHENTICATED_OUTPUT_BYTES_MAX: usize = 16 * 1024;
 const OUTPUT_BYTES_IDLE: usize = 64 * 1024;
 /// `client-output-buffer-limit` ignores this many bytes of output, because Redis keeps as much in a fixed per-client
 /// buffer (PROTO_REPLY_CHUNK_BYTES).
-const OUTPUT_BYTES_UNCOUNTED: usize = 16 * 1024;
+pub(super) const OUTPUT_BYTES_UNCOUNTED: usize = 16 * 1024;
 
 /// Once a client has this much unprocessed input, the connection runs its commands even if the client does not read its
 /// replies. Such a client may read nothing until it has sent everything.
@@ -69,6 +69,9 @@ impl Connection {
     pub(super) async fn flush(&mut self, stream: &mut DynStream) -> io::Result<()> {
         self.session.publish_activity();
         self.exchange.drop_muted();
+        if self.exchange.is_over_limit() {
+            return Err(self.over_reply_limit());
+        }
         if self.settings.disconnect_when_unavailable && self.withhold_unavailable_error() {
             return Err(io::Error::other("the shard is unavailable"));
         }
@@ -85,7 +88,8 @@ impl Connection {
             return Ok(());
         }
         self.exchange.reply.swap(&mut self.output);
-        let hard_bytes = self.output_limit().hard_bytes;
+        // The proxy closes its own client. If its backend connection closed, it would send the reads again.
+        let hard_bytes = if self.session.proxy.wants_markers() { 0 } else { self.output_limit().hard_bytes };
         if hard_bytes > 0 && counted(self.outgoing.left() + self.output.len()) >= hard_bytes {
             self.outgoing.add(std::mem::take(&mut self.output), 0);
             return Err(self.over_output_limit());
@@ -405,7 +409,7 @@ impl Connection {
 
     /// The limit of the output that this client may leave unread. A monitor gets output that it has not asked for, like
     /// a subscriber. So the `pubsub` limit applies to a monitor if the `normal` class has no hard limit.
-    fn output_limit(&self) -> OutputLimit {
+    pub(super) fn output_limit(&self) -> OutputLimit {
         if self.session.replication.announced.reads_feed() {
             // For a feed consumer, the shard's backlog enforces the limit.
             return OutputLimit::default();

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use raft::Clock;
+use resp::Mark;
 use shard::{AddOutcome, DiskReservation, LARGE_BYTES, Replica, Returned, WriteRefusal};
 
 use super::locks::wait_for_turn;
 use super::{Connection, SHARD_TIMEOUT};
+use crate::error_reply::first_unavailable;
 use crate::session::Exchange;
 
 impl Connection {
@@ -33,12 +35,36 @@ impl Connection {
         }
         self.session.audit_staged_replies(self.exchange.reply.since(mark));
         self.session.limits.memory.release();
+        if !self.exchange.held.is_empty() {
+            Box::pin(self.finish_held(mark)).await;
+        }
+    }
+
+    /// Finishes the held commands, and puts their replies among those that have arrived since `mark`.
+    async fn finish_held(&mut self, mark: Mark) {
+        let may_close = self.may_disconnect && !self.route.is_backend && !self.exchange.is_muted();
+        let Exchange { reply, results, .. } = &mut self.exchange;
+        let start = reply.len() - reply.since(mark).len();
+        let replies = reply.take();
+        let (earlier, arrived) = replies.split_at(start);
+        reply.raw(earlier);
+        let moved = results.extract_if(.., |range| range.start >= start);
+        let moved: Vec<_> = moved.map(|range| range.start - start..range.end - start).collect();
+        // With `disconnect-when-unavailable`, the commands behind an unavailable one must not run.
+        let end = may_close.then(|| first_unavailable(arrived, &moved)).flatten().unwrap_or(arrived.len());
+        self.session.finish_held(&arrived[..end], &mut self.exchange).await;
+        self.record_outcome(start, false);
+        self.exchange.reply.raw(&arrived[end..]);
     }
 
     /// Appends the replies that have arrived, and records their log index for WAIT.
     pub(super) fn take_replies(&mut self) {
         let start = self.exchange.reply.len();
         self.exchange.take_replies(&self.mailbox);
+        // A backend connection passes the marker on to its proxy.
+        if self.mailbox.take_overflow() && !self.route.is_backend {
+            self.exchange.record_dropped_reply();
+        }
         self.record_outcome(start, self.mailbox.take_failure());
         self.session.replication.record_written(&self.session.replica, self.mailbox.take_index());
     }
@@ -65,6 +91,8 @@ impl Connection {
     pub(super) async fn submit(&mut self) {
         let (replica, mut claim) = (Arc::clone(&self.session.replica), None);
         self.exchange.staged.no_touch = self.session.context.is_no_touch();
+        self.exchange.staged.reply_bytes_max =
+            self.exchange.staged.reply_bytes_max.or_else(|| Some(self.reply_bytes_max()));
         loop {
             let keys = match self.add_staged(&replica).await {
                 AddOutcome::Accepted => return self.mailbox.expect_one(),

@@ -10,6 +10,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use shard::MemorySample;
+
 /// The platform's functions that measure the process's memory and release unused pages.
 #[derive(Clone, Copy)]
 pub struct MemoryProbe {
@@ -19,6 +21,8 @@ pub struct MemoryProbe {
     pub machine_bytes: fn() -> Option<u64>,
     /// The bytes of memory that the process may use. In a container with a limit, this is less than the machine has.
     pub allowed_bytes: fn() -> Option<u64>,
+    /// Measures the process against its tightest limit. The argument is the size of all replicas' data.
+    pub sample: fn(u64) -> Option<MemorySample>,
     /// The allocator's name and version, `jemalloc-5.3.1`.
     pub allocator: fn() -> Option<String>,
     /// The allocator's statistics: allocated, active and resident bytes.
@@ -68,6 +72,7 @@ impl MemoryProbe {
         resident_bytes: || None,
         machine_bytes: || None,
         allowed_bytes: || None,
+        sample: |_| None,
         allocator: || None,
         allocator_bytes: || None,
         report: || None,

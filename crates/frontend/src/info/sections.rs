@@ -46,6 +46,17 @@ const SECTIONS: [Section; 17] = [
 /// The sections that INFO shows only if they are named, or with `all` or `everything`.
 const ON_REQUEST: [&str; 4] = ["TLS", "Search", "Commandstats", "Latencystats"];
 
+/// Lets scripts run INFO. They get the view of the node on which they run.
+pub(crate) fn offer_to_scripts(node: &Arc<Service>) {
+    let weak = Arc::downgrade(node);
+    node.stats.set_info(Box::new(move |arguments, reply| match weak.upgrade() {
+        Some(node) => {
+            info(&node, Asker { transport: Transport::Plain, is_proxy_client: false, only: None }, arguments, reply)
+        }
+        None => reply.error("ERR the node is stopping"),
+    }));
+}
+
 /// Runs `INFO [section ...]`. Without arguments, or with `default`, it shows the default sections. `all` and
 /// `everything` select every section.
 pub(crate) fn info(node: &Service, asker: Asker, arguments: Arguments<'_>, reply: &mut Reply) {

@@ -28,8 +28,6 @@ const CHUNK_BYTES: usize = 1 << 20;
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// How long after a failed save the save points may trigger the next one. // redis: server.h CONFIG_BGSAVE_RETRY_DELAY
 const RETRY_AFTER_MS: u64 = 5000;
-/// The pause between two checks whether a slow script still holds the data.
-const BUSY_FOR: Duration = Duration::from_millis(10);
 
 const CANCELLED: &str = "the background save was cancelled";
 
@@ -46,11 +44,9 @@ impl Service {
     /// As [`Self::save_file`], for a save that is already marked as running.
     pub(crate) async fn write_file(&self, begun: RunningSave) -> io::Result<()> {
         let replica = self.control.home();
-        let contents = loop {
-            if let Some(data) = replica.shard.try_read_data() {
-                break FileContents::of(&data.keyspace, &data.scripts.functions.payload);
-            }
-            tokio::time::sleep(BUSY_FOR).await;
+        let contents = {
+            let data = replica.shard.read_data().await;
+            FileContents::of(&data.keyspace, &data.scripts.functions.payload)
         };
         let (revision, settings) = (contents.revision(), self.config.current());
         let options = FileOptions {

@@ -34,7 +34,7 @@ pub(crate) fn without_markers(replies: &[u8]) -> Vec<u8> {
         match Marker::of(reply) {
             None => converted.raw(reply),
             Some(Marker::NotRun(_) | Marker::Resend(_) | Marker::Coordinate) => converted.error(ELSEWHERE),
-            Some(Marker::Unknown | Marker::Watched(_)) => converted.error(UNCERTAIN),
+            Some(Marker::Unknown | Marker::Watched(_) | Marker::TooLarge) => converted.error(UNCERTAIN),
         }
     }
     converted.into_bytes()

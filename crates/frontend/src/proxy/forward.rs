@@ -13,11 +13,12 @@
 //!
 //! The commands for one shard keep their order: once a command has not run, no later command of its request runs. A
 //! transaction across shards is a round of its own, after all earlier commands. A script may turn out to be one, so the
-//! later commands for other shards wait for it.
+//! later commands for other shards wait for it. MULTI shares a round only with commands for its own shard.
 
 mod coordinate;
 mod query;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,7 +30,7 @@ use commands::{Handler, SessionCommand};
 use platform::tasks::{self, LocalFuture};
 use raft::Clock;
 use resp::Reply;
-use shard::{Caller, Marker, NOREPLICAS, PubSubMessage, UNCERTAIN};
+use shard::{Caller, Marker, NOREPLICAS, PubSubMessage, REPLY_DROPPED, UNCERTAIN};
 use tokio::time::Instant;
 use topology::{NodeId, ShardId};
 
@@ -50,6 +51,9 @@ use crate::service::Service;
 const SELECT_IN_TRANSACTION: &str =
     "ERR SELECT inside a transaction on proxy-port needs a newer version on the master: upgrade all nodes first";
 
+/// For the audit log: the result of the commands that remain when a client is closed.
+const NOT_SENT: &str = "ERR an earlier reply exceeds the limits of the client";
+
 /// How long INFO waits for the key counts of the shards, if the client has also asked for other sections.
 const INFO_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -69,6 +73,10 @@ pub(crate) struct Forwarder {
     pub(crate) has_waited: bool,
     /// A command has got an error of the proxy, and not the reply of a leader.
     pub(crate) has_failed: bool,
+    /// If set, forwarding stops once the replies exceed this size, or once a leader has dropped one.
+    pub(crate) reply_bytes_max: Option<usize>,
+    /// A reply was too large, so the client has to be closed.
+    pub(crate) has_dropped_reply: bool,
     /// The value of `proxy-split-commands`.
     pub(crate) splits: bool,
     /// The user of the client's scripts, if that user is restricted.
@@ -123,7 +131,13 @@ impl Forwarder {
             if matches!(&self.forward_queue.items[..], [query] if query.spec.is_query()) {
                 round.has_progressed &= !Box::pin(self.check_query(&mut query_began)).await;
             }
-            self.forward_queue.maybe_refuse_reads();
+            self.forward_queue.maybe_refuse_reads(self.reply_bytes_max);
+            if self.reply_bytes_max.is_some_and(|max| self.has_dropped_reply || self.forward_queue.reply_bytes() > max)
+            {
+                self.has_dropped_reply = true;
+                self.give_up(Some(&error(NOT_SENT)));
+                break;
+            }
             if self.forward_queue.is_answered() {
                 break;
             }
@@ -145,6 +159,7 @@ impl Forwarder {
                     .for_each(|item| item.plan_again(&shard_map, passed, protocol, self.splits));
             }
         }
+        reply.reserve(self.forward_queue.reply_bytes());
         let merging = Attempt::until_timeout(&self.node, &self.client, began_ns);
         for item in std::mem::take(&mut self.forward_queue.items) {
             let replies: Vec<Bytes> = item.replies.into_iter().flatten().collect();
@@ -179,9 +194,12 @@ impl Forwarder {
     /// Sends the parts that have no reply yet, and stores the replies.
     async fn round(&mut self, patience: &Patience) -> Round {
         let (node, mut round) = (Arc::clone(&self.node), Round::default());
+        let bytes_left = self.reply_bytes_max.unwrap_or(usize::MAX).saturating_sub(self.forward_queue.reply_bytes());
+        let bytes_left = Cell::new(bytes_left);
         let mut running: Vec<LocalFuture<'_, (ShardParts, Outcome)>> = Vec::new();
         for parts in self.parts_by_shard(&mut round) {
             if let Some(call) = self.call(&node, &parts, patience) {
+                let call = ShardCall { reply_bytes_left: Some(&bytes_left), ..call };
                 running.push(Box::pin(async move { (parts, call.run().await) }));
             }
         }
@@ -189,6 +207,7 @@ impl Forwarder {
             let (parts, outcome) = tasks::next(&mut running).await;
             self.store_outcome(&parts, &outcome, &mut round);
         }
+        self.has_dropped_reply |= bytes_left.get() == 0;
         round
     }
 
@@ -201,13 +220,23 @@ impl Forwarder {
             Destination::Shard(shard) => Some(shard),
             Destination::Coordinator => None,
         };
+        let has_request_ids = |shard| {
+            control
+                .leader_of(shard)
+                .is_some_and(|leader| self.node.request_ids.dialect(shard, leader) == Dialect::RequestIds)
+        };
         let mut script_shard = None;
         for (position, item) in self.forward_queue.items.iter().enumerate().filter(|(_, item)| !item.is_answered()) {
             let leaves_script = |shard| item.plan.parts.iter().any(|part| shard_of(part) != shard);
             if item.awaits_coordinator() || script_shard.is_some_and(leaves_script) {
                 break;
             }
-            if item.runs_script() {
+            let is_multi = item.transaction.is_some();
+            let is_alone = is_multi && !item.plan.parts.first().and_then(shard_of).is_some_and(has_request_ids);
+            if is_multi && (round.must_wait || groups.keys().any(|shard| is_alone || leaves_script(Some(*shard)))) {
+                break;
+            }
+            if item.runs_script() || is_multi {
                 script_shard = item.plan.parts.first().map(shard_of);
             }
             for (at, part) in item.plan.parts.iter().enumerate().filter(|(at, _)| item.replies[*at].is_none()) {
@@ -217,6 +246,9 @@ impl Forwarder {
                     Some(group) => group.parts.push((position, at)),
                     None => round.not_run(b""),
                 }
+            }
+            if is_alone {
+                break;
             }
         }
         groups.into_values().flatten().collect()
@@ -305,6 +337,10 @@ impl Forwarder {
                     self.links.spanning_scripts.insert(&item.plan.parts[at].raw);
                     (round.has_progressed, round.has_found_transaction) = (true, true);
                     None
+                }
+                Some(Marker::TooLarge) => {
+                    self.has_dropped_reply = true;
+                    Some(error(REPLY_DROPPED))
                 }
                 Some(Marker::Watched(keys)) => Some(add_watched(&mut self.links, parts.shard, keys)),
             };

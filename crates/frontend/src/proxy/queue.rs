@@ -18,7 +18,8 @@ use super::watch::Watch;
 const BYTES_MAX: usize = 1 << 20;
 const COMMANDS_MAX: usize = 1024;
 
-/// The proxy holds all replies to a queue at once, however fast the client reads. Past this size, reads are refused.
+/// The proxy holds all replies to a queue at once, however fast the client reads. Past this size, reads are refused,
+/// unless the limit of the client allows more.
 const REPLY_BYTES_MAX: usize = 1 << 30;
 const TOO_MANY_REPLY_BYTES: &str =
     "ERR the replies to a pipeline through the proxy are larger than 1gb: send fewer commands at once";
@@ -53,7 +54,7 @@ pub(super) struct QueuedForward {
     /// For each [`Part`] of the plan, its reply once that has arrived.
     pub(super) replies: Vec<Option<Bytes>>,
     pub(super) effect: Effect,
-    /// Set for EXEC, which is forwarded alone.
+    /// Set for EXEC.
     pub(super) transaction: Option<Box<QueuedTransaction>>,
 }
 
@@ -75,7 +76,7 @@ impl ForwardQueue {
         self.items.push(QueuedForward { spec, plan, replies, effect, transaction: None });
     }
 
-    /// Queues a transaction. Nothing else may be queued with it.
+    /// Queues a transaction. If it has watched keys or SELECT, nothing else may be queued with it.
     pub(crate) fn push_transaction(
         &mut self,
         exec: &'static Spec,
@@ -83,9 +84,10 @@ impl ForwardQueue {
         effect: Effect,
         transaction: QueuedTransaction,
     ) {
-        assert!(self.is_empty(), "a transaction is a request of its own");
+        let position = self.len();
+        assert!(position == 0 || transaction.watch.is_none() && !transaction.selects, "it is a request of its own");
         self.push(exec, Plan { parts: vec![part], merge: Merge::Transaction }, effect);
-        self.items[0].transaction = Some(Box::new(transaction));
+        self.items[position].transaction = Some(Box::new(transaction));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -108,10 +110,15 @@ impl ForwardQueue {
         spanning.for_each(|part| part.to = Destination::Coordinator);
     }
 
-    /// Refuses the reads that have no reply yet, if the replies so far are too large.
-    pub(super) fn maybe_refuse_reads(&mut self) {
-        let replies = self.items.iter().flat_map(|item| item.replies.iter().flatten());
-        if replies.map(Bytes::len).sum::<usize>() > REPLY_BYTES_MAX {
+    /// The size of the replies so far.
+    pub(super) fn reply_bytes(&self) -> usize {
+        self.items.iter().flat_map(|item| item.replies.iter().flatten()).map(Bytes::len).sum()
+    }
+
+    /// Refuses the reads that have no reply yet, if the replies so far are too large. An eighth of the client's limit
+    /// stays free for the last round.
+    pub(super) fn maybe_refuse_reads(&mut self, limit: Option<usize>) {
+        if self.reply_bytes() > REPLY_BYTES_MAX.max(limit.map_or(0, |bytes| bytes - bytes / 8)) {
             let reads = self.items.iter_mut().filter(|item| item.effect == Effect::None);
             let missing = reads.flat_map(|item| &mut item.replies).filter(|reply| reply.is_none());
             missing.for_each(|reply| *reply = Some(error(TOO_MANY_REPLY_BYTES)));

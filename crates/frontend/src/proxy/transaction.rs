@@ -37,6 +37,8 @@ pub(crate) const BYTES_MAX: usize = 512 << 20;
 const TOO_MANY_KEYS: &str = "ERR a transaction across shards may use 1000000 keys at most: nothing was changed";
 pub(crate) const TOO_MANY_BYTES: &str =
     "ERR a transaction across shards may write or move 512mb at most: nothing was changed";
+pub(crate) const NO_MEMORY_FOR_REPLIES: &str =
+    "OOM a master has no memory for the replies of this transaction across shards: ask for fewer values at once";
 pub(crate) const TOO_MANY_REPLY_BYTES: &str =
     "ERR a transaction across shards may reply with 600mb at most: nothing was changed";
 

@@ -69,8 +69,8 @@ impl Service {
     /// every node of the shard knows it.
     pub(crate) fn halt_reason(&self) -> Option<String> {
         let local = self.replication.following.source().and_then(|source| source.halt.lock().clone());
-        local.or_else(|| match &self.control.home().shard.try_read_data()?.import.as_ref()?.stage {
-            Stage::Halted { reason, .. } => Some(reason.clone()),
+        local.or_else(|| match self.control.home().shard.import()?.stage {
+            Stage::Halted { reason, .. } => Some(reason),
             _ => None,
         })
     }
@@ -129,8 +129,8 @@ impl Service {
         // Retry, because an entry of the replication that is still in flight may be applied before the entry that ends
         // it.
         for _ in 0..TRIES_MAX {
-            let Some(import) = self.control.home().shard.data.read().import.clone() else { return Ok(()) };
-            let Some(loader) = Loader::resume(Arc::clone(&self.control)) else { continue };
+            let Some(import) = self.control.home().shard.read_data().await.import.clone() else { return Ok(()) };
+            let Some(loader) = Loader::resume(Arc::clone(&self.control)).await else { continue };
             if loader.finish().await.is_ok() {
                 tracing::info!("MASTER MODE enabled: {}", describe_position(&import));
                 return Ok(());
@@ -151,7 +151,7 @@ impl Service {
             tracing::error!("the hand-over is refused, because replication has halted: {reason}");
             return Err(ErrorLine::err(format!("PSYNC FAILOVER is refused, because replication has halted: {reason}")));
         }
-        if self.position_in(&source.address).is_none_or(|(known, ..)| known != id) {
+        if self.position_in(&source.address).await.is_none_or(|(known, ..)| known != id) {
             return Err("ERR PSYNC FAILOVER replid must match my replid.".into());
         }
         // Refuse if the source cannot load this server's RDB file. The source asks for a full copy next; without one it
@@ -160,7 +160,7 @@ impl Service {
             Some("Redis before 7.0 cannot load the files of Cairn, and would lose its data: use REPLICAOF NO ONE")
         } else {
             let home = self.control.home();
-            let keyspace = &home.shard.data.read().keyspace;
+            let keyspace = &home.shard.read_data().await.keyspace;
             let has_field_ttls = (0..DATABASE_COUNT).any(|database| keyspace.expiring_hash_count(database) > 0);
             (has_field_ttls && !gets_field_ttls).then_some(field_ttls::UNSUPPORTED)
         };
@@ -214,9 +214,7 @@ impl Service {
 
     /// The server from which the data comes, according to the shard's log.
     fn logged_source(&self) -> Option<Member> {
-        // A slow script that holds the data lock implies that clients can write here. Then there is no source, and
-        // `None` is right.
-        self.control.home().shard.try_read_data()?.import.as_ref().and_then(address_of)
+        self.control.home().shard.import().as_ref().and_then(address_of)
     }
 
     async fn follow_with_retries(self: &Arc<Self>, source: &Source) {
@@ -257,8 +255,8 @@ impl Service {
 
     /// Returns the shard's position in the replication stream of the server at `address`: the replication id, the
     /// offset and the selected database.
-    pub(crate) fn position_in(&self, address: &Member) -> Option<(String, u64, u8)> {
-        let import = self.control.home().shard.data.read().import.clone()?;
+    pub(crate) async fn position_in(&self, address: &Member) -> Option<(String, u64, u8)> {
+        let import = self.control.home().shard.read_data().await.import.clone()?;
         let is_same = address_of(&import).is_some_and(|source| source == *address);
         match import.stage {
             Stage::Following { replication_id, offset, database } if is_same => {

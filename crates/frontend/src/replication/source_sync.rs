@@ -71,14 +71,14 @@ impl From<ImportStopped> for SyncError {
 impl Service {
     /// Connects to the source and follows it, until the link breaks or replication halts.
     pub(crate) async fn follow_once(self: &Arc<Self>, source: &Source) -> Result<(), SyncError> {
-        let import = self.control.home().shard.data.read().import.clone();
+        let import = self.control.home().shard.read_data().await.import.clone();
         let import = import.filter(|import| address_of(import).as_ref() == Some(&source.address));
         if let Some(Stage::Halted { offset, reason }) = import.map(|import| import.stage) {
             source.update_progress(|progress| progress.offset = offset);
             return Err(SyncError::Halted(reason));
         }
         let mut link = self.connect_to(source).await?;
-        let known = self.position_in(&source.address);
+        let known = self.position_in(&source.address).await;
         let (position, new_id) = match link.synchronize(known.as_ref()).await? {
             PsyncReply::Full { id, offset } => {
                 let database = self.full_sync(&mut link, source, &id, offset).await?;
@@ -88,9 +88,9 @@ impl Service {
                 (known.ok_or_else(|| SyncError::link("it replies +CONTINUE to a request for a full copy"))?, id)
             }
         };
-        let mut loader = Loader::resume(Arc::clone(&self.control)).ok_or(SyncError::Over)?;
+        let mut loader = Loader::resume(Arc::clone(&self.control)).await.ok_or(SyncError::Over)?;
         // An entry from the previous link may have been applied since PSYNC was sent.
-        if self.position_in(&source.address).as_ref() != Some(&position) {
+        if self.position_in(&source.address).await.as_ref() != Some(&position) {
             return Err(SyncError::link("the shard's offset has advanced since PSYNC was sent"));
         }
         let (mut id, offset, database) = position;
@@ -106,7 +106,7 @@ impl Service {
             drop(link);
             // A failure to store the halt is harmless: either apply has already stored it, or the next link fails on
             // the same command.
-            let loader = Loader::resume(Arc::clone(&self.control)).ok_or(SyncError::Over)?;
+            let loader = Loader::resume(Arc::clone(&self.control)).await.ok_or(SyncError::Over)?;
             loader.halt(source.progress().offset, reason).await?;
         }
         ended
@@ -138,7 +138,10 @@ impl Service {
         self.control.home().shard.unblock_all(DEMOTED);
         let begin = || Loader::begin_staged_copy(Arc::clone(&self.control), format!("{SCHEME}{address}"));
         let mut loader = begin().await?;
-        let checked = self.copy(link, &mut loader, source).await.and_then(|report| self.check_copy(&report));
+        let checked = match self.copy(link, &mut loader, source).await {
+            Ok(report) => self.check_copy(&report).await,
+            Err(why) => Err(why),
+        };
         if let Err(SyncError::Halted(_)) = checked {
             // Restart the import, which frees the keys that were loaded so far.
             begin().await?;
@@ -208,9 +211,9 @@ impl Service {
 
     /// Checks that each database has as many loaded keys as the RDB file has. Returns the database that is selected at
     /// the start of the stream, and the key counts as text for the log.
-    fn check_copy(&self, report: &Report) -> Result<(u8, String), SyncError> {
+    async fn check_copy(&self, report: &Report) -> Result<(u8, String), SyncError> {
         let home = self.control.home();
-        let data = home.shard.data.read();
+        let data = home.shard.read_data().await;
         let counts = (0..=u8::MAX).take(DATABASE_COUNT).map(|at| (at, data.importing_count_in(at.into()) as u64));
         let (loaded, expected) = (Report::show_keys(counts), Report::show_keys(report.keys.clone()));
         if loaded != expected {

@@ -171,10 +171,7 @@ pub(crate) fn write_page(page: &[u8], bound: Option<Slot>, reply: &mut Reply) {
 
 /// Picks a replica at random, in proportion to its number of keys.
 fn one_at_random(replicas: &[Arc<Replica>], database: usize, seed: u64) -> Option<Arc<Replica>> {
-    let counts: Vec<usize> = replicas
-        .iter()
-        .map(|replica| replica.shard.try_read_data().map_or(0, |data| data.key_count(database)))
-        .collect();
+    let counts: Vec<usize> = replicas.iter().map(|replica| replica.shard.summary().databases[database].keys).collect();
     let all = counts.iter().sum::<usize>().max(1) as u64;
     let mut left = usize::try_from(Random::new(seed).bits() % all).expect("below a count");
     for (replica, count) in replicas.iter().zip(counts) {
@@ -190,9 +187,8 @@ fn one_at_random(replicas: &[Arc<Replica>], database: usize, seed: u64) -> Optio
 /// to another shard.
 fn next_of_scan(replicas: &[Arc<Replica>], cursor: u64) -> Option<(Arc<Replica>, u64, Option<Slot>)> {
     let from = scan_slot(cursor);
-    let owner = |slot: Slot| {
-        replicas.iter().position(|replica| replica.shard.try_read_data().is_some_and(|data| data.serves(slot)))
-    };
+    let fences: Vec<_> = replicas.iter().map(|replica| replica.shard.summary().fence).collect();
+    let owner = |slot: Slot| fences.iter().position(|fence| fence.serves(slot));
     let mut owned = Slot::all().skip(from.index()).filter_map(|slot| Some((slot, owner(slot)?)));
     let Some((first, position)) = owned.next() else { return Some((Arc::clone(replicas.first()?), cursor, None)) };
     let bound = owned.find(|(_, other)| *other != position).map(|(slot, _)| slot);

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use adapters::{LinkRow, NodeFacts, Traffic};
 use control::ControlPlane;
-use keyspace::Keyspace;
 use topology::NodeId;
 
 /// Implements the Cluster adapter's `NodeFacts` from this node's replicas and links.
@@ -30,7 +29,7 @@ impl<'a> Facts<'a> {
 
 impl NodeFacts for Facts<'_> {
     fn key_count(&self) -> usize {
-        self.node.served().iter().filter_map(|replica| replica.shard.try_read_data().map(|data| all_keys(&data))).sum()
+        self.node.served().iter().map(|replica| replica.shard.summary().key_count()).sum()
     }
 
     fn offset(&self, node: NodeId) -> u64 {
@@ -101,9 +100,4 @@ pub(crate) fn links(node: &ControlPlane) -> Vec<LinkRow> {
         buffer_used_bytes: link.queued_bytes,
     };
     links.iter().map(row).collect()
-}
-
-/// The number of keys in all databases.
-pub(crate) fn all_keys(keyspace: &Keyspace) -> usize {
-    (0..keyspace::DATABASE_COUNT).map(|database| keyspace.key_count(database)).sum()
 }

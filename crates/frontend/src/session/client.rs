@@ -32,6 +32,12 @@ impl Session {
         reading: &mut ReadAccess<'_>,
         exchange: &mut Exchange,
     ) -> Next {
+        exchange.needs_limit |= matches!(
+            command,
+            SessionCommand::ClientNoEvict
+                | SessionCommand::Reset
+                | SessionCommand::PubSub(PubSubCommand::Subscribe(_) | PubSubCommand::Unsubscribe(_))
+        );
         match command {
             SessionCommand::Exec => self.exec(reading, exchange),
             SessionCommand::Watch => self.watch(arguments, reading, exchange),

@@ -51,7 +51,7 @@ impl Session {
             return self.stop(stop, Some(spec), sent, exchange);
         }
         let flushes_indexes = self.flushes_indexes(spec);
-        if flushes_indexes && exchange.must_wait() {
+        if flushes_indexes && exchange.must_wait() || self.waits_for_held(spec, &exchange.held) {
             return Next::Replies;
         }
         let audit = self.audit_before(spec, sent, exchange);

@@ -7,6 +7,7 @@ use keyspace::Context;
 use resp::{Mark, Protocol, Reply};
 use shard::{IoCounters, Staged};
 
+use super::held::HeldCommands;
 use super::{Barrier, Next};
 use crate::client::mailbox::Mailbox;
 use crate::proxy::queue::ForwardQueue;
@@ -25,6 +26,12 @@ pub(crate) struct Exchange {
     pub(crate) staged: Staged,
     /// Commands of a proxy client that the connection forwards to the leaders of their shards.
     pub(crate) forward_queue: ForwardQueue,
+    /// Commands that finish when the staged or forwarded ones have their replies.
+    pub(crate) held: HeldCommands,
+    /// The connection must set the limit of `reply` before the next command.
+    pub(crate) needs_limit: bool,
+    /// `reply` has a placeholder for a reply that was too large.
+    has_dropped_reply: bool,
     /// The read barrier that the connection has passed. It is valid for one call of `Connection::advance`.
     pub(crate) barrier: Barrier,
     /// The error for the next read, if the wait before it (such as a read barrier) has failed.
@@ -60,6 +67,9 @@ impl Default for Exchange {
             results: Vec::new(),
             staged: Staged::default(),
             forward_queue: ForwardQueue::default(),
+            held: HeldCommands::default(),
+            needs_limit: false,
+            has_dropped_reply: false,
             barrier: Barrier::Pending,
             denied: None,
             commands: 0,
@@ -100,6 +110,21 @@ impl Exchange {
                 sum.fetch_add(std::mem::take(counted), Ordering::Relaxed);
             }
         }
+    }
+
+    /// Records that a reply was too large. That does not matter if CLIENT REPLY suppresses it.
+    pub(crate) fn record_dropped_reply(&mut self) {
+        self.has_dropped_reply |= !self.is_muted();
+    }
+
+    /// Whether the replies are incomplete. Unless [`Self::drop_muted`] changes that, the connection has to close.
+    pub(crate) fn is_over_limit(&self) -> bool {
+        self.has_dropped_reply || self.reply.has_overflowed()
+    }
+
+    /// Whether CLIENT REPLY drops the current replies.
+    pub(crate) fn is_muted(&self) -> bool {
+        matches!(self.mute, Mute::This(_) | Mute::All(_))
     }
 
     /// Whether CLIENT REPLY SKIP drops the reply of the running command.

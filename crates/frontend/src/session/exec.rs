@@ -104,6 +104,34 @@ impl Session {
         self.run_transaction(reading, exchange)
     }
 
+    /// Runs EXEC while replies are outstanding: stages the transaction behind the earlier commands, or waits for them.
+    pub(super) fn exec_behind_writes(&mut self, exchange: &mut Exchange) -> Next {
+        self.check_queued();
+        match self.multi.queued().filter(|transaction| self.may_join_staged(transaction, exchange)) {
+            Some(transaction) => self.propose_transaction(transaction.data_count() < transaction.len(), exchange),
+            None => Next::Replies,
+        }
+    }
+
+    /// Whether the transaction fits behind the staged commands, and [`Self::exec`] would stage it without an error.
+    fn may_join_staged(&self, transaction: &Transaction, exchange: &Exchange) -> bool {
+        let has_scripts = transaction.any(|queued| matches!(queued.spec.handler, Handler::Script(_)));
+        let allows_scripts = || {
+            self.replica.shard.formats.allows(self.login.scripts_format())
+                && (!self.client.is_backend() || self.login.user().is_unrestricted())
+        };
+        exchange.forward_queue.is_empty()
+            && exchange.staged.has_capacity(transaction.bytes())
+            && (transaction.writes() || transaction.runs_scripts())
+            && self.may_pipeline(transaction)
+            && self.multi.watched().is_empty()
+            && (!has_scripts || allows_scripts())
+            && !self.scripts.awaits_formats(&self.node, &self.replica, &self.login)
+            && self.replica.leads()
+            && self.replica.shard.refusal().is_none()
+            && self.limits.min_replicas.script_refusal().is_none()
+    }
+
     /// Stages the whole transaction so that it goes into a single log entry.
     fn propose_transaction(&mut self, mixed: bool, exchange: &mut Exchange) -> Next {
         let (mut transaction, watched) = self.multi.take_with_watches();
@@ -125,6 +153,7 @@ impl Session {
         exchange.staged.is_tracked |= self.tracking.tracks_reads_of(&transaction);
         self.record.audit.defer_transaction(&self.node, &transaction, exchange.staged.len());
         exchange.staged.transaction(&watched, count);
+        self.limits.memory.maybe_require_evaluation(&mut exchange.staged);
         let databases = self.context.open_databases();
         transaction.each_about_data(self.context.database(), databases, |queued, database| {
             let database = u8::try_from(database).expect("there are 16 databases");
@@ -138,6 +167,11 @@ impl Session {
                 _ => exchange.staged.transaction_command(database, raw),
             }
         });
+        // Behind other commands the choice is already made, even if a monitor or a subscriber has come since.
+        if exchange.staged.len() > 1 || self.may_pipeline(&transaction) {
+            exchange.hold_transaction(transaction);
+            return Next::Command;
+        }
         // Monitors are shown the commands once it is known that they have run.
         // The proxy merges the replies for its own client.
         match !self.client.is_backend() && (mixed || self.node.notifier.monitors.is_any()) {
@@ -159,7 +193,7 @@ impl Session {
         if right == ReadRight::Unconfirmed && (data || !self.multi.watched().is_empty()) {
             return Next::ReadBarrier;
         }
-        if data && reading.is_busy() {
+        if reading.is_busy() {
             return Next::Busy;
         }
         let slot = self.multi.queued().and_then(|transaction| transaction.slot);
@@ -170,9 +204,8 @@ impl Session {
         }
         self.routing.record_admitted();
         let (wall_ms, seed) = (reading.wall_ms, reading.seed());
-        reading.release();
         // Hold the read lock from the check of the watched keys until the last read.
-        let keyspace = replica.shard.data.read();
+        let keyspace = reading.take_data();
         let scope = self.script_scope(&keyspace, right);
         if let Some(keys) = scope.transactions.and_then(|locks| self.multi.blocked_by(locks)) {
             return Next::Locked(Box::new(keys));
@@ -192,12 +225,17 @@ impl Session {
         let clocks = Context::of_read(0, now_ms, wall_ms, seed);
         let outcome = self.read_queued(&transaction, (&keyspace, scope), &clocks, &recorder, exchange);
         drop(keyspace);
-        let (data, published) = match outcome {
+        let (mut data, published) = match outcome {
             Ok(outcome) => outcome,
             Err(obstacle) => return self.repeat_transaction(obstacle, (transaction, watched), exchange),
         };
         self.node.notifier.send_misses(recorder.take_missed());
         let next = publish_all(&self.subscriptions, &published);
+        if data.has_overflowed() {
+            exchange.reply.overflow();
+            data = Reply::new(data.protocol());
+            data.error(shard::REPLY_DROPPED);
+        }
         let is_complete = transaction.data_count() == transaction.len() && !self.node.notifier.monitors.is_any();
         if is_complete || self.client.is_backend() {
             exchange.reply.raw(data.as_bytes());
@@ -217,6 +255,7 @@ impl Session {
         exchange: &mut Exchange,
     ) -> Result<(Reply, Vec<PubSubMessage>), Obstacle> {
         let mut data = Reply::new(exchange.reply.protocol());
+        data.set_limit(exchange.reply.room());
         data.set_bound_start(Some(data.mark()));
         data.array(transaction.data_count());
         let (mut ranges, mut number, mut published) = (ArgumentRanges::default(), 0, Vec::new());

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use resp::{Arguments, Reply};
 use shard::Replica;
 
-use super::BUSY;
 use crate::client::registry::Client;
 use crate::info::sections::Asker;
 use crate::service::Service;
@@ -20,11 +19,6 @@ pub(super) fn info(
     reply: &mut Reply,
 ) {
     let only = client.is_backend().then(|| Arc::clone(replica));
-    if only.as_ref().is_some_and(|replica| replica.shard.try_read_data().is_none()) {
-        // Fail instead of reporting no keys: the proxy would add up the counts of the other shards, and show that
-        // as the total.
-        return reply.error(BUSY);
-    }
     let asker = Asker { transport: client.transport, is_proxy_client, only };
     crate::info::sections::info(node, asker, arguments, reply);
 }

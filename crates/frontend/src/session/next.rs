@@ -67,6 +67,8 @@ pub(crate) enum Next {
     GoodReplicas,
     /// Wait a moment for a search index that is being built; then dispatch the command again.
     Index,
+    /// Wait a moment for the script that the shard evaluates; then dispatch the command again.
+    LongScript,
     /// Wait until CLIENT PAUSE ends; then dispatch the command again.
     PauseEnd,
     /// Finish the command, which has to await something.
@@ -92,6 +94,7 @@ impl Next {
                 | Self::Memory(_)
                 | Self::GoodReplicas
                 | Self::Index
+                | Self::LongScript
                 | Self::Replica(_)
                 | Self::Leader
                 | Self::OpenSlot(_)

@@ -116,9 +116,7 @@ impl Session {
             return Some(Next::Start);
         }
         if self.multi.queues(spec) {
-            if !exchange.must_wait() {
-                self.profile.set_last_command(Some(spec));
-            }
+            self.profile.set_last_command(Some(spec));
             return Some(self.queue_in_multi(spec, arguments, exchange));
         }
         match spec.handler {
@@ -137,6 +135,12 @@ impl Session {
             _ if spec.is_query() => Some(self.forward_query(spec, arguments, exchange)),
             Handler::Session(SessionCommand::Watch) | Handler::Read(_) | Handler::Write(_) => {
                 Some(self.forward_command(spec, arguments, exchange))
+            }
+            // No shard knows the scripts that this proxy runs itself.
+            Handler::Script(ScriptCommand::Kill | ScriptCommand::FunctionKill)
+                if !self.node.scripts.slow_across_shards(raft::Clock::monotonic_ns(&self.node.clock)).is_empty() =>
+            {
+                None
             }
             Handler::Script(command) if runs_on_shards(command, self.node.control.cluster().is_some()) => {
                 Some(self.forward_command(spec, arguments, exchange))
@@ -300,6 +304,8 @@ impl Session {
             timeout: Duration::from_millis(self.node.config.current().proxy_timeout_ms),
             has_waited: self.proxy.has_waited,
             has_failed: false,
+            reply_bytes_max: None,
+            has_dropped_reply: false,
             splits: self.proxy.splits,
             caller: self.login.caller(&self.node, &self.client, true),
             published: Vec::new(),

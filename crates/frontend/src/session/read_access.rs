@@ -75,16 +75,23 @@ impl<'a> ReadAccess<'a> {
         })
     }
 
+    /// The locked data. Call [`Self::is_busy`] first.
     pub(super) fn data(&mut self) -> &RwLockReadGuard<'a, Data> {
+        self.reads += 1;
+        self.guard.as_ref().expect("`is_busy` has taken the lock")
+    }
+
+    /// Hands the lock over to the caller. Call [`Self::is_busy`] first.
+    pub(super) fn take_data(&mut self) -> RwLockReadGuard<'a, Data> {
+        self.reads = 0;
+        self.guard.take().expect("`is_busy` has taken the lock")
+    }
+
+    /// Tries to take the shard's read lock. Returns `true` if a slow command holds the lock.
+    pub(super) fn is_busy(&mut self) -> bool {
         if self.reads >= READS_PER_LOCK {
             self.release();
         }
-        self.reads += 1;
-        self.guard.get_or_insert_with(|| self.shard.data.read())
-    }
-
-    /// Tries to take the shard's read lock. Returns `true` if a slow script holds the lock.
-    pub(super) fn is_busy(&mut self) -> bool {
         if self.guard.is_none() {
             self.guard = self.shard.try_read_data();
         }

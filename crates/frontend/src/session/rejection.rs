@@ -3,7 +3,7 @@
 use std::fmt;
 
 use commands::{CommandError, Spec};
-use shard::{NOREPLICAS, OOM};
+use shard::NOREPLICAS;
 
 use super::Next;
 
@@ -68,7 +68,8 @@ pub(crate) enum Rejection {
     Redirect(String),
     /// The slot has another master. Holds the MOVED error.
     Moved(String),
-    OutOfMemory,
+    /// Holds the error, which names the limit.
+    OutOfMemory(&'static str),
     /// The wait for memory has failed. Holds the shard's error.
     NotApplied(String),
     TooFewReplicas {
@@ -122,7 +123,7 @@ impl fmt::Display for Rejection {
                 "LOADING this node may have forgotten what it acknowledged, and waits for the others (see INFO raft)"
             }
             Self::NoPermission(line) | Self::Moved(line) | Self::NotApplied(line) | Self::ProxyOnly(line) => line,
-            Self::SortPattern(line) => line,
+            Self::SortPattern(line) | Self::OutOfMemory(line) => line,
             Self::SubscriberMode(spec) => {
                 let name = spec.name.to_ascii_lowercase();
                 return write!(
@@ -132,7 +133,6 @@ impl fmt::Display for Rejection {
                 );
             }
             Self::Redirect(address) => return write!(out, "REDIRECT {address}"),
-            Self::OutOfMemory => OOM,
             Self::TooFewReplicas { is_backend } => too_few_replicas(*is_backend),
         };
         out.write_str(line)

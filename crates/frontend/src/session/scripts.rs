@@ -2,10 +2,11 @@
 //!
 //! A leader decides where a script runs:
 //!
-//! - A script that is known to write or to use randomness runs in a log entry, on every replica.
+//! - A script that is known to write or to use randomness is staged. The shard evaluates it, and logs its writes.
+//!   So is a function whose library has variables, because these live in the VM that evaluates.
 //! - A cached script that has not written so far runs here, as a read. If the script tries to write, that run is
-//!   aborted, and the script runs in an entry.
-//! - A script that is not cached yet runs as a read. Then it runs in an entry as well, so that every replica caches it.
+//!   aborted, and the script is staged.
+//! - A script that is not cached yet runs as a read. Then it is staged as well, so that every replica caches it.
 //! - A script that is slow as a read runs again, on a copy of the data and on its own thread.
 //!
 //! A follower runs every script as a read, and caches the scripts that its shard does not know (`on_replica.rs`).
@@ -24,7 +25,7 @@ use keyspace::Context;
 use raft::Clock;
 use resp::{Arguments, ErrorLine, Reply};
 use shard::{
-    CallLog, Data, Halt, Marker, OOM, Obstacle, PubSubMessage, ReadCall, ReadCallback, ReadOutcome, ReadStop, Replica,
+    CallLog, Data, Halt, Marker, Obstacle, PubSubMessage, ReadCall, ReadCallback, ReadOutcome, ReadStop, Replica,
     ResolvedScript, ScriptHash, ScriptScope, ScriptView, Shortage, show_hash,
 };
 
@@ -99,8 +100,8 @@ impl ScriptState {
     /// scripts.
     pub(super) fn awaits_formats(&self, node: &Service, replica: &Replica, login: &Login) -> bool {
         let formats = &replica.shard.formats;
-        let is_open = formats.is_negotiated() && formats.allows(login.scripts_format());
-        !is_open && !self.has_awaited_formats && replica.leads() && !node.config.current().hold_formats
+        let is_open = formats.is_settled() && formats.allows(login.scripts_format());
+        !is_open && !self.has_awaited_formats && replica.leads() && !node.config.current().hold_formats.is_first()
     }
 
     fn record_writer(&mut self, found: &ResolvedScript) {
@@ -143,7 +144,30 @@ impl Session {
         {
             return self.stage_script(spec, arguments, None, exchange);
         }
+        if !exchange.staged.is_empty() && self.joins_staged((run, call), spec, reading, exchange) {
+            reading.release();
+            return self.stage_script(spec, arguments, None, exchange);
+        }
         self.run_script(run, call, spec, arguments, reading, exchange)
+    }
+
+    /// Whether a script would be staged after the replies to the staged commands, so that it can commit with them.
+    /// Evaluation looks the script up again, so stale data does no harm here.
+    fn joins_staged(
+        &self,
+        (run, call): (ScriptRun, ScriptCall<'_>),
+        spec: &'static Spec,
+        reading: &mut ReadAccess<'_>,
+        exchange: &Exchange,
+    ) -> bool {
+        if !self.replica.shard.formats.allows(shard::EFFECTS_FORMAT) || reading.is_busy() {
+            return false;
+        }
+        let data = reading.data();
+        ResolvedScript::of_call(run, call, &data.scripts).is_ok_and(|found| {
+            let place = self.choose_where_to_run((run, call), &found, spec, data, self.replica.leads(), exchange);
+            matches!(place, RunsIn::Entry(_))
+        })
     }
 
     fn run_script(
@@ -168,20 +192,19 @@ impl Session {
             Err(why) => return refuse(why, exchange),
         };
         if lacks_memory_for(&self.replica, &self.limits.memory, &found, run) {
-            return refuse(OOM, exchange);
+            return refuse(self.limits.memory.refusal(), exchange);
         }
-        let (refusal, remember) =
-            match self.choose_where_to_run((run, call), &found, spec, data, right == ReadRight::Linearizable) {
-                RunsIn::Entry(hash) => {
-                    reading.release();
-                    self.scripts.record_writer(&found);
-                    return self.stage_script(spec, arguments, hash, exchange);
-                }
-                RunsIn::Here { refusal, remember } => (refusal, remember),
-            };
+        let leads = right == ReadRight::Linearizable;
+        let (refusal, remember) = match self.choose_where_to_run((run, call), &found, spec, data, leads, exchange) {
+            RunsIn::Entry(hash) => {
+                reading.release();
+                self.scripts.record_writer(&found);
+                return self.stage_script(spec, arguments, hash, exchange);
+            }
+            RunsIn::Here { refusal, remember } => (refusal, remember),
+        };
         // The script would see a refusal that only says that its keys are served elsewhere now.
-        let is_served =
-            || right == ReadRight::Linearizable && self.replica.leads() && data.fence.admits(spec, arguments);
+        let is_served = || leads && self.replica.leads() && data.fence.admits(spec, arguments);
         if self.client.is_backend() && !is_served() {
             return Next::Leader;
         }
@@ -201,6 +224,8 @@ impl Session {
             wall_us: self.node.clock.wall_us(),
             monotonic_ns: &|| self.node.clock.monotonic_ns(),
             subscribers: &self.node.notifier.subscriber_index.for_scripts,
+            stats: &self.node.stats,
+            memory_bytes_max: self.replica.shard.script_memory_bytes(),
             seed,
             refusal,
             caller: self.login.caller(&self.node, &self.client, !remember),
@@ -242,6 +267,7 @@ impl Session {
         spec: &'static Spec,
         data: &Data,
         leads: bool,
+        exchange: &Exchange,
     ) -> RunsIn {
         let refusal =
             script_write_refusal(&self.node, &self.replica, &self.login, &self.limits.min_replicas, spec, leads);
@@ -251,7 +277,15 @@ impl Session {
             Some((hash, _)) => (table.get(hash).is_some(), table.writes(hash), table.keeps(hash).then_some(*hash)),
             None => (true, spec.changes_data() || data.scripts.functions.writes(call.name), None),
         };
-        if can_write && has_written && !found.only_reads(run) {
+        // Without a request id, a staged function could not go on across shards.
+        let has_request = exchange.staged.stores_replies() || exchange.staged.needs_new_request();
+        let uses_variables = run.by == ScriptName::Function
+            && (has_request || !self.proxy.may_coordinate(&self.node))
+            && self.replica.shard.formats.allows(shard::EFFECTS_FORMAT)
+            && data.scripts.functions.libraries.function(call.name).is_some_and(|(library, _)| library.has_variables);
+        // Behind a slow script, -BUSY is better than the initial values of the variables.
+        let needs_entry = uses_variables || has_written && !found.only_reads(run);
+        if can_write && needs_entry || uses_variables && refusal == Some(super::BUSY) {
             return RunsIn::Entry(retained.filter(|_| run.by == ScriptName::Body));
         }
         RunsIn::Here { refusal, remember: can_write && !is_known }
@@ -343,6 +377,8 @@ impl Session {
             wall_us: self.node.clock.wall_us(),
             monotonic_ns: &|| self.node.clock.monotonic_ns(),
             subscribers: &self.node.notifier.subscriber_index.for_scripts,
+            stats: &self.node.stats,
+            memory_bytes_max: self.replica.shard.script_memory_bytes(),
             seed: context.seed,
             refusal: Some(
                 script_write_refusal(&self.node, &self.replica, &self.login, &self.limits.min_replicas, spec, false)
@@ -373,6 +409,14 @@ impl Session {
         });
         self.record.monitor.show_script_calls(&self.node, calls);
     }
+}
+
+/// The scripts on this node that SCRIPT KILL or FUNCTION KILL would end.
+fn slow_scripts(node: &Service) -> Vec<std::sync::Arc<shard::RunningScript>> {
+    let mut scripts = node.scripts.running.begun_by(u64::MAX);
+    scripts.extend(node.scripts.slow_across_shards(node.clock.monotonic_ns()));
+    scripts.extend(node.control.replicas().iter().filter_map(|replica| replica.shard.evaluated_script()));
+    scripts
 }
 
 /// Replies with the error `why`. If earlier commands still lack their replies, makes the connection wait for them

@@ -6,10 +6,14 @@ use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use node::{AllocatorBytes, MemoryProbe};
+use node::{AllocatorBytes, MemoryProbe, MemorySample};
+use rustix::process::{Resource, getrlimit};
 use tikv_jemalloc_ctl::stats_print::{Options, stats_print};
 use tikv_jemalloc_ctl::{Access, AsName, arenas, epoch, stats, version};
+
+use super::cgroup;
 
 /// jemalloc returns freed memory to the system and stores small objects densely. The system's allocator does both
 /// badly.
@@ -25,6 +29,13 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// they share two arenas, and each thread caches little memory.
 const ALLOCATOR_SETTINGS: &str =
     "background_thread:true,dirty_decay_ms:10000,muzzy_decay_ms:0,narenas:2,lg_tcache_max:8,tcache_nslots_small_max:8";
+/// Further settings under an rlimit. An arena never unmaps its address space, so only with a single arena can every
+/// allocation use what was freed.
+const RLIMIT_SETTINGS: &str = ",narenas:1,oversize_threshold:0";
+/// Replaces these under a small rlimit, where the mapped regions are too short for a large command: freed pages are
+/// unmapped at once. A large heap could reach the kernel's limit on the number of mappings that way.
+const SMALL_RLIMIT_SETTINGS: &str = ",retain:false,dirty_decay_ms:0";
+const SMALL_RLIMIT_BYTES_MAX: u64 = 2 << 30;
 /// The environment variable from which the allocator reads its settings before `main`.
 const ALLOCATOR_VARIABLE: &str = "_RJEM_MALLOC_CONF";
 
@@ -40,6 +51,10 @@ pub(crate) fn set_allocator() -> io::Result<()> {
         return Ok(());
     }
     let mut settings = std::ffi::OsString::from(ALLOCATOR_SETTINGS);
+    let rlimits = [Resource::Data, Resource::As].into_iter().filter_map(|resource| getrlimit(resource).current);
+    if let Some(bytes) = rlimits.min() {
+        settings.push(if bytes <= SMALL_RLIMIT_BYTES_MAX { SMALL_RLIMIT_SETTINGS } else { RLIMIT_SETTINGS });
+    }
     if !given.is_empty() {
         settings.push(",");
         settings.push(given);
@@ -53,8 +68,9 @@ pub(crate) fn set_allocator() -> io::Result<()> {
 }
 
 /// The functions that read the memory statistics.
-pub(crate) const PROBE: MemoryProbe =
-    MemoryProbe { resident_bytes, machine_bytes, allowed_bytes, allocator, allocator_bytes, report, purge };
+pub(crate) fn probe(sample: fn(u64) -> Option<MemorySample>) -> MemoryProbe {
+    MemoryProbe { resident_bytes, machine_bytes, allowed_bytes, sample, allocator, allocator_bytes, report, purge }
+}
 
 fn resident_bytes() -> Option<u64> {
     let statm = fs::read_to_string("/proc/self/statm").ok()?;
@@ -68,13 +84,8 @@ fn machine_bytes() -> Option<u64> {
     Some(info.totalram * unit)
 }
 
-/// The files with a container's memory limit, for cgroup v2 and v1.
-const CONTAINER_LIMITS: [&str; 2] = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
-
 fn allowed_bytes() -> Option<u64> {
-    // Without a limit, the file contains `max`, or a number larger than any machine's memory.
-    let limit = |file: &&str| fs::read_to_string(file).ok()?.trim().parse().ok();
-    machine_bytes().into_iter().chain(CONTAINER_LIMITS.iter().filter_map(limit)).min()
+    Some(cgroup::limit_bytes(machine_bytes()?, 0))
 }
 
 /// The allocator's name and version, without the commit hash.
@@ -91,6 +102,46 @@ fn allocator_bytes() -> Option<AllocatorBytes> {
         active: stats::active::read().ok()? as u64,
         resident: stats::resident::read().ok()? as u64,
     })
+}
+
+/// The allocator's memory in bytes; see also [`AllocatorBytes`].
+pub(super) struct Heap {
+    pub(super) allocated: u64,
+    pub(super) active: u64,
+    /// The allocator's own structures.
+    pub(super) metadata: u64,
+    pub(super) resident: u64,
+    /// Address space that is mapped, but has no pages.
+    pub(super) retained: u64,
+}
+
+impl Heap {
+    /// The free pages that the allocator has not returned to the system yet.
+    pub(super) fn unused_bytes(&self) -> u64 {
+        self.resident.saturating_sub(self.active + self.metadata)
+    }
+}
+
+pub(super) fn heap() -> Option<Heap> {
+    let AllocatorBytes { allocated, active, resident } = allocator_bytes()?;
+    let metadata = stats::metadata::read().ok()? as u64;
+    Some(Heap { allocated, active, metadata, resident, retained: stats::retained::read().ok()? as u64 })
+}
+
+/// Starts [`purge`] on a thread of its own, unless it runs already. It can take seconds.
+#[expect(clippy::disallowed_methods, reason = "the allocator belongs to the process, not to the node")]
+pub(super) fn purge_in_background() {
+    static IS_PURGING: AtomicBool = AtomicBool::new(false);
+    if IS_PURGING.swap(true, Ordering::Relaxed) {
+        return;
+    }
+    let started = std::thread::Builder::new().name("purge".to_owned()).spawn(|| {
+        purge();
+        IS_PURGING.store(false, Ordering::Relaxed);
+    });
+    if started.is_err() {
+        IS_PURGING.store(false, Ordering::Relaxed);
+    }
 }
 
 fn report() -> Option<String> {

@@ -29,12 +29,18 @@ pub struct Staged {
     pub(super) has_requests: bool,
     /// Whether any item is a step of a transaction across shards.
     pub(super) has_steps: bool,
+    /// Whether any item closes a request.
+    pub(super) has_closes: bool,
+    /// Whether the leader must evaluate the commands before it logs them.
+    pub(super) needs_evaluation: bool,
     /// On a backend connection: the request with an id whose commands are being run.
     request: Option<StagedRequest>,
     /// CLIENT NO-TOUCH: the commands do not count as accesses of their keys on this node.
     pub no_touch: bool,
     /// CLIENT TRACKING: the keys that the commands read are tracked for the client.
     pub is_tracked: bool,
+    /// The client's limit for the replies to these commands, once it is set.
+    pub reply_bytes_max: Option<usize>,
 }
 
 /// The progress of a proxy's request on its backend connection.
@@ -83,6 +89,7 @@ impl Staged {
     /// Stages an item that closes a request.
     pub(crate) fn close_request(&mut self, id: RequestId) {
         entry::put_close(self.items(), id);
+        self.has_closes = true;
         self.has_requests = true;
         self.item_count += 1;
         self.ops.push(Op::Item);
@@ -170,6 +177,11 @@ impl Staged {
         self.write_with(CommandHead::of(database), raw);
     }
 
+    /// Has the leader evaluate the staged commands before it logs them, if the group writes [`crate::EFFECTS_FORMAT`].
+    pub const fn require_evaluation(&mut self) {
+        self.needs_evaluation = true;
+    }
+
     /// Stages a read that goes into the log. Unlike a write, it may follow a reply that is not in the log.
     pub fn logged_read(&mut self, database: u8, raw: &[u8]) {
         if self.stores_replies() {
@@ -185,6 +197,7 @@ impl Staged {
         self.put_tag(false);
         self.write_with(CommandHead { database, by_hash, has_rules, shortage }, raw);
         (self.has_scripts, self.wants_v2) = (true, true);
+        self.require_evaluation();
         self.has_users |= has_rules;
     }
 
@@ -231,6 +244,7 @@ impl Staged {
         let head = CommandHead { database, by_hash: false, has_rules, shortage };
         entry::put_transaction_command(&mut self.items, head, raw);
         (self.has_scripts, self.wants_v2) = (true, true);
+        self.require_evaluation();
         self.has_users |= has_rules;
     }
 
@@ -294,6 +308,9 @@ impl Staged {
         self.reads.clear();
         self.ops.clear();
         self.item_count = 0;
+        self.reply_bytes_max = None;
+        self.has_closes = false;
+        self.needs_evaluation = false;
         (self.kind, self.is_tracked, self.has_steps) = (EntryKind::Commands, false, false);
         (self.has_scripts, self.has_users, self.wants_v2, self.has_requests) = (false, false, false, false);
         // Shrink the buffers, so that one huge command does not pin memory for the life of the connection.

@@ -61,7 +61,7 @@ fn a_trailer_is_no_item_and_needs_format_4() {
         let (mut bytes, mut ranges, kind) = (Vec::new(), ArgumentRanges::default(), EntryKind::Commands);
         begin(&mut bytes);
         seal(&mut bytes, Header { version, kind, now_ms: 0, seed: 0, sequence: 0, items: 0, databases: 3 });
-        put_trailer(&mut bytes, b"inputs");
+        put_trailer(&mut bytes, &[b"inputs"]);
         let read = Reader::open(&bytes, &mut ranges).map(|(_, reader)| (reader.rest().len(), reader.trailer));
         assert_eq!(read.ok(), (version == 4).then_some((0, Some(&b"inputs"[..]))));
         assert!(Reader::open(&bytes[..bytes.len() - 1], &mut ranges).is_err());

@@ -24,6 +24,9 @@ pub enum Marker<'a> {
     /// The command has not run, because its script needs another shard. The proxy must run it as a transaction across
     /// shards.
     Coordinate,
+    /// The command has run, but its reply exceeds a limit. The proxy must close its client. An older proxy takes this
+    /// marker for [`Self::Unknown`].
+    TooLarge,
 }
 
 const NOT_RUN: u8 = b'n';
@@ -31,6 +34,7 @@ const UNKNOWN: u8 = b'u';
 const RESEND: u8 = b'r';
 const WATCHED: u8 = b'w';
 const COORDINATE: u8 = b'c';
+const TOO_LARGE: u8 = b'l';
 
 impl<'a> Marker<'a> {
     /// Parses one complete reply; `None` if it is an ordinary reply.
@@ -42,6 +46,7 @@ impl<'a> Marker<'a> {
             (&RESEND, command) => Self::Resend(command),
             (&WATCHED, keys) => Self::Watched(keys),
             (&COORDINATE, _) => Self::Coordinate,
+            (&TOO_LARGE, _) => Self::TooLarge,
             _ => Self::Unknown,
         })
     }
@@ -54,6 +59,7 @@ impl<'a> Marker<'a> {
             Self::Resend(command) => (RESEND, command),
             Self::Watched(keys) => (WATCHED, keys),
             Self::Coordinate => (COORDINATE, &[][..]),
+            Self::TooLarge => (TOO_LARGE, &[][..]),
         };
         reply.raw(format!("!{}\r\n", content.len() + 1).as_bytes());
         [&[kind][..], content, b"\r\n"].into_iter().for_each(|piece| reply.raw(piece));

@@ -19,7 +19,7 @@ use super::{RequestId, SessionId};
 /// The most bytes of replies in the table. Beyond it, the replies of the oldest sessions are dropped.
 const REPLY_BYTES_MAX: usize = 64 << 20;
 /// The most bytes of replies that are stored for one request.
-const REQUEST_BYTES_MAX: usize = 16 << 20;
+pub(crate) const REQUEST_BYTES_MAX: usize = 16 << 20;
 /// The most sessions in the table. A proxy has as many sessions as it had requests under way at one time.
 const SESSIONS_MAX: usize = 1 << 20;
 /// How long a closed request is remembered at least. The proxy may not know the latest deadline of a blocked command.
@@ -83,6 +83,27 @@ impl ReplyTable {
         if self.reply_bytes > REPLY_BYTES_MAX {
             self.drop_oldest_replies();
         }
+    }
+
+    /// Counts the command that was admitted last, whose reply is too large.
+    pub(crate) fn record_without_reply(&mut self, id: RequestId) {
+        self.sessions.get_mut(&id.session).expect("the command was admitted").commands += 1;
+    }
+
+    /// The largest reply that [`Self::record`] would store for the command that was admitted last.
+    pub(crate) fn room(&self, id: RequestId) -> usize {
+        let session = self.sessions.get(&id.session).filter(|session| session.stored == session.commands);
+        session.map_or(0, |session| REQUEST_BYTES_MAX.saturating_sub(session.replies.len()))
+    }
+
+    /// Copies a session from `table`, without its replies, unless that was done before. Returns false if `table` may
+    /// have no room for the session.
+    pub(crate) fn copy_session_from(&mut self, table: &Self, id: SessionId) -> bool {
+        let Some(session) = table.sessions.get(&id) else {
+            return table.sessions.len() + self.sessions.len() < SESSIONS_MAX;
+        };
+        self.sessions.entry(id).or_insert(Session { stored: 0, replies: Vec::new(), ..*session });
+        true
     }
 
     /// Closes a request, and frees the replies of the session's earlier request.

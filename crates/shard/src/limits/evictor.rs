@@ -80,6 +80,7 @@ impl Evictor {
         let rule = rule_of(settings.maxmemory_policy, 0).filter(|_| settings.maxmemory_bytes > 0);
         let evictable = rule.map_or(Evictable::Never, |rule| evictable(&shard.data.read(), rule));
         let data_bytes = shard.data_bytes.load(Ordering::Relaxed);
+        shard.headroom.record(data_bytes);
         shard.memory.record(data_bytes, settings.maxmemory_bytes, evictable, || clock.monotonic_ns());
     }
 

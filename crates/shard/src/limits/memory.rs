@@ -29,6 +29,9 @@ const TOLERANCE: u64 = 32;
 const EXCESS: u64 = 20;
 /// At most `limit / CLAIM_SHARE` bytes are evicted for one waiting command.
 const CLAIM_SHARE: u64 = 2;
+/// Growth is reserved only up to `limit / GROWTH_SHARE`. Evaluation ignores reservations, so they come on top of the
+/// tolerance, and both must stay below the excess.
+const GROWTH_SHARE: u64 = 64;
 
 /// The defaults of `maxmemory-samples` and `maxmemory-eviction-tenacity`.
 const DEFAULT_EFFORT: (usize, u64) = (5, 10);
@@ -71,6 +74,8 @@ pub struct MemoryGauge {
     /// `maxmemory`; 0 means no limit.
     limit_bytes: AtomicU64,
     used_bytes: AtomicU64,
+    /// Whether the policy is other than `noeviction`.
+    has_policy: AtomicBool,
     /// Whether there is something to evict.
     may_evict: AtomicBool,
     /// The limit is exceeded, and there is nothing to evict. Both conditions share one flag, so that they change
@@ -121,13 +126,45 @@ impl MemoryGauge {
         if self.is_full.load(Ordering::Relaxed) {
             return Admission::No;
         }
-        let lowest = self.lowest_bytes.load(Ordering::Relaxed);
-        let level = if lowest < self.initial_bytes.load(Ordering::Relaxed) { lowest.max(limit) } else { limit };
+        let level = self.level(limit);
         let claimed = if has_claim { 0 } else { self.claimed_bytes.load(Ordering::Relaxed) };
         let promised = self.reserved_bytes.load(Ordering::Relaxed) + claimed;
         let fits = used <= level.saturating_add(limit / TOLERANCE)
             && used + promised + self.needed(bytes) <= level.saturating_add(limit / EXCESS);
         if fits || promised == 0 && !may_evict { self.reserve(bytes) } else { Admission::Soon }
+    }
+
+    /// The effective limit for commands, which is above `limit` while eviction shrinks the shard to a lowered limit.
+    fn level(&self, limit: u64) -> u64 {
+        let lowest = self.lowest_bytes.load(Ordering::Relaxed);
+        if lowest < self.initial_bytes.load(Ordering::Relaxed) { lowest.max(limit) } else { limit }
+    }
+
+    /// Decides whether a further command may add data after its batch has added `grown_bytes`. [`Admission::Soon`]: keys
+    /// must be evicted first. Reservations do not count, and nothing is reserved.
+    pub fn admits_more(&self, grown_bytes: u64) -> Admission {
+        let limit = self.limit_bytes();
+        let used = self.used_bytes().saturating_add(grown_bytes);
+        if limit == 0 || used <= limit {
+            Admission::Yes
+        } else if self.may_evict.load(Ordering::Relaxed) {
+            if used <= self.level(limit).saturating_add(limit / TOLERANCE) { Admission::Yes } else { Admission::Soon }
+        } else if self.has_policy.load(Ordering::Relaxed) && self.used_bytes() <= limit {
+            // The batch may have added the first keys that can be evicted.
+            Admission::Soon
+        } else {
+            Admission::No
+        }
+    }
+
+    /// Reserves the bytes if they fit beside all other reservations, so that nobody has to wait for eviction.
+    pub(crate) fn reserve_if_ample(&self, bytes: u64) -> bool {
+        let claimed = self.claimed_bytes.load(Ordering::Relaxed);
+        let total_max = if self.is_limited() { self.limit_bytes() / GROWTH_SHARE } else { u64::MAX };
+        let fits =
+            |total: &u64| *total <= total_max && self.admits_more(total.saturating_add(claimed)) == Admission::Yes;
+        let add = |reserved: u64| reserved.checked_add(bytes).filter(fits);
+        self.reserved_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 
     /// How much free memory a command of this length waits for.
@@ -178,6 +215,7 @@ impl MemoryGauge {
         }
         let is_exceeded = limit_bytes > 0 && used > limit_bytes;
         self.limit_bytes.store(limit_bytes, Ordering::Relaxed);
+        self.has_policy.store(evictable != Evictable::Never, Ordering::Relaxed);
         self.may_evict.store(evictable == Evictable::Keys, Ordering::Relaxed);
         self.is_full.store(is_exceeded && evictable != Evictable::Keys, Ordering::Relaxed);
         if evictable == Evictable::Never || limit_before != limit_bytes {

@@ -11,6 +11,9 @@ use resp::Arguments;
 
 use super::table::{ScriptHash, ScriptTable};
 
+/// The error for a script whose caller's ACL rules are unknown. No leader proposes such a command.
+pub(crate) const NO_RULES: &str = "ERR the rules of the user who runs this script are not known";
+
 /// How many parsed users each thread caches.
 const CACHED_USERS_MAX: usize = 16;
 

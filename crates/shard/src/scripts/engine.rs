@@ -7,7 +7,9 @@ use resp::ErrorLine;
 use scripting::{Engine, Library};
 
 /// How much memory a script may use.
-pub(super) const MEMORY_BYTES_MAX: usize = 1 << 30;
+pub(crate) const MEMORY_BYTES_MAX: usize = 1 << 30;
+/// The reply to a script that needs more.
+pub(crate) const OUT_OF_MEMORY: &str = "ERR the script was undone: it needs more memory than a script may use";
 
 thread_local! {
     // A VM cannot leave its thread.

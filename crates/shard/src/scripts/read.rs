@@ -14,7 +14,11 @@ use super::{RuledHost, ScriptScope, Scripts, run_module_command, with_engine};
 use crate::pubsub::message::PubSubMessage;
 use crate::pubsub::subscribers::NodeSubscribers;
 use crate::scripts::call_log::{CallLog, LoggedCall};
+use crate::stats::Stats;
 use crate::transaction::Obstacle;
+
+/// After a command that takes this long, a script is polled before its next command.
+const SLOW_CALL_NS: u64 = 10_000_000;
 
 /// The state that a read-only script can see.
 #[derive(Clone, Copy)]
@@ -51,6 +55,10 @@ pub struct ReadCall<'a> {
     pub monotonic_ns: &'a dyn Fn() -> u64,
     /// The node's Pub/Sub subscriber counts.
     pub subscribers: &'a NodeSubscribers,
+    /// Runs INFO.
+    pub stats: &'a Stats,
+    /// How much memory the VM may use.
+    pub memory_bytes_max: usize,
     /// The seed for the script's random choices.
     pub seed: u64,
     /// The error reply for a command that writes. If it is `None`, a write aborts the script instead, so that the
@@ -97,7 +105,8 @@ pub fn run_as_read(asked: &ReadCall<'_>, shown: ScriptView<'_>, reply: &mut Repl
             return Ok(ReadOutcome::default());
         }
     };
-    let mut host = ReadHost { asked, shown, rules, calls: 0, log: CallLog::default(), obstacle: None };
+    let mut host =
+        ReadHost { asked, shown, rules, calls: 0, was_last_call_slow: false, log: CallLog::default(), obstacle: None };
     let outcome = match asked.found.module_command {
         Some(spec) => run_module_command(&mut host, spec, asked.call.arguments, reply),
         None => run_lua(&mut host, reply),
@@ -120,7 +129,9 @@ fn run_lua(host: &mut ReadHost<'_>, reply: &mut Reply) -> Result<(), Halt> {
         keys: &keys,
         arguments: &values,
         now_ms: asked.times_ms.0,
-        dialect: Dialect::V2,
+        dialect: Dialect::V3,
+        keeps_variables: false,
+        memory_bytes_max: asked.memory_bytes_max,
         seed: asked.seed,
         steps_max: u64::MAX,
         watch: Some(Rc::clone(&asked.watch)),
@@ -133,6 +144,7 @@ struct ReadHost<'a> {
     shown: ScriptView<'a>,
     rules: ScriptRules,
     calls: u64,
+    was_last_call_slow: bool,
     log: CallLog,
     obstacle: Option<Obstacle>,
 }
@@ -142,6 +154,10 @@ impl ReadHost<'_> {
         self.calls += 1;
         if spec.loaded.is_some() {
             return run_module_command(self, spec, command, reply);
+        }
+        if let Handler::Node(commands::NodeCommand::Info) = spec.handler {
+            self.asked.stats.write_info(command, reply);
+            return Ok(());
         }
         let Handler::Read(_) = spec.handler else {
             let time_us = self.asked.wall_us.max(self.shown.scripts.inputs.time_us);
@@ -186,9 +202,19 @@ impl Host for ReadHost<'_> {
         if spec.changes_data() {
             return self.rules.refuse(self.asked.refusal.ok_or(Halt::Writes)?, reply);
         }
+        // The VM counts steps, and one step may be a slow command.
+        if self.was_last_call_slow {
+            self.poll().map_or(Ok(()), Err)?;
+        }
+        reply.set_limit(self.asked.memory_bytes_max.min(super::MEMORY_BYTES_MAX));
         let (mark, start_ns) = (reply.mark(), (self.asked.monotonic_ns)());
         self.run(spec, command, reply)?;
+        if reply.has_overflowed() {
+            return Err(Halt::OutOfMemory);
+        }
+        reply.set_limit(usize::MAX);
         let nanoseconds = Some((self.asked.monotonic_ns)().saturating_sub(start_ns));
+        self.was_last_call_slow = nanoseconds > Some(SLOW_CALL_NS);
         let error = Some(reply.since(mark)).filter(|reply| reply.starts_with(b"-")).unwrap_or_default();
         self.log.push(&LoggedCall { spec, arguments: command, database: self.rules.database, nanoseconds, error });
         Ok(())

@@ -19,6 +19,7 @@ use super::rules::{ResolvedScript, ScriptRules, code_of, show_hash};
 use crate::pubsub::message::PubSubMessage;
 use crate::pubsub::subscribers::NodeSubscribers;
 use crate::state::fence::Fence;
+use crate::stats::Stats;
 
 /// The parameters of a script that runs on a proxy.
 pub struct ProxiedCall {
@@ -42,6 +43,10 @@ pub struct ProxiedCall {
     pub protocol: Protocol,
     /// The time in ms since 1970.
     pub now_ms: u64,
+    /// Runs INFO.
+    pub stats: Arc<Stats>,
+    /// How much memory the VM may use.
+    pub memory_bytes_max: usize,
     /// The seed for the script's random choices.
     pub seed: u64,
     /// The user who runs the script, if that user is restricted.
@@ -142,7 +147,9 @@ fn run_lua(engine: &mut Engine, call: ScriptCall<'_>, host: &mut ProxyHost<'_>, 
         keys: &keys,
         arguments: &values,
         now_ms: asked.now_ms,
-        dialect: Dialect::V2,
+        dialect: Dialect::V3,
+        keeps_variables: false,
+        memory_bytes_max: asked.memory_bytes_max,
         seed: asked.seed,
         steps_max: u64::MAX,
         watch: Some(Rc::clone(&asked.watch)),
@@ -185,6 +192,9 @@ impl Host for ProxyHost<'_> {
                 let (raw, database) = (Bytes::copy_from_slice(command.raw()), self.rules.database);
                 let request = ScriptRequest { spec, raw, database, protocol: reply.protocol() };
                 reply.raw(&self.requester.ask(request).ok_or(Halt::Killed)?);
+            }
+            Some(spec) if let Handler::Node(NodeCommand::Info) = spec.handler => {
+                self.asked.stats.write_info(command, reply)
             }
             Some(spec) => {
                 self.asked.subscribers.read(|counts| self.rules.run_node_command(spec, command, 0, Some(counts), reply))

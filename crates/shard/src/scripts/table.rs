@@ -93,6 +93,11 @@ impl ScriptTable {
         self.known.get(hash).filter(|known| known.state != Retention::Hidden).map(|known| &known.body)
     }
 
+    /// Like [`Self::get`], but also finds a script that SCRIPT FLUSH has hidden.
+    pub(crate) fn body(&self, hash: &ScriptHash) -> Option<&Bytes> {
+        self.known.get(hash).map(|known| &known.body)
+    }
+
     /// Whether the script is certain to stay cached long enough that an EVAL may be proposed with only its hash.
     pub fn keeps(&self, hash: &ScriptHash) -> bool {
         self.known.get(hash).is_some_and(|known| match known.state {

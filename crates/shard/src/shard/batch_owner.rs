@@ -48,9 +48,15 @@ impl BatchOwner {
         Some(batch)
     }
 
-    /// Whether the batch has piggybacked reads, which are not in its entry.
-    pub(crate) fn has_reads(&self) -> bool {
-        self.ticket.batch.lock().as_ref().is_some_and(|batch| !batch.reads.is_empty())
+    /// Calls `visit` with the batch, unless its clients already got an error.
+    pub(crate) fn with_batch<T>(&self, visit: impl FnOnce(&mut Batch) -> T) -> Option<T> {
+        self.ticket.batch.lock().as_mut().map(visit)
+    }
+
+    /// Records that the batch is proposed now, after its evaluation, in entries of this length.
+    pub(super) fn restart(&mut self, bytes: usize) {
+        self.ticket.bytes.store(bytes, Ordering::Relaxed);
+        self.in_flight_since = Some(Instant::now());
     }
 
     /// Completes the batch. Call it when the effects of the entry are visible. If apply did not take the batch, its

@@ -128,15 +128,20 @@ impl Shard {
 
     /// Schedules a retry of the blocked commands that can be served by now. Called when this replica begins to lead.
     pub(super) fn resume_blocked(&self) {
-        if self.with_blocked(|blocked| blocked.lead(true))
-            && self.has_blocked()
-            && let Some(data) = self.try_read_data()
-        {
-            let keys = self.with_blocked(|blocked| blocked.all_keys());
-            let ready = self.ready(&keys, &data);
-            drop(data);
-            self.make_due(ready);
+        if self.with_blocked(|blocked| blocked.lead(true)) && self.has_blocked() {
+            self.retry_servable_blocked();
         }
+    }
+
+    /// Schedules a retry of the blocked commands that can be served, now or when the data can be read again.
+    pub(super) fn retry_servable_blocked(&self) {
+        let Some(data) = self.try_read_data() else {
+            return self.lock_waiters.retries_blocked.store(true, Ordering::Relaxed);
+        };
+        let keys = self.with_blocked(|blocked| blocked.all_keys());
+        let ready = self.ready(&keys, &data);
+        drop(data);
+        self.make_due(ready);
     }
 
     /// Sends blocked clients an error, unless their command is in flight. In a cluster they stay blocked instead, until

@@ -93,7 +93,10 @@ impl Shard {
         }
         loop {
             let changed = place.line.changed.notified();
-            let is_over = self.try_read_data().is_some_and(|data| has_reply(&data, &place.id, spec, arguments));
+            let is_over = self
+                .read_data_within(POLL_EVERY)
+                .await
+                .is_some_and(|data| has_reply(&data, &place.id, spec, arguments));
             if is_over || self.serving_state() != ServingState::Leading {
                 break;
             }

@@ -10,13 +10,15 @@ use raft::Clock;
 use super::{HOLD_MAX_NS, STALLED_AFTER_NS, Shard};
 use crate::batch::Batch;
 use crate::limits::memory::{Admission, EMPTY_BYTES};
-use crate::shard::refusals::WriteRefusal;
+use crate::shard::refusals::{NODE_OOM, OOM, WriteRefusal};
 
 /// A command that waits for memory checks again at least this often.
 const ASK_EVERY: Duration = Duration::from_millis(10);
 /// If the log works but no memory is freed for this long, a waiting command assumes that nothing can be evicted. This
 /// is longer than `STALLED_AFTER_NS`, so a stalled disk is reported first.
 const NO_PROGRESS_MAX_NS: u64 = 2 * STALLED_AFTER_NS;
+/// How often a node holds a command in flight: as input, in the entry, in buffers of the log or the network, and as a value.
+const COPIES_IN_FLIGHT: u64 = 4;
 
 impl Shard {
     /// The usage that is compared with `maxmemory`: the data, plus the memory of an empty shard.
@@ -50,10 +52,41 @@ impl Shard {
 #[derive(Default)]
 pub struct MemoryReservation {
     shard: Option<Arc<Shard>>,
+    /// What is reserved below `maxmemory`.
     bytes: u64,
+    /// What is reserved of the headroom.
+    headroom_bytes: u64,
+    /// What a command is known to add beyond its length.
+    growth_bytes: u64,
+    /// Whether the headroom was too small for the last command.
+    lacks_headroom: bool,
 }
 
 impl MemoryReservation {
+    /// Creates an empty reservation for a command that is known to add `growth_bytes` beyond its length.
+    pub fn with_growth(growth_bytes: u64) -> Self {
+        Self { shard: None, bytes: 0, headroom_bytes: 0, growth_bytes, lacks_headroom: false }
+    }
+
+    /// The error for the command that has got [`Admission::No`].
+    pub fn refusal(&self) -> &'static str {
+        if self.lacks_headroom { NODE_OOM } else { OOM }
+    }
+
+    /// Reserves the most that a command may add, if that fits easily below `maxmemory` and into the headroom.
+    pub fn reserve_if_ample(&mut self, shard: &Arc<Shard>, bytes: u64) -> bool {
+        if !shard.headroom.reserve_if_ample(bytes) {
+            return false;
+        }
+        let fits = shard.memory.reserve_if_ample(bytes);
+        if fits {
+            self.add(shard, bytes, bytes);
+        } else {
+            shard.headroom.release(bytes);
+        }
+        fits
+    }
+
     /// Asks whether a command of this length may add data, and reserves memory for it.
     pub fn ask(&mut self, shard: &Arc<Shard>, bytes: usize) -> Admission {
         self.reserve(shard, bytes as u64, false)
@@ -76,7 +109,7 @@ impl MemoryReservation {
         let began_ns = clock.monotonic_ns();
         let (mut claim, mut used, mut progress_ns) = (None, shard.memory.used_bytes(), began_ns);
         while shard.refusal().is_none() && !is_cancelled() {
-            claim = claim.or_else(|| shard.memory.claim(bytes as u64));
+            claim = claim.or_else(|| shard.memory.claim(bytes as u64 + self.growth_bytes));
             let changed = shard.memory.changed();
             let admission = self.reserve(shard, bytes as u64, claim.is_some());
             if admission != Admission::Soon {
@@ -103,16 +136,30 @@ impl MemoryReservation {
         Ok(Admission::Soon)
     }
 
-    fn reserve(&mut self, shard: &Arc<Shard>, bytes: u64, has_claim: bool) -> Admission {
+    fn reserve(&mut self, shard: &Arc<Shard>, length: u64, has_claim: bool) -> Admission {
+        let bytes = length + self.growth_bytes;
+        let headroom_bytes = length * COPIES_IN_FLIGHT + self.growth_bytes;
+        let admission = shard.headroom.ask(headroom_bytes);
+        self.lacks_headroom = admission != Admission::Yes;
+        if self.lacks_headroom {
+            return admission;
+        }
         let admission = shard.memory.ask(bytes, has_claim);
         if admission == Admission::Yes {
-            if self.shard.as_ref().is_none_or(|known| !Arc::ptr_eq(known, shard)) {
-                self.release();
-                self.shard = Some(Arc::clone(shard));
-            }
-            self.bytes += bytes;
+            self.add(shard, bytes, headroom_bytes);
+        } else {
+            shard.headroom.release(headroom_bytes);
         }
         admission
+    }
+
+    fn add(&mut self, shard: &Arc<Shard>, bytes: u64, headroom_bytes: u64) {
+        if self.shard.as_ref().is_none_or(|known| !Arc::ptr_eq(known, shard)) {
+            self.release();
+            self.shard = Some(Arc::clone(shard));
+        }
+        self.bytes += bytes;
+        self.headroom_bytes += headroom_bytes;
     }
 
     /// Whether anything is reserved.
@@ -124,6 +171,7 @@ impl MemoryReservation {
     pub fn release(&mut self) {
         let Some(shard) = self.shard.take() else { return };
         let bytes = std::mem::take(&mut self.bytes);
+        shard.headroom.release(std::mem::take(&mut self.headroom_bytes));
         shard.memory.release(bytes);
     }
 }

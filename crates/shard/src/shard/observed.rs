@@ -7,14 +7,12 @@ use std::time::Duration;
 use keyspace::{Event, EventClasses};
 use tokio::time::{Instant, timeout_at};
 
-use super::{LOCK_WAIT, ServingState, Shard};
+use super::data_access::LOCK_WAIT;
+use super::{ServingState, Shard};
 use crate::changes::packed::{pack_events, pack_keys};
 use crate::changes::stream::{Buffer, ChangeStream, StreamBatch, StreamCursor, StreamKind};
 use crate::changes::{ChangeObserver, Gate, Interest, KeyStep, Report};
 use crate::pubsub::subscribers::NodeSubscribers;
-
-/// How often to try the data lock before giving up.
-const LOCK_ATTEMPTS_MAX: usize = 100;
 
 impl Shard {
     /// Registers the observer that changes are reported to. Call it before clients are served; a later call does not
@@ -37,15 +35,13 @@ impl Shard {
     /// changed. Apply asks before each batch of entries, but reads between batches need the answer too, to report their
     /// key misses.
     pub fn renew_interest(&self) {
-        // Giving up on the lock is safe: apply asks the observer itself when a slow script ends, or with the next
-        // entry.
-        for _ in 0..LOCK_ATTEMPTS_MAX {
-            if self.slow_script_since_ns().is_some() {
-                return;
-            }
-            if let Some(mut data) = self.data.try_write_for(LOCK_WAIT) {
-                return data.report_events(self.interest().events);
-            }
+        // Set the flag BEFORE looking at the apply thread, which checks the flag after its work. So does the sealer.
+        self.lock_waiters.renews_interest.store(true, Ordering::Release);
+        let data = if self.progress.is_working() { self.data.try_write() } else { self.data.try_write_for(LOCK_WAIT) };
+        if let Some(mut data) = data
+            && self.lock_waiters.renews_interest.swap(false, Ordering::AcqRel)
+        {
+            data.report_events(self.interest().events);
         }
     }
 

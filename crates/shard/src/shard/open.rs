@@ -56,11 +56,17 @@ pub(super) struct PendingBatches {
     pub(super) is_alone: bool,
     /// Raft rejected a batch. Nothing is proposed until the serving state changes or the sealer's timer fires.
     pub(super) is_rejected: bool,
+    /// The group writes the effects of scripts.
+    pub(super) may_evaluate: bool,
+    /// The last sealed batch is being evaluated. Its number of entries is not known yet.
+    pub(super) is_evaluating: bool,
+    /// How many entries without clients may still go ahead of an open batch that needs evaluation.
+    background_turns: u32,
 }
 
 impl PendingBatches {
     pub(super) fn is_due(&self) -> bool {
-        if self.paused || self.is_rejected {
+        if self.paused || self.is_rejected || self.is_evaluating {
             return false;
         }
         if !self.held.is_empty() {
@@ -69,10 +75,28 @@ impl PendingBatches {
         if (self.evictions.is_some() || !self.steps.is_empty()) && self.in_flight < IN_FLIGHT_MAX {
             return true;
         }
+        if self.needs_evaluation(&self.batch) {
+            return self.is_all_applied();
+        }
         if self.batch.is_empty() && self.due_blocked.is_empty() {
             return false;
         }
         self.in_flight == 0 && self.unanswered == 0 || self.in_flight < IN_FLIGHT_MAX && self.is_batch_large()
+    }
+
+    pub(super) fn needs_evaluation(&self, batch: &Batch) -> bool {
+        self.may_evaluate && !batch.runs_to_evaluate().is_empty()
+    }
+
+    fn is_all_applied(&self) -> bool {
+        self.unanswered == 0 && self.undecided == 0
+    }
+
+    /// Counts an entry that is about to be proposed.
+    pub(super) fn count_entry(&mut self) {
+        self.next_sequence += 1;
+        self.in_flight += 1;
+        self.undecided += 1;
     }
 
     fn is_batch_large(&self) -> bool {
@@ -83,6 +107,12 @@ impl PendingBatches {
     }
 
     pub(super) fn next_batch(&mut self, context: SealContext) -> Option<Batch> {
+        if self.is_evaluating {
+            return None;
+        }
+        if self.held.is_empty() && self.needs_evaluation(&self.batch) {
+            return self.next_before_evaluation(context);
+        }
         if self.is_due() {
             let first = self.held.pop_front().or_else(|| self.evictions.take()).or_else(|| self.next_step());
             return Some(first.unwrap_or_else(|| std::mem::take(&mut self.batch)));
@@ -94,6 +124,28 @@ impl PendingBatches {
             return Some(std::mem::take(&mut self.batch));
         }
         (context.tick && self.in_flight == 0).then(Batch::default)
+    }
+
+    /// The open batch needs a moment without entries in flight. So it takes turns with evictions, migration steps and
+    /// expiry, and neither side starves.
+    fn next_before_evaluation(&mut self, context: SealContext) -> Option<Batch> {
+        if self.paused || self.is_rejected {
+            return None;
+        }
+        if self.background_turns > 0 && self.in_flight < IN_FLIGHT_MAX {
+            let step = || self.steps.pop_front_if(|(_, is_behind)| !*is_behind).map(|(step, _)| step);
+            let background =
+                self.evictions.take().or_else(step).or_else(|| context.is_expiry_behind.then(Batch::default));
+            if background.is_some() {
+                self.background_turns -= 1;
+                return background;
+            }
+        }
+        self.is_all_applied().then(|| {
+            self.background_turns = IN_FLIGHT_MAX - 1;
+            self.steps.iter_mut().for_each(|(_, is_behind)| *is_behind = false);
+            std::mem::take(&mut self.batch)
+        })
     }
 
     /// Takes the next queued step of a slot migration. Returns `None` if the open batch must be sealed first.

@@ -2,6 +2,7 @@
 //! answered with `-UNCERTAIN`. Also counts the sealed batches whose outcome is not known yet.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use resp::Reply;
 
@@ -24,8 +25,10 @@ impl Shard {
             let open = &mut *self.open.lock();
             open.tickets.retain(|ticket| ticket.is_pending());
             // Large entries need more time, and so do the entries after them.
-            let in_flight_mib = open.tickets.iter().map(|ticket| ticket.bytes).sum::<usize>() as u64 >> 20;
-            open.fault_timer.record(now_ns, may_commit, open.in_flight == 0, in_flight_mib * STALLED_PER_MIB_NS);
+            let in_flight_mib =
+                open.tickets.iter().map(|ticket| ticket.bytes.load(Ordering::Relaxed)).sum::<usize>() as u64 >> 20;
+            let is_log_idle = open.in_flight == 0 || open.is_evaluating;
+            open.fault_timer.record(now_ns, may_commit, is_log_idle, in_flight_mib * STALLED_PER_MIB_NS);
             let too_old = |since_ns: u64, limit_ns: u64| open.fault_timer.is_over(now_ns, since_ns, limit_ns);
             let longer_ns = in_flight_mib * TIMEOUT_PER_MIB_NS;
             let hold_max_ns = if self.serving_state() == ServingState::Awaiting { AWAIT_MAX_NS } else { HOLD_MAX_NS };

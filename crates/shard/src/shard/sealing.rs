@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::open::PendingBatches;
 use super::{BatchOwner, OutstandingBatch, ServingState, Shard};
-use crate::entry::{EVICTION_SEED, SEMANTICS_FORMAT, TRANSACTIONS_FORMAT};
+use crate::entry::{EFFECTS_FORMAT, EVICTION_SEED, SEMANTICS_FORMAT, TRANSACTIONS_FORMAT};
 use crate::scripts::ScriptInputs;
 
 /// A sealed batch, ready to be proposed.
@@ -16,6 +16,8 @@ pub(crate) struct Sealed {
     pub(crate) payload: Bytes,
     pub(crate) owner: BatchOwner,
     pub(crate) term: u64,
+    /// The payload must not be proposed. [`Shard::end_evaluation`] returns what is proposed instead.
+    pub(crate) needs_evaluation: bool,
 }
 
 /// The term, clock readings and random seed with which the sealer seals an entry.
@@ -53,6 +55,7 @@ impl Shard {
             // The clock stands still: see `Shard::stop_clock`.
             (context.wall_ms, context.is_expiry_behind) = (open.last_now_ms, self.is_removal_behind(open.last_now_ms));
         }
+        open.may_evaluate = self.formats.allows(EFFECTS_FORMAT);
         let mut batch = open.next_batch(context)?;
         if batch.is_fresh() && !batch.evicts() && !batch.has_no_clients {
             let due = std::mem::take(&mut open.due_blocked);
@@ -78,7 +81,9 @@ impl Shard {
         batch.allows_v2 = self.formats.allows(SEMANTICS_FORMAT);
         batch.allows_transactions = self.in_cluster && self.formats.allows(TRANSACTIONS_FORMAT);
         let seed = if batch.evicts() { EVICTION_SEED } else { context.seed };
-        let trailer = batch.needs_trailer().then(|| self.script_inputs(&mut open, context.wall_us));
+        let needs_evaluation = open.needs_evaluation(&batch);
+        let trailer =
+            (batch.needs_trailer() && !needs_evaluation).then(|| self.script_inputs(&mut open, context.wall_us));
         let payload = batch.seal(open.last_now_ms, seed, open.next_sequence, trailer.as_deref());
         if batch.first_sealed_ns == 0 {
             batch.first_sealed_ns = context.now_ns;
@@ -87,13 +92,12 @@ impl Shard {
             open.sealed += 1;
             batch.ordinal = Some(open.sealed);
         }
-        open.next_sequence += 1;
-        open.in_flight += 1;
+        open.count_entry();
         open.unanswered += 1;
-        open.undecided += 1;
+        open.is_evaluating = needs_evaluation;
         let commands = batch.commands() as u64;
         let ticket = Arc::new(OutstandingBatch {
-            bytes: payload.len(),
+            bytes: payload.len().into(),
             batch: Mutex::new(Some(batch)),
             sealed_ns: context.now_ns,
             term: context.term,
@@ -101,11 +105,11 @@ impl Shard {
         open.tickets.push_back(Arc::clone(&ticket));
         drop(open);
         self.capacity_freed.notify_waiters();
-        self.disk.record_batch(payload.len());
+        self.disk.record_batch(if needs_evaluation { 0 } else { payload.len() });
         self.entries.fetch_add(1, Ordering::Relaxed);
         self.commands.fetch_add(commands, Ordering::Relaxed);
         let owner = BatchOwner::new(Arc::clone(self), ticket);
-        Some(Sealed { payload, owner, term: context.term })
+        Some(Sealed { payload, owner, term: context.term, needs_evaluation })
     }
 
     /// Builds the trailer of the next entry with scripts: the time and the subscriber counts that the scripts will see.

@@ -23,6 +23,7 @@ const STEPS_MAX: usize = 256;
 const CLOSE_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 const OVER_MAXMEMORY: &str = "they do not fit into its maxmemory";
+const OVER_HEADROOM: &str = "they do not fit into the memory of one of its nodes";
 const KEY_TOO_LARGE: &str = "one of them is larger than an entry of the log may be (600mb)";
 const DISK_FULL: &str = "its disk is nearly full";
 
@@ -80,6 +81,7 @@ impl Shard {
             // Such keys come from this node itself, if it leads both shards. No follower could receive their entry.
             bytes if bytes > COMMAND_BYTES_MAX => Some(KEY_TOO_LARGE),
             bytes if !self.memory.can_hold(bytes as u64) => Some(OVER_MAXMEMORY),
+            bytes if bytes as u64 > self.headroom.free_bytes() => Some(OVER_HEADROOM),
             bytes => (!self.disk.has_space(bytes)).then_some(DISK_FULL),
         }
     }
@@ -90,6 +92,7 @@ impl Shard {
         match bytes {
             0 => None,
             _ if !self.memory.can_hold(bytes) => Some(OVER_MAXMEMORY),
+            _ if bytes > self.headroom.free_bytes() => Some(OVER_HEADROOM),
             _ => (self.disk.data_growth_bytes.load(Ordering::Relaxed) <= bytes).then_some(DISK_FULL),
         }
     }
@@ -122,7 +125,7 @@ impl Shard {
         has_capacity
     }
 
-    /// Takes a point-in-time view of the data. Returns `None` while a slow script holds the data lock.
+    /// Takes a point-in-time view of the data. Returns `None` while a slow command holds the data lock.
     pub fn freeze(&self) -> Option<FrozenKeys> {
         self.try_read_data().map(|data| FrozenKeys::new(data.freeze()))
     }
@@ -133,7 +136,7 @@ impl Shard {
             let advanced = self.advanced.notified();
             tokio::pin!(advanced);
             advanced.as_mut().enable();
-            if self.try_read_data().is_some_and(|data| holds(&data)) {
+            if holds(&*self.read_data().await) {
                 return;
             }
             advanced.await;

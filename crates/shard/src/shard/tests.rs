@@ -109,7 +109,7 @@ fn elsewhere_than_in_a_cluster_nothing_is_kept_for_the_next_leader() {
 /// Does what Raft and apply do: commits an entry, runs it if its sequence number follows `last`, and finishes its
 /// `BatchOwner`.
 fn apply(shard: &Shard, sealed: Sealed, last: &mut u64) -> Option<u64> {
-    let Sealed { payload, mut owner, term } = sealed;
+    let Sealed { payload, mut owner, term, .. } = sealed;
     owner.committed(LogId { term, index: 1 });
     let mut ranges = resp::ArgumentRanges::default();
     let (header, _) = crate::entry::Reader::open(&payload, &mut ranges).unwrap();

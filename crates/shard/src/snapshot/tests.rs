@@ -383,3 +383,21 @@ fn scripts_in_entries_of_format_3_replay_to_the_same_data() {
     };
     run(test, work);
 }
+
+#[test]
+fn a_snapshot_has_the_format_of_0_3_until_the_group_writes_newer_entries() {
+    for (version, snapshot_format) in [(6, 8_u32), (7, 9)] {
+        let (mut first, _, first_work) = machine();
+        let (mut second, restored, second_work) = machine();
+        let test = async {
+            first.apply(entry_of(version, 0, &["SET a 1"])).await;
+            let chunks = snapshot_of(&mut first).await;
+            assert_eq!(chunks[0][8..12], snapshot_format.to_le_bytes());
+            second.install(LogId { term: 1, index: 1 }, Chunks(chunks.into())).await.expect("just written");
+            assert_eq!(restored.formats.written(), version);
+        };
+        run(test, async {
+            tokio::join!(first_work, second_work);
+        });
+    }
+}

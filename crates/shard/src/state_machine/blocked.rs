@@ -80,7 +80,11 @@ impl Turn<'_> {
         is_blocked: &mut bool,
     ) -> Result<Option<DeferredItem<'a>>, EntryError> {
         let (mut ranges, mark) = (ArgumentRanges::default(), reply.mark());
-        let mut again = reader.fork(&mut ranges);
+        let evaluated = self.effects.staged_item();
+        let mut again = match &evaluated {
+            Some((_, staged)) => Reader::of_items(staged, &mut ranges),
+            None => reader.fork(&mut ranges),
+        };
         self.may_block = true;
         let deferred = run_item(self, reader, position, reply)?;
         self.may_block = false;
@@ -88,7 +92,7 @@ impl Turn<'_> {
             return Ok(deferred);
         }
         reply.rollback(mark);
-        let request = again.tag()?.map(|tag| tag.id);
+        let request = again.tag()?.or_else(|| evaluated.as_ref()?.0).map(|tag| tag.id);
         let Item::Command = again.item()? else { return Err(EntryError::Malformed("a transaction that blocks")) };
         let (head, arguments) = again.command()?;
         let spec = commands::resolve(arguments).expect("it has just run");

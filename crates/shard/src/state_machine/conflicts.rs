@@ -5,6 +5,7 @@
 //! locked key has no effect, and neither have the later ones of its entry.** Only the proposer knows which of them share a
 //! connection. It returns them to their connections, which submit them again in their order.
 
+use std::borrow::Cow;
 use std::sync::atomic::Ordering;
 
 use resp::ArgumentRanges;
@@ -51,7 +52,7 @@ impl ScriptUndo {
 pub(super) struct DeferredItem<'a> {
     pub(super) tag: Option<RequestTag>,
     /// The encoded item, after its tag.
-    pub(super) item: &'a [u8],
+    pub(super) item: Cow<'a, [u8]>,
     /// The keys that the item waits for; `None` if it only follows another deferred item.
     pub(super) locked: Option<KeySet>,
 }

@@ -14,6 +14,7 @@ use crate::feed::Feed;
 use crate::feed::backlog::FeedConsumer;
 use crate::scripts::Functions;
 use crate::shard::Shard;
+use crate::shard::reply_limit::SHORT_REPLY_BYTES;
 
 /// The changes that apply has collected for the change feed during the current [`Turn`].
 #[derive(Default)]
@@ -47,11 +48,17 @@ impl Propagation {
 impl Turn<'_> {
     /// Runs a command on the data, and propagates its changes.
     pub(super) fn run_write(&mut self, spec: &Spec, arguments: Arguments<'_>, context: &Context, reply: &mut Reply) {
+        if self.data.feed.is_none() {
+            return commands::run_write(spec, &mut self.data.keyspace, arguments, context, reply);
+        }
+        // The feed must be equal on all replicas, whatever their limits for this reply are.
+        let room = if FeedEncoder::needs_reply(spec, context.semantics) { usize::MAX } else { SHORT_REPLY_BYTES };
+        reply.with_room(room, |reply| self.run_and_propagate(spec, arguments, context, reply));
+    }
+
+    fn run_and_propagate(&mut self, spec: &Spec, arguments: Arguments<'_>, context: &Context, reply: &mut Reply) {
         let mark = reply.mark();
         commands::run_write(spec, &mut self.data.keyspace, arguments, context, reply);
-        if self.data.feed.is_none() {
-            return;
-        }
         self.handle_effects();
         let Propagation { told, touched, expired, has_flushed } = &mut self.propagation;
         *has_flushed |= matches!(spec.name, "FLUSHALL" | "FLUSHDB") && !reply.since(mark).starts_with(b"-");
@@ -60,10 +67,13 @@ impl Turn<'_> {
         self.propagation.forget();
     }
 
-    /// Creates a reply buffer for commands without a client. If there is a change feed, the buffer stores the replies,
-    /// because the propagated form of some commands depends on their reply.
+    /// Creates a reply buffer for commands without a client. It keeps nothing, but [`Self::run_write`] can make room in it
+    /// for a reply that the change feed needs.
     pub(super) fn unread_reply(&self) -> Reply {
-        if self.data.feed.is_some() { Reply::new(Protocol::Resp2) } else { Reply::discarding(Protocol::Resp2) }
+        let mut reply =
+            if self.data.feed.is_some() { Reply::new(Protocol::Resp2) } else { Reply::discarding(Protocol::Resp2) };
+        reply.set_limit(0);
+        reply
     }
 
     pub(super) fn record_for_feed(&mut self, effects: &Effects) {

@@ -13,6 +13,7 @@ use resp::{ArgumentRanges, Arguments};
 
 use super::{Apply, Turn};
 use crate::changes::Interest;
+use crate::entry::effects::Effect;
 use crate::entry::{EntryKind, Item, Reader};
 use crate::shard::BatchOwner;
 
@@ -53,7 +54,7 @@ impl IdleApply {
         let next_expiry_ms =
             shard.next_expiry_ms.load(Ordering::Relaxed).min(shard.reply_table.lock().next_expiry_ms());
         let is_cheap = |entry: &CommittedEntry<BatchOwner>| {
-            entry.owner.as_ref().is_none_or(|owner| !owner.has_reads())
+            entry.owner.as_ref().is_none_or(|owner| owner.with_batch(|batch| batch.has_unlogged_work()) != Some(true))
                 && entry.payload.as_ref().is_none_or(|payload| is_cheap(payload, next_expiry_ms, &mut apply.ranges))
         };
         let data = entries.iter().all(is_cheap).then(|| shard.data.try_write()).flatten();
@@ -64,6 +65,7 @@ impl IdleApply {
         let mut turn = Turn::with_lock(&shard, data, &clock, &reclaim);
         turn.keeps_lock = true;
         apply.apply_in(turn, entries);
+        shard.wake_readers();
         Ok(())
     }
 }
@@ -71,9 +73,28 @@ impl IdleApply {
 /// Whether an entry has only cheap commands, and comes before the next expiry of a key, a field or a proxy's session.
 fn is_cheap(payload: &[u8], next_expiry_ms: u64, ranges: &mut ArgumentRanges) -> bool {
     let Ok((header, mut reader)) = Reader::open(payload, ranges) else { return false };
-    let mut is_next_cheap =
-        || reader.item() == Ok(Item::Command) && reader.command().is_ok_and(|(_, command)| is_cheap_command(command));
-    header.kind == EntryKind::Commands && header.now_ms < next_expiry_ms && (0..header.items).all(|_| is_next_cheap())
+    let has_cheap_kind = match header.kind {
+        EntryKind::Evaluated => matches!(reader.take_part(), Ok((0, effects)) if are_effects_cheap(effects)),
+        kind => kind == EntryKind::Commands,
+    };
+    let mut is_next_cheap = || match reader.item() {
+        Ok(Item::Command) => reader.command().is_ok_and(|(_, command)| is_cheap_command(command)),
+        item => matches!(item, Ok(Item::Evaluated { .. })),
+    };
+    has_cheap_kind && header.now_ms < next_expiry_ms && (0..header.items).all(|_| is_next_cheap())
+}
+
+fn are_effects_cheap(effects: &[u8]) -> bool {
+    let mut ranges = ArgumentRanges::default();
+    let mut reader = Reader::of_items(effects, &mut ranges);
+    while !reader.rest().is_empty() {
+        match reader.effect() {
+            Ok(Effect::Command(command)) if !is_cheap_command(command.arguments) => return false,
+            Ok(_) => (),
+            Err(_) => return false,
+        }
+    }
+    true
 }
 
 fn is_cheap_command(command: Arguments<'_>) -> bool {

@@ -8,11 +8,14 @@ use slot::Slot;
 
 use super::conflicts::{DeferredItem, ScriptUndo};
 use super::turn::{EntryPosition, Turn};
-use super::{Applied, requests, transactions, users};
+use super::{Applied, effects, requests, transactions, users};
 use crate::batch::{Batch, Op};
-use crate::entry::{CommandHead, EntryError, Item, PreconditionRef, REQUESTS_FORMAT, Reader, TRANSACTIONS_FORMAT};
+use crate::entry::{
+    CommandHead, EntryError, EntryKind, Item, PreconditionRef, REQUESTS_FORMAT, Reader, TRANSACTIONS_FORMAT,
+};
 use crate::exactly_once::marker::Marker;
 use crate::inbox::{Delivery, Returned};
+use crate::shard::reply_limit::{REPLY_BYTES_MIN, SHORT_REPLY_BYTES};
 use crate::state::data::Data;
 use crate::state::fence::Fence;
 use crate::transaction::{LOCKED, Obstacle};
@@ -44,14 +47,19 @@ pub(super) fn run_with_replies(
     let mut ops = batch.ops.iter().peekable();
     run_launched(turn, reader, position, &mut ops)?;
     for run in &batch.runs {
+        let built_bytes = deliveries.iter().map(|delivery| delivery.bytes.len()).sum();
+        let free_bytes = turn.shard.reply_bytes_max().saturating_sub(built_bytes).max(REPLY_BYTES_MIN);
         let delivery = &mut deliveries[usize::from(run.route.io)];
         let mut reply = Reply::over(std::mem::take(&mut delivery.bytes), run.protocol);
         (turn.client, turn.no_touch, turn.is_tracked) = (Some(run.route.client), run.no_touch, run.is_tracked);
         turn.is_backend = run.route.is_backend;
         let (mut is_blocked, mut returned) = (false, None::<Box<Returned>>);
         let run_start = reply.mark();
+        reply.set_limit(run.reply_bytes_max.min(free_bytes));
         for _ in 0..run.ops {
             let op = *ops.next().expect("a run has as many ops as it says");
+            let start = reply.mark();
+            reply.set_limit(reply.room().max(SHORT_REPLY_BYTES));
             let deferred = match op {
                 Op::Item => run_item(turn, reader, position, &mut reply)?,
                 Op::MayBlock => turn.run_or_block(reader, position, run, &mut reply, &mut is_blocked)?,
@@ -70,12 +78,20 @@ pub(super) fn run_with_replies(
                     None
                 }
             };
+            if reply.has_overflowed() {
+                run.route.drop_reply(start, &mut reply);
+                delivery.overflowed.push(run.route);
+            }
             if let Some(DeferredItem { tag, item, locked }) = deferred {
                 let returned =
                     returned.get_or_insert_with(|| Box::new(Returned { staged: batch.staging_for(run), locked }));
-                returned.staged.deferred_item(op, tag, item);
+                returned.staged.deferred_item(op, tag, &item);
             }
             run_launched(turn, reader, position, &mut ops)?;
+        }
+        if let Some(returned) = &mut returned {
+            // The connection holds the earlier replies until it has all of them.
+            returned.staged.reply_bytes_max = Some(reply.room());
         }
         delivery.returned.extend(returned.map(|returned| (run.route, returned)));
         delivery.bytes = reply.into_bytes();
@@ -110,6 +126,9 @@ pub(super) fn run_item<'a>(
     position: &mut EntryPosition,
     reply: &mut Reply,
 ) -> Result<Option<DeferredItem<'a>>, EntryError> {
+    if position.header.kind == EntryKind::Evaluated && reader.is_at_evaluated() {
+        return effects::apply_item(turn, reader, reply);
+    }
     turn.ahead.maybe_fetch(reader, &turn.data);
     let (tag, start) = (reader.tag()?, reader.rest());
     let mut deferral = if turn.may_defer() && !position.is_import { turn.must_defer(reader)? } else { None };
@@ -133,7 +152,7 @@ pub(super) fn run_item<'a>(
         turn.let_readers_in();
     }
     turn.conflicts.is_entry_stopped |= deferral.is_some();
-    Ok(deferral.map(|locked| DeferredItem { tag, item: &start[..start.len() - reader.rest().len()], locked }))
+    Ok(deferral.map(|locked| DeferredItem { tag, item: start[..start.len() - reader.rest().len()].into(), locked }))
 }
 
 /// Runs the next item of an entry, after its tag.
@@ -172,6 +191,7 @@ fn run_untagged(
             }
         }
         Item::Close(id) => turn.shard.reply_table.lock().close(id, turn.data.clock_ms()),
+        Item::Evaluated { .. } => return Err(EntryError::Malformed("an evaluated item without effects")),
         Item::Step(step) => transactions::apply_step(turn, step, reply)?,
     }
     if turn.conflicts.obstacle.is_some() {

@@ -6,6 +6,7 @@ use raft::Clock;
 use resp::Arguments;
 
 use super::Turn;
+use crate::batch::outcome::ReadNotice;
 use crate::changes::{Interest, KeyStep, Report, missed_events};
 use crate::scripts::call_log::LoggedCall;
 
@@ -70,6 +71,15 @@ impl Reporting {
         }
         if self.report.steps.last() != Some(&step) {
             self.report.steps.push(step);
+        }
+    }
+
+    /// Records a read that evaluation has run for this client.
+    pub(super) fn add_read(&mut self, read: ReadNotice, client: Option<u64>) {
+        match (read, client) {
+            (ReadNotice::Missed(event), _) => self.add_event(event),
+            (ReadNotice::Tracked(key), Some(client)) if self.interest.keys => self.add(KeyStep::Read { key, client }),
+            (ReadNotice::Tracked(_), _) => (),
         }
     }
 

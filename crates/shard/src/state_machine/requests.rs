@@ -6,6 +6,7 @@ use super::{Applied, Turn};
 use crate::entry::Reader;
 use crate::exactly_once::RequestTag;
 use crate::exactly_once::marker::Marker;
+use crate::shard::reply_limit::SHORT_REPLY_BYTES;
 
 /// Calls `run` for the next command or transaction if its request is open, and stores the reply.
 pub(super) fn run_once<'a>(
@@ -22,7 +23,13 @@ pub(super) fn run_once<'a>(
     }
     // A replica without the client still needs the reply, in the client's protocol.
     let mut own = Reply::new(tag.protocol);
-    let reply = if turn.client.is_some() { reply } else { &mut own };
+    let reply = if turn.client.is_some() {
+        reply
+    } else {
+        own.set_limit(table.lock().room(tag.id).max(SHORT_REPLY_BYTES));
+        &mut own
+    };
+    debug_assert!(reply.room() >= SHORT_REPLY_BYTES, "all replicas must recognize a marker or a null");
     let (mark, was_backend) = (reply.mark(), std::mem::replace(&mut turn.is_backend, true));
     run(turn, reader, reply)?;
     turn.is_backend = was_backend;
@@ -32,6 +39,7 @@ pub(super) fn run_once<'a>(
         refusal if Marker::of(refusal).is_some() => table.lock().close(tag.id, now_ms),
         // The command has had no effect, and its client may continue to wait.
         nothing if tag.may_block && (commands::is_null(nothing) || nothing.starts_with(b"-")) => (),
+        _ if reply.has_overflowed() => table.lock().record_without_reply(tag.id),
         reply => table.lock().record(tag.id, reply),
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! Runs scripts during apply, each as one command of an entry, and maintains the script cache.
+//! Runs the scripts in entries of formats 2 to 6, and in imports. **This code is frozen**: such entries must replay to the
+//! same data for ever. A group writes them only while it cannot write [`crate::EFFECTS_FORMAT`].
 //!
 //! A script that fails with an error keeps its writes, as in Redis. A script that is halted (over its budget, out of
 //! memory, in a module that fails) is rolled back as a whole. Both happen in the same way on every replica.
@@ -25,7 +26,6 @@ const STEPS_MAX: u64 = 3_000_000_000;
 /// After this time a script is marked as slow, and other threads stop waiting for the data lock that it holds.
 const SLOW_NS: u64 = 2_000_000;
 
-const TOO_MANY: &str = "ERR SCRIPT LOAD keeps 64mb of scripts at most: SCRIPT FLUSH makes room";
 /// Commands whose replies differ between replicas, because they depend on the memory layout or on the reads that a
 /// replica has served.
 const LOCAL_READS: [&str; 4] = ["MEMORY|USAGE", "JSON.DEBUG|MEMORY", "OBJECT|IDLETIME", "OBJECT|FREQ"];
@@ -36,7 +36,6 @@ const FAILED_AFTER_LOCAL_READ: &str = "ERR the command of a module has failed, a
 const LOCAL_READ_IN_MODULE: &str = "ERR a module that writes cannot call MEMORY USAGE, OBJECT IDLETIME, OBJECT FREQ or a search, because \
     their replies differ between replicas";
 const OVER_BUDGET: &str = "ERR the script was undone: it took more steps than a script may";
-const OUT_OF_MEMORY: &str = "ERR the script was undone: it needs more memory than a script may use";
 
 impl Turn<'_> {
     /// Prepares for the scripts of an entry. Sets how many databases they may use, and applies the time and the
@@ -62,20 +61,7 @@ impl Turn<'_> {
                     reply.error(why);
                 }
             }
-            ScriptCommand::Load => {
-                let body = arguments.get(2).unwrap_or_default();
-                let hash = commands::script_hash(body);
-                match self.data.scripts.table.load(hash, body) {
-                    Ok(()) => reply.bulk(scripts::show_hash(&hash)),
-                    Err(scripts::TooManyScripts) => reply.error(TOO_MANY),
-                }
-            }
-            ScriptCommand::Flush => {
-                self.data.scripts.table.flush();
-                reply.ok();
-            }
-            // The other script commands are never proposed.
-            _ => reply.error("ERR this command is not part of the log"),
+            _ => _ = scripts::manage_cache(&mut self.data.scripts.table, command, arguments, reply),
         }
     }
 
@@ -287,6 +273,8 @@ impl ApplyHost<'_, '_> {
             seed: self.context.seed,
             steps_max: STEPS_MAX,
             watch: Some(Rc::clone(&self.watch)),
+            keeps_variables: false,
+            memory_bytes_max: usize::MAX,
         };
         scripts::with_engine(|engine| engine.run(&run, self, reply))
     }
@@ -297,7 +285,7 @@ impl ApplyHost<'_, '_> {
             Halt::ModuleFailed if self.has_read_locally && self.has_written => FAILED_AFTER_LOCAL_READ.into(),
             Halt::ModuleFailed => self.rules.take_failure(),
             _ if self.has_read_locally => ErrorLine::err(halt),
-            Halt::OutOfMemory => OUT_OF_MEMORY.into(),
+            Halt::OutOfMemory => scripts::OUT_OF_MEMORY.into(),
             _ => OVER_BUDGET.into(),
         }
     }
@@ -353,6 +341,8 @@ impl RuledHost for ApplyHost<'_, '_> {
 
 impl Host for ApplyHost<'_, '_> {
     fn call(&mut self, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
+        // The VM reuses its buffer, and a read on this thread may have limited it.
+        reply.set_limit(usize::MAX);
         let Some(spec) = self.rules.check(self.turn.scope().rules_fence(), command, reply)? else { return Ok(()) };
         match self.turn.scope().obstacle(spec, command) {
             None => (),

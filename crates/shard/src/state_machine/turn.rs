@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
-use commands::{FeedMark, Flags, Handler, NOT_SERVED, Spec};
+use commands::{FeedMark, NOT_SERVED, Spec};
 use keyspace::{Context, Keyspace, Semantics};
 use parking_lot::RwLockWriteGuard;
 use raft::{Clock, DynClock};
@@ -11,19 +11,21 @@ use resp::{Arguments, Reply};
 use slot::Slot;
 
 use super::conflicts::Conflicts;
+use super::effects::EffectCursor;
 use super::feed::Propagation;
 use super::prefetch::Prefetcher;
 use super::reclaim::Reclaim;
 use super::reporting::{ReportMark, Reporting};
-use crate::entry::{ALL_DATABASES, Header};
+use crate::entry::{ALL_DATABASES, EntryKind, Header};
 use crate::exactly_once::marker::Marker;
 use crate::inbox::Route;
 use crate::pubsub::message::PubSubMessage;
 use crate::scripts::{Caller, Functions};
 use crate::shard::Shard;
 use crate::state::data::Data;
-use crate::stats::ExecutedCommand;
 
+/// The most expired keys that are removed before the commands of one entry. Later entries remove the rest.
+const EXPIRED_KEYS_PER_ENTRY: usize = 64;
 /// Waiting readers get the lock after this many commands, or after `TURN_NS`.
 const COMMANDS_PER_TURN: u32 = 64;
 /// The time after which waiting readers get the lock, even if fewer commands have run.
@@ -66,6 +68,7 @@ pub(super) struct Turn<'a> {
     /// The restricted user who runs the script.
     pub(super) caller: Option<Caller>,
     pub(super) conflicts: Conflicts,
+    pub(super) effects: EffectCursor,
     pub(super) reporting: Reporting,
     pub(super) propagation: Propagation,
     pub(super) ahead: Prefetcher,
@@ -103,12 +106,41 @@ impl<'a> Turn<'a> {
             is_tracked: false,
             caller: None,
             conflicts: Conflicts::default(),
+            effects: EffectCursor::default(),
             reporting: Reporting::default(),
             propagation: Propagation::default(),
             ahead: Prefetcher::default(),
         };
         turn.renew_interest();
         turn
+    }
+
+    /// Advances the log clock, and removes expired keys. An evaluated entry removes them at its end instead.
+    pub(super) fn begin_entry(&mut self, index: u64, header: &Header) {
+        self.remove_expired(header, if header.kind == EntryKind::Evaluated { 0 } else { EXPIRED_KEYS_PER_ENTRY });
+        self.shard.reply_table.lock().remove_expired(self.data.clock_ms());
+        self.begin_feed_entry();
+        self.serve_blocked_reads();
+        self.ahead.begin(header.items);
+        self.index = index;
+        self.conflicts.is_entry_stopped = false;
+    }
+
+    pub(super) fn end_entry(&mut self, header: &Header) {
+        if header.kind == EntryKind::Evaluated {
+            // Few other entries fit between evaluated ones, so expiry keeps pace with the writes here.
+            let effects = usize::try_from(std::mem::take(&mut self.effects).applied).unwrap_or(usize::MAX);
+            self.remove_expired(header, effects.max(EXPIRED_KEYS_PER_ENTRY));
+            self.end_feed_item();
+            self.serve_blocked_reads();
+        }
+    }
+
+    fn remove_expired(&mut self, header: &Header, count_max: usize) {
+        // During an import, keys do not expire here. Only the source server removes them.
+        let count_max = if self.data.import.is_some() { 0 } else { count_max };
+        self.data.remove_expired(header.now_ms, count_max);
+        self.handle_effects();
     }
 
     /// The context of the next command of an entry.
@@ -173,22 +205,16 @@ impl<'a> Turn<'a> {
         reply: &mut Reply,
         run: impl FnOnce(&mut Self, &mut Reply),
     ) {
-        let Some(client) = self.client.filter(|_| !spec.flags.contains(Flags::INTERNAL)) else {
-            return run(self, reply);
-        };
-        let (stats, tally, clock) = (&self.shard.stats, &self.shard.tally, self.clock);
-        let (position, mark) = (commands::row_number(spec), reply.mark());
-        let start_ns = stats.times(tally, position).then(|| clock.monotonic_ns());
-        run(self, reply);
-        if self.may_block && commands::is_null(reply.since(mark)) {
-            return;
+        if !context.is_in_script {
+            self.shard.progress.record_command(spec.name, self.client);
         }
-        let nanoseconds = start_ns.map(|start| clock.monotonic_ns().saturating_sub(start));
-        let ran = ExecutedCommand { position, spec, arguments, nanoseconds, reply: reply.since(mark), client };
-        stats.ran(tally, &ran, || clock.wall_ms());
-        if matches!(spec.handler, Handler::Read(_)) {
-            stats.of_apply().hits.fetch_add(context.hits.get().into(), Ordering::Relaxed);
-            stats.of_apply().misses.fetch_add(context.misses.get().into(), Ordering::Relaxed);
+        let Some(client) = self.client else { return run(self, reply) };
+        let mark = reply.mark();
+        let start_ns = self.shard.start_timing(spec, self.clock);
+        run(self, reply);
+        if !(self.may_block && commands::is_null(reply.since(mark))) {
+            self.shard.count_command((spec, arguments), reply.since(mark), client, start_ns, self.clock);
+            self.shard.count_lookups(spec, context);
         }
     }
 
@@ -209,10 +235,16 @@ impl<'a> Turn<'a> {
         self.commands += 1;
         // Reading the clock costs as much as a small command, so do it only for every fourth command.
         let time_is_up = self.commands.is_multiple_of(4) && self.clock.monotonic_ns() - self.since_ns >= TURN_NS;
-        if (self.commands >= COMMANDS_PER_TURN || time_is_up) && !self.keeps_lock {
-            // This hands the lock to waiting readers, and is cheap if there are none. With the standard library's lock,
-            // readers waited for up to 139 ms.
-            RwLockWriteGuard::bump(&mut self.data);
+        let is_contended = self.shard.is_contended();
+        if (self.commands >= COMMANDS_PER_TURN || time_is_up || is_contended) && !self.keeps_lock {
+            self.shard.progress.forget_command();
+            if is_contended {
+                RwLockWriteGuard::unlocked_fair(&mut self.data, || self.shard.yield_to_readers());
+            } else {
+                // This hands the lock to waiting readers, and is cheap if there are none. With the standard library's
+                // lock, readers waited for up to 139 ms.
+                RwLockWriteGuard::bump(&mut self.data);
+            }
             self.renew_interest();
             self.commands = 0;
             self.since_ns = self.clock.monotonic_ns();

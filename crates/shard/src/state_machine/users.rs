@@ -9,12 +9,9 @@ use resp::{ArgumentRanges, Arguments, Reply, parse_stored, write_command};
 use super::Turn;
 use super::items::run_command;
 use crate::entry::{CommandHead, EntryError, Reader};
-use crate::scripts::{Caller, DeniedCallback, take_caller};
+use crate::scripts::{Caller, DeniedCallback, NO_RULES, take_caller};
 use crate::state::settings::ShardSettings;
 use crate::state::users::SharedUsers;
-
-/// The error for a script whose caller's ACL rules are unknown. No leader proposes such a command.
-const NO_RULES: &str = "ERR the rules of the user who runs this script are not known";
 
 /// Applies an entry that replaces all ACL users. Returns false if the entry's version is not newer than the shard's.
 pub(super) fn replace_users(settings: &mut ShardSettings, reader: &mut Reader<'_>) -> Result<bool, EntryError> {

@@ -61,6 +61,8 @@ pub(crate) struct Plan {
     pub(crate) waiting: bool,
     /// The clients send most of their commands through scripts.
     pub(crate) scripts: bool,
+    /// The nodes hold the formats of 0.3.0, so the log gets the scripts themselves.
+    pub(crate) logs_scripts: bool,
     /// The clients write more keys with a TTL than fit into the shard, so such keys are evicted.
     pub(crate) fills: bool,
     /// The clients use the proxy port (`proxy.rs`).
@@ -138,9 +140,9 @@ impl Plan {
     }
 
     /// Draws the plan of a run with three voters whose clients use scripts.
-    pub(crate) fn draw_scripts(seed: Seed) -> Self {
+    pub(crate) fn draw_scripts(seed: Seed, logs_scripts: bool) -> Self {
         let plan = Self::draw_for(3, SmallRng::seed_from_u64(seed.of("plan of a shard with scripts", 0)));
-        Self { scripts: true, ..plan }
+        Self { scripts: true, logs_scripts, ..plan }
     }
 
     /// Draws the plan of a run with three voters that are at their memory limit.
@@ -177,6 +179,7 @@ impl Plan {
             relaxed: false,
             waiting: false,
             scripts: false,
+            logs_scripts: false,
             fills: false,
             proxied: false,
             clients: random.random_range(3..=6),
@@ -278,6 +281,7 @@ impl fmt::Display for Plan {
             self.clients,
             match (self.waiting, self.scripts, self.fills) {
                 (true, ..) => " that wait",
+                (_, true, _) if self.logs_scripts => " whose scripts go into the log",
                 (_, true, _) => " that use scripts",
                 (.., true) => " that fill the memory",
                 _ if self.proxied => " besides those of the proxy port",

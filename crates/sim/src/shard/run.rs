@@ -374,6 +374,9 @@ fn node_config(number: usize, plan: &Plan) -> NodeConfig {
     if plan.scripts {
         flags.extend(["--enable-module-command", "yes"].map(String::from));
     }
+    if plan.logs_scripts {
+        flags.extend(["--hold-formats", "0.3.0"].map(String::from));
+    }
     if plan.fills {
         flags.extend(["--maxmemory", MEMORY_LIMIT, "--maxmemory-policy", "volatile-lru"].map(String::from));
     }

@@ -47,11 +47,7 @@ const KNOWN: &[(&str, &str)] = &[
     ("scripting", "libraries run"),
     ("server", "admin_service/ports sentinel_mode/port serve"),
     ("server", "tools/backups/recover tools/backups/rescue"),
-    (
-        "shard",
-        "batch blocked changes entry import inbox limits/evictor replica scripts shard snapshot state \
-         state_machine stats",
-    ),
+    ("shard", "batch blocked changes entry inbox scripts shard state stats"),
     ("shard", "state_machine/items state_machine/users"),
     ("sim", "disk host net"),
     ("sim", "shard/run shard/stale_restore"),

@@ -78,6 +78,7 @@ impl Request {
             Self::Users(group, users) => out.about_bytes(45, *group, users),
             Self::Follow(member) => out.with_member(70, member),
             Self::Profile => out.u8(71),
+            Self::MemoryCapacity(group) => out.about(73, *group),
             Self::Promote(group) => out.about(72, *group),
             Self::NodeAddress(cluster, node, address) => {
                 out.about_bytes(13, *cluster, &node.0);
@@ -134,6 +135,7 @@ impl Request {
             70 => Self::Follow(read.member()?),
             71 => Self::Profile,
             72 => Self::Promote(read.group()?),
+            73 => Self::MemoryCapacity(read.group()?),
             13 => Self::NodeAddress(read.group()?, NodeId(read.array()?), read.text()?),
             12 => Self::IsMember(read.group()?, ReplicaId(read.u64()?)),
             11 => {

@@ -49,6 +49,7 @@ fn requests_come_back_as_they_were_and_cuts_are_noticed() {
         Request::CheckCapacity(GroupId(4), 1 << 40),
         Request::UsersVersion,
         Request::ModulesVersion,
+        Request::MemoryCapacity(GroupId(4)),
         Request::Profile,
         Request::Recoveries(GroupId(1), NodeId([2; 20])),
         Request::Promote(GroupId(4)),

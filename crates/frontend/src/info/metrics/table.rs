@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use keyspace::{DATABASE_COUNT, Keyspace};
+use keyspace::DATABASE_COUNT;
 use raft::Clock;
-use shard::{Distribution, Replica, ReplicaHost as _, Totals};
+use shard::{Distribution, KeyCounts, Replica, ReplicaHost as _, Totals};
 
 use super::metric::Source::{Always, Labelled, Optional};
 use super::metric::{Metric, Sample, counter, gauge, histogram};
@@ -147,6 +147,11 @@ const MEMORY: &[Metric] = &[
         "The maxmemory of each of these shards; 0 means no limit.",
         Labelled("shard", |node| by_shard(node, |replica| replica.shard.memory.limit_bytes())),
     ),
+    gauge(
+        "cairn_shard_memory_headroom_bytes",
+        "Memory that each of these shards may still allocate; on its leader, the least of all voters.",
+        Labelled("shard", |node| by_shard(node, |replica| replica.shard.headroom.free_bytes())),
+    ),
 ];
 
 const COMMANDS: &[Metric] = &[
@@ -187,13 +192,13 @@ const KEYS: &[Metric] = &[
     gauge(
         "cairn_keys",
         "Keys, by database. Empty databases other than db0 are absent.",
-        Labelled("db", |node| by_database(node, |data, database| data.key_count(database) as f64)),
+        Labelled("db", |node| by_database(node, |counts| counts.keys)),
     )
     .also("redis_db_keys"),
     gauge(
         "cairn_keys_expiring",
         "Keys with a TTL, by database.",
-        Labelled("db", |node| by_database(node, |data, database| data.expiring(database).0 as f64)),
+        Labelled("db", |node| by_database(node, |counts| counts.expiring)),
     )
     .also("redis_db_keys_expiring"),
     counter("cairn_key_hits_total", "Reads of a key that exists.", Always(|node| node.stats.hits() as f64))
@@ -316,6 +321,13 @@ const REPLICATION: &[Metric] = &[
         Always(|node| index(node.control.home().status().applied)),
     ),
     gauge(
+        "cairn_shard_stalled_seconds",
+        "How long the node's replica of a shard has made no progress, because of a slow command; 0 below 5 seconds.",
+        Labelled("shard", |node| {
+            by_shard(node, |replica| replica.shard.stall(node.clock.monotonic_ns()).map_or(0, |stall| stall.seconds))
+        }),
+    ),
+    gauge(
         "cairn_shards_underreplicated",
         "Shards that have too few working voters. Only in a cluster.",
         Optional(|node| Some(node.control.cluster()?.underreplicated_shards()? as f64)),
@@ -343,7 +355,7 @@ fn by_command(node: &Service, value: fn(&Totals) -> f64) -> Vec<Sample> {
 }
 
 /// Builds one sample for each open replica, with the short id of its shard.
-fn by_shard(node: &Service, value: fn(&Replica) -> u64) -> Vec<Sample> {
+fn by_shard(node: &Service, value: impl Fn(&Replica) -> u64) -> Vec<Sample> {
     let sample = |replica: &Arc<Replica>| {
         Some((admin_api::short_id(&replica.group()?.id().to_string()).to_owned(), value(replica) as f64))
     };
@@ -352,16 +364,12 @@ fn by_shard(node: &Service, value: fn(&Replica) -> u64) -> Vec<Sample> {
 
 /// Builds one sample for database 0 and for each other database with keys. Each sample is the sum over the local
 /// replicas that clients see.
-fn by_database(node: &Service, value: fn(&Keyspace, usize) -> f64) -> Vec<Sample> {
-    let served = node.control.served();
-    let sample = |database| {
-        // While a slow script holds a shard's data, the keys of that shard are not counted.
-        let counts = served.iter().filter_map(|replica| {
-            let data = replica.shard.try_read_data()?;
-            Some((data.key_count(database), value(&data, database)))
-        });
-        let (key_count, sum) = counts.fold((0, 0.0), |sum, counts| (sum.0 + counts.0, sum.1 + counts.1));
-        (key_count > 0 || database == 0).then(|| (format!("db{database}"), sum))
+fn by_database(node: &Service, value: fn(KeyCounts) -> usize) -> Vec<Sample> {
+    let served: Vec<_> = node.control.served().iter().map(|replica| replica.shard.summary()).collect();
+    let sample = |database: usize| {
+        let counts = || served.iter().map(|summary| summary.databases[database]);
+        let is_shown = database == 0 || counts().any(|counts| counts.keys > 0);
+        is_shown.then(|| (format!("db{database}"), counts().map(value).sum::<usize>() as f64))
     };
     (0..DATABASE_COUNT).filter_map(sample).collect()
 }

@@ -100,12 +100,18 @@ fn shards(node: &Service, lines: &mut Lines) {
     lines.add("cairn_led_bytes", led);
     lines.add("cairn_followed_bytes", followed);
     lines.add("cairn_hidden_bytes", hidden);
+    if let Some(sample) = node.stats.memory.measure() {
+        lines.add("cairn_node_memory_limit_bytes", sample.limit_bytes);
+        lines.add("cairn_node_memory_limit_source", sample.source);
+        lines.add("cairn_node_headroom_bytes", node.stats.memory.free_bytes());
+        lines.add("cairn_shard_headroom_bytes", home.shard.headroom.free_bytes());
+    }
 }
 
-/// Adds the shard's fields about scripts and functions. They are left out while a slow script holds the data lock.
+/// Adds the shard's fields about scripts and functions.
 fn scripts(shard: &Shard, lines: &mut Lines) {
-    let Some(data) = shard.try_read_data() else { return };
-    let ((count, bytes), functions) = (data.scripts.table.totals(), &data.scripts.functions);
+    let shard::Usage { script_count: count, script_bytes: bytes, .. } = shard.usage();
+    let functions = shard.functions();
     lines.add("used_memory_scripts_eval", bytes);
     lines.add("number_of_cached_scripts", count);
     lines.add("number_of_functions", functions.libraries.functions_count());

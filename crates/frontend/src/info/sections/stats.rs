@@ -28,9 +28,7 @@ pub(super) fn stats(node: &Service, lines: &mut Lines) {
     let replicas = node.control.replicas();
     lines.add("evicted_keys", replicas.iter().map(|replica| count(&replica.shard.memory.evicted)).sum::<u64>());
     lines.add("evicted_clients", count(node.clients.evicted()));
-    if let Some(data) = node.control.home().shard.try_read_data() {
-        lines.add("evicted_scripts", data.scripts.table.forgotten_count());
-    }
+    lines.add("evicted_scripts", node.control.home().shard.usage().evicted_script_count);
     let (exceeded_ms, present_ms) = node.control.home().shard.memory.exceeded_ms(node.clock.monotonic_ns());
     lines.add("total_eviction_exceeded_time", exceeded_ms);
     lines.add("current_eviction_exceeded_time", present_ms);
@@ -103,18 +101,14 @@ pub(super) fn keyspace(node: &Service, lines: &mut Lines) {
         Asker { only: Some(replica), .. } => vec![Arc::clone(replica)],
         _ => node.control.served(),
     };
+    let summaries: Vec<_> = served.iter().map(|replica| replica.shard.summary()).collect();
     for database in 0..DATABASE_COUNT {
         let (mut keys, mut expiring, mut ttls_ms, mut hashes) = (0, 0, 0, 0);
-        for replica in &served {
-            // While a slow script holds a shard's data, the keys of that shard are not counted.
-            let Some(data) = replica.shard.try_read_data() else { continue };
-            let (expiring_count, mean_expires_at_ms) = data.expiring(database);
-            keys += data.key_count(database);
-            hashes += data.expiring_hash_count(database);
-            expiring += expiring_count;
-            let mean_ttl_ms =
-                mean_expires_at_ms.map_or(0, |expires_at_ms| expires_at_ms.saturating_sub(data.clock_ms()));
-            ttls_ms += u128::from(mean_ttl_ms) * expiring_count as u128;
+        for counts in summaries.iter().map(|summary| summary.databases[database]) {
+            keys += counts.keys;
+            hashes += counts.expiring_hashes;
+            expiring += counts.expiring;
+            ttls_ms += u128::from(counts.mean_ttl_ms) * counts.expiring as u128;
         }
         if keys > 0 {
             let mean_ttl_ms = ttls_ms.checked_div(expiring as u128).unwrap_or_default();
@@ -128,8 +122,7 @@ pub(super) fn keyspace(node: &Service, lines: &mut Lines) {
 /// The search indexes of all replicas on this node.
 pub(super) fn search(node: &Service, lines: &mut Lines) {
     let replicas = node.control.replicas();
-    let all: Vec<_> =
-        replicas.iter().filter_map(|replica| Some(replica.shard.try_read_data()?.index_stats())).collect();
+    let all: Vec<_> = replicas.iter().map(|replica| replica.shard.usage().indexes).collect();
     let sum = |figure: fn(&IndexStats) -> usize| all.iter().map(figure).sum::<usize>();
     lines.add("search_number_of_indexes", all.iter().map(|stats| stats.index_count).max().unwrap_or(0));
     lines.add("search_indexes_building", sum(|stats| stats.building_count));

@@ -42,7 +42,7 @@ pub(crate) struct Coordinator<'a> {
 impl<'a> Coordinator<'a> {
     /// `caller` is the user of the client's scripts, if that user is restricted.
     pub(crate) fn new(sender: StepSender<'a>, client: u64, caller: Option<Caller>) -> Self {
-        let (scripts, published) = (Scripts::new(caller), Vec::new());
+        let (scripts, published) = (Scripts::new(client, caller), Vec::new());
         Self { sender, client, tracks_reads: false, has_waited: false, scripts, published, spans_shards: false }
     }
 

@@ -51,7 +51,16 @@ pub(crate) async fn recover_transactions(node: &Arc<Service>) {
                 poll_at = Instant::now() + POLL_EVERY;
                 let (earlier, replicas) = (std::mem::take(&mut seen), node.control.replicas());
                 let led_before = std::mem::replace(&mut led, replicas.iter().filter_map(|of| led_shard(of)).collect());
-                for (unfinished, overdue_after, commit) in replicas.iter().flat_map(|of| unfinished(of)) {
+                let mut found = Vec::new();
+                for replica in &replicas {
+                    let Some(shard) = led_shard(replica) else { continue };
+                    match replica.shard.try_read_data() {
+                        Some(data) => found.extend(unfinished(shard, replica, &data)),
+                        // A slow command must not restart the timeouts.
+                        None => seen.extend(earlier.iter().filter(|(known, _)| known.0 == shard)),
+                    }
+                }
+                for (unfinished, overdue_after, commit) in found {
                     let due = || {
                         let is_inherited_lock = commit.is_none() && !led_before.contains(&unfinished.0);
                         Instant::now() + if is_inherited_lock { Duration::ZERO } else { overdue_after }
@@ -75,11 +84,7 @@ fn led_shard(replica: &Replica) -> Option<ShardId> {
 }
 
 /// The locks and commits of a replica that leads, each with the time after which it is overdue.
-fn unfinished(replica: &Replica) -> Vec<(Unfinished, Duration, Option<Commit>)> {
-    // Do not wait for the lock of the data: that would delay the clients of this thread.
-    let Some((shard, data)) = led_shard(replica).and_then(|shard| Some((shard, replica.shard.try_read_data()?))) else {
-        return Vec::new();
-    };
+fn unfinished(shard: ShardId, replica: &Replica, data: &shard::Data) -> Vec<(Unfinished, Duration, Option<Commit>)> {
     // The last slots of a shard migrate only once its commits are forgotten.
     let forget_after = if replica.shard.held_slots.is_any() { Duration::ZERO } else { FORGET_AFTER };
     let locks = data.transactions.prepared().map(|(id, ms)| ((shard, id, true), Duration::from_millis(ms), None));

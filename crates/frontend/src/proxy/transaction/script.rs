@@ -38,6 +38,7 @@ const OUT_OF_MEMORY: &str = "ERR the script was undone: it needs more memory tha
 
 /// What the attempts of a transaction know about its scripts.
 pub(super) struct Scripts {
+    client: u64,
     /// The user who runs the scripts, if that user is restricted.
     caller: Option<Caller>,
     /// The bodies that a shard has cached.
@@ -50,8 +51,8 @@ pub(super) struct Scripts {
 type Found = Result<ResolvedScript, ErrorLine>;
 
 impl Scripts {
-    pub(super) fn new(caller: Option<Caller>) -> Self {
-        Self { caller, bodies: BTreeMap::new(), functions: None }
+    pub(super) fn new(client: u64, caller: Option<Caller>) -> Self {
+        Self { client, caller, bodies: BTreeMap::new(), functions: None }
     }
 
     /// Runs SCRIPT LOAD or SCRIPT FLUSH on all shards. The script cache is not a part of the transaction.
@@ -170,10 +171,13 @@ pub(super) async fn run(
     let node = attempt.sender.node;
     let _permit = node.transactions.scripts.acquire().await.expect("the semaphore is never closed");
     attempt.checks_memory &= !found.flags.allow_oom;
-    let mut running =
-        RunningScript { call, has_written: found.has_flags, has_opened_keys: false, validated: Instant::now() };
+    let running =
+        CommandRelay { call, has_written: found.has_flags, has_opened_keys: false, validated: Instant::now() };
     let (clock, until_ns) = (node.clock.clone(), Rc::new(Cell::new(0)));
     let deadline_ns = Rc::clone(&until_ns);
+    let shown = shard::RunningScript::new(spec, &operation.raw, scripts.client, clock.monotonic_ns());
+    let listed = node.scripts.across_shards.begin(shown, usize::MAX).expect("the permit is the limit");
+    let watched = Arc::clone(&listed.script);
     let script = SuspendedScript::new(ProxiedCall {
         raw: operation.raw.clone(),
         spec,
@@ -188,32 +192,23 @@ pub(super) async fn run(
         seed: node.control.random.next_u64(),
         caller: scripts.caller.clone(),
         subscribers: Arc::clone(&node.notifier.subscriber_index.for_scripts),
-        watch: Rc::new(move || (clock.monotonic_ns() > deadline_ns.get()).then_some(Halt::Slow)),
+        stats: Arc::clone(&node.stats),
+        memory_bytes_max: node.control.home().shard.script_memory_bytes(),
+        watch: Rc::new(move || (watched.is_killed() || clock.monotonic_ns() > deadline_ns.get()).then_some(Halt::Slow)),
     });
-    let (mut script, mut reply) = (script.map_err(|_| Stop::refused(OUT_OF_MEMORY))?, None);
-    loop {
-        until_ns.set(node.clock.monotonic_ns() + COMPUTE_MAX_NS);
-        match script.resume(reply) {
-            Suspension::Request(request) => reply = Some(running.answer(attempt, request).await?),
-            Suspension::Done(Ok(mut result)) => {
-                let reply = std::mem::take(&mut result.reply);
-                results.push(result);
-                return Ok(reply.into());
-            }
-            Suspension::Done(Err(failure)) => {
-                attempt.validate(false).await?;
-                return Err(match failure {
-                    ScriptFailure::Module(why) => Stop::Refused(error(why)),
-                    ScriptFailure::Halted(Halt::OutOfMemory) => Stop::refused(OUT_OF_MEMORY),
-                    ScriptFailure::Halted(_) => Stop::refused(COMPUTES_TOO_LONG),
-                });
-            }
-        }
+    let script = script.map_err(|_| Stop::refused(OUT_OF_MEMORY))?;
+    let result = running.drive(attempt, script, &listed.script, &until_ns).await;
+    if listed.script.end() {
+        return Err(Stop::Refused(error(shard::RunningScript::killed_error(listed.script.is_function))));
     }
+    let mut result = result?;
+    let reply = std::mem::take(&mut result.reply);
+    results.push(result);
+    Ok(reply.into())
 }
 
 /// The state of a script that answers its commands.
-struct RunningScript<'a> {
+struct CommandRelay<'a> {
     call: ScriptCall<'a>,
     /// As in Redis, a script without flags may add data at the memory limit, if its first write adds none.
     has_written: bool,
@@ -221,7 +216,34 @@ struct RunningScript<'a> {
     validated: Instant,
 }
 
-impl RunningScript<'_> {
+impl CommandRelay<'_> {
+    /// Runs the script until it ends or is killed. `until_ns` is the deadline that the script's watch reads.
+    async fn drive(
+        mut self,
+        attempt: &mut Attempt<'_, '_>,
+        mut script: SuspendedScript,
+        shown: &shard::RunningScript,
+        until_ns: &Cell<u64>,
+    ) -> Result<ScriptResult, Stop> {
+        let mut reply = None;
+        loop {
+            until_ns.set(attempt.sender.node.clock.monotonic_ns() + COMPUTE_MAX_NS);
+            // Without a reply the script halts.
+            match script.resume(reply.filter(|_| !shown.is_killed())) {
+                Suspension::Request(request) => reply = Some(self.answer(attempt, request).await?),
+                Suspension::Done(Ok(result)) => return Ok(result),
+                Suspension::Done(Err(failure)) => {
+                    attempt.validate(false).await?;
+                    return Err(match failure {
+                        ScriptFailure::Module(why) => Stop::Refused(error(why)),
+                        ScriptFailure::Halted(Halt::OutOfMemory) => Stop::refused(OUT_OF_MEMORY),
+                        ScriptFailure::Halted(_) => Stop::refused(COMPUTES_TOO_LONG),
+                    });
+                }
+            }
+        }
+    }
+
     async fn answer(&mut self, attempt: &mut Attempt<'_, '_>, request: ScriptRequest) -> Result<Bytes, Stop> {
         if self.validated.elapsed() >= VALIDATE_EVERY {
             attempt.validate(false).await?;

@@ -54,6 +54,10 @@ impl Session {
             Handler::Read(_) => self.read(spec, arguments, reading, exchange),
             Handler::Write(_) => unreachable!("it is staged"),
             Handler::Script(command) => self.script_command(*command, spec, arguments, reading, exchange),
+            Handler::Session(command) if exchange.must_wait() => {
+                reading.release();
+                self.hold_or_wait(*command, arguments, exchange)
+            }
             _ if exchange.must_wait() => Next::Replies,
             Handler::Cluster(command) => {
                 reading.release();

@@ -17,7 +17,7 @@ use resp::Arguments;
 use shard::Marker;
 
 use crate::session::context::CommandContext;
-use crate::session::limits::shard::{may_stage_as_write, may_store};
+use crate::session::limits::shard::{is_behind_script, is_busy_for_long, may_stage_as_write, may_store};
 use crate::session::read_access::ReadRight;
 use crate::session::tracking::ClientTracking;
 use crate::session::{Exchange, Next, ReadAccess, Session};
@@ -73,6 +73,12 @@ impl Session {
         } else if let Some(next) = self.try_query(spec, arguments, keyspace, &context, &mut exchange.reply) {
             return next;
         }
+        let needs_apply =
+            context.expired_by_wall_clock.get() || wait.is_some() && commands::is_null(exchange.reply.since(mark));
+        if needs_apply && is_behind_script(&self.node, &self.replica) {
+            exchange.reply.rollback(mark);
+            return self.wait_for_script(exchange);
+        }
         if let Some(wait) = wait
             && (context.expired_by_wall_clock.get() || commands::is_null(exchange.reply.since(mark)))
         {
@@ -86,6 +92,19 @@ impl Session {
             self.tracking.record_read(&self.node, &self.client, spec, arguments, &context);
             return self.defer_read(spec, arguments, wait.timeout, right == ReadRight::Stale);
         }
+        self.finish_read((spec, arguments), &context, (right, scanned.is_some()), mark, exchange)
+    }
+
+    /// Keeps the reply from `mark` on, or stages the read if it needs an entry.
+    #[inline]
+    fn finish_read(
+        &self,
+        (spec, arguments): (&'static Spec, Arguments<'_>),
+        context: &Context,
+        (right, is_scan): (ReadRight, bool),
+        mark: resp::Mark,
+        exchange: &mut Exchange,
+    ) -> Next {
         if context.stores_result.get()
             && right == ReadRight::Linearizable
             && may_stage_as_write(&self.node, &self.replica, spec, arguments)
@@ -95,14 +114,23 @@ impl Session {
             exchange.reply.rollback(mark);
             return stage_as_write(&self.context, &self.tracking, arguments, exchange);
         }
-        if context.expired_by_wall_clock.get() && right == ReadRight::Linearizable && scanned.is_none() {
+        if context.expired_by_wall_clock.get() && right == ReadRight::Linearizable && !is_scan {
             // The key has expired by the wall clock, but not yet by the log's clock. The next entry removes it on every
             // replica.
             exchange.reply.rollback(mark);
             return stage_read(&self.context, &self.tracking, arguments, exchange);
         }
-        exchange.count_keys(&context);
-        self.tracking.record_read(&self.node, &self.client, spec, arguments, &context);
+        exchange.count_keys(context);
+        self.tracking.record_read(&self.node, &self.client, spec, arguments, context);
+        Next::Command
+    }
+
+    /// Handles a read that needs the apply thread while that evaluates a long script. Once staged, it could not time out.
+    fn wait_for_script(&self, exchange: &mut Exchange) -> Next {
+        if !is_busy_for_long(&self.node, &self.replica) {
+            return Next::LongScript;
+        }
+        exchange.reply.error(crate::session::BUSY);
         Next::Command
     }
 

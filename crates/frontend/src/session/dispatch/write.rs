@@ -62,6 +62,7 @@ impl Session {
             return Next::Replies;
         }
         exchange.staged.write(self.context.database_byte(), raw);
+        self.limits.memory.maybe_require_evaluation(&mut exchange.staged);
         Next::Command
     }
 
@@ -72,10 +73,6 @@ impl Session {
         arguments: Arguments<'_>,
         exchange: &mut Exchange,
     ) -> Next {
-        if exchange.must_wait() {
-            return Next::Replies;
-        }
-        exchange.commands += 1;
         let refusal = match spec.handler {
             // The leader checks the commands of a proxy client.
             _ if self.proxy.is_proxy_client() => None,
@@ -86,7 +83,11 @@ impl Session {
             Handler::Write(_) => write_refusal(&self.node, &self.replica, spec, arguments.raw().len()),
             _ => None,
         };
-        self.multi.push(spec, arguments, refusal, &mut exchange.reply);
+        if refusal.is_some() && exchange.must_wait() {
+            return Next::Replies;
+        }
+        exchange.commands += 1;
+        exchange.write_in_order(|reply| self.multi.push(spec, arguments, refusal, reply));
         Next::Command
     }
 }

@@ -22,11 +22,14 @@ impl Session {
     /// commands run now, and their replies are inserted at their positions.
     pub(crate) async fn merge_replies(&mut self, transaction: &Transaction, replies: &[u8], exchange: &mut Exchange) {
         let header = replies.iter().position(|&byte| byte == b'\n').map_or(0, |end| end + 1);
-        if !replies.starts_with(b"*") || replies.starts_with(b"*-1") {
+        // The commands on data have run even if their replies were dropped, so the other commands must run too.
+        let is_dropped = replies.trim_ascii_end().strip_prefix(b"-") == Some(shard::REPLY_DROPPED.as_bytes());
+        if !is_dropped && !replies.starts_with(b"*") || replies.starts_with(b"*-1") {
             // The transaction did not run, because a watched key has changed, or its outcome is unknown.
             return exchange.reply.raw(replies);
         }
         exchange.write_unmuted(|reply| self.subscriptions.take_messages(reply));
+        exchange.reply.reserve(replies.len() + transaction.bytes());
         exchange.reply.array(transaction.len());
         self.multi.set_running(Some(transaction));
         let (mut at, mut ranges) = (header, ArgumentRanges::default());
@@ -34,6 +37,7 @@ impl Session {
             if let Some(why) = transaction.refusal_at(position) {
                 exchange.reply.error(why);
             } else if queued.is_about_data() {
+                at = if is_dropped { 0 } else { at };
                 let end = resp::skip_value(replies, at).expect("apply wrote one reply for each command of the entry");
                 exchange.reply.raw(&replies[at..end]);
                 at = end;
@@ -74,7 +78,7 @@ impl Session {
                 side_exchange.reply.error(UNCONFIRMED);
             } else if let Handler::Cluster(command) = &queued.spec.handler
                 && let Next::Deferred(Deferred::Cluster(ClusterWork::Propose { changes: proposed, answer })) =
-                    self.cluster_command(*command, arguments, &mut side_exchange.reply)
+                    self.cluster_command(*command, arguments, &mut side_exchange.reply).await
             {
                 changes.push(proposed);
                 replies.push(Err(answer));
@@ -133,9 +137,11 @@ impl Session {
                 if self.needs_topology_barrier(*command, arguments) && !self.pass_topology_barrier().await {
                     return exchange.reply.error(UNCONFIRMED);
                 }
-                self.cluster_command(*command, arguments, &mut exchange.reply)
+                self.cluster_command(*command, arguments, &mut exchange.reply).await
             }
             Handler::Script(command) => {
+                let reads_data = matches!(command, commands::ScriptCommand::Exists | commands::ScriptCommand::Show);
+                let _data = if reads_data { Some(self.replica.shard.read_data().await) } else { None };
                 script_status(&self.node, &self.client, &self.replica, *command, arguments, &mut exchange.reply)
             }
             Handler::Read(_) | Handler::Write(_) | Handler::Container => unreachable!("not queued as such"),

@@ -1,16 +1,79 @@
 //! Commands that add data while the shard is at its memory limit: they wait until keys are evicted, or are refused.
+//!
+//! The limits are `maxmemory` and the headroom of the voters. A command reserves its length. One that can add more
+//! reserves its bound too, if it has one that fits easily. Otherwise the leader evaluates it before it is logged.
 
-use commands::{Flags, Spec};
-use resp::Arguments;
-use shard::{Admission, MemoryReservation, Replica, Shortage, WriteRefusal};
+use std::sync::Arc;
+
+use commands::{Flags, Growth, Spec};
+use resp::{ArgumentRanges, Arguments};
+use shard::{Admission, EFFECTS_FORMAT, MemoryReservation, NODE_OOM, Replica, Shard, Shortage, Staged, WriteRefusal};
 
 use crate::client::registry::Client;
 use crate::service::Service;
 use crate::session::rejection::{Rejection, Stop};
-use crate::session::transaction::MultiState;
+use crate::session::transaction::Transaction;
+use crate::session::transaction::queue::stored;
 use crate::session::{Exchange, Next, Session, command_kind};
 
-/// The session's state while the shard is at `maxmemory`.
+/// Without `maxmemory`, a connection reserves nothing for commands in flight of up to `headroom / UNRESERVED_SHARE`.
+const UNRESERVED_SHARE: u64 = 4096;
+/// With less headroom, a group that cannot evaluate commands runs those of unknown growth one at a time.
+const AMPLE_BYTES: u64 = 1 << 30;
+
+/// What a command or a transaction asks of the memory.
+#[derive(Clone, Copy)]
+struct Demand {
+    /// It is refused when memory is short.
+    adds_data: bool,
+    /// It runs a script that may write.
+    may_add_data: bool,
+    /// It may block.
+    may_block: bool,
+    /// Its length in the log.
+    bytes: usize,
+    growth: Growth,
+}
+
+impl Demand {
+    #[inline]
+    fn of_command(spec: &Spec, arguments: Arguments<'_>) -> Self {
+        Self {
+            adds_data: spec.flags.contains(Flags::DENYOOM),
+            may_add_data: spec.may_write_by_script(),
+            may_block: spec.waits.is_some(),
+            bytes: arguments.raw().len(),
+            growth: commands::growth(spec, arguments),
+        }
+    }
+
+    fn of_transaction(transaction: &Transaction) -> Self {
+        let mut ranges = ArgumentRanges::default();
+        let writes = transaction.proposed().filter(|(spec, _)| spec.is_write());
+        let growths = writes.map(|(spec, raw)| commands::growth(spec, stored(raw, &mut ranges)));
+        let growth = growths.fold(Growth::Length, |sum, growth| match (sum, growth) {
+            (Growth::Length, other) | (other, Growth::Length) => other,
+            (Growth::AtMost(sum), Growth::AtMost(bytes)) => Growth::AtMost(sum.saturating_add(bytes)),
+            _ => Growth::OfValues,
+        });
+        Self {
+            adds_data: transaction.adds_data(),
+            may_add_data: transaction.runs_scripts(),
+            may_block: false,
+            bytes: transaction.bytes(),
+            growth,
+        }
+    }
+
+    /// Whether a shard without `maxmemory` can take it unchecked, behind the staged commands.
+    #[inline]
+    fn is_negligible(self, shard: &Shard, staged: &Staged) -> bool {
+        let is_short = || (staged.item_bytes() + self.bytes) as u64 <= shard.headroom.free_bytes() / UNRESERVED_SHARE;
+        self.growth == Growth::Length && (!(self.adds_data || self.may_add_data) || is_short())
+    }
+}
+
+/// The session's state while the shard is at a memory limit.
 #[derive(Default)]
 pub(crate) struct MemoryLimit {
     /// The memory that is reserved for the commands that have no reply yet.
@@ -19,6 +82,8 @@ pub(crate) struct MemoryLimit {
     waited: Option<Result<Admission, WriteRefusal>>,
     /// Memory is short, and the next command is a script: it runs, but must not add data.
     is_short: bool,
+    /// The next command may add more than is reserved for it.
+    needs_evaluation: bool,
 }
 
 impl MemoryLimit {
@@ -30,37 +95,30 @@ impl MemoryLimit {
         }
     }
 
-    /// Checks a command against the shard's `maxmemory`. Returns `Ok` if there is memory for the command, if it adds no
-    /// data, or if it is a script. A script still runs when memory is short, but must not add data.
-    fn check(
-        &mut self,
-        client: &Client,
-        replica: &Replica,
-        multi: &MultiState,
-        spec: &'static Spec,
-        arguments: Arguments<'_>,
-        exchange: &Exchange,
-    ) -> Result<(), Stop> {
-        self.is_short = false;
+    /// Checks a command against the shard's limits; see [`Session::ask_for_memory`].
+    fn check(&mut self, client: &Client, replica: &Replica, demand: Demand, exchange: &Exchange) -> Result<(), Stop> {
         let waited = self.waited.take();
         if waited.is_none() && !exchange.must_wait() {
             // Release what was reserved for queued commands, or for a script that has only read. The reservation would
             // block other waiting commands.
             self.release();
         }
-        let (adds_data, may_add_data, bytes) = match multi.queued() {
-            Some(transaction) if command_kind::is_exec(spec) => {
-                (transaction.adds_data(), transaction.runs_scripts(), transaction.bytes())
-            }
-            queued => {
-                let may_add_data = queued.is_none() && spec.may_write_by_script();
-                (spec.flags.contains(Flags::DENYOOM), may_add_data, arguments.raw().len())
-            }
-        };
-        if !(adds_data || may_add_data) || !replica.leads() {
+        if !replica.leads() {
+            // The replica may lead by the time that the command is sealed.
+            self.needs_evaluation = demand.growth != Growth::Length;
             return Ok(());
         }
+        let Demand { adds_data, may_add_data, bytes, .. } = demand;
         let shard = &replica.shard;
+        if !(adds_data || may_add_data) {
+            // Such a command, like XREADGROUP, is exempt from `maxmemory`.
+            self.needs_evaluation = match demand.growth {
+                Growth::Length => false,
+                Growth::AtMost(bytes) => bytes > shard.headroom.free_bytes() / UNRESERVED_SHARE,
+                Growth::OfValues => true,
+            };
+            return Ok(());
+        }
         let admission = match waited.unwrap_or_else(|| Ok(self.reserved.ask(shard, bytes))) {
             Ok(Admission::Yes) => Admission::Yes,
             _ if exchange.must_wait() => return Err(Stop::Wait(Next::Replies)),
@@ -68,16 +126,51 @@ impl MemoryLimit {
             // error.
             Ok(Admission::Soon) if shard.refusal().is_some() => return Ok(()),
             Ok(Admission::Soon) => return Err(Stop::Wait(Next::Memory(bytes))),
-            Ok(Admission::No) if adds_data => return Err(Rejection::OutOfMemory.into()),
+            Ok(Admission::No) if adds_data => return Err(Rejection::OutOfMemory(self.reserved.refusal()).into()),
             Ok(Admission::No) => Admission::No,
             Err(why) => return Err(Rejection::NotApplied(shard.not_applied_error(why, None, client.id)).into()),
         };
         self.is_short = admission == Admission::No;
-        if spec.waits.is_some() {
+        self.admit_growth(shard, demand.growth, exchange)?;
+        if demand.may_block {
             // A blocking command may wait for any time, so it must not keep its reservation.
             self.release();
         }
         Ok(())
+    }
+
+    /// Reserves what a command may add beyond its length, or leaves the decision to the leader's evaluation.
+    fn admit_growth(&mut self, shard: &Arc<Shard>, growth: Growth, exchange: &Exchange) -> Result<(), Stop> {
+        let bound = match growth {
+            Growth::Length => return Ok(()),
+            Growth::AtMost(bytes) if self.reserved.reserve_if_ample(shard, bytes) => return Ok(()),
+            Growth::AtMost(bytes) => Some(bytes),
+            Growth::OfValues => None,
+        };
+        self.needs_evaluation = true;
+        if shard.formats.allows(EFFECTS_FORMAT) {
+            return Ok(());
+        }
+        let free_bytes = shard.headroom.free_bytes();
+        if exchange.must_wait() && (bound.is_some() || shard.memory.is_limited() || free_bytes < AMPLE_BYTES) {
+            Err(Stop::Wait(Next::Replies))
+        } else if bound.is_some_and(|bytes| bytes > free_bytes) {
+            Err(Rejection::OutOfMemory(NODE_OOM).into())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Has the leader evaluate the command that was just staged, if its growth is not reserved.
+    pub(crate) fn maybe_require_evaluation(&self, staged: &mut Staged) {
+        if self.needs_evaluation {
+            staged.require_evaluation();
+        }
+    }
+
+    /// The error for a script that cannot run because of [`Shortage::Memory`].
+    pub(crate) fn refusal(&self) -> &'static str {
+        self.reserved.refusal()
     }
 
     /// Waits until the next command, which has `bytes` bytes, may add data or has to be refused.
@@ -90,7 +183,7 @@ impl MemoryLimit {
     /// Reports whether memory or disk space is short. If so, a script's commands must not add data.
     pub(crate) fn shortage(&self, replica: &Replica, command_bytes: usize) -> Shortage {
         let shard = &replica.shard;
-        if self.is_short && shard.memory.is_limited() {
+        if self.is_short {
             Shortage::Memory
         } else if shard.disk.has_space(command_bytes) {
             Shortage::None
@@ -101,8 +194,8 @@ impl MemoryLimit {
 }
 
 impl Session {
-    /// Checks a command against the shard's `maxmemory`. Returns `Ok` if there is memory for the command, if it adds no
-    /// data, or if it is a script. A script still runs when memory is short, but must not add data.
+    /// Checks a command against `maxmemory` and the headroom. Returns `Ok` if there is memory for the command, if it adds
+    /// no data, or if it is a script. A script still runs when memory is short, but must not add data.
     #[inline]
     pub(crate) fn ask_for_memory(
         &mut self,
@@ -110,10 +203,26 @@ impl Session {
         arguments: Arguments<'_>,
         exchange: &Exchange,
     ) -> Result<(), Stop> {
-        if !self.replica.shard.memory.is_limited() {
+        let mut demand = Demand::of_command(spec, arguments);
+        match self.multi.queued() {
+            Some(transaction) if command_kind::is_exec(spec) => demand = Demand::of_transaction(transaction),
+            Some(_) => demand = Demand { may_add_data: false, may_block: false, growth: Growth::Length, ..demand },
+            None if spec.flags.contains(Flags::OF_SESSION) && spec.is_write() && !self.client.is_backend() => {
+                let mut log_form = Vec::new();
+                self.context.fieldsets.put_log_form(arguments, &mut log_form);
+                demand.bytes = demand.bytes.max(log_form.len());
+            }
+            None => (),
+        }
+        let shard = &self.replica.shard;
+        let memory = &mut self.limits.memory;
+        memory.is_short = false;
+        memory.needs_evaluation = false;
+        let is_idle = memory.waited.is_none() && !memory.reserved.is_any();
+        if is_idle && !shard.memory.is_limited() && demand.is_negligible(shard, &exchange.staged) {
             return Ok(());
         }
-        self.limits.memory.check(&self.client, &self.replica, &self.multi, spec, arguments, exchange)
+        memory.check(&self.client, &self.replica, demand, exchange)
     }
 
     /// Waits until the next command, which has `bytes` bytes, may add data or has to be refused.

@@ -18,12 +18,14 @@ use crate::session::{Deferred, Exchange, Next, Session};
 impl Session {
     /// Runs EXEC. `None`: the transaction has nothing to forward, and runs here.
     pub(super) fn forward_transaction(&mut self, exchange: &mut Exchange) -> Option<Next> {
-        if exchange.must_wait() {
-            return Some(Next::Replies);
-        }
         self.check_queued();
         let transaction = self.multi.queued()?;
         let is_watching = self.proxy.links.as_ref().is_some_and(|links| links.watch.is_some());
+        let writes = transaction.proposed().any(|(spec, _)| effect_of(spec) != Effect::None);
+        let is_pipelined = writes && !is_watching && self.may_pipeline(transaction);
+        if exchange.must_wait() && (!is_pipelined || exchange.forward_queue.is_full()) {
+            return Some(Next::Replies);
+        }
         if transaction.has_failed() || !transaction.is_about_data() && !is_watching {
             self.proxy.forget_watch();
             return None;
@@ -52,12 +54,15 @@ impl Session {
             }
         };
         let part = self.transaction_part(&transaction, &mut queued, to);
-        let writes = transaction.proposed().any(|(spec, _)| effect_of(spec) != Effect::None);
         exchange.forward_queue.push_transaction(exec, part, if writes { Effect::Stored } else { Effect::None }, queued);
         if self.tracking.tracks_reads_of(&transaction) {
             exchange.forward_queue.tracks_reads = true;
             let mut ranges = ArgumentRanges::default();
             transaction.proposed().for_each(|(spec, raw)| self.track_keys(spec, stored(raw, &mut ranges)));
+        }
+        if is_pipelined {
+            exchange.hold_transaction(transaction);
+            return Some(Next::Command);
         }
         Some(Next::Deferred(Deferred::Transaction { transaction: Box::new(transaction), replies: None }))
     }

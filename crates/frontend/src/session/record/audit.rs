@@ -62,6 +62,8 @@ pub(crate) struct PendingAudit<'a> {
 enum AwaitedAudit {
     /// The audit line of a single command, which still lacks its result.
     Command(Line, ErrorSource),
+    /// The complete line of a held command, which keeps its place behind the earlier lines.
+    Held(Line),
     /// The audited commands of a transaction, each with the position of its reply in the reply to EXEC. Their audit
     /// lines are formatted later, because the lines may be much longer than the commands.
     Transaction(Vec<(usize, &'static Spec, Vec<u8>)>),
@@ -135,6 +137,7 @@ impl AuditState {
             _ if exchange.outstanding() > outstanding => {
                 self.staged.push((outstanding, AwaitedAudit::Command(line, error_source(spec))));
             }
+            _ if outstanding > 0 => self.staged.push((outstanding, AwaitedAudit::Held(with_result(line, ("ok", b""))))),
             _ => node.auth.audit.add(with_result(line, result(reply, error_source(spec)))),
         }
     }
@@ -197,6 +200,7 @@ impl AuditState {
             let reply = replies.from(number);
             match awaiting {
                 AwaitedAudit::Command(line, errors) => node.auth.audit.add(with_result(line, result(reply, errors))),
+                AwaitedAudit::Held(line) => node.auth.audit.add(line),
                 AwaitedAudit::Transaction(commands) => self.transaction(node, client, login, &commands, reply),
             }
         }

@@ -88,9 +88,9 @@ impl ShardCopy {
             ShardCopyCommand::Snapshot => self.open_snapshot(node, words, reply).await,
             ShardCopyCommand::Chunk => self.next_chunk(reply).await,
             ShardCopyCommand::Log => copy_log(node, words, reply).await,
-            ShardCopyCommand::Count => count_keys(node, words, reply),
+            ShardCopyCommand::Count => count_keys(node, words, reply).await,
             ShardCopyCommand::Scripts => {
-                list_scripts(node, reply);
+                list_scripts(node, reply).await;
                 Ok(())
             }
             ShardCopyCommand::Indexes => list_definitions(node, |all| all.indexes.commands(), reply),
@@ -107,7 +107,7 @@ impl ShardCopy {
     async fn open_snapshot(&mut self, node: &Service, words: &[Vec<u8>], reply: &mut Reply) -> Result<(), ErrorLine> {
         self.snapshot = None;
         let replica = led_replica(node, &words[0])?;
-        let key = replica.shard.data.read().settings().hash_key;
+        let key = replica.shard.read_data().await.settings().hash_key;
         let newest = replica.group().ok_or(NOT_LEADING)?.stored_snapshot().map_err(ErrorLine::err)?;
         let Some(mut snapshot) = newest else {
             reply.array(2);
@@ -231,13 +231,13 @@ async fn copy_log(node: &Service, words: &[Vec<u8>], reply: &mut Reply) -> Resul
     Ok(())
 }
 
-fn count_keys(node: &Service, words: &[Vec<u8>], reply: &mut Reply) -> Result<(), ErrorLine> {
+async fn count_keys(node: &Service, words: &[Vec<u8>], reply: &mut Reply) -> Result<(), ErrorLine> {
     let replica = led_replica(node, &words[0])?;
     // Read the index BEFORE counting the keys. Apply publishes an index only after it has unlocked the data, so the
     // counts are at least as new as the index.
     let index = replica.shard.applied_index();
     let (slots, counts) = {
-        let data = replica.shard.data.read();
+        let data = replica.shard.read_data().await;
         (data.open_slots().len() as u64, data.key_counts())
     };
     reply.array(2 + 2 * counts.len());
@@ -246,10 +246,10 @@ fn count_keys(node: &Service, words: &[Vec<u8>], reply: &mut Reply) -> Result<()
     Ok(())
 }
 
-fn list_scripts(node: &Service, reply: &mut Reply) {
+async fn list_scripts(node: &Service, reply: &mut Reply) {
     let mut scripts = BTreeSet::new();
     for replica in node.control.replicas() {
-        scripts.extend(replica.shard.data.read().scripts.table.loaded().cloned());
+        scripts.extend(replica.shard.read_data().await.scripts.table.loaded().cloned());
     }
     reply.array(scripts.len());
     scripts.into_iter().for_each(|body| reply.bulk(body));

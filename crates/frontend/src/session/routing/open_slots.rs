@@ -133,7 +133,8 @@ impl Session {
             return Some(Next::Replies);
         }
         if reading.is_busy() {
-            return None;
+            // A command that has waited too long for a script gets its error from this node.
+            return exchange.denied.is_none().then_some(Next::Busy);
         }
         let (wall_ms, data) = (reading.wall_ms, reading.data());
         let context = Context::of_read(self.context.database(), data.clock_ms(), wall_ms, 0);

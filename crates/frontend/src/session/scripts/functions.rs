@@ -173,7 +173,7 @@ pub(super) fn about_functions(
 fn function_stats(node: &Service, functions: &Functions, reply: &mut Reply) {
     reply.map(2);
     reply.bulk("running_script");
-    match node.scripts.running.longest() {
+    match super::slow_scripts(node).into_iter().min_by_key(|script| script.since_ns) {
         None => reply.null(),
         Some(running) => {
             let for_ns = node.clock.monotonic_ns().saturating_sub(running.since_ns);

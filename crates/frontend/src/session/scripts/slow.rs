@@ -9,23 +9,27 @@ use keyspace::{Event, Keyspace};
 use raft::Clock;
 use resp::{ArgumentRanges, Protocol, Reply};
 use shard::{
-    Caller, Fence, Halt, LOCKED, Marker, NodeSubscribers, Obstacle, ReadCall, ReadOutcome, ReadStop, ResolvedScript,
-    ScriptScope, ScriptView, Scripts, TransactionTable, WriteRefusal, show_hash,
+    Caller, Fence, Halt, LOCKED, Marker, Obstacle, ReadCall, ReadOutcome, ReadStop, ResolvedScript, RunningScript,
+    ScriptScope, ScriptView, Scripts, TransactionTable, WriteRefusal,
 };
 use tokio::sync::oneshot;
 
 use super::must_run_once;
 use crate::notifier::only_misses;
+use crate::service::Service;
 use crate::session::pubsub::publish_all;
 use crate::session::tracking::reads::ReadRecorder;
 use crate::session::{BUSY, Exchange, Next, Session};
-use crate::slow_scripts::RunningScript;
+
+/// The most scripts that run on threads of their own. Further slow scripts are refused.
+const RUNNING_MAX: usize = 16;
 
 const OUT_OF_MEMORY: &str = "ERR the script needs more memory than a script may use";
 
 /// A slow read-only script, with a copy of everything that it needs to run on another thread.
 pub(crate) struct SlowScript {
-    raw: Vec<u8>,
+    raw: bytes::Bytes,
+    memory_bytes_max: usize,
     spec: &'static Spec,
     run: ScriptRun,
     found: ResolvedScript,
@@ -64,7 +68,8 @@ impl SlowScript {
         remember: bool,
     ) -> Self {
         Self {
-            raw: read_call.call.arguments.raw().to_vec(),
+            raw: read_call.call.arguments.raw().to_vec().into(),
+            memory_bytes_max: read_call.memory_bytes_max,
             spec,
             run: read_call.run,
             found: read_call.found.clone(),
@@ -94,12 +99,7 @@ impl SlowScript {
     }
 
     /// Runs the script to its end.
-    fn run(
-        self,
-        running: &Arc<RunningScript>,
-        clock: &impl Clock,
-        subscribers: &NodeSubscribers,
-    ) -> Result<Outcome, ReadStop> {
+    fn run(self, running: &Arc<RunningScript>, node: &Service) -> Result<Outcome, ReadStop> {
         let mut ranges = ArgumentRanges::default();
         let arguments = resp::parse_stored(&self.raw, &mut ranges).expect("it was a command that decoded");
         let running = Arc::clone(running);
@@ -113,8 +113,10 @@ impl SlowScript {
             databases: self.databases,
             times_ms: self.times_ms,
             wall_us: self.wall_us,
-            monotonic_ns: &|| clock.monotonic_ns(),
-            subscribers,
+            monotonic_ns: &|| node.clock.monotonic_ns(),
+            subscribers: &node.notifier.subscriber_index.for_scripts,
+            stats: &node.stats,
+            memory_bytes_max: self.memory_bytes_max,
             seed: self.seed,
             refusal: self.refusal,
             caller: self.caller.clone(),
@@ -139,31 +141,28 @@ impl Session {
         let (raw, remember, is_function) = (slow.raw.clone(), slow.remember, slow.run.by == ScriptName::Function);
         let (spec, may_write) = (slow.spec, slow.refusal.is_none());
         let arguments = resp::parse_stored(&raw, &mut ranges).expect("it was a command that decoded");
-        let name = match &slow.found.script {
-            Some((hash, _)) => show_hash(hash),
-            None if spec.loaded.is_some() => spec.name.to_ascii_lowercase(),
-            None => String::from_utf8_lossy(arguments.get(1).unwrap_or_default()).into_owned(),
-        };
-        let words = arguments.iter().map(<[u8]>::to_vec).collect();
-        let running = RunningScript::new(name, is_function, words, self.node.clock.monotonic_ns());
-        let Some(running) = self.node.scripts.running.begin(self.client.id, running) else {
+        let node = Arc::clone(&self.node);
+        let running = RunningScript::new(spec, &raw, self.client.id, node.clock.monotonic_ns());
+        let Some(listed) = node.scripts.running.begin(running, RUNNING_MAX) else {
             return exchange.reply.error(BUSY);
         };
         let (done, ended) = oneshot::channel();
-        let (clock, subscribers) =
-            (self.node.clock.clone(), Arc::clone(&self.node.notifier.subscriber_index.for_scripts));
+        let running = Arc::clone(&listed.script);
+        let service = Arc::clone(&node);
         let started = self.node.scripts.threads.submit(Box::new(move || {
             Box::pin(async move {
                 // The client may have gone.
-                drop(done.send(slow.run(&running, &clock, &subscribers)));
+                drop(done.send(slow.run(&running, &service)));
             })
         }));
         let outcome = match started {
             Ok(()) => ended.await.unwrap_or(Err(ReadStop::Halted(Halt::Killed))),
             Err(_) => Err(ReadStop::Halted(Halt::Slow)),
         };
-        self.node.scripts.running.end(self.client.id);
+        let is_killed = listed.script.end();
+        drop(listed);
         let outcome = match outcome {
+            _ if is_killed => Err(Halt::Killed),
             Err(ReadStop::Obstacle(Obstacle::OtherShard)) => return Marker::Coordinate.write(&mut exchange.reply),
             // In an entry, the script waits for the lock.
             Err(ReadStop::Obstacle(Obstacle::Locked(_))) => {
@@ -191,10 +190,7 @@ impl Session {
                     self.replica.shard.write_not_applied(WriteRefusal::ReadOnly, slot, route, &mut exchange.reply);
                 }
             }
-            Err(Halt::Killed) => {
-                let container = if is_function { "FUNCTION" } else { "SCRIPT" };
-                exchange.reply.error(format!("ERR Script killed by user with {container} KILL."));
-            }
+            Err(Halt::Killed) => exchange.reply.error(RunningScript::killed_error(is_function)),
             Err(Halt::KeyUnavailable) => exchange.reply.error(LOCKED),
             Err(Halt::OutOfMemory) => exchange.reply.error(OUT_OF_MEMORY),
             Err(Halt::ModuleFailed) => unreachable!("a read writes the failure as its reply"),

@@ -53,13 +53,15 @@ impl Session {
             if reading.is_busy() {
                 return Next::Busy;
             }
+        } else {
+            reading.release();
         }
-        reading.release();
         script_status(&self.node, &self.client, &self.replica, command, arguments, &mut exchange.reply)
     }
 }
 
-/// Runs a subcommand of SCRIPT or FUNCTION that stages nothing, either directly or from EXEC.
+/// Runs a subcommand of SCRIPT or FUNCTION that stages nothing, either directly or from EXEC. For EXISTS and SHOW the
+/// caller holds the read lock of the data, so that they do not block.
 pub(crate) fn script_status(
     node: &Service,
     client: &Client,
@@ -70,7 +72,7 @@ pub(crate) fn script_status(
 ) -> Next {
     match command {
         ScriptCommand::Exists => {
-            let data = replica.shard.data.read();
+            let data = replica.shard.data.read_recursive();
             let table = &data.scripts.table;
             reply.array(arguments.len() - 2);
             for name in arguments.iter().skip(2) {
@@ -81,7 +83,7 @@ pub(crate) fn script_status(
         }
         ScriptCommand::Show => {
             let hash = shard::parse_hash(arguments.get(2).unwrap_or_default());
-            match hash.and_then(|hash| replica.shard.data.read().scripts.table.get(&hash).cloned()) {
+            match hash.and_then(|hash| replica.shard.data.read_recursive().scripts.table.get(&hash).cloned()) {
                 Some(body) => reply.bulk(body),
                 None => reply.error(NO_SCRIPT),
             }
@@ -106,7 +108,10 @@ pub(crate) fn script_status(
 }
 
 pub(super) fn kill_script(node: &Service, functions: bool, reply: &mut Reply) {
-    let (is_killed, runs_another) = node.scripts.running.kill(functions);
+    let (meant, others): (Vec<_>, Vec<_>) =
+        super::slow_scripts(node).into_iter().partition(|script| script.is_function == functions);
+    let is_killed = meant.iter().filter(|script| script.kill()).count() > 0;
+    let runs_another = !others.is_empty();
     let replicas = node.control.replicas();
     let is_in_entry = || replicas.iter().any(|replica| replica.shard.slow_script_since_ns().is_some());
     match (is_killed, runs_another) {

@@ -34,7 +34,7 @@ const READ_BARRIER_WITHIN: Duration = Duration::from_secs(5);
 
 /// A CLUSTER command that has to await something.
 pub(crate) enum ClusterWork {
-    /// A command that runs after the read barrier of the topology, with its encoded arguments.
+    /// A command that runs after the read barrier of the topology or after a slow command, with its encoded arguments.
     AfterReadBarrier(ClusterCommand, Vec<u8>),
     /// Topology changes to propose atomically, and the reply to send once they are made.
     Propose { changes: Vec<Change>, answer: Answer },
@@ -65,10 +65,12 @@ impl Session {
         arguments: Arguments<'_>,
         reply: &mut Reply,
     ) -> Next {
-        if self.needs_topology_barrier(command, arguments) {
-            return Next::Deferred(Deferred::Cluster(ClusterWork::AfterReadBarrier(command, arguments.raw().to_vec())));
+        if !self.needs_topology_barrier(command, arguments)
+            && let Ok(next) = self.try_cluster_command(command, arguments, reply)
+        {
+            return next;
         }
-        self.cluster_command(command, arguments, reply)
+        Next::Deferred(Deferred::Cluster(ClusterWork::AfterReadBarrier(command, arguments.raw().to_vec())))
     }
 
     /// Whether a command lists or cancels operations. With a stale topology it would report that a running operation
@@ -92,23 +94,51 @@ impl Session {
     }
 
     async fn run_after_barrier(&mut self, command: ClusterCommand, raw: &[u8], exchange: &mut Exchange) {
-        if !self.pass_topology_barrier().await {
-            return exchange.reply.error(UNCONFIRMED);
-        }
         let mut ranges = ArgumentRanges::default();
         let arguments = resp::parse_stored(raw, &mut ranges).expect("the command was decoded before");
-        if let Next::Deferred(Deferred::Cluster(work)) = self.cluster_command(command, arguments, &mut exchange.reply) {
+        if self.needs_topology_barrier(command, arguments) && !self.pass_topology_barrier().await {
+            return exchange.reply.error(UNCONFIRMED);
+        }
+        let next = self.cluster_command(command, arguments, &mut exchange.reply).await;
+        if let Next::Deferred(Deferred::Cluster(work)) = next {
             Box::pin(self.finish_cluster(work, exchange)).await;
         }
     }
 
-    /// Runs a CLUSTER command on the view that this session has.
-    pub(crate) fn cluster_command(
+    /// Runs a CLUSTER command. One that reads keys waits for slow commands.
+    pub(crate) async fn cluster_command(
         &mut self,
         command: ClusterCommand,
         arguments: Arguments<'_>,
         reply: &mut Reply,
     ) -> Next {
+        loop {
+            match self.try_cluster_command(command, arguments, reply) {
+                Ok(next) => return next,
+                Err(busy) => drop(busy.shard.read_data().await),
+            }
+            self.renew_routes();
+        }
+    }
+
+    /// Runs a CLUSTER command, or returns the replica whose data it has to wait for.
+    fn try_cluster_command(
+        &mut self,
+        command: ClusterCommand,
+        arguments: Arguments<'_>,
+        reply: &mut Reply,
+    ) -> Result<Next, Arc<Replica>> {
+        use ClusterCommand::{CountKeysInSlot, GetKeysInSlot, SetSlot, SlotStats};
+        let reads_keys = matches!(command, CountKeysInSlot | GetKeysInSlot | SetSlot | SlotStats);
+        let replicas = if reads_keys { self.node.control.served() } else { Vec::new() };
+        // While these locks are held, the command's `read_recursive` does not block.
+        let locks = replicas.iter().map(|replica| replica.shard.try_read_data().ok_or_else(|| Arc::clone(replica)));
+        let _locks = locks.collect::<Result<Vec<_>, _>>()?;
+        Ok(self.run_on_view(command, arguments, reply))
+    }
+
+    /// Runs a CLUSTER command on the view that this session has.
+    fn run_on_view(&mut self, command: ClusterCommand, arguments: Arguments<'_>, reply: &mut Reply) -> Next {
         if self.node.control.cluster().is_none() || self.proxy.is_proxy_client() {
             adapters::disabled(command, arguments, reply);
             return Next::Command;
@@ -365,7 +395,7 @@ fn replica_of_slot(node: &Service, routing: &Routing, slot: Slot) -> Arc<Replica
 /// How many keys a slot has in these databases.
 fn slot_key_count(node: &Service, routing: &Routing, slot: Slot, databases: Range<usize>) -> usize {
     let replica = replica_of_slot(node, routing, slot);
-    let data = replica.shard.data.read();
+    let data = replica.shard.data.read_recursive();
     let in_one = |database| data.slot_key_count(&Context::of_read(database, data.clock_ms(), 0, 0), slot);
     databases.map(in_one).sum()
 }
@@ -379,7 +409,7 @@ fn slot_keys(
     reply: &mut Reply,
 ) {
     let replica = replica_of_slot(node, routing, slot);
-    let data = replica.shard.data.read();
+    let data = replica.shard.data.read_recursive();
     let context = Context::of_read(command_context.database(), data.clock_ms(), 0, 0);
     let keys: Vec<&[u8]> = data.slot_keys(&context, slot).take(count).collect();
     reply.array(keys.len());
@@ -392,21 +422,7 @@ async fn wait_until_served(node: &Service) {
     let home = node.control.home();
     let me = node.control.cluster().map(|cluster| cluster.me());
     let assigned = me.and_then(|me| topology.shard(topology.node(me)?.home)).map_or(0, |shard| shard.fence().version);
-    let served = async {
-        loop {
-            let advanced = home.shard.advanced.notified();
-            tokio::pin!(advanced);
-            advanced.as_mut().enable();
-            if home
-                .shard
-                .try_read_data()
-                .is_some_and(|data| data.fence.version().is_none_or(|version| version >= assigned))
-            {
-                return;
-            }
-            advanced.await;
-        }
-    };
+    let served = home.shard.until(|data| data.fence.version().is_none_or(|version| version >= assigned));
     // The reply is OK even if that takes longer: the slots are assigned.
     drop(tokio::time::timeout(SERVED_WITHIN, served).await);
 }

@@ -4,7 +4,6 @@
 use resp::Reply;
 
 use crate::info::memory::MemoryOverhead;
-use crate::routing::node_facts::all_keys;
 use crate::service::Service;
 
 /// Below this data size, the process's own overhead takes most of the resident memory.
@@ -14,12 +13,7 @@ const RATIO_MAX: f64 = 2.0;
 
 pub(crate) fn memory_stats(node: &Service, reply: &mut Reply) {
     let usage = node.memory_usage();
-    let keys = node
-        .control
-        .replicas()
-        .iter()
-        .filter_map(|replica| replica.shard.try_read_data().map(|data| all_keys(&data) as u64))
-        .sum::<u64>();
+    let keys = node.control.replicas().iter().map(|replica| replica.shard.summary().key_count() as u64).sum::<u64>();
     let [fragmentation, allocator_rss_overhead, rss_overhead] =
         [usage.fragmentation(), usage.allocator_rss_overhead(), usage.rss_overhead()]
             .map(|beyond| beyond.map(|MemoryOverhead { ratio, bytes }| (ratio, bytes)).unzip());

@@ -91,3 +91,21 @@ fn the_time_above_the_limit_is_counted() {
     gauge.record(0, 100 * MIB, Never, || 9_000_005);
     assert_eq!(gauge.exceeded_ms(20_000_000), (9, 0));
 }
+
+#[test]
+fn a_batch_grows_until_it_has_crossed_the_limit() {
+    use Admission::{No, Soon, Yes};
+    let admitted = |gauge: MemoryGauge| [10, 11, 14].map(|grown_mib| gauge.admits_more(grown_mib * MIB));
+    assert_eq!(admitted(gauge(90, 0, Never)), [Yes, Yes, Yes]);
+    assert_eq!(admitted(gauge(90, 100, Never)), [Yes, No, No]);
+    assert_eq!(admitted(gauge(90, 100, Keys)), [Yes, Yes, Soon]);
+    assert_eq!(admitted(gauge(90, 100, Nothing)), [Yes, Soon, Soon]);
+    assert_eq!(admitted(gauge(101, 100, Nothing)), [No, No, No]);
+}
+
+#[test]
+fn growth_is_reserved_only_while_it_fits() {
+    for gauge in [gauge(990, 1000, Never), gauge(1, 640, Never)] {
+        assert_eq!([6, 6, 4].map(|mib| gauge.reserve_if_ample(mib * MIB)), [true, false, true]);
+    }
+}

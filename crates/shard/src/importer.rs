@@ -13,6 +13,7 @@ use crate::entry::{self, CommandHead, IMPORT_FORMAT};
 use crate::import::{Import, Stage};
 use crate::replica::Replica;
 use crate::scripts::Functions;
+use crate::state::data::Data;
 
 /// After this time an entry is assumed lost, and is proposed again. A large entry gets more time.
 const PROPOSE_AGAIN_AFTER: Duration = Duration::from_secs(10);
@@ -104,8 +105,8 @@ impl Importer {
     }
 
     /// Resumes the shard's unfinished import; `None` if there is none. `id` is a random number.
-    pub fn resume(replica: Arc<Replica>, clock: DynClock, id: u64) -> Option<Self> {
-        let present = replica.shard.data.read().import.clone()?;
+    pub async fn resume(replica: Arc<Replica>, clock: DynClock, id: u64) -> Option<Self> {
+        let present = replica.shard.read_data().await.import.clone()?;
         let last = Import { id, after: present.id, ..present };
         Some(Self { replica, clock, last, proposed: None, commands: Vec::new(), indexes: Vec::new() })
     }
@@ -129,9 +130,9 @@ impl Importer {
     pub async fn set_functions(&mut self, functions: &mut Functions) -> Result<(), ImportStopped> {
         self.applied().await?;
         let shard = &self.replica.shard;
-        functions.version = shard.data.read().functions_version() + 1;
+        functions.version = shard.read_data().await.functions_version() + 1;
         shard.propose_functions(functions.version, &functions.payload, self.clock.monotonic_ns());
-        let has_them = || (shard.data.read().functions_version() >= functions.version).then_some(());
+        let has_them = |data: &Data| (data.functions_version() >= functions.version).then_some(());
         wait(&self.replica, PROPOSE_AGAIN_AFTER, has_them).await
     }
 
@@ -156,8 +157,7 @@ impl Importer {
     pub async fn applied(&mut self) -> Result<(), ImportStopped> {
         let Some(proposed) = self.proposed.take() else { return Ok(()) };
         let timeout = PROPOSE_AGAIN_AFTER + PER_MIB * u32::try_from(proposed.bytes >> 20).unwrap_or(u32::MAX);
-        let outcome = || {
-            let data = self.replica.shard.data.read();
+        let outcome = |data: &Data| {
             match &data.import {
                 None => (self.last.stage == Stage::Ended).then_some(true),
                 Some(import) if import.id == self.last.id => (import.number >= self.last.number).then_some(true),
@@ -189,13 +189,13 @@ impl Importer {
 }
 
 /// Waits until `known` returns a value. Fails after the timeout, or if the replica no longer leads.
-async fn wait<T>(replica: &Replica, timeout: Duration, known: impl Fn() -> Option<T>) -> Result<T, ImportStopped> {
+async fn wait<T>(replica: &Replica, timeout: Duration, known: impl Fn(&Data) -> Option<T>) -> Result<T, ImportStopped> {
     let until = tokio::time::Instant::now() + timeout;
     loop {
         let advanced = replica.shard.advanced.notified();
         tokio::pin!(advanced);
         advanced.as_mut().enable();
-        if let Some(known) = known() {
+        if let Some(known) = known(&*replica.shard.read_data().await) {
             return Ok(known);
         }
         if !replica.leads() || tokio::time::Instant::now() >= until {

@@ -1,0 +1,63 @@
+//! A leader asks the other voters how large its shard may become on their nodes; see `shard::Headroom`.
+//!
+//! The requests go out with each round of failover/profile_exchange.rs. A voter sets no limit if it is unreachable, or
+//! if it runs an earlier version, which refuses the request.
+
+use std::time::Duration;
+
+use raft::{GroupId, Member};
+use shard::Replica;
+
+use crate::control_plane::ControlPlane;
+use crate::peer::addresses::PeerTransport;
+use crate::peer::messages::{Answer, Request};
+use crate::peer::request::{ConcurrentRequests, ask_each};
+
+/// Writes can use up this much headroom between two ordinary rounds.
+const TIGHT_BYTES: u64 = 256 << 20;
+
+/// This node's answer to [`Request::MemoryCapacity`].
+pub(crate) fn answer(node: &ControlPlane, group: GroupId) -> Answer {
+    let replica = node.replica_of(group).filter(|replica| replica.group().is_some_and(|open| open.id() == group));
+    replica.map_or(Answer::NotNow, |replica| {
+        if replica.shard.headroom.local_free_bytes() < TIGHT_BYTES {
+            node.resources.stats.memory.measure();
+        }
+        Answer::Index(replica.shard.headroom.local_capacity_bytes())
+    })
+}
+
+/// Updates the headroom of all shards. Returns whether the next round is urgent: a shard with little headroom is
+/// taking writes.
+pub(crate) async fn poll(node: &ControlPlane, transport: &PeerTransport, timeout: Duration) -> bool {
+    let replicas = node.replicas();
+    let mut polls = ConcurrentRequests::new(replicas.iter().map(|replica| poll_voters(replica, transport, timeout)));
+    let mut is_urgent = false;
+    while let Some(is_tight) = polls.next().await {
+        is_urgent |= is_tight;
+    }
+    is_urgent
+}
+
+async fn poll_voters(replica: &Replica, transport: &PeerTransport, timeout: Duration) -> bool {
+    let headroom = &replica.shard.headroom;
+    let status = replica.status();
+    let Some(group) = replica.group().filter(|_| status.leads() && headroom.local_free_bytes() != u64::MAX) else {
+        headroom.record_followers(u64::MAX);
+        return false;
+    };
+    // The memory of a snapshot that is being loaded does not count as data yet, so the capacity would be too low.
+    let needs_snapshot = |voter: &Member| status.matched.get(&voter.replica).copied().flatten() < status.purged;
+    let counts = |voter: &&Member| voter.replica != group.me().replica && !needs_snapshot(voter);
+    let voters: Vec<&Member> = status.voters.values().filter(counts).collect();
+    let addresses: Vec<_> = voters.iter().copied().map(Member::address).collect();
+    let answers = ask_each(transport, &addresses, &Request::MemoryCapacity(group.id()), timeout).await;
+    let capacities = voters.iter().zip(answers).filter_map(|(voter, answer)| match answer {
+        Some(Answer::Index(bytes)) => Some(bytes),
+        // The voter is only slow, and still gets entries.
+        None if replica.hears(voter.replica) => Some(headroom.follower_capacity_bytes()),
+        _ => None,
+    });
+    headroom.record_followers(capacities.min().unwrap_or(u64::MAX));
+    headroom.free_bytes() < TIGHT_BYTES && !replica.shard.is_idle()
+}

@@ -1,0 +1,310 @@
+//! Evaluation: the leader runs a batch's scripts before it proposes the batch, and the log gets their writes.
+//!
+//! ```text
+//! sealer        seals the batch, when all earlier entries are applied
+//! apply thread  evaluates its items in order, on private copies of their keys (overlay.rs)
+//! sealer        proposes the effects (entry/effects.rs)
+//! all replicas  apply the effects (state_machine/effects.rs); the leader then releases replies and messages
+//! ```
+//! So no follower and no restart runs a user's program. A script that is killed or outgrows its memory leaves nothing
+//! behind, and its result may depend on anything that the leader knows. Writes whose growth depends on stored values take
+//! the same way, so that they are admitted before they are logged.
+//!
+//! - **The effects meet the state on which they were computed.** Their entry takes effect only as the next in sequence.
+//!   It removes expired keys after its items. A batch that is sealed again is evaluated again, from its commands.
+//! - **Evaluation decides, and apply follows.** A plain command before a script is evaluated too, and so are fences,
+//!   locks, watched keys and the requests of proxies. The runs behind the last one that needs evaluation stay as they are.
+//! - **Every result waits for the commit**, because it may depend on the batch's earlier writes.
+//! - **Readers go on.** Only the apply thread changes the data, so its read lock keeps nobody waiting.
+
+mod budget;
+mod effect_log;
+mod items;
+mod leader_engine;
+mod overlay;
+mod scripts;
+mod watch;
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use raft::{Clock, DynClock};
+use resp::{ArgumentRanges, Protocol, Reply};
+
+use crate::batch::outcome::{Deferral, Notices, Outcome};
+use crate::batch::{Op, Run};
+use crate::entry::{self, Header, Reader};
+use crate::exactly_once::RequestTag;
+use crate::exactly_once::marker::Marker;
+use crate::exactly_once::table::{REQUEST_BYTES_MAX, ReplyTable};
+use crate::inbox::Route;
+use crate::scripts::ScriptTable;
+use crate::shard::reply_limit::SHORT_REPLY_BYTES;
+use crate::shard::{Evaluated, Sealed, Shard};
+use crate::state::LastAccepted;
+use crate::state::data::Data;
+use budget::Budget;
+use effect_log::PART_BYTES_MAX;
+use items::Stop;
+use leader_engine::LeaderEngine;
+use overlay::Overlay;
+
+use watch::ScriptWatch;
+
+/// If a rollback makes more writes than this run again, the remaining items wait for the next batch.
+const REPEATED_WRITES_MAX: u64 = 256;
+/// Why reading a batch cannot fail.
+const STAGED: &str = "this node has staged it";
+
+/// Evaluates a sealed batch. Returns `None` if the batch cannot take effect any more. `was_applied` says whether the last
+/// evaluated batch has taken effect.
+pub(crate) fn evaluate(
+    shard: &Arc<Shard>,
+    clock: &DynClock,
+    last_accepted: LastAccepted,
+    was_applied: bool,
+    sealed: &Sealed,
+) -> Option<Evaluated> {
+    LeaderEngine::with(shard, sealed.term, was_applied, |engine| {
+        evaluate_in(shard, clock, engine, last_accepted, sealed)
+    })
+}
+
+fn evaluate_in(
+    shard: &Arc<Shard>,
+    clock: &DynClock,
+    engine: &mut LeaderEngine,
+    mut last_accepted: LastAccepted,
+    sealed: &Sealed,
+) -> Option<Evaluated> {
+    let (runs, ops) = sealed.owner.with_batch(|batch| (batch.runs_to_evaluate().to_vec(), batch.ops.clone()))?;
+    let mut ranges = ArgumentRanges::default();
+    let (header, mut reader) = Reader::open(&sealed.payload, &mut ranges).expect(STAGED);
+    last_accepted.accept(sealed.term, header.sequence).then_some(())?;
+    let interest = shard.interest();
+    let data = shard.data.read();
+    engine.follow(&data.scripts.functions);
+    let now_ms = header.now_ms.max(data.clock_ms());
+    let mut evaluation = Evaluation {
+        shard,
+        clock,
+        data: &data,
+        staged: &sealed.payload,
+        header: Header { now_ms, ..header },
+        overlay: Overlay::new(&data, now_ms, interest.events),
+        budget: Budget::new(shard),
+        scripts: data.scripts.table.clone(),
+        callers: data.scripts.callers.clone(),
+        requests: ReplyTable::default(),
+        time_us: data.scripts.inputs.time_us.max(clock.wall_us().clamp(now_ms * 1000, now_ms * 1000 + 999) - 1),
+        seed: header.seed,
+        engine: Some(engine),
+        watch: Rc::new(ScriptWatch::new(Arc::clone(shard), clock.clone())),
+        has_monitors: interest.script_calls,
+        client: Client::of_blocked(Route::NOBODY, Protocol::Resp2),
+        notices: Notices::default(),
+        reply_bytes: 0,
+        entry: vec![0; entry::HEADER_BYTES],
+        outcomes: Vec::new(),
+    };
+    evaluation.evaluate_runs(&mut reader, &runs, &ops)?;
+    let Evaluation { mut entry, outcomes, overlay, .. } = evaluation;
+    entry.extend_from_slice(reader.rest());
+    let (parts, entry) = overlay.into_log().seal(header, entry);
+    Some(Evaluated { parts, entry, outcomes })
+}
+
+/// The shard as the items of a batch have left it so far, and the results of these items.
+struct Evaluation<'a> {
+    shard: &'a Arc<Shard>,
+    clock: &'a DynClock,
+    data: &'a Data,
+    /// The batch as it was sealed.
+    staged: &'a Bytes,
+    header: Header,
+    overlay: Overlay<'a>,
+    budget: Budget,
+    /// Private copies of the script cache, of the cached ACL rules, and of the sessions that the batch uses.
+    scripts: ScriptTable,
+    callers: ScriptTable,
+    requests: ReplyTable,
+    /// The time of the last script, in µs since 1970.
+    time_us: u64,
+    /// The seed of the last command.
+    seed: u64,
+    /// `None` while a script runs in it.
+    engine: Option<&'a mut LeaderEngine>,
+    watch: Rc<ScriptWatch>,
+    has_monitors: bool,
+    /// The client and the notices of the current item.
+    client: Client,
+    notices: Notices,
+    /// The evaluated items, after space for the header.
+    entry: Vec<u8>,
+    outcomes: Vec<Outcome>,
+    reply_bytes: usize,
+}
+
+/// Who gets the reply to an item.
+#[derive(Clone, Copy)]
+struct Client {
+    route: Route,
+    protocol: Protocol,
+    no_touch: bool,
+    is_tracked: bool,
+    reply_bytes_max: usize,
+    /// The item blocks its client if it finds nothing.
+    may_block: bool,
+    /// The item belongs to a request of a proxy.
+    has_request: bool,
+}
+
+impl Client {
+    const fn of_blocked(route: Route, protocol: Protocol) -> Self {
+        Self {
+            route,
+            protocol,
+            no_touch: false,
+            is_tracked: false,
+            reply_bytes_max: usize::MAX,
+            may_block: true,
+            has_request: false,
+        }
+    }
+
+    fn of_run(run: &Run, op: Op) -> Self {
+        let Run { route, protocol, no_touch, is_tracked, reply_bytes_max, .. } = *run;
+        Self {
+            route,
+            protocol,
+            no_touch,
+            is_tracked,
+            reply_bytes_max,
+            may_block: op == Op::MayBlock,
+            has_request: false,
+        }
+    }
+}
+
+impl Evaluation<'_> {
+    fn evaluate_runs(&mut self, reader: &mut Reader<'_>, runs: &[Run], ops: &[Op]) -> Option<()> {
+        let mut ops = ops.iter().copied().peekable();
+        for (number, run) in runs.iter().enumerate() {
+            // The commands of a connection keep their order, so none runs behind a deferred one.
+            let mut is_deferred = false;
+            for left in (0..run.ops).rev() {
+                while let Some(Op::Blocked(id)) = ops.next_if(|op| matches!(op, Op::Blocked(_))) {
+                    // The command is gone only if the batch has timed out.
+                    self.client = self.shard.with_blocked(|blocked| {
+                        blocked.get(id).map(|command| Client::of_blocked(command.route, command.protocol))
+                    })?;
+                    self.evaluate_item(reader, false, false);
+                }
+                let op = ops.next().expect("a run has as many ops as it says");
+                if let Op::Item | Op::MayBlock = op {
+                    self.client = Client::of_run(run, op);
+                    is_deferred = self.evaluate_item(reader, is_deferred, left == 0 && number + 1 == runs.len());
+                }
+                (!self.watch.is_cancelled()).then_some(())?;
+            }
+        }
+        Some(())
+    }
+
+    /// Evaluates the next command or transaction, and adds it to the entry. Returns whether it was deferred.
+    fn evaluate_item(&mut self, reader: &mut Reader<'_>, follows_deferred: bool, is_last: bool) -> bool {
+        let tag = reader.tag().expect(STAGED);
+        let start = reader.rest();
+        reader.skip_item().expect(STAGED);
+        let item = self.staged.slice_ref(&start[..start.len() - reader.rest().len()]);
+        self.client.has_request = tag.is_some();
+        // A blocked client keeps its place, or a later command would take its element.
+        let must_wait = follows_deferred || !self.client.may_block && self.is_full();
+        if is_last && !must_wait && self.may_stay_plain(&item) {
+            tag.into_iter().for_each(|tag| entry::put_tag(&mut self.entry, tag));
+            self.entry.extend_from_slice(&item);
+            return false;
+        }
+        let effects_before = self.overlay.log.end().effects;
+        let mut reply = Reply::new(self.client.protocol);
+        let room = self.shard.reply_bytes_max().min(self.client.reply_bytes_max);
+        reply.set_limit(room.max(SHORT_REPLY_BYTES));
+        let mut request = None;
+        let result = if must_wait {
+            Err(Deferral { locked: None })
+        } else if tag.is_some_and(|tag| !self.admit_request(tag)) {
+            Marker::NotRun(b"").write(&mut reply);
+            Ok(())
+        } else {
+            self.run_atomically(&item, &mut reply).inspect(|()| request = tag)
+        };
+        let stored_reply = request.and_then(|tag| self.record_request(tag, &reply)).unwrap_or_default();
+        entry::put_evaluated(&mut self.entry, self.overlay.log.end().effects - effects_before, stored_reply);
+        if reply.has_overflowed() {
+            reply = Reply::new(self.client.protocol);
+            reply.overflow();
+        }
+        self.reply_bytes += reply.len();
+        let is_deferred = result.is_err();
+        let notices = std::mem::take(&mut self.notices);
+        self.outcomes.push(Outcome { tag, item, result: result.map(|()| reply), notices });
+        is_deferred
+    }
+
+    /// Whether the remaining items should wait for the next batch. Each item thus gets nearly the whole budget.
+    fn is_full(&self) -> bool {
+        self.overlay.writes_to_repeat() > REPEATED_WRITES_MAX
+            || self.reply_bytes + self.overlay.log.end().bytes > PART_BYTES_MAX
+            || self.budget.is_much_used(&self.overlay)
+    }
+
+    /// Runs an item. If it stops, nothing of it remains.
+    fn run_atomically(&mut self, item: &[u8], reply: &mut Reply) -> Result<(), Deferral> {
+        let mark = self.overlay.mark();
+        self.engine().begin_item();
+        let Err(stop) = self.run_item(item, reply) else { return Ok(()) };
+        self.overlay.roll_back(mark);
+        self.notices = Notices::default();
+        self.engine().undo_item();
+        reply.clear();
+        match stop {
+            Stop::Deferred(locked) => return Err(Deferral { locked }),
+            Stop::OtherShard => Marker::Coordinate.write(reply),
+            Stop::Refused(error) => reply.error(error),
+        }
+        Ok(())
+    }
+
+    /// Whether the command of a proxy's request may run, as the reply table will say at apply.
+    fn admit_request(&mut self, tag: RequestTag) -> bool {
+        self.requests.copy_session_from(&self.shard.reply_table.lock(), tag.id.session)
+            && self.requests.admit(tag.id, tag.index, self.header.now_ms)
+    }
+
+    /// Records that the command of a request has run, and gives the next item its tag. Returns the reply that every
+    /// replica stores.
+    fn record_request<'r>(&mut self, tag: RequestTag, reply: &'r Reply) -> Option<&'r [u8]> {
+        let reply = if reply.has_overflowed() { &[] } else { reply.as_bytes() };
+        match reply {
+            refusal if Marker::of(refusal).is_some() => self.requests.close(tag.id, self.header.now_ms),
+            // The command has had no effect, and its client may continue to wait.
+            nothing if tag.may_block && (commands::is_null(nothing) || nothing.starts_with(b"-")) => return None,
+            _ => self.requests.record_without_reply(tag.id),
+        }
+        entry::put_tag(&mut self.entry, tag);
+        Some(reply).filter(|reply| reply.len() <= REQUEST_BYTES_MAX)
+    }
+
+    fn next_seed(&mut self) -> u64 {
+        self.seed = self.seed.wrapping_add(0xd1b5_4a32_d192_ed03);
+        self.seed
+    }
+
+    fn engine(&mut self) -> &mut LeaderEngine {
+        self.engine.as_mut().expect("scripts do not run scripts")
+    }
+}
+
+#[cfg(test)]
+mod tests;

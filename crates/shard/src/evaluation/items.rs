@@ -1,0 +1,269 @@
+//! Evaluates one command or transaction. The rules are those of apply (`state_machine/items.rs`), with the memory limits
+//! in addition.
+
+use commands::{Flags, Growth, Handler, NOT_SERVED, ScriptCommand, Spec};
+use keyspace::{Context, Semantics};
+use resp::{ArgumentRanges, Arguments, ErrorLine, Reply};
+use slot::Slot;
+
+use super::overlay::named_keys;
+use super::{Evaluation, STAGED};
+use crate::batch::outcome::ReadNotice;
+use crate::changes::missed_events;
+use crate::entry::effects::{Effect, LoggedCommand};
+use crate::entry::keys::visit_item_keys;
+use crate::entry::{CommandHead, Item, PreconditionRef, Reader};
+use crate::limits::memory::Admission;
+use crate::shard::refusals::{NODE_OOM, OOM};
+use crate::transaction::{KeySet, Obstacle};
+
+/// A write is logged without a trial if this many times its estimated memory is free.
+const ESTIMATE_MARGIN: u64 = 4;
+
+/// Why an item is undone as a whole.
+pub(super) enum Stop {
+    /// Its connection submits it again, when these keys are free.
+    Deferred(Option<KeySet>),
+    /// The proxy must run it across shards.
+    OtherShard,
+    /// Its client gets this error.
+    Refused(ErrorLine),
+}
+
+impl From<Obstacle> for Stop {
+    fn from(obstacle: Obstacle) -> Self {
+        match obstacle {
+            Obstacle::Locked(keys) => Self::Deferred(Some(keys)),
+            Obstacle::OtherShard => Self::OtherShard,
+        }
+    }
+}
+
+impl Evaluation<'_> {
+    /// Whether the last item is a plain write that certainly fits. Nothing depends on its result, so it need not run twice.
+    pub(super) fn may_stay_plain(&mut self, item: &[u8]) -> bool {
+        let mut ranges = ArgumentRanges::default();
+        let mut reader = Reader::of_items(item, &mut ranges);
+        if reader.item() != Ok(Item::Command) {
+            return false;
+        }
+        let (head, arguments) = reader.command().expect(STAGED);
+        commands::resolve(arguments).is_ok_and(|spec| match spec.handler {
+            Handler::Write(_) => {
+                self.admission() == Admission::Yes
+                    && self.has_memory_for(spec, arguments, head.database, ESTIMATE_MARGIN)
+            }
+            handler => matches!(handler, Handler::Script(ScriptCommand::Load | ScriptCommand::Flush)),
+        })
+    }
+
+    pub(super) fn run_item(&mut self, item: &[u8], reply: &mut Reply) -> Result<(), Stop> {
+        let mut ranges = ArgumentRanges::default();
+        self.check_locks(&mut Reader::of_items(item, &mut ranges))?;
+        let mut reader = Reader::of_items(item, &mut ranges);
+        match reader.item().expect(STAGED) {
+            Item::Command => {
+                let (head, arguments) = reader.command().expect(STAGED);
+                let admission = self.admission();
+                self.check_maxmemory(admission, arguments)?;
+                self.run_command(head, arguments, admission, reply)
+            }
+            Item::Transaction { preconditions, commands } => {
+                // A single command that stops has not changed the script cache.
+                let scripts = self.scripts.clone();
+                let result = self.run_transaction(&mut reader, &preconditions, commands, reply);
+                result.inspect_err(|_| self.scripts = scripts).map_err(|stop| match stop {
+                    Stop::Refused(why) => {
+                        Stop::Refused(ErrorLine::new(format!("EXECABORT Transaction discarded because of: {why}")))
+                    }
+                    other => other,
+                })
+            }
+            Item::Close(_) | Item::Step(_) | Item::Evaluated { .. } => unreachable!("`Batch::add` puts them behind"),
+        }
+    }
+
+    fn check_locks(&self, reader: &mut Reader<'_>) -> Result<(), Stop> {
+        if !self.data.transactions.has_locks() {
+            return Ok(());
+        }
+        let mut keys = KeySet::default();
+        visit_item_keys(reader, self.data.scripts.functions.modules.table(), &mut |key| keys.insert(key))
+            .expect(STAGED);
+        if self.data.transactions.locks_any(&keys) { Err(Stop::Deferred(Some(keys))) } else { Ok(()) }
+    }
+
+    /// Whether `maxmemory` lets the next item add data. As in Redis, an item that has begun may pass that limit.
+    pub(super) fn admission(&self) -> Admission {
+        self.shard.memory.admits_more(self.overlay.grown_bytes())
+    }
+
+    fn check_maxmemory(&self, admission: Admission, arguments: Arguments<'_>) -> Result<(), Stop> {
+        // A blocked client has been admitted, and only moves an element.
+        if admission == Admission::Yes || self.client.may_block {
+            return Ok(());
+        }
+        let Ok(spec) = self.data.resolve(Semantics::V2, arguments) else { return Ok(()) };
+        let adds_data = spec.flags.contains(Flags::DENYOOM);
+        match admission {
+            Admission::Soon if adds_data || spec.may_write_by_script() => Err(Stop::Deferred(None)),
+            Admission::No if adds_data => Err(Stop::Refused(OOM.into())),
+            _ => Ok(()),
+        }
+    }
+
+    fn run_transaction(
+        &mut self,
+        reader: &mut Reader<'_>,
+        watched: &[PreconditionRef<'_>],
+        count: u32,
+        reply: &mut Reply,
+    ) -> Result<(), Stop> {
+        let fence = &self.data.fence;
+        let admission = self.admission();
+        let mut is_served = watched.iter().all(|watched| fence.serves(Slot::of_key(watched.key)));
+        let mut ranges = ArgumentRanges::default();
+        let mut ahead = reader.fork(&mut ranges);
+        for _ in 0..count {
+            let (_, arguments) = ahead.command().expect(STAGED);
+            is_served &= self.data.resolve(Semantics::V2, arguments).map_or(true, |spec| fence.admits(spec, arguments));
+            self.check_maxmemory(admission, arguments)?;
+        }
+        if !is_served {
+            self.write_not_served(None, reply);
+        } else if !watched.iter().all(|watched| self.overlay.is_unchanged(watched)) {
+            reply.null_array();
+        } else {
+            reply.array(count as usize);
+            for _ in 0..count {
+                let (head, arguments) = reader.command().expect(STAGED);
+                self.run_command(head, arguments, admission, reply)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn run_command(
+        &mut self,
+        head: CommandHead,
+        arguments: Arguments<'_>,
+        admission: Admission,
+        reply: &mut Reply,
+    ) -> Result<(), Stop> {
+        let mut ranges = ArgumentRanges::default();
+        let (raw, caller) = self.split_caller(head, arguments)?;
+        let arguments = if head.has_rules { resp::parse_stored(&raw, &mut ranges).expect(STAGED) } else { arguments };
+        let spec = match self.data.resolve(Semantics::V2, arguments) {
+            Ok(spec) if self.data.fence.admits(spec, arguments) => spec,
+            Ok(spec) => {
+                self.write_not_served(commands::slot_of(spec, arguments).ok().flatten(), reply);
+                return Ok(());
+            }
+            // The command belongs to a module that was unloaded.
+            Err(error) => {
+                reply.error(error.to_string());
+                return Ok(());
+            }
+        };
+        self.shard.progress.record_command(spec.name, Some(self.client.route.client));
+        self.count(spec, arguments, reply, |this, reply| match spec.handler {
+            Handler::Script(ScriptCommand::Run(run)) => {
+                this.watch.begin(spec, raw.clone(), this.client.route.client);
+                let result = this.run_script((spec, run), (head, arguments), caller, admission, reply);
+                this.watch.end();
+                result
+            }
+            Handler::Script(manage) => {
+                if crate::scripts::manage_cache(&mut this.scripts, manage, arguments, reply) {
+                    let command = LoggedCommand { arguments, database: 0, seed: 0, is_in_script: false };
+                    this.overlay.log.push(&Effect::Command(command));
+                }
+                Ok(())
+            }
+            _ => this.run_within_budget(spec, arguments, head.database, reply),
+        })
+    }
+
+    /// Runs a plain command. One that adds more than its length must fit before and after.
+    fn run_within_budget(
+        &mut self,
+        spec: &Spec,
+        arguments: Arguments<'_>,
+        database: u8,
+        reply: &mut Reply,
+    ) -> Result<(), Stop> {
+        let grows = commands::growth(spec, arguments) != Growth::Length;
+        if grows && !self.has_memory_for(spec, arguments, database, 1) {
+            return Err(Stop::Refused(NODE_OOM.into()));
+        }
+        self.run_on_data(spec, arguments, database, false, reply);
+        if grows && !self.budget.fits(&self.overlay, 0) { Err(Stop::Refused(NODE_OOM.into())) } else { Ok(()) }
+    }
+
+    /// Whether the budget has room for `factor` times what a command is estimated to allocate.
+    fn has_memory_for(&mut self, spec: &Spec, arguments: Arguments<'_>, database: u8, factor: u64) -> bool {
+        let bytes = self.allocation_estimate(spec, arguments, database);
+        self.budget.fits(&self.overlay, bytes.saturating_mul(factor))
+    }
+
+    pub(super) fn allocation_estimate(&mut self, spec: &Spec, arguments: Arguments<'_>, database: u8) -> u64 {
+        if commands::growth(spec, arguments) == Growth::Length {
+            return 0;
+        }
+        let context = Context::of_entry(usize::from(database), self.header.now_ms, 0);
+        commands::allocation_estimate(spec, self.overlay.keys_of(spec, arguments, &context), arguments, &context)
+    }
+
+    /// Runs a read or a write on the overlay.
+    pub(super) fn run_on_data(
+        &mut self,
+        spec: &Spec,
+        arguments: Arguments<'_>,
+        database: u8,
+        is_in_script: bool,
+        reply: &mut Reply,
+    ) {
+        let command = LoggedCommand { arguments, database, seed: self.next_seed(), is_in_script };
+        let mut context = command.context(self.header.now_ms);
+        context.no_touch = self.client.no_touch;
+        if self.overlay.is_logged(spec) {
+            self.overlay.write(spec, &command, &context, reply);
+        } else {
+            self.overlay.read(spec, arguments, &context, reply);
+            missed_events(&context).for_each(|event| self.note_read(event.key.len(), ReadNotice::Missed(event)));
+            if self.client.is_tracked {
+                named_keys(spec, arguments).for_each(|key| self.note_read(key.len(), ReadNotice::Tracked(key.into())));
+            }
+        }
+        self.shard.count_lookups(spec, &context);
+    }
+
+    fn note_read(&mut self, key_bytes: usize, notice: ReadNotice) {
+        self.budget.noted_bytes += (key_bytes + 2 * size_of::<(u64, ReadNotice)>()) as u64;
+        self.notices.reads.push((self.overlay.log.end().effects, notice));
+    }
+
+    /// Runs a command, and counts it in the statistics unless it stops or blocks.
+    pub(super) fn count<E>(
+        &mut self,
+        spec: &Spec,
+        arguments: Arguments<'_>,
+        reply: &mut Reply,
+        run: impl FnOnce(&mut Self, &mut Reply) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mark = reply.mark();
+        let start_ns = self.shard.start_timing(spec, self.clock);
+        run(self, reply)?;
+        if !(self.client.may_block && commands::is_null(reply.since(mark))) {
+            let client = self.client.route.client;
+            self.shard.count_command((spec, arguments), reply.since(mark), client, start_ns, self.clock);
+        }
+        Ok(())
+    }
+
+    fn write_not_served(&self, slot: Option<Slot>, reply: &mut Reply) {
+        let route = self.client.route;
+        let moved = slot.filter(|_| !route.is_backend).and_then(|slot| self.shard.redirection(slot, route.client));
+        route.write_not_run(moved.as_deref().unwrap_or(NOT_SERVED), reply);
+    }
+}

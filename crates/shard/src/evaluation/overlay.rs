@@ -1,0 +1,241 @@
+//! The keyspace as a batch sees it while it is evaluated: the shard's data, under private copies of the written keys.
+//!
+//! A copy shares its value with the data, so a write copies only the chunks that it changes. A read of other keys runs on
+//! the data itself. A command with unnamed keys, such as KEYS, needs a copy-on-write view of all keys once the batch has
+//! written.
+
+use std::collections::BTreeSet;
+
+use commands::{Flags, Growth, KeySpecFlags, Spec};
+use keyspace::{Context, DATABASE_COUNT, EventClasses, Keyspace};
+use resp::{Arguments, Protocol, Reply};
+
+use super::effect_log::{EffectLog, LogMark};
+use crate::entry::PreconditionRef;
+use crate::entry::effects::{Effect, LoggedCommand};
+
+/// About how much of a large value a write copies.
+const CHUNK_BYTES: usize = 16 << 10;
+/// The memory for remembering a copied key, apart from its name.
+const COPY_OVERHEAD_BYTES: usize = 64;
+
+/// The data of a shard with the writes of a batch, and the log of these writes.
+pub(super) struct Overlay<'a> {
+    data: &'a Keyspace,
+    now_ms: u64,
+    events: EventClasses,
+    /// `None` before the first write, and after a rollback. The log then rebuilds the copies.
+    copies: Option<Copies>,
+    pub(super) log: EffectLog,
+    writes: u64,
+    /// The net growth of the data.
+    grown_bytes: i64,
+}
+
+/// The state to which [`Overlay::roll_back`] returns.
+#[derive(Clone, Copy)]
+pub(super) struct OverlayMark {
+    pub(super) log: LogMark,
+    writes: u64,
+    grown_bytes: i64,
+}
+
+impl<'a> Overlay<'a> {
+    pub(super) fn new(data: &'a Keyspace, now_ms: u64, events: EventClasses) -> Self {
+        Self { data, now_ms, events, copies: None, log: EffectLog::default(), writes: 0, grown_bytes: 0 }
+    }
+
+    /// Whether a command may change keys. PFCOUNT stores its estimate, and without active expiry any read removes keys.
+    pub(super) fn is_logged(&self, spec: &Spec) -> bool {
+        spec.is_write() || spec.stores_result.is_some() || !self.copies_or_data().expires_actively()
+    }
+
+    fn copies_or_data(&self) -> &Keyspace {
+        self.copies.as_ref().map_or(self.data, |copies| &copies.keyspace)
+    }
+
+    /// A keyspace that has the current state of a command's keys.
+    pub(super) fn keys_of(&mut self, spec: &Spec, arguments: Arguments<'_>, context: &Context) -> &Keyspace {
+        let data = self.data;
+        if self.writes == 0 {
+            return data;
+        }
+        let copies = self.copies(uses_any_key(spec, arguments));
+        if !named_keys(spec, arguments).any(|key| copies.has(context.database, key)) && copies.names.is_some() {
+            return data;
+        }
+        copies.copy_keys_of(data, spec, arguments, context);
+        &copies.keyspace
+    }
+
+    pub(super) fn read(&mut self, spec: &Spec, arguments: Arguments<'_>, context: &Context, reply: &mut Reply) {
+        let data = self.data;
+        let keyspace = self.keys_of(spec, arguments, context);
+        commands::run_read(spec, keyspace, arguments, context, reply);
+        if !std::ptr::eq(keyspace, data) && !context.no_touch {
+            // Eviction must know of the access.
+            for (number, key) in named_keys(spec, arguments).enumerate() {
+                if spec.key_use(number, arguments).contains(KeySpecFlags::READ) || spec.name == "TOUCH" {
+                    data.touch(&Context::of_entry(context.database, context.now_ms, context.seed), key);
+                }
+            }
+        }
+    }
+
+    /// Runs a command on the copies, and logs it. A command that changes no key is logged too: it may change an
+    /// encoding, on which a later SPOP depends.
+    pub(super) fn write(&mut self, spec: &Spec, command: &LoggedCommand<'_>, context: &Context, reply: &mut Reply) {
+        let data = self.data;
+        let copies = self.copies(uses_any_key(spec, command.arguments));
+        self.grown_bytes += copies.write(data, spec, command.arguments, context, reply);
+        self.writes += 1;
+        self.log.push(&Effect::Command(*command));
+    }
+
+    /// Whether a watched key is as it was at WATCH.
+    pub(super) fn is_unchanged(&mut self, watched: &PreconditionRef<'_>) -> bool {
+        let context = Context::of_entry(usize::from(watched.database), self.now_ms, 0);
+        let holds_in = |keyspace: &Keyspace| keyspace.is_unchanged(&context, watched.key, watched.mark);
+        if !holds_in(self.data) {
+            return false;
+        }
+        let copies = self.copies(false);
+        !copies.has(context.database, watched.key) || holds_in(&copies.keyspace)
+    }
+
+    /// Returns the copies. Builds them anew if they were dropped, or if they lack the other keys that are now needed.
+    fn copies(&mut self, needs_all_keys: bool) -> &mut Copies {
+        self.copies.take_if(|copies| needs_all_keys && copies.names.is_some());
+        self.copies.get_or_insert_with(|| {
+            let mut has_all_keys = needs_all_keys;
+            for_each_write(&self.log, |spec, command| has_all_keys |= uses_any_key(spec, command.arguments));
+            let mut copies = Copies::new(self.data, has_all_keys, self.now_ms, self.events);
+            let mut unread = Reply::discarding(Protocol::Resp2);
+            for_each_write(&self.log, |spec, command| {
+                copies.write(self.data, spec, command.arguments, &command.context(self.now_ms), &mut unread);
+            });
+            copies
+        })
+    }
+
+    pub(super) fn into_log(self) -> EffectLog {
+        self.log
+    }
+
+    pub(super) const fn mark(&self) -> OverlayMark {
+        OverlayMark { log: self.log.end(), writes: self.writes, grown_bytes: self.grown_bytes }
+    }
+
+    pub(super) fn roll_back(&mut self, mark: OverlayMark) {
+        self.copies.take_if(|_| self.writes != mark.writes);
+        self.log.truncate(mark.log);
+        self.writes = mark.writes;
+        self.grown_bytes = mark.grown_bytes;
+    }
+
+    /// How many writes must run again before the next command, because of a rollback.
+    pub(super) const fn writes_to_repeat(&self) -> u64 {
+        if self.copies.is_none() { self.writes } else { 0 }
+    }
+
+    pub(super) const fn grown_bytes(&self) -> u64 {
+        if self.grown_bytes > 0 { self.grown_bytes.cast_unsigned() } else { 0 }
+    }
+
+    /// About how much memory the copies hold.
+    pub(super) fn held_bytes(&self) -> u64 {
+        self.copies.as_ref().map_or(0, |copies| (copies.name_bytes + copies.written_bytes) as u64)
+    }
+}
+
+/// Private copies of keys.
+struct Copies {
+    keyspace: Keyspace,
+    /// The keys that were copied or found absent, by database; `None` if `keyspace` has all keys.
+    names: Option<[BTreeSet<Box<[u8]>>; DATABASE_COUNT]>,
+    name_bytes: usize,
+    /// How much of `keyspace` may no longer be shared with the data. Its old values stay alive until apply.
+    written_bytes: usize,
+}
+
+impl Copies {
+    fn new(data: &Keyspace, has_all_keys: bool, now_ms: u64, events: EventClasses) -> Self {
+        let mut keyspace = if has_all_keys { data.copy_to_read() } else { data.empty_copy() };
+        keyspace.set_expires_actively(data.expires_actively());
+        keyspace.report_events(events);
+        keyspace.remove_expired(now_ms, 0);
+        Self { keyspace, names: (!has_all_keys).then(Default::default), name_bytes: 0, written_bytes: 0 }
+    }
+
+    fn has(&self, database: usize, key: &[u8]) -> bool {
+        self.names.as_ref().is_none_or(|names| names[database].contains(key))
+    }
+
+    fn copy_keys_of(&mut self, data: &Keyspace, spec: &Spec, arguments: Arguments<'_>, context: &Context) {
+        let target = commands::target_database(spec, arguments).map(usize::from).filter(|at| *at < DATABASE_COUNT);
+        for key in named_keys(spec, arguments) {
+            for database in target.into_iter().chain([context.database]) {
+                let mut linked = self.copy_key(data, database, key);
+                while let Some(key) = linked.pop() {
+                    linked.extend(self.copy_key(data, database, &key));
+                }
+            }
+        }
+    }
+
+    /// Copies a key unless that was done before. Returns the keys that are linked with a new copy.
+    fn copy_key(&mut self, data: &Keyspace, database: usize, key: &[u8]) -> Vec<Vec<u8>> {
+        let Some(names) = self.names.as_mut().filter(|names| !names[database].contains(key)) else { return Vec::new() };
+        names[database].insert(key.into());
+        let before = self.keyspace.allocated_bytes();
+        self.keyspace.copy_key_from(data, database, key);
+        let key_bytes = self.keyspace.allocated_bytes() - before;
+        self.name_bytes += COPY_OVERHEAD_BYTES + key.len();
+        self.written_bytes += key_bytes.min(CHUNK_BYTES);
+        if key_bytes == 0 {
+            return Vec::new();
+        }
+        self.keyspace.linked_keys(&Context::of_entry(database, self.keyspace.clock_ms(), 0), key)
+    }
+
+    /// Runs a write, and returns by how many bytes the data has grown.
+    fn write(
+        &mut self,
+        data: &Keyspace,
+        spec: &Spec,
+        arguments: Arguments<'_>,
+        context: &Context,
+        reply: &mut Reply,
+    ) -> i64 {
+        self.copy_keys_of(data, spec, arguments, context);
+        let before = self.keyspace.allocated_bytes();
+        let rewritten_bytes = match commands::growth(spec, arguments) {
+            Growth::OfValues => commands::allocation_estimate(spec, &self.keyspace, arguments, context) as usize,
+            // A node without free memory must still run a script that removes many elements.
+            _ => usize::from(spec.flags.contains(Flags::DENYOOM)) * CHUNK_BYTES,
+        };
+        commands::run_write(spec, &mut self.keyspace, arguments, context, reply);
+        self.keyspace.take_effects();
+        let grown = self.keyspace.allocated_bytes().cast_signed() - before.cast_signed();
+        let written_bytes = self.written_bytes.saturating_add(rewritten_bytes.max(grown.max(0).cast_unsigned()));
+        self.written_bytes = written_bytes.min(self.keyspace.allocated_bytes());
+        grown as i64
+    }
+}
+
+fn for_each_write(log: &EffectLog, mut visit: impl FnMut(&Spec, &LoggedCommand<'_>)) {
+    log.for_each_command(|command| {
+        let spec = command.resolve().expect("it has run");
+        if !matches!(spec.handler, commands::Handler::Script(_)) {
+            visit(spec, command);
+        }
+    });
+}
+
+fn uses_any_key(spec: &Spec, arguments: Arguments<'_>) -> bool {
+    !spec.has_keys() || commands::uses_unnamed_keys(spec, arguments)
+}
+
+pub(super) fn named_keys<'a>(spec: &Spec, arguments: Arguments<'a>) -> impl Iterator<Item = &'a [u8]> {
+    spec.keys(arguments).into_iter().flatten().filter_map(move |position| arguments.get(position))
+}

@@ -1,0 +1,324 @@
+//! Evaluates a script, a function or the command of a loaded module.
+//!
+//! A script that fails with an error keeps its writes, as in Redis. A script that is halted leaves none: it was killed,
+//! has outgrown its memory, or has called a module that failed. The other commands of its transaction still run.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use commands::{Flags, Handler, NodeCommand, ScriptCall, ScriptName, ScriptRun, Spec};
+use resp::{Arguments, ErrorLine, Reply};
+use scripting::{Dialect, Halt, Host, LogLevel, Run};
+
+use super::Evaluation;
+use super::items::Stop;
+use crate::entry::effects::Effect;
+use crate::entry::{ALL_DATABASES, CommandHead, Shortage};
+use crate::limits::memory::Admission;
+use crate::scripts::call_log::LoggedCall;
+use crate::scripts::running::RunningScript;
+use crate::scripts::{self, Caller, ResolvedScript, RuledHost, ScriptRules, ScriptScope, run_module_command};
+use crate::shard::refusals::{NODE_OOM, OOM};
+use crate::state::fence::Fence;
+
+impl<'a> Evaluation<'a> {
+    /// Returns a command without the ACL rules that may follow its arguments, and the restricted user whose rules they are.
+    pub(super) fn split_caller(
+        &mut self,
+        head: CommandHead,
+        arguments: Arguments<'_>,
+    ) -> Result<(Bytes, Option<Caller>), Stop> {
+        if !head.has_rules {
+            return Ok((self.staged.slice_ref(arguments.raw()), None));
+        }
+        let found = scripts::take_caller(&mut self.callers, arguments);
+        let (user, own) = found.ok_or_else(|| Stop::Refused(scripts::NO_RULES.into()))?;
+        let mut raw = Vec::new();
+        resp::write_command(&mut raw, arguments.between(0..own));
+        let stats = Arc::clone(&self.shard.stats);
+        let client = self.client.route.client;
+        let denied: scripts::DeniedCallback =
+            Arc::new(move |user, reason, object| stats.denied(client, user, reason, object));
+        Ok((raw.into(), Some(Caller { user, denied: Some(denied) })))
+    }
+
+    fn scope(&self) -> ScriptScope<'a> {
+        let is_proxied = self.client.has_request && self.data.fence != Fence::All;
+        ScriptScope { fence: &self.data.fence, transactions: Some(&self.data.transactions), is_proxied }
+    }
+
+    /// Runs a script and writes its reply, unless its whole item stops.
+    pub(super) fn run_script(
+        &mut self,
+        (spec, run): (&Spec, ScriptRun),
+        (mut head, arguments): (CommandHead, Arguments<'_>),
+        caller: Option<Caller>,
+        admission: Admission,
+        reply: &mut Reply,
+    ) -> Result<(), Stop> {
+        if admission == Admission::No && head.shortage == Shortage::None {
+            head.shortage = Shortage::Memory;
+        }
+        let call = ScriptCall::parse(spec, arguments).map_err(|why| Stop::Refused(why.into()));
+        match call.and_then(|call| self.find_and_run(run, call, head, caller, reply)) {
+            Err(Stop::Refused(error)) => reply.error(error),
+            other => other?,
+        }
+        Ok(())
+    }
+
+    fn find_and_run(
+        &mut self,
+        run: ScriptRun,
+        call: ScriptCall<'_>,
+        head: CommandHead,
+        caller: Option<Caller>,
+        reply: &mut Reply,
+    ) -> Result<(), Stop> {
+        let scope = self.scope();
+        let functions = &self.data.scripts.functions;
+        let found = match self.find_script(run, call, head) {
+            // Another shard may know the script.
+            Err(_) if run.by == ScriptName::Hash && scope.has_other_shards() => return Err(Stop::OtherShard),
+            found => found.map_err(Stop::Refused)?,
+        };
+        let rules = ScriptRules::new(run, &found, scope.rules_fence(), call, head.database, &functions.modules)
+            .map_err(|why| Stop::Refused(why.into()))?
+            .limited_to(if scope.is_proxied { ALL_DATABASES } else { self.header.databases })
+            .of_caller(caller);
+        // `allow-oom` overrides only a memory shortage.
+        let refusal = head.shortage.refusal().filter(|why| *why != OOM || !found.flags.allow_oom);
+        if refusal == Some(OOM) && found.has_flags && !found.only_reads(run) {
+            return Err(Stop::Refused(OOM.into()));
+        }
+        let refusal = refusal.map(|why| if why == OOM && self.admission() != Admission::No { NODE_OOM } else { why });
+        let mark = self.overlay.mark();
+        let reads_before = self.notices.reads.len();
+        let calls_before = self.notices.calls.len();
+        self.time_us += 1;
+        let seed = self.next_seed();
+        let mut host =
+            ScriptHost { evaluation: self, rules, seed, refusal, stop: None, is_writer: false, has_read_time: false };
+        let result = host.run(&found, run, call, reply);
+        let is_writer = result.is_ok() && host.is_writer;
+        if result.is_err() {
+            self.overlay.roll_back(mark);
+            self.notices.reads.truncate(reads_before);
+            self.notices.calls.truncate(calls_before);
+        }
+        if matches!(result, Ok(()) | Err(Stop::Refused(_))) {
+            self.record_use(&found, call, is_writer);
+        }
+        result
+    }
+
+    fn find_script(
+        &self,
+        run: ScriptRun,
+        call: ScriptCall<'_>,
+        head: CommandHead,
+    ) -> Result<ResolvedScript, ErrorLine> {
+        let parsed = || scripts::parse_hash(call.name).ok_or(scripts::NO_SCRIPT);
+        let hash = match run.by {
+            ScriptName::Function | ScriptName::Module => return ResolvedScript::of_call(run, call, &self.data.scripts),
+            ScriptName::Body if !head.by_hash => commands::script_hash(call.name),
+            ScriptName::Body | ScriptName::Hash => parsed()?,
+        };
+        let body = match run.by {
+            ScriptName::Hash => self.scripts.get(&hash).cloned(),
+            _ if head.by_hash => self.scripts.body(&hash).cloned(),
+            _ => Some(self.scripts.body(&hash).cloned().unwrap_or_else(|| Bytes::copy_from_slice(call.name))),
+        };
+        ResolvedScript::script(hash, body.ok_or(scripts::NO_SCRIPT)?)
+    }
+
+    /// Logs the use of the script cache. A script that is recorded as a writer skips its trial run as a read.
+    fn record_use(&mut self, found: &ResolvedScript, call: ScriptCall<'_>, is_writer: bool) {
+        if let Some((hash, body)) = &found.script {
+            let logged: &[u8] = if self.scripts.body(hash).is_some() { b"" } else { body };
+            self.scripts.use_new(*hash, body);
+            self.overlay.log.push(&Effect::ScriptUsed { hash: *hash, body: logged, writes: is_writer });
+        } else if is_writer
+            && !(found.module_command.is_some() && found.has_flags)
+            && !self.data.scripts.functions.writes(call.name)
+        {
+            self.overlay.log.push(&Effect::FunctionWrites(call.name));
+        }
+    }
+}
+
+/// Runs the commands of a script on the overlay.
+struct ScriptHost<'e, 'a> {
+    evaluation: &'e mut Evaluation<'a>,
+    rules: ScriptRules,
+    seed: u64,
+    /// The error for commands that add data. It applies until the script's first write.
+    refusal: Option<&'static str>,
+    /// Why this host has halted the script.
+    stop: Option<Stop>,
+    /// The script has written, or has used randomness. A trial run has another seed, so a script that writes with
+    /// probability p would write with probability p squared.
+    is_writer: bool,
+    has_read_time: bool,
+}
+
+impl ScriptHost<'_, '_> {
+    fn run(
+        &mut self,
+        found: &ResolvedScript,
+        run: ScriptRun,
+        call: ScriptCall<'_>,
+        reply: &mut Reply,
+    ) -> Result<(), Stop> {
+        let mark = reply.mark();
+        let result = match found.module_command {
+            Some(spec) => run_module_command(self, spec, call.arguments, reply),
+            None => self.run_lua(found, call, reply),
+        };
+        // SCRIPT KILL may have replied OK since the script was last polled.
+        let result = result.and_then(|()| if self.evaluation.watch.end() { Err(Halt::Killed) } else { Ok(()) });
+        if let Err(halt) = result {
+            reply.rollback(mark);
+            self.evaluation.engine().undo_item();
+            return Err(self.stop.take().unwrap_or_else(|| {
+                Stop::Refused(match halt {
+                    Halt::Killed => RunningScript::killed_error(run.by == ScriptName::Function),
+                    Halt::ModuleFailed => self.rules.take_failure(),
+                    Halt::OutOfMemory => scripts::OUT_OF_MEMORY.into(),
+                    other => ErrorLine::err(other),
+                })
+            }));
+        }
+        self.rules.report_denied();
+        let Evaluation { notices, overlay, budget, time_us, .. } = &mut *self.evaluation;
+        for message in self.rules.take_published() {
+            budget.noted_bytes += (message.channel().len() + message.message().len()) as u64;
+            notices.published.push(message);
+        }
+        if self.has_read_time {
+            overlay.log.push(&Effect::ScriptTime(*time_us));
+        }
+        Ok(())
+    }
+
+    fn run_lua(&mut self, found: &ResolvedScript, call: ScriptCall<'_>, reply: &mut Reply) -> Result<(), Halt> {
+        let hash = found.script.as_ref().map(|(hash, _)| scripts::show_hash(hash)).unwrap_or_default();
+        let keys: Vec<_> = call.keys().collect();
+        let values: Vec<_> = call.values().collect();
+        let libraries = &self.evaluation.data.scripts.functions.libraries;
+        let watch = Rc::clone(&self.evaluation.watch);
+        let run = Run {
+            code: scripts::code_of(found, &hash, libraries, call),
+            keys: &keys,
+            arguments: &values,
+            now_ms: self.evaluation.header.now_ms,
+            dialect: Dialect::V3,
+            seed: self.seed,
+            steps_max: u64::MAX,
+            watch: Some(Rc::new(move || watch.poll())),
+            keeps_variables: true,
+            memory_bytes_max: self.evaluation.shard.script_memory_bytes(),
+        };
+        let leader = self.evaluation.engine.take().expect("scripts do not run scripts");
+        if found.script.is_none() {
+            libraries.function(call.name).into_iter().for_each(|(library, _)| leader.record_call(library));
+        }
+        let result = leader.engine.run(&run, self, reply);
+        crate::stats::record_vm_bytes(leader.engine.used_bytes());
+        self.evaluation.engine = Some(leader);
+        result
+    }
+
+    fn run_on_data(&mut self, spec: &Spec, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
+        let database = self.rules.database;
+        let estimate = self.evaluation.allocation_estimate(spec, command, database);
+        self.check_budget(estimate)?;
+        if spec.is_write() {
+            self.is_writer = true;
+            self.refusal = None;
+        }
+        reply.set_limit(self.evaluation.shard.script_memory_bytes().min(scripts::MEMORY_BYTES_MAX));
+        self.evaluation.count(spec, command, reply, |evaluation, reply| {
+            evaluation.run_on_data(spec, command, database, true, reply);
+            if reply.has_overflowed() { Err(Halt::OutOfMemory) } else { Ok(()) }
+        })?;
+        self.check_budget(0)
+    }
+
+    fn check_budget(&mut self, more_bytes: u64) -> Result<(), Halt> {
+        let Evaluation { budget, shard, overlay, .. } = &*self.evaluation;
+        let Some(why) = budget.script_refusal(shard, overlay, more_bytes) else { return Ok(()) };
+        self.stop = Some(Stop::Refused(why.into()));
+        Err(Halt::OverBudget)
+    }
+
+    fn run_node_command(&mut self, spec: &Spec, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
+        self.has_read_time |= matches!(spec.handler, Handler::Node(NodeCommand::Time));
+        self.evaluation.count(spec, command, reply, |Evaluation { shard, time_us, .. }, reply| {
+            if let Handler::Node(NodeCommand::Info) = spec.handler {
+                shard.stats.write_info(command, reply);
+            } else {
+                let subscribers = shard.observed.subscribers.get().cloned().unwrap_or_default();
+                subscribers.read(|counts| self.rules.run_node_command(spec, command, *time_us, Some(counts), reply));
+            }
+            Ok(())
+        })
+    }
+}
+
+impl RuledHost for ScriptHost<'_, '_> {
+    fn rules(&mut self) -> &mut ScriptRules {
+        &mut self.rules
+    }
+
+    fn poll(&self) -> Option<Halt> {
+        self.evaluation.watch.poll()
+    }
+
+    fn seed(&self) -> u64 {
+        self.seed
+    }
+}
+
+impl Host for ScriptHost<'_, '_> {
+    fn call(&mut self, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
+        // The VM counts steps, and one step may be a slow command.
+        self.poll().map_or(Ok(()), Err)?;
+        let scope = self.evaluation.scope();
+        let Some(spec) = self.rules.check(scope.rules_fence(), command, reply)? else { return Ok(()) };
+        if let Some(obstacle) = scope.obstacle(spec, command) {
+            self.stop = Some(obstacle.into());
+            return Err(Halt::KeyUnavailable);
+        }
+        match (spec.handler, self.refusal) {
+            (Handler::Write(_) | Handler::Script(_), Some(why)) if spec.flags.contains(Flags::DENYOOM) => {
+                return self.rules.refuse(why, reply);
+            }
+            (Handler::Script(_), _) if spec.loaded.is_some() => {
+                run_module_command(self, spec, command, reply)?;
+                self.evaluation.count(spec, command, reply, |_, _| Ok::<_, Halt>(()))?;
+            }
+            (Handler::Read(_) | Handler::Write(_), _) => self.run_on_data(spec, command, reply)?,
+            _ => self.run_node_command(spec, command, reply)?,
+        }
+        if self.evaluation.has_monitors {
+            let call =
+                LoggedCall { spec, arguments: command, database: self.rules.database, nanoseconds: None, error: b"" };
+            self.evaluation.notices.calls.push(&call);
+        }
+        Ok(())
+    }
+
+    fn may_run(&mut self, command: Arguments<'_>) -> Option<bool> {
+        self.rules.may_run(command)
+    }
+
+    fn record_random_use(&mut self) {
+        self.is_writer = true;
+    }
+
+    fn log(&mut self, level: LogLevel, message: &[u8]) {
+        scripts::log(level, message);
+    }
+}

@@ -1,0 +1,264 @@
+//! The headroom of a shard: how much it may still allocate before the operating system would end one of its voters.
+//!
+//! ```text
+//! |<------------------------- the limit of the process ------------------------->|
+//! | indexes, buffers, log cache | data of all shards |   headroom   |   margin   |
+//!                               |<------------ capacity ----------->|
+//! ```
+//!
+//! Measuring the process takes system calls. So a node measures its *capacity* every second, and whenever its data has
+//! changed by a part of the headroom. In between, the headroom follows the size of the data.
+//!
+//! A follower reports how large its replica may become, and the leader compares that with its own replica. So entries
+//! that the follower has not applied yet count too.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+
+use crate::limits::memory::Admission;
+
+/// The capacity and the headroom if no limit is known.
+const UNKNOWN: u64 = u64::MAX;
+/// The process is measured again when the data has changed by `headroom / DRIFT_SHARE`. Indexes may grow this many
+/// times faster than the data.
+const DRIFT_SHARE: u64 = 16;
+/// A smaller change of the data never causes a measurement.
+const DRIFT_BYTES_MIN: u64 = 256 << 10;
+/// The process is measured again before a reservation of this size is refused.
+const LARGE_BYTES: u64 = 1 << 20;
+
+/// A measurement of the process against its tightest limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemorySample {
+    /// What sets the limit, as INFO shows it.
+    pub source: &'static str,
+    /// The limit.
+    pub limit_bytes: u64,
+    /// What the process may still allocate. Negative if it uses a part of its safety margin.
+    pub free_bytes: i64,
+}
+
+/// The memory that all shards of a node share.
+pub struct NodeMemory {
+    probe: OnceLock<fn(u64) -> Option<MemorySample>>,
+    /// Held during a measurement, so that an older one cannot replace a newer one.
+    measuring: Mutex<()>,
+    capacity_bytes: AtomicU64,
+    data_bytes: AtomicU64,
+    /// `data_bytes` at the last measurement.
+    measured_data_bytes: AtomicU64,
+    /// What commands in flight have reserved.
+    reserved_bytes: AtomicU64,
+}
+
+impl Default for NodeMemory {
+    fn default() -> Self {
+        Self {
+            probe: OnceLock::new(),
+            measuring: Mutex::default(),
+            capacity_bytes: AtomicU64::new(UNKNOWN),
+            data_bytes: AtomicU64::new(0),
+            measured_data_bytes: AtomicU64::new(0),
+            reserved_bytes: AtomicU64::new(0),
+        }
+    }
+}
+
+impl NodeMemory {
+    /// Sets the function that measures the process, and calls it. Its argument is the size of all data.
+    pub fn set_probe(&self, probe: fn(u64) -> Option<MemorySample>) {
+        self.probe.get_or_init(|| probe);
+        self.measure();
+    }
+
+    /// Measures the process, and updates the capacity. `None` if the platform cannot tell.
+    pub fn measure(&self) -> Option<MemorySample> {
+        let measuring = self.measuring.try_lock();
+        let data_bytes = self.data_bytes.load(Relaxed);
+        let sample = self.probe.get()?(data_bytes)?;
+        if measuring.is_some() {
+            self.measured_data_bytes.store(data_bytes, Relaxed);
+            self.capacity_bytes.store(data_bytes.saturating_add_signed(sample.free_bytes), Relaxed);
+        }
+        Some(sample)
+    }
+
+    /// What the node may still allocate; `u64::MAX` if that is unknown.
+    #[inline]
+    pub fn free_bytes(&self) -> u64 {
+        remainder(self.capacity_bytes.load(Relaxed), self.data_bytes.load(Relaxed))
+    }
+}
+
+#[inline]
+fn remainder(capacity_bytes: u64, used_bytes: u64) -> u64 {
+    if capacity_bytes == UNKNOWN { UNKNOWN } else { capacity_bytes.saturating_sub(used_bytes) }
+}
+
+/// The memory that one shard may still allocate.
+pub struct Headroom {
+    node: Arc<NodeMemory>,
+    data_bytes: AtomicU64,
+    /// On the leader: how large the shard may become on its tightest follower.
+    follower_capacity_bytes: AtomicU64,
+    /// The data of this node's other shards when the followers reported. They may hold those shards too.
+    others_then_bytes: AtomicU64,
+}
+
+impl Headroom {
+    pub(crate) fn new(node: Arc<NodeMemory>) -> Self {
+        Self {
+            node,
+            data_bytes: AtomicU64::new(0),
+            follower_capacity_bytes: AtomicU64::new(UNKNOWN),
+            others_then_bytes: AtomicU64::new(0),
+        }
+    }
+
+    /// What the shard may still allocate on its tightest voter, besides what commands in flight have reserved;
+    /// `u64::MAX` if that is unknown.
+    #[inline]
+    pub fn free_bytes(&self) -> u64 {
+        remainder(self.voter_free_bytes(), self.node.reserved_bytes.load(Relaxed))
+    }
+
+    /// What this node may still allocate; `u64::MAX` if that is unknown.
+    #[inline]
+    pub fn local_free_bytes(&self) -> u64 {
+        self.node.free_bytes()
+    }
+
+    #[inline]
+    fn voter_free_bytes(&self) -> u64 {
+        let others_growth = self.others_bytes().saturating_sub(self.others_then_bytes.load(Relaxed));
+        let used = self.data_bytes.load(Relaxed) + others_growth;
+        remainder(self.follower_capacity_bytes(), used).min(self.local_free_bytes())
+    }
+
+    #[inline]
+    fn others_bytes(&self) -> u64 {
+        self.node.data_bytes.load(Relaxed).saturating_sub(self.data_bytes.load(Relaxed))
+    }
+
+    /// How large the shard's data may become on this node; `u64::MAX` if that is unknown.
+    pub fn local_capacity_bytes(&self) -> u64 {
+        remainder(self.node.capacity_bytes.load(Relaxed), self.others_bytes())
+    }
+
+    /// The value of the last [`Self::record_followers`].
+    #[inline]
+    pub fn follower_capacity_bytes(&self) -> u64 {
+        self.follower_capacity_bytes.load(Relaxed)
+    }
+
+    /// Records the least [`Self::local_capacity_bytes`] of the followers; `u64::MAX` if none counts.
+    pub fn record_followers(&self, capacity_bytes: u64) {
+        self.others_then_bytes.store(self.others_bytes(), Relaxed);
+        self.follower_capacity_bytes.store(capacity_bytes, Relaxed);
+    }
+
+    /// Records the size of the shard's data after an apply.
+    pub(crate) fn record(&self, data_bytes: u64) {
+        // The change wraps around if the data has shrunk.
+        let change = data_bytes.wrapping_sub(self.data_bytes.swap(data_bytes, Relaxed));
+        if change == 0 {
+            return;
+        }
+        let all_bytes = self.node.data_bytes.fetch_add(change, Relaxed).wrapping_add(change);
+        let drift = all_bytes.abs_diff(self.node.measured_data_bytes.load(Relaxed));
+        if drift > DRIFT_BYTES_MIN.max(self.local_free_bytes() / DRIFT_SHARE) {
+            self.node.measure();
+        }
+    }
+
+    /// Reserves memory. [`Admission::Soon`]: it fits only once other commands have released theirs.
+    pub(crate) fn ask(&self, bytes: u64) -> Admission {
+        if bytes >= LARGE_BYTES && bytes > self.local_free_bytes() {
+            // The last measurement may include the buffers of an earlier command.
+            self.node.measure();
+        }
+        match self.voter_free_bytes() {
+            free if bytes > free => Admission::No,
+            free if self.reserve_within(bytes, free) => Admission::Yes,
+            _ => Admission::Soon,
+        }
+    }
+
+    /// Reserves memory if all reservations together then take at most half of the headroom.
+    pub(crate) fn reserve_if_ample(&self, bytes: u64) -> bool {
+        self.reserve_within(bytes, self.voter_free_bytes() / 2)
+    }
+
+    fn reserve_within(&self, bytes: u64, total_max: u64) -> bool {
+        let add = |reserved: u64| reserved.checked_add(bytes).filter(|total| *total <= total_max);
+        self.node.reserved_bytes.fetch_update(Relaxed, Relaxed, add).is_ok()
+    }
+
+    /// Releases reserved bytes.
+    pub(crate) fn release(&self, bytes: u64) {
+        self.node.reserved_bytes.fetch_sub(bytes, Relaxed);
+    }
+}
+
+impl Drop for Headroom {
+    fn drop(&mut self) {
+        self.record(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Two shards of a node on which every measurement finds 1,000 free bytes.
+    fn shards() -> [Headroom; 2] {
+        let node = Arc::new(NodeMemory::default());
+        node.set_probe(|_| Some(MemorySample { source: "machine", limit_bytes: 2000, free_bytes: 1000 }));
+        [Headroom::new(Arc::clone(&node)), Headroom::new(node)]
+    }
+
+    #[test]
+    fn without_a_probe_the_headroom_stays_unknown() {
+        let shard = Headroom::new(Arc::default());
+        shard.record(1 << 40);
+        assert_eq!(shard.ask(1 << 40), Admission::Yes);
+        assert_eq!([shard.free_bytes(), shard.local_free_bytes(), shard.local_capacity_bytes()], [u64::MAX; 3]);
+    }
+
+    #[test]
+    fn the_headroom_follows_the_data_of_all_shards() {
+        let [shard, other] = shards();
+        shard.record(100);
+        other.record(300);
+        assert_eq!((shard.free_bytes(), shard.local_capacity_bytes()), (600, 700));
+        drop(other);
+        assert_eq!(shard.free_bytes(), 900);
+        shard.record(DRIFT_BYTES_MIN);
+        assert_eq!(shard.free_bytes(), 0);
+        shard.record(DRIFT_BYTES_MIN + 1);
+        assert_eq!(shard.free_bytes(), 1000, "the process is measured again");
+    }
+
+    #[test]
+    fn a_follower_is_charged_for_the_growth_of_other_shards() {
+        let [shard, other] = shards();
+        other.record(200);
+        shard.record_followers(400);
+        shard.record(100);
+        other.record(250);
+        assert_eq!((shard.free_bytes(), shard.local_free_bytes()), (250, 650));
+        other.record(0);
+        assert_eq!(shard.free_bytes(), 300);
+    }
+
+    #[test]
+    fn commands_in_flight_delay_those_of_all_shards() {
+        let [shard, other] = shards();
+        assert_eq!([501, u64::MAX, 500].map(|bytes| shard.reserve_if_ample(bytes)), [false, false, true]);
+        assert_eq!([1001, 600, 100].map(|bytes| other.ask(bytes)), [Admission::No, Admission::Soon, Admission::Yes]);
+        shard.release(500);
+        assert_eq!(other.free_bytes(), 900);
+    }
+}

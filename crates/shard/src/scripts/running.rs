@@ -1,0 +1,64 @@
+//! A slow script, as SCRIPT KILL, FUNCTION STATS and the status see it.
+
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use commands::{Handler, ScriptCommand, ScriptName, Spec};
+use resp::{ArgumentRanges, ErrorLine};
+
+use super::rules::show_hash;
+
+/// One run of a script, a function or a module's command.
+pub struct RunningScript {
+    /// The hash of the script, or the name of the function or command.
+    pub name: String,
+    /// Whether the script is a function (FCALL).
+    pub is_function: bool,
+    /// The arguments of the call.
+    pub words: Vec<Bytes>,
+    /// When the script began, by the monotonic clock.
+    pub since_ns: u64,
+    /// The id of the client that has called the script.
+    pub client: u64,
+    /// Set by whichever comes first: a kill, or the end of the script.
+    is_killed: OnceLock<bool>,
+}
+
+impl RunningScript {
+    /// Describes the script of a command. `raw` is the command's RESP array.
+    pub fn new(spec: &Spec, raw: &Bytes, client: u64, since_ns: u64) -> Self {
+        let Handler::Script(ScriptCommand::Run(run)) = spec.handler else { unreachable!("{} is no script", spec.name) };
+        let mut ranges = ArgumentRanges::default();
+        let arguments = resp::parse_stored(raw, &mut ranges).expect("it was a command that decoded");
+        let first = arguments.get(1).unwrap_or_default();
+        let name = match run.by {
+            ScriptName::Body => show_hash(&commands::script_hash(first)),
+            ScriptName::Hash => String::from_utf8_lossy(first).to_ascii_lowercase(),
+            ScriptName::Function => String::from_utf8_lossy(first).into_owned(),
+            ScriptName::Module => spec.name.to_ascii_lowercase(),
+        };
+        let words = arguments.iter().map(|word| raw.slice_ref(word)).collect();
+        let is_function = run.by == ScriptName::Function;
+        Self { name, is_function, words, since_ns, client, is_killed: OnceLock::new() }
+    }
+
+    /// Tells the script to stop. Returns false if it has ended already.
+    pub fn kill(&self) -> bool {
+        *self.is_killed.get_or_init(|| true)
+    }
+
+    /// Records that the script has ended. Returns whether it was killed before, and must have no effect.
+    pub fn end(&self) -> bool {
+        *self.is_killed.get_or_init(|| false)
+    }
+
+    /// Whether the script has to stop.
+    pub fn is_killed(&self) -> bool {
+        self.is_killed.get() == Some(&true)
+    }
+
+    /// The reply to the client of a killed script.
+    pub fn killed_error(is_function: bool) -> ErrorLine {
+        ErrorLine::err(format!("Script killed by user with {} KILL.", if is_function { "FUNCTION" } else { "SCRIPT" }))
+    }
+}

@@ -1,0 +1,112 @@
+//! How threads that serve several shards get at the data of one.
+//!
+//! A slow write holds the data lock for long. A slow read has the same effect once apply waits behind it, because the lock
+//! is fair. So only apply may block on the lock. Any other thread blocks for at most [`LOCK_WAIT`], and then marks the lock as
+//! contended. From then on nobody blocks: tasks await the end of the hold, or use the [`super::Summary`].
+//!
+//! The simulator has one thread, so its lock is never contended.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::RwLockReadGuard;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use super::Shard;
+use crate::state::data::Data;
+
+/// The longest time for which a thread other than apply blocks on the data lock.
+pub(super) const LOCK_WAIT: Duration = Duration::from_millis(5);
+/// How often a waiting task tries the lock without a notification.
+const POLL_EVERY: Duration = Duration::from_millis(20);
+/// How long apply leaves the lock free after a long hold.
+const READERS_TURN: Duration = Duration::from_millis(1);
+
+/// What has not got the data lock, and waits for it.
+#[derive(Default)]
+pub(super) struct LockWaiters {
+    /// A reader has given up since apply last let readers in.
+    is_contended: AtomicBool,
+    released: Notify,
+    /// [`Shard::renew_interest`] has to run again.
+    pub(super) renews_interest: AtomicBool,
+    /// [`Shard::retry_servable_blocked`] has to run again.
+    pub(super) retries_blocked: AtomicBool,
+}
+
+impl Shard {
+    /// Locks the data for reading; `None` if that takes more than a few milliseconds. On a loaded machine any command
+    /// may take so long, so the caller must try again later and must not fail.
+    pub fn try_read_data(&self) -> Option<RwLockReadGuard<'_, Data>> {
+        let data = self.data.try_read();
+        if data.is_some() || self.is_contended() {
+            return data;
+        }
+        let data = self.data.try_read_for(LOCK_WAIT);
+        if data.is_none() {
+            self.lock_waiters.is_contended.store(true, Ordering::Relaxed);
+        }
+        data
+    }
+
+    /// Locks the data for reading. The other tasks of this thread run meanwhile.
+    pub async fn read_data(&self) -> RwLockReadGuard<'_, Data> {
+        loop {
+            let released = self.lock_waiters.released.notified();
+            if let Some(data) = self.try_read_data() {
+                return data;
+            }
+            let _ = Box::pin(timeout(POLL_EVERY, released)).await;
+        }
+    }
+
+    /// As [`Self::read_data`]; `None` after a timeout.
+    pub async fn read_data_within(&self, time: Duration) -> Option<RwLockReadGuard<'_, Data>> {
+        timeout(time, self.read_data()).await.ok()
+    }
+
+    /// As [`Self::read_data`]; `None` while a slow script of a log entry holds the lock, which may last for hours.
+    pub async fn read_data_unless_script(&self) -> Option<RwLockReadGuard<'_, Data>> {
+        while self.slow_script_since_ns().is_none() {
+            if let Some(data) = self.read_data_within(POLL_EVERY).await {
+                return Some(data);
+            }
+        }
+        None
+    }
+
+    /// Whether a reader has given up on the lock, and needs [`Self::yield_to_readers`].
+    pub(crate) fn is_contended(&self) -> bool {
+        self.lock_waiters.is_contended.load(Ordering::Relaxed)
+    }
+
+    /// Wakes the tasks that await the lock, and returns whether there may be any. Call it after releasing the lock.
+    pub(crate) fn wake_readers(&self) -> bool {
+        let is_contended = self.is_contended();
+        if is_contended {
+            self.lock_waiters.is_contended.store(false, Ordering::Relaxed);
+            self.lock_waiters.released.notify_waiters();
+        }
+        is_contended
+    }
+
+    /// Wakes the tasks that await the lock, and gives them time to take it. They are not in the lock's own queue, so a
+    /// series of slow commands would otherwise starve them. Only the apply thread calls this.
+    #[expect(clippy::disallowed_methods, reason = "the thread serves only this shard, whose readers run meanwhile")]
+    pub(crate) fn yield_to_readers(&self) {
+        if self.wake_readers() {
+            std::thread::sleep(READERS_TURN);
+        }
+    }
+
+    /// Repeats the calls that have not got the lock.
+    pub(crate) fn retry_lock_waiters(&self) {
+        if self.lock_waiters.renews_interest.load(Ordering::Acquire) {
+            self.renew_interest();
+        }
+        if self.lock_waiters.retries_blocked.swap(false, Ordering::Relaxed) {
+            self.retry_servable_blocked();
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! A sealed batch while it is evaluated ([`crate::evaluation`]), and the slow script that others can see meanwhile.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use raft::{ProposalOwner, Rejection};
+
+use super::{BatchOwner, OutstandingBatch, Sealed, ServingState, Shard, WriteRefusal};
+use crate::batch::outcome::Outcome;
+use crate::scripts::running::RunningScript;
+
+/// The slow script that a leader evaluates.
+#[derive(Default)]
+pub(super) struct EvaluatedScript {
+    /// Spares every write the lock.
+    is_any: AtomicBool,
+    script: Mutex<Option<Arc<RunningScript>>>,
+}
+
+/// The result of evaluating a batch.
+pub(crate) struct Evaluated {
+    /// The entries that go before `entry`, with the first parts of its effects.
+    pub(crate) parts: Vec<Bytes>,
+    pub(crate) entry: Bytes,
+    pub(crate) outcomes: Vec<Outcome>,
+}
+
+impl Shard {
+    /// The slow script that this leader evaluates. Writes wait for it, and reads do not.
+    pub fn evaluated_script(&self) -> Option<Arc<RunningScript>> {
+        let EvaluatedScript { is_any, script } = &self.evaluated_script;
+        is_any.load(Ordering::Relaxed).then(|| script.lock().clone())?
+    }
+
+    pub(crate) fn set_evaluated_script(&self, script: Option<Arc<RunningScript>>) {
+        self.evaluated_script.is_any.store(script.is_some(), Ordering::Relaxed);
+        *self.evaluated_script.script.lock() = script;
+    }
+
+    /// Whether this replica still wants to propose what it evaluates.
+    pub(crate) fn awaits_evaluation(&self) -> bool {
+        self.serving_state() == ServingState::Leading && !self.is_closing()
+    }
+
+    /// Returns the proposals that replace an evaluated batch. Without a result the batch has had no effect, and is
+    /// treated like one that Raft has rejected.
+    pub(crate) fn end_evaluation(self: &Arc<Self>, sealed: Sealed, result: Option<Evaluated>) -> Vec<Sealed> {
+        let Sealed { mut owner, term, .. } = sealed;
+        self.open.lock().is_evaluating = false;
+        let entries = result.and_then(|Evaluated { parts, entry, outcomes }| {
+            // The batch is gone if its clients have timed out.
+            owner.with_batch(|batch| batch.set_evaluated(entry.clone(), outcomes))?;
+            Some((parts, entry))
+        });
+        let Some((parts, entry)) = entries else {
+            owner.rejected(if self.is_closing() { Rejection::Stopping } else { Rejection::NotLeader });
+            if self.serving_state() == ServingState::Following {
+                self.refuse_unproposed(WriteRefusal::ReadOnly);
+            }
+            return Vec::new();
+        };
+        let bytes = entry.len() + parts.iter().map(Bytes::len).sum::<usize>();
+        owner.restart(bytes);
+        self.disk.record_batch(bytes);
+        let mut proposals: Vec<_> = parts.into_iter().map(|part| self.seal_part(part, term)).collect();
+        proposals.push(Sealed { payload: entry, owner, term, needs_evaluation: false });
+        proposals
+    }
+
+    /// Counts an entry with a part of a batch's effects. No client waits for it.
+    fn seal_part(self: &Arc<Self>, payload: Bytes, term: u64) -> Sealed {
+        self.open.lock().count_entry();
+        let ticket = OutstandingBatch { bytes: AtomicUsize::new(0), batch: Mutex::new(None), sealed_ns: 0, term };
+        Sealed { payload, owner: BatchOwner::new(Arc::clone(self), Arc::new(ticket)), term, needs_evaluation: false }
+    }
+}

@@ -1,0 +1,92 @@
+//! What the apply thread works on, and since when.
+//!
+//! The thread records its work beforehand, so other threads can name a command that never returns. Only names and
+//! client ids are recorded, because arguments may be secret.
+
+use parking_lot::Mutex;
+
+use super::Shard;
+
+/// A replica is stalled once a single entry or job has taken this long.
+const STALL_MIN_NS: u64 = 5_000_000_000;
+
+/// The current work of a shard's apply thread.
+#[derive(Default)]
+pub(crate) struct Progress(Mutex<Option<Work>>);
+
+#[derive(Clone, Copy)]
+struct Work {
+    since_ns: u64,
+    command: Option<&'static str>,
+    client: Option<u64>,
+}
+
+/// Why a replica makes no progress.
+#[derive(Default)]
+pub struct Stall {
+    /// For how long, in whole seconds.
+    pub seconds: u64,
+    /// The name of the running command. Empty if there is none, as when apply waits for a slow read.
+    pub command: String,
+    /// The command's client, as `id=7 addr=10.0.0.1:50312`. Empty if another node has accepted the command.
+    pub client: String,
+}
+
+impl Progress {
+    /// Records the command that runs next.
+    pub(crate) fn record_command(&self, name: &'static str, client: Option<u64>) {
+        if let Some(work) = &mut *self.0.lock() {
+            work.command = Some(name);
+            work.client = client;
+        }
+    }
+
+    /// Records that no command runs.
+    pub(crate) fn forget_command(&self) {
+        if let Some(work) = &mut *self.0.lock() {
+            work.command = None;
+            work.client = None;
+        }
+    }
+
+    /// Records that the next entry of a job begins.
+    pub(crate) fn record_entry(&self, now_ns: impl FnOnce() -> u64) {
+        if let Some(work) = &mut *self.0.lock() {
+            *work = Work { since_ns: now_ns(), command: None, client: None };
+        }
+    }
+
+    pub(super) fn is_working(&self) -> bool {
+        self.0.lock().is_some()
+    }
+}
+
+impl Shard {
+    /// The apply thread calls this before a job, without the data lock.
+    pub(crate) fn begin_work(&self, now_ns: u64) {
+        self.maybe_measure_usage(now_ns);
+        *self.progress.0.lock() = Some(Work { since_ns: now_ns, command: None, client: None });
+    }
+
+    /// The apply thread calls this after a job, without the data lock.
+    pub(crate) fn end_work(&self) {
+        *self.progress.0.lock() = None;
+        self.retry_lock_waiters();
+        self.yield_to_readers();
+    }
+
+    /// Why this replica makes no progress; `None` if it does, or has nothing to do.
+    pub fn stall(&self, now_ns: u64) -> Option<Stall> {
+        let work = (*self.progress.0.lock())?;
+        let passed_ns = now_ns.saturating_sub(work.since_ns);
+        let describe = |id| match self.stats.client_address(id) {
+            address if address.is_empty() => format!("id={id}"),
+            address => format!("id={id} addr={address}"),
+        };
+        (passed_ns >= STALL_MIN_NS).then(|| Stall {
+            seconds: passed_ns / 1_000_000_000,
+            command: work.command.unwrap_or_default().replace('|', " "),
+            client: work.client.map(describe).unwrap_or_default(),
+        })
+    }
+}

@@ -1,0 +1,40 @@
+//! Limits the replies that apply builds.
+//!
+//! A command whose reply is too large runs to its end. A placeholder takes the place of the reply, and the connection
+//! closes. Limits differ between replicas, so nothing that is replicated may depend on them.
+
+use resp::{Mark, Reply};
+
+use crate::exactly_once::marker::Marker;
+use crate::inbox::Route;
+use crate::shard::Shard;
+
+/// The placeholder for the reply to a command that has run. The audit log sees it, but the client is closed instead.
+pub const REPLY_DROPPED: &str = "UNCERTAIN the reply exceeds the limits of the client";
+
+/// Every command has this much room, so that a marker, a null or an error code is always recognized.
+pub(crate) const SHORT_REPLY_BYTES: usize = 1024;
+
+/// A lack of memory never drops replies of less than this size.
+pub const REPLY_BYTES_MIN: usize = 4 << 20;
+
+/// Replies may take the free memory divided by this number. Their buffer doubles as it grows, and is copied.
+const FREE_MEMORY_DIVISOR: u64 = 3;
+
+impl Shard {
+    /// How many bytes of replies the node's free memory allows.
+    pub fn reply_bytes_max(&self) -> usize {
+        let bytes = self.headroom.local_free_bytes() / FREE_MEMORY_DIVISOR;
+        usize::try_from(bytes).unwrap_or(usize::MAX).max(REPLY_BYTES_MIN)
+    }
+}
+
+impl Route {
+    /// Replaces the reply that began at `start`, and has overflowed, with a placeholder. Leaves room only for short
+    /// replies.
+    pub fn drop_reply(self, start: Mark, reply: &mut Reply) {
+        reply.rollback(start);
+        reply.set_limit(SHORT_REPLY_BYTES);
+        if self.is_backend { Marker::TooLarge.write(reply) } else { reply.error(REPLY_DROPPED) }
+    }
+}

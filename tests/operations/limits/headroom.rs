@@ -1,0 +1,57 @@
+//! Without `maxmemory`, a shard refuses data that one of its voters has no memory for.
+
+use std::fs;
+
+use crate::harness::trio::Trio;
+use crate::harness::{Client, Server, Value, wait_for};
+
+const MIB: u64 = 1 << 20;
+const NODE_OOM: &str = "OOM command not allowed when a node of the shard";
+
+fn number(server: &Server, field: &str) -> u64 {
+    server.info(field).parse().expect(field)
+}
+
+/// Caps the memory of a server a little above what it has mapped, plus the safety margin. Returns the cap.
+fn cap_tightly(server: &mut Server) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{}/status", server.process().id())).expect("it runs");
+    let kib = |line: &str| line.strip_prefix("VmData:")?.strip_suffix("kB")?.trim().parse::<u64>().ok();
+    let cap_bytes = ((status.lines().find_map(kib).expect("Linux reports it") << 10) + 48 * MIB) * 5 / 4;
+    server.cap_memory(cap_bytes);
+    cap_bytes
+}
+
+/// Adds values until one is refused, which must happen below the cap.
+fn fill(client: &mut Client, value: &[u8], cap_bytes: u64) {
+    let keys = 0..cap_bytes / value.len() as u64;
+    let replies = keys.map(|key| client.call(&[b"SET", key.to_string().as_bytes(), value]));
+    let (accepted, refusal) = replies.enumerate().find(|(_, reply)| reply.is_error("")).expect("a refusal");
+    assert!(refusal.is_error(NODE_OOM) && accepted >= 16, "{refusal:?} after {accepted} values");
+}
+
+#[test]
+fn the_voter_with_the_least_memory_limits_the_shard() {
+    let mut trio = Trio::start(&["--election-timeout-ms", "1500", "3000"]);
+    let leader = trio.leader();
+    let small = trio.others(leader)[0];
+    let cap_bytes = cap_tightly(&mut trio.nodes[small]);
+    assert_eq!(number(&trio.nodes[small], "cairn_node_memory_limit_bytes"), cap_bytes);
+    assert_eq!(trio.nodes[small].info("cairn_node_memory_limit_source"), "rlimit-data");
+    let is_limited = |trio: &Trio| number(&trio.nodes[leader], "cairn_shard_headroom_bytes") < cap_bytes;
+    wait_for("the follower's report", || is_limited(&trio).then_some(()));
+
+    let client = &mut trio.nodes[leader].client();
+    let value = vec![b'x'; 512 << 10];
+    fill(client, &value, cap_bytes);
+    let huge = "SETRANGE huge 500000000 x";
+    assert!(client.run(huge).is_error(NODE_OOM));
+    assert!(client.run("GET 0") == Value::Bulk(value.clone()));
+    assert_eq!(client.run("DEL 0 1 2 3 4 5 6 7"), Value::Integer(8));
+    assert_eq!(client.run("FLUSHALL").text(), "OK");
+    wait_for("writes to resume", || (!client.call(&[b"SET", b"again", &value]).is_error("")).then_some(()));
+    let follower = &mut trio.nodes[small].client();
+    wait_for("the follower to apply all", || (follower.run("EXISTS again") == Value::Integer(1)).then_some(()));
+
+    trio.nodes[small].kill();
+    wait_for("the dead follower's limit to end", || (!is_limited(&trio)).then_some(()));
+}

@@ -1,0 +1,89 @@
+//! A slow command delays only its own shard, and the node says which command it is.
+
+use crate::harness::nodes::{FREE_PORT, Nodes};
+use crate::harness::server::{free_port, info};
+use crate::harness::{Client, Server, Value, wait_for, wire};
+use crate::operations::admin_cli::{Admin, port_of};
+use crate::operations::metrics::{metric, page};
+
+const STALLED: &str = "cairn_shard_stalled_seconds{";
+
+/// Creates one key, and sends a command on it that needs little memory and takes longer than any test. `start` has the
+/// words before the number of keys.
+fn begin_slow_command(client: &mut Client, start: &str) {
+    let members: Vec<String> = (0..50_000).map(|member| format!("1 {member}")).collect();
+    assert_eq!(client.run(&format!("ZADD {{b}}secret {}", members.join(" "))), Value::Integer(50_000));
+    let line = format!("{start} 100000{}", " {b}secret".repeat(100_000));
+    client.send(&wire::encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())).expect("a send");
+}
+
+fn stalled_count(http_port: u16) -> usize {
+    page(http_port, "/metrics").1.lines().filter(|line| line.starts_with(STALLED) && !line.ends_with(" 0")).count()
+}
+
+#[test]
+fn a_slow_write_delays_only_its_shard_and_is_named() {
+    let [proxy, http, admin] = ["proxy", "http", "admin"].map(|name| format!("{name}-port {FREE_PORT}"));
+    // These formats have no evaluation, so the command holds the write lock on all three nodes.
+    let mut nodes = Nodes::create_with(3, 0, &[&proxy, &http, &admin, "io-threads 1", "hold-formats 0.3.0"]);
+    let at = nodes.master_of(0, "{b}");
+    let http_port = port_of(&nodes.list[at], "http-port");
+    let mut slow = nodes.client(at);
+    let Value::Integer(id) = slow.run("CLIENT ID") else { panic!("an id is a number") };
+    let term = info(&mut slow, "raft_term");
+    begin_slow_command(&mut slow, "ZINTERSTORE {b}total");
+    wait_for("the stall", || (stalled_count(http_port) == 1).then_some(()));
+
+    // These may wait, but must not block the only I/O thread.
+    let waiting = ["GET {b}x", "CLUSTER COUNTKEYSINSLOT 1", "MULTI\r\nSCRIPT EXISTS 0\r\nEXEC", "SHARDCOPY SCRIPTS"];
+    let _waiting = waiting.map(|line| {
+        let mut client = nodes.client(at);
+        client.send(format!("{line}\r\n").as_bytes()).expect("a send");
+        client
+    });
+    let (code, status, _) = Admin::of([&nodes.list[at]]).run("status");
+    assert!(code != 0 && status.contains(&format!("ZINTERSTORE of client id={id} addr=127.")), "{status}");
+    assert_eq!(Client::connect(nodes.proxy_port(at)).run("SET {c} 1"), Value::ok());
+    assert_eq!(page(http_port, "/readyz").1, "ok\n");
+    assert!(nodes.list[at].info("db0").starts_with("keys=1,"));
+    assert_eq!(nodes.list[at].info("raft_term"), term);
+    let process = nodes.list[at].process();
+    let log = wait_for("the log", || Some(process.output()).filter(|log| log.contains("makes no progress")));
+    assert!(log.contains("ZINTERSTORE") && log.contains(&format!("id={id} addr=")), "{log}");
+    assert!(!log.contains("{b}secret") && !status.contains("{b}secret"));
+}
+
+#[test]
+fn a_write_behind_a_slow_read_is_a_stall() {
+    let port = free_port();
+    let server = Server::start(&["--http-port", &port.to_string()]);
+    let mut slow = server.client();
+    // The expiry of these keys needs entries while the read runs.
+    for seconds in 1..30 {
+        assert_eq!(slow.run(&format!("SET {seconds} v EX {seconds}")), Value::ok());
+    }
+    begin_slow_command(&mut slow, "ZINTER");
+    wait_for("the stall", || (stalled_count(port) == 1).then_some(()));
+    assert!(page(port, "/readyz").1.contains("no shard makes progress"));
+    assert_eq!(page(port, "/healthz").1, "ok\n");
+    assert!(metric(port, "redis_db_keys{db=\"db0\"}") >= Some(1.0));
+}
+
+#[test]
+fn readers_wait_for_slow_writes_without_an_error() {
+    let server = Server::start(&["--busy-reply-threshold", "1"]);
+    let mut writer = server.client();
+    let mut reader = server.client();
+    let members: Vec<String> = (0..5000).map(|member| format!("1 {member}")).collect();
+    assert_eq!(writer.run(&format!("ZADD z {}", members.join(" "))), Value::Integer(5000));
+    let round = format!("ZUNIONSTORE z 30{}\r\n", " z".repeat(30));
+    writer.send(format!("{}ZADD z 0 last\r\n", round.repeat(5)).as_bytes()).expect("a send");
+    wait_for("the last write", || {
+        assert!(info(&mut reader, "db0").starts_with("keys=1,"));
+        assert_eq!(info(&mut reader, "number_of_cached_scripts"), "0");
+        assert_eq!(reader.run("FUNCTION LIST"), Value::Array(Vec::new()));
+        let count = reader.run("ZCARD z");
+        assert!(matches!(count, Value::Integer(5000 | 5001)), "{count:?}");
+        (count == Value::Integer(5001)).then_some(())
+    });
+}
