@@ -61,6 +61,16 @@ fn failed_and_muted_commands_keep_their_places(client: &mut Client) {
 }
 
 #[test]
+fn muted_transactions_publish_while_results_are_recorded() {
+    let server = Server::start(&["--disconnect-when-unavailable", "yes"]);
+    let transaction = "MULTI\r\nINCR k\r\nPUBLISH c x\r\nEXEC\r\n";
+    let pipeline = format!("CLIENT REPLY OFF\r\nECHO {}\r\n{transaction}PING\r\n{transaction}", "x".repeat(200));
+    let client = &mut server.client();
+    client.send(pipeline.as_bytes()).expect("the server reads");
+    check(client, &["CLIENT REPLY ON => OK", "GET k => 2"]);
+}
+
+#[test]
 fn messages_keep_their_order_among_events_and_messages_of_scripts() {
     let server = Server::start(&[]);
     let subscriber = &mut subscribe(server.client(), "*");

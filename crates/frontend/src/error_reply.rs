@@ -7,6 +7,9 @@ use adapters::DOWN;
 use resp::ReplyEnds;
 use shard::{DEMOTED, FUNCTIONS_CHANGED, NOREPLICAS, UNCERTAIN};
 
+/// For the audit log: the result of the commands that remain when a client is closed.
+pub(crate) const NOT_SENT: &str = "ERR an earlier reply exceeds the limits of the client";
+
 /// The reply to a read that this replica may not answer: the replica was the leader, and cannot confirm that its data
 /// is current.
 pub(crate) const MASTERDOWN: &str = "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.";

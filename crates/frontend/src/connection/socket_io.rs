@@ -125,6 +125,8 @@ impl Connection {
     pub(super) fn record_outcome(&mut self, start: usize, has_failed: bool) {
         match (self.settings.disconnect_when_unavailable, has_failed) {
             (false, _) => (),
+            // CLIENT REPLY has dropped the replies, and earlier ones too.
+            (true, false) if self.exchange.reply.len() < start => (),
             (true, false) => self.exchange.results.push(start..self.exchange.reply.len()),
             (true, true) => self.may_disconnect = true,
         }

@@ -45,14 +45,12 @@ use super::request_ids::Dialect;
 use super::transaction::Work;
 use crate::client::registry::{Client, ClientContext};
 use crate::error_reply::MASTERDOWN;
+use crate::error_reply::NOT_SENT;
 use crate::query_attempt::Attempt;
 use crate::service::Service;
 
 const SELECT_IN_TRANSACTION: &str =
     "ERR SELECT inside a transaction on proxy-port needs a newer version on the master: upgrade all nodes first";
-
-/// For the audit log: the result of the commands that remain when a client is closed.
-const NOT_SENT: &str = "ERR an earlier reply exceeds the limits of the client";
 
 /// How long INFO waits for the key counts of the shards, if the client has also asked for other sections.
 const INFO_TIMEOUT: Duration = Duration::from_secs(2);

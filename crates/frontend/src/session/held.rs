@@ -19,6 +19,7 @@ use super::command_kind::is_exec;
 use super::transaction::Transaction;
 use super::transaction::queue::{QueuedCommand, stored};
 use super::{Exchange, Next, Session};
+use crate::error_reply::NOT_SENT;
 
 /// Once this many bytes are held, the connection waits for its replies.
 const BYTES_MAX: usize = 256 * 1024;
@@ -148,6 +149,10 @@ impl Session {
                 }
             }
             let Some(end) = ends.next(arrived) else { return };
+            // No message may announce a write that the proxy has given up.
+            if exchange.is_over_limit() && arrived[start + 1..end].starts_with(NOT_SENT.as_bytes()) {
+                return;
+            }
             match transaction {
                 Some(transaction) => self.merge_replies(&transaction, &arrived[start..end], exchange).await,
                 None => exchange.reply.raw(&arrived[start..end]),

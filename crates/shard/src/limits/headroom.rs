@@ -24,6 +24,8 @@ const UNKNOWN: u64 = u64::MAX;
 /// The process is measured again when the data has changed by `headroom / DRIFT_SHARE`. Indexes may grow this many
 /// times faster than the data.
 const DRIFT_SHARE: u64 = 16;
+/// The safety margin has at least `limit / MARGIN_SHARE`.
+const MARGIN_SHARE: u64 = 16;
 /// A smaller change of the data never causes a measurement.
 const DRIFT_BYTES_MIN: u64 = 256 << 10;
 /// The process is measured again before a reservation of this size is refused.
@@ -46,6 +48,7 @@ pub struct NodeMemory {
     /// Held during a measurement, so that an older one cannot replace a newer one.
     measuring: Mutex<()>,
     capacity_bytes: AtomicU64,
+    limit_bytes: AtomicU64,
     data_bytes: AtomicU64,
     /// `data_bytes` at the last measurement.
     measured_data_bytes: AtomicU64,
@@ -59,6 +62,7 @@ impl Default for NodeMemory {
             probe: OnceLock::new(),
             measuring: Mutex::default(),
             capacity_bytes: AtomicU64::new(UNKNOWN),
+            limit_bytes: AtomicU64::new(0),
             data_bytes: AtomicU64::new(0),
             measured_data_bytes: AtomicU64::new(0),
             reserved_bytes: AtomicU64::new(0),
@@ -79,6 +83,7 @@ impl NodeMemory {
         let data_bytes = self.data_bytes.load(Relaxed);
         let sample = self.probe.get()?(data_bytes)?;
         if measuring.is_some() {
+            self.limit_bytes.store(sample.limit_bytes, Relaxed);
             self.measured_data_bytes.store(data_bytes, Relaxed);
             self.capacity_bytes.store(data_bytes.saturating_add_signed(sample.free_bytes), Relaxed);
         }
@@ -128,6 +133,12 @@ impl Headroom {
     #[inline]
     pub fn local_free_bytes(&self) -> u64 {
         self.node.free_bytes()
+    }
+
+    /// What replies may allocate on this node. They may use the safety margin, so that clients can drain a full node.
+    #[inline]
+    pub(crate) fn reply_bytes(&self) -> u64 {
+        self.local_free_bytes().max(self.node.limit_bytes.load(Relaxed) / MARGIN_SHARE)
     }
 
     #[inline]
@@ -260,5 +271,13 @@ mod tests {
         assert_eq!([1001, 600, 100].map(|bytes| other.ask(bytes)), [Admission::No, Admission::Soon, Admission::Yes]);
         shard.release(500);
         assert_eq!(other.free_bytes(), 900);
+    }
+
+    #[test]
+    fn a_full_node_has_memory_for_replies() {
+        let node = Arc::new(NodeMemory::default());
+        node.set_probe(|_| Some(MemorySample { source: "test", limit_bytes: 16 << 30, free_bytes: -1 }));
+        let headroom = Headroom::new(node);
+        assert_eq!((headroom.free_bytes(), headroom.reply_bytes()), (0, 1 << 30));
     }
 }

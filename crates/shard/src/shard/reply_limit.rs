@@ -24,7 +24,7 @@ const FREE_MEMORY_DIVISOR: u64 = 3;
 impl Shard {
     /// How many bytes of replies the node's free memory allows.
     pub fn reply_bytes_max(&self) -> usize {
-        let bytes = self.headroom.local_free_bytes() / FREE_MEMORY_DIVISOR;
+        let bytes = self.headroom.reply_bytes() / FREE_MEMORY_DIVISOR;
         usize::try_from(bytes).unwrap_or(usize::MAX).max(REPLY_BYTES_MIN)
     }
 }
