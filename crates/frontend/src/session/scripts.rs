@@ -204,8 +204,7 @@ impl Session {
             RunsIn::Here { refusal, remember } => (refusal, remember),
         };
         // The script would see a refusal that only says that its keys are served elsewhere now.
-        let is_served = || leads && self.replica.leads() && data.fence.admits(spec, arguments);
-        if self.client.is_backend() && !is_served() {
+        if self.client.is_backend() && !(leads && self.replica.leads() && data.fence.admits(spec, arguments)) {
             return Next::Leader;
         }
         // The script's flags declare that it may write.
