@@ -266,3 +266,21 @@ fn kill_all(nodes: &mut Nodes) {
     await_writes(nodes, &[]);
     nodes.await_whole();
 }
+
+#[test]
+fn a_restarted_master_counts_no_keys_until_it_leads() {
+    let mut nodes = Nodes::create(3, 0);
+    let master = nodes.master_of(0, KEYS[0]);
+    assert_eq!(nodes.client(master).run(&format!("SET {} 1", KEYS[0])), Value::ok());
+    nodes.list.iter_mut().for_each(crate::harness::Server::kill);
+    nodes.list[master].restart();
+    let mut client = nodes.client(master);
+    wait_for("the stored role", || (client.run("ROLE").elements()[0] == Value::bulk("master")).then_some(()));
+    // The replica does not know whether its last entries are committed.
+    for line in ["DBSIZE", "SCAN 0"] {
+        let reply = client.run(line);
+        assert!(reply.is_error("CLUSTERDOWN"), "{line}: {reply:?}");
+    }
+    nodes.list[(master + 1) % 3].relaunch();
+    wait_for("an answer", || (!client.run("DBSIZE").is_error("")).then_some(()));
+}

@@ -33,6 +33,12 @@ impl RoutingSnapshot {
             self.home() == Some(route.shard) || self.replica(route.shard).is_some_and(|replica| replica.leads())
         })
     }
+
+    /// Whether the view names this node as the master of slots, but the replica that clients see does not lead.
+    pub(crate) fn is_shown_as_master_without_leading(&self) -> bool {
+        let shown = self.view().zip(self.me()).and_then(|(view, me)| view.node(me));
+        shown.is_some_and(|node| !node.slots.is_empty()) && !self.served().iter().any(|replica| replica.leads())
+    }
 }
 
 impl Deref for RoutingSnapshot {

@@ -191,14 +191,17 @@ impl Routing {
         client.is_backend() || node.control.cluster().is_some() && !self.has_timed_out
     }
 
-    /// Routes a command without keys. A write waits while the node's only shard has no leader.
+    /// Routes a command without keys. A write waits while the node's only shard has no leader. A read waits while
+    /// clients take the node for a master although its replica does not lead, and so may lack acknowledged writes.
     fn route_home(&self, multi: &MultiState, spec: &Spec, is_exec: bool) -> Routed {
         let writes = match multi.queued() {
             Some(transaction) => is_exec && transaction.writes(),
             None => matches!(spec.handler, Handler::Write(_)),
         };
         if !writes {
-            return Routed::Home;
+            let reads = multi.queued().map_or_else(|| is_about_data(spec), |queued| is_exec && queued.is_about_data());
+            let waits = reads && !self.is_read_only && self.snapshot().is_shown_as_master_without_leading();
+            return if waits { Routed::NoLeader { hidden: false } } else { Routed::Home };
         }
         match self.snapshot().served().as_slice() {
             [only] if only.shard.serving_state() == ServingState::Leaderless => Routed::NoLeader { hidden: false },
