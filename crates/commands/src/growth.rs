@@ -4,14 +4,10 @@
 //! full, because later writes and a restart allocate it.
 
 use keyspace::{Context, Keyspace};
-use module_api::{Growth, GrowthRule};
+use module_api::{Growth, GrowthRule, TABLE_COPIES};
 use resp::Arguments;
 
-use crate::spec::Spec;
-
-/// A snapshot encodes a module's value in one piece. The node then holds the value, a flat copy, and a buffer that may
-/// have doubled. A node without room for these would fail at every snapshot.
-const TABLE_COPIES: usize = 4;
+use crate::spec::{Flags, Handler, Spec};
 
 /// How much data a call can add. `spec` must be the row that [`crate::resolve`] returned for these arguments.
 #[inline]
@@ -22,6 +18,16 @@ pub fn growth(spec: &Spec, arguments: Arguments<'_>) -> Growth {
         GrowthRule::Creates(size) => Growth::at_most(TABLE_COPIES * size(arguments).map_or(0, with_overhead)),
         GrowthRule::OfValues(_) => Growth::OfValues,
         GrowthRule::Varies(classify, _) => classify(arguments),
+    }
+}
+
+/// As [`growth`], for a command that goes into the log. Every replica runs a logged read too, and only the reply of a
+/// read has a limit. So a read whose work depends on stored values counts like such a write.
+pub fn logged_growth(spec: &Spec, arguments: Arguments<'_>) -> Growth {
+    match spec.handler {
+        // A query has a budget of its own.
+        Handler::Read(_) if !spec.flags.contains(Flags::FAST) && !spec.is_query() => Growth::OfValues,
+        _ => growth(spec, arguments),
     }
 }
 

@@ -5,6 +5,10 @@
 use keyspace::{Context, Keyspace};
 use resp::Arguments;
 
+/// A snapshot encodes a module's value in one piece. The node then holds the value, a flat copy, and a buffer that may
+/// have doubled. A node without room for these would fail at every snapshot.
+pub const TABLE_COPIES: usize = 4;
+
 /// How much data one call can add.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Growth {

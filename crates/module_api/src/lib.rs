@@ -23,7 +23,7 @@ pub use budget::{Budget, BudgetCheck};
 pub use command::{Command, Handler, Keys, ReadFn, Rewrite, WriteFn};
 pub use error::{Error, Outcome};
 pub use fields::Fields;
-pub use growth::{EstimateFn, Growth, GrowthRule, SizeFn};
+pub use growth::{EstimateFn, Growth, GrowthRule, SizeFn, TABLE_COPIES};
 pub use query::{Cursor, Query, QueryHost, Record, Records, Scope};
 pub use reply::write_fields;
 

@@ -54,6 +54,9 @@ fn check(line: &str, placeholders: &[(&str, Vec<u8>)], clients: &mut [Client]) -
     let targets = match () {
         () if line.starts_with("JSON.") => for_each_key(&format!("JSON.SET KEY $ [{}]", [r#"[],"""#; 40].join(","))),
         () if line.starts_with("PFDEBUG") => for_each_key("PFADD KEY a"),
+        () if line.starts_with("BF.") && line.contains("ADD") => {
+            for_each_key("BF.INSERT KEY CAPACITY 1 EXPANSION 32768 ITEMS first")
+        }
         () => Vec::new(),
     };
     let calls = for_each_key(line);

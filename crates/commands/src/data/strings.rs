@@ -47,7 +47,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("DIGEST",      Exactly(2), Keys::One(1), comparison::digest, "Returns a digest of the string at a key.").fast(),
     Spec::write("DELEX",       AtLeast(2), Keys::One(1), comparison::delex, "Removes a key if the string at it meets a condition.").fast().variable_use(&[KeySpecFlags::DISCARD.with(KeySpecFlags::VARIABLE)], comparison::key_use),
     Spec::write("DELIFEQ",     Exactly(3), Keys::One(1), comparison::delifeq, "Removes a key if the string at it is this one.").fast().uses(&[KeySpecFlags::REMOVE]),
-    Spec::read ("LCS",         AtLeast(3), Keys::Range { first: 1, last: 2, step: 1 }, lcs::lcs, "Finds the longest common subsequence of two strings."),
+    Spec::read ("LCS",         AtLeast(3), Keys::Range { first: 1, last: 2, step: 1 }, lcs::lcs, "Finds the longest common subsequence of two strings.").grows(lcs::GROWTH),
 ];
 
 /// Replies with a string, or null.

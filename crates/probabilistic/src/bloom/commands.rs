@@ -2,7 +2,7 @@
 
 use keyspace::{Context, Keyspace, ModuleData};
 use module_api::Handler::{Grow, Read};
-use module_api::{Args, Command, Error, GrowthRule, Outcome, write_fields};
+use module_api::{Args, Command, Error, GrowthRule, Outcome, TABLE_COPIES, write_fields};
 use resp::{Protocol, Reply};
 
 use super::{BloomFilter, HASH_64, LN_2_SQUARED, Refusal};
@@ -16,8 +16,8 @@ const INSERT: &str = "key [CAPACITY capacity:integer] [ERROR error:double] [EXPA
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Command] = &[
     Command::new("BF.RESERVE",  -4, Grow(reserve),     "1.0.0", RESERVE,                     "Creates an empty Bloom filter.").fast().grows(RESERVE_GROWTH),
-    Command::new("BF.ADD",       3, Grow(add),         "1.0.0", "key item",                  "Adds an item to a Bloom filter."),
-    Command::new("BF.MADD",     -3, Grow(add_many),    "1.0.0", "key item...",               "Adds items to a Bloom filter."),
+    Command::new("BF.ADD",       3, Grow(add),         "1.0.0", "key item",                  "Adds an item to a Bloom filter.").grows(ADD_GROWTH),
+    Command::new("BF.MADD",     -3, Grow(add_many),    "1.0.0", "key item...",               "Adds items to a Bloom filter.").grows(ADD_GROWTH),
     Command::new("BF.INSERT",   -4, Grow(insert),      "1.0.0", INSERT,                      "Adds items, with options for a new filter.").grows(INSERT_GROWTH),
     Command::new("BF.EXISTS",    3, Read(exists),      "1.0.0", "key item",                  "Tells whether an item may have been added."),
     Command::new("BF.MEXISTS",  -3, Read(exists_many), "1.0.0", "key item...",               "Tells for each item whether it may have been added."),
@@ -122,6 +122,32 @@ fn reserve(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, repl
     Ok(())
 }
 
+const ADD_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
+    added_bytes(keyspace, context, arguments.get(1)?, &mut Args::new(arguments, 2), Some(Options::DEFAULT))
+});
+
+/// The memory for the layers that [`add_items`] will create.
+fn added_bytes(
+    keyspace: &Keyspace,
+    context: &Context,
+    key: &[u8],
+    items: &mut Args<'_>,
+    options: Option<Options>,
+) -> Option<usize> {
+    let bytes = match keyspace.read_module::<BloomFilter>(context, key).ok()? {
+        None => options?.table_bytes(items.remaining())?,
+        Some(filter) if filter.room() >= items.remaining() as u64 => 0,
+        Some(filter) => {
+            // This is cheap, because a clone shares its pages, and a new layer has only one.
+            let mut grown = filter.clone();
+            let _full =
+                items.rest().try_for_each(|item| if grown.contains(item) { Ok(()) } else { grown.insert(item) });
+            grown.table_bytes() - filter.table_bytes()
+        }
+    };
+    Some(TABLE_COPIES * bytes)
+}
+
 fn add(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let key = args.bytes()?;
     match add_items(keyspace, context, key, args, Some(Options::DEFAULT))?[0] {
@@ -138,9 +164,10 @@ fn add_many(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, rep
     Ok(())
 }
 
-const INSERT_GROWTH: GrowthRule = GrowthRule::Creates(|arguments| {
+const INSERT_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
     let mut args = Args::new(arguments, 2);
-    insert_options(&mut args).ok()??.table_bytes(args.remaining())
+    let options = insert_options(&mut args).ok()?;
+    added_bytes(keyspace, context, arguments.get(1)?, &mut args, options)
 });
 
 /// Takes the arguments before the items. `None`: NOCREATE.

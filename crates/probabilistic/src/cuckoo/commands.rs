@@ -2,7 +2,7 @@
 
 use keyspace::{Context, Keyspace, ModuleData};
 use module_api::Handler::{Grow, Read, Write};
-use module_api::{Args, Command, Error, GrowthRule, Outcome, write_fields};
+use module_api::{Args, Command, Error, GrowthRule, Outcome, TABLE_COPIES, write_fields};
 use resp::{Protocol, Reply};
 
 use super::format::HEADER_BYTES;
@@ -94,7 +94,24 @@ fn option(args: &mut Args<'_>, name: &str, min: u16, max: u16) -> Outcome<Option
     value.map(Some).ok_or_else(|| Error::new(format!("{name}: value must be in the range [{min}, {max}]")))
 }
 
-const ADD_GROWTH: GrowthRule = GrowthRule::Creates(|_| DEFAULT_OPTIONS.table_bytes(DEFAULT_CAPACITY as u64));
+const ADD_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
+    added_bytes(keyspace, context, arguments.get(1)?, &mut Args::new(arguments, 2), Some(DEFAULT_CAPACITY))
+});
+
+/// The memory for the tables that [`add_items`] will create. Only a trial tells whether an item finds a slot. It is
+/// cheap, because a clone shares its pages, and a new table has only one.
+fn added_bytes(
+    keyspace: &Keyspace,
+    context: &Context,
+    key: &[u8],
+    items: &mut Args<'_>,
+    capacity: Option<i64>,
+) -> Option<usize> {
+    let present = keyspace.read_module::<CuckooFilter>(context, key).ok()?;
+    let mut grown = present.cloned().or_else(|| create(capacity?, DEFAULT_OPTIONS).ok())?;
+    items.rest().for_each(|item| _ = grown.insert(item));
+    Some(TABLE_COPIES * (grown.table_bytes() - present.map_or(0, CuckooFilter::table_bytes)))
+}
 
 fn add<const NX: bool>(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> Outcome {
     let key = args.bytes()?;
@@ -103,8 +120,10 @@ fn add<const NX: bool>(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &C
     Ok(())
 }
 
-const INSERT_GROWTH: GrowthRule = GrowthRule::Creates(|arguments| {
-    DEFAULT_OPTIONS.table_bytes(insert_capacity(&mut Args::new(arguments, 2)).ok()?? as u64)
+const INSERT_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
+    let mut args = Args::new(arguments, 2);
+    let capacity = insert_capacity(&mut args).ok()?;
+    added_bytes(keyspace, context, arguments.get(1)?, &mut args, capacity)
 });
 
 /// Takes the arguments before the items, and returns the capacity of a new filter. `None`: NOCREATE.

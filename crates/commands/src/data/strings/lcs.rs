@@ -1,10 +1,22 @@
 //! LCS: the longest common subsequence of two strings.
 
 use keyspace::{Context, Keyspace, STRING_BYTES_MAX, StringRef};
+use module_api::GrowthRule;
 use resp::Reply;
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult, StringError};
+
+/// LCS stores nothing, but needs its table while it runs.
+pub(super) const GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
+    let length = |at| Some(keyspace.string(context, arguments.get(at)?).ok()?.map_or(0, StringRef::len));
+    Some(cell_count(length(1)?, length(2)?)? * size_of::<u32>())
+});
+
+/// The size of the table for strings of these lengths; `None` if it would be larger than the maximum string size.
+fn cell_count(left: usize, right: usize) -> Option<usize> {
+    (left + 1).checked_mul(right + 1).filter(|&cells| cells <= STRING_BYTES_MAX / size_of::<u32>())
+}
 
 /// The options of LCS.
 #[derive(Default)]
@@ -47,12 +59,10 @@ struct Lengths<'a> {
 }
 
 impl<'a> Lengths<'a> {
-    /// Computes the table. Returns `None` if it would be larger than the maximum string size.
+    /// Computes the table. Returns `None` if it would be too large.
     fn new(left: &'a [u8], right: &'a [u8]) -> Option<Self> {
         let width = right.len() + 1;
-        let cells =
-            (left.len() + 1).checked_mul(width).filter(|&cells| cells <= STRING_BYTES_MAX / size_of::<u32>())?;
-        let mut table = vec![0u32; cells];
+        let mut table = vec![0u32; cell_count(left.len(), right.len())?];
         for (row, byte) in left.iter().enumerate() {
             for (column, other) in right.iter().enumerate() {
                 let above = row * width + column;

@@ -11,7 +11,7 @@
 //! deletes an expired key that it finds. Such a read becomes a command of the next log entry, so that every replica
 //! stores the effect. A replica that cannot propose replies at once and stores nothing.
 
-use commands::{NOT_SERVED, Spec};
+use commands::{Growth, NOT_SERVED, Spec};
 use keyspace::Context;
 use resp::Arguments;
 use shard::Marker;
@@ -112,7 +112,7 @@ impl Session {
             // Run the read in an entry: every replica stores its result, before the next command of this connection
             // runs.
             exchange.reply.rollback(mark);
-            return stage_as_write(&self.context, &self.tracking, arguments, exchange);
+            return stage_as_write(&self.context, &self.tracking, (spec, arguments), exchange);
         }
         if context.expired_by_wall_clock.get() && right == ReadRight::Linearizable && !is_scan {
             // The key has expired by the wall clock, but not yet by the log's clock. The next entry removes it on every
@@ -147,7 +147,7 @@ impl Session {
     fn stage_behind_writes(&self, spec: &Spec, arguments: Arguments<'_>, exchange: &mut Exchange) -> Next {
         let stores = may_store(&self.replica, spec) && may_stage_as_write(&self.node, &self.replica, spec, arguments);
         if stores || self.proxy.logs_read(exchange) {
-            stage_as_write(&self.context, &self.tracking, arguments, exchange)
+            stage_as_write(&self.context, &self.tracking, (spec, arguments), exchange)
         } else {
             stage_read(&self.context, &self.tracking, arguments, exchange)
         }
@@ -206,13 +206,16 @@ fn stage_read(
 fn stage_as_write(
     context: &CommandContext,
     tracking: &ClientTracking,
-    arguments: Arguments<'_>,
+    (spec, arguments): (&Spec, Arguments<'_>),
     exchange: &mut Exchange,
 ) -> Next {
     if !exchange.staged.has_capacity(arguments.raw().len()) {
         return Next::Replies;
     }
     exchange.staged.logged_read(context.database_byte(), arguments.raw());
+    if commands::logged_growth(spec, arguments) != Growth::Length {
+        exchange.staged.require_evaluation();
+    }
     exchange.staged.is_tracked |= tracking.tracks_reads();
     Next::Command
 }

@@ -56,7 +56,11 @@ impl Session {
             return Next::Command;
         }
         if let Some(wait) = spec.waits.and_then(|_| commands::wait_of(spec, arguments)) {
-            return stage_blocking(&self.context, spec, raw, wait.timeout, exchange);
+            let next = stage_blocking(&self.context, spec, raw, wait.timeout, exchange);
+            if !next.is_repeated() {
+                self.limits.memory.maybe_require_evaluation(&mut exchange.staged);
+            }
+            return next;
         }
         if !exchange.staged.has_capacity(raw.len()) {
             return Next::Replies;

@@ -49,8 +49,7 @@ impl Demand {
 
     fn of_transaction(transaction: &Transaction) -> Self {
         let mut ranges = ArgumentRanges::default();
-        let writes = transaction.proposed().filter(|(spec, _)| spec.is_write());
-        let growths = writes.map(|(spec, raw)| commands::growth(spec, stored(raw, &mut ranges)));
+        let growths = transaction.proposed().map(|(spec, raw)| commands::logged_growth(spec, stored(raw, &mut ranges)));
         let growth = growths.fold(Growth::Length, |sum, growth| match (sum, growth) {
             (Growth::Length, other) | (other, Growth::Length) => other,
             (Growth::AtMost(sum), Growth::AtMost(bytes)) => Growth::AtMost(sum.saturating_add(bytes)),
