@@ -313,7 +313,11 @@ async fn admit(
         _ => (),
     }
     if !(checks_memory && part.adds_data()) {
-        return Ok(reserved);
+        return if grown_bytes <= shard.headroom.script_growth_bytes() {
+            Ok(reserved)
+        } else {
+            Err(Failure::Error(NODE_OOM))
+        };
     }
     if !shard.disk.has_space(bytes) {
         return Err(Failure::Error(MISCONF));

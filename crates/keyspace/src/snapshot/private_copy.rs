@@ -15,6 +15,13 @@ impl Keyspace {
         copy
     }
 
+    /// The bytes that a write to this key copies, because its partition is still shared with `original`.
+    pub fn shared_partition_bytes(&self, original: &Self, database: usize, key: &[u8]) -> usize {
+        let location = self.location(database, key);
+        let both = self.part(location).zip(original.part(location));
+        both.filter(|(own, other)| std::ptr::eq(*own, *other)).map_or(0, |(part, _)| part.bytes())
+    }
+
     /// Copies a key from `original`, even if the key has expired. A large value is shared, copy-on-write.
     pub fn copy_key_from(&mut self, original: &Self, database: usize, key: &[u8]) {
         let location = original.location(database, key);

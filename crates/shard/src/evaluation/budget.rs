@@ -21,13 +21,16 @@ const TOO_MANY_WRITES: &str = "ERR the script was undone: its write commands may
 /// The memory that one batch may use.
 pub(super) struct Budget {
     free_bytes: u64,
+    /// How much of that may remain as data after a script.
+    growth_bytes: u64,
     /// The memory of the batch's notices.
     pub(super) noted_bytes: u64,
 }
 
 impl Budget {
     pub(super) fn new(shard: &Shard) -> Self {
-        Self { free_bytes: shard.headroom.free_bytes().max(BYTES_MIN), noted_bytes: 0 }
+        let free_bytes = shard.headroom.free_bytes().max(BYTES_MIN);
+        Self { free_bytes, growth_bytes: shard.headroom.script_growth_bytes(), noted_bytes: 0 }
     }
 
     fn used_bytes(&self, overlay: &Overlay<'_>) -> u64 {
@@ -41,6 +44,12 @@ impl Budget {
 
     pub(super) fn is_much_used(&self, overlay: &Overlay<'_>) -> bool {
         self.used_bytes(overlay) > self.free_bytes / BATCH_SHARE
+    }
+
+    /// The error for a script that has ended, and has added data that does not fit. The batch had grown the data by
+    /// `grown_before` when the script began.
+    pub(super) fn growth_refusal(&self, overlay: &Overlay<'_>, grown_before: u64) -> Option<&'static str> {
+        (overlay.grown_bytes() > self.growth_bytes.max(grown_before)).then_some(NO_MEMORY)
     }
 
     /// The error for a script that has written too much, or whose next command needs `bytes` that are not there.

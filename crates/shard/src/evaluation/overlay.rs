@@ -4,7 +4,7 @@
 //! the data itself. A command with unnamed keys, such as KEYS, needs a copy-on-write view of all keys once the batch has
 //! written.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use commands::{Flags, Growth, KeySpecFlags, Spec};
 use keyspace::{Context, DATABASE_COUNT, EventClasses, Keyspace};
@@ -18,6 +18,8 @@ use crate::entry::effects::{Effect, LoggedCommand};
 const CHUNK_BYTES: usize = 16 << 10;
 /// The memory for remembering a copied key, apart from its name.
 const COPY_OVERHEAD_BYTES: usize = 64;
+/// Up to this size of all copies, that size is a good enough bound for what their writes copy.
+const SMALL_COPIES_BYTES: usize = 256 << 10;
 
 /// The data of a shard with the writes of a batch, and the log of these writes.
 pub(super) struct Overlay<'a> {
@@ -156,6 +158,8 @@ struct Copies {
     name_bytes: usize,
     /// How much of `keyspace` may no longer be shared with the data. Its old values stay alive until apply.
     written_bytes: usize,
+    /// How much of the value of each key counts as copied, once the copies are large.
+    rewritten: BTreeMap<(usize, Box<[u8]>), usize>,
 }
 
 impl Copies {
@@ -164,7 +168,8 @@ impl Copies {
         keyspace.set_expires_actively(data.expires_actively());
         keyspace.report_events(events);
         keyspace.remove_expired(now_ms, 0);
-        Self { keyspace, names: (!has_all_keys).then(Default::default), name_bytes: 0, written_bytes: 0 }
+        let names = (!has_all_keys).then(Default::default);
+        Self { keyspace, names, name_bytes: 0, written_bytes: 0, rewritten: BTreeMap::new() }
     }
 
     fn has(&self, database: usize, key: &[u8]) -> bool {
@@ -172,30 +177,51 @@ impl Copies {
     }
 
     fn copy_keys_of(&mut self, data: &Keyspace, spec: &Spec, arguments: Arguments<'_>, context: &Context) {
-        let target = commands::target_database(spec, arguments).map(usize::from).filter(|at| *at < DATABASE_COUNT);
-        for key in named_keys(spec, arguments) {
-            for database in target.into_iter().chain([context.database]) {
-                let mut linked = self.copy_key(data, database, key);
-                while let Some(key) = linked.pop() {
-                    linked.extend(self.copy_key(data, database, &key));
+        if self.names.is_none() {
+            return;
+        }
+        for (database, key) in used_keys(spec, arguments, context) {
+            let context = Context::of_entry(database, self.keyspace.clock_ms(), 0);
+            self.copy_key(data, database, key);
+            // Follow the links of an earlier copy too: RESTORE or MOVE may have given it new ones.
+            let mut linked = self.keyspace.linked_keys(&context, key);
+            while let Some(key) = linked.pop() {
+                if self.copy_key(data, database, &key) {
+                    linked.extend(self.keyspace.linked_keys(&context, &key));
                 }
             }
         }
     }
 
-    /// Copies a key unless that was done before. Returns the keys that are linked with a new copy.
-    fn copy_key(&mut self, data: &Keyspace, database: usize, key: &[u8]) -> Vec<Vec<u8>> {
-        let Some(names) = self.names.as_mut().filter(|names| !names[database].contains(key)) else { return Vec::new() };
+    /// Copies a key. Returns false if that was done before.
+    fn copy_key(&mut self, data: &Keyspace, database: usize, key: &[u8]) -> bool {
+        let Some(names) = self.names.as_mut().filter(|names| !names[database].contains(key)) else { return false };
         names[database].insert(key.into());
         let before = self.keyspace.allocated_bytes();
         self.keyspace.copy_key_from(data, database, key);
-        let key_bytes = self.keyspace.allocated_bytes() - before;
         self.name_bytes += COPY_OVERHEAD_BYTES + key.len();
-        self.written_bytes += key_bytes.min(CHUNK_BYTES);
-        if key_bytes == 0 {
-            return Vec::new();
+        self.written_bytes += (self.keyspace.allocated_bytes() - before).min(CHUNK_BYTES);
+        true
+    }
+
+    /// Lowers an estimate of what a write has copied, so that no value counts more than once.
+    fn count_rewritten(&mut self, spec: &Spec, arguments: Arguments<'_>, context: &Context, estimate: usize) -> usize {
+        if estimate == 0 || self.keyspace.allocated_bytes() <= SMALL_COPIES_BYTES {
+            return estimate;
         }
-        self.keyspace.linked_keys(&Context::of_entry(database, self.keyspace.clock_ms(), 0), key)
+        let mut left = estimate;
+        for (database, key) in used_keys(spec, arguments, context) {
+            let context = Context::of_entry(database, self.keyspace.clock_ms(), 0);
+            let key_bytes = self.keyspace.key_bytes(&context, key).unwrap_or(0);
+            let counted = self.rewritten.entry((database, key.into())).or_insert_with(|| {
+                self.name_bytes += COPY_OVERHEAD_BYTES + key.len();
+                0
+            });
+            let share = key_bytes.saturating_sub(*counted).min(left);
+            *counted += share;
+            left -= share;
+        }
+        estimate - left
     }
 
     /// Runs a write, and returns by how many bytes the data has grown.
@@ -209,6 +235,12 @@ impl Copies {
     ) -> i64 {
         self.copy_keys_of(data, spec, arguments, context);
         let before = self.keyspace.allocated_bytes();
+        let has_all_keys = self.names.is_none();
+        let shared_bytes = |keyspace: &Keyspace| -> usize {
+            let keys = used_keys(spec, arguments, context).filter(|_| has_all_keys);
+            keys.map(|(database, key)| keyspace.shared_partition_bytes(data, database, key)).sum()
+        };
+        let shared_before = shared_bytes(&self.keyspace);
         let rewritten_bytes = match commands::growth(spec, arguments) {
             Growth::OfValues => commands::allocation_estimate(spec, &self.keyspace, arguments, context) as usize,
             // A node without free memory must still run a script that removes many elements.
@@ -217,7 +249,9 @@ impl Copies {
         commands::run_write(spec, &mut self.keyspace, arguments, context, reply);
         self.keyspace.take_effects();
         let grown = self.keyspace.allocated_bytes().cast_signed() - before.cast_signed();
-        let written_bytes = self.written_bytes.saturating_add(rewritten_bytes.max(grown.max(0).cast_unsigned()));
+        let unshared_bytes = shared_before.saturating_sub(shared_bytes(&self.keyspace));
+        let rewritten_bytes = self.count_rewritten(spec, arguments, context, rewritten_bytes);
+        let written_bytes = self.written_bytes + unshared_bytes + rewritten_bytes.max(grown.max(0).cast_unsigned());
         self.written_bytes = written_bytes.min(self.keyspace.allocated_bytes());
         grown as i64
     }
@@ -234,6 +268,13 @@ fn for_each_write(log: &EffectLog, mut visit: impl FnMut(&Spec, &LoggedCommand<'
 
 fn uses_any_key(spec: &Spec, arguments: Arguments<'_>) -> bool {
     !spec.has_keys() || commands::uses_unnamed_keys(spec, arguments)
+}
+
+/// The keys that a command names, each with every database in which the command uses it.
+fn used_keys<'a>(spec: &Spec, arguments: Arguments<'a>, context: &Context) -> impl Iterator<Item = (usize, &'a [u8])> {
+    let target = commands::target_database(spec, arguments).map(usize::from).filter(|at| *at < DATABASE_COUNT);
+    let databases = target.into_iter().chain([context.database]);
+    named_keys(spec, arguments).flat_map(move |key| databases.clone().map(move |database| (database, key)))
 }
 
 pub(super) fn named_keys<'a>(spec: &Spec, arguments: Arguments<'a>) -> impl Iterator<Item = &'a [u8]> {

@@ -172,10 +172,13 @@ impl ScriptHost<'_, '_> {
         reply: &mut Reply,
     ) -> Result<(), Stop> {
         let mark = reply.mark();
+        let grown_before = self.evaluation.overlay.grown_bytes();
         let result = match found.module_command {
             Some(spec) => run_module_command(self, spec, call.arguments, reply),
             None => self.run_lua(found, call, reply),
         };
+        let refusal = self.evaluation.budget.growth_refusal(&self.evaluation.overlay, grown_before);
+        let result = result.and_then(|()| self.halt_for(refusal));
         // SCRIPT KILL may have replied OK since the script was last polled.
         let result = result.and_then(|()| if self.evaluation.watch.end() { Err(Halt::Killed) } else { Ok(()) });
         if let Err(halt) = result {
@@ -248,7 +251,11 @@ impl ScriptHost<'_, '_> {
 
     fn check_budget(&mut self, more_bytes: u64) -> Result<(), Halt> {
         let Evaluation { budget, shard, overlay, .. } = &*self.evaluation;
-        let Some(why) = budget.script_refusal(shard, overlay, more_bytes) else { return Ok(()) };
+        self.halt_for(budget.script_refusal(shard, overlay, more_bytes))
+    }
+
+    fn halt_for(&mut self, refusal: Option<&'static str>) -> Result<(), Halt> {
+        let Some(why) = refusal else { return Ok(()) };
         self.stop = Some(Stop::Refused(why.into()));
         Err(Halt::OverBudget)
     }

@@ -26,6 +26,8 @@ const UNKNOWN: u64 = u64::MAX;
 const DRIFT_SHARE: u64 = 16;
 /// The safety margin has at least `limit / MARGIN_SHARE`.
 const MARGIN_SHARE: u64 = 16;
+/// How much of the safety margin scripts may fill.
+const SCRIPT_MARGIN_BYTES: u64 = 4 << 20;
 /// A smaller change of the data never causes a measurement.
 const DRIFT_BYTES_MIN: u64 = 256 << 10;
 /// The process is measured again before a reservation of this size is refused.
@@ -141,11 +143,23 @@ impl Headroom {
         self.local_free_bytes().max(self.node.limit_bytes.load(Relaxed) / MARGIN_SHARE)
     }
 
+    /// By how much scripts that have begun to write may still grow the data. All scripts together may take a little of
+    /// the safety margin, so that workers can drain the queues of a full node.
+    pub fn script_growth_bytes(&self) -> u64 {
+        self.voter_free_bytes_with(SCRIPT_MARGIN_BYTES)
+    }
+
     #[inline]
     fn voter_free_bytes(&self) -> u64 {
+        self.voter_free_bytes_with(0)
+    }
+
+    #[inline]
+    fn voter_free_bytes_with(&self, margin_bytes: u64) -> u64 {
+        let free = |capacity: u64, used| remainder(capacity.saturating_add(margin_bytes), used);
         let others_growth = self.others_bytes().saturating_sub(self.others_then_bytes.load(Relaxed));
-        let used = self.data_bytes.load(Relaxed) + others_growth;
-        remainder(self.follower_capacity_bytes(), used).min(self.local_free_bytes())
+        let on_followers = free(self.follower_capacity_bytes(), self.data_bytes.load(Relaxed) + others_growth);
+        on_followers.min(free(self.node.capacity_bytes.load(Relaxed), self.node.data_bytes.load(Relaxed)))
     }
 
     #[inline]
