@@ -1,5 +1,6 @@
 //! Replication inside a shard, and between Cairn and stock servers in both directions.
 
+mod catch_up;
 mod change_feed;
 mod hash_field_ttls;
 pub(crate) mod replica_reads;

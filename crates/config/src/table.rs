@@ -395,6 +395,15 @@ pub const PARAMS: &[Param] = &[
     )
     .fixed(),
     Param::new(
+        "log-retention-seconds",
+        DirectiveScope::Node,
+        integer(0, INT_MAX, |s| s.log_retention_seconds as i64, |s, v| s.log_retention_seconds = v as u64),
+        "300",
+        "How long a master keeps its Raft log for a replica that is away, so that the replica needs no snapshot. It \
+         keeps at most 1 GB or the size of a snapshot, and less on a nearly full disk.",
+    )
+    .fixed(),
+    Param::new(
         "cluster-enabled",
         DirectiveScope::Node,
         ParamKind::Flag { get: |s| s.cluster_enabled, set: |s, v| s.cluster_enabled = v },

@@ -291,6 +291,8 @@ impl ControlPlane {
         config.tail_bytes_max = self.resources.log_bounds.tail_bytes_max;
         config.snapshot_log_bytes = self.resources.log_bounds.snapshot_log_bytes;
         config.long_log_bytes_max = self.resources.log_bounds.long_log_bytes_max;
+        config.retention_bytes = self.resources.log_bounds.retention_bytes;
+        config.retention_time = Duration::from_secs(self.config.current().log_retention_seconds);
         config
     }
 

@@ -10,10 +10,17 @@ pub struct LogBounds {
     pub snapshot_log_bytes: u64,
     /// See [`raft::GroupConfig::long_log_bytes_max`].
     pub long_log_bytes_max: u64,
+    /// See [`raft::GroupConfig::retention_bytes`].
+    pub retention_bytes: u64,
 }
 
 impl Default for LogBounds {
     fn default() -> Self {
-        Self { tail_bytes_max: 8 << 20, snapshot_log_bytes: 64 << 20, long_log_bytes_max: 256 << 20 }
+        Self {
+            tail_bytes_max: 8 << 20,
+            snapshot_log_bytes: 64 << 20,
+            long_log_bytes_max: 256 << 20,
+            retention_bytes: 1 << 30,
+        }
     }
 }

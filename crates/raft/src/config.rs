@@ -37,6 +37,11 @@ pub struct GroupConfig {
     /// Up to this many bytes, the log may also grow to three times the size of the last snapshot. It bounds the time that
     /// the rarer snapshots add to a restart.
     pub long_log_bytes_max: u64,
+    /// How long a leader keeps an entry that a snapshot covers and that another member lacks.
+    pub retention_time: Duration,
+    /// The leader keeps such entries only among this many of the newest bytes of its log, or as many as its snapshot
+    /// has.
+    pub retention_bytes: u64,
     /// Set for a replica whose log was discarded. The replica does not ask for votes until its log reaches this log id
     /// again. Before that it sees an old membership, in which it may be the only voter.
     pub catch_up_to: Option<LogId>,
@@ -56,6 +61,8 @@ impl GroupConfig {
             tail_bytes_max: 16 << 20,
             snapshot_log_bytes: 64 << 20,
             long_log_bytes_max: 0,
+            retention_time: Duration::ZERO,
+            retention_bytes: 0,
             catch_up_to: None,
         }
     }

@@ -7,6 +7,7 @@ mod commits;
 pub(crate) mod observer;
 pub(crate) mod progress;
 pub(crate) mod reads;
+mod retention;
 mod stored;
 pub(crate) mod timers;
 mod transfer;
@@ -39,6 +40,7 @@ use crate::erased::{DynClock, DynLogStore, DynStateMachine, DynTransport};
 use crate::group::observer::{ClockPair, CommitHistory, Observer};
 use crate::group::progress::{Progress, SnapshotAttempts};
 use crate::group::reads::{ReadError, Reads};
+use crate::group::retention::Retention;
 use crate::group::timers::LeaderContact;
 use crate::ids::{GroupId, LogId, ReplicaId};
 use crate::lease::Lease;
@@ -212,16 +214,22 @@ impl Group {
             status,
             clocks: ClockPair::new(),
             history: CommitHistory::default(),
+            retention: Retention::new(group.inner.config.retention_time),
         };
         // `stop` does not cancel the observer task. The task exits when openraft does, and records the reason in the
         // status.
         drop(SeededRuntime::spawn(observer.run()));
-        if voted {
-            group.spawn(group.clone().delay_voting(may_vote));
-        } else if group.inner.config.catch_up_to.is_some() {
-            group.spawn(group.clone().stand_for_election());
-        }
+        group.begin_elections(voted, may_vote);
         Ok(group)
+    }
+
+    /// Lets a replica take part in elections that could not do so from its start.
+    fn begin_elections(&self, has_voted: bool, may_vote: watch::Sender<bool>) {
+        if has_voted {
+            self.spawn(self.clone().delay_voting(may_vote));
+        } else if self.inner.config.catch_up_to.is_some() {
+            self.spawn(self.clone().stand_for_election());
+        }
     }
 
     /// Spawns a task that runs `future`, and cancels it when the group stops.
@@ -504,8 +512,7 @@ impl Group {
     }
 
     /// Writes a snapshot of the current applied state, or of a slightly later one, and waits until it is complete. Soon
-    /// afterwards the log that the snapshot covers is purged, except for the entries that stay in memory for other
-    /// members.
+    /// afterwards the log that the snapshot covers is purged, except for the entries that are kept for other members.
     ///
     /// # Errors
     /// `Refused` if nothing was applied yet, or if the snapshot could not be written. The group then continues with the

@@ -13,7 +13,7 @@ use crate::tasks;
 
 /// The log limits are so small that even short simulation runs take snapshots.
 pub(crate) const LOG_BOUNDS: LogBounds =
-    LogBounds { tail_bytes_max: 4000, snapshot_log_bytes: 12_000, long_log_bytes_max: 0 };
+    LogBounds { tail_bytes_max: 4000, snapshot_log_bytes: 12_000, long_log_bytes_max: 0, retention_bytes: 8000 };
 
 /// Random numbers from a seed. Clones share the sequence.
 #[derive(Clone)]

@@ -176,6 +176,8 @@ impl RaftStateMachine<Types> for StateMachineAdapter {
         let source = match data {
             SnapshotData::Stored(source, _) => source,
             SnapshotData::Received(sink, meta) => {
+                let (group, bytes) = (self.snapshots.group, meta.length_bytes);
+                tracing::info!(%group, bytes, "loading the leader's snapshot, because its log lacks what this replica needs");
                 sink.finish(meta).await?;
                 self.snapshots.newest()?.ok_or_else(|| invalid("the received snapshot is gone"))?.1
             }

@@ -21,6 +21,7 @@ use crate::clock::Clock;
 use crate::config::GroupConfig;
 use crate::erased::DynClock;
 use crate::group::progress::Progress;
+use crate::group::retention::Retention;
 use crate::ids::{LogId, ReplicaId};
 use crate::lease::Lease;
 use crate::member::next_voters;
@@ -43,6 +44,7 @@ pub(crate) struct Observer {
     pub(crate) status: watch::Sender<Status>,
     pub(crate) clocks: ClockPair,
     pub(crate) history: CommitHistory,
+    pub(super) retention: Retention,
 }
 
 /// Samples of the commit index over the last lease length. Once the group has run for that long, the first sample is
@@ -227,10 +229,14 @@ impl Observer {
         now_ns.saturating_add(u64::try_from(left.as_nanos()).unwrap_or(0))
     }
 
-    /// The index up to which the log may be purged. A snapshot must cover the entries, and they must no longer be in
-    /// memory (see [`releasable`]).
-    fn purgeable(&self, status: &Status) -> Option<u64> {
-        let upto = status.snapshot?.index.min(self.log.tail_first().checked_sub(1)?);
+    /// The index up to which the log may be purged. A snapshot must cover the entries, they must no longer be in memory
+    /// (see [`releasable`]), and a leader must not retain them for another member.
+    fn purgeable(&mut self, status: &Status) -> Option<u64> {
+        let applied = (status.applied?.index, self.progress.applied_bytes());
+        let bytes_max = self.progress.retention_bytes(self.config.retention_bytes);
+        let expired = self.retention.advance(applied, bytes_max, LocalInstant::now());
+        let unneeded = held_by_all(status).map_or(u64::MAX, |held| held.max(expired));
+        let upto = status.snapshot?.index.min(self.log.tail_first().checked_sub(1)?).min(unneeded);
         let purged = status.purged.map(|LogId { index, .. }| index);
         (Some(upto) > purged).then_some(upto)
     }
@@ -241,8 +247,12 @@ impl Observer {
 /// memory for its log. A follower keeps the tail of its log up to the configured size, because it may become the leader.
 fn releasable(status: &Status, is_idle: bool) -> Option<u64> {
     let upto = if is_idle { status.applied } else { status.snapshot }.filter(|_| status.leads())?;
-    let everywhere = status.matched.values().map(|matched| matched.map_or(0, |id| id.index)).min();
-    Some(everywhere.map_or(upto.index, |index| index.min(upto.index)))
+    Some(held_by_all(status).map_or(upto.index, |index| index.min(upto.index)))
+}
+
+/// The index up to which all other members hold the log; `None` on a follower, and in a group of one.
+fn held_by_all(status: &Status) -> Option<u64> {
+    status.matched.values().map(|matched| matched.map_or(0, |id| id.index)).min()
 }
 
 #[cfg(test)]

@@ -66,6 +66,8 @@ pub(crate) struct Progress {
     pub(crate) applied: Mutex<Option<LogId>>,
     /// Bytes of entries applied since the newest snapshot.
     log_bytes: AtomicU64,
+    /// Bytes of entries applied since the start.
+    applied_bytes: AtomicU64,
     /// The length of the newest snapshot.
     snapshot_bytes: AtomicU64,
     restart_time: Mutex<RestartTime>,
@@ -92,6 +94,7 @@ impl Progress {
         Self {
             applied: Mutex::new(None),
             log_bytes: AtomicU64::new(0),
+            applied_bytes: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(0),
             restart_time: Mutex::default(),
             is_frozen: AtomicBool::new(false),
@@ -112,6 +115,15 @@ impl Progress {
 
     pub(crate) fn log_bytes(&self) -> u64 {
         self.log_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn applied_bytes(&self) -> u64 {
+        self.applied_bytes.load(Ordering::Relaxed)
+    }
+
+    /// How much log a leader may keep for other members: `configured` or the size of a snapshot, if the disk has space.
+    pub(crate) fn retention_bytes(&self, configured: u64) -> u64 {
+        configured.max(self.snapshot_bytes.load(Ordering::Relaxed)).min(self.disk_bytes_max.load(Ordering::Relaxed))
     }
 
     /// How long the entries since the newest snapshot took to apply.
@@ -171,6 +183,7 @@ impl Progress {
 
     pub(crate) fn advance(&self, id: LogId, bytes: u64) {
         let before = self.applied.lock().replace(id);
+        self.applied_bytes.fetch_add(bytes, Ordering::Relaxed);
         let sum = self.log_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let new_term = before.is_none_or(|before| before.term != id.term);
         if new_term || (self.outgrown(sum) && !self.asked.load(Ordering::Relaxed)) {

@@ -72,6 +72,35 @@ fn a_replica_that_is_far_behind_gets_a_snapshot() {
 }
 
 #[test]
+fn a_follower_that_was_away_briefly_gets_the_log() {
+    simulate(async {
+        let retaining = |config: &mut crate::GroupConfig| {
+            config.tail_bytes_max = 200;
+            config.retention_time = Duration::from_secs(120);
+            config.retention_bytes = 1 << 20;
+        };
+        let mut cluster = Cluster::configured(3, 44, retaining).await;
+        cluster.form().await;
+        for (away_seconds, installs) in [(60, 0), (130, 1)] {
+            let (leader, away) = (cluster.leader().await, cluster.follower().await);
+            cluster.isolate(away);
+            for _ in 0..30 {
+                cluster.write().await;
+            }
+            cluster.group(leader).take_snapshot().await.unwrap();
+            time::sleep(Duration::from_secs(away_seconds)).await;
+            cluster.heal();
+            let id = cluster.write().await;
+            cluster.replicated(id).await;
+            assert_eq!(cluster.replicas[away].memory.lock().installs, installs);
+            cluster
+                .wait_for("a purge", |cluster| cluster.status(leader).purged == cluster.status(leader).snapshot)
+                .await;
+        }
+    });
+}
+
+#[test]
 fn a_long_log_is_purged_without_a_request() {
     simulate(async {
         let shorter = |config: &mut crate::GroupConfig| {
