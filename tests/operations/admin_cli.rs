@@ -19,6 +19,11 @@ impl Admin {
         Self(format!("--host {}", hosts.join(",")))
     }
 
+    /// For the commands that work on files.
+    pub(crate) fn offline() -> Self {
+        Self("--host 127.0.0.1:1".to_owned())
+    }
+
     fn with(&self, flags: &str) -> Self {
         Self(format!("{} {flags}", self.0))
     }

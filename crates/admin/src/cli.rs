@@ -13,6 +13,7 @@ mod connection;
 mod grow;
 mod jobs;
 mod local;
+mod log;
 mod meter;
 mod modules;
 mod progress;
@@ -39,6 +40,7 @@ pub use jobs::{
     Access, BackupArguments, ExistingKeys, ImportArguments, Job, JobContext, RecoverArguments, RestoreArguments,
     VerifyArguments,
 };
+pub use log::{LogCommand, LogShowArguments, LogSkipArguments, StoppedNodeArguments};
 pub use meter::Meter;
 pub use modules::{BuildArguments, ModuleCommand};
 pub use tls_files::TlsFiles;
@@ -73,9 +75,12 @@ pub fn run(run_job: RunJob) -> ExitCode {
         let context = runtime.block_on(operator.context(&job))?;
         // Run the job outside the runtime, because a job blocks and starts its own runtimes.
         let is_header = matches!(job, Job::Module(ModuleCommand::Header));
+        let is_listing = matches!(job, Job::Log(LogCommand::Show(_)));
         let lines = run_job(job, context).map_err(Status::aborted)?;
         if is_header {
             print_lines(&lines.concat())
+        } else if is_listing {
+            operator.print(&lines[..], |lines| lines.join("\n"))
         } else {
             operator.report(lines)
         }

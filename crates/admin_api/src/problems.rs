@@ -85,6 +85,9 @@ fn of_metadata(cluster: &Cluster) -> Option<Problem> {
 }
 
 fn start_or_recover(cluster: &Cluster, group: &Shard) -> String {
+    if group.has_withdrawn_replica() {
+        return "`cairn-admin recover` continues it without the skipped items".to_owned();
+    }
     let has_no_copy = cluster.mode == "cluster" && group.replicas.iter().all(|replica| !replica.has_copy);
     let loss = if has_no_copy { " and a backup, because no other node has a copy" } else { "" };
     format!(
@@ -118,6 +121,9 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
     } else if process.has_too_few_replicas {
         let text = format!("{address} refuses writes: it has fewer good replicas than min-replicas-to-write");
         Some(outage("member", text, "start the missing replicas, or lower min-replicas-to-write"))
+    } else if cluster.shards.iter().flat_map(|shard| &shard.replicas).any(|of| of.node == node.id && of.is_withdrawn) {
+        let text = format!("{address} has a copy with skipped items");
+        Some(warning("damage", text, "if its shard has a master, the other nodes replace it"))
     } else if process.damaged_replicas > 0 {
         let text = format!("{address} has a copy that may have lost writes");
         Some(warning("damage", text, "keep the other nodes running: they replace it"))

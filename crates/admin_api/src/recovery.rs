@@ -11,6 +11,13 @@ pub struct Continuation<'a> {
     pub copy: Option<&'a Replica>,
 }
 
+impl Shard {
+    /// Whether `cairn-admin log skip` has changed a replica, which now waits for a recovery.
+    pub fn has_withdrawn_replica(&self) -> bool {
+        self.replicas.iter().any(|replica| replica.is_withdrawn)
+    }
+}
+
 impl Cluster {
     /// Whether the node with this id has answered.
     pub fn answers(&self, id: &str) -> bool {
@@ -23,11 +30,12 @@ impl Cluster {
         silent.map(|voter| &*voter.address).collect()
     }
 
-    /// Whether a group cannot elect a leader unless a silent voter returns. A quarantined voter waits for that, too.
+    /// Whether a group cannot elect a leader unless a silent voter returns, or because voters are withdrawn. A
+    /// quarantined voter waits for the silent ones, too.
     pub fn has_lost_majority(&self, group: &Shard) -> bool {
         let voters = || group.replicas.iter().filter(|replica| replica.votes);
         let usable = voters().filter(|voter| self.answers(&voter.node) && !voter.is_quarantined).count();
-        !self.silent_voters(group).is_empty() && 2 * usable <= voters().count()
+        (!self.silent_voters(group).is_empty() || group.has_withdrawn_replica()) && 2 * usable <= voters().count()
     }
 
     /// How a group continues; `None` if it needs no recovery.
@@ -38,7 +46,8 @@ impl Cluster {
         }
         // RAFT: the log with the latest last entry has every committed entry that any of the others has.
         let copies = group.replicas.iter().filter(|replica| replica.has_copy);
-        let copy = copies.max_by_key(|replica| (replica.last_term, replica.last_index, !replica.is_hidden));
+        // The last index of a withdrawn replica stands for its skips, and for no entry.
+        let copy = copies.max_by_key(|copy| (copy.last_term, copy.last_index, !copy.is_withdrawn, !copy.is_hidden));
         Some(Continuation { group, copy })
     }
 
@@ -82,6 +91,11 @@ impl Continuation<'_> {
             );
         };
         let mut end = format!("its log ends at index {} of term {}", copy.last_index, copy.last_term);
+        if copy.is_withdrawn {
+            end += ", without the skipped items";
+        } else if self.group.has_withdrawn_replica() {
+            end += ", WITH the items that another node has skipped";
+        }
         if copy.last_write_ms > 0 {
             end += &format!(", written {} s ago", now_ms.saturating_sub(copy.last_write_ms) / 1000);
         }

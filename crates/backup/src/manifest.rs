@@ -21,7 +21,7 @@ use std::path::Path;
 use sha2::{Digest as _, Sha256};
 use slot::SlotSet;
 
-use crate::{Error, format_timestamp, parse_timestamp};
+use crate::{Error, Record, format_timestamp, parse_timestamp};
 
 /// The format that this version writes, and the newest that it reads.
 const FORMAT: u32 = 1;
@@ -84,6 +84,15 @@ pub struct FileChecksum {
 }
 
 impl ShardCopy {
+    /// Accounts for entries that were appended to the shard's log.
+    pub fn add_records(&mut self, records: &[Record]) {
+        self.next += records.len() as u64;
+        if self.since_ms == 0 {
+            self.since_ms =
+                records.iter().map(|record| record.time_ms).filter(|time_ms| *time_ms > 0).min().unwrap_or(0);
+        }
+    }
+
     /// Parses the `slots` text into a set of slots.
     pub fn slot_set(&self) -> SlotSet {
         match self.slots.as_str() {

@@ -8,6 +8,8 @@
 //! 3. For each shard, take the copy whose log Raft would prefer: the highest last term, then the highest index. Of
 //!    two backups of a running cluster, take the later one.
 //! 4. Fill the remaining slots from older copies. Such slots have since migrated to a shard that no backup has.
+//!
+//! An earlier state is assembled likewise, from the copies that reach back to it.
 
 use std::collections::BTreeSet;
 
@@ -39,15 +41,19 @@ impl<'a> Selection<'a> {
         Self { newest: backup, shards: shards_of(backup).collect() }
     }
 
-    /// Selects the shard copies that together give the newest state in the catalog.
+    /// Selects the shard copies that together give the newest state in the catalog, or the state at `to_ms`.
     ///
     /// # Errors
     /// If there is no backup, or the log of a copy that may be the best cannot be read.
-    pub fn merged(catalog: &'a Catalog) -> Result<Self, Error> {
-        let mut selection = Self::of(catalog.choose(None)?);
+    pub fn merged(catalog: &'a Catalog, to_ms: Option<u64>) -> Result<Self, Error> {
+        let mut selection = Self::of(catalog.choose(to_ms)?);
+        if to_ms.is_some() && !is_rescued(selection.newest) {
+            return Ok(selection);
+        }
         let mut others = of_same_cluster(selection.newest, catalog);
         others.sort_by_key(|other| std::cmp::Reverse(other.manifest.reaches_ms));
-        let others: Vec<Selected<'_>> = others.into_iter().flat_map(shards_of).collect();
+        let others = others.into_iter().flat_map(shards_of);
+        let others: Vec<Selected<'_>> = others.filter(|other| to_ms.is_none_or(|to_ms| other.covers(to_ms))).collect();
         for &other in &others {
             match selection.shards.iter().position(|taken| taken.shard.id == other.shard.id) {
                 Some(at) if other.is_ahead_of(&selection.shards[at])? => selection.shards[at] = other,
@@ -101,6 +107,12 @@ impl<'a> Selection<'a> {
 }
 
 impl Selected<'_> {
+    /// Whether the copy has the state at this time. The log of a stopped node ends with the shard's last write.
+    fn covers(&self, time_ms: u64) -> bool {
+        (self.shard.snapshot.is_none() || self.shard.since_ms <= time_ms)
+            && (is_rescued(self.backup) || time_ms <= self.backup.manifest.reaches_ms)
+    }
+
     fn is_ahead_of(&self, other: &Self) -> Result<bool, Error> {
         if self.backup.path == other.backup.path || self.shard.next <= other.shard.first() {
             return Ok(false);

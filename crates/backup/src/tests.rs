@@ -167,7 +167,7 @@ fn each_shard_comes_from_the_copy_that_raft_would_prefer() {
     rescue(&directory.0, 3000, &[("aa", "0-99", &[1, 1, 1]), ("bb", "100-199", &[1, 1])]);
     rescue(&directory.0, 4000, &[("cc", "200-9999", &[1, 1]), ("aa", "0-99", &[1])]);
     let catalog = Catalog::open(&directory.0).unwrap();
-    let selection = Selection::merged(&catalog).unwrap();
+    let selection = Selection::merged(&catalog, None).unwrap();
     let taken: Vec<_> =
         selection.shards.iter().map(|taken| (&*taken.shard.id, taken.backup.manifest.begun_ms)).collect();
     assert_eq!(taken, [("cc", 4000), ("aa", 2000), ("bb", 2000)]);
@@ -176,7 +176,7 @@ fn each_shard_comes_from_the_copy_that_raft_would_prefer() {
     // "bb" has given slots to a shard of which no copy is left. Its older copy still has them.
     rescue(&directory.0, 5000, &[("bb", "100-149", &[1, 1, 1, 1])]);
     let catalog = Catalog::open(&directory.0).unwrap();
-    let selection = Selection::merged(&catalog).unwrap();
+    let selection = Selection::merged(&catalog, None).unwrap();
     let copies = selection.shards.iter().filter(|taken| taken.shard.id == "bb");
     assert_eq!(copies.map(|taken| taken.backup.manifest.begun_ms).collect::<Vec<_>>(), [5000, 3000]);
 }
@@ -186,7 +186,7 @@ fn the_newest_backup_of_a_running_server_wins_even_with_a_shorter_log() {
     let directory = Directory::new();
     let taken = || {
         let catalog = Catalog::open(&directory.0).unwrap();
-        Selection::merged(&catalog)
+        Selection::merged(&catalog, None)
             .unwrap()
             .shards
             .iter()
@@ -211,7 +211,8 @@ fn the_newest_backup_of_a_running_server_wins_even_with_a_shorter_log() {
 #[test]
 fn missing_slots_never_come_from_another_cluster() {
     let directory = Directory::new();
-    let missing = || Selection::merged(&Catalog::open(&directory.0).unwrap()).unwrap().missing_slots().to_string();
+    let missing =
+        || Selection::merged(&Catalog::open(&directory.0).unwrap(), None).unwrap().missing_slots().to_string();
     write_cluster(&directory.0, (1000, 1100), None, &[("xx", "0-99", &[1]), ("yy", "100-16383", &[1])]);
     write_cluster(&directory.0, (2000, 1900), Some("other"), &[("yy", "100-16383", &[1])]);
     write_cluster(&directory.0, (9000, 8900), Some("ours"), &[("aa", "0-99", &[1])]);
@@ -220,4 +221,15 @@ fn missing_slots_never_come_from_another_cluster() {
     assert_eq!(missing(), "200-16383");
     write_cluster(&directory.0, (3000, 3100), None, &[("bb", "0-199", &[1]), ("cc", "200-16383", &[1])]);
     assert_eq!(missing(), "");
+}
+
+#[test]
+fn an_earlier_moment_comes_from_all_rescued_nodes() {
+    let directory = Directory::new();
+    write_cluster(&directory.0, (9000, 8900), Some("ours"), &[("aa", "0-99", &[1])]);
+    write_cluster(&directory.0, (9001, 2000), Some("ours"), &[("bb", "100-199", &[1])]);
+    // This backup of the running cluster lacks the writes up to the moment.
+    write_cluster(&directory.0, (1000, 1100), None, &[("bb", "0-199", &[1]), ("cc", "200-16383", &[1])]);
+    let catalog = Catalog::open(&directory.0).unwrap();
+    assert_eq!(Selection::merged(&catalog, Some(5000)).unwrap().missing_slots().to_string(), "200-16383");
 }

@@ -76,7 +76,7 @@ pub use pubsub::requests::DECLINED;
 pub use quarantine::acknowledged::Notes;
 pub use reconciler::{forbids_meeting, request_leadership, reset};
 pub use recovery::requests::LocalCopy;
-pub use replicas::resources::ReplicaResources;
+pub use replicas::resources::{OpenCrashMarker, ReplicaResources};
 pub use shard_map::ShardMap;
 pub use single_shard::state::OpenPort;
 pub use sole_voter::{LocalReplica, LocalReplicas, StoredCluster};

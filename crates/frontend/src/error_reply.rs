@@ -7,6 +7,9 @@ use adapters::DOWN;
 use resp::ReplyEnds;
 use shard::{DEMOTED, FUNCTIONS_CHANGED, NOREPLICAS, UNCERTAIN};
 
+/// The reply to a command that needs data which the node is still loading.
+pub(crate) const LOADING: &str = "LOADING Redis is loading the dataset in memory";
+
 /// For the audit log: the result of the commands that remain when a client is closed.
 pub(crate) const NOT_SENT: &str = "ERR an earlier reply exceeds the limits of the client";
 

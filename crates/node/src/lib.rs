@@ -15,8 +15,8 @@ mod node;
 
 pub use config;
 pub use control::{
-    ClusterProbe, Failure, Formats, KnownLeader, LocalReplica, LocalReplicas, ManifestStore, Notes, OpenPort, Peering,
-    Peers, ReplicaProbe, StoredCluster,
+    ClusterProbe, Failure, Formats, KnownLeader, LocalReplica, LocalReplicas, ManifestStore, Notes, OpenCrashMarker,
+    OpenPort, Peering, Peers, ReplicaProbe, StoredCluster,
 };
 pub use frontend::{
     AllocatorBytes, AuditLine, AuditTrail, CpuTimes, Job, JobSpec, Launcher, Loader, Loading, MemoryProbe, Restart,
@@ -29,6 +29,7 @@ pub use platform::{
     Opening, Random, Socket, Stream, ThreadMain, Threads,
 };
 pub use shard::{
-    FileServer, ImportStopped, MemorySample, Probe, Replay, RequestId, SlotOwnership, TransactionEvent,
-    TransactionHistory, TransactionId, TransactionStep, entry_time_ms,
+    CrashMarker, FileServer, ImportStopped, ItemId, LogItem, LogItems, MemorySample, Probe, Replay, RequestId,
+    SlotOwnership, TransactionEvent, TransactionHistory, TransactionId, TransactionStep, entry_time_ms,
+    snapshot_time_ms,
 };

@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use config::Config;
 use control::{
-    ClusterProbe, ControlPlane, ControlPlaneOptions, Failure, Formats, ManifestStore, Notes, OpenPort, Peering, Peers,
-    ReplicaResources,
+    ClusterProbe, ControlPlane, ControlPlaneOptions, Failure, Formats, ManifestStore, Notes, OpenCrashMarker, OpenPort,
+    Peering, Peers, ReplicaResources,
 };
 use frontend::{AuditTrail, ErrorLine, Frontend, Launcher, MemoryProbe, Restart, SentinelState, Setup, System};
 use platform::tasks::{self, Workers};
@@ -68,6 +68,8 @@ pub struct Start {
     pub audit: Arc<AuditTrail>,
     /// Returns the free space on the disk that holds `dir`, if the platform can tell. Called before each batch.
     pub ask_disk_space: Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>,
+    /// Creates the marker that names the item in which a replica has died.
+    pub open_crash_marker: OpenCrashMarker,
     /// Opens the peer port when this server gets peers without `initial-members`.
     pub open_port: OpenPort,
     /// For a vote-only node: the shard in which it asks to become a voter.
@@ -104,6 +106,7 @@ impl Node {
             configured_settings: config.current().shard.clone(),
             disk_space: start.ask_disk_space,
             record_data_bytes: setup.record_data_bytes(),
+            open_crash_marker: start.open_crash_marker,
         };
         let options = ControlPlaneOptions {
             id: start.id,

@@ -47,7 +47,7 @@ pub use log_store::{
 };
 pub use member::Member;
 pub use protocol::message::{gone, group_of};
-pub use rebuild::{RebuiltLog, force_sole_voter};
+pub use rebuild::{RebuiltLog, force_sole_voter, withdraw};
 pub use state_machine::{CommittedEntry, Frozen, ProposalOwner, Rejection, StateMachine};
 pub use status::{Role, Status};
 pub use stored::StoredMembers;

@@ -13,6 +13,9 @@ use tokio::sync::oneshot;
 use crate::ids::{GroupId, LogId};
 use crate::protocol::codec::decode_vote;
 
+/// The candidate in the vote of a withdrawn replica.
+pub(crate) const NOBODY: u64 = u64::MAX;
+
 /// One entry as it is stored and sent. It is encoded once, and the bytes are the same in the log, in messages and in
 /// memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,6 +94,11 @@ impl GroupLog {
     /// The term of the vote; `None` if the replica has neither voted nor followed a leader.
     pub fn term(&self) -> Option<u64> {
         decode_vote(self.vote.clone()?).map(|vote| vote.leader_id.term)
+    }
+
+    /// Whether the replica has left its group by [`crate::withdraw`], and must not be opened.
+    pub fn is_withdrawn(&self) -> bool {
+        self.vote.clone().and_then(decode_vote).is_some_and(|vote| vote.leader_id.voted_for == NOBODY)
     }
 }
 

@@ -6,7 +6,8 @@
 //!
 //! The new group is separate from the former one, so no message from a former member can change it.
 //!
-//! [`force_sole_voter`] continues a log in place instead, for a group that must keep its id.
+//! [`force_sole_voter`] continues a log in place instead, for a group that must keep its id. [`withdraw`] can
+//! give that log other data first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,9 +19,10 @@ use crate::bindings::log::Log;
 use crate::bindings::types::{Membership, RaftVote, StoredMembership, raft_log_id};
 use crate::erased::DynLogStore;
 use crate::ids::{GroupId, LogId};
-use crate::log_store::{LogChange, LogStore, SnapshotMeta, SnapshotReader, SnapshotWriter, StoredEntry};
+use crate::log_store::{LogChange, LogStore, NOBODY, SnapshotMeta, SnapshotReader, SnapshotWriter, StoredEntry};
 use crate::member::{Member, encode_stored};
 use crate::protocol::codec::encode_vote;
+use crate::stored::StoredMembers;
 
 /// Writes the initial snapshot and log of a new group. The group must not be open meanwhile.
 pub struct RebuiltLog<L> {
@@ -40,17 +42,9 @@ impl<L: LogStore> RebuiltLog<L> {
     ///
     /// # Errors
     /// If the snapshot cannot be read or written.
-    pub async fn snapshot<R: SnapshotReader>(&mut self, last: LogId, mut chunks: R) -> io::Result<()> {
+    pub async fn snapshot<R: SnapshotReader>(&mut self, last: LogId, chunks: R) -> io::Result<()> {
         assert!(self.last.is_none(), "a log begins with its snapshot");
-        let mut writer = self.store.create_snapshot(self.group).await?;
-        let mut length_bytes = 0;
-        while let Some(chunk) = chunks.read().await? {
-            length_bytes += chunk.len() as u64;
-            writer.write(chunk).await?;
-        }
-        let members = StoredMembership::new(Some(raft_log_id(last)), sole_voter(&self.me));
-        writer.finish(SnapshotMeta { last, membership: encode_stored(&members), length_bytes }).await?;
-        self.store.submit_and_wait(self.group, LogChange::Purge(last)).await?;
+        replace_log(&self.store, self.group, (last, sole_voter(&self.me)), chunks).await?;
         self.last = Some(last);
         Ok(())
     }
@@ -113,6 +107,46 @@ pub async fn force_sole_voter<L: LogStore>(store: &L, group: GroupId, me: &Membe
     Ok(())
 }
 
+/// Replaces the log of a replica that is not open by a snapshot whose data differs from that of the other replicas.
+/// `last` must lie beyond the end of the log, so that no reader of the log continues.
+///
+/// The replica is then *withdrawn*: it is quarantined, and its vote is for nobody. Only [`force_sole_voter`] ends that.
+///
+/// # Errors
+/// If the log is damaged or cannot be written. The old log then remains, but the replica may be withdrawn.
+pub async fn withdraw<L: LogStore>(
+    store: &L,
+    group: GroupId,
+    last: LogId,
+    chunks: impl SnapshotReader,
+) -> io::Result<()> {
+    let membership = StoredMembers::read(store, group).await?.to_membership()?;
+    let term = store.load(group)?.term().unwrap_or(0).max(last.term) + 1;
+    for change in [LogChange::Quarantine, LogChange::Vote(encode_vote(&RaftVote::new(term, NOBODY)))] {
+        store.submit_and_wait(group, change).await?;
+    }
+    replace_log(store, group, (last, membership), chunks).await?;
+    store.submit_and_wait(group, LogChange::Sync).await
+}
+
+/// Writes a snapshot, and purges the log that it covers.
+async fn replace_log<L: LogStore>(
+    store: &L,
+    group: GroupId,
+    (last, membership): (LogId, Membership),
+    mut chunks: impl SnapshotReader,
+) -> io::Result<()> {
+    let mut writer = store.create_snapshot(group).await?;
+    let mut length_bytes = 0;
+    while let Some(chunk) = chunks.read().await? {
+        length_bytes += chunk.len() as u64;
+        writer.write(chunk).await?;
+    }
+    let members = StoredMembership::new(Some(raft_log_id(last)), membership);
+    writer.finish(SnapshotMeta { last, membership: encode_stored(&members), length_bytes }).await?;
+    store.submit_and_wait(group, LogChange::Purge(last)).await
+}
+
 fn sole_voter(me: &Member) -> Membership {
     let id = me.replica.0;
     Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, me.clone())])).expect("the only voter is a member")
@@ -125,7 +159,6 @@ mod tests {
     use super::*;
     use crate::ids::{NodeId, ReplicaId};
     use crate::memory::MemoryLogStore;
-    use crate::stored::StoredMembers;
 
     fn member(id: u64) -> Member {
         let (peer_address, client_address) = (String::new(), format!("127.0.0.1:{id}"));
@@ -162,6 +195,20 @@ mod tests {
             let members = StoredMembers::read(&store, group).await.unwrap();
             assert_eq!(members.members().collect::<Vec<_>>(), [&member(9)]);
         }
+    }
+
+    #[tokio::test]
+    async fn a_withdrawn_replica_returns_only_as_a_forced_voter() {
+        let (store, group, last) = (MemoryLogStore::new(), GroupId(7), LogId { term: 1, index: 1 });
+        RebuiltLog::new(store.clone(), group, member(1)).finish().await.unwrap();
+        assert!(!store.load(group).unwrap().is_withdrawn());
+        withdraw(&store, group, last, Chunks(vec![Bytes::from_static(b"state")])).await.unwrap();
+        let found = store.load(group).unwrap();
+        assert!(found.is_withdrawn() && found.may_be_truncated && found.purged == Some(last), "{found:?}");
+        assert_eq!(StoredMembers::read(&store, group).await.unwrap().voters().collect::<Vec<_>>(), [&member(1)]);
+        force_sole_voter(&store, group, &member(9), 100).await.unwrap();
+        let found = store.load(group).unwrap();
+        assert!(!found.is_withdrawn() && !found.may_be_truncated, "{found:?}");
     }
 
     #[tokio::test]

@@ -61,8 +61,8 @@ pub trait StateMachine: Send + 'static {
     /// copy-on-write.
     fn freeze(&mut self) -> impl Future<Output = Self::Frozen> + Send;
 
-    /// Replaces the whole state by a snapshot, which arrives in chunks. After an error the old state remains, and the
-    /// node stops with the text of the error.
+    /// Replaces the whole state by a snapshot, which arrives in chunks. After an error the state must not be read, and
+    /// the node stops with the text of the error.
     fn install<R: crate::log_store::SnapshotReader>(
         &mut self,
         last: LogId,

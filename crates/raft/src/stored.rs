@@ -63,6 +63,12 @@ impl StoredMembers {
         }
     }
 
+    pub(crate) fn to_membership(&self) -> io::Result<Membership> {
+        let configs = self.configs.iter().map(|voters| voters.iter().map(|id| id.0).collect()).collect();
+        let members: BTreeMap<u64, Member> = self.members.iter().map(|(id, member)| (id.0, member.clone())).collect();
+        Membership::new(configs, members).map_err(io::Error::other)
+    }
+
     /// All members, including the learners.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.members.values()

@@ -7,12 +7,13 @@
 //! - `net` opens sockets, and `tls` loads certificates.
 //! - `audit` writes the audit log.
 //! - `configured_modules` loads the modules of `loadmodule` lines.
+//! - `crash_marker` remembers the item of the log in which the process has died.
 //! - `data_files` loads RDB and AOF files from the data directory, and writes RDB files.
 //! - `initial_members` finds this node in `initial-members`.
 //! - `sole_voter` lets the server continue without the other servers of its shard.
 //! - `admin_service` serves the ports of the admin API, and runs its jobs as child processes.
 //! - `sentinel_mode` serves `sentinel-port`, and runs the processes that are started with `--sentinel`.
-//! - `tools` implements the jobs of `cairn-admin`: import, backup, verify, restore, recover and module.
+//! - `tools` implements the jobs of `cairn-admin`: import, backup, verify, restore, recover, log and module.
 //!
 //! This crate has only what a process needs and the simulator does not have: real clocks and sockets, limits of the
 //! system, and a clean shutdown. `commands` has the commands, `node` the node.
@@ -23,6 +24,7 @@
 mod admin_service;
 mod audit;
 mod configured_modules;
+mod crash_marker;
 mod data_files;
 mod initial_members;
 mod net;

@@ -11,14 +11,16 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow};
 use node::config::{Config, Settings};
 use node::{
-    AuditTrail, CpuTimes, DiskSpace, DynClock, DynLogStore, DynTransport, Formats, LogBounds, ManifestStore, Network,
-    Node, NodeThread, Notes, OpenPort, OsThreads, Peering, Peers, Serving, Start, System,
+    AuditTrail, CpuTimes, DiskSpace, DynClock, DynLogStore, DynTransport, Formats, LocalReplicas, LogBounds,
+    ManifestStore, Network, Node, NodeThread, Notes, OpenCrashMarker, OpenPort, OsThreads, Peering, Peers, Serving,
+    Start, System,
 };
 use raft::NodeId;
 use rpc::{PeerLinks, RpcConfig};
 use storage::{Opened, Store};
 use tokio::sync::mpsc;
 
+use crate::crash_marker::CrashMarkers;
 use crate::data_files;
 use crate::net::{listen, stream};
 use crate::no_disk::{self, NoDisk};
@@ -111,6 +113,9 @@ pub(crate) fn start(
 ) -> anyhow::Result<(Node, Store)> {
     let mut start = without_disk(config, identity.node(), tls, audit)?;
     (start.member_index, start.peering, start.local_ip) = (member_index, peering, local_ip());
+    // The node reports a damaged manifest when it starts.
+    let held = LocalReplicas::from_manifest(&identity.record()).unwrap_or_default();
+    start.open_crash_marker = open_crash_markers(&config.current().dir, &held, store.clone())?;
     start.record = Box::new(NodeManifest(identity));
     start.notes = Box::new(NodeNotes(store.notes()));
     start.log_store = DynLogStore::new(store.clone());
@@ -123,6 +128,14 @@ pub(crate) fn start(
     let node = Node::start(start).context("starting the node's threads")?;
     store.on_sync(node.sync_recorder());
     Ok((node, store))
+}
+
+/// Logs where the last process has died, and prepares to remember that of this one.
+fn open_crash_markers(dir: &str, held: &LocalReplicas, store: Store) -> anyhow::Result<OpenCrashMarker> {
+    let markers = CrashMarkers::open(dir, held).context("starting the thread for the crash marker")?;
+    markers.log_last_stop(dir);
+    markers.save_at_panic();
+    Ok(Box::new(move |group| Some(markers.of_replica(&store, group))))
 }
 
 /// Starts a proxy-only node. It has no data directory, and a new id at each start.
@@ -163,6 +176,7 @@ fn without_disk(config: &Config, id: NodeId, tls: &Tls, audit: Arc<AuditTrail>) 
         },
         audit,
         ask_disk_space: Box::new(|| None),
+        open_crash_marker: Box::new(|_| None),
     })
 }
 

@@ -5,5 +5,5 @@ pub(crate) mod import_job;
 mod module_build;
 mod module_job;
 pub(crate) mod run;
-mod scratch;
+pub(crate) mod scratch;
 pub(crate) mod terminal;

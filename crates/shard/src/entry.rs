@@ -60,6 +60,7 @@
 //! A replica that cannot read an entry stops ([`EntryError`]); it never guesses.
 
 pub(crate) mod effects;
+pub(crate) mod item_id;
 pub(crate) mod keys;
 
 use keyspace::{DATABASE_COUNT, Semantics, WatchMark};

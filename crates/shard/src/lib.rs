@@ -26,6 +26,7 @@
 mod batch;
 mod blocked;
 mod changes;
+mod crash_marker;
 mod entry;
 mod evaluation;
 mod exactly_once;
@@ -34,6 +35,7 @@ mod import;
 mod importer;
 mod inbox;
 mod limits;
+mod log_items;
 mod precondition;
 mod pubsub;
 mod replay;
@@ -55,6 +57,8 @@ pub use changes::packed::{Notification, unpack_keys};
 pub use changes::stream::{StreamBatch, StreamCursor, StreamKind};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, gate, missed_events};
 pub use commands::ModuleTable;
+pub use crash_marker::CrashMarker;
+pub use entry::item_id::ItemId;
 pub use entry::{
     EFFECTS_FORMAT, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, REQUESTS_FORMAT,
     SCRIPTS_FORMAT, SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, Shortage, TRANSACTIONS_FORMAT, USERS_FORMAT,
@@ -70,6 +74,7 @@ pub use importer::{ImportStopped, Importer};
 pub use inbox::{Delivery, Inbox, Returned, Route};
 pub use limits::headroom::{Headroom, MemorySample, NodeMemory};
 pub use limits::memory::{Admission, MemoryGauge};
+pub use log_items::{LogItem, LogItems};
 pub use pubsub::message::PubSubMessage;
 pub use pubsub::subscribers::NodeSubscribers;
 pub use replay::{FileServer, Replay, SlotOwnership};
@@ -101,7 +106,7 @@ pub use shard::{
 pub use slot_migration::export::{Chunk, Export, FrozenKeys};
 pub use slot_migration::held_slots::HeldSlots;
 pub use slot_migration::{ImportHead, MigrationOutcome, SlotAssignment, SlotMigrations};
-pub use snapshot::NEWEST_SNAPSHOT_FORMAT;
+pub use snapshot::{NEWEST_SNAPSHOT_FORMAT, snapshot_time_ms};
 pub use state::data::Data;
 pub use state::fence::{Fence, FencedSlots};
 pub use state::settings::{EvictionPolicy, Fsync, ShardSettings};

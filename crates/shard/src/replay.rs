@@ -1,5 +1,6 @@
 //! Replays a snapshot and the entries after it without a Raft group, and writes the data as an RDB file. This is how a
-//! backup is restored into another cluster, whose shards have other slots.
+//! backup is restored into another cluster, whose shards have other slots. A replay can also skip items, and give its
+//! state as a snapshot.
 //!
 //! If a slot was migrating at the time of the backup, both its source and its target shard may have its keys.
 //! [`SlotOwnership`] decides whose keys are used, in this order of preference:
@@ -8,6 +9,7 @@
 //! 2. the source that had closed the slot;
 //! 3. the target that had imported the slot, if the source had already dropped it.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::sync::Arc;
 
@@ -20,6 +22,8 @@ use rdb::{FieldTtls, FileContents, FileOptions, FileWriter};
 use slot::SlotSet;
 
 use crate::batch::Batch;
+use crate::crash_marker::CrashMarker;
+use crate::entry::item_id::ItemId;
 use crate::entry::{self, ALL_DATABASES, EntryKind, Header, TRANSACTIONS_FORMAT};
 use crate::import::{Import, Stage};
 use crate::inbox::Inbox;
@@ -100,6 +104,18 @@ impl Replay {
         replica.begin(hash_key);
         replica.shard.transaction_history.get_or_init(Mutex::default);
         Ok(Self { replica, users })
+    }
+
+    /// Makes the commands of these items fail. `marker` follows the replay, because another item may end it too. Call
+    /// this once, before the first entry.
+    pub fn skip(&self, items: BTreeSet<ItemId>, marker: Box<dyn CrashMarker>) {
+        self.replica.machine.skip(items);
+        self.replica.machine.set_crash_marker(marker);
+    }
+
+    /// Encodes the current state as a snapshot.
+    pub async fn snapshot(&mut self) -> impl SnapshotReader + use<> {
+        self.replica.machine.freeze().await
     }
 
     /// Loads the state from a snapshot.

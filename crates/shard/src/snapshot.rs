@@ -19,8 +19,7 @@
 //! ```
 //!
 //! The apply thread freezes the state, which copies nothing. Encoding can take seconds, so another thread does it, one
-//! chunk ahead of the disk writer. The Raft thread only passes chunks on. Decoding builds a new keyspace while the old
-//! one still exists.
+//! chunk ahead of the disk writer. The Raft thread only passes chunks on.
 
 mod slot_migration;
 
@@ -96,6 +95,12 @@ impl raft::Frozen for FrozenState {
     }
 }
 
+impl SnapshotReader for FrozenState {
+    async fn read(&mut self) -> io::Result<Option<Bytes>> {
+        std::future::poll_fn(|context| raft::Frozen::poll_chunk(self, context)).await
+    }
+}
+
 /// The handle that sends point-in-time views of the state to the snapshot encoder task.
 pub(crate) struct Encoder(mpsc::Sender<(SnapshotWriter, mpsc::Sender<Option<Bytes>>)>);
 
@@ -153,6 +158,13 @@ pub(crate) async fn decode<R: SnapshotReader>(mut chunks: R) -> io::Result<Shard
     let mut rest = &owner[..];
     let decoded = decode_metadata(&mut rest, keyspace).filter(|_| rest.is_empty());
     decoded.ok_or_else(|| unreadable("its shard metadata cannot be read"))
+}
+
+/// Reads the log clock from the first chunk of a snapshot, in ms since 1970. `None` if the chunk does not have it.
+pub fn snapshot_time_ms(first_chunk: &[u8]) -> Option<u64> {
+    let mut reader = rdb::SnapshotReader::new();
+    reader.push(first_chunk).ok()?;
+    reader.clock_ms()
 }
 
 fn unreadable(why: impl std::fmt::Display) -> io::Error {

@@ -17,6 +17,7 @@
 //! All other replicas have only `reader`, and write no replies. A third cursor, [`Prefetcher`], loads the keys of the
 //! next items into the CPU cache before they run.
 
+mod answers;
 mod blocked;
 mod conflicts;
 mod effects;
@@ -25,6 +26,7 @@ mod feed;
 mod import;
 mod indexing;
 mod inline;
+mod item_hooks;
 mod items;
 mod prefetch;
 mod reclaim;
@@ -37,9 +39,10 @@ mod transactions;
 mod turn;
 mod users;
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -50,6 +53,8 @@ use resp::ArgumentRanges;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::batch::Batch;
+use crate::crash_marker::{CrashMarker, SAVE_EVERY};
+use crate::entry::item_id::ItemId;
 use crate::entry::{EntryError, EntryKind, IMPORT_FORMAT, Reader, SCRIPTS_FORMAT, SLOT_MIGRATION_FORMAT, USERS_FORMAT};
 use crate::evaluation::evaluate;
 use crate::inbox::Delivery;
@@ -65,6 +70,7 @@ pub use blocked::BlockingRead;
 use effects::PendingParts;
 pub use feed::FeedCopy;
 use inline::IdleApply;
+use item_hooks::ItemHooks;
 use reclaim::{Garbage, Reclaim};
 use rules::acknowledge;
 use turn::{EntryPosition, Turn};
@@ -95,6 +101,7 @@ pub struct StateMachine {
     /// The state of apply, which lives as long as the apply thread.
     inline: Weak<IdleApply>,
     has_pending_parts: Arc<AtomicBool>,
+    hooks: Arc<ItemHooks>,
 }
 
 impl StateMachine {
@@ -124,6 +131,7 @@ impl StateMachine {
         let work_clock = clock.clone();
         let reclaim = Reclaim { queue: garbage, shard: Arc::clone(&shard) };
         let apply = Box::new(Apply::new(shard, clock, on_settings, reclaim, encoder));
+        let hooks = Arc::clone(&apply.hooks);
         let idle = Arc::new(IdleApply(Mutex::new(Some(apply))));
         let inline = Arc::downgrade(&idle);
         let work = async move {
@@ -138,7 +146,30 @@ impl StateMachine {
                 indexed.end_work();
             }
         };
-        (Self { jobs, inline, has_pending_parts }, work, reclaiming)
+        (Self { jobs, inline, has_pending_parts, hooks }, work, reclaiming)
+    }
+
+    /// Sets the marker that follows apply. Call it once, before the first entry.
+    pub fn set_crash_marker(&self, marker: Box<dyn CrashMarker>) {
+        assert!(self.hooks.marker.set(marker).is_ok(), "a replica opens its group once");
+    }
+
+    /// Makes these items fail. Call it once, before the first entry.
+    pub(crate) fn skip(&self, items: BTreeSet<ItemId>) {
+        assert!(self.hooks.skipped.set(items).is_ok(), "a replay has one list of skips");
+    }
+
+    /// Returns `None` if the apply thread has ended.
+    async fn apply_on_thread(&self, entries: Vec<CommittedEntry<BatchOwner>>) -> Option<()> {
+        let (done, applied) = oneshot::channel();
+        let mut applying = pin!(self.ask(Job::Apply(entries, done), applied));
+        let Some(marker) = self.hooks.marker.get() else { return applying.await };
+        loop {
+            match tokio::time::timeout(SAVE_EVERY, &mut applying).await {
+                Ok(applied) => return applied,
+                Err(_) => marker.save(),
+            }
+        }
     }
 
     /// Blocks the apply thread for the given time (DEBUG SLEEP).
@@ -177,11 +208,17 @@ impl raft::StateMachine for StateMachine {
     type Frozen = FrozenState;
 
     async fn apply(&mut self, entries: Vec<CommittedEntry<BatchOwner>>) {
+        let last_index = entries.last().map_or(0, |entry| entry.id.index);
         // If the apply thread is gone, the node is stopping. Each entry's `BatchOwner` is then dropped, which sends its
         // clients an error.
-        let Some(Err(entries)) = self.inline.upgrade().map(|inline| inline.try_apply(entries)) else { return };
-        let (done, applied) = oneshot::channel();
-        self.ask(Job::Apply(entries, done), applied).await;
+        let Some(tried) = self.inline.upgrade().map(|inline| inline.try_apply(entries)) else { return };
+        let applied = match tried {
+            Ok(()) => Some(()),
+            Err(entries) => self.apply_on_thread(entries).await,
+        };
+        if let Some(marker) = applied.and_then(|()| self.hooks.marker.get()) {
+            marker.finish(last_index);
+        }
     }
 
     fn can_freeze(&self) -> bool {
@@ -209,6 +246,7 @@ struct Apply {
     clock: DynClock,
     last_accepted: LastAccepted,
     parts: PendingParts,
+    hooks: Arc<ItemHooks>,
     /// An evaluated entry was applied since the last evaluation.
     was_evaluation_applied: bool,
     applied_index: u64,
@@ -232,6 +270,7 @@ impl Apply {
             clock,
             last_accepted,
             parts: PendingParts::default(),
+            hooks: Arc::default(),
             was_evaluation_applied: false,
             applied_index: 0,
             settings,
@@ -289,6 +328,7 @@ impl Apply {
                 let _ = done.send(begun);
             }
             Job::Install(last, decoding, done) => {
+                self.shard.discard_keys();
                 let installed = decoding.await.map(|state| self.replace(last, state));
                 let _ = done.send(installed);
             }
@@ -337,24 +377,25 @@ impl Apply {
         for changed in [Queried::Indexes, Queried::LabelledValues] {
             self.shard.record_transaction(changed, self.clock.monotonic_ns());
         }
-        let old = std::mem::replace(&mut *self.shard.data.write(), data);
+        self.shard.replace_data(data);
         self.shard.renew_interest();
         self.shard.report_all_changed();
         self.publish();
-        self.reclaim.free(0, old.keyspace);
         if self.shard.has_blocked() {
             let (shard, clock, reclaim) = (Arc::clone(&self.shard), self.clock.clone(), self.reclaim.clone());
-            let mut turn = Turn::new(&shard, &clock, &reclaim);
+            let mut turn = Turn::new(&shard, &clock, &reclaim, &self.hooks);
             turn.touch_all();
             shard.redirect_fenced_out(&turn.data);
-            shard.deliver_each(std::mem::take(&mut turn.answers));
+            std::mem::take(&mut turn.answers).put_into(&mut self.deliveries);
+            shard.deliver(self.deliveries.iter_mut().map(std::mem::take));
         }
     }
 
     fn apply_entries(&mut self, mut entries: Vec<CommittedEntry<BatchOwner>>) {
         self.shard.adopt_orphans(&mut entries);
         let (shard, clock, reclaim) = (Arc::clone(&self.shard), self.clock.clone(), self.reclaim.clone());
-        self.apply_in(Turn::new(&shard, &clock, &reclaim), entries);
+        let hooks = Arc::clone(&self.hooks);
+        self.apply_in(Turn::new(&shard, &clock, &reclaim, &hooks), entries);
     }
 
     /// Applies entries whose orphans were adopted, releases the data lock, and delivers the replies.
@@ -374,9 +415,7 @@ impl Apply {
         // Call this AFTER the data is unlocked, because it locks the open batch.
         shard.make_due(due);
         self.publish();
-        for (route, reply) in answers {
-            self.deliveries[usize::from(route.io)].add(route, &reply);
-        }
+        answers.put_into(&mut self.deliveries);
         let index = self.applied_index;
         let deliveries = self.deliveries.iter_mut().map(|delivery| Delivery {
             index,
@@ -392,8 +431,7 @@ impl Apply {
     /// Applies one entry. Returns the entry's `BatchOwner`, which the caller must finish when the effects are visible.
     fn apply_entry(&mut self, entry: CommittedEntry<BatchOwner>, turn: &mut Turn<'_>) -> Option<BatchOwner> {
         self.applied_index = entry.id.index;
-        turn.shard.progress.record_entry(|| self.clock.monotonic_ns());
-        turn.reporting.begin_entry(entry.id.index);
+        turn.announce_entry(entry.id.index);
         self.parts.begin_term(entry.id.term);
         let payload = entry.payload?;
         let opened = Reader::open(&payload, &mut self.ranges);

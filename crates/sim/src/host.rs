@@ -166,6 +166,7 @@ impl Host {
             notes: Box::new(self.notes.clone()),
             log_store: DynLogStore::new(self.disk.clone()),
             log_bounds: LOG_BOUNDS,
+            open_crash_marker: Box::new(|_| None),
             network: Box::new(move |peers| {
                 (DynTransport::new(transport), vec![Box::pin(inbox.serve(number, net, peers))])
             }),

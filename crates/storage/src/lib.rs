@@ -18,6 +18,7 @@
 //!   snap/<group>/*.snap  complete snapshots; the newest is the valid one   snapshot.rs
 //!   place                tells a copied directory from the original        copies.rs
 //!   spare, claimed       disk space reserved for the next start            reserve.rs
+//!   applying             the item in which the process has died            the crate `server`
 //! ```
 //! The file `node` is written last when a directory is created. If it is missing, the creation was interrupted and
 //! starts again. If it exists, `raft/db`, the first two segments of the journal and `marks` must exist too; otherwise a

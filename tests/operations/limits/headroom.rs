@@ -30,6 +30,27 @@ fn fill(client: &mut Client, value: &[u8], cap_bytes: u64) {
 }
 
 #[test]
+fn a_command_whose_memory_depends_on_stored_values_is_refused_before_it_is_logged() {
+    let mut server = Server::start(&[]);
+    let client = &mut server.client();
+    for line in ["SETRANGE a 11000 x", "SETRANGE b 11000 y", "BF.RESERVE f 0.01 4000 EXPANSION 32768"] {
+        assert!(!client.run(line).is_error(""), "{line}");
+    }
+    cap_tightly(&mut server);
+    wait_for("the limit", || (server.info("cairn_node_memory_limit_source") == "rlimit-data").then_some(()));
+
+    ["MULTI", "INCR count", "LCS a b"].into_iter().for_each(|line| drop(client.run(line)));
+    let aborted = client.run("EXEC");
+    assert!(aborted.is_error("EXECABORT") && aborted.text().contains(NODE_OOM), "{aborted:?}");
+    let items = |count: u32| (0..count).map(|item| item.to_string()).collect::<Vec<_>>().join(" ");
+    assert!(!client.run(&format!("BF.MADD f {}", items(3900))).is_error(""));
+    assert!(client.run(&format!("BF.MADD f {}", items(4500))).is_error(NODE_OOM));
+    let library = "#!lua name=l\nlocal s='x' for i=1,28 do s=s..s end redis.register_function('f',function() end)";
+    assert!(client.call(&[b"FUNCTION", b"LOAD", library.as_bytes()]).text().contains("not enough memory"));
+    assert_eq!(client.run("EXISTS count"), Value::Integer(0));
+}
+
+#[test]
 fn the_voter_with_the_least_memory_limits_the_shard() {
     let mut trio = Trio::start(&["--election-timeout-ms", "1500", "3000"]);
     let leader = trio.leader();

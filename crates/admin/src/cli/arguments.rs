@@ -6,7 +6,7 @@ use admin_api::KeysRequest;
 use clap::{Args, Parser, Subcommand};
 
 use super::jobs::{self, BackupArguments, ImportArguments, RecoverArguments, RestoreArguments, VerifyArguments};
-use super::{ModuleCommand, TlsFiles};
+use super::{LogCommand, ModuleCommand, TlsFiles};
 
 const AFTER_HELP: &str = "\
 A NODE is its address for clients, its name, or the first 8 digits of its id.
@@ -28,9 +28,9 @@ pub(super) struct Arguments {
 impl Arguments {
     /// A flag that was given and has no effect on the task.
     pub(super) fn unused_flag(&self) -> Option<&'static str> {
-        use Change::{Backup, Drain, Grow, Import, Move, Rebalance, Recover, Remove, Replace};
+        use Change::{Backup, Drain, Grow, Import, Log, Move, Rebalance, Recover, Remove, Replace};
         let change = if let Task::Change(change) = &self.task { Some(change) } else { None };
-        let takes_risks = matches!(change, Some(Drain { .. } | Remove { .. } | Recover(_)));
+        let takes_risks = matches!(change, Some(Drain { .. } | Remove { .. } | Recover(_) | Log(LogCommand::Skip(_))));
         let is_operation = match change {
             Some(Drain { .. } | Remove { .. } | Replace { .. } | Move { .. } | Rebalance | Grow(_)) => true,
             Some(Backup(backup)) => backup.directory.is_none(),
@@ -71,7 +71,7 @@ pub(super) struct Options {
     /// Check and describe a change, and change nothing
     #[arg(long, global = true)]
     pub(super) dry_run: bool,
-    /// Drain, remove or recover even if that is risky
+    /// Drain, remove, recover or skip even if that is risky
     #[arg(long, global = true)]
     pub(super) force: bool,
     /// Return once an operation has begun
@@ -187,6 +187,9 @@ pub(super) enum Change {
     /// Continue with the surviving data after the majority is lost for good
     #[command(after_help = jobs::RECOVER_EXAMPLES)]
     Recover(RecoverArguments),
+    /// Show the log of a stopped node, or skip commands in it
+    #[command(subcommand, after_help = super::log::EXAMPLES)]
+    Log(LogCommand),
     /// Build and load modules
     #[command(subcommand)]
     Module(ModuleCommand),

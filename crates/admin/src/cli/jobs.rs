@@ -54,6 +54,8 @@ pub enum Job {
     Import(Box<ImportArguments>),
     /// `recover` for a stopped node
     Recover(RecoverArguments),
+    /// `log`
+    Log(super::LogCommand),
     /// `module`
     Module(super::ModuleCommand),
 }

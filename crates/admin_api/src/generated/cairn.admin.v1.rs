@@ -255,6 +255,9 @@ pub struct Replica {
     /// The id and address of that command's client; empty if another node has accepted the command.
     #[prost(string, tag = "18")]
     pub stalled_client: ::prost::alloc::string::String,
+    /// The replica is quarantined because `cairn-admin log skip` has changed it. Only a recovery can use it.
+    #[prost(bool, tag = "19")]
+    pub is_withdrawn: bool,
 }
 /// A problem that needs attention.
 #[derive(serde::Serialize, serde::Deserialize)]

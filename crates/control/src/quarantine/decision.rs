@@ -28,6 +28,9 @@
 //!
 //! While the node of some voter does not answer, the replica waits and logs that voter's address: the voter may have
 //! entries that the others have lost.
+//!
+//! A *withdrawn* replica is quarantined too, because an operator has skipped items of its log ([`raft::withdraw`]). It
+//! never becomes usable: it is superseded, or a recovery continues the shard from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -174,14 +177,16 @@ pub(crate) async fn wait_for_decision(
 ) -> io::Result<QuarantineDecision> {
     let (group, local) = (identity.group, identity.replica);
     let members = StoredMembers::read(store, group).await?;
-    let last = store.load(group)?.last;
+    let log = store.load(group)?;
     node.quarantine
         .update(group, |quarantine| quarantine.voters = members.voters().map(|voter| voter.replica).collect());
-    tracing::warn!(
-        %group,
+    let why = if log.is_withdrawn() {
+        "this replica lacks the items that `cairn-admin log skip` has skipped, and waits for `cairn-admin recover`"
+    } else {
         "this replica may have lost acknowledged entries, and is quarantined until the other voters answer: its machine \
          shut down uncleanly while appendfsync was not always, or its directory is an older copy"
-    );
+    };
+    tracing::warn!(%group, "{why}");
     let mut waited_for = None;
     loop {
         let asked = members.members().filter(|member| member.node != node.id()).map(Member::address);
@@ -190,7 +195,8 @@ pub(crate) async fn wait_for_decision(
             return Ok(QuarantineDecision::Superseded(members));
         }
         let silent = answers.silent(&members, local);
-        let may_continue = silent.is_empty() && may_keep_log(&members, local, last, &answers);
+        let may_continue =
+            silent.is_empty() && !log.is_withdrawn() && may_keep_log(&members, local, log.last, &answers);
         if may_continue && announce_truncation(transport, identity, &answers).await {
             node.quarantine.acknowledged.forget(group, local);
             store.submit_and_wait(group, LogChange::MarkComplete).await?;

@@ -91,6 +91,7 @@ pub(super) async fn open_replica(reconciler: &Reconciler, identity: Identity) ->
         &node.propagation.applied_settings,
     )?;
     replica.shard.formats.read(node.formats.local().entry);
+    node.resources.set_crash_marker(&replica, group_id);
     let replica = Arc::new(replica);
     let weak = Arc::downgrade(node);
     replica.shard.redirect_by(Box::new(move |slot, client| weak.upgrade()?.cluster.as_ref()?.moved(slot, client)));

@@ -18,6 +18,8 @@ pub struct LocalCopy {
     pub last: Option<LogId>,
     /// The replica may have lost acknowledged entries, and does not vote.
     pub is_quarantined: bool,
+    /// The replica is quarantined because an operator has skipped items of its log.
+    pub is_withdrawn: bool,
     /// Why the log cannot be read. The log may then have entries that `last` does not show.
     pub error: Option<String>,
 }
@@ -36,6 +38,7 @@ impl ControlPlane {
                     group: identity.group,
                     last: log.as_ref().ok().and_then(|log| log.last),
                     is_quarantined: log.as_ref().is_ok_and(|log| log.may_be_truncated),
+                    is_withdrawn: log.as_ref().is_ok_and(GroupLog::is_withdrawn),
                     error: log.err().map(|why| why.to_string()),
                 }
             })

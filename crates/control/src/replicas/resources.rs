@@ -9,10 +9,13 @@ use parking_lot::Mutex;
 use platform::tasks::Workers;
 use platform::{DiskSpace, DynClock, DynLogStore, LogBounds};
 use raft::{GroupId, LogStore};
-use shard::{Fence, Inbox, OnSettings, Replica, Stats};
+use shard::{CrashMarker, Fence, Inbox, OnSettings, Replica, Stats};
 use tokio::time::Instant;
 
 use crate::propagation::applied_settings::{AppliedSettings, ReplicaSettings};
+
+/// Creates the crash marker for a replica whose group is about to be opened; `None` if the platform keeps none.
+pub type OpenCrashMarker = Box<dyn Fn(GroupId) -> Option<Box<dyn CrashMarker>> + Send + Sync>;
 
 /// The threads, the limits and the callbacks that the replicas of a node use.
 pub struct ReplicaResources {
@@ -32,9 +35,18 @@ pub struct ReplicaResources {
     pub disk_space: Box<dyn Fn() -> Option<DiskSpace> + Send + Sync>,
     /// Called about once a second with the size of all replicas' data in bytes.
     pub record_data_bytes: Box<dyn Fn(u64) + Send + Sync>,
+    /// Creates the crash marker of a replica.
+    pub open_crash_marker: OpenCrashMarker,
 }
 
 impl ReplicaResources {
+    /// Gives a replica its crash marker. Call it before the replica's group is opened.
+    pub(crate) fn set_crash_marker(&self, replica: &Replica, group: GroupId) {
+        if let Some(marker) = (self.open_crash_marker)(group) {
+            replica.machine.set_crash_marker(marker);
+        }
+    }
+
     /// Creates an empty replica whose group is not open yet. Changes of its shard's settings are recorded in
     /// `applied`. They reach `config` while it is the home replica, and the durability of its log once `group` is known.
     pub(crate) fn new_replica(

@@ -88,6 +88,7 @@ pub(crate) async fn open_group(
     // log's durability.
     let _ = node.single_shard.group.set(identity.group);
     replica.begin(identity.hash_key);
+    node.resources.set_crash_marker(replica, identity.group);
     let me = member_of(node, &identity, listed.as_ref(), &settings);
     let config = node.group_config(identity.group, me);
     let is_started = log_store.load(identity.group)?.last.is_some();

@@ -80,6 +80,7 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) ->
         last_index: copy.last.map_or(0, |last| last.index),
         last_write_ms: open.map_or(0, |replica| replica.shard.log_clock_ms()),
         is_quarantined: copy.is_quarantined,
+        is_withdrawn: copy.is_withdrawn,
         log_error: copy.error.unwrap_or_default(),
         memory_bytes: open.map_or(0, |replica| replica.shard.memory.used_bytes()),
         memory_limit_bytes: open.map_or(0, |replica| replica.shard.memory.limit_bytes()),

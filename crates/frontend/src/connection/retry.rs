@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft::Clock;
 
 use super::{Connection, SHARD_TIMEOUT};
-use crate::error_reply::MASTERDOWN;
+use crate::error_reply::{LOADING, MASTERDOWN};
 use crate::session::{BUSY, Barrier, is_busy_for_long};
 
 /// The pause before a leader retries a read barrier that has failed, perhaps because of a leader transfer.
@@ -25,6 +25,9 @@ const FORMATS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a command that waits for the data checks `busy-reply-threshold`.
 const BUSY_POLL_EVERY: Duration = Duration::from_millis(10);
+
+/// How long a read waits while its replica loads a snapshot.
+const LOADING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often a waiting script checks the entry formats.
 const SCRIPT_POLL_EVERY: Duration = Duration::from_millis(2);
@@ -94,11 +97,17 @@ impl Connection {
     }
 
     /// Waits until the shard's data can be read. If a script holds it, the command gets a BUSY error after
-    /// `busy-reply-threshold`.
+    /// `busy-reply-threshold`. If a large snapshot replaces it, the command gets a LOADING error.
     pub(super) async fn wait_for_data(&mut self) {
         self.await_replies().await;
+        let shard = &self.session.replica.shard;
+        let timeout_at = tokio::time::Instant::now() + LOADING_TIMEOUT;
         while !is_busy_for_long(&self.io.node, &self.session.replica) {
-            if self.session.replica.shard.read_data_within(BUSY_POLL_EVERY).await.is_some() {
+            if shard.read_data_within(BUSY_POLL_EVERY).await.is_some() {
+                return;
+            }
+            if shard.is_loading_snapshot() && tokio::time::Instant::now() >= timeout_at {
+                self.exchange.denied = Some(LOADING);
                 return;
             }
         }

@@ -194,7 +194,7 @@ fn change_libraries(libraries: &Libraries, raw: &[u8], may_repeat: bool) -> Opti
                 () if may_repeat || says(3, "replace") => RestorePolicy::Replace,
                 () => RestorePolicy::Append,
             };
-            shard::restore_libraries(word(2)).and_then(|restored| libraries.restored(restored, policy))
+            shard::restore_libraries(word(2), u64::MAX).and_then(|restored| libraries.restored(restored, policy))
         }
         _ => Err("ERR this FUNCTION command changes nothing".into()),
     })

@@ -118,7 +118,7 @@ impl fmt::Display for Rejection {
             Self::DebugForbidden => DEBUG_FORBIDDEN,
             Self::ModulesForbidden => MODULES_FORBIDDEN,
             Self::MonitorUsesKeys => "ERR Replica can't interact with the keyspace",
-            Self::Loading => "LOADING Redis is loading the dataset in memory",
+            Self::Loading => crate::error_reply::LOADING,
             Self::Quarantined => {
                 "LOADING this node may have forgotten what it acknowledged, and waits for the others (see INFO raft)"
             }

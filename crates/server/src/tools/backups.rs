@@ -1,4 +1,4 @@
-//! The backup and disaster recovery jobs: `backup`, `verify`, `restore` and `recover`.
+//! The backup and disaster recovery jobs: `backup`, `verify`, `restore`, `recover` and `log`.
 //!
 //! Each job has a main module and some helpers:
 //!
@@ -8,7 +8,8 @@
 //! - `restore` chooses and checks a backup. `rebuild` replays each shard's log and writes an RDB file. `fill` fills a
 //!   data directory whose shards differ from those of the backup, and `staging` makes filling a directory atomic.
 //! - `recover` makes a node the only voter of its shard, and `rescue` writes a node's data as a backup.
-//! - `bootstrap` writes the data directory of a single voter, for both `recover` and `restore`.
+//! - `log_show` lists the items of a node's log, and `log_skip` continues a shard without some of them.
+//! - `stopped_node` opens a node's directory for these jobs, and `bootstrap` writes the directory of a single voter.
 //!
 //! A backup is a client like any other. It sends SHARDCOPY to the leader of each shard, and gets the newest snapshot
 //! and the committed entries after it, piece by piece. Entries belong to the backup once its manifest is replaced. The
@@ -21,12 +22,15 @@
 mod bootstrap;
 mod consistent_cut;
 mod fill;
+mod log_show;
+mod log_skip;
 mod rebuild;
 mod recover;
 mod rescue;
 mod restore;
 mod source;
 mod staging;
+mod stopped_node;
 mod take;
 mod upload;
 mod verify;
@@ -39,6 +43,8 @@ use backup::Store;
 use slot::{SLOT_COUNT, SlotSet};
 use tokio::runtime::Runtime;
 
+pub(crate) use log_show::show_log;
+pub(crate) use log_skip::skip_items;
 pub(crate) use recover::{continue_alone, recover};
 pub(crate) use restore::{Destination, restore};
 pub(crate) use staging::refuse_unfinished_restore;

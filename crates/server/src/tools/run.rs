@@ -4,7 +4,7 @@
 //! call one of these modules:
 //!
 //! - `import_job.rs` copies files or a running server into a running Cairn.
-//! - `backups.rs` runs backup, verify, restore and recover.
+//! - `backups.rs` runs backup, verify, restore, recover and log.
 //! - `module_job.rs` builds and loads modules.
 //!
 //! The jobs connect to other servers with `net/connector.rs`. `terminal.rs` shows their progress and detects Ctrl-C.
@@ -16,7 +16,7 @@ mod flags;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
-use admin::cli::{Job, JobContext};
+use admin::cli::{Job, JobContext, LogCommand};
 use anyhow::{Context as _, anyhow, bail};
 use import::UserCopy;
 use node::config::{self, Disk, Invocation, Settings};
@@ -72,6 +72,14 @@ fn run(job: Job, JobContext { cairn, is_forced, .. }: JobContext, terminal: &Ter
         Job::Recover(arguments) => {
             let settings = node_settings(arguments.config.as_deref(), arguments.dir.as_deref())?;
             backups::recover(&settings, arguments.output.as_deref(), is_forced, terminal)
+        }
+        Job::Log(LogCommand::Show(arguments)) => {
+            let settings = node_settings(arguments.node.config.as_deref(), arguments.node.dir.as_deref())?;
+            backups::show_log(&settings, &arguments, terminal)
+        }
+        Job::Log(LogCommand::Skip(arguments)) => {
+            let settings = node_settings(arguments.node.config.as_deref(), arguments.node.dir.as_deref())?;
+            backups::skip_items(&settings, &arguments, is_forced, terminal)
         }
     }
 }

@@ -8,14 +8,14 @@ use node::Random as _;
 use crate::platform::SystemRandom;
 
 /// A path in `TMPDIR` that is removed when this value is dropped.
-pub(super) struct Scratch(PathBuf);
+pub(crate) struct Scratch(PathBuf);
 
 impl Scratch {
-    pub(super) fn temporary() -> Self {
+    pub(crate) fn temporary() -> Self {
         Self(std::env::temp_dir().join(format!("cairn-job-{:x}", SystemRandom.next_u64())))
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.0
     }
 }

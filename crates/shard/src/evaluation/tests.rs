@@ -1,3 +1,6 @@
+mod memory;
+mod skips;
+
 use keyspace::{Context, Keyspace, Random};
 use raft::{CommittedEntry, LogId, ProposalOwner, Rejection, StateMachine as _};
 
@@ -54,7 +57,8 @@ impl Member {
         let inboxes: Arc<[Inbox]> = Arc::new([Inbox::default()]);
         let keyspace = Keyspace::new(keyspace::Settings::new([1, 2]));
         let shard = Arc::new(Shard::new(keyspace, Fence::All, Arc::clone(&inboxes), Arc::default()));
-        let (machine, apply, _) = StateMachine::new(Arc::clone(&shard), DynClock::new(NoClock), Box::new(|_| ()));
+        let (machine, apply, reclaim) = StateMachine::new(Arc::clone(&shard), DynClock::new(NoClock), Box::new(|_| ()));
+        let apply = async { tokio::join!(apply, reclaim).0 };
         shard.formats.allow(format);
         shard.set_serving_state(ServingState::Leading);
         Self { shard, machine, apply_thread: Box::pin(apply), inboxes, now_ms: 1000 }
@@ -118,6 +122,12 @@ impl Member {
         for entry in entries {
             self.apply(1, Some(entry.clone()), None).await;
         }
+    }
+
+    /// Encodes a snapshot that fits into one chunk.
+    async fn snapshot(&mut self) -> Bytes {
+        let encoding = async { raft::SnapshotReader::read(&mut self.machine.freeze().await).await };
+        beside(&mut self.apply_thread, encoding).await.unwrap().unwrap()
     }
 
     fn digest(&self) -> u64 {
@@ -198,6 +208,19 @@ async fn a_batch_has_the_same_result_as_with_scripts_in_the_log() {
 }
 
 #[tokio::test]
+async fn a_script_follows_the_links_of_a_key_that_it_has_moved() {
+    let mut leader = Member::new(EFFECTS_FORMAT);
+    for line in ["TS.CREATE src", "TS.CREATE dst", "TS.CREATERULE src dst AGGREGATION sum 10"] {
+        leader.run(line).await;
+    }
+    leader.run("EVAL redis.call('set','dump',redis.call('dump','src'))redis.call('del','src') 0").await;
+    let restore = "redis.call('restore','src',0,redis.call('get','dump'))";
+    let add = "redis.call('ts.add','src',1,1)redis.call('ts.add','src',20,1)";
+    let seen = leader.run(&format!("EVAL {restore}{add}return#redis.call('ts.range','dst','-','+') 0")).await;
+    assert_eq!(seen, leader.run("EVAL return#redis.call('ts.range','dst','-','+') 0").await);
+}
+
+#[tokio::test]
 async fn apply_makes_the_random_choices_that_the_script_has_seen() {
     let mut leader = Member::new(EFFECTS_FORMAT);
     leader.run("EVAL for~i=1,600~do~redis.call('sadd','set',i)end 0").await;
@@ -235,7 +258,7 @@ async fn evaluation_waits_until_earlier_entries_are_applied() {
 async fn a_rejected_batch_is_evaluated_again_with_a_fresh_library() {
     let mut leader = Member::new(EFFECTS_FORMAT);
     let code = b"#!lua name=lib\nlocal n = 0 redis.register_function('count', function() n = n + 1 return n end)";
-    let libraries = scripting::Libraries::default().with(load_library(code).unwrap(), false).unwrap();
+    let libraries = scripting::Libraries::default().with(load_library(code, u64::MAX).unwrap(), false).unwrap();
     leader.shard.propose_functions(1, &Functions::default().changed(libraries).payload, 0);
     leader.commit().await;
     assert_eq!(leader.run("FCALL count 0").await + &leader.run("FCALL count 0").await, ":1\r\n:2\r\n");

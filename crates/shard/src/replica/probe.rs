@@ -11,7 +11,7 @@ use crate::state::fence::Fence;
 pub struct Probe {
     /// The term of the last accepted entry.
     pub term: u64,
-    /// The sequence number of that entry; `None` before the first one.
+    /// The sequence number of that entry; `None` before the first one, and while a snapshot is loaded.
     pub sequence: Option<u64>,
     /// The number of commands that have changed the data.
     pub revision: u64,
@@ -43,7 +43,7 @@ fn checksum(bytes: &[u8]) -> u64 {
 impl Replica {
     /// Summarises the current data.
     pub fn probe(&self) -> Probe {
-        let (term, sequence) = self.shard.last_applied();
+        let (term, sequence) = if self.shard.is_loading_snapshot() { (0, None) } else { self.shard.last_applied() };
         let data = self.shard.data.read();
         Probe {
             term,

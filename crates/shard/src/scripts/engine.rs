@@ -47,12 +47,20 @@ pub fn check_script(body: &[u8]) -> Result<(), ErrorLine> {
     with_engine(|engine| engine.check(&hash, body))
 }
 
-/// Runs the code of a library once, and returns what it registers.
+/// Creates the engine in which a client's library is tried. Every replica will run the library's code too, in two
+/// dialects and on several threads. So the trial gets only a share of `free_bytes`, the memory of the tightest voter.
+fn trial_engine(free_bytes: u64) -> Engine {
+    const SHARE: u64 = 8;
+    const BYTES_MIN: usize = 16 << 20;
+    Engine::new(usize::try_from(free_bytes / SHARE).unwrap_or(usize::MAX).clamp(BYTES_MIN, MEMORY_BYTES_MAX))
+}
+
+/// Runs the code of a client's library once, and returns what it registers. `free_bytes` is the shard's headroom.
 ///
 /// # Errors
 /// Valkey's error text if the library does not load.
-pub fn load_library(code: &[u8]) -> Result<Library, ErrorLine> {
-    with_engine(|engine| engine.load_library(code))
+pub fn load_library(code: &[u8], free_bytes: u64) -> Result<Library, ErrorLine> {
+    trial_engine(free_bytes).load_library(code)
 }
 
 /// Like [`load_library`], but for a library from a file or a log. An earlier release may have accepted such a library.
@@ -63,15 +71,16 @@ pub fn restore_library(code: &[u8]) -> Result<Library, ErrorLine> {
     with_engine(|engine| engine.restore_library(code))
 }
 
-/// Loads the libraries of a payload of FUNCTION DUMP.
+/// Like [`load_library`], for the libraries in a payload of FUNCTION DUMP.
 ///
 /// # Errors
 /// Valkey's error text if the payload is invalid, or a library does not load.
-pub fn restore_libraries(payload: &[u8]) -> Result<Vec<Library>, ErrorLine> {
+pub fn restore_libraries(payload: &[u8], free_bytes: u64) -> Result<Vec<Library>, ErrorLine> {
     let codes = rdb::restore_libraries(payload).map_err(|why| match why {
         rdb::PayloadError::Footer => "ERR DUMP payload version or checksum are wrong".into(),
         rdb::PayloadError::Value(rdb::Error::Malformed(what)) => ErrorLine::err(what),
         rdb::PayloadError::Value(why) => ErrorLine::err(why),
     })?;
-    codes.iter().map(|code| restore_library(code)).collect()
+    let mut engine = trial_engine(free_bytes);
+    codes.iter().map(|code| engine.restore_library(code)).collect()
 }

@@ -4,11 +4,15 @@
 //! is fair. So only apply may block on the lock. Any other thread blocks for at most [`LOCK_WAIT`], and then marks the lock as
 //! contended. From then on nobody blocks: tasks await the end of the hold, or use the [`super::Summary`].
 //!
+//! A replica that loads a snapshot frees its keys first, so that it never holds the shard twice. Until the new keys are
+//! there, other threads get no access either.
+//!
 //! The simulator has one thread, so its lock is never contended.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use keyspace::Keyspace;
 use parking_lot::RwLockReadGuard;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -28,6 +32,8 @@ const READERS_TURN: Duration = Duration::from_millis(1);
 pub(super) struct LockWaiters {
     /// A reader has given up since apply last let readers in.
     is_contended: AtomicBool,
+    /// The keys are gone, because a snapshot is about to replace them. Changed only under the write lock.
+    is_loading: AtomicBool,
     released: Notify,
     /// [`Shard::renew_interest`] has to run again.
     pub(super) renews_interest: AtomicBool,
@@ -39,6 +45,10 @@ impl Shard {
     /// Locks the data for reading; `None` if that takes more than a few milliseconds. On a loaded machine any command
     /// may take so long, so the caller must try again later and must not fail.
     pub fn try_read_data(&self) -> Option<RwLockReadGuard<'_, Data>> {
+        self.try_lock_data().filter(|_| !self.is_loading_snapshot())
+    }
+
+    fn try_lock_data(&self) -> Option<RwLockReadGuard<'_, Data>> {
         let data = self.data.try_read();
         if data.is_some() || self.is_contended() {
             return data;
@@ -74,6 +84,30 @@ impl Shard {
             }
         }
         None
+    }
+
+    /// Whether the data cannot be read, because a snapshot replaces it.
+    pub fn is_loading_snapshot(&self) -> bool {
+        self.lock_waiters.is_loading.load(Ordering::Relaxed)
+    }
+
+    /// Frees all keys, and keeps readers out until [`Self::replace_data`].
+    pub(crate) fn discard_keys(&self) {
+        let mut data = self.data.write();
+        self.lock_waiters.is_loading.store(true, Ordering::Relaxed);
+        let empty = Keyspace::new(*data.settings());
+        let keys = std::mem::replace(&mut data.keyspace, empty);
+        drop(data);
+        drop(keys);
+    }
+
+    /// Gives readers the data of a snapshot.
+    pub(crate) fn replace_data(&self, loaded: Data) {
+        let mut data = self.data.write();
+        *data = loaded;
+        self.lock_waiters.is_loading.store(false, Ordering::Relaxed);
+        drop(data);
+        self.lock_waiters.released.notify_waiters();
     }
 
     /// Whether a reader has given up on the lock, and needs [`Self::yield_to_readers`].

@@ -155,19 +155,18 @@ fn a_restored_state_machine_continues_like_the_original() {
 }
 
 #[test]
-fn a_damaged_snapshot_leaves_the_state_alone() {
+fn a_damaged_snapshot_leaves_nothing_to_read() {
     let (mut machine, shard, work) = machine();
     let test = async {
         machine.apply(entries(0, 5)).await;
         let mut bytes = snapshot_of(&mut machine).await.concat();
         machine.apply(entries(5, 5)).await;
-        let before = shard.data.read().digest();
         let middle = bytes.len() / 2;
         bytes[middle] ^= 4;
         let id = LogId { term: 1, index: 5 };
         let error = machine.install(id, Chunks([Bytes::from(bytes)].into())).await.expect_err("it is damaged");
         assert!(error.to_string().contains("a snapshot of the shard: the data is damaged"), "{error}");
-        assert_eq!(shard.data.read().digest(), before);
+        assert!(shard.try_read_data().is_none());
     };
     run(test, work);
 }

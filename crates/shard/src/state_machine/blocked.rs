@@ -35,7 +35,10 @@ impl Apply {
     /// missed.
     pub(super) fn read_or_block(&self, read: BlockingRead) {
         let BlockingRead { route, protocol, database, raw, stale } = read;
-        let (mut reply, mut ranges) = (Reply::new(protocol), ArgumentRanges::default());
+        let mut ranges = ArgumentRanges::default();
+        let mut reply = Reply::new(protocol);
+        let start = reply.mark();
+        reply.set_limit(self.shard.reply_bytes_max());
         let arguments = resp::parse_stored(&raw, &mut ranges).expect("it was a command that decoded");
         let spec = commands::resolve(arguments).expect("it was resolved before");
         let data = self.shard.data.read();
@@ -53,6 +56,10 @@ impl Apply {
             None
         };
         let mut delivery = Delivery::default();
+        if reply.has_overflowed() {
+            route.drop_reply(start, &mut reply);
+            delivery.overflowed.push(route);
+        }
         match fixed {
             None => delivery.add(route, reply.as_bytes()),
             Some(raw) => {
@@ -126,7 +133,7 @@ impl Turn<'_> {
         let before = (self.client, self.no_touch, self.is_backend);
         let found = self.shard.with_blocked(|blocked| blocked.get(id).map(|command| (command.protocol, command.route)));
         let (protocol, route) = found.expect("a command in flight stays until its outcome is known");
-        let mut reply = Reply::new(protocol);
+        let mut reply = self.answers.begin(self.shard, protocol, true);
         (self.client, self.no_touch, self.is_backend) = (Some(route.client), false, route.is_backend);
         self.may_block = true;
         let deferred = run_item(self, reader, position, &mut reply)?;
@@ -142,7 +149,7 @@ impl Turn<'_> {
         if deferred.is_some() || commands::is_null(reply.as_bytes()) || self.is_wrong_type_error(id, reply.as_bytes()) {
             let left = self.shard.with_blocked(|blocked| blocked.put_back(id));
             let last = left.and_then(|(command, reason)| Some((command.route, command.reply_when_unblocked(reason)?)));
-            self.answers.extend(last);
+            last.into_iter().for_each(|(route, reply)| self.answers.add(route, reply));
         } else if let Some(command) = self.shard.with_blocked(|blocked| blocked.remove(id)) {
             if command.is_gone() {
                 self.shard.popped_for_nobody.fetch_add(1, Ordering::Relaxed);
@@ -150,7 +157,7 @@ impl Turn<'_> {
             // Check all keys of the command again. It may have popped from another key than expected, which leaves an
             // element for the next blocked command.
             self.ready.extend(BlockedCommands::keys_of(&command));
-            self.answers.push((command.route, reply.into_bytes()));
+            self.answers.finish(command.route, reply);
         }
         Ok(())
     }
@@ -207,16 +214,14 @@ impl Turn<'_> {
                 self.skip_blocked();
                 continue;
             }
-            let mut reply = Reply::new(command.protocol);
+            let mut reply = self.answers.begin(self.shard, command.protocol, false);
             commands::run_read(spec, &self.data, arguments, context, &mut reply);
             if !commands::is_null(reply.as_bytes()) {
-                answered.push((id, reply.into_bytes()));
+                self.answers.finish(command.route, reply);
+                answered.push(id);
             }
         }
-        for (id, reply) in answered {
-            let command = blocked.remove(id);
-            self.answers.extend(command.map(|command| (command.route, reply)));
-        }
+        answered.into_iter().for_each(|id| drop(blocked.remove(id)));
     }
 
     /// Treats every key that a blocked client waits for as changed. Called when a snapshot has replaced the data.

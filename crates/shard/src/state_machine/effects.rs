@@ -10,6 +10,7 @@ use raft::LogId;
 use resp::{ArgumentRanges, Reply};
 
 use super::conflicts::DeferredItem;
+use super::item_hooks::SKIPPED;
 use super::{Applied, Turn};
 use crate::batch::outcome::{Deferral, Notices, Outcome};
 use crate::entry::effects::{Effect, LoggedCommand};
@@ -120,7 +121,13 @@ pub(super) fn apply_item(
     reads.for_each(|(_, read)| turn.reporting.add_read(read, turn.client));
     calls.for_each(|call| turn.reporting.script_call(call.spec, call.arguments, call.database, turn.clock));
     turn.published.extend(published);
-    tag.into_iter().for_each(|tag| store_reply(turn, tag, stored_reply));
+    match tag {
+        Some(tag) if turn.item.is_skipped && effects > 0 => {
+            store_reply(turn, tag, format!("-{SKIPPED}\r\n").as_bytes())
+        }
+        Some(tag) => store_reply(turn, tag, stored_reply),
+        None => (),
+    }
     if !turn.touched.is_empty() {
         turn.serve_blocked_reads();
     }
@@ -141,6 +148,7 @@ pub(super) fn apply_item(
 fn apply_effect(turn: &mut Turn<'_>, effect: &Effect<'_>, unread: &mut Reply) -> Applied {
     let scripts = &mut turn.data.scripts;
     match *effect {
+        Effect::Command(_) if turn.item.is_skipped => (),
         Effect::Command(command) => return apply_command(turn, &command, unread),
         Effect::ScriptUsed { hash, body, writes } => {
             scripts.table.use_new(hash, body);

@@ -62,7 +62,8 @@ impl IdleApply {
         let Some(data) = data.filter(|data| !data.has_indexes()) else {
             return Err(entries);
         };
-        let mut turn = Turn::with_lock(&shard, data, &clock, &reclaim);
+        let hooks = Arc::clone(&apply.hooks);
+        let mut turn = Turn::with_lock(&shard, data, &clock, &reclaim, &hooks);
         turn.keeps_lock = true;
         apply.apply_in(turn, entries);
         shard.wake_readers();

@@ -7,6 +7,7 @@ use resp::{ArgumentRanges, Arguments, Reply};
 use slot::Slot;
 
 use super::conflicts::{DeferredItem, ScriptUndo};
+use super::item_hooks::SKIPPED;
 use super::turn::{EntryPosition, Turn};
 use super::{Applied, effects, requests, transactions, users};
 use crate::batch::{Batch, Op};
@@ -126,6 +127,7 @@ pub(super) fn run_item<'a>(
     position: &mut EntryPosition,
     reply: &mut Reply,
 ) -> Result<Option<DeferredItem<'a>>, EntryError> {
+    turn.item.begin_next_item();
     if position.header.kind == EntryKind::Evaluated && reader.is_at_evaluated() {
         return effects::apply_item(turn, reader, reply);
     }
@@ -303,6 +305,10 @@ pub(super) fn run_command(
     match turn.data.resolve(context.semantics, arguments) {
         Ok(spec) if !turn.data.fence.admits(spec, arguments) => {
             return turn.write_not_served(slot_of(spec, arguments), reply);
+        }
+        Ok(spec) if turn.item.is_skipped => {
+            turn.pass_over_script(spec, head, arguments, context);
+            return reply.error(SKIPPED);
         }
         Ok(spec) if let Handler::Script(command) = spec.handler => {
             turn.count(spec, arguments, context, reply, |turn, reply| {

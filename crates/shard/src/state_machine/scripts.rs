@@ -113,6 +113,17 @@ impl Turn<'_> {
         }
     }
 
+    /// If a skipped command runs a script: does to the script cache and to the scripts' clock what the run would do.
+    pub(super) fn pass_over_script(&mut self, spec: &Spec, head: CommandHead, words: Arguments<'_>, context: &Context) {
+        if let Handler::Script(ScriptCommand::Run(run)) = spec.handler
+            && let Ok(call) = ScriptCall::parse(spec, words)
+            && self.find_script(run, head, call).is_ok()
+            && context.semantics == Semantics::V2
+        {
+            self.data.scripts.inputs.advance_time(context.wall_ms);
+        }
+    }
+
     /// The keys that the running script may use.
     fn scope(&self) -> ScriptScope<'_> {
         let (fence, transactions) = (&self.data.fence, Some(&self.data.transactions));

@@ -10,15 +10,16 @@ use raft::{Clock, DynClock};
 use resp::{Arguments, Reply};
 use slot::Slot;
 
+use super::answers::Answers;
 use super::conflicts::Conflicts;
 use super::effects::EffectCursor;
 use super::feed::Propagation;
+use super::item_hooks::{ItemCursor, ItemHooks};
 use super::prefetch::Prefetcher;
 use super::reclaim::Reclaim;
 use super::reporting::{ReportMark, Reporting};
 use crate::entry::{ALL_DATABASES, EntryKind, Header};
 use crate::exactly_once::marker::Marker;
-use crate::inbox::Route;
 use crate::pubsub::message::PubSubMessage;
 use crate::scripts::{Caller, Functions};
 use crate::shard::Shard;
@@ -40,6 +41,7 @@ pub(super) struct Turn<'a> {
     pub(super) reclaim: &'a Reclaim,
     /// The log index of the running entry.
     pub(super) index: u64,
+    pub(super) item: ItemCursor<'a>,
     commands: u32,
     since_ns: u64,
     /// Readers do not get the lock in between, because this thread must not wait for a slow one.
@@ -57,8 +59,7 @@ pub(super) struct Turn<'a> {
     /// Keys that earlier commands have changed and that a blocked client waits for. When this `Turn` ends, the blocked
     /// commands that pop from them are scheduled for a retry.
     pub(super) ready: Vec<(u8, Box<[u8]>)>,
-    /// Replies to clients that were blocked.
-    pub(super) answers: Vec<(Route, Vec<u8>)>,
+    pub(super) answers: Answers,
     /// The Pub/Sub messages that the current client's scripts have published.
     pub(super) published: Vec<PubSubMessage>,
     /// How many databases scripts of this entry may use.
@@ -75,8 +76,8 @@ pub(super) struct Turn<'a> {
 }
 
 impl<'a> Turn<'a> {
-    pub(super) fn new(shard: &'a Shard, clock: &'a DynClock, reclaim: &'a Reclaim) -> Self {
-        Self::with_lock(shard, shard.data.write(), clock, reclaim)
+    pub(super) fn new(shard: &'a Shard, clock: &'a DynClock, reclaim: &'a Reclaim, hooks: &'a ItemHooks) -> Self {
+        Self::with_lock(shard, shard.data.write(), clock, reclaim, hooks)
     }
 
     pub(super) fn with_lock(
@@ -84,6 +85,7 @@ impl<'a> Turn<'a> {
         data: RwLockWriteGuard<'a, Data>,
         clock: &'a DynClock,
         reclaim: &'a Reclaim,
+        hooks: &'a ItemHooks,
     ) -> Self {
         let mut turn = Self {
             shard,
@@ -91,6 +93,7 @@ impl<'a> Turn<'a> {
             clock,
             reclaim,
             index: 0,
+            item: ItemCursor::new(hooks),
             commands: 0,
             since_ns: clock.monotonic_ns(),
             keeps_lock: false,
@@ -100,7 +103,7 @@ impl<'a> Turn<'a> {
             may_block: false,
             touched: Vec::new(),
             ready: Vec::new(),
-            answers: Vec::new(),
+            answers: Answers::default(),
             published: Vec::new(),
             databases: ALL_DATABASES,
             is_tracked: false,
@@ -113,6 +116,13 @@ impl<'a> Turn<'a> {
         };
         turn.renew_interest();
         turn
+    }
+
+    /// Records which entry comes next, even if it will have no effect.
+    pub(super) fn announce_entry(&mut self, index: u64) {
+        self.shard.progress.record_entry(|| self.clock.monotonic_ns());
+        self.reporting.begin_entry(index);
+        self.item.begin_entry(index);
     }
 
     /// Advances the log clock, and removes expired keys. An evaluated entry removes them at its end instead.

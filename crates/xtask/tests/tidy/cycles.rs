@@ -46,7 +46,6 @@ const KNOWN: &[(&str, &str)] = &[
     ("rpc", "dial links"),
     ("scripting", "libraries run"),
     ("server", "admin_service/ports sentinel_mode/port serve"),
-    ("server", "tools/backups/recover tools/backups/rescue"),
     ("shard", "batch blocked changes entry inbox scripts shard state stats"),
     ("shard", "state_machine/items state_machine/users"),
     ("sim", "disk host net"),

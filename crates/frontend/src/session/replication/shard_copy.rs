@@ -26,9 +26,8 @@ use std::sync::atomic::Ordering;
 
 use commands::ShardCopyCommand;
 use raft::{Clock, StoredSnapshot};
-use rdb::SnapshotReader;
 use resp::{Arguments, ErrorLine, Reply};
-use shard::{Replica, entry_time_ms};
+use shard::{Replica, entry_time_ms, snapshot_time_ms};
 use slot::SlotSet;
 
 use crate::client::registry::Client;
@@ -115,11 +114,8 @@ impl ShardCopy {
             return Ok(());
         };
         let first = snapshot.read().await.map_err(ErrorLine::err)?;
-        let mut reader = SnapshotReader::new();
-        // Ignore an error here: the client that reads the whole snapshot gets the details of any damage.
-        let is_read = first.as_ref().is_some_and(|first| reader.push(first).is_ok());
         // If the snapshot's clock cannot be read, use the current time as an upper bound.
-        let clock_ms = reader.clock_ms().filter(|_| is_read).unwrap_or_else(|| node.clock.wall_ms());
+        let clock_ms = first.as_deref().and_then(snapshot_time_ms).unwrap_or_else(|| node.clock.wall_ms());
         reply.array(5);
         key.iter().for_each(|word| reply.bulk(word.to_string()));
         for number in [clock_ms, snapshot.last.term, snapshot.last.index] {

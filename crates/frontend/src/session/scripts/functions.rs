@@ -20,7 +20,7 @@ pub(crate) enum FunctionChange {
 }
 
 impl FunctionChange {
-    fn parse(command: ScriptCommand, arguments: Arguments<'_>) -> Result<Self, ErrorLine> {
+    fn parse(command: ScriptCommand, arguments: Arguments<'_>, free_bytes: u64) -> Result<Self, ErrorLine> {
         let last = arguments.get(arguments.len() - 1).unwrap_or_default();
         match command {
             ScriptCommand::FunctionLoad => {
@@ -32,13 +32,13 @@ impl FunctionChange {
                         return Err(ErrorLine::err(format!("Unknown option given: {word}")));
                     }
                 };
-                Ok(Self::Load { library: Box::new(shard::load_library(last)?), replaces })
+                Ok(Self::Load { library: Box::new(shard::load_library(last, free_bytes)?), replaces })
             }
             ScriptCommand::FunctionDelete => Ok(Self::Delete(last.to_vec())),
             ScriptCommand::FunctionFlush => check_flush(command, arguments).map(|()| Self::Flush),
             _ => {
                 let policy = restore_policy(arguments)?;
-                let libraries = shard::restore_libraries(arguments.get(2).unwrap_or_default())?;
+                let libraries = shard::restore_libraries(arguments.get(2).unwrap_or_default(), free_bytes)?;
                 Ok(Self::Restore { libraries, policy })
             }
         }
@@ -162,7 +162,7 @@ pub(super) fn about_functions(
         (ScriptCommand::FunctionDump, Ok(functions)) => reply.bulk(functions.dump_libraries()),
         (ScriptCommand::FunctionStats, functions) => function_stats(node, &functions.unwrap_or_default(), reply),
         (ScriptCommand::FunctionList | ScriptCommand::FunctionDump, Err(why)) => reply.error(why),
-        _ => match FunctionChange::parse(command, arguments) {
+        _ => match FunctionChange::parse(command, arguments, replica.shard.headroom.free_bytes()) {
             Ok(change) => return Next::Deferred(Deferred::Functions(Box::new(change))),
             Err(why) => reply.error(why),
         },

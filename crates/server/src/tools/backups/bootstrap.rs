@@ -8,7 +8,9 @@ use bytes::Bytes;
 use node::LocalReplica;
 use node::Random as _;
 use node::config::{PEER_PORT_OFFSET, Settings};
-use raft::{GroupId, LogId, Member, NodeId, RebuiltLog, ReplicaId, StoredEntry};
+use raft::{
+    GroupId, LogChange, LogId, LogStore as _, Member, NodeId, RebuiltLog, ReplicaId, StoredEntry, StoredMembers,
+};
 use storage::{Identity, Store};
 
 use crate::initial_members;
@@ -34,6 +36,19 @@ impl NewGroup {
         let held = LocalReplica { group, replica: ReplicaId(word()), hash_key };
         let log = RebuiltLog::new(store.clone(), group, Member { replica: held.replica, ..me });
         Self { held, log, entries: Vec::new(), bytes: 0 }
+    }
+
+    /// Begins the group that will take the place of `former`, with that replica's addresses and hash seed.
+    pub(super) async fn succeeding(
+        store: &Store,
+        former: &LocalReplica,
+        settings: &Settings,
+        identity: &Identity,
+    ) -> anyhow::Result<Self> {
+        let members = StoredMembers::read(store, former.group).await?;
+        let known = members.members().find(|member| member.replica == former.replica).cloned();
+        let me = known.map_or_else(|| own_member(settings, identity.node()), Ok)?;
+        Ok(Self::begin(store, me, former.hash_key))
     }
 
     /// Writes the snapshot with which the log begins.
@@ -62,6 +77,14 @@ impl NewGroup {
         self.write().await?;
         self.log.finish().await?;
         identity.set(identity.node(), &self.held.record()).context("writing the record of the node")
+    }
+
+    /// As [`Self::finish`], and deletes the log of `former`.
+    pub(super) async fn replace(self, store: &Store, former: &LocalReplica, identity: &Identity) -> anyhow::Result<()> {
+        self.finish(identity).await?;
+        // Delete the old log AFTER the replica manifest names the new Raft group: until then the old log is the node's
+        // data.
+        Ok(store.submit_and_wait(former.group, LogChange::Forget).await?)
     }
 }
 

@@ -6,7 +6,6 @@
 //! A node of a cluster cannot continue alone, because the metadata group has lost its majority too. Its data is written
 //! as a backup instead (rescue.rs).
 
-use std::io::{self, BufRead as _};
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
@@ -14,19 +13,13 @@ use backup::format_timestamp;
 use import::Environment as _;
 use node::config::Settings;
 use node::{LocalReplica, LocalReplicas};
-use raft::{GroupId, LogChange, LogId, LogStore as _, StoredMembers};
+use raft::{LogId, LogStore as _, StoredMembers};
 use storage::{Opened, Store};
 
-use super::bootstrap::{NewGroup, own_member};
-use super::staging::Owner;
-use super::{refuse_unfinished_restore, rescue, runtime};
-use crate::platform;
+use super::bootstrap::NewGroup;
+use super::stopped_node::{StoppedNode, StoredLog, confirm, newest_time};
+use super::{rescue, runtime};
 use crate::tools::terminal::Terminal;
-
-/// The bytes of the log that are read at once.
-pub(super) const READ_BYTES: usize = 1 << 20;
-/// How many entries at the end of the log are searched for the newest timestamp. Raft's internal entries have none.
-const SEARCHED_ENTRIES_MAX: u64 = 1000;
 
 /// Recovers the stopped node with these settings; with `output`, writes its shards there as a backup. Returns the lines of
 /// the result.
@@ -36,23 +29,10 @@ pub(crate) fn recover(
     is_confirmed: bool,
     terminal: &Terminal,
 ) -> anyhow::Result<Vec<String>> {
-    let dir = crate::process::files::absolute(&settings.dir)?;
-    if !Path::new(&dir).join("node").is_file() {
-        bail!("{dir} has no data of a node: name its data directory with --dir, or its configuration file");
-    }
-    refuse_unfinished_restore(&dir)?;
-    let opened = platform::open(&dir, storage::Options::new)?;
-    let held = LocalReplicas::from_manifest(&opened.identity.record()).map_err(|why| anyhow!("{dir}: {why}"))?;
-    let recovered = match output {
-        Some(output) => runtime()?.block_on(rescue::rescue(&opened.store, &held, output, terminal)),
-        None => make_only_voter(settings, &opened, &held, is_confirmed, terminal).with_context(|| dir.clone()),
-    };
-    opened.store.close();
-    // Opening the directory as root may have created root-owned files, so give them to the service's user.
-    if let Some(owner) = Owner::of(Path::new(&dir), None) {
-        owner.take(&Path::new(&dir).canonicalize()?).with_context(|| format!("giving {dir} back to its owner"))?;
-    }
-    recovered
+    StoppedNode::run(settings, |StoppedNode { dir, opened, held }| match output {
+        Some(output) => runtime()?.block_on(rescue::rescue(&opened.store, held, output, terminal)),
+        None => make_only_voter(settings, opened, held, is_confirmed, terminal).with_context(|| dir.clone()),
+    })
 }
 
 fn make_only_voter(
@@ -78,7 +58,7 @@ fn make_only_voter(
     }
     let log = store.load(replica.group)?;
     let last = log.last.context("this replica has no data: recover another one")?;
-    let time_ms = runtime.block_on(newest_time(store, replica.group, last))?;
+    let time_ms = runtime.block_on(newest_time(store, replica.group, last.index))?;
     let until = time_ms.map_or_else(|| "an unknown time".to_owned(), format_timestamp);
     terminal.print_status(&format!(
         "This copy of the shard ends at index {} of its log, term {}, written at {until}.\n\
@@ -94,12 +74,7 @@ fn make_only_voter(
         return Ok(vec![format!("this node can go on alone: term {}, index {}, up to {until}", last.term, last.index)]);
     }
     if !is_confirmed {
-        terminal.print_status("Type yes to go on:");
-        let mut answer = String::new();
-        io::stdin().lock().read_line(&mut answer).context("reading the confirmation")?;
-        if answer.trim() != "yes" || terminal.is_interrupted() {
-            bail!("nothing was changed");
-        }
+        confirm(terminal)?;
     }
     runtime.block_on(continue_alone(settings, opened))?;
     Ok(vec![format!("this node is the only voter now, with everything up to {until}. Start it as before")])
@@ -114,15 +89,9 @@ pub(crate) async fn continue_alone(
     let held = LocalReplicas::from_manifest(&identity.record()).map_err(|why| anyhow!(why))?;
     let replica = held.shards.first().context("this node has no shard")?;
     let last = store.load(replica.group)?.last.context("this replica has no data")?;
-    let time_ms = newest_time(store, replica.group, last).await?;
-    let members = StoredMembers::read(store, replica.group).await?;
-    let known = members.members().find(|member| member.replica == replica.replica).cloned();
-    let me = known.map_or_else(|| own_member(settings, identity.node()), Ok)?;
-    let new_group = NewGroup::begin(store, me, replica.hash_key);
-    copy(store, replica, last, new_group).await?.finish(identity).await?;
-    // Delete the old log AFTER the replica manifest names the new Raft group: until then the old log is the node's
-    // data.
-    store.submit_and_wait(replica.group, LogChange::Forget).await?;
+    let time_ms = newest_time(store, replica.group, last.index).await?;
+    let new_group = NewGroup::succeeding(store, replica, settings, identity).await?;
+    copy(store, replica, last, new_group).await?.replace(store, replica, identity).await?;
     Ok(time_ms.map_or_else(|| "unknown".to_owned(), format_timestamp))
 }
 
@@ -134,28 +103,11 @@ async fn copy(store: &Store, replica: &LocalReplica, last: LogId, mut new_group:
         next = meta.last.index + 1;
         new_group.snapshot(meta.last, chunks).await?;
     }
-    while next <= last.index {
-        let entries = store.read(replica.group, next, last.index + 1, READ_BYTES).await?;
-        if entries.is_empty() {
-            bail!("entry {next} is missing in the log");
-        }
+    let mut log = StoredLog::new(store, replica.group, next..last.index + 1);
+    while let Some(entries) = log.read().await? {
         for entry in entries {
-            next = entry.id.index + 1;
             new_group.push(entry.id, entry.bytes).await?;
         }
     }
     Ok(new_group)
-}
-
-/// Finds the timestamp of the last log entry that has one.
-pub(super) async fn newest_time(store: &Store, group: GroupId, last: LogId) -> anyhow::Result<Option<u64>> {
-    let begin = store.load(group)?.purged.map_or(0, |purged| purged.index + 1);
-    let (mut next, mut newest) = (begin.max(last.index.saturating_sub(SEARCHED_ENTRIES_MAX)), None);
-    while next <= last.index {
-        let entries = store.read(group, next, last.index + 1, READ_BYTES).await?;
-        let Some(end) = entries.last().map(|entry| entry.id.index + 1) else { break };
-        next = end;
-        newest = entries.iter().rev().find_map(|entry| node::entry_time_ms(&entry.bytes)).or(newest);
-    }
-    Ok(newest)
 }

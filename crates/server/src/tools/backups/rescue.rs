@@ -13,7 +13,7 @@ use node::{LocalReplica, LocalReplicas, StoredCluster};
 use raft::{Clock as _, LogId, LogStore as _, SnapshotReader as _, StoredEntry};
 use storage::Store;
 
-use super::recover::{READ_BYTES, newest_time};
+use super::stopped_node::{StoredLog, newest_time};
 use super::{short_id, show_coverage};
 use crate::process::clock::SystemClock;
 use crate::tools::terminal::Terminal;
@@ -58,7 +58,8 @@ pub(super) async fn rescue(
     for (done, (replica, slots, last)) in shards.into_iter().enumerate() {
         terminal.step("copying shards", done as u64, lines.len() as u64)?;
         let copy = copy(store, replica, slots, last, &mut writer).await?;
-        manifest.reaches_ms = manifest.reaches_ms.max(copy.since_ms);
+        let newest_ms = newest_time(store, replica.group, last.index).await?;
+        manifest.reaches_ms = manifest.reaches_ms.max(newest_ms.unwrap_or(now_ms)).max(copy.since_ms);
         manifest.shards.push(copy);
     }
     if let Some(users) = users.filter(|users| users.defined().next().is_some()) {
@@ -73,14 +74,15 @@ pub(super) async fn rescue(
     let (written, all) = (Backup { path: writer.folder().to_owned(), manifest }, Catalog::open(output)?);
     let coverage = show_coverage(&Selection::of(&written).missing_slots());
     lines.push(format!(
-        "{}: what this node has, up to {}; {coverage}",
+        "{}: what this node has, up to {}, back to {}; {coverage}",
         written.path.display(),
-        format_timestamp(written.manifest.reaches_ms)
+        format_timestamp(written.manifest.reaches_ms),
+        format_timestamp(written.manifest.earliest_ms())
     ));
     lines.push(format!(
         "all backups in {} together: {}",
         output.display(),
-        show_coverage(&Selection::merged(&all)?.missing_slots())
+        show_coverage(&Selection::merged(&all, None)?.missing_slots())
     ));
     Ok(lines)
 }
@@ -93,29 +95,28 @@ async fn copy(
     last: LogId,
     writer: &mut Writer,
 ) -> anyhow::Result<ShardCopy> {
-    // A snapshot has no timestamp, so the backup covers only the time of the newest entry. Only that state can be
-    // restored.
-    let time_ms = newest_time(store, replica.group, last).await?.unwrap_or_else(|| SystemClock.wall_ms());
     let (id, hash_key) = (replica.group.to_string(), replica.hash_key);
-    let mut copy = ShardCopy { id, slots, hash_key, since_ms: time_ms, ..ShardCopy::default() };
+    let mut copy = ShardCopy { id, slots, hash_key, ..ShardCopy::default() };
     if let Some((meta, mut chunks)) = store.newest_snapshot(replica.group)? {
         copy.snapshot = Some(SnapshotPosition { term: meta.last.term, index: meta.last.index });
         let name = format!("{}/snapshot", copy.id);
         writer.create(&name)?;
         while let Some(chunk) = chunks.read().await? {
+            if copy.since_ms == 0 {
+                // If the snapshot's clock cannot be read, use the current time as an upper bound.
+                copy.since_ms = node::snapshot_time_ms(&chunk).unwrap_or_else(|| SystemClock.wall_ms()).max(1);
+            }
             writer.append(&name, &chunk)?;
         }
     }
     copy.next = copy.first();
     let name = format!("{}/log", copy.id);
     writer.create(&name)?;
-    while copy.next <= last.index {
-        let entries = store.read(replica.group, copy.next, last.index + 1, READ_BYTES).await?;
-        if entries.is_empty() {
-            bail!("entry {} is missing in the log of shard {}", copy.next, copy.id);
-        }
-        copy.next += entries.len() as u64;
-        writer.append_records(&name, &entries.iter().map(record).collect::<Vec<_>>())?;
+    let mut log = StoredLog::new(store, replica.group, copy.next..last.index + 1);
+    while let Some(entries) = log.read().await? {
+        let records: Vec<Record> = entries.iter().map(record).collect();
+        copy.add_records(&records);
+        writer.append_records(&name, &records)?;
     }
     Ok(copy)
 }

@@ -58,9 +58,9 @@ pub(crate) fn restore(
     arguments.directories.iter().try_for_each(|directory| refuse_url(directory))?;
     let (store, downloads) = (open_store(arguments.store.as_deref())?, Scratch::temporary());
     let catalog = find_backups(&arguments.directories, store.as_ref(), downloads.path())?;
-    let selection = match (to_ms, &store) {
-        (None, None) => Selection::merged(&catalog)?,
-        _ => Selection::of(catalog.choose(to_ms)?),
+    let selection = match &store {
+        None => Selection::merged(&catalog, to_ms)?,
+        Some(_) => Selection::of(catalog.choose(to_ms)?),
     };
     selection.unused_backups(&catalog).iter().for_each(|line| terminal.print_status(line));
     let restore = Restore { arguments, selection: &selection, to_ms, slots, terminal };

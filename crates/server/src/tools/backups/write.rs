@@ -161,11 +161,7 @@ impl OpenBackup {
     ) -> Result<(u64, u64), CopyError> {
         let piece = source.log(shard, copy.next)?;
         self.writer.append_records(&log_of(shard), &piece.records).map_err(failed)?;
-        copy.next += piece.records.len() as u64;
-        if copy.since_ms == 0 {
-            let times = piece.records.iter().map(|record| record.time_ms);
-            copy.since_ms = times.filter(|time_ms| *time_ms > 0).min().unwrap_or(0);
-        }
+        copy.add_records(&piece.records);
         Ok((piece.end, piece.covered_ms))
     }
 

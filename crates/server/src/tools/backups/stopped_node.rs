@@ -1,0 +1,100 @@
+//! The data directory of a stopped node, for the jobs that work offline.
+
+use std::io::{self, BufRead as _};
+use std::ops::Range;
+use std::path::Path;
+
+use anyhow::{Context as _, anyhow, bail};
+use import::Environment as _;
+use node::LocalReplicas;
+use node::config::Settings;
+use raft::{GroupId, LogStore as _, StoredEntry};
+use storage::{Opened, Store};
+
+use super::staging::{Owner, refuse_unfinished_restore};
+use crate::platform;
+use crate::tools::terminal::Terminal;
+
+/// The bytes of the log that are read at once.
+const READ_BYTES: usize = 1 << 20;
+/// How many entries at the end of the log are searched for the newest timestamp. Raft's internal entries have none.
+const SEARCHED_ENTRIES_MAX: u64 = 1000;
+
+/// The open data directory of a node that does not run.
+pub(super) struct StoppedNode {
+    /// The absolute path.
+    pub(super) dir: String,
+    pub(super) opened: Opened,
+    pub(super) held: LocalReplicas,
+}
+
+impl StoppedNode {
+    /// Opens the directory of the node with these settings, runs `job`, and closes the directory.
+    pub(super) fn run<T>(settings: &Settings, job: impl FnOnce(&Self) -> anyhow::Result<T>) -> anyhow::Result<T> {
+        let dir = crate::process::files::absolute(&settings.dir)?;
+        if !Path::new(&dir).join("node").is_file() {
+            bail!("{dir} has no data of a node: name its data directory with --dir, or its configuration file");
+        }
+        refuse_unfinished_restore(&dir)?;
+        let opened = platform::open(&dir, storage::Options::new)?;
+        let held = LocalReplicas::from_manifest(&opened.identity.record()).map_err(|why| anyhow!("{dir}: {why}"))?;
+        let node = Self { dir, opened, held };
+        let done = job(&node);
+        node.opened.store.close();
+        // Opening the directory as root may have created root-owned files, so give them to the service's user.
+        let dir = Path::new(&node.dir);
+        if let Some(owner) = Owner::of(dir, None) {
+            owner.take(&dir.canonicalize()?).with_context(|| format!("giving {} back to its owner", node.dir))?;
+        }
+        done
+    }
+}
+
+/// Reads a range of a replica's log, batch by batch.
+pub(super) struct StoredLog<'a> {
+    store: &'a Store,
+    group: GroupId,
+    unread: Range<u64>,
+}
+
+impl<'a> StoredLog<'a> {
+    pub(super) fn new(store: &'a Store, group: GroupId, indexes: Range<u64>) -> Self {
+        Self { store, group, unread: indexes }
+    }
+
+    /// Reads the next entries; `None` at the end of the range.
+    pub(super) async fn read(&mut self) -> anyhow::Result<Option<Vec<StoredEntry>>> {
+        if self.unread.is_empty() {
+            return Ok(None);
+        }
+        let entries = self.store.read(self.group, self.unread.start, self.unread.end, READ_BYTES).await?;
+        if entries.is_empty() {
+            bail!("entry {} is missing in the log of shard {}", self.unread.start, self.group);
+        }
+        self.unread.start += entries.len() as u64;
+        Ok(Some(entries))
+    }
+}
+
+/// Finds the timestamp of the last log entry that has one. The log ends at `last_index`.
+pub(super) async fn newest_time(store: &Store, group: GroupId, last_index: u64) -> anyhow::Result<Option<u64>> {
+    let begin = store.load(group)?.purged.map_or(0, |purged| purged.index + 1);
+    let mut log =
+        StoredLog::new(store, group, begin.max(last_index.saturating_sub(SEARCHED_ENTRIES_MAX))..last_index + 1);
+    let mut newest = None;
+    while let Some(entries) = log.read().await? {
+        newest = entries.iter().rev().find_map(|entry| node::entry_time_ms(&entry.bytes)).or(newest);
+    }
+    Ok(newest)
+}
+
+/// Asks the operator, and fails unless the answer is yes.
+pub(super) fn confirm(terminal: &Terminal) -> anyhow::Result<()> {
+    terminal.print_status("Type yes to go on:");
+    let mut answer = String::new();
+    io::stdin().lock().read_line(&mut answer).context("reading the confirmation")?;
+    if answer.trim() != "yes" || terminal.is_interrupted() {
+        bail!("nothing was changed");
+    }
+    Ok(())
+}

@@ -1,0 +1,49 @@
+//! Numbers the items that apply runs, for the crash marker and for an operator's skips.
+//!
+//! A skipped item runs as usual, but each of its commands fails. So it uses the same seeds, and keeps its place in its
+//! request and in the caches of scripts and callers. Later items depend on all of these.
+
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
+
+use crate::crash_marker::CrashMarker;
+use crate::entry::item_id::ItemId;
+
+/// The reply that a proxy gets if it asks for a skipped command again.
+pub(super) const SKIPPED: &str = "ERR an operator has skipped this command";
+
+/// Both fields are set before the first entry is applied, or never.
+#[derive(Default)]
+pub(super) struct ItemHooks {
+    pub(super) marker: OnceLock<Box<dyn CrashMarker>>,
+    pub(super) skipped: OnceLock<BTreeSet<ItemId>>,
+}
+
+/// The item that apply is running.
+pub(super) struct ItemCursor<'a> {
+    hooks: &'a ItemHooks,
+    id: ItemId,
+    pub(super) is_skipped: bool,
+}
+
+impl<'a> ItemCursor<'a> {
+    pub(super) fn new(hooks: &'a ItemHooks) -> Self {
+        Self { hooks, id: ItemId::default(), is_skipped: false }
+    }
+
+    pub(super) fn begin_entry(&mut self, index: u64) {
+        self.begin(ItemId { index, number: 0 });
+    }
+
+    pub(super) fn begin_next_item(&mut self) {
+        self.begin(ItemId { number: self.id.number + 1, ..self.id });
+    }
+
+    fn begin(&mut self, id: ItemId) {
+        self.id = id;
+        self.is_skipped = self.hooks.skipped.get().is_some_and(|skipped| skipped.contains(&id));
+        if let Some(marker) = self.hooks.marker.get() {
+            marker.begin(id);
+        }
+    }
+}
