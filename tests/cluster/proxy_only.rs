@@ -67,7 +67,9 @@ fn a_proxy_serves_a_cluster_and_outlives_its_seed() {
     users_change_everywhere_at_once(&proxy, &other, &nodes.list[2]);
 
     assert_eq!(nodes.known(0).len(), 3);
-    assert_eq!(Admin::of(&nodes.list).json("status")["nodes"].as_array().map(Vec::len), Some(3));
+    let admin = Admin::of(&nodes.list);
+    admin.await_well();
+    assert_eq!(admin.json("status")["nodes"].as_array().map(Vec::len), Some(3));
     let links = nodes.client(0).run("CLUSTER LINKS").elements();
     let linked: std::collections::BTreeSet<_> = links.iter().map(|link| link.elements()[3].text()).collect();
     assert_eq!(linked, [nodes.id(1), nodes.id(2)].into());
