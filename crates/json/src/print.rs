@@ -2,6 +2,7 @@
 
 use keyspace::format_integer;
 use module_api::Outcome;
+use resp::Reply;
 
 use crate::limits::{FORMATTED_BYTES_MAX, RESULT_TOO_LARGE};
 use crate::value::{Kind, Number, Value};
@@ -27,14 +28,22 @@ pub(crate) struct Printer<'a> {
     is_compact: bool,
     /// How many containers are open.
     depth: usize,
-    /// White space was left out, because the text would be too long.
+    /// The text with all its white space would be too long for any reply.
     is_too_long: bool,
+    /// Past this length the reply discards the text, so white space is only counted.
+    room: usize,
+    omitted_bytes: usize,
 }
 
 impl<'a> Printer<'a> {
     pub(crate) fn new(style: Style<'a>) -> Self {
         let is_compact = [style.indent, style.newline, style.space].iter().all(|text| text.is_empty());
-        Self { out: Vec::new(), style, is_compact, depth: 0, is_too_long: false }
+        Self { out: Vec::new(), style, is_compact, depth: 0, is_too_long: false, room: usize::MAX, omitted_bytes: 0 }
+    }
+
+    /// A printer whose text is the next bulk string of this reply.
+    pub(crate) fn for_reply(style: Style<'a>, reply: &Reply) -> Self {
+        Self { room: if reply.is_discarding() { 0 } else { reply.room() }, ..Self::new(style) }
     }
 
     pub(crate) fn finish(self) -> Outcome<Vec<u8>> {
@@ -104,9 +113,16 @@ impl<'a> Printer<'a> {
         if self.is_compact {
             return;
         }
-        self.is_too_long |= self.out.len() + text.len() * count > FORMATTED_BYTES_MAX;
-        if !self.is_too_long {
-            (0..count).for_each(|_| self.out.extend_from_slice(text.as_bytes()));
+        self.is_too_long |= self.out.len() + self.omitted_bytes + text.len() * count > FORMATTED_BYTES_MAX;
+        if self.is_too_long {
+            return;
+        }
+        for _ in 0..count {
+            if self.out.len() > self.room {
+                self.omitted_bytes += text.len();
+            } else {
+                self.out.extend_from_slice(text.as_bytes());
+            }
         }
     }
 

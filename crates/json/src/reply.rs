@@ -36,7 +36,7 @@ impl Expansion {
             Value::Bool(value) => reply.boolean(value),
             Value::Number(number) => write_number(number, reply),
             _ if self == Self::Scalars => {
-                let mut printer = Printer::new(style);
+                let mut printer = Printer::for_reply(style, reply);
                 printer.value(value);
                 reply.bulk(printer.finish()?);
             }

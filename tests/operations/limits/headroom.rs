@@ -33,13 +33,14 @@ fn fill(client: &mut Client, value: &[u8], cap_bytes: u64) {
 fn a_command_whose_memory_depends_on_stored_values_is_refused_before_it_is_logged() {
     let mut server = Server::start(&[]);
     let client = &mut server.client();
-    for line in ["SETRANGE a 11000 x", "SETRANGE b 11000 y", "BF.RESERVE f 0.01 4000 EXPANSION 32768"] {
+    let list = format!("RPUSH list {}", "a ".repeat(500));
+    for line in [&list, "SETRANGE weight:a 1000000 x", "BF.RESERVE f 0.01 4000 EXPANSION 32768"] {
         assert!(!client.run(line).is_error(""), "{line}");
     }
     cap_tightly(&mut server);
     wait_for("the limit", || (server.info("cairn_node_memory_limit_source") == "rlimit-data").then_some(()));
 
-    ["MULTI", "INCR count", "LCS a b"].into_iter().for_each(|line| drop(client.run(line)));
+    ["MULTI", "INCR count", "SORT_RO list BY weight:* ALPHA"].into_iter().for_each(|line| drop(client.run(line)));
     let aborted = client.run("EXEC");
     assert!(aborted.is_error("EXECABORT") && aborted.text().contains(NODE_OOM), "{aborted:?}");
     let items = |count: u32| (0..count).map(|item| item.to_string()).collect::<Vec<_>>().join(" ");
@@ -48,6 +49,22 @@ fn a_command_whose_memory_depends_on_stored_values_is_refused_before_it_is_logge
     let library = "#!lua name=l\nlocal s='x' for i=1,28 do s=s..s end redis.register_function('f',function() end)";
     assert!(client.call(&[b"FUNCTION", b"LOAD", library.as_bytes()]).text().contains("not enough memory"));
     assert_eq!(client.run("EXISTS count"), Value::Integer(0));
+}
+
+#[test]
+fn a_read_of_small_values_does_not_outgrow_the_memory() {
+    let mut server = Server::start(&[]);
+    let client = &mut server.client();
+    let array = format!("JSON.SET j $ [{}0]", "0,".repeat(1000));
+    for line in ["SETRANGE a 9000 x", "SETRANGE b 9000 y", &array] {
+        assert!(!client.run(line).is_error(""), "{line}");
+    }
+    cap_tightly(&mut server);
+    wait_for("the limit", || (server.info("cairn_node_memory_limit_source") == "rlimit-data").then_some(()));
+
+    assert_eq!(client.run("LCS a b LEN"), Value::Integer(9000));
+    let indented = client.call(&[b"JSON.GET", b"j", b"INDENT", &vec![b' '; 1 << 20]]);
+    assert!(indented.is_error("ERR the result would be too large"), "{indented:?}");
 }
 
 #[test]

@@ -61,7 +61,7 @@ pub(super) fn get(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, r
     if let Some(expansion) = expansion {
         return expand(&parsed(&paths)?, root, (expansion, style), reply);
     }
-    let (is_legacy, mut printer) = (paths.iter().all(|path| path.is_legacy()), Printer::new(style));
+    let (is_legacy, mut printer) = (paths.iter().all(|path| path.is_legacy()), Printer::for_reply(style, reply));
     let print = |printer: &mut Printer<'_>, values: Vec<Value<'_>>| {
         if is_legacy { printer.value(values[0]) } else { printer.array(values) }
     };

@@ -7,13 +7,14 @@ use resp::Reply;
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult, StringError};
 
-/// LCS stores nothing, but needs its table while it runs.
+/// LCS stores nothing, but needs its table and a copy of both strings while it runs.
 pub(super) const GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
     let length = |at| Some(keyspace.string(context, arguments.get(at)?).ok()?.map_or(0, StringRef::len));
-    Some(cell_count(length(1)?, length(2)?)? * size_of::<u32>())
+    let (left, right) = (length(1)?, length(2)?);
+    Some(left + right + cell_count(left, right)? / 8)
 });
 
-/// The size of the table for strings of these lengths; `None` if it would be larger than the maximum string size.
+/// The cells of the table for strings of these lengths. `None` if Redis refuses them: its table has 4 bytes in a cell.
 fn cell_count(left: usize, right: usize) -> Option<usize> {
     (left + 1).checked_mul(right + 1).filter(|&cells| cells <= STRING_BYTES_MAX / size_of::<u32>())
 }
@@ -50,35 +51,46 @@ impl LcsOptions {
     }
 }
 
-/// The dynamic programming table of LCS: for each pair of prefixes of the two strings, the length of their longest
-/// common subsequence.
-struct Lengths<'a> {
+/// The dynamic programming table of LCS. It keeps only the bit of each cell that backtracking needs, so it takes at most
+/// 16 MiB.
+struct Table<'a> {
     left: &'a [u8],
     right: &'a [u8],
-    table: Vec<u32>,
+    /// For each pair of prefixes: whether backtracking drops the last byte of the left one, if their last bytes differ.
+    drops_left: Vec<u64>,
+    /// The length of the longest common subsequence.
+    total: usize,
 }
 
-impl<'a> Lengths<'a> {
+impl<'a> Table<'a> {
     /// Computes the table. Returns `None` if it would be too large.
     fn new(left: &'a [u8], right: &'a [u8]) -> Option<Self> {
-        let width = right.len() + 1;
-        let mut table = vec![0u32; cell_count(left.len(), right.len())?];
-        for (row, byte) in left.iter().enumerate() {
-            for (column, other) in right.iter().enumerate() {
-                let above = row * width + column;
-                table[above + width + 1] =
-                    if byte == other { table[above] + 1 } else { table[above + 1].max(table[above + width]) };
+        let mut drops_left = vec![0u64; cell_count(left.len(), right.len())?.div_ceil(64)];
+        let is_left_outer = left.len() >= right.len();
+        let (outer, inner) = if is_left_outer { (left, right) } else { (right, left) };
+        // The lengths of one line of the table. It runs along the shorter string.
+        let mut line = vec![0u32; inner.len()];
+        let mut cell = 0;
+        for byte in outer {
+            let (mut without_both, mut without_inner) = (0, 0);
+            for (length, other) in line.iter_mut().zip(inner) {
+                let without_outer = *length;
+                // redis: t_string.c lcsCommand drops a byte of the left string only if that gives a longer subsequence.
+                let drops = if is_left_outer { without_outer > without_inner } else { without_inner > without_outer };
+                drops_left[cell / 64] |= u64::from(drops) << (cell % 64);
+                *length = if byte == other { without_both + 1 } else { without_outer.max(without_inner) };
+                (without_both, without_inner) = (without_outer, *length);
+                cell += 1;
             }
         }
-        Some(Self { left, right, table })
+        Some(Self { left, right, drops_left, total: line.last().map_or(0, |&length| length as usize) })
     }
 
-    fn at(&self, row: usize, column: usize) -> u32 {
-        self.table[row * (self.right.len() + 1) + column]
-    }
-
-    fn total(&self) -> usize {
-        self.at(self.left.len(), self.right.len()) as usize
+    /// The bit of the prefixes that end with the bytes at these positions.
+    fn drops_left(&self, row: usize, column: usize) -> bool {
+        let (rows, columns) = (self.left.len(), self.right.len());
+        let cell = if rows >= columns { row * columns + column } else { column * rows + row };
+        (self.drops_left[cell / 64] >> (cell % 64)) & 1 == 1
     }
 
     /// Backtracks through the table. Yields the position in both strings of each byte of the subsequence, from last to
@@ -91,8 +103,7 @@ impl<'a> Lengths<'a> {
                     (row, column) = (row - 1, column - 1);
                     return Some((row, column));
                 }
-                // redis: t_string.c lcsCommand moves to the previous row only if that gives a longer subsequence.
-                if self.at(row - 1, column) > self.at(row, column - 1) {
+                if self.drops_left(row - 1, column - 1) {
                     row -= 1;
                 } else {
                     column -= 1;
@@ -125,21 +136,21 @@ pub(super) fn lcs(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, r
     // redis: t_string.c lcsCommand reads the keys before the options.
     let (left, right) = (string(left)?, string(right)?);
     let options = LcsOptions::parse(args)?;
-    let lengths = Lengths::new(&left, &right).ok_or(StringError::LcsTooLong)?;
+    let table = Table::new(&left, &right).ok_or(StringError::LcsTooLong)?;
     if options.matches {
-        write_matches(&lengths, &options, reply);
+        write_matches(&table, &options, reply);
     } else if options.length_only {
-        reply.count(lengths.total());
+        reply.count(table.total);
     } else {
-        let mut common: Vec<u8> = lengths.pairs().map(|(row, _)| left[row]).collect();
+        let mut common: Vec<u8> = table.pairs().map(|(row, _)| left[row]).collect();
         common.reverse();
         reply.bulk(common);
     }
     Ok(())
 }
 
-fn write_matches(lengths: &Lengths<'_>, options: &LcsOptions, reply: &mut Reply) {
-    let runs = lengths.runs();
+fn write_matches(table: &Table<'_>, options: &LcsOptions, reply: &mut Reply) {
+    let runs = table.runs();
     let shown = || runs.iter().filter(|run| run.2 >= options.match_length_min);
     reply.map(2);
     reply.bulk("matches");
@@ -156,5 +167,46 @@ fn write_matches(lengths: &Lengths<'_>, options: &LcsOptions, reply: &mut Reply)
         }
     }
     reply.bulk("len");
-    reply.count(lengths.total());
+    reply.count(table.total);
+}
+
+#[cfg(test)]
+mod tests {
+    use keyspace::Random;
+
+    use super::Table;
+
+    /// Backtracks through a table of all lengths.
+    fn model_pairs(left: &[u8], right: &[u8]) -> Vec<(usize, usize)> {
+        let mut lengths = vec![vec![0; right.len() + 1]; left.len() + 1];
+        for (row, byte) in left.iter().enumerate() {
+            for (column, other) in right.iter().enumerate() {
+                let longest = lengths[row][column + 1].max(lengths[row + 1][column]);
+                lengths[row + 1][column + 1] = if byte == other { lengths[row][column] + 1 } else { longest };
+            }
+        }
+        let (mut row, mut column, mut pairs) = (left.len(), right.len(), Vec::new());
+        while row > 0 && column > 0 {
+            if left[row - 1] == right[column - 1] {
+                (row, column) = (row - 1, column - 1);
+                pairs.push((row, column));
+            } else if lengths[row - 1][column] > lengths[row][column - 1] {
+                row -= 1;
+            } else {
+                column -= 1;
+            }
+        }
+        pairs
+    }
+
+    #[test]
+    fn a_table_of_bits_finds_the_same_subsequence_as_a_table_of_lengths() {
+        let mut random = Random::new(1);
+        for _ in 0..2000 {
+            let mut string = || (0..random.below(24)).map(|_| b"abc"[random.below(3)]).collect::<Vec<_>>();
+            let (left, right) = (string(), string());
+            let (table, expected) = (Table::new(&left, &right).unwrap(), model_pairs(&left, &right));
+            assert_eq!((table.total, table.pairs().collect()), (expected.len(), expected), "{left:?} {right:?}");
+        }
+    }
 }
