@@ -41,9 +41,9 @@ pub struct LogShowArguments {
     #[command(flatten)]
     #[allow(missing_docs, reason = "clap would show it as the help of the command")]
     pub node: StoppedNodeArguments,
-    /// Begin at the entry with this index. Default: where the node has stopped, or else the last items
-    #[arg(long, value_name = "INDEX")]
-    pub from: Option<u64>,
+    /// Begin at this item, such as 57.3, or at this entry. Default: where the node has stopped, or else the last items
+    #[arg(long, value_name = "ITEM")]
+    pub from: Option<String>,
     /// List only the items that have a command with this name
     #[arg(long, value_name = "NAME")]
     pub command: Option<String>,

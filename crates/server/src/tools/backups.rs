@@ -22,6 +22,7 @@
 mod bootstrap;
 mod consistent_cut;
 mod fill;
+mod log_items;
 mod log_show;
 mod log_skip;
 mod rebuild;

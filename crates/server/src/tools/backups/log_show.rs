@@ -1,18 +1,14 @@
 //! `log show`: lists the items in the log of a stopped node.
 
 use std::collections::VecDeque;
-use std::ops::Range;
 
-use admin::cli::{LogShowArguments, StoppedNodeArguments};
-use anyhow::bail;
-use backup::format_timestamp;
-use bytes::Bytes;
+use admin::cli::LogShowArguments;
+use anyhow::Context as _;
 use node::config::Settings;
-use node::{ItemId, LocalReplica, LogItem, LogItems};
-use raft::{LogStore as _, StoredEntry};
-use storage::Store;
+use node::{ItemId, LocalReplica, LogItem};
 
-use super::stopped_node::{StoppedNode, StoredLog};
+use super::log_items::{chosen_shards, replayed_indexes, show_item, visit_items};
+use super::stopped_node::StoppedNode;
 use super::{runtime, short_id};
 use crate::crash_marker::CrashMarkers;
 use crate::tools::terminal::Terminal;
@@ -34,55 +30,9 @@ pub(crate) fn show_log(
     })
 }
 
-/// The node's replicas; with `--shard`, only that one.
-pub(super) fn chosen_shards<'a>(
-    node: &'a StoppedNode,
-    arguments: &StoppedNodeArguments,
-) -> anyhow::Result<Vec<&'a LocalReplica>> {
-    let prefix = arguments.shard.as_deref().unwrap_or_default().to_ascii_lowercase();
-    let all = &node.held.shards;
-    let chosen: Vec<_> = all.iter().filter(|replica| replica.group.to_string().starts_with(&prefix)).collect();
-    match all.len() {
-        0 => bail!("{} has no shard", node.dir),
-        _ if chosen.is_empty() => bail!("{} has no shard {prefix}, but {}", node.dir, shard_names(all)),
-        _ => Ok(chosen),
-    }
-}
-
-pub(super) fn shard_names(replicas: &[LocalReplica]) -> String {
-    replicas.iter().map(|replica| short_id(&replica.group.to_string()).to_owned()).collect::<Vec<_>>().join(", ")
-}
-
-/// The indexes of the entries that a start applies: all after the snapshot.
-pub(super) fn replayed_indexes(store: &Store, replica: &LocalReplica) -> anyhow::Result<Range<u64>> {
-    let first = store.newest_snapshot(replica.group)?.map_or(0, |(meta, _)| meta.last.index + 1);
-    Ok(first..store.load(replica.group)?.last.map_or(0, |last| last.index + 1).max(first))
-}
-
-/// The payload of an entry; empty for Raft's internal entries.
-pub(super) fn payload_of(entry: &StoredEntry) -> Bytes {
-    if node::entry_time_ms(&entry.bytes).is_some() { entry.bytes.clone() } else { Bytes::new() }
-}
-
-/// Calls `visit` for each item after the snapshot.
-pub(super) async fn visit_items(
-    store: &Store,
-    replica: &LocalReplica,
-    terminal: &Terminal,
-    mut visit: impl FnMut(LogItem),
-) -> anyhow::Result<()> {
-    let indexes = replayed_indexes(store, replica)?;
-    let mut log = StoredLog::new(store, replica.group, indexes.clone());
-    let mut items = LogItems::default();
-    while let Some(entries) = log.read().await? {
-        terminal.step("reading the log", entries[0].id.index - indexes.start, indexes.end - indexes.start)?;
-        entries.iter().flat_map(|entry| items.of_entry(entry.id.index, &payload_of(entry))).for_each(&mut visit);
-    }
-    Ok(())
-}
-
-pub(super) fn show_item(item: &LogItem) -> String {
-    format!("{:>12}  {}  {}", item.id.to_string(), format_timestamp(item.time_ms), item.describe())
+fn parse_start(text: &str) -> anyhow::Result<ItemId> {
+    let item = text.parse().ok().or_else(|| Some(ItemId { index: text.parse().ok()?, number: 0 }));
+    item.with_context(|| format!("--from '{text}' names no item: write 57.3, or 57 for the first item of that entry"))
 }
 
 async fn show_shard(
@@ -95,7 +45,7 @@ async fn show_shard(
     let (store, id) = (&node.opened.store, replica.group.to_string());
     let indexes = replayed_indexes(store, replica)?;
     let stopped_in = stopped_in.filter(|item| indexes.contains(&item.index));
-    let from = arguments.from.map(|index| ItemId { index, number: 0 });
+    let from = arguments.from.as_deref().map(parse_start).transpose()?;
     let from = from.or_else(|| stopped_in.filter(|_| arguments.command.is_none()));
     let (mut shown, mut matching, mut can_be_skipped) = (VecDeque::new(), 0_usize, false);
     let visit = |item: LogItem| {

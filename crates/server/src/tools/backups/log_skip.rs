@@ -21,8 +21,8 @@ use node::{ItemId, LocalReplica, LogItem, OsThreads, Replay, Threads};
 use raft::{LogId, LogStore as _, StoredMembers};
 
 use super::bootstrap::NewGroup;
-use super::log_show::{chosen_shards, payload_of, replayed_indexes, shard_names, show_item, visit_items};
-use super::stopped_node::{StoppedNode, StoredLog, confirm};
+use super::log_items::{chosen_shards, replayed_indexes, shard_names, show_item, visit_entries, visit_items};
+use super::stopped_node::{StoppedNode, confirm};
 use super::{runtime, short_id};
 use crate::crash_marker::CrashMarkers;
 use crate::process::clock::SystemClock;
@@ -189,16 +189,8 @@ impl Skip<'_> {
         if let Some((meta, chunks)) = opened.store.newest_snapshot(group)? {
             replay.install(meta.last, chunks).await?;
         }
-        let indexes = replayed_indexes(&opened.store, self.replica)?;
-        let mut log = StoredLog::new(&opened.store, group, indexes.clone());
-        while let Some(entries) = log.read().await? {
-            self.terminal.step(
-                "replaying the log",
-                entries[0].id.index - indexes.start,
-                indexes.end - indexes.start,
-            )?;
-            replay.apply(entries.iter().map(|entry| (entry.id, payload_of(entry))).collect()).await?;
-        }
+        let apply = async |entries| Ok(replay.apply(entries).await?);
+        visit_entries(&opened.store, self.replica, (self.terminal, "replaying the log"), apply).await?;
         markers.write();
         Ok(replay)
     }
