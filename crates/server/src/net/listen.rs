@@ -87,6 +87,11 @@ fn is_missing(error: &io::Error) -> bool {
 /// Builds a one-line message that says why listening has failed, and what to do.
 fn advice(at: SocketAddr, directive: &str, error: &io::Error) -> String {
     match error.kind() {
+        // Peers find this port by the client port.
+        io::ErrorKind::AddrInUse if directive == "cluster-port" => format!(
+            "cannot listen on {at} for peers (cluster-port): the port is taken; stop the process that has it, or change \
+             the directive port, which is 10000 lower"
+        ),
         io::ErrorKind::AddrInUse => {
             format!(
                 "cannot listen on {at}: the port is taken; stop the process that has it, or choose another {directive}"
