@@ -191,3 +191,38 @@ fn other_events_arrive(nodes: &Nodes, port: u16, writer: &mut Client) {
     check(&mut nodes.client(0), &["CONFIG SET maxmemory 0 => OK"]);
     assert_quiet(&mut subscriber);
 }
+
+#[test]
+fn the_messages_of_a_client_and_of_its_scripts_keep_their_order() {
+    const ROUNDS: usize = 30;
+    let (nodes, sidecar) = cluster_with_sidecar(&[]);
+    let ports = [nodes.proxy_port(0), nodes.proxy_port(1), nodes.proxy_port(2), sidecar.port];
+    let mut subscribers = ports.map(|port| subscriber(port, "SUBSCRIBE news"));
+    let script = "redis.call('INCR', KEYS[#KEYS]) return redis.call('PUBLISH', 'news', ARGV[1])";
+    let read = "return redis.call('PUBLISH', 'news', ARGV[1])";
+    // The messages leave from the client's node, from two masters, and from the coordinator of a transaction.
+    let senders = [
+        "PUBLISH news".to_owned(),
+        format!(r#"EVAL "{script}" 1 {{b}}"#),
+        format!(r#"EVAL "{read}" 1 {{c}}"#),
+        format!(r#"EVAL "{script}" 2 {{a}} {{b}}"#),
+        format!(r#"EVAL "{script}" 1 {{c}}"#),
+    ];
+    let lines: Vec<_> = senders
+        .iter()
+        .cycle()
+        .take(ROUNDS * senders.len())
+        .enumerate()
+        .map(|(at, line)| format!("{line} {at}"))
+        .collect();
+    for port in [ports[2], sidecar.port] {
+        let mut publisher = Client::connect(port);
+        send(&mut publisher, &lines);
+        for line in &lines {
+            assert!(receive(&mut publisher).parse::<u32>().is_ok(), "{line}");
+        }
+        for subscriber in &mut subscribers {
+            (0..lines.len()).for_each(|at| assert_eq!(receive(subscriber), format!("[message news {at}]")));
+        }
+    }
+}

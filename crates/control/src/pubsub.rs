@@ -2,6 +2,7 @@
 //! a Raft log.
 
 pub(crate) mod broadcast;
+pub(crate) mod flush;
 pub(crate) mod interest;
 pub(crate) mod outbox;
 pub(crate) mod packed;

@@ -63,6 +63,8 @@ pub struct Delivery {
     /// The Pub/Sub messages that scripts of these connections have published, in order. They are sent before the
     /// replies.
     pub published: Vec<PubSubMessage>,
+    /// The connections whose scripts have published.
+    pub publishers: Vec<Route>,
     /// The shard's applied index when it sent these replies; 0 if the replies do not come from applying an entry.
     pub index: u64,
     /// Delays the replies until the messages that their commands caused, such as cache invalidations, are written.

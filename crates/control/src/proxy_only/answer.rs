@@ -198,6 +198,17 @@ pub(crate) fn pubsub(node: &Arc<ControlPlane>, proxy: NodeId, request: Bytes) ->
                 Bytes::from_static(RELAYED)
             })
         }
+        Some((_, PubSubRequest::Flush)) => {
+            let broadcast = Arc::clone(node.broadcast());
+            Box::pin(async move {
+                broadcast.outboxes.flush().await;
+                Bytes::new()
+            })
+        }
+        Some((_, PubSubRequest::Leave)) => {
+            node.downstream.feed.lock().leave(proxy);
+            Box::pin(std::future::ready(Bytes::new()))
+        }
         None => Box::pin(std::future::ready(Bytes::new())),
     }
 }

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use crate::proxy_only::feed::{Feed, PROXIES_MAX};
 use crate::proxy_only::messages::Watch;
 use crate::proxy_only::table::RouteTable;
+use crate::pubsub::flush::Flush;
 use crate::pubsub::outbox::Outgoing;
 
 /// How long a proxy may take to poll again. After that it counts as gone.
@@ -115,13 +116,16 @@ impl Downstream {
         watchers.values().filter(|watcher| watcher.is_present(now)).all(has_seen)
     }
 
-    /// Passes the messages that were published on this member to the proxies.
-    pub(crate) fn publish(&self, published: &[Outgoing]) {
+    /// Passes the messages that were published on this member to the proxies, and the flush that follows them.
+    pub(crate) fn publish(&self, published: &[Outgoing], flush: Option<&Flush>) {
         let mut feed = self.feed.lock();
-        if feed.has_readers() && !published.is_empty() {
+        if feed.has_readers() {
             published.iter().for_each(|outgoing| feed.add(outgoing));
+            flush.inspect(|flush| feed.hold(flush, Instant::now()));
             drop(feed);
-            self.feed_changes.send_replace(());
+            if !published.is_empty() {
+                self.feed_changes.send_replace(());
+            }
         }
     }
 }

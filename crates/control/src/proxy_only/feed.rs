@@ -16,6 +16,7 @@ use shard::PubSubMessage;
 use tokio::time::Instant;
 
 use crate::proxy_only::messages::Fetched;
+use crate::pubsub::flush::{Flush, PendingFlushes};
 use crate::pubsub::outbox::Outgoing;
 use crate::pubsub::packed::{BATCH_BYTES, PackedMessages};
 
@@ -38,6 +39,7 @@ pub(super) struct Feed {
 struct Reader {
     position: u64,
     lease_until: Instant,
+    flushes: PendingFlushes,
 }
 
 impl Feed {
@@ -75,12 +77,25 @@ impl Feed {
             None if self.readers.len() >= PROXIES_MAX => return None,
             None => end,
         };
-        self.readers.insert(proxy, Reader { position, lease_until: now + LEASE });
+        let mut flushes = self.readers.remove(&proxy).map(|reader| reader.flushes).unwrap_or_default();
+        flushes.confirm(position);
+        self.readers.insert(proxy, Reader { position, lease_until: now + LEASE, flushes });
         Some(position)
     }
 
+    /// Ends the lease of a proxy that has no subscribers left.
+    pub(super) fn leave(&mut self, proxy: NodeId) {
+        self.readers.remove(&proxy);
+    }
+
+    /// Keeps a flush waiting until the proxies have confirmed the messages so far.
+    pub(super) fn hold(&mut self, flush: &Flush, now: Instant) {
+        let end = self.end();
+        self.readers.values_mut().for_each(|reader| reader.flushes.add(flush, end, now));
+    }
+
     /// Packs the next batch from `position` on, without the messages that this proxy has relayed itself.
-    pub(super) fn read(&self, proxy: NodeId, position: u64) -> Fetched {
+    pub(super) fn read(&mut self, proxy: NodeId, position: u64) -> Fetched {
         if position < self.first {
             let lost_count = self.first - position;
             tracing::warn!(%proxy, lost_count, "the proxy fetches Pub/Sub messages too slowly, and misses some");
@@ -93,6 +108,10 @@ impl Feed {
                 PackedMessages::put(&outgoing.message, &mut batch);
             }
             position += 1;
+        }
+        // The proxy gets no answer that it could confirm.
+        if let Some(reader) = self.readers.get_mut(&proxy).filter(|_| batch.is_empty()) {
+            reader.flushes.confirm(position);
         }
         Fetched { position, messages: PackedMessages(batch.into()) }
     }

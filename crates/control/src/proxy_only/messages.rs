@@ -13,6 +13,8 @@
 //!   fetch     u8 2 | cluster | optional u64 position            answer: u64 position | packed messages
 //!   relay     u8 3 | cluster | packed messages                  answer: u8 1
 //!   frontend  u8 4 | cluster | request of the frontend          answer: the frontend's (message format 5)
+//!   leave     u8 5 | cluster                                    answer: empty; 0.3.0 ignores this request
+//!   flush     u8 6 | cluster                                    answer: empty; 0.3.0 ignores this request
 //! ```
 //! An optional field is a flag, and then the field if the flag is 1. A member refuses a fetch or a relay with an empty
 //! answer, as earlier releases do.
@@ -39,6 +41,8 @@ pub(crate) const RELAYED: &[u8] = &[1];
 const VERSION: u8 = 1;
 const FETCH: u8 = 2;
 const RELAY: u8 = 3;
+const LEAVE: u8 = 5;
+const FLUSH: u8 = 6;
 
 /// Identifies the state of one member's process. Each number changes when its part of the [`Report`] may have changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -206,6 +210,10 @@ pub(crate) enum PubSubRequest {
     Relay(PackedMessages),
     /// A request for the member's frontend.
     ForFrontend(Bytes),
+    /// The proxy fetches no more messages.
+    Leave,
+    /// Answer when the other nodes have the messages that were relayed so far.
+    Flush,
 }
 
 impl PubSubRequest {
@@ -216,6 +224,8 @@ impl PubSubRequest {
             Self::Fetch(Some(position)) => &[&[FETCH], &cluster, &[1], &position.to_be_bytes()],
             Self::Relay(messages) => &[&[RELAY], &cluster, &messages.0],
             Self::ForFrontend(request) => &[&[FOR_FRONTEND], &cluster, request],
+            Self::Leave => &[&[LEAVE], &cluster],
+            Self::Flush => &[&[FLUSH], &cluster],
         };
         parts.concat().into()
     }
@@ -227,6 +237,8 @@ impl PubSubRequest {
             (FETCH, [1, position @ ..]) => Self::Fetch(Some(u64::from_be_bytes(position.try_into().ok()?))),
             (RELAY, _) => Self::Relay(PackedMessages(bytes)),
             (FOR_FRONTEND, _) => Self::ForFrontend(bytes),
+            (LEAVE, []) => Self::Leave,
+            (FLUSH, []) => Self::Flush,
             _ => return None,
         };
         Some((cluster, request))

@@ -5,7 +5,7 @@
 //! - The node sends the messages of its own clients to one member, its **relay**. The relay publishes them like those
 //!   of its own clients, and leaves them out when this node fetches.
 //!
-//! As between members, a message arrives at most once, and a publisher never waits.
+//! As between members, a message arrives at most once, and only a flush waits for other nodes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -22,12 +22,15 @@ use crate::proxy_only::messages::{Fetched, POLL_WAIT, PubSubRequest, RELAYED};
 use crate::proxy_only::table::RouteTable;
 use crate::proxy_only::upstream::Upstream;
 use crate::pubsub::broadcast::Broadcast;
+use crate::pubsub::flush::FLUSH_WITHIN;
 use crate::pubsub::packed::{BATCH_BYTES, PackedMessages};
 
 /// How long a batch of messages may take to arrive.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long messages wait for a member that accepts them. Then they are dropped.
 const RELAY_WITHIN: Duration = Duration::from_secs(10);
+/// How long the next subscriber may have to wait for a member that does not answer.
+const LEAVE_WITHIN: Duration = Duration::from_millis(100);
 /// The pause after a request that has failed.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 
@@ -77,6 +80,9 @@ impl Fetcher {
                 () = async { while interest.answer(self.from.node, true).await {} } => (),
                 () = self.deliver_from(position) => (),
             }
+            // Otherwise the member's flushes would wait for this node.
+            let leave = PubSubRequest::Leave.encode(self.cluster);
+            drop(self.transport.request(&self.from, Class::Publish, leave.into(), LEAVE_WITHIN).await);
         }
     }
 
@@ -105,7 +111,8 @@ pub(super) async fn relay(broadcast: Arc<Broadcast>, upstream: Arc<Upstream>, tr
     let mut relay = Relay { upstream, transport, turn: turn.into(), current: None };
     loop {
         broadcast.outboxes.filled().await;
-        let mut queue: VecDeque<_> = broadcast.outboxes.take().into_iter().map(|outgoing| outgoing.message).collect();
+        let (published, flush) = broadcast.outboxes.take();
+        let mut queue: VecDeque<_> = published.into_iter().map(|outgoing| outgoing.message).collect();
         while !queue.is_empty() {
             let mut batch = Vec::new();
             while batch.len() < BATCH_BYTES
@@ -117,6 +124,9 @@ pub(super) async fn relay(broadcast: Arc<Broadcast>, upstream: Arc<Upstream>, tr
                 tracing::warn!("no member of the cluster accepts Pub/Sub messages: other nodes miss some");
                 queue.clear();
             }
+        }
+        if flush.is_some() {
+            relay.flush().await;
         }
     }
 }
@@ -153,6 +163,15 @@ impl Relay {
             sleep(AGAIN_AFTER).await;
         }
         false
+    }
+
+    /// Waits until the current relay has passed its messages on.
+    async fn flush(&self) {
+        let Some((cluster, table)) = self.upstream.cluster().zip(self.upstream.table()) else { return };
+        if let Some(to) = table.members.iter().find(|member| Some(member.node) == self.current) {
+            let request = PubSubRequest::Flush.encode(cluster);
+            drop(self.transport.request(to, Class::Publish, request.into(), FLUSH_WITHIN).await);
+        }
     }
 
     /// The members in the order in which they are tried. Leaders come first, because a member that is cut off from the

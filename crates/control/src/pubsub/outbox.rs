@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use raft::NodeId;
 use shard::PubSubMessage;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
+
+use crate::pubsub::flush::{FLUSH_WITHIN, Flush};
 
 /// The most bytes that may wait in the outbox of one I/O thread. Further messages are dropped.
 const BYTES_MAX: usize = 64 << 20;
@@ -18,6 +20,8 @@ const BYTES_MAX: usize = 64 << 20;
 pub struct Outboxes {
     all: Box<[Mutex<Outbox>]>,
     next_number: AtomicU64,
+    /// The flushes that have begun since the messages were last taken.
+    flushes: Mutex<Vec<oneshot::Sender<()>>>,
     filled: Notify,
     /// Whether another node may want Pub/Sub messages. True until the other nodes have been asked.
     is_wanted: AtomicBool,
@@ -47,6 +51,7 @@ impl Outboxes {
         Self {
             all,
             next_number: AtomicU64::new(0),
+            flushes: Mutex::default(),
             filled: Notify::new(),
             is_wanted: AtomicBool::new(true),
             has_proxies: AtomicBool::new(false),
@@ -90,6 +95,16 @@ impl Outboxes {
         }
     }
 
+    /// Waits until the other nodes have passed all messages that are queued now to their subscribers; see `flush.rs`.
+    pub async fn flush(&self) {
+        if self.is_wanted() {
+            let (waiter, ended) = oneshot::channel();
+            self.flushes.lock().push(waiter);
+            self.wake();
+            drop(tokio::time::timeout(FLUSH_WITHIN, ended).await);
+        }
+    }
+
     /// Waits until a message is queued, or [`Self::wake`] is called.
     pub(crate) async fn filled(&self) {
         self.filled.notified().await;
@@ -117,8 +132,10 @@ impl Outboxes {
         }
     }
 
-    /// Takes all queued messages, in the order in which they were published.
-    pub(crate) fn take(&self) -> Vec<Outgoing> {
+    /// Takes all queued messages, in the order in which they were published, and the flushes that follow them.
+    pub(crate) fn take(&self) -> (Vec<Outgoing>, Option<Flush>) {
+        // Take the flushes first, so that none gets ahead of its messages.
+        let flush = Flush::of(std::mem::take(&mut self.flushes.lock()));
         // Lock all outboxes at once. Otherwise a message could be taken without an earlier one.
         let mut locked: Vec<_> = self.all.iter().map(Mutex::lock).collect();
         let taken: Vec<Outbox> = locked.iter_mut().map(|outbox| std::mem::take(&mut **outbox)).collect();
@@ -129,7 +146,7 @@ impl Outboxes {
         }
         let mut all: Vec<_> = taken.into_iter().flat_map(|outbox| outbox.messages).collect();
         all.sort_unstable_by_key(|(number, _)| *number);
-        all.into_iter().map(|(_, outgoing)| outgoing).collect()
+        (all.into_iter().map(|(_, outgoing)| outgoing).collect(), flush)
     }
 }
 
@@ -143,7 +160,7 @@ mod tests {
         for number in 0..30_u8 {
             outboxes.send(u16::from(number) % 3, Arc::new(PubSubMessage::new(b"channel", &[number], false)));
         }
-        let taken: Vec<u8> = outboxes.take().iter().map(|outgoing| outgoing.message.message()[0]).collect();
+        let taken: Vec<u8> = outboxes.take().0.iter().map(|outgoing| outgoing.message.message()[0]).collect();
         assert_eq!(taken, (0..30).collect::<Vec<_>>());
     }
 }

@@ -10,8 +10,8 @@
 //! Each stream also asks its node whether that node wants messages at all (`ask`); see interest.rs.
 //!
 //! A stream starts with the first message, and ends after an idle period. A new stream sends all messages, and so does
-//! a stream whose connection has broken. Messages that cannot be sent are lost, as in Redis: a publisher never waits
-//! for a slow node. A node of version 0.1.0 does not know `Class::Publish` and gets no messages.
+//! a stream whose connection has broken. Messages that cannot be sent are lost, as in Redis. Only a flush waits
+//! for another node. A node of version 0.1.0 does not know `Class::Publish` and gets no messages.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -32,6 +32,7 @@ use crate::cluster::Cluster;
 use crate::control_plane::ControlPlane;
 use crate::peer::addresses::PeerTransport;
 use crate::pubsub::broadcast::{Broadcast, INTEREST_POLL, MESSAGES};
+use crate::pubsub::flush::{Flush, PendingFlushes};
 use crate::pubsub::interest::ANSWERED_WITHIN;
 use crate::pubsub::outbox::{Outboxes, Outgoing};
 use crate::pubsub::packed::{BATCH_BYTES, PackedMessages};
@@ -57,6 +58,11 @@ struct Stream {
     sends_all: Cell<bool>,
     queue: RefCell<VecDeque<Arc<PubSubMessage>>>,
     queue_bytes: Cell<usize>,
+    /// How many messages were ever queued.
+    added_count: Cell<u64>,
+    flushes: RefCell<PendingFlushes>,
+    /// The last batch has not arrived.
+    is_failing: Cell<bool>,
     filled: tokio::sync::Notify,
     last_used: Cell<Instant>,
     has_ended: Cell<bool>,
@@ -126,8 +132,8 @@ pub(crate) async fn run(node: Arc<ControlPlane>, transport: PeerTransport) {
             }
         }
         streams.retain(|_, owned| !owned.stream.has_ended.get());
-        let published = outboxes.take();
-        node.downstream.publish(&published);
+        let (published, flush) = outboxes.take();
+        node.downstream.publish(&published, flush.as_ref());
         if published.is_empty() && streams.is_empty() {
             // The next message opens new streams.
             outboxes.set_wanted(true);
@@ -147,6 +153,9 @@ pub(crate) async fn run(node: Arc<ControlPlane>, transport: PeerTransport) {
                 }
             }
         }
+        if let Some(flush) = flush {
+            streams.values().for_each(|owned| owned.stream.hold(&flush));
+        }
         outboxes.set_wanted(streams.values().any(|owned| owned.stream.sends_all.get()));
     }
 }
@@ -163,6 +172,9 @@ fn follow_nodes(node: &Arc<ControlPlane>, transport: &PeerTransport, streams: &m
                 sends_all: Cell::new(true),
                 queue: RefCell::default(),
                 queue_bytes: Cell::default(),
+                added_count: Cell::new(0),
+                flushes: RefCell::default(),
+                is_failing: Cell::new(false),
                 filled: tokio::sync::Notify::new(),
                 last_used: Cell::new(Instant::now()),
                 has_ended: Cell::new(false),
@@ -201,7 +213,15 @@ impl Stream {
         }
         self.queue_bytes.update(|bytes| bytes + message.bytes());
         self.queue.borrow_mut().push_back(Arc::clone(message));
+        self.added_count.update(|count| count + 1);
         self.filled.notify_one();
+    }
+
+    /// Keeps a flush waiting until the node has the messages so far.
+    fn hold(&self, flush: &Flush) {
+        if !self.is_failing.get() {
+            self.flushes.borrow_mut().add(flush, self.added_count.get(), Instant::now());
+        }
     }
 
     fn clear(&self) {
@@ -228,9 +248,14 @@ impl Stream {
                 self.filled.notified().await;
                 continue;
             };
-            if transport.request(&self.to, Class::Publish, pack.into(), DELIVERY_TIMEOUT).await.is_err() {
+            let answer = transport.request(&self.to, Class::Publish, pack.into(), DELIVERY_TIMEOUT).await;
+            self.is_failing.set(answer.is_err());
+            if answer.is_err() {
                 // Without a connection, the queued messages are lost.
                 self.clear();
+            }
+            self.flushes.borrow_mut().confirm(self.added_count.get() - self.queue.borrow().len() as u64);
+            if answer.is_err() {
                 sleep(AGAIN_AFTER).await;
             }
         }

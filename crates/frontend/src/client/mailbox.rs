@@ -161,6 +161,9 @@ impl Mailboxes {
         for mailbox in delivery.overflowed.iter().filter_map(|route| table.mailbox(*route)) {
             mailbox.has_overflowed.set(true);
         }
+        for mailbox in delivery.publishers.iter().filter_map(|route| table.mailbox(*route)) {
+            mailbox.client.record_publish();
+        }
         // Mark the blocked connections BEFORE delivering the replies: a reply may belong to a command that was blocked
         // only for a moment.
         delivery.blocked.iter().filter_map(|route| table.mailbox(*route)).for_each(|mailbox| mailbox.block());

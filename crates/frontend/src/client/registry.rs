@@ -81,6 +81,8 @@ pub(crate) struct Client {
     pub(crate) connected_ms: u64,
     /// Set to kill the client. The connection closes the next time it checks this flag.
     pub(crate) killed: AtomicBool,
+    /// The client has published on this node since [`Self::flush_messages`].
+    has_published: AtomicBool,
     /// The memory held for the client, in bytes. Only [`ClientMemoryLimit`] changes this.
     pub(crate) held_bytes: AtomicU64,
     /// What the client's blocked command waits for.
@@ -276,6 +278,7 @@ impl Clients {
             transport,
             connected_ms: now_ms,
             killed: AtomicBool::new(false),
+            has_published: AtomicBool::new(false),
             held_bytes: AtomicU64::new(0),
             waits_on: Mutex::default(),
             route: OnceLock::new(),
@@ -398,6 +401,22 @@ impl Summary {
 }
 
 impl Client {
+    /// Records that a message of the client may be on its way to other nodes.
+    pub(crate) fn record_publish(&self) {
+        self.has_published.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_published(&self) -> bool {
+        self.has_published.load(Ordering::Relaxed)
+    }
+
+    /// Waits until the other nodes have the client's messages, so that its next message may leave from any node.
+    pub(crate) async fn flush_messages(&self, broadcast: &control::Broadcast) {
+        if self.has_published.swap(false, Ordering::Relaxed) {
+            Box::pin(broadcast.outboxes.flush()).await;
+        }
+    }
+
     /// Whether the client's connection has to close.
     pub(crate) fn is_killed(&self) -> bool {
         self.killed.load(Ordering::Relaxed)

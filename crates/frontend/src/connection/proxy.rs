@@ -21,9 +21,7 @@ impl Connection {
         forwarder.reply_bytes_max = self.forwarded_bytes_max();
         let start = self.exchange.reply.len();
         forwarder.run(self.session.context.next_seed(), &mut self.exchange.reply).await;
-        let published = std::mem::take(&mut forwarder.published);
         self.end_forwarding(forwarder, start);
-        self.session.publish_for_scripts(&published).await;
     }
 
     /// The limit at which forwarding stops. A client without replies is not closed, so all its commands must run.

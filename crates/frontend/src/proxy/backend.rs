@@ -152,8 +152,12 @@ impl Backend {
         assert!(is_first, "the frontend connects the backend once");
     }
 
+    fn control(&self) -> Option<Arc<ControlPlane>> {
+        self.control.get()?.upgrade()
+    }
+
     fn leader(&self, shard: ShardId) -> Option<Leader> {
-        Leader::of(self.control.get()?.upgrade()?, shard)
+        Leader::of(self.control()?, shard)
     }
 
     async fn run(&self, from: NodeId, run: Run) -> Bytes {

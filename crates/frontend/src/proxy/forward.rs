@@ -20,6 +20,7 @@ mod query;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -30,7 +31,7 @@ use commands::{Handler, SessionCommand};
 use platform::tasks::{self, LocalFuture};
 use raft::Clock;
 use resp::Reply;
-use shard::{Caller, Marker, NOREPLICAS, PubSubMessage, REPLY_DROPPED, UNCERTAIN};
+use shard::{Caller, Marker, NOREPLICAS, REPLY_DROPPED, UNCERTAIN};
 use tokio::time::Instant;
 use topology::{NodeId, ShardId};
 
@@ -46,6 +47,7 @@ use super::transaction::Work;
 use crate::client::registry::{Client, ClientContext};
 use crate::error_reply::MASTERDOWN;
 use crate::error_reply::NOT_SENT;
+use crate::pubsub::PubSub;
 use crate::query_attempt::Attempt;
 use crate::service::Service;
 
@@ -79,8 +81,8 @@ pub(crate) struct Forwarder {
     pub(crate) splits: bool,
     /// The user of the client's scripts, if that user is restricted.
     pub(crate) caller: Option<Caller>,
-    /// The Pub/Sub messages of the scripts that have run across shards.
-    pub(crate) published: Vec<PubSubMessage>,
+    /// Sends the messages of the scripts that run across shards.
+    pub(crate) pubsub: Rc<PubSub>,
 }
 
 /// The command parts that go to one shard in a round.
@@ -192,6 +194,9 @@ impl Forwarder {
     /// Sends the parts that have no reply yet, and stores the replies.
     async fn round(&mut self, patience: &Patience) -> Round {
         let (node, mut round) = (Arc::clone(&self.node), Round::default());
+        if self.forward_queue.may_publish() {
+            self.client.flush_messages(node.control.broadcast()).await;
+        }
         let bytes_left = self.reply_bytes_max.unwrap_or(usize::MAX).saturating_sub(self.forward_queue.reply_bytes());
         let bytes_left = Cell::new(bytes_left);
         let mut running: Vec<LocalFuture<'_, (ShardParts, Outcome)>> = Vec::new();

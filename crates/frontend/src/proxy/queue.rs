@@ -65,6 +65,8 @@ pub(crate) struct QueuedTransaction {
     pub(crate) watch: Option<Watch>,
     /// The transaction contains SELECT.
     pub(crate) selects: bool,
+    /// The transaction contains a script, a function or the command of a loaded module.
+    pub(crate) runs_script: bool,
     /// The transaction runs across shards whatever its slots are.
     pub(crate) needs_coordinator: bool,
 }
@@ -108,6 +110,12 @@ impl ForwardQueue {
         let calls = self.items.iter_mut().filter(|item| item.runs_script() && !item.is_answered());
         let spanning = calls.flat_map(|item| &mut item.plan.parts).filter(|part| scripts.contains(&part.raw));
         spanning.for_each(|part| part.to = Destination::Coordinator);
+    }
+
+    /// Whether a master may publish messages for one of the commands.
+    pub(super) fn may_publish(&self) -> bool {
+        let has_script = |transaction: &QueuedTransaction| transaction.runs_script;
+        self.items.iter().any(|item| item.runs_script() || item.transaction.as_deref().is_some_and(has_script))
     }
 
     /// The size of the replies so far.

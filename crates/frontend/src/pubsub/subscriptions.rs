@@ -70,7 +70,12 @@ impl Subscriptions {
 
     /// Sends a message to all subscribers of its channel, through [`PubSub::publish`].
     pub(crate) fn publish(&self, channel: &[u8], message: &[u8], is_sharded: bool) -> PublishOutcome {
+        self.subscriber.mailbox.client().record_publish();
         self.pubsub.publish(channel, message, is_sharded)
+    }
+
+    pub(crate) fn pubsub(&self) -> &Rc<PubSub> {
+        &self.pubsub
     }
 
     /// Subscribes to these names, and writes a confirmation for each.

@@ -17,20 +17,19 @@ pub(crate) mod backend;
 mod refusals;
 mod transaction;
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use adapters::DOWN;
-use commands::{Flags, Handler, NodeCommand, ScriptCommand, SessionCommand, Spec};
+use commands::{Flags, Handler, NodeCommand, ScriptCommand, ScriptName, ScriptRun, SessionCommand, Spec};
 use control::ShardMap;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply, parse_stored};
-use shard::PubSubMessage;
 use slot::Slot;
 use topology::ShardId;
 
 use super::info::info;
 use super::proxy_only;
-use super::pubsub::publish_all;
 use super::{BlockingCommand, Deferred, Exchange, Next, Session};
 use crate::client::registry::{Client, ClientContext, RequestContext};
 use crate::proxy::connections::BackendLinks;
@@ -276,13 +275,6 @@ impl Session {
         Plan { parts: used.into_iter().map(part).collect(), merge: Merge::Least }
     }
 
-    /// Publishes the messages of scripts that have run across shards.
-    pub(crate) async fn publish_for_scripts(&self, messages: &[PubSubMessage]) {
-        if !matches!(publish_all(&self.subscriptions, messages), Next::Command) {
-            self.node.notifier.subscriber_index.wait_for_capacity().await;
-        }
-    }
-
     /// Creates the forwarder that sends `forward_queue` for this client. The forwarder owns the client's
     /// [`BackendLinks`] until [`ProxyState::end_forwarding`].
     pub(crate) fn begin_forwarding(&mut self, forward_queue: ForwardQueue, protocol: Protocol) -> Forwarder {
@@ -308,7 +300,7 @@ impl Session {
             has_dropped_reply: false,
             splits: self.proxy.splits,
             caller: self.login.caller(&self.node, &self.client, true),
-            published: Vec::new(),
+            pubsub: Rc::clone(self.subscriptions.pubsub()),
         }
     }
 }

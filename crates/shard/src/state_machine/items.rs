@@ -96,6 +96,7 @@ pub(super) fn run_with_replies(
         }
         delivery.returned.extend(returned.map(|returned| (run.route, returned)));
         delivery.bytes = reply.into_bytes();
+        delivery.publishers.extend((!turn.published.is_empty()).then_some(run.route));
         delivery.published.append(&mut turn.published);
         if is_blocked {
             delivery.blocked.push(run.route);

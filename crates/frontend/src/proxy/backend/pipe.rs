@@ -89,6 +89,10 @@ impl BackendPipe {
                 return working.unwrap_or_else(|| Progress::More.with(b""));
             }
         }
+        // The proxy client's next message may leave from another node.
+        if let Some(control) = self.client.has_published().then(|| busy.backend.control()).flatten() {
+            self.client.flush_messages(control.broadcast()).await;
+        }
         if !self.output.is_empty() {
             self.rest = self.take_output().into();
         }

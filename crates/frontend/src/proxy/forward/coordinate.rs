@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use adapters::DOWN;
 use bytes::Bytes;
-use shard::UNCERTAIN;
+use shard::{PubSubMessage, UNCERTAIN};
 
 use super::Forwarder;
 use crate::proxy::queue::error;
@@ -36,8 +36,9 @@ impl Forwarder {
             (Work::Command(raw), Some(ending)) => blocking::run(&mut coordinator, raw.clone(), ending.clone()).await,
             (work, _) => coordinator.run(work).await,
         };
-        self.published.append(&mut coordinator.published);
+        let published = std::mem::take(&mut coordinator.published);
         let spans_shards = coordinator.spans_shards;
+        self.publish(&published).await;
         match result {
             Ok(reply) => {
                 if let (Work::Command(raw), false) = (&work, spans_shards) {
@@ -53,6 +54,17 @@ impl Forwarder {
                 self.node.request_ids.uncertain.fetch_add(1, Ordering::Relaxed);
                 Coordinated::Failed(error(UNCERTAIN))
             }
+        }
+    }
+
+    async fn publish(&self, messages: &[PubSubMessage]) {
+        let mut must_wait = false;
+        for message in messages {
+            self.client.record_publish();
+            must_wait |= self.pubsub.publish(message.channel(), message.message(), message.is_sharded).must_wait;
+        }
+        if must_wait {
+            self.node.notifier.subscriber_index.wait_for_capacity().await;
         }
     }
 }

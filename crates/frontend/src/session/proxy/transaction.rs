@@ -44,7 +44,8 @@ impl Session {
         let needs_coordinator = !matches!(shard_map, ShardMap::Single(_)) && self.needs_coordinator(&transaction);
         let links = self.proxy.links.as_mut()?;
         let (slots, watch) = (slots_of(&transaction), links.watch.take());
-        let mut queued = QueuedTransaction { slots, watch, selects: false, needs_coordinator };
+        let runs_script = transaction.proposed().any(|(spec, _)| matches!(spec.handler, Handler::Script(_)));
+        let mut queued = QueuedTransaction { slots, watch, selects: false, runs_script, needs_coordinator };
         let to = match queued.destination(&shard_map, exchange.reply.protocol()) {
             Ok(to) => to,
             Err(reply) => {
