@@ -180,6 +180,12 @@ impl Keyspace {
         self.databases.iter().chain(&self.importing).flatten().map(|database| database.allocated_bytes).sum()
     }
 
+    /// The size of the largest value of a module's type; 0 if all are below 2 MiB.
+    pub fn largest_module_value_bytes(&self) -> usize {
+        let databases = self.databases.iter().chain(&self.importing).flatten();
+        databases.map(|database| database.large_values.bytes_max()).max().unwrap_or(0)
+    }
+
     /// Turns `Effects::touched` on or off.
     pub fn track_changes(&mut self, tracks_changes: bool) {
         self.tracks_changes = tracks_changes;

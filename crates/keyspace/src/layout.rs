@@ -4,6 +4,7 @@
 pub(crate) mod database;
 pub(crate) mod expiry_index;
 pub(crate) mod fetch;
+pub(crate) mod large_values;
 pub(crate) mod part;
 pub(crate) mod record;
 pub(crate) mod records;

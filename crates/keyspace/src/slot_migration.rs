@@ -179,6 +179,7 @@ fn move_span(from: &mut Database, to: &mut Database, number: usize, hash_key: [u
     if !from.labels.is_empty() {
         span.labelled().for_each(|(key, labels)| move_labels(from, to, key, labels));
     }
+    from.large_values.move_to(&mut to.large_values, |slot| crate::layout::span::span_of(slot) == number);
     to.spans[number] = Some(span);
 }
 
@@ -216,6 +217,8 @@ fn move_key(from: &mut Database, to: &mut Database, hash_key: [u64; 2], (slot, h
     };
     if let Value::Collection(collection) = &value {
         collection.labels().into_iter().for_each(|labels| move_labels(from, to, key, labels));
+        from.large_values.change(slot, collection.module_bytes(), 0);
+        to.large_values.change(slot, 0, collection.module_bytes());
     }
     let number = slot.number();
     from.expiries.change(expires_at_ms, None, number, hash);

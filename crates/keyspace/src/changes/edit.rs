@@ -11,7 +11,7 @@ use crate::keyspace::{KeyLocation, Keyspace};
 use crate::labels::Labels;
 use crate::layout::part::NewBody;
 use crate::layout::record::Body;
-use crate::values::collection::CollectionValue;
+use crate::values::collection::{Collection, CollectionValue};
 
 /// If a command removes fewer elements than this, they are freed at once, not on a background thread.
 const FREED_AT_ONCE_MAX: usize = 10_000;
@@ -215,8 +215,12 @@ impl<T: CollectionValue> Edit<'_, T> {
             Some(ValueStorage::OutOfLine { location: at, bytes, expires_at_ms: before_ms, labels }) => {
                 self.keyspace.database_mut(location).labels.change(key, labels.as_ref(), collection.labels());
                 self.keyspace.indexing.record_labelled(self.changed && labels.is_some());
+                let is_of_module = matches!(collection, Collection::Module(_));
                 self.keyspace.part_mut(location).put_back(at, collection);
                 let database = self.keyspace.database_mut(location);
+                if is_of_module {
+                    database.large_values.change(location.slot, bytes, after);
+                }
                 database.account(location.slot, bytes, after);
                 database.field_expiries.change(before_ms, expires_at_ms, location.slot.number(), location.hash);
             }

@@ -115,7 +115,10 @@ impl Keyspace {
         let (hash_key, expires_at_ms) = (self.settings.hash_key, stamp.expires_at_ms);
         let database = self.databases[location.database].get_or_insert_with(|| Box::new(Database::new()));
         let labels = if let NewBody::OutOfLine(collection) = &new { collection.labels().cloned() } else { None };
+        let module_bytes = if let NewBody::OutOfLine(collection) = &new { collection.module_bytes() } else { 0 };
         let put = database.part_or_new(location.slot, location.hash).put(stamp, location.hash, key, new);
+        let module_bytes_before = put.collection.as_ref().map_or(0, Collection::module_bytes);
+        database.large_values.change(location.slot, module_bytes_before, module_bytes);
         let labels_before = put.collection.as_ref().and_then(Collection::labels);
         database.labels.change(key, labels_before, labels.as_ref());
         self.indexing.record_labelled(labels_before.is_some() || labels.is_some());
@@ -155,6 +158,7 @@ impl Keyspace {
         database.field_expiries.change(field_expiry_ms, None, location.slot.number(), location.hash);
         let labels = collection.and_then(Collection::labels);
         database.labels.change(key, labels, None);
+        database.large_values.change(location.slot, collection.map_or(0, Collection::module_bytes), 0);
         self.indexing.record_labelled(labels.is_some());
         database.account(location.slot, removed.bytes, 0);
         self.record_touched(location, key);

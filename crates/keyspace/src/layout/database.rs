@@ -5,6 +5,7 @@ use triomphe::Arc;
 
 use crate::labels::LabelIndex;
 use crate::layout::expiry_index::ExpiryIndex;
+use crate::layout::large_values::LargeValues;
 use crate::layout::part::{HashedRecord, Partition};
 use crate::layout::span::{SPAN_COUNT, SlotSpan, position, span_of};
 use crate::structures::fenwick::Counts;
@@ -19,6 +20,7 @@ pub struct Database {
     /// For each hash with expiring fields, the earliest of their expiry times.
     pub(crate) field_expiries: ExpiryIndex,
     pub(crate) labels: LabelIndex,
+    pub(crate) large_values: LargeValues,
     /// The memory of the key records, the pointers to them, and the out-of-line values, in bytes.
     pub(crate) allocated_bytes: usize,
     /// The allocated bytes of each span, so that a span can move to another database without reading its keys.
@@ -33,6 +35,7 @@ impl Database {
             expiries: ExpiryIndex::default(),
             field_expiries: ExpiryIndex::default(),
             labels: LabelIndex::default(),
+            large_values: LargeValues::default(),
             allocated_bytes: 0,
             span_bytes: vec![0; SPAN_COUNT],
         }
@@ -46,6 +49,7 @@ impl Database {
             expiries: self.expiries.totals(),
             field_expiries: self.field_expiries.totals(),
             labels: LabelIndex::ABSENT,
+            large_values: LargeValues::default(),
             allocated_bytes: self.allocated_bytes,
             span_bytes: self.span_bytes.clone(),
         }

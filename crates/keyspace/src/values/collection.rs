@@ -179,6 +179,12 @@ impl Collection {
         if let Self::Module(value) = self { value.labels() } else { None }
     }
 
+    /// The size of the value if it has a module's type; otherwise 0.
+    #[inline]
+    pub(crate) fn module_bytes(&self) -> usize {
+        if let Self::Module(_) = self { self.allocated_bytes() } else { 0 }
+    }
+
     /// Copies a packed hash out of the bytes in its key's record.
     pub(crate) fn of_block(block: &[u8]) -> Self {
         Self::Hash(Arc::new(HashValue::of_block(block).expect("only small hashes are stored as blocks")))

@@ -1,9 +1,9 @@
 //! The headroom of a shard: how much it may still allocate before the operating system would end one of its voters.
 //!
 //! ```text
-//! |<------------------------- the limit of the process ------------------------->|
-//! | indexes, buffers, log cache | data of all shards |   headroom   |   margin   |
-//!                               |<------------ capacity ----------->|
+//! |<----------------------------- the limit of the process ----------------------------->|
+//! | indexes, buffers, log cache | data of all shards | headroom | for snapshots | margin |
+//!                               |<---------- capacity --------->|
 //! ```
 //!
 //! Measuring the process takes system calls. So a node measures its *capacity* every second, and whenever its data has
@@ -33,6 +33,9 @@ const DRIFT_BYTES_MIN: u64 = 256 << 10;
 /// The process is measured again before a reservation of this size is refused.
 const LARGE_BYTES: u64 = 1 << 20;
 
+/// The longest field of a module's value, such as the table of a filter.
+const FIELD_BYTES_MAX: u64 = keyspace::STRING_BYTES_MAX as u64;
+
 /// A measurement of the process against its tightest limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemorySample {
@@ -49,7 +52,9 @@ pub struct NodeMemory {
     probe: OnceLock<fn(u64) -> Option<MemorySample>>,
     /// Held during a measurement, so that an older one cannot replace a newer one.
     measuring: Mutex<()>,
-    capacity_bytes: AtomicU64,
+    /// The capacity at the last measurement, with the memory for snapshots.
+    measured_capacity_bytes: AtomicU64,
+    snapshot_bytes: AtomicU64,
     limit_bytes: AtomicU64,
     data_bytes: AtomicU64,
     /// `data_bytes` at the last measurement.
@@ -63,7 +68,8 @@ impl Default for NodeMemory {
         Self {
             probe: OnceLock::new(),
             measuring: Mutex::default(),
-            capacity_bytes: AtomicU64::new(UNKNOWN),
+            measured_capacity_bytes: AtomicU64::new(UNKNOWN),
+            snapshot_bytes: AtomicU64::new(0),
             limit_bytes: AtomicU64::new(0),
             data_bytes: AtomicU64::new(0),
             measured_data_bytes: AtomicU64::new(0),
@@ -87,7 +93,7 @@ impl NodeMemory {
         if measuring.is_some() {
             self.limit_bytes.store(sample.limit_bytes, Relaxed);
             self.measured_data_bytes.store(data_bytes, Relaxed);
-            self.capacity_bytes.store(data_bytes.saturating_add_signed(sample.free_bytes), Relaxed);
+            self.measured_capacity_bytes.store(data_bytes.saturating_add_signed(sample.free_bytes), Relaxed);
         }
         Some(sample)
     }
@@ -95,7 +101,17 @@ impl NodeMemory {
     /// What the node may still allocate; `u64::MAX` if that is unknown.
     #[inline]
     pub fn free_bytes(&self) -> u64 {
-        remainder(self.capacity_bytes.load(Relaxed), self.data_bytes.load(Relaxed))
+        remainder(self.capacity_bytes(), self.data_bytes.load(Relaxed))
+    }
+
+    /// What all shards keep free for saving and loading their snapshots.
+    pub fn snapshot_bytes(&self) -> u64 {
+        self.snapshot_bytes.load(Relaxed)
+    }
+
+    #[inline]
+    fn capacity_bytes(&self) -> u64 {
+        remainder(self.measured_capacity_bytes.load(Relaxed), self.snapshot_bytes.load(Relaxed))
     }
 }
 
@@ -108,6 +124,8 @@ fn remainder(capacity_bytes: u64, used_bytes: u64) -> u64 {
 pub struct Headroom {
     node: Arc<NodeMemory>,
     data_bytes: AtomicU64,
+    /// This shard's part of [`NodeMemory::snapshot_bytes`].
+    snapshot_bytes: AtomicU64,
     /// On the leader: how large the shard may become on its tightest follower.
     follower_capacity_bytes: AtomicU64,
     /// The data of this node's other shards when the followers reported. They may hold those shards too.
@@ -119,6 +137,7 @@ impl Headroom {
         Self {
             node,
             data_bytes: AtomicU64::new(0),
+            snapshot_bytes: AtomicU64::new(0),
             follower_capacity_bytes: AtomicU64::new(UNKNOWN),
             others_then_bytes: AtomicU64::new(0),
         }
@@ -159,7 +178,7 @@ impl Headroom {
         let free = |capacity: u64, used| remainder(capacity.saturating_add(margin_bytes), used);
         let others_growth = self.others_bytes().saturating_sub(self.others_then_bytes.load(Relaxed));
         let on_followers = free(self.follower_capacity_bytes(), self.data_bytes.load(Relaxed) + others_growth);
-        on_followers.min(free(self.node.capacity_bytes.load(Relaxed), self.node.data_bytes.load(Relaxed)))
+        on_followers.min(free(self.node.capacity_bytes(), self.node.data_bytes.load(Relaxed)))
     }
 
     #[inline]
@@ -169,7 +188,7 @@ impl Headroom {
 
     /// How large the shard's data may become on this node; `u64::MAX` if that is unknown.
     pub fn local_capacity_bytes(&self) -> u64 {
-        remainder(self.node.capacity_bytes.load(Relaxed), self.others_bytes())
+        remainder(self.node.capacity_bytes(), self.others_bytes())
     }
 
     /// The value of the last [`Self::record_followers`].
@@ -195,6 +214,16 @@ impl Headroom {
         let drift = all_bytes.abs_diff(self.node.measured_data_bytes.load(Relaxed));
         if drift > DRIFT_BYTES_MIN.max(self.local_free_bytes() / DRIFT_SHARE) {
             self.node.measure();
+        }
+    }
+
+    /// Keeps memory free for the shard's largest value of a module's type. To save or load it, a node holds all its
+    /// fields twice, and one field a third time.
+    pub(crate) fn record_largest_value(&self, value_bytes: u64) {
+        let bytes = 2 * value_bytes + value_bytes.min(FIELD_BYTES_MAX);
+        let change = bytes.wrapping_sub(self.snapshot_bytes.swap(bytes, Relaxed));
+        if change != 0 {
+            self.node.snapshot_bytes.fetch_add(change, Relaxed);
         }
     }
 
@@ -230,6 +259,7 @@ impl Headroom {
 impl Drop for Headroom {
     fn drop(&mut self) {
         self.record(0);
+        self.record_largest_value(0);
     }
 }
 
@@ -264,6 +294,17 @@ mod tests {
         assert_eq!(shard.free_bytes(), 0);
         shard.record(DRIFT_BYTES_MIN + 1);
         assert_eq!(shard.free_bytes(), 1000, "the process is measured again");
+    }
+
+    #[test]
+    fn memory_stays_free_for_the_snapshots_of_all_shards() {
+        let [shard, other] = shards();
+        shard.record_largest_value(100);
+        other.record_largest_value(50);
+        assert_eq!([shard.free_bytes(), shard.local_capacity_bytes()], [550; 2]);
+        drop(other);
+        shard.record_largest_value(10);
+        assert_eq!(shard.free_bytes(), 970);
     }
 
     #[test]

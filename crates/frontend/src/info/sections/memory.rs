@@ -104,6 +104,7 @@ fn shards(node: &Service, lines: &mut Lines) {
         lines.add("cairn_node_memory_limit_bytes", sample.limit_bytes);
         lines.add("cairn_node_memory_limit_source", sample.source);
         lines.add("cairn_node_headroom_bytes", node.stats.memory.free_bytes());
+        lines.add("cairn_node_snapshot_reserve_bytes", node.stats.memory.snapshot_bytes());
         lines.add("cairn_shard_headroom_bytes", home.shard.headroom.free_bytes());
     }
 }
