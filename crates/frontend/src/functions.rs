@@ -13,8 +13,7 @@ pub(crate) fn current_functions(node: &Service, replica: &Replica) -> Result<Fun
     let local = replica.shard.functions();
     match node.control.functions() {
         Some(newest) if newest.version > local.version => {
-            Functions::load(newest.version, newest.payload.to_vec().into(), &local.modules)
-                .map(|newest| newest.after(&local))
+            Functions::load(newest.version, newest.payload.to_vec().into(), &local).map(|newest| newest.after(&local))
         }
         _ => Ok(local),
     }

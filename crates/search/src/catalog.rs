@@ -83,9 +83,22 @@ impl Catalog {
 
     /// Builds a catalog from the result of [`Self::commands`].
     pub fn load(commands: &[impl AsRef<[u8]>]) -> Outcome<Self> {
-        let (mut catalog, mut ranges) = (Self::default(), ArgumentRanges::default());
+        Self::default().reload(commands)
+    }
+
+    /// Like [`Self::load`], but shares the definitions that this catalog has too.
+    pub fn reload(&self, commands: &[impl AsRef<[u8]>]) -> Outcome<Self> {
+        let mut catalog = Self::default();
+        let mut ranges = ArgumentRanges::default();
         for raw in commands {
-            catalog.apply(parse_stored(raw.as_ref(), &mut ranges).map_err(Error::err)?)?;
+            let command = parse_stored(raw.as_ref(), &mut ranges).map_err(Error::err)?;
+            let known = self.definitions.get(command.get(1).unwrap_or_default());
+            match known.filter(|known| known.command == raw.as_ref() && catalog.get(&known.name).is_err()) {
+                Some(known) => {
+                    drop(Arc::make_mut(&mut catalog.definitions).insert(known.name.clone(), Arc::clone(known)))
+                }
+                None => catalog.apply(command)?,
+            }
         }
         Ok(catalog)
     }

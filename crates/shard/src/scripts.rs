@@ -198,16 +198,20 @@ impl Functions {
         }
     }
 
-    /// Loads a payload. The modules that `known` has too are not compiled again.
+    /// Loads a payload. The libraries, indexes and modules that `known` has too are not built again.
     ///
     /// # Errors
     /// If the payload is invalid, or a library or a module does not load.
-    pub fn load(version: u64, payload: Bytes, known: &Modules) -> Result<Self, ErrorLine> {
+    pub fn load(version: u64, payload: Bytes, known: &Self) -> Result<Self, ErrorLine> {
         let definitions =
             rdb::Definitions::restore(&payload).map_err(|_| ErrorLine::err("the functions are damaged"))?;
-        let libraries = definitions.libraries.iter().map(|code| restore_library(code)).collect::<Result<_, _>>()?;
-        let indexes = Catalog::load(&definitions.indexes).map_err(ErrorLine::err)?;
-        let modules = Modules::decode(&definitions.modules, known).map_err(ErrorLine::err)?;
+        let by_code: BTreeMap<_, _> = known.libraries.iter().map(|library| (&library.code[..], library)).collect();
+        let load = |code: &Vec<u8>| {
+            by_code.get(&code[..]).map_or_else(|| restore_library(code), |library| Ok(Library::clone(library)))
+        };
+        let libraries = definitions.libraries.iter().map(load).collect::<Result<_, _>>()?;
+        let indexes = known.indexes.reload(&definitions.indexes).map_err(ErrorLine::err)?;
+        let modules = Modules::decode(&definitions.modules, &known.modules).map_err(ErrorLine::err)?;
         let libraries = Libraries::default().restored(libraries, scripting::RestorePolicy::Append)?;
         Ok(Self { version, payload, libraries, indexes, modules, ..Self::default() })
     }
@@ -235,6 +239,10 @@ impl Scripts {
         let version = u64::from_le_bytes(*rest.split_off(..8)?.first_chunk()?);
         let length = u32::from_le_bytes(*rest.split_off(..4)?.first_chunk()?);
         let payload = Bytes::copy_from_slice(rest.split_off(..usize::try_from(length).ok()?)?);
-        Some(Self { table, functions: Functions::load(version, payload, &Modules::default()).ok()?, ..Self::default() })
+        Some(Self {
+            table,
+            functions: Functions::load(version, payload, &Functions::default()).ok()?,
+            ..Self::default()
+        })
     }
 }

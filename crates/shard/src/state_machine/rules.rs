@@ -54,7 +54,7 @@ pub(super) fn replace_functions(turn: &mut Turn<'_>, reader: &mut Reader<'_>) ->
     if version <= turn.data.functions_version() {
         return Ok(false);
     }
-    let loaded = Functions::load(version, Bytes::copy_from_slice(payload), &turn.data.scripts.functions.modules);
+    let loaded = Functions::load(version, Bytes::copy_from_slice(payload), &turn.data.scripts.functions);
     let loaded = loaded.map_err(|_| EntryError::Malformed("functions that do not load"))?;
     let earlier = turn.set_functions(loaded.after(&turn.data.scripts.functions));
     turn.propagate_functions(&earlier);

@@ -110,7 +110,7 @@ impl Scripts {
             let reply = attempt.sender.send(home, Step::Functions(known.as_ref().map(|known| known.version))).await?;
             if let [version, payload] = &bulks_of(&reply)[..] {
                 let version = keyspace::parse_integer(version).unwrap_or_default().cast_unsigned();
-                let compiled = known.map(|known| known.modules).unwrap_or_default();
+                let compiled = known.unwrap_or_default();
                 known = Some(
                     Functions::load(version, payload.clone(), &compiled).map_err(|why| Stop::Refused(error(why)))?,
                 );
