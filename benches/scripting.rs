@@ -105,7 +105,7 @@ fn main() {
         time(&mut engine, name, units, Code::Script { hash: name, body: body.as_bytes() });
     }
     let code = b"#!lua name=lib\nredis.register_function('f', function(keys) return redis.call('get', keys[1]) end)";
-    let library = engine.load_library(code).expect("the library is correct");
+    let library = engine.restore_library(code).expect("the library is correct");
     let libraries = Libraries::default().with(library, false).expect("it is the first one");
     time(&mut engine, "function", 1, Code::Function { libraries: &libraries, name: b"f" });
     let empty = step_seconds("");

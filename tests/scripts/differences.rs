@@ -19,8 +19,6 @@ const LINES: &[(&str, &str)] = &[
     ("return f(n - 1) end return f(100000)", "Luau keeps a frame for a call at the end of a function, too"),
     ("nan'", "Lua shows the sign of a number that is none; here it is always the same"),
     ("NaN'", "Lua shows the sign of a number that is none; here it is always the same"),
-    ("gcinfo()", "how much memory is in use depends on what ran before"),
-    ("collectgarbage('", "how much memory is in use depends on what ran before"),
     ("coroutine.yield(1) end) end)()", "a coroutine may yield from within pcall"),
     ("EVAL @names 0 cmsgpack", "texts about the authors of a library are left out"),
     ("loadstring('x = 1')()", "the position in a text that is loaded is written in another way"),

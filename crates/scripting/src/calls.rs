@@ -72,6 +72,10 @@ impl Calls<'_> {
             return Err(halted(self.state.meter.halt(Halt::Killed)));
         }
         let request = self.state.request.take();
+        if request == Request::Pause {
+            self.host.pause().map_err(|halt| halted(self.state.meter.halt(halt)))?;
+            return Ok((Value::Nil, Value::Nil));
+        }
         self.state.charge([Work::HostCall, Work::Values(arguments.len())])?;
         if let Request::Log(level) = request {
             if let Some(Value::String(message)) = arguments.front() {

@@ -6,11 +6,15 @@
 //! `KEYS` and `ARGV` change with every script execution. This dead assignment, placed before the source, tells the
 //! compiler so.
 
+use crate::compiler_memory::estimate;
+use crate::errors::NO_MEMORY;
 use crate::run::Dialect;
+use crate::state::RunState;
 use crate::translate::{Origin, SyntaxError, translate};
 use crate::vararg::declare_arg;
 use mlua::chunk::{ChunkMode, Compiler};
 use mlua::{Error, Function, Lua, Result, Table};
+use std::rc::Rc;
 
 const CHANGING_GLOBALS: &[u8] = b"if false then KEYS=nil ARGV=nil end ";
 
@@ -54,6 +58,8 @@ pub(crate) fn set_operators(lua: &Lua, operators: Table) -> Result<()> {
 }
 
 /// Compiles a source. The first line of a script or a library is left out if it is a `#!` line.
+///
+/// Fails with [`Error::MemoryError`] if that may take more than [`RunState::compiler_bytes_max`].
 pub(crate) fn compile(
     lua: &Lua,
     dialect: Dialect,
@@ -66,7 +72,9 @@ pub(crate) fn compile(
         Some(rest) => &rest[rest.iter().position(|&byte| byte == b'\n').unwrap_or(rest.len())..],
         None => source,
     };
+    check_memory(lua, source)?;
     let load = |code: &[u8], compiler| {
+        check_memory(lua, code)?;
         // The VM resolves global names in the globals of the Lua thread, not in the environment that is given with a
         // chunk.
         lua.set_globals(globals.clone())?;
@@ -80,6 +88,16 @@ pub(crate) fn compile(
     let checked = ["math.ldexp", "rawset"].into_iter().chain(translation.tracks_holes.then_some("table.insert"));
     let operators: Table = lua.named_registry_value(OPERATORS)?;
     load(&translation.code, compiler(ORDINARY_FUNCTIONS.into_iter().chain(checked)))?.call(operators)
+}
+
+fn check_memory(lua: &Lua, source: &[u8]) -> Result<()> {
+    let state = lua.app_data_ref::<Rc<RunState>>().expect("the sandbox has stored it");
+    match state.compiler_bytes_max.get() {
+        Some(bytes_max) if estimate(source) > bytes_max => {
+            Err(Error::MemoryError(String::from_utf8_lossy(NO_MEMORY).into_owned()))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn compiler(ordinary_functions: impl IntoIterator<Item = &'static str>) -> Compiler {

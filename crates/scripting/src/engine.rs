@@ -8,11 +8,14 @@ use crate::header::Header;
 use crate::libraries::Library;
 use crate::run::{Code, Dialect, Halt, Host, Run};
 use crate::translate::has_variables;
-use crate::vm::Vm;
+use crate::vm::{LoadError, Vm};
 use resp::{ErrorLine, Reply};
 
 /// The index of the VM that runs Luau's own syntax for [`Dialect::V3`].
 const LUAU: usize = 3;
+
+const SCRIPT_OUT_OF_MEMORY: &str = "ERR Error compiling script (new function): not enough memory";
+const LIBRARY_OUT_OF_MEMORY: &str = "ERR Error registering functions: ERR not enough memory";
 
 /// Runs scripts in a sandbox, one after the other. It is not `Send`: each thread makes its own.
 pub struct Engine {
@@ -42,8 +45,12 @@ impl Engine {
             return self.vm(only_dialect.unwrap_or(run.dialect)).run(run, host, reply);
         }
         let is_luau = match run.code {
-            // The run reports a syntax error.
-            Code::Script { hash, body } => self.compile(hash, body) == Ok(Dialect::V1),
+            Code::Script { hash, body } => match self.compile(hash, body, run.memory_bytes_max) {
+                Ok(syntax) => syntax == Dialect::V1,
+                Err(LoadError::OutOfMemory) => return Err(Halt::OutOfMemory),
+                // The run reports the syntax error.
+                Err(LoadError::Invalid(_)) => false,
+            },
             Code::Function { .. } => only_dialect == Some(Dialect::V1),
         };
         // An earlier version of the library may have had the other syntax.
@@ -60,20 +67,24 @@ impl Engine {
     ///
     /// # Errors
     ///
-    /// Valkey's error if the script is neither Lua 5.1 nor Luau.
-    pub fn check(&mut self, hash: &str, body: &[u8]) -> Result<(), ErrorLine> {
+    /// Valkey's error if the script is neither Lua 5.1 nor Luau, or if the compiler may need more memory than this.
+    pub fn check(&mut self, hash: &str, body: &[u8], compiler_bytes_max: usize) -> Result<(), ErrorLine> {
         Header::parse(body)?;
-        self.compile(hash, body).map(drop)
+        self.compile(hash, body, compiler_bytes_max).map(drop).map_err(|error| error.or(SCRIPT_OUT_OF_MEMORY))
     }
 
-    /// Runs the code of a new library for FUNCTION LOAD. Every replica must be able to load it, so this accepts exactly
-    /// what [`Self::restore_library`] does.
+    /// Runs the code of a new library for FUNCTION LOAD. The result is that of [`Self::restore_library`] with any
+    /// larger memory limit.
     ///
     /// # Errors
     ///
-    /// Valkey's error if the library loads in no dialect.
-    pub fn load_library(&mut self, code: &[u8]) -> Result<Library, ErrorLine> {
-        self.restore_library(code)
+    /// Valkey's error if the library loads in no dialect, or runs out of memory in one.
+    pub fn load_library(&mut self, code: &[u8], compiler_bytes_max: usize) -> Result<Library, ErrorLine> {
+        let mut load = |dialect| match self.load_as_fresh(dialect, code, Some(compiler_bytes_max)) {
+            Err(LoadError::OutOfMemory) => Err(ErrorLine::from(LIBRARY_OUT_OF_MEMORY)),
+            loaded => Ok(loaded),
+        };
+        reconcile(load(Dialect::V1)?.ok(), load(Dialect::V2)?)
     }
 
     /// Loads a library from a snapshot, a log entry or a dump. Any release may have accepted the library, so both
@@ -83,11 +94,7 @@ impl Engine {
     ///
     /// Valkey's error if the library loads in no dialect.
     pub fn restore_library(&mut self, code: &[u8]) -> Result<Library, ErrorLine> {
-        match (self.load_as_fresh(Dialect::V1, code), self.load_as_fresh(Dialect::V2, code)) {
-            (old, Ok(new)) => Ok(reconcile(old.ok(), Library { has_variables: has_variables(code), ..new })),
-            (Ok(old), Err(_)) => Ok(Library { only_dialect: Some(Dialect::V1), ..old }),
-            (Err(_), Err(error)) => Err(error),
-        }
+        reconcile(self.load_as_fresh(Dialect::V1, code, None).ok(), self.load_as_fresh(Dialect::V2, code, None))
     }
 
     /// Drops the variables of the library with this name, or of all libraries. The next call runs the library anew.
@@ -107,14 +114,19 @@ impl Engine {
     }
 
     /// Loads a library with the result that a fresh VM gives. A used VM has less memory, so its failure is not final.
-    fn load_as_fresh(&mut self, dialect: Dialect, code: &[u8]) -> Result<Library, ErrorLine> {
+    fn load_as_fresh(
+        &mut self,
+        dialect: Dialect,
+        code: &[u8],
+        compiler_bytes_max: Option<usize>,
+    ) -> Result<Library, LoadError> {
         if !self.vm(dialect).is_fresh() {
-            if let Ok(library) = self.vm(dialect).load_library(code) {
+            if let Ok(library) = self.vm(dialect).load_library(code, compiler_bytes_max) {
                 return Ok(library);
             }
             self.vms[dialect as usize] = None;
         }
-        self.vm(dialect).load_library(code)
+        self.vm(dialect).load_library(code, compiler_bytes_max)
     }
 
     fn vm(&mut self, dialect: Dialect) -> &mut Vm {
@@ -126,27 +138,34 @@ impl Engine {
     }
 
     /// Compiles a script for V3, unless it is cached. Returns the dialect whose syntax it has, or the error of Lua 5.1.
-    fn compile(&mut self, hash: &str, body: &[u8]) -> Result<Dialect, ErrorLine> {
+    fn compile(&mut self, hash: &str, body: &[u8], bytes_max: usize) -> Result<Dialect, LoadError> {
         if self.vm(Dialect::V3).has_script(hash) {
             return Ok(Dialect::V3);
         }
         if self.vms[LUAU].as_ref().is_some_and(|vm| vm.has_script(hash)) {
             return Ok(Dialect::V1);
         }
-        let Err(error) = self.vm(Dialect::V3).check(hash, body) else { return Ok(Dialect::V3) };
-        if self.luau_vm().check(hash, body).is_ok() { Ok(Dialect::V1) } else { Err(error) }
+        // A lack of memory must not decide the syntax.
+        match self.vm(Dialect::V3).check(hash, body, bytes_max) {
+            Err(LoadError::Invalid(error)) => match self.luau_vm().check(hash, body, bytes_max) {
+                Err(LoadError::Invalid(_)) => Err(LoadError::Invalid(error)),
+                checked => checked.map(|()| Dialect::V1),
+            },
+            checked => checked.map(|()| Dialect::V3),
+        }
     }
 }
 
 /// Combines the results of loading the same code in dialects V1 (`old`) and V2 (`new`). If they disagree, V1 wins,
 /// because old log entries may call the library.
-fn reconcile(old: Option<Library>, new: Library) -> Library {
+fn reconcile(old: Option<Library>, new: Result<Library, LoadError>) -> Result<Library, ErrorLine> {
     let signatures = |library: &Library| -> Vec<_> {
         library.functions.iter().map(|function| (function.name.clone(), function.flags)).collect()
     };
-    match old {
-        None => Library { only_dialect: Some(Dialect::V2), ..new },
-        Some(old) if signatures(&old) == signatures(&new) => new,
-        Some(old) => Library { only_dialect: Some(Dialect::V1), ..old },
+    match (old, new.map(|new| Library { has_variables: has_variables(&new.code), ..new })) {
+        (None, Ok(new)) => Ok(Library { only_dialect: Some(Dialect::V2), ..new }),
+        (Some(old), Ok(new)) if signatures(&old) == signatures(&new) => Ok(new),
+        (Some(old), _) => Ok(Library { only_dialect: Some(Dialect::V1), ..old }),
+        (None, Err(error)) => Err(error.or(LIBRARY_OUT_OF_MEMORY)),
     }
 }

@@ -28,6 +28,8 @@ pub(crate) struct Meter {
     steps_max: Cell<u64>,
     halt: Cell<Option<Halt>>,
     watch: RefCell<Option<Watch>>,
+    /// The watch was polled since [`Self::take_polled`].
+    has_polled: Cell<bool>,
     /// How much memory the VM used at the last step, and how much more the script may allocate, garbage included.
     used_bytes: Cell<usize>,
     allocations_left_bytes: Cell<usize>,
@@ -138,12 +140,19 @@ impl Meter {
         }
     }
 
+    /// Whether the watch was polled since the last call.
+    #[inline]
+    pub(crate) fn take_polled(&self) -> bool {
+        self.has_polled.get() && self.has_polled.take()
+    }
+
     #[cold]
     fn next_slice(&self) -> Result<(), Halt> {
         self.slice.set(0);
         if let Some(halt) = self.halt.get() {
             return Err(halt);
         }
+        self.has_polled.set(true);
         let watch = self.watch.borrow().clone();
         if let Some(halt) = watch.and_then(|watch| watch()) {
             return Err(self.halt(halt));

@@ -63,6 +63,9 @@ pub(crate) fn install(lua: &Lua, state: &Rc<RunState>) -> Result<Table> {
     if state.dialect == Dialect::V2 {
         natives.add("charge_error", |_, run, ()| run.charge([Work::Error]))?;
     }
+    if state.dialect == Dialect::V3 {
+        natives.add("used_bytes", |lua, _, ()| Ok(lua.used_memory() as f64))?;
+    }
     Ok(natives.table)
 }
 

@@ -22,7 +22,7 @@ pub struct Run<'a> {
     pub seed: u64,
     /// How many VM steps the script may take. If it takes more, it is halted with [`Halt::OverBudget`].
     pub steps_max: u64,
-    /// Lowers the engine's memory limit for this run. Only [`Dialect::V3`] heeds it.
+    /// Lowers the engine's memory limit for this run, and limits the compiler. Only [`Dialect::V3`] heeds it.
     pub memory_bytes_max: usize,
     /// Whether a function sees the variables of its library as the last such run in this engine has left them.
     /// Otherwise it sees them as they are after loading. Only [`Dialect::V3`] heeds it.
@@ -97,6 +97,20 @@ pub trait Host {
 
     /// Is called after a script that has used `math.random`. With another seed, that script might call other commands.
     fn record_random_use(&mut self) {}
+
+    /// Whether the VM calls [`Self::pause`].
+    fn pauses(&self) -> bool {
+        false
+    }
+
+    /// Is called after each poll of [`Run::watch`], so that a host on a coroutine can let other work run.
+    ///
+    /// # Errors
+    ///
+    /// If the script must halt.
+    fn pause(&mut self) -> Result<(), Halt> {
+        Ok(())
+    }
 
     /// Writes a line to the server's log (`redis.log`).
     fn log(&mut self, level: LogLevel, message: &[u8]);

@@ -72,7 +72,9 @@ impl Sandbox {
             }
             let operators: Table = load(V2_OPERATORS)?.call(parts)?;
             if state.dialect == Dialect::V3 {
-                operators.set("iterator", shared.get::<Function>("iterator")?)?;
+                for name in ["iterator", "update"] {
+                    operators.set(name, shared.get::<Function>(name)?)?;
+                }
             }
             set_operators(&lua, operators)?;
         }
@@ -134,6 +136,9 @@ impl Sandbox {
         let (state, collector) = (Rc::clone(state), Rc::clone(&self.collector));
         self.lua.set_interrupt(move |lua| {
             state.meter.step().map_err(halted)?;
+            if state.meter.take_polled() {
+                state.pause();
+            }
             let used_bytes = lua.used_memory();
             if state.meter.record_memory(used_bytes).map_err(halted)? || collector.is_due(used_bytes) {
                 collector.interrupt(lua)?;

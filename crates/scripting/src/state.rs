@@ -6,7 +6,7 @@ use crate::meter::Meter;
 use crate::random::Random;
 use crate::run::{Dialect, LogLevel, Run};
 use resp::Protocol;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 /// The state of the running script. Between two scripts it holds the state for the next one.
 pub(crate) struct RunState {
@@ -15,6 +15,8 @@ pub(crate) struct RunState {
     /// The dialect in which the VM compiles. It is V1 in the VM that runs Luau's own syntax for V3.
     pub(crate) syntax: Dialect,
     pub(crate) meter: Meter,
+    /// How much memory compiling one source may take. Work that replicas repeat has no limit, because they must agree.
+    pub(crate) compiler_bytes_max: Cell<Option<usize>>,
     /// [`Run::seed`].
     pub(crate) seed: Cell<u64>,
     /// The generator of `math.random`.
@@ -26,6 +28,8 @@ pub(crate) struct RunState {
     pub(crate) now_ms: Cell<u64>,
     /// The purpose of the script's next call to the host.
     pub(crate) request: Cell<Request>,
+    /// The function that calls the host, while a script runs whose host pauses it.
+    pub(crate) pausing_host: RefCell<Option<mlua::Function>>,
 }
 
 /// What a call to the host is for.
@@ -38,6 +42,8 @@ pub(crate) enum Request {
     AclCheck,
     /// `redis.log`.
     Log(LogLevel),
+    /// [`crate::Host::pause`]. The script itself never asks for this.
+    Pause,
 }
 
 impl RunState {
@@ -47,11 +53,13 @@ impl RunState {
             syntax,
             seed: Cell::new(0),
             meter: Meter::new(dialect),
+            compiler_bytes_max: Cell::new(None),
             random: Cell::new(Random::new(0)),
             has_used_random: Cell::new(false),
             protocol: Cell::new(Protocol::Resp2),
             now_ms: Cell::new(0),
             request: Cell::new(Request::Command),
+            pausing_host: RefCell::new(None),
         };
         state.meter.begin_with(u64::MAX);
         state
@@ -75,6 +83,16 @@ impl RunState {
         self.protocol.set(Protocol::Resp2);
         self.now_ms.set(now_ms);
         self.request.set(Request::Command);
+    }
+
+    /// Lets the host pause the script, if it is such a host.
+    #[cold]
+    pub(crate) fn pause(&self) {
+        let Some(host) = self.pausing_host.borrow().clone() else { return };
+        let request = self.request.replace(Request::Pause);
+        // The call fails at the greatest depth of calls, which the script must not notice. The meter has any halt.
+        let _ = host.call::<()>(());
+        self.request.set(request);
     }
 
     /// Charges the running script. Fails if the script must halt.

@@ -48,6 +48,29 @@ struct Script {
     used: bool,
 }
 
+/// Why a script does not compile, or a library does not load.
+pub(crate) enum LoadError {
+    OutOfMemory,
+    /// The source is wrong. Holds Valkey's error.
+    Invalid(ErrorLine),
+}
+
+impl LoadError {
+    /// Valkey's error, or this one for a lack of memory.
+    pub(crate) fn or(self, out_of_memory: &'static str) -> ErrorLine {
+        match self {
+            Self::OutOfMemory => out_of_memory.into(),
+            Self::Invalid(error) => error,
+        }
+    }
+}
+
+impl From<ErrorLine> for LoadError {
+    fn from(error: ErrorLine) -> Self {
+        Self::Invalid(error)
+    }
+}
+
 /// What the `run` function of the Luau bridge returns: whether the script succeeded, its result or error text, and the
 /// position of the error.
 type Outcome = (bool, Value, Option<LuaString>);
@@ -77,9 +100,11 @@ impl Vm {
         // To mlua, 0 means no limit.
         let limit_bytes = self.memory_bytes_max.min(if is_v3 { run.memory_bytes_max.max(1) } else { usize::MAX });
         let memory_bytes_max = self.free_memory(limit_bytes);
+        self.state.compiler_bytes_max.set(is_v3.then_some(run.memory_bytes_max));
         json::reset(&self.sandbox.lua);
         let outcome = self.execute(run, memory_bytes_max, host);
         self.sandbox.limit_memory(0);
+        self.state.pausing_host.take();
         self.buffers.shrink();
         if self.state.has_used_random.take() {
             host.record_random_use();
@@ -140,8 +165,10 @@ impl Vm {
         let lua = &self.sandbox.lua;
         let keys = lua.create_sequence_from(run.keys.iter().map(LuaString::wrap))?;
         let arguments = lua.create_sequence_from(run.arguments.iter().map(LuaString::wrap))?;
+        let pauses = host.pauses();
         let mut calls = Calls { host, state: &self.state, buffers: &mut self.buffers };
-        let begin = || {
+        let begin = |calls: &mlua::Function| {
+            self.state.pausing_host.replace(pauses.then(|| calls.clone()));
             self.state.begin(run);
             self.state.meter.limit_memory(lua.used_memory(), memory_bytes_max);
             self.sandbox.limit_memory(memory_bytes_max);
@@ -165,7 +192,7 @@ impl Vm {
                 lua.scope(|scope| {
                     let calls =
                         scope.create_function_mut(|lua, arguments: MultiValue| calls.answer(lua, &arguments))?;
-                    begin();
+                    begin(&calls);
                     self.sandbox.run.call((calls, script))
                 })
             }
@@ -178,7 +205,7 @@ impl Vm {
                     return lua.scope(|scope| {
                         let calls =
                             scope.create_function_mut(|lua, arguments: MultiValue| calls.answer(lua, &arguments))?;
-                        begin();
+                        begin(&calls);
                         if cached.callbacks.is_empty() {
                             match self.sandbox.load_library.call::<(bool, Value)>(&cached.code)? {
                                 (true, Value::Table(registered)) => cached.keep(&registered)?,
@@ -193,7 +220,7 @@ impl Vm {
                 lua.scope(|scope| {
                     let calls =
                         scope.create_function_mut(|lua, arguments: MultiValue| calls.answer(lua, &arguments))?;
-                    begin();
+                    begin(&calls);
                     self.sandbox.run.call((calls, &self.sandbox.call_function, code, name, keys, arguments))
                 })
             }
@@ -201,18 +228,26 @@ impl Vm {
     }
 
     /// Compiles a script, and caches it.
-    pub(crate) fn check(&mut self, hash: &str, body: &[u8]) -> Result<(), ErrorLine> {
+    pub(crate) fn check(&mut self, hash: &str, body: &[u8], compiler_bytes_max: usize) -> Result<(), LoadError> {
         self.free_memory(self.memory_bytes_max);
+        self.state.compiler_bytes_max.set(Some(compiler_bytes_max));
         if !self.scripts.contains_key(hash) {
-            let function = compile_script(&self.sandbox, body).map_err(|error| error_of(&error))?;
+            let function = compile_script(&self.sandbox, body).map_err(|error| {
+                if is_out_of_memory(&error) { LoadError::OutOfMemory } else { error_of(&error).into() }
+            })?;
             self.scripts.insert(hash.to_owned(), Script { function, used: true });
         }
         Ok(())
     }
 
     /// Runs the code of a library once for FUNCTION LOAD, and returns what it registers.
-    pub(crate) fn load_library(&mut self, code: &[u8]) -> Result<Library, ErrorLine> {
+    pub(crate) fn load_library(
+        &mut self,
+        code: &[u8],
+        compiler_bytes_max: Option<usize>,
+    ) -> Result<Library, LoadError> {
         let name = library_name(code)?;
+        self.state.compiler_bytes_max.set(compiler_bytes_max);
         let memory_bytes_max = self.free_memory(self.memory_bytes_max);
         self.state.reset(0, 0);
         self.state.meter.begin_with(LOAD_STEPS_MAX);
@@ -220,7 +255,12 @@ impl Vm {
         self.sandbox.limit_memory(memory_bytes_max);
         let Sandbox { lua, syntax, library_globals, load_library, .. } = &self.sandbox;
         let registered = compile(lua, *syntax, Origin::Registration, code, "=user_function", library_globals)
-            .map_err(|error| ErrorLine::err(format!("Error compiling function: {}", describe(&error))))
+            .map_err(|error| {
+                if is_out_of_memory(&error) {
+                    self.state.meter.halt(Halt::OutOfMemory);
+                }
+                ErrorLine::err(format!("Error compiling function: {}", describe(&error)))
+            })
             .and_then(|function| {
                 let failed = |text: String| ErrorLine::err(format!("Error registering functions: {text}"));
                 match load_library
@@ -233,8 +273,8 @@ impl Vm {
             });
         self.sandbox.limit_memory(0);
         match self.state.meter.end() {
-            Some(Halt::OutOfMemory) => return Err("ERR Error registering functions: ERR not enough memory".into()),
-            Some(_) => return Err("ERR Error registering functions: ERR FUNCTION LOAD timeout".into()),
+            Some(Halt::OutOfMemory) => return Err(LoadError::OutOfMemory),
+            Some(_) => return Err(ErrorLine::err("Error registering functions: ERR FUNCTION LOAD timeout").into()),
             None => {}
         }
         let functions = functions(&registered?).map_err(|error| error_of(&error))?;

@@ -32,6 +32,31 @@ function shared.iterator(iterator, state, control)
 	return iterator, state, control
 end
 
+-- Memory -------------------------------------------------------------------------------------------------------------
+
+local replayed_collectgarbage = globals.collectgarbage
+
+function globals.collectgarbage(...)
+	if ... == "count" then
+		return natives.used_bytes() / 1024
+	end
+	return replayed_collectgarbage(...)
+end
+
+function globals.gcinfo()
+	return natives.used_bytes() // 1024
+end
+
+-- Variables of libraries ---------------------------------------------------------------------------------------------
+
+-- Replaces `operators.update`, for a call that does not keep the variables.
+function shared.update(name)
+	if language.is_in_function and not shared.assigned[name] then
+		local reason = "only a call on one shard's master keeps the variables of a library; store the value in a key"
+		error("cannot update '" .. name .. "': " .. reason, 2)
+	end
+end
+
 -- Errors -------------------------------------------------------------------------------------------------------------
 
 -- Luau raises this string when an allocation fails, and gives `pcall` no other sign of that. A script cannot raise it:

@@ -51,7 +51,7 @@ fn v1_keeps_its_replies_and_its_steps() {
 fn a_compiled_script_belongs_to_one_dialect() {
     let mut engine = Engine::new(MEMORY_BYTES_MAX);
     let script = r"return '\x41'";
-    engine.check(script, script.as_bytes()).unwrap();
+    engine.check(script, script.as_bytes(), usize::MAX).unwrap();
     for _ in 0..2 {
         assert_eq!(reply_of(&mut engine, Dialect::V1, 0, script), r"$1\r\nA\r\n");
         assert_eq!(reply_of(&mut engine, Dialect::V2, 0, script), r"$3\r\nx41\r\n");
@@ -100,7 +100,7 @@ fn a_library_of_one_dialect_is_restored_and_runs_in_that_one() {
         let code = format!("#!lua name=lib\nredis.register_function('{name}', function() {body} end)");
         let library = engine.restore_library(code.as_bytes()).unwrap();
         assert_eq!(library.only_dialect, only_dialect, "{code}");
-        let loaded = engine.load_library(code.as_bytes()).ok();
+        let loaded = engine.load_library(code.as_bytes(), usize::MAX).ok();
         assert_eq!(loaded.as_ref(), Some(&library), "{code}");
         let libraries = Libraries::default().with(library, false).unwrap();
         for (dialect, text) in [(Dialect::V1, replies[0]), (Dialect::V2, replies[1]), (Dialect::V3, replies[1])] {

@@ -6,7 +6,7 @@ use crate::{Code, Engine, Libraries, Library, Run, ScriptFlags};
 use resp::{ErrorLine, Protocol, Reply};
 
 fn load(code: &str) -> Result<Library, ErrorLine> {
-    Engine::new(MEMORY_BYTES_MAX).load_library(code.as_bytes())
+    Engine::new(MEMORY_BYTES_MAX).restore_library(code.as_bytes())
 }
 
 fn call(engine: &mut Engine, libraries: &Libraries, name: &str) -> String {
@@ -101,7 +101,7 @@ fn errors_of_loading_are_those_of_valkey() {
 fn a_function_gets_keys_and_arguments_and_fresh_local_variables() {
     let mut engine = Engine::new(MEMORY_BYTES_MAX);
     let library = engine
-        .load_library(
+        .restore_library(
             b"#!lua name=lib\nlocal count, list = 0, {}\n\
               redis.register_function('Echo', function(keys, args) return {keys[1], args[1], args[2]} end)\n\
               redis.register_function('count', function() local n = count + 1 count = n list[#list+1] = 1 return n + #list end)\n\
@@ -111,7 +111,10 @@ fn a_function_gets_keys_and_arguments_and_fresh_local_variables() {
         )
         .unwrap();
     let set = Libraries::default().with(library, false).unwrap();
-    assert!(engine.load_library(b"#!lua name=endless\nwhile true do end").is_err(), "this must not affect the calls");
+    assert!(
+        engine.restore_library(b"#!lua name=endless\nwhile true do end").is_err(),
+        "this must not affect the calls"
+    );
     assert_eq!(call(&mut engine, &set, "ECHO"), "*3\\r\\n$1\\r\\nk\\r\\n$1\\r\\na\\r\\n$1\\r\\nb\\r\\n");
     assert_eq!(call(&mut engine, &set, "count"), ":2\\r\\n");
     assert_eq!(call(&mut engine, &set, "count"), ":2\\r\\n");
@@ -149,7 +152,7 @@ fn a_function_cannot_count_in_a_variable_of_its_library() {
             "#!lua name=lib\nlocal n, text, t, cache = 0, '', {{hits = 0}} local function bump() n = n + 1 end bump() \
              redis.register_function('f', function(keys, args) {body} return 1 end)"
         );
-        let set = Libraries::default().with(engine.load_library(code.as_bytes()).unwrap(), false).unwrap();
+        let set = Libraries::default().with(engine.restore_library(code.as_bytes()).unwrap(), false).unwrap();
         let expected =
             refused.map_or_else(|| ":1".to_owned(), |name| format!("-ERR user_function:2: cannot update '{name}'"));
         let reply = call(&mut engine, &set, "f");
@@ -163,7 +166,7 @@ fn a_replaced_library_is_compiled_again() {
     let mut set = Libraries::default();
     for version in 1..4 {
         let code = format!("#!lua name=lib\nredis.register_function('f', function() return {version} end)");
-        set = set.with(engine.load_library(code.as_bytes()).unwrap(), true).unwrap();
+        set = set.with(engine.restore_library(code.as_bytes()).unwrap(), true).unwrap();
         assert_eq!(call(&mut engine, &set, "f"), format!(":{version}\\r\\n"));
     }
 }
@@ -174,7 +177,7 @@ fn a_library_that_a_fresh_vm_has_accepted_is_restored_in_a_used_one() {
     let greedy = "local s = 'x' for i = 1, 23 do s = s .. s end local t = s .. s";
     let code = format!("#!lua name=lib\n{greedy}\nredis.register_function('f' .. #t + #s, function() end)");
     let mut engine = Engine::new(40 << 20);
-    engine.load_library(code.as_bytes()).unwrap();
+    engine.restore_library(code.as_bytes()).unwrap();
     assert!(!engine.is_fresh());
     assert_eq!(engine.restore_library(code.as_bytes()).unwrap().only_dialect, None);
 }

@@ -28,12 +28,12 @@ fn what_v2_refuses_runs() {
         "local t = {a = 1, b = 3} t[t] = 1 t[t] = nil return cjson.decode(cjson.encode(t)).b".to_owned(),
     ] {
         assert_eq!(outcome(&mut engine, &v3(&script)).as_deref(), Ok(r":3\r\n"), "{script}");
-        assert_eq!(engine.check(&script, script.as_bytes()), Ok(()));
+        assert_eq!(engine.check(&script, script.as_bytes(), usize::MAX), Ok(()));
         let refused = outcome(&mut engine, &Run { dialect: Dialect::V2, ..v3(&script) }).unwrap();
         assert!(refused.starts_with("-ERR"), "{script}: {refused}");
     }
     let error = "ERR Error compiling script (new function): user_script:1: unexpected symbol near '='";
-    assert_eq!(engine.check("", b"x = = 2"), Err(error.into()));
+    assert_eq!(engine.check("", b"x = = 2", usize::MAX), Err(error.into()));
     assert_eq!(outcome(&mut engine, &v3("x = = 2")), Ok(format!(r"-{error}\r\n")));
     let luau = r"local text: string = '\x41' return text:match('%g')";
     assert_eq!(outcome(&mut engine, &v3(luau)).as_deref(), Ok(r"$1\r\nA\r\n"), "Luau keeps its escapes and patterns");
@@ -149,4 +149,42 @@ fn a_source_that_nests_too_deeply_for_both_parsers_is_an_error() {
         let script = format!("return {}1{}", open.repeat(5000), close.repeat(5000));
         assert!(outcome(&mut engine, &v3(&script)).unwrap().starts_with("-ERR Error compiling"), "{open}");
     }
+}
+
+#[test]
+fn a_source_that_the_compiler_has_no_memory_for_is_refused() {
+    const BYTES_MAX: usize = 8 << 20;
+    let mut engine = Engine::new(MEMORY_BYTES_MAX);
+    let tables = format!("local t = {{{}}} return #t", "{1},".repeat(20_000));
+    let folded = format!("local a = '{}' return {{{}}}", "x".repeat(4000), "a .. 'x', ".repeat(3000));
+    let hidden = format!("local s = `'` {tables} --'");
+    let loaded = "return pcall(loadstring, 'return {' .. string.rep('{1},', 20000) .. '}')".to_owned();
+    for script in [&tables, &folded, &hidden, &loaded] {
+        let limited = Run { memory_bytes_max: BYTES_MAX, ..v3(script) };
+        assert_eq!(outcome(&mut engine, &limited), Err(Halt::OutOfMemory), "{script:.40}");
+    }
+    let error = "ERR Error compiling script (new function): not enough memory";
+    assert_eq!(engine.check("", tables.as_bytes(), BYTES_MAX), Err(error.into()));
+    let library = format!("#!lua name=large\nredis.register_function('f', function() {tables} end)");
+    let error = "ERR Error registering functions: ERR not enough memory";
+    assert_eq!(engine.load_library(library.as_bytes(), BYTES_MAX).err(), Some(error.into()));
+
+    assert!(engine.restore_library(library.as_bytes()).is_ok(), "a replica loads what the log holds");
+    let replayed = Run { dialect: Dialect::V2, memory_bytes_max: BYTES_MAX, ..v3(&tables) };
+    assert_eq!(outcome(&mut engine, &replayed).as_deref(), Ok(r":20000\r\n"), "and replays it");
+    let text = format!("return #'{}'", "{1},".repeat(20_000));
+    assert_eq!(outcome(&mut engine, &Run { memory_bytes_max: BYTES_MAX, ..v3(&text) }).as_deref(), Ok(r":80000\r\n"));
+}
+
+#[test]
+fn a_lack_of_memory_never_changes_the_syntax() {
+    // The translation of an assignment is longer than its source. Luau would read the escape as `A`.
+    let script = format!("local t, a = {{}}, 1 {} return '\\x41'", "t[a], t[a] = a, a ".repeat(200));
+    let outcomes: Vec<_> = (1..40)
+        .map(|step| Run { memory_bytes_max: step * 400_000, ..v3(&script) })
+        .map(|run| outcome(&mut Engine::new(MEMORY_BYTES_MAX), &run))
+        .collect();
+    let (refused, run) = outcomes.split_at(outcomes.iter().position(Result::is_ok).unwrap());
+    assert!(!refused.is_empty() && refused.iter().all(|outcome| *outcome == Err(Halt::OutOfMemory)), "{refused:?}");
+    assert!(run.iter().all(|outcome| outcome.as_deref() == Ok(r"$3\r\nx41\r\n")), "{run:?}");
 }

@@ -8,7 +8,7 @@ use crate::{Code, Engine, Halt, Libraries, Run};
 /// One library, `lib`, with one function, `f`.
 fn load(engine: &mut Engine, top: &str, body: &str) -> Libraries {
     let code = format!("#!lua name=lib\n{top}\nredis.register_function('f', function(keys, args) {body} end)");
-    Libraries::default().with(engine.load_library(code.as_bytes()).expect(&code), false).unwrap()
+    Libraries::default().with(engine.restore_library(code.as_bytes()).expect(&code), false).unwrap()
 }
 
 fn call(libraries: &Libraries) -> Run<'_> {
@@ -56,7 +56,7 @@ fn a_halt_in_the_main_chunk_ends_the_registration() {
     let refusal = outcome(engine, &call(&late)).unwrap();
     assert!(refusal.contains("can only be called on FUNCTION LOAD"), "{refusal}");
     let code = b"#!lua name=slow\nfor i = 1, 5000 do end redis.register_function('f', function() return 1 end)";
-    let slow = Libraries::default().with(engine.load_library(code).unwrap(), false).unwrap();
+    let slow = Libraries::default().with(engine.restore_library(code).unwrap(), false).unwrap();
     assert_eq!(outcome(engine, &Run { steps_max: 1000, ..call(&slow) }), Err(Halt::OverBudget));
     assert_eq!(outcome(engine, &call(&late)), Ok(refusal));
     assert_eq!(outcome(engine, &call(&slow)).as_deref(), Ok(r":1\r\n"));

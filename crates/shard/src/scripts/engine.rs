@@ -37,22 +37,34 @@ pub(crate) fn renew_engine() -> bool {
     })
 }
 
-/// Checks that a script compiles.
+/// Checks that a script compiles within `memory_bytes_max`.
 ///
 /// # Errors
 /// Valkey's error text if the script does not compile.
-pub fn check_script(body: &[u8]) -> Result<(), ErrorLine> {
+pub fn check_script(body: &[u8], memory_bytes_max: usize) -> Result<(), ErrorLine> {
     let hash = super::show_hash(&commands::script_hash(body));
-    scripting::Header::parse(body)?;
-    with_engine(|engine| engine.check(&hash, body))
+    with_engine(|engine| engine.check(&hash, body, memory_bytes_max))
 }
 
-/// Creates the engine in which a client's library is tried. Every replica will run the library's code too, in two
-/// dialects and on several threads. So the trial gets only a share of `free_bytes`, the memory of the tightest voter.
-fn trial_engine(free_bytes: u64) -> Engine {
-    const SHARE: u64 = 8;
-    const BYTES_MIN: usize = 16 << 20;
-    Engine::new(usize::try_from(free_bytes / SHARE).unwrap_or(usize::MAX).clamp(BYTES_MIN, MEMORY_BYTES_MAX))
+/// The engine in which a client's libraries are tried.
+struct Trial {
+    engine: Engine,
+    bytes_max: usize,
+}
+
+impl Trial {
+    /// Several threads of each node will compile and run a library's code. So the trial gets only a share of
+    /// `free_bytes`, the memory of the tightest voter.
+    fn new(free_bytes: u64) -> Self {
+        const SHARE: u64 = 8;
+        const BYTES_MIN: usize = 16 << 20;
+        let bytes_max = usize::try_from(free_bytes / SHARE).unwrap_or(usize::MAX).max(BYTES_MIN);
+        Self { engine: Engine::new(bytes_max.min(MEMORY_BYTES_MAX)), bytes_max }
+    }
+
+    fn load(&mut self, code: &[u8]) -> Result<Library, ErrorLine> {
+        self.engine.load_library(code, self.bytes_max)
+    }
 }
 
 /// Runs the code of a client's library once, and returns what it registers. `free_bytes` is the shard's headroom.
@@ -60,7 +72,7 @@ fn trial_engine(free_bytes: u64) -> Engine {
 /// # Errors
 /// Valkey's error text if the library does not load.
 pub fn load_library(code: &[u8], free_bytes: u64) -> Result<Library, ErrorLine> {
-    trial_engine(free_bytes).load_library(code)
+    Trial::new(free_bytes).load(code)
 }
 
 /// Like [`load_library`], but for a library from a file or a log. An earlier release may have accepted such a library.
@@ -81,6 +93,6 @@ pub fn restore_libraries(payload: &[u8], free_bytes: u64) -> Result<Vec<Library>
         rdb::PayloadError::Value(rdb::Error::Malformed(what)) => ErrorLine::err(what),
         rdb::PayloadError::Value(why) => ErrorLine::err(why),
     })?;
-    let mut engine = trial_engine(free_bytes);
-    codes.iter().map(|code| engine.restore_library(code)).collect()
+    let mut trial = Trial::new(free_bytes);
+    codes.iter().map(|code| trial.load(code)).collect()
 }

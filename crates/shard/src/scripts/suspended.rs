@@ -55,6 +55,8 @@ pub struct ProxiedCall {
     pub subscribers: Arc<NodeSubscribers>,
     /// Polled periodically to learn whether the script has to stop.
     pub watch: Rc<dyn Fn() -> Option<Halt>>,
+    /// Whether the script has computed for so long that it must let the other tasks of its thread run.
+    pub is_slice_over: Box<dyn Fn() -> bool>,
 }
 
 /// A command of a script that needs a shard: a command on data, or TIME.
@@ -94,7 +96,7 @@ pub enum ScriptFailure {
 }
 
 /// A script that is running on a proxy.
-pub struct SuspendedScript(Coroutine<ScriptRequest, Bytes, Result<ScriptResult, ScriptFailure>>);
+pub struct SuspendedScript(Coroutine<Option<ScriptRequest>, Bytes, Result<ScriptResult, ScriptFailure>>);
 
 impl SuspendedScript {
     /// Prepares a script. It begins at the first [`Self::resume`].
@@ -105,8 +107,12 @@ impl SuspendedScript {
         Coroutine::new(MEMORY_BYTES_MAX, move |engine, requester| run(&call, engine, requester)).map(Self)
     }
 
-    /// Runs the script until its next request, or its end. `reply` answers the last request.
-    pub fn resume(&mut self, reply: Option<Bytes>) -> Suspension<ScriptRequest, Result<ScriptResult, ScriptFailure>> {
+    /// Runs the script until its next request, or its end. `reply` answers the last request. A request of `None`
+    /// only asks for a pause, and takes any reply.
+    pub fn resume(
+        &mut self,
+        reply: Option<Bytes>,
+    ) -> Suspension<Option<ScriptRequest>, Result<ScriptResult, ScriptFailure>> {
         self.0.resume(reply)
     }
 }
@@ -114,7 +120,7 @@ impl SuspendedScript {
 fn run(
     asked: &ProxiedCall,
     engine: &mut Engine,
-    requester: &Requester<'_, ScriptRequest, Bytes>,
+    requester: &Requester<'_, Option<ScriptRequest>, Bytes>,
 ) -> Result<ScriptResult, ScriptFailure> {
     let (mut ranges, mut reply) = (ArgumentRanges::default(), Reply::new(asked.protocol));
     let arguments = resp::parse_stored(&asked.raw, &mut ranges).expect("it was a command that decoded");
@@ -162,9 +168,15 @@ fn run_lua(engine: &mut Engine, call: ScriptCall<'_>, host: &mut ProxyHost<'_>, 
 }
 
 struct ProxyHost<'a> {
-    requester: &'a Requester<'a, ScriptRequest, Bytes>,
+    requester: &'a Requester<'a, Option<ScriptRequest>, Bytes>,
     asked: &'a ProxiedCall,
     rules: ScriptRules,
+}
+
+impl ProxyHost<'_> {
+    fn maybe_pause(&self) -> Result<(), Halt> {
+        if (self.asked.is_slice_over)() { self.requester.ask(None).map(drop).ok_or(Halt::Killed) } else { Ok(()) }
+    }
 }
 
 impl RuledHost for ProxyHost<'_> {
@@ -173,7 +185,7 @@ impl RuledHost for ProxyHost<'_> {
     }
 
     fn poll(&self) -> Option<Halt> {
-        (self.asked.watch)()
+        (self.asked.watch)().or_else(|| self.maybe_pause().err())
     }
 
     fn seed(&self) -> u64 {
@@ -191,7 +203,7 @@ impl Host for ProxyHost<'_> {
             {
                 let (raw, database) = (Bytes::copy_from_slice(command.raw()), self.rules.database);
                 let request = ScriptRequest { spec, raw, database, protocol: reply.protocol() };
-                reply.raw(&self.requester.ask(request).ok_or(Halt::Killed)?);
+                reply.raw(&self.requester.ask(Some(request)).ok_or(Halt::Killed)?);
             }
             Some(spec) if let Handler::Node(NodeCommand::Info) = spec.handler => {
                 self.asked.stats.write_info(command, reply)
@@ -205,6 +217,14 @@ impl Host for ProxyHost<'_> {
 
     fn may_run(&mut self, command: Arguments<'_>) -> Option<bool> {
         self.rules.may_run(command)
+    }
+
+    fn pauses(&self) -> bool {
+        true
+    }
+
+    fn pause(&mut self) -> Result<(), Halt> {
+        self.maybe_pause()
     }
 
     fn log(&mut self, level: LogLevel, message: &[u8]) {

@@ -29,6 +29,8 @@ use crate::proxy::queue::error;
 
 /// How long a script may compute between two commands. The other clients of its I/O thread wait meanwhile.
 const COMPUTE_MAX_NS: u64 = 5_000_000_000;
+/// After computing for this long, a script lets the other clients of its thread run.
+const SLICE_NS: u64 = 1_000_000;
 /// A script may see keys of different moments, and loop for that reason. So its attempt is validated this often.
 const VALIDATE_EVERY: Duration = Duration::from_millis(500);
 
@@ -135,7 +137,10 @@ async fn find_body(
         return Ok(Ok(sent.unwrap_or(cached)));
     }
     let body = match sent {
-        Some(body) => shard::check_script(&body).map(|()| body),
+        Some(body) => {
+            let memory_bytes_max = attempt.sender.node.control.home().shard.script_memory_bytes();
+            shard::check_script(&body, memory_bytes_max).map(|()| body)
+        }
         None => {
             let others = attempt.shard_map.shards().into_iter().filter(|shard| *shard != home);
             let answers = attempt.sender.send_all(others.map(|shard| (shard, lookup.clone()))).await;
@@ -173,9 +178,9 @@ pub(super) async fn run(
     attempt.checks_memory &= !found.flags.allow_oom;
     let running =
         CommandRelay { call, has_written: found.has_flags, has_opened_keys: false, validated: Instant::now() };
-    let (clock, until_ns) = (node.clock.clone(), Rc::new(Cell::new(0)));
-    let deadline_ns = Rc::clone(&until_ns);
-    let shown = shard::RunningScript::new(spec, &operation.raw, scripts.client, clock.monotonic_ns());
+    let time = Rc::new(ComputeTime { clock: node.clock.clone(), resumed_ns: Cell::new(0), earlier_ns: Cell::new(0) });
+    let (watched_time, slice_time) = (Rc::clone(&time), Rc::clone(&time));
+    let shown = shard::RunningScript::new(spec, &operation.raw, scripts.client, node.clock.monotonic_ns());
     let listed = node.scripts.across_shards.begin(shown, usize::MAX).expect("the permit is the limit");
     let watched = Arc::clone(&listed.script);
     let script = SuspendedScript::new(ProxiedCall {
@@ -194,10 +199,11 @@ pub(super) async fn run(
         subscribers: Arc::clone(&node.notifier.subscriber_index.for_scripts),
         stats: Arc::clone(&node.stats),
         memory_bytes_max: node.control.home().shard.script_memory_bytes(),
-        watch: Rc::new(move || (watched.is_killed() || clock.monotonic_ns() > deadline_ns.get()).then_some(Halt::Slow)),
+        watch: Rc::new(move || (watched.is_killed() || watched_time.total_ns() > COMPUTE_MAX_NS).then_some(Halt::Slow)),
+        is_slice_over: Box::new(move || slice_time.slice_ns() > SLICE_NS),
     });
     let script = script.map_err(|_| Stop::refused(OUT_OF_MEMORY))?;
-    let result = running.drive(attempt, script, &listed.script, &until_ns).await;
+    let result = running.drive(attempt, script, &listed.script, &time).await;
     if listed.script.end() {
         return Err(Stop::Refused(error(shard::RunningScript::killed_error(listed.script.is_function))));
     }
@@ -205,6 +211,24 @@ pub(super) async fn run(
     let reply = std::mem::take(&mut result.reply);
     results.push(result);
     Ok(reply.into())
+}
+
+/// How long a script has computed since its last command.
+struct ComputeTime {
+    clock: platform::DynClock,
+    resumed_ns: Cell<u64>,
+    /// The time of the slices before the current one.
+    earlier_ns: Cell<u64>,
+}
+
+impl ComputeTime {
+    fn slice_ns(&self) -> u64 {
+        self.clock.monotonic_ns().saturating_sub(self.resumed_ns.get())
+    }
+
+    fn total_ns(&self) -> u64 {
+        self.earlier_ns.get() + self.slice_ns()
+    }
 }
 
 /// The state of a script that answers its commands.
@@ -217,20 +241,28 @@ struct CommandRelay<'a> {
 }
 
 impl CommandRelay<'_> {
-    /// Runs the script until it ends or is killed. `until_ns` is the deadline that the script's watch reads.
+    /// Runs the script until it ends or is killed.
     async fn drive(
         mut self,
         attempt: &mut Attempt<'_, '_>,
         mut script: SuspendedScript,
         shown: &shard::RunningScript,
-        until_ns: &Cell<u64>,
+        time: &ComputeTime,
     ) -> Result<ScriptResult, Stop> {
         let mut reply = None;
         loop {
-            until_ns.set(attempt.sender.node.clock.monotonic_ns() + COMPUTE_MAX_NS);
+            time.resumed_ns.set(time.clock.monotonic_ns());
             // Without a reply the script halts.
             match script.resume(reply.filter(|_| !shown.is_killed())) {
-                Suspension::Request(request) => reply = Some(self.answer(attempt, request).await?),
+                Suspension::Request(Some(request)) => {
+                    time.earlier_ns.set(0);
+                    reply = Some(self.answer(attempt, request).await?);
+                }
+                Suspension::Request(None) => {
+                    time.earlier_ns.set(time.total_ns());
+                    tokio::task::yield_now().await;
+                    reply = Some(Bytes::new());
+                }
                 Suspension::Done(Ok(result)) => return Ok(result),
                 Suspension::Done(Err(failure)) => {
                     attempt.validate(false).await?;

@@ -29,7 +29,9 @@ impl Session {
     ) -> Next {
         if let ScriptCommand::Load | ScriptCommand::Flush = command {
             let checked = match command {
-                ScriptCommand::Load => shard::check_script(arguments.get(2).unwrap_or_default()),
+                ScriptCommand::Load => {
+                    shard::check_script(arguments.get(2).unwrap_or_default(), self.replica.shard.script_memory_bytes())
+                }
                 _ => check_flush(command, arguments),
             };
             return match checked {
