@@ -28,6 +28,9 @@ pub(crate) const CAIRN: &str = env!("CARGO_BIN_EXE_cairn-server");
 /// this mode.
 pub(crate) const POWER_CUT: &str = "cairn-server that loses its power";
 
+/// The normal server under `ulimit -d` of 1 GiB. Its allocator then unmaps what it frees, so a later cap is exact.
+pub(crate) const UNDER_RLIMIT: &str = "cairn-server under an rlimit";
+
 /// A process whose output goes to a file that is shown when the test fails.
 pub(crate) struct Process {
     child: Child,
@@ -270,8 +273,14 @@ pub(crate) const FILE: &str = "cairn.conf";
 
 /// The command that starts this binary as a server.
 pub(crate) fn command(program: &str, port: u16, directory: &Directory, arguments: &[String]) -> Command {
-    let mut command =
-        if [CAIRN, POWER_CUT].contains(&program) { Command::new(CAIRN) } else { outside_program(program) };
+    let mut command = match program {
+        CAIRN | POWER_CUT => Command::new(CAIRN),
+        UNDER_RLIMIT => Command::new("sh"),
+        _ => outside_program(program),
+    };
+    if program == UNDER_RLIMIT {
+        command.args(["-c", r#"ulimit -d 1048576 && exec "$0" "$@""#, CAIRN]);
+    }
     if program == POWER_CUT {
         const { assert!(cfg!(debug_assertions), "only a build with debug assertions can lose what was not synced") };
         command.env("CAIRN_TEST_POWER_CUT", "1");

@@ -1,5 +1,7 @@
 //! A slow command delays only its own shard, and the node says which command it is.
 
+use std::fs;
+
 use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::server::{free_port, info};
 use crate::harness::{Client, Server, Value, wait_for, wire};
@@ -11,8 +13,16 @@ const STALLED: &str = "cairn_shard_stalled_seconds{";
 /// Creates one key, and sends a command on it that needs little memory and takes longer than any test. `start` has the
 /// words before the number of keys.
 fn begin_slow_command(client: &mut Client, start: &str) {
+    create_key(client);
+    send_slow_command(client, start);
+}
+
+fn create_key(client: &mut Client) {
     let members: Vec<String> = (0..50_000).map(|member| format!("1 {member}")).collect();
     assert_eq!(client.run(&format!("ZADD {{b}}secret {}", members.join(" "))), Value::Integer(50_000));
+}
+
+fn send_slow_command(client: &mut Client, start: &str) {
     let line = format!("{start} 100000{}", " {b}secret".repeat(100_000));
     client.send(&wire::encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())).expect("a send");
 }
@@ -56,17 +66,60 @@ fn a_slow_write_delays_only_its_shard_and_is_named() {
 #[test]
 fn a_write_behind_a_slow_read_is_a_stall() {
     let port = free_port();
-    let server = Server::start(&["--http-port", &port.to_string()]);
+    // These formats have no evaluation, so a transaction holds the read lock on its I/O thread.
+    let server = Server::start(&["--http-port", &port.to_string(), "--hold-formats", "0.3.0"]);
     let mut slow = server.client();
     // The expiry of these keys needs entries while the read runs.
     for seconds in 1..30 {
         assert_eq!(slow.run(&format!("SET {seconds} v EX {seconds}")), Value::ok());
     }
-    begin_slow_command(&mut slow, "ZINTER");
+    create_key(&mut slow);
+    assert_eq!(slow.run("MULTI"), Value::ok());
+    send_slow_command(&mut slow, "ZINTER");
+    slow.send(b"EXEC\r\n").expect("a send");
     wait_for("the stall", || (stalled_count(port) == 1).then_some(()));
     assert!(page(port, "/readyz").1.contains("no shard makes progress"));
     assert_eq!(page(port, "/healthz").1, "ok\n");
     assert!(metric(port, "redis_db_keys{db=\"db0\"}") >= Some(1.0));
+}
+
+#[test]
+fn a_slow_read_delays_no_other_client() {
+    let port = free_port();
+    let mut server = Server::start(&["--io-threads", "1", "--http-port", &port.to_string()]);
+    let mut other = server.client();
+    create_key(&mut other);
+    let script = "local keys = {} for i = 1, 7000 do keys[i] = ARGV[1] end redis.call('ZINTER', #keys, unpack(keys))";
+    let mut slow = [(); 3].map(|()| server.client());
+    send_slow_command(&mut slow[0], "ZINTER");
+    slow[1].send(&wire::encode(&[b"EVAL_RO", script.as_bytes(), b"0", b"{b}secret"])).expect("a send");
+    let tasks = format!("/proc/{}/task", server.process().id());
+    let has_thread = |prefix: &str| {
+        let mut threads = fs::read_dir(&tasks).expect("the server runs").flatten();
+        threads.any(|thread| fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name.starts_with(prefix)))
+    };
+    wait_for("the reads", || (has_thread("query-") && has_thread("script-")).then_some(()));
+    assert_eq!(other.run("ZADD {b}secret 0 new"), Value::Integer(1));
+    assert_eq!(other.run("ZINTERCARD 2 {b}secret {b}secret"), Value::Integer(50_001));
+
+    // A transaction runs on the shard's apply thread, so only writes wait for it.
+    assert_eq!(slow[2].run("MULTI"), Value::ok());
+    send_slow_command(&mut slow[2], "ZINTERCARD");
+    slow[2].send(b"EXEC\r\n").expect("a send");
+    wait_for("the transaction", || (stalled_count(port) == 1).then_some(()));
+    assert_eq!(other.run("ZCARD {b}secret"), Value::Integer(50_001));
+}
+
+#[test]
+fn a_script_across_shards_delays_no_other_client_of_its_proxy() {
+    let nodes =
+        Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}"), "io-threads 1", "busy-reply-threshold 1"]);
+    let [mut slow, mut other] = [(); 2].map(|()| Client::connect(nodes.proxy_port(0)));
+    slow.send(&wire::encode(&[b"EVAL", b"while true do end", b"2", b"{a}", b"{b}"])).expect("a send");
+    // The script would hold the only I/O thread until it ends by itself, with another error.
+    wait_for("the kill", || (other.run("SCRIPT KILL") == Value::ok()).then_some(()));
+    let reply = slow.reply().expect("a reply");
+    assert!(reply.text().contains("killed"), "{reply:?}");
 }
 
 #[test]

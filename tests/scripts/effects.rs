@@ -141,6 +141,20 @@ fn a_library_keeps_its_variables_for_all_clients() {
 }
 
 #[test]
+fn a_read_only_call_sees_the_variables_in_a_transaction_and_through_the_proxy() {
+    let nodes = Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}")]);
+    let library = b"#!lua name=lib\nlocal n = 0\n\
+        redis.register_function{function_name='count', callback=function() n = n + 1 return n end, flags={'no-writes'}}";
+    assert_eq!(nodes.client(0).call(&[b"FUNCTION", b"LOAD", library]).text(), "lib");
+    let mut counts = 1..;
+    for mut client in [nodes.client(nodes.master_of(0, "{b}")), Client::connect(nodes.proxy_port(1))] {
+        assert_eq!(Some(client.run("FCALL_RO count 1 {b}")), counts.next().map(Value::Integer));
+        ["MULTI", "FCALL_RO count 1 {b}"].into_iter().for_each(|line| drop(client.run(line)));
+        assert_eq!(client.run("EXEC"), Value::Array(counts.next().map(Value::Integer).into_iter().collect()));
+    }
+}
+
+#[test]
 fn a_pipeline_of_scripts_commits_together() {
     let server = Server::start(&[]);
     let mut client = server.client();

@@ -344,6 +344,8 @@ fn data_error(error: DataError) -> &'static str {
         DataError::CorruptHyperLogLog => "INVALIDOBJ Corrupted HLL object detected",
         DataError::NoSuchKey => "ERR no such key",
         DataError::IndexOutOfRange => "ERR index out of range",
+        DataError::NoMemory => module_api::NO_MEMORY,
+        DataError::TooSlow => module_api::TOO_SLOW,
         DataError::LinkAcrossSlots => {
             "CROSSSLOT the key would be in another slot than a key that its compaction rule names: give both the same hash tag"
         }

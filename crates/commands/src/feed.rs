@@ -220,6 +220,11 @@ impl FeedEncoder {
         }
     }
 
+    /// Whether the command [needs its reply](Self::needs_reply), and that may have any number of elements.
+    pub fn needs_long_reply(spec: &Spec) -> bool {
+        matches!(spec.name, "SPOP" | "LMPOP" | "BLMPOP" | "ZMPOP" | "BZMPOP" | "XREADGROUP" | "XAUTOCLAIM")
+    }
+
     /// Propagates the changes of a command.
     pub fn propagate(&mut self, keyspace: &Keyspace, change: &Change<'_>) {
         // Whether a read fails because of its size depends on the replica's limit for the reply.

@@ -32,7 +32,8 @@ pub fn logged_growth(spec: &Spec, arguments: Arguments<'_>) -> Growth {
 }
 
 /// An upper estimate of the bytes that a call needs with the present values, without its reply. 0 for a call of
-/// [`Growth::Length`]. The lookups count neither as hits or misses nor as accesses.
+/// [`Growth::Length`], and `u64::MAX` if the context has no memory even for the estimate.
+/// The lookups count neither as hits or misses nor as accesses.
 pub fn allocation_estimate(spec: &Spec, keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) -> u64 {
     if growth(spec, arguments) == Growth::Length {
         return 0;
@@ -51,7 +52,12 @@ pub fn allocation_estimate(spec: &Spec, keyspace: &Keyspace, arguments: Argument
         }),
         GrowthRule::OfValues(estimate) | GrowthRule::Varies(_, estimate) => estimate(keyspace, arguments, &context),
     };
-    bytes.map_or(0, with_overhead) as u64
+    if context.check_memory().is_err() { u64::MAX } else { bytes.map_or(0, with_overhead) as u64 }
+}
+
+/// Whether the command is a write only because of its option STORE. Its estimate leaves out what it needs for a reply.
+pub fn stores_optionally(spec: &Spec) -> bool {
+    matches!(spec.name, "SORT" | "GEORADIUS" | "GEORADIUSBYMEMBER")
 }
 
 /// Adds the headers of the chunks or pages in which a large value is stored.

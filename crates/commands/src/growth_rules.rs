@@ -22,6 +22,9 @@ const SET_MEMBER_BYTES: usize = 32;
 /// What a member takes besides its text while a sorted set is built.
 pub(crate) const SORTED_MEMBER_BYTES: usize = 128;
 
+/// What the copy of a member takes in a vector, besides its text.
+pub(crate) const COPY_BYTES: usize = 80;
+
 pub(crate) const SET_UNION: GrowthRule = GrowthRule::OfValues(|k, a, c| Some(sets(k, a, c)?.into_iter().sum()));
 pub(crate) const SET_INTERSECTION: GrowthRule = GrowthRule::OfValues(|k, a, c| sets(k, a, c)?.into_iter().min());
 pub(crate) const SET_DIFFERENCE: GrowthRule = GrowthRule::OfValues(|k, a, c| sets(k, a, c)?.first().copied());
@@ -33,12 +36,17 @@ pub(crate) const SORTED_DIFFERENCE: GrowthRule = GrowthRule::OfValues(|k, a, c| 
 
 /// For each distinct source of SUNIONSTORE and its like, the bytes of a result that has all its members.
 fn sets(keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) -> Option<Vec<usize>> {
-    let size = |key| {
-        let count = keyspace.read::<SetValue>(context, key).ok()?.map_or(0, SetValue::len);
-        Some(keyspace.key_bytes(context, key).unwrap_or(0) + count * SET_MEMBER_BYTES)
-    };
-    distinct(arguments.iter().skip(2)).map(size).collect()
+    distinct(arguments.iter().skip(2)).map(|key| copied_set_bytes(keyspace, key, context)).collect()
 }
+
+fn copied_set_bytes(keyspace: &Keyspace, key: &[u8], context: &Context) -> Option<usize> {
+    let count = keyspace.read::<SetValue>(context, key).ok()?.map_or(0, SetValue::len);
+    Some(keyspace.key_bytes(context, key).unwrap_or(0) + count * SET_MEMBER_BYTES)
+}
+
+/// SUNION stores nothing, but builds its result before it replies.
+pub(crate) const SET_UNION_REPLY: GrowthRule =
+    GrowthRule::OfValues(|k, a, c| distinct(a.iter().skip(1)).map(|key| copied_set_bytes(k, key, c)).sum());
 
 /// The same for ZUNIONSTORE and its like, which hold each member twice while they run.
 fn sorted_sets(keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) -> Option<Vec<usize>> {

@@ -82,7 +82,7 @@ mod time;
 pub use args::Args;
 pub use blocking::{
     HasReply, TimeoutPosition, Wait, Waits, block_ms, has_reply, is_null, read_or_wait, servable, shorten_wait,
-    wait_of, with_fixed_ids,
+    wait_of, with_bounded_growth, with_fixed_ids,
 };
 pub use data::hashes::{FieldsetCommand, Fieldsets};
 pub use data::keys::loaded_values::is_built_in_type;
@@ -93,7 +93,7 @@ pub use error::{
     StringError, TimeoutError,
 };
 pub use feed::{Change, FeedEncoder, FeedMark, StreamState, without_stream_state};
-pub use growth::{allocation_estimate, growth, logged_growth};
+pub use growth::{allocation_estimate, growth, logged_growth, stores_optionally};
 pub use key_scope::{sort_patterns, uses_all_keys, uses_unnamed_keys};
 pub use keyspace::Context;
 pub use loaded::manifest::{ModuleManifest, StoredModule};
@@ -111,7 +111,7 @@ pub use node::server::{FeedCommand, NodeCommand};
 pub use node::session::SessionCommand;
 pub use node::shard_copy::ShardCopyCommand;
 pub use query::{InPlace, PartHead, is_query_part, query_part, restrict_query};
-pub use run::{merge_parts, run_query, run_read, run_write};
+pub use run::{merge_parts, run_query, run_read, run_write, try_brief_read, try_read};
 pub use secrets::{REDACTED, secrets};
 pub use semantics::{depends_on_semantics, payload_needs_v2, replays_wrongly_with_v1, resolve_under};
 pub use slots::{CLUSTER_DOWN, CROSS_SLOT, NOT_SERVED, slot_of};

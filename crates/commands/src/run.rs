@@ -1,11 +1,12 @@
 //! Runs a command on the keyspace. These are the entry points for client calls, scripts and EXEC.
 
-use keyspace::{Context, Keyspace};
+use keyspace::{Context, DataError, Keyspace};
 use module_api::{Query, QueryHost};
 use resp::{Arguments, Reply};
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult};
+use crate::growth::allocation_estimate;
 use crate::reply_limit::reply_bytes_max;
 use crate::spec::{Handler, Reader, Spec, Writer};
 
@@ -13,9 +14,68 @@ use crate::spec::{Handler, Reader, Spec, Writer};
 ///
 /// `spec` must be the row that [`crate::resolve`] returned for these arguments, with a `Handler::Read`.
 pub fn run_read(spec: &Spec, keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context, reply: &mut Reply) {
-    let Handler::Read(read) = spec.handler else { unreachable!("{} does not read", spec.name) };
     let mark = reply.mark();
+    finish(read(spec, keyspace, arguments, context, reply), mark, reply);
+}
+
+/// Like [`run_read`], unless the command exceeds the context's limit of memory or of steps. Then it writes no reply, can
+/// run again with the same context, and returns false.
+pub fn try_read(
+    spec: &Spec,
+    keyspace: &Keyspace,
+    arguments: Arguments<'_>,
+    context: &Context,
+    reply: &mut Reply,
+) -> bool {
+    const LIMITS: [DataError; 2] = [DataError::NoMemory, DataError::TooSlow];
+    let mark = reply.mark();
+    let result = read(spec, keyspace, arguments, context, reply);
+    let is_over_limit = match &result {
+        Err(CommandError::Data(error)) => LIMITS.contains(error),
+        Err(CommandError::Module(error)) => LIMITS.map(module_api::Error::from).contains(error),
+        _ => false,
+    };
+    if is_over_limit {
+        reply.rollback(mark);
+        context.restart();
+    } else {
+        finish(result, mark, reply);
+    }
+    !is_over_limit
+}
+
+/// Like [`try_read`], with limits that keep the read within about a millisecond.
+pub fn try_brief_read(
+    spec: &Spec,
+    keyspace: &Keyspace,
+    arguments: Arguments<'_>,
+    context: &mut Context,
+    reply: &mut Reply,
+) -> bool {
+    const STEPS_MAX: usize = 20_000;
+    const BYTES_MAX: usize = 2 << 20;
+    let steps_max = std::mem::replace(&mut context.steps_max, STEPS_MAX);
+    let working_bytes_max = std::mem::replace(&mut context.working_bytes_max, BYTES_MAX);
+    let is_done = try_read(spec, keyspace, arguments, context, reply);
+    context.steps_max = steps_max;
+    context.working_bytes_max = working_bytes_max;
+    is_done
+}
+
+#[inline]
+fn read(
+    spec: &Spec,
+    keyspace: &Keyspace,
+    arguments: Arguments<'_>,
+    context: &Context,
+    reply: &mut Reply,
+) -> CommandResult {
+    let Handler::Read(read) = spec.handler else { unreachable!("{} does not read", spec.name) };
     let at = first_argument(spec, arguments);
+    let is_limited = context.working_bytes_max < usize::MAX;
+    if is_limited && allocation_estimate(spec, keyspace, arguments, context) > context.working_bytes_max as u64 {
+        return Err(DataError::NoMemory.into());
+    }
     let result = reply.bounded(reply_bytes_max(context), |reply| match read {
         Reader::Core(read) => read(keyspace, &mut Args::new(arguments, at), context, reply),
         Reader::Module(read) => {
@@ -24,7 +84,7 @@ pub fn run_read(spec: &Spec, keyspace: &Keyspace, arguments: Arguments<'_>, cont
         Reader::Query(query) => crate::query::run(query, keyspace, arguments, context, &crate::query::InPlace, reply)
             .map_err(CommandError::Module),
     });
-    finish(result.unwrap_or(Err(CommandError::ReplyTooLarge)), mark, reply);
+    result.unwrap_or(Err(CommandError::ReplyTooLarge))
 }
 
 /// Runs a read or write command as part of a log entry. All its changes get the same revision. Writes exactly one

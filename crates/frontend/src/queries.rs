@@ -9,8 +9,8 @@ use tokio::sync::Semaphore;
 
 use cursors::Cursors;
 
-/// The most queries that run on threads of their own. Further slow queries wait for their turn.
-const THREADS_MAX: usize = 8;
+/// The most slow queries and reads that run on threads of their own. Further ones wait for their turn.
+pub(crate) const THREADS_MAX: u32 = 8;
 
 pub(crate) struct NodeQueries {
     pub(crate) threads: Spawner,
@@ -21,6 +21,6 @@ pub(crate) struct NodeQueries {
 
 impl NodeQueries {
     pub(crate) fn new(threads: Spawner) -> Self {
-        Self { threads, turns: Arc::new(Semaphore::new(THREADS_MAX)), cursors: Cursors::default() }
+        Self { threads, turns: Arc::new(Semaphore::new(THREADS_MAX as usize)), cursors: Cursors::default() }
     }
 }

@@ -1,7 +1,8 @@
 //! The limits on documents, paths and queries. They decide the results of commands, so a change needs new
 //! [`keyspace::Semantics`].
 
-use module_api::Outcome;
+use keyspace::{Context, DataError};
+use module_api::{Outcome, TOO_SLOW};
 
 /// How deeply arrays and objects may nest. Redis has the same limit.
 pub(crate) const DEPTH_MAX: usize = 127;
@@ -25,6 +26,8 @@ pub(crate) const MATCHES_MAX: usize = 8 << 20;
 const STEPS_MIN: usize = 4 << 20;
 const STEPS_PER_BYTE: usize = 32;
 const STEPS_MAX: usize = 256 << 20;
+/// How many steps count as one of [`Context::steps_max`].
+const STEPS_PER_LOOKUP: usize = 16;
 
 pub(crate) const TOO_DEEP: &str = "ERR recursion limit exceeded";
 pub(crate) const TOO_LARGE: &str = "ERR the document would be larger than 64 MiB";
@@ -35,21 +38,43 @@ const TOO_MUCH_WORK: &str = "ERR the path takes too many steps on this document:
 pub(crate) struct Budget {
     steps: usize,
     result_bytes: usize,
+    working_bytes: usize,
+    /// The context allows fewer steps than the document.
+    is_brief: bool,
 }
 
 impl Budget {
     pub(crate) fn for_document(size: usize) -> Self {
-        Self { steps: STEPS_MAX.min(STEPS_MIN + STEPS_PER_BYTE * size), result_bytes: RESULT_BYTES_MAX }
+        Self {
+            steps: STEPS_MAX.min(STEPS_MIN + STEPS_PER_BYTE * size),
+            result_bytes: RESULT_BYTES_MAX,
+            working_bytes: usize::MAX,
+            is_brief: false,
+        }
+    }
+
+    /// The same for a command that only reads, and so may fail for lack of memory.
+    pub(crate) fn for_read(size: usize, context: &Context) -> Self {
+        let usual = Self::for_document(size);
+        let steps = usual.steps.min(context.steps_max.saturating_mul(STEPS_PER_LOOKUP));
+        Self { steps, working_bytes: context.working_bytes_max, is_brief: steps < usual.steps, ..usual }
+    }
+
+    /// Accounts for memory that the command is about to allocate.
+    pub(crate) fn allocate(&mut self, bytes: usize) -> Outcome {
+        self.working_bytes = self.working_bytes.checked_sub(bytes).ok_or(DataError::NoMemory)?;
+        Ok(())
     }
 
     pub(crate) fn spend(&mut self, steps: usize) -> Outcome {
-        self.steps = self.steps.checked_sub(steps).ok_or(TOO_MUCH_WORK)?;
+        self.steps = self.steps.checked_sub(steps).ok_or(if self.is_brief { TOO_SLOW } else { TOO_MUCH_WORK })?;
         Ok(())
     }
 
     /// Accounts for a value of this size that goes into the reply.
     pub(crate) fn spend_on_result(&mut self, size: usize) -> Outcome {
         self.result_bytes = self.result_bytes.checked_sub(size).ok_or(RESULT_TOO_LARGE)?;
+        self.allocate(size + size / 2)?;
         self.spend(size / 4)
     }
 }

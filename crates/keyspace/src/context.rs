@@ -4,6 +4,8 @@ use std::cell::{Cell, RefCell};
 
 use slot::Slot;
 
+use crate::error::DataError;
+
 /// The number of databases of a keyspace (`SELECT 0` to `SELECT 15`).
 pub const DATABASE_COUNT: usize = 16;
 
@@ -65,6 +67,11 @@ pub struct Context {
     pub is_replayed: bool,
     /// Whether a script calls the command.
     pub is_in_script: bool,
+    /// How much memory the command may use for its work, besides its reply. Apply sets no limit.
+    pub working_bytes_max: usize,
+    working_bytes: Cell<usize>,
+    /// How much work the command may do. A step is about one lookup in a collection. Apply sets no limit.
+    pub steps_max: usize,
 }
 
 impl Context {
@@ -98,7 +105,43 @@ impl Context {
             semantics: Semantics::V2,
             is_replayed: false,
             is_in_script: false,
+            working_bytes_max: usize::MAX,
+            working_bytes: Cell::new(0),
+            steps_max: usize::MAX,
         }
+    }
+
+    /// Counts memory that the command is about to allocate, and keeps until it ends. Once that fails, it always does.
+    #[inline]
+    pub fn allocate(&self, bytes: usize) -> Result<(), DataError> {
+        self.working_bytes.update(|total| total.saturating_add(bytes));
+        self.check_memory()
+    }
+
+    /// Fails if a call of [`Self::allocate`] has failed.
+    #[inline]
+    pub fn check_memory(&self) -> Result<(), DataError> {
+        if self.working_bytes.get() > self.working_bytes_max { Err(DataError::NoMemory) } else { Ok(()) }
+    }
+
+    /// Fails if the command may not take this many steps.
+    #[inline]
+    pub const fn check_steps(&self, steps: usize) -> Result<(), DataError> {
+        if steps > self.steps_max { Err(DataError::TooSlow) } else { Ok(()) }
+    }
+
+    /// Like [`Self::check_steps`], for writing this many elements to the reply.
+    #[inline]
+    pub const fn check_reply_elements(&self, count: usize) -> Result<(), DataError> {
+        self.check_steps(count / 4)
+    }
+
+    /// Forgets what a read has recorded, so that it can run again.
+    pub fn restart(&self) {
+        self.hits.take();
+        self.misses.take();
+        self.missed.take();
+        self.working_bytes.take();
     }
 
     /// The time from which a relative TTL counts, in ms since 1970. A replayed command has 0 as `now_ms`, so that
@@ -142,6 +185,7 @@ impl Context {
             records_missed,
             semantics,
             is_replayed,
+            working_bytes_max: self.working_bytes_max,
             ..Self::of_read(database, self.now_ms, self.wall_ms, self.seed)
         }
     }

@@ -30,4 +30,8 @@ pub enum DataError {
     IndexOutOfRange,
     /// In a cluster, the key would be linked with a key of another slot.
     LinkAcrossSlots,
+    /// The command needs more than [`crate::Context::working_bytes_max`].
+    NoMemory,
+    /// The command needs more than [`crate::Context::steps_max`].
+    TooSlow,
 }

@@ -31,8 +31,19 @@ impl From<&'static str> for Error {
     }
 }
 
+/// The reply for [`DataError::NoMemory`].
+pub const NO_MEMORY: &str = "OOM the command needs more memory than the node has free";
+
+/// Stands for [`DataError::TooSlow`]. No client gets it, because the command runs again on another thread.
+pub const TOO_SLOW: &str = "ERR the command is too slow to run here";
+
 impl From<DataError> for Error {
     fn from(error: DataError) -> Self {
+        match error {
+            DataError::NoMemory => return NO_MEMORY.into(),
+            DataError::TooSlow => return TOO_SLOW.into(),
+            _ => (),
+        }
         debug_assert_eq!(error, DataError::WrongType, "no other error comes from a key of a module");
         "WRONGTYPE Operation against a key holding the wrong kind of value".into()
     }

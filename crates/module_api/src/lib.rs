@@ -21,7 +21,7 @@ use keyspace::{ModuleType, ModuleValue};
 pub use args::Args;
 pub use budget::{Budget, BudgetCheck};
 pub use command::{Command, Handler, Keys, ReadFn, Rewrite, WriteFn};
-pub use error::{Error, Outcome};
+pub use error::{Error, NO_MEMORY, Outcome, TOO_SLOW};
 pub use fields::Fields;
 pub use growth::{EstimateFn, Growth, GrowthRule, SizeFn, TABLE_COPIES};
 pub use query::{Cursor, Query, QueryHost, Record, Records, Scope};

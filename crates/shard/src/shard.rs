@@ -226,6 +226,8 @@ pub struct Shard {
     pub(crate) clock_ms: AtomicU64,
     /// Whether any slot is served.
     pub serves_any: AtomicBool,
+    /// Whether the change feed is on.
+    pub(crate) has_feed: AtomicBool,
     /// The status of an import into this shard.
     pub imported: ImportStatus,
     /// The free disk space, as this shard sees it.
@@ -343,6 +345,7 @@ impl Shard {
             revision: AtomicU64::new(0),
             clock_ms: AtomicU64::new(0),
             serves_any: AtomicBool::new(!in_cluster),
+            has_feed: AtomicBool::new(false),
             disk: DiskGauge::default(),
             memory: MemoryGauge::default(),
             held_slots: HeldSlots::default(),

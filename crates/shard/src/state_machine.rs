@@ -512,6 +512,7 @@ impl Apply {
             self.shard.revision.store(data.revision(), Ordering::Relaxed);
             self.shard.clock_ms.store(data.clock_ms(), Ordering::Relaxed);
             self.shard.serves_any.store(data.serves_any(), Ordering::Relaxed);
+            self.shard.has_feed.store(data.feed.is_some(), Ordering::Relaxed);
             self.shard.imported.is_incomplete.store(data.is_incomplete(), Ordering::Relaxed);
             self.shard.imported.is_importing.store(data.import.is_some(), Ordering::Relaxed);
             let deadline = data.next_expiry_ms().filter(|_| data.import.is_none());

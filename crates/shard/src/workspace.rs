@@ -34,6 +34,8 @@ pub struct Workspace {
     write_bytes: usize,
     grown_bytes: u64,
     has_seen_expiry: bool,
+    /// See [`Context::working_bytes_max`].
+    pub working_bytes_max: usize,
 }
 
 impl Workspace {
@@ -42,7 +44,17 @@ impl Workspace {
         let (time_ms, settings) = (time_ms.max(data.clock_ms()), *data.settings());
         let part = Part { time_ms, reads: ReadSet::Keys(Vec::new()), settings, writes: Vec::new() };
         let (keyspace, copied) = (data.empty_copy(), BTreeSet::new());
-        Self { keyspace, part, copied, slots: None, seed, write_bytes: 0, grown_bytes: 0, has_seen_expiry: false }
+        Self {
+            keyspace,
+            part,
+            copied,
+            slots: None,
+            seed,
+            write_bytes: 0,
+            grown_bytes: 0,
+            has_seen_expiry: false,
+            working_bytes_max: usize::MAX,
+        }
     }
 
     /// Creates a workspace with all keys of the shard.
@@ -135,7 +147,7 @@ impl Workspace {
     /// Runs a command whose keys were copied, and keeps it as a write if it has changed anything.
     pub fn run(&mut self, operation: &Operation, (spec, arguments): (&Spec, Arguments<'_>), reply: &mut Reply) {
         self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let context = operation.context(self.part.time_ms, self.seed);
+        let context = self.context_of(operation);
         reply.set_protocol(operation.protocol);
         if !spec.is_write() {
             return commands::run_read(spec, &self.keyspace, arguments, &context, reply);
@@ -160,7 +172,13 @@ impl Workspace {
 
     /// An upper estimate of the memory that a command needs beyond its length. Its keys must have been copied.
     pub fn allocation_estimate(&self, operation: &Operation, (spec, arguments): (&Spec, Arguments<'_>)) -> u64 {
-        commands::allocation_estimate(spec, &self.keyspace, arguments, &operation.context(self.part.time_ms, self.seed))
+        commands::allocation_estimate(spec, &self.keyspace, arguments, &self.context_of(operation))
+    }
+
+    fn context_of(&self, operation: &Operation) -> Context {
+        let mut context = operation.context(self.part.time_ms, self.seed);
+        context.working_bytes_max = self.working_bytes_max;
+        context
     }
 
     /// By how much the writes have grown the data.

@@ -23,7 +23,7 @@ fn aggregated(series: &Series, kind: Kind, buckets: Buckets) -> Vec<(u64, f64)> 
     let (times, values, count) = (None, None, usize::MAX);
     let query =
         RangeQuery { from: 0, to: TIME_MAX, is_reverse: false, has_latest: false, times, values, count, aggregation };
-    query.run(series, None).unwrap().iter().map(|(time, values)| (time, values[0])).collect()
+    query.run(series, None, usize::MAX).unwrap().iter().map(|(time, values)| (time, values[0])).collect()
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::iter::Peekable;
 
+use keyspace::DataError;
 use module_api::Outcome;
 
 use crate::Sample;
@@ -44,16 +45,21 @@ pub(crate) struct Rows {
     pub(crate) width: usize,
     pub(crate) times: Vec<u64>,
     pub(crate) values: Vec<f64>,
+    working_bytes_max: usize,
 }
 
 impl Rows {
     pub(crate) fn new(width: usize) -> Self {
-        Self { width, times: Vec::new(), values: Vec::new() }
+        Self { width, times: Vec::new(), values: Vec::new(), working_bytes_max: usize::MAX }
     }
 
     pub(crate) fn push(&mut self, time: u64, values: impl IntoIterator<Item = f64>) -> Outcome {
         self.times.push(time);
         self.values.extend(values);
+        // The vectors grow by doubling.
+        if 2 * (size_of_val(&self.times[..]) + size_of_val(&self.values[..])) > self.working_bytes_max {
+            return Err(DataError::NoMemory.into());
+        }
         if self.values.len() > VALUES_MAX { Err(TOO_MANY.into()) } else { Ok(()) }
     }
 
@@ -64,30 +70,31 @@ impl Rows {
 
 impl RangeQuery {
     /// `latest` is the open bucket of the series' source.
-    pub(crate) fn run(&self, series: &Series, latest: Option<Sample>) -> Outcome<Rows> {
+    pub(crate) fn run(&self, series: &Series, latest: Option<Sample>, working_bytes_max: usize) -> Outcome<Rows> {
         let mut times = series.retained(self.from, self.to);
         if let Some(listed) = &self.times {
             times = listed[0].max(*times.start())..=listed[listed.len() - 1].min(self.to);
         }
         let is_after_last = |latest: &Sample| series.samples.last().is_none_or(|last| last.time < latest.time);
         let latest = latest.filter(|latest| times.contains(&latest.time) && is_after_last(latest));
+        let width = self.aggregation.as_ref().map_or(1, |aggregation| aggregation.kinds.len());
+        let rows = Rows { working_bytes_max, ..Rows::new(width) };
         match self.is_reverse {
-            false => self.collect(series, series.samples.ascending(times).chain(latest)),
-            true => self.collect(series, latest.into_iter().chain(series.samples.descending(times))),
+            false => self.collect(series, rows, series.samples.ascending(times).chain(latest)),
+            true => self.collect(series, rows, latest.into_iter().chain(series.samples.descending(times))),
         }
     }
 
-    fn collect(&self, series: &Series, samples: impl Iterator<Item = Sample>) -> Outcome<Rows> {
+    fn collect(&self, series: &Series, mut rows: Rows, samples: impl Iterator<Item = Sample>) -> Outcome<Rows> {
         let samples = samples.filter(|sample| {
             self.times.as_ref().is_none_or(|times| times.binary_search(&sample.time).is_ok())
                 && self.values.is_none_or(|(min, max)| (min..=max).contains(&sample.value))
         });
         let Some(aggregation) = &self.aggregation else {
-            let mut rows = Rows::new(1);
             samples.take(self.count).try_for_each(|sample| rows.push(sample.time, [sample.value]))?;
             return Ok(rows);
         };
-        let (rows, has_twa) = (Rows::new(aggregation.kinds.len()), aggregation.kinds.contains(&Kind::Twa));
+        let has_twa = aggregation.kinds.contains(&Kind::Twa);
         let mut run = Run { query: self, aggregation, series, rows, last_value: f64::NAN, has_twa };
         run.aggregate(samples.peekable())?;
         Ok(run.rows)

@@ -2,7 +2,9 @@
 
 use std::fs;
 
+use crate::harness::server::UNDER_RLIMIT;
 use crate::harness::trio::Trio;
+use crate::harness::wire::encode;
 use crate::harness::{Client, Server, Value, wait_for};
 
 const MIB: u64 = 1 << 20;
@@ -65,6 +67,138 @@ fn a_read_of_small_values_does_not_outgrow_the_memory() {
     assert_eq!(client.run("LCS a b LEN"), Value::Integer(9000));
     let indented = client.call(&[b"JSON.GET", b"j", b"INDENT", &vec![b' '; 1 << 20]]);
     assert!(indented.is_error("ERR the result would be too large"), "{indented:?}");
+}
+
+#[test]
+fn a_read_whose_work_outgrows_the_memory_is_refused() {
+    const COUNT: usize = 50_000;
+    let mut server = Server::start_program(UNDER_RLIMIT, &[]);
+    let client = &mut server.client();
+    let fill = "for i = 1, ARGV[1] do
+        local member = string.rep('x', 600) .. string.format('%05d', i)
+        redis.call('GEOADD', 'places', i / ARGV[1], 0, member)
+        redis.call('SADD', 'set', member)
+        redis.call('RPUSH', 'list', 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
+    end";
+    assert!(!client.call(&[b"EVAL", fill.as_bytes(), b"0", COUNT.to_string().as_bytes()]).is_error(""));
+    let document = format!("JSON.SET json $ [{}0]", "0,".repeat(20 * COUNT));
+    for line in [&document, "TS.ADD series 1 1", "TS.ADD series 9000000 1"] {
+        assert!(!client.run(line).is_error(""), "{line:.20}");
+    }
+    cap_tightly(&mut server);
+    wait_for("the limit", || (number(&server, "cairn_node_headroom_bytes") < 64 * MIB).then_some(()));
+
+    for line in [
+        "SORT list LIMIT 0 1",
+        "SORT_RO list LIMIT 0 1",
+        "SUNION set",
+        "SSCAN set 0 COUNT 1000000",
+        "ZSCAN places 0 COUNT 1000000",
+        "ZUNION 1 places",
+        "ZINTER 2 places set",
+        "GEOSEARCH places FROMLONLAT 0 0 BYRADIUS 500 km COUNT 1",
+        "GEORADIUS places 0 0 500 km COUNT 1",
+        "GEOSEARCHSTORE near places FROMLONLAT 0 0 BYRADIUS 500 km COUNT 1",
+        "DUMP set",
+        "JSON.TYPE json $[*]",
+        "TS.RANGE series - + AGGREGATION avg 1 EMPTY",
+    ] {
+        let is_refused =
+            |reply: Value| assert!(format!("{reply:?}").contains("OOM"), "{line}: {:.80}", format!("{reply:?}"));
+        is_refused(client.run(line));
+        is_refused(client.run(&format!("EVAL return(redis.call(unpack(ARGV))) 0 {line}")));
+        for first in ["PING", "DEL earlier"] {
+            ["MULTI", first, line].into_iter().for_each(|line| drop(client.run(line)));
+            is_refused(client.run("EXEC"));
+        }
+        let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();
+        client.send(&[encode(&[b"DEL", b"earlier"]), encode(&words)].concat()).expect("the server reads");
+        assert_eq!(client.reply().expect("a reply"), Value::Integer(0));
+        is_refused(client.reply().expect("a reply"));
+    }
+    for line in ["SSCAN set 0 COUNT 1000000 MATCH *00001", "GEOSEARCH places FROMLONLAT 0 0 BYRADIUS 10 m"] {
+        assert!(!client.run(line).is_error(""), "a small result is served: {line}");
+    }
+}
+
+#[test]
+fn a_source_that_the_compiler_has_no_memory_for_is_refused() {
+    let mut server = Server::start(&[]);
+    let client = &mut server.client();
+    cap_tightly(&mut server);
+    wait_for("the limit", || (server.info("cairn_node_memory_limit_source") == "rlimit-data").then_some(()));
+
+    let source = format!("local t = {{{}}}", "{1},".repeat(500_000));
+    let library = format!("#!lua name=l\nredis.register_function('f', function() {source} end)");
+    let loading = "redis.call('SET', 'k', 1) loadstring('local t = {' .. string.rep('{1},', 500000) .. '}')";
+    let calls: [&[&str]; 4] = [
+        &["EVAL", &source, "0"],
+        &["EVAL", loading, "0"],
+        &["SCRIPT", "LOAD", &source],
+        &["FUNCTION", "LOAD", &library],
+    ];
+    for call in calls {
+        let reply = client.call(&call.iter().map(|word| word.as_bytes()).collect::<Vec<_>>());
+        assert!(reply.is_error("ERR") && reply.text().contains("memory"), "{:.30}: {reply:?}", call[1]);
+    }
+    assert_eq!(client.run("EXISTS k"), Value::Integer(0));
+}
+
+#[test]
+fn memory_stays_free_for_saving_and_loading_the_largest_filter() {
+    let server = Server::start(&[]);
+    let client = &mut server.client();
+    let kept_bytes = || server.info("cairn_node_snapshot_reserve_bytes").parse::<u64>().expect("a number");
+    for line in ["BF.RESERVE small 0.01 3000000", "BF.RESERVE large 0.01 6000000", "RENAME large other", "SWAPDB 0 1"] {
+        assert_eq!(client.run(line), Value::ok());
+    }
+    assert_eq!(client.run("SELECT 1"), Value::ok());
+    for key in ["other", "small"] {
+        let bytes: u64 = client.run(&format!("MEMORY USAGE {key}")).text().parse().expect("a number");
+        wait_for("a reserve of three times the filter", || (kept_bytes().abs_diff(3 * bytes) < MIB).then_some(()));
+        assert_eq!(client.run(&format!("DEL {key}")), Value::Integer(1));
+    }
+    wait_for("no reserve", || (kept_bytes() == 0).then_some(()));
+}
+
+/// Adds entries with a field of this length to the stream `s`, whose group `g` has read them all.
+fn fill_stream(client: &mut Client, count: usize, field_bytes: usize) {
+    let fill = format!(
+        "for i = 1, {count} do redis.call('XADD', 's', '*', 'f', string.rep('x', {field_bytes})) end
+        return redis.call('XGROUP', 'CREATE', 's', 'g', '$')"
+    );
+    assert_eq!(client.call(&[b"EVAL", fill.as_bytes(), b"0"]), Value::ok());
+}
+
+#[test]
+fn a_blocked_group_reader_takes_a_backlog_in_parts() {
+    let server = Server::start(&[]);
+    let [mut client, mut reader] = [(); 2].map(|()| server.client());
+    fill_stream(&mut client, 70_000, 1);
+    reader.send(b"XREADGROUP GROUP g c BLOCK 0 STREAMS s >\r\n").expect("the server reads");
+    wait_for("the reader", || (server.info("blocked_clients") == "1").then_some(()));
+    assert_eq!(client.run("XGROUP SETID s g 0"), Value::ok());
+    let entry_count = |reply: Value| reply.elements()[0].elements()[1].elements().len();
+    assert_eq!(entry_count(reader.reply().expect("a reply")), 65_536);
+    assert_eq!(entry_count(reader.run("XREADGROUP GROUP g c BLOCK 0 STREAMS s >")), 70_000 - 65_536);
+}
+
+#[test]
+fn a_reply_that_the_change_feed_has_no_memory_for_is_refused() {
+    let mut server = Server::start_program(UNDER_RLIMIT, &[]);
+    let mut consumer = server.client();
+    consumer.send(b"PSYNC ? -1\r\n").expect("the server reads");
+    let client = &mut server.client();
+    wait_for("the feed", || (server.info("repl_backlog_active") == "1").then_some(()));
+    drop(consumer);
+    fill_stream(client, 30_000, 1000);
+    assert_eq!(client.run("XGROUP SETID s g 0"), Value::ok());
+    cap_tightly(&mut server);
+    wait_for("the limit", || (number(&server, "cairn_node_headroom_bytes") < 64 * MIB).then_some(()));
+
+    assert!(client.run("XREADGROUP GROUP g c COUNT 30000 NOACK STREAMS s >").is_error(NODE_OOM));
+    let first = client.run("XRANGE s - + COUNT 10");
+    assert_eq!(client.run("XREADGROUP GROUP g c COUNT 10 STREAMS s >").elements()[0].elements()[1], first);
 }
 
 #[test]

@@ -101,6 +101,9 @@ impl BitRange {
     }
 }
 
+/// Counting or searching this many bits is one of the steps of [`Context::steps_max`].
+const BITS_PER_STEP: usize = 4096;
+
 fn bitcount(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let key = args.bytes()?;
     let part = BitRange::parse(args)?;
@@ -114,6 +117,7 @@ fn bitcount(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: 
         Some(BitRange { first, last: Some(last), .. }) if first < 0 && last < 0 && first > last => 0..0,
         Some(part) => part.bits(string.len()),
     };
+    context.check_steps(bits.len() / BITS_PER_STEP)?;
     reply.count(string.count_ones(bits));
     Ok(())
 }
@@ -133,6 +137,7 @@ fn bitpos(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &m
     };
     let all = 0..string.len() * 8;
     let bits = part.map_or_else(|| all.clone(), |part| part.bits(string.len()));
+    context.check_steps(bits.len() / BITS_PER_STEP)?;
     match string.find_bit(is_set, bits.clone()) {
         Some(bit) => reply.count(bit),
         // If the range has no end, the string counts as padded with zeros.

@@ -114,7 +114,9 @@ fn hgetall(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &
     let key = args.bytes()?;
     args.end()?;
     let hash = keyspace.read_hash(context, key)?;
-    reply.map(hash.map_or(0, LiveHash::len));
+    let count = hash.map_or(0, LiveHash::len);
+    context.check_reply_elements(2 * count)?;
+    reply.map(count);
     for (field, value) in hash.into_iter().flat_map(LiveHash::pairs) {
         reply.bulk(field);
         reply.bulk(value);
@@ -126,7 +128,9 @@ fn hkeys(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mu
     let key = args.bytes()?;
     args.end()?;
     let hash = keyspace.read_hash(context, key)?;
-    reply.array(hash.map_or(0, LiveHash::len));
+    let count = hash.map_or(0, LiveHash::len);
+    context.check_reply_elements(count)?;
+    reply.array(count);
     hash.into_iter().flat_map(LiveHash::pairs).for_each(|pair| reply.bulk(pair.0));
     Ok(())
 }
@@ -135,7 +139,9 @@ fn hvals(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mu
     let key = args.bytes()?;
     args.end()?;
     let hash = keyspace.read_hash(context, key)?;
-    reply.array(hash.map_or(0, LiveHash::len));
+    let count = hash.map_or(0, LiveHash::len);
+    context.check_reply_elements(count)?;
+    reply.array(count);
     hash.into_iter().flat_map(LiveHash::pairs).for_each(|pair| reply.bulk(pair.1));
     Ok(())
 }
@@ -260,6 +266,7 @@ fn hscan(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mu
         return Ok(());
     };
     let options = options?;
+    context.check_reply_elements(options.count.min(hash.len()))?;
     let (next, pairs) = hash.scan(cursor, options.count);
     let pairs = pairs.filter(|pair| options.matches(pair.0));
     reply.bulk(next.to_string());
@@ -334,9 +341,11 @@ fn hrandfield(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply
     };
     let count = usize::try_from(draw.count.unsigned_abs()).unwrap_or(usize::MAX);
     if draw.count >= 0 {
+        context.allocate(count.min(hash.len()) * super::sets::DRAW_BYTES)?;
         draw_distinct(&draw, count.min(hash.len()), hash, &mut random, reply);
         return Ok(());
     }
+    context.check_steps(count)?;
     let (picker, start) = (hash.picker(), reply.mark());
     draw.begin(count, reply);
     for _ in 0..count {

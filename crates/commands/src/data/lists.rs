@@ -125,6 +125,7 @@ fn lrange(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &m
     args.end()?;
     let list = keyspace.read::<ListValue>(context, key)?;
     let range = range_of(start, last, list.map_or(0, ListValue::len));
+    context.check_reply_elements(range.len())?;
     reply.array(range.len());
     list.into_iter().flat_map(|list| list.range(range.clone())).for_each(|element| reply.bulk(element));
     Ok(())
@@ -544,10 +545,15 @@ impl Search {
         number.map(magnitude).ok_or(CommandError::NegativeOption(option))
     }
 
+    /// How many elements the search may compare.
+    fn scan_count(&self, list: &ListValue) -> usize {
+        if self.scan_max == 0 { list.len() } else { list.len().min(self.scan_max) }
+    }
+
     /// The indexes of the wanted matches, in the order of the search.
     fn find(&self, list: &ListValue, element: &[u8]) -> Vec<usize> {
         let all_if_zero = |number: usize| if number == 0 { usize::MAX } else { number };
-        let scan_count = list.len().min(all_if_zero(self.scan_max));
+        let scan_count = self.scan_count(list);
         let skipped = magnitude(self.rank) - 1;
         let requested = self.count.map_or(1, all_if_zero);
         let matches = |(index, found): (usize, &[u8])| if found == element { Some(index) } else { None };
@@ -565,6 +571,8 @@ fn lpos(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut
     let (key, element) = (args.bytes()?, args.bytes()?);
     let search = Search::parse(args)?;
     let list = keyspace.read::<ListValue>(context, key)?;
+    let scan_count = list.map_or(0, |list| search.scan_count(list));
+    context.check_steps(scan_count / 16)?;
     let indexes = list.map_or_else(Vec::new, |list| search.find(list, element));
     if search.count.is_some() {
         reply.array(indexes.len());

@@ -6,7 +6,7 @@ use resp::{Mark, Reply};
 use crate::args::Args;
 use crate::data::scan::{ScanExtra, ScanOptions};
 use crate::error::{CommandError, CommandResult};
-use crate::growth_rules::{SET_DIFFERENCE, SET_INTERSECTION, SET_UNION};
+use crate::growth_rules::{COPY_BYTES, SET_DIFFERENCE, SET_INTERSECTION, SET_UNION, SET_UNION_REPLY};
 use crate::spec::{Arity::*, KeySpecFlags, Keys, Spec};
 
 const ALL: Keys = Keys::Range { first: 1, last: -1, step: 1 };
@@ -37,7 +37,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("SDIFFCARD",   AtLeast(3), COUNTED,      sdiffcard,   "Counts the first set's members that no other set has."),
     Spec::read ("SUNIONCARD",  AtLeast(3), COUNTED,      sunioncard,  "Counts the members that any set has."),
     Spec::write("SINTERSTORE", AtLeast(3), ALL,          sinterstore, "Stores the members that all sets have.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(SET_INTERSECTION),
-    Spec::read ("SUNION",      AtLeast(2), ALL,          sunion,      "Returns the members that any set has.").tips(&["nondeterministic_output_order"]),
+    Spec::read ("SUNION",      AtLeast(2), ALL,          sunion,      "Returns the members that any set has.").tips(&["nondeterministic_output_order"]).grows(SET_UNION_REPLY),
     Spec::write("SUNIONSTORE", AtLeast(3), ALL,          sunionstore, "Stores the members that any set has.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(SET_UNION),
     Spec::read ("SDIFF",       AtLeast(2), ALL,          sdiff,       "Returns the first set's members that no other set has.").tips(&["nondeterministic_output_order"]),
     Spec::write("SDIFFSTORE",  AtLeast(3), ALL,          sdiffstore,  "Stores the first set's members that no other set has.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(SET_DIFFERENCE),
@@ -163,6 +163,7 @@ fn smembers(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: 
     let key = args.bytes()?;
     args.end()?;
     let set = keyspace.read::<SetValue>(context, key)?;
+    context.check_reply_elements(set.map_or(0, SetValue::len))?;
     reply.set(set.map_or(0, SetValue::len));
     set.into_iter().flat_map(SetValue::iter).for_each(|member| reply.bulk(member));
     Ok(())
@@ -203,10 +204,12 @@ fn srandmember(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, repl
         (None, Some(_)) => reply.array(0),
         (Some(set), None) => reply.bulk(set.at(random.below(set.len()))),
         (Some(set), Some(Draws::Different(count))) => {
+            context.allocate(count.min(set.len()) * DRAW_BYTES)?;
             reply.array(count.min(set.len()));
             set.sample(&mut random, count).for_each(|member| reply.bulk(member));
         }
         (Some(set), Some(Draws::Any(count))) => {
+            context.check_steps(count)?;
             let start = reply.mark();
             reply.array(count);
             for _ in 0..count {
@@ -217,6 +220,9 @@ fn srandmember(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, repl
     }
     Ok(())
 }
+
+/// What drawing one of several different elements takes.
+pub(crate) const DRAW_BYTES: usize = 48;
 
 /// How many random members SRANDMEMBER and ZRANDMEMBER return.
 pub(crate) enum Draws {
@@ -254,12 +260,14 @@ fn sscan(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mu
         return Ok(());
     };
     let options = ScanOptions::parse(args, ScanExtra::Nothing)?;
+    context.check_reply_elements(options.count.min(set.len()))?;
     let mut found = Vec::new();
     let cursor = set.scan(cursor, options.count, context.semantics, |member| {
-        if options.matches(member) {
+        if options.matches(member) && context.allocate(member.len() + COPY_BYTES).is_ok() {
             found.push(member.to_vec());
         }
     });
+    context.check_memory()?;
     reply.array(2);
     reply.bulk(cursor.to_string());
     reply.array(found.len());
@@ -282,6 +290,22 @@ fn sets<'a, 'b>(
     keys: impl Iterator<Item = &'b [u8]>,
 ) -> Result<Vec<Option<&'a SetValue>>, DataError> {
     keys.map(|key| keyspace.read(context, key)).collect()
+}
+
+fn lengths<'a>(sets: &'a [Option<&SetValue>]) -> impl Iterator<Item = usize> + 'a {
+    sets.iter().map(|set| set.map_or(0, SetValue::len))
+}
+
+/// Like [`sets`], for a command that looks up some of the members in all sets. `member_count` says how many.
+fn sets_to_compare<'a, 'b>(
+    keyspace: &'a Keyspace,
+    context: &Context,
+    keys: impl Iterator<Item = &'b [u8]>,
+    member_count: fn(&[Option<&SetValue>]) -> Option<usize>,
+) -> Result<Vec<Option<&'a SetValue>>, DataError> {
+    let sets = sets(keyspace, context, keys)?;
+    context.check_steps(member_count(&sets).unwrap_or(0).saturating_mul(sets.len()))?;
+    Ok(sets)
 }
 
 /// The members that all sets have in common. Iterates over the smallest set.
@@ -320,7 +344,10 @@ fn store(
 }
 
 fn sinter(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
-    write_found(intersection(&sets(keyspace, context, args.take_rest())?), reply);
+    write_found(
+        intersection(&sets_to_compare(keyspace, context, args.take_rest(), |sets| lengths(sets).min())?),
+        reply,
+    );
     Ok(())
 }
 
@@ -334,21 +361,23 @@ fn sinterstore(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
 
 fn sintercard(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let (keys, limit) = (counted_keys(args)?, take_limit(args, false)?);
-    let found = intersection(&sets(keyspace, context, keys.into_iter())?).take(limit);
+    let found =
+        intersection(&sets_to_compare(keyspace, context, keys.into_iter(), |sets| lengths(sets).min())?).take(limit);
     reply.count(found.count());
     Ok(())
 }
 
 fn sdiffcard(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let (keys, limit) = (counted_keys(args)?, take_limit(args, false)?);
-    let found = difference(&sets(keyspace, context, keys.into_iter())?).take(limit);
+    let found =
+        difference(&sets_to_compare(keyspace, context, keys.into_iter(), |sets| lengths(sets).next())?).take(limit);
     reply.count(found.count());
     Ok(())
 }
 
 fn sunioncard(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let (keys, limit) = (counted_keys(args)?, take_limit(args, true)?);
-    let sets = sets(keyspace, context, keys.into_iter())?;
+    let sets = sets_to_compare(keyspace, context, keys.into_iter(), |sets| Some(lengths(sets).sum()))?;
     // Count each member once: only in the first set that has it.
     let is_first = |at: usize, member: &[u8]| !sets[..at].iter().flatten().any(|earlier| earlier.contains(member));
     let members = sets
@@ -394,6 +423,7 @@ pub(crate) fn parse_limit(argument: &[u8]) -> Result<usize, CommandError> {
 
 fn sunion(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let sets = sets(keyspace, context, args.take_rest())?;
+    context.check_steps(lengths(&sets).sum())?;
     let union = SetValue::collect(sets.iter().flatten().flat_map(|set| set.iter()), keyspace.settings());
     reply.set(union.len());
     union.iter().for_each(|member| reply.bulk(member));
@@ -409,7 +439,7 @@ fn sunionstore(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
 }
 
 fn sdiff(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
-    write_found(difference(&sets(keyspace, context, args.take_rest())?), reply);
+    write_found(difference(&sets_to_compare(keyspace, context, args.take_rest(), |sets| lengths(sets).next())?), reply);
     Ok(())
 }
 

@@ -11,9 +11,9 @@ use crate::args::Args;
 use crate::blocking::{TimeoutPosition, Waits};
 use crate::data::pops::Pops;
 use crate::data::scan::{ScanExtra, ScanOptions};
-use crate::data::sets::{Draws, check_drawn, positive, write_finished_scan};
+use crate::data::sets::{DRAW_BYTES, Draws, check_drawn, positive, write_finished_scan};
 use crate::error::{CommandError, CommandResult};
-use crate::growth_rules::{SORTED_DIFFERENCE, SORTED_INTERSECTION, SORTED_UNION};
+use crate::growth_rules::{COPY_BYTES, SORTED_DIFFERENCE, SORTED_INTERSECTION, SORTED_UNION};
 use crate::spec::{Arity::*, KeySpecFlags, Keys, Spec};
 
 const ONE: Keys = Keys::One(1);
@@ -446,9 +446,11 @@ fn zrandmember(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, repl
     };
     match draws {
         Draws::Different(count) => {
+            context.allocate(count.min(set.len()) * DRAW_BYTES)?;
             write_members(count.min(set.len()), set.sample(&mut random, count), with_scores, reply);
         }
         Draws::Any(count) => {
+            context.check_steps(count)?;
             let start = reply.mark();
             begin_members(count, with_scores, reply);
             for _ in 0..count {
@@ -471,12 +473,14 @@ fn zscan(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mu
         return Ok(());
     };
     let options = ScanOptions::parse(args, ScanExtra::Scores)?;
+    context.check_reply_elements(options.count.min(set.len()))?;
     let mut found = Vec::new();
     let cursor = set.scan(cursor, options.count, context.semantics, |member, score| {
-        if options.matches(member) {
+        if options.matches(member) && context.allocate(member.len() + COPY_BYTES).is_ok() {
             found.push((member.to_vec(), score));
         }
     });
+    context.check_memory()?;
     reply.array(2);
     reply.bulk(cursor.to_string());
     reply.array(found.len() * if options.elements_only { 1 } else { 2 });

@@ -25,7 +25,7 @@ pub(crate) use id::parse_id;
 use pending::{xack, xautoclaim, xclaim, xpending};
 use producers::{xcfgset, xidmprecord};
 use range::{xrange, xrevrange};
-pub(crate) use read::{find_block, resolve_dollar_ids};
+pub(crate) use read::{find_block, resolve_dollar_ids, with_bounded_count};
 use read::{find_keys, xread, xreadgroup};
 use release::xnack;
 use trim::{xadd, xsetid, xtrim};

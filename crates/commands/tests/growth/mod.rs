@@ -188,6 +188,8 @@ fn estimates_are_realistic_and_count_as_no_access() {
         "BF.INSERT filter CAPACITY 100000000 ITEMS a",
         "CMS.INITBYDIM new 1000000000 1000",
         "ZINTERSTORE new 2 scores missing",
+        "SORT scores",
+        "GEORADIUS scores 0 0 1 km",
     ] {
         assert_eq!(estimate(line), 0, "{line}");
     }
@@ -198,7 +200,7 @@ fn estimates_are_realistic_and_count_as_no_access() {
     assert!((1_000_000..1_100_000).contains(&estimate("BITOP OR new bits bits missing")));
     assert_eq!((context.hits.get(), context.misses.get()), (0, 0));
     assert!(client.keyspace.idle_seconds(&context, b"bits") >= Some(90));
-    for line in ["SET a b", "JSON.SET a $.b[0]['c:d'] 1", "SORT a", "GEORADIUS a 0 0 1 km", "INCRBYFLOAT a 1000.125"] {
+    for line in ["SET a b", "JSON.SET a $.b[0]['c:d'] 1", "INCRBYFLOAT a 1000.125"] {
         assert_eq!(with_write(&words(line), growth), Some(Growth::Length), "{line}");
     }
 }

@@ -160,6 +160,7 @@ impl Connection {
         drop(data);
         let mut replies = Reply::new(resp::Protocol::Resp2);
         replies.set_limit(shard.reply_bytes_max());
+        workspace.working_bytes_max = shard.working_bytes_max();
         for operation in &run.operations {
             let (spec, arguments) = operation.parse(&mut ranges).ok_or(Failure::Status(UNSUPPORTED))?;
             let is_too_large = |key| workspace.key_bytes(operation.database, key) > BYTES_MAX;

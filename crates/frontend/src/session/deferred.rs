@@ -26,6 +26,7 @@ impl Session {
             Deferred::Unblock(unblock) => unblock.finish(&mut exchange.reply).await,
             Deferred::Cluster(work) => self.finish_cluster(work, exchange).await,
             Deferred::Script(slow) => self.finish_script(*slow, exchange).await,
+            Deferred::Read(slow) => Box::pin(self.finish_slow_read(*slow, exchange)).await,
             Deferred::Query(slow) => self.finish_query(*slow, exchange).await,
             Deferred::ShardCopy(command, words) => {
                 Box::pin(self.replication.shard_copy.finish(

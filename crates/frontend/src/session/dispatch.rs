@@ -7,6 +7,7 @@ mod http;
 mod pause;
 pub(super) mod query;
 mod read;
+pub(super) mod slow_read;
 mod startup;
 mod write;
 

@@ -93,7 +93,7 @@ impl Session {
         }
         let may_store = transaction.any(|queued| queued.is_about_data() && may_store(&self.replica, queued.spec));
         let stores_result = may_store && self.replica.shard.refusal().is_none();
-        let runs_scripts = transaction.runs_scripts();
+        let runs_scripts = transaction.runs_scripts() || refusal.is_none() && self.uses_library_variables(transaction);
         if data
             && leads
             && self.limits.min_replicas.script_refusal().is_none()
@@ -102,6 +102,29 @@ impl Session {
             return self.propose_transaction(mixed, exchange);
         }
         self.run_transaction(reading, exchange)
+    }
+
+    /// Whether the transaction calls a function whose library has variables, which only evaluation keeps.
+    fn uses_library_variables(&self, transaction: &Transaction) -> bool {
+        let mut ranges = ArgumentRanges::default();
+        let mut calls = transaction.proposed().filter(|(spec, _)| spec.name == "FCALL_RO");
+        calls.any(|(_, raw)| {
+            let name = stored(raw, &mut ranges).get(1).unwrap_or_default();
+            self.may_evaluate()
+                && self
+                    .replica
+                    .shard
+                    .functions()
+                    .libraries
+                    .function(name)
+                    .is_some_and(|(library, _)| library.has_variables)
+        })
+    }
+
+    fn may_evaluate(&self) -> bool {
+        self.replica.leads()
+            && self.replica.shard.refusal().is_none()
+            && self.replica.shard.formats.allows(shard::EFFECTS_FORMAT)
     }
 
     /// Runs EXEC while replies are outstanding: stages the transaction behind the earlier commands, or waits for them.
@@ -216,8 +239,7 @@ impl Session {
             self.client.route().write_not_run(NOT_SERVED, &mut exchange.reply);
             return Next::Command;
         }
-        let clock_ms = keyspace.clock_ms();
-        let now_ms = if right == ReadRight::Stale { clock_ms.max(wall_ms) } else { clock_ms };
+        let now_ms = right.now_ms(keyspace.clock_ms(), wall_ms);
         if !watched.iter().all(|condition| is_unchanged(&keyspace, condition, now_ms, wall_ms)) {
             exchange.reply.null_array();
             return Next::Command;
@@ -227,7 +249,7 @@ impl Session {
         drop(keyspace);
         let (mut data, published) = match outcome {
             Ok(outcome) => outcome,
-            Err(obstacle) => return self.repeat_transaction(obstacle, (transaction, watched), exchange),
+            Err(stop) => return self.repeat_transaction(stop, (transaction, watched), exchange),
         };
         self.node.notifier.send_misses(recorder.take_missed());
         let next = publish_all(&self.subscriptions, &published);
@@ -253,16 +275,21 @@ impl Session {
         first: &Context,
         recorder: &ReadRecorder,
         exchange: &mut Exchange,
-    ) -> Result<(Reply, Vec<PubSubMessage>), Obstacle> {
+    ) -> Result<(Reply, Vec<PubSubMessage>), ReadStop> {
         let mut data = Reply::new(exchange.reply.protocol());
         data.set_limit(exchange.reply.room());
         data.set_bound_start(Some(data.mark()));
         data.array(transaction.data_count());
         let (mut ranges, mut number, mut published) = (ArgumentRanges::default(), 0, Vec::new());
-        let mut obstacle = None;
+        let mut stop = None;
+        let may_evaluate = scope.transactions.is_some() && self.may_evaluate();
         transaction.each_about_data(self.context.database(), self.context.open_databases(), |queued, database| {
+            if stop.is_some() {
+                return;
+            }
             number += 1;
-            let context = Context::of_read(database, first.now_ms, first.wall_ms, first.seed ^ number);
+            let mut context = Context::of_read(database, first.now_ms, first.wall_ms, first.seed ^ number);
+            context.working_bytes_max = self.replica.shard.working_bytes_max();
             let arguments = stored(transaction.raw(queued), &mut ranges);
             let mark = data.mark();
             match queued.spec.handler {
@@ -270,11 +297,16 @@ impl Session {
                     let called = (queued.spec, arguments, recorder.on_read.clone());
                     match self.read_queued_script(called, (keyspace, scope), &context, &mut data) {
                         Ok(messages) => published.extend(messages),
-                        Err(found) => obstacle = Some(found),
+                        Err(obstacle) => stop = Some(ReadStop::Obstacle(obstacle)),
                     }
                 }
                 _ => {
-                    commands::run_read(queued.spec, keyspace, arguments, &context, &mut data);
+                    if !may_evaluate || queued.spec.is_query() {
+                        commands::run_read(queued.spec, keyspace, arguments, &context, &mut data);
+                    } else if !commands::try_brief_read(queued.spec, keyspace, arguments, &mut context, &mut data) {
+                        stop = Some(ReadStop::Slow);
+                        return;
+                    }
                     recorder.on_read.iter().for_each(|on_read| on_read(queued.spec, arguments, &context));
                 }
             }
@@ -282,23 +314,36 @@ impl Session {
             self.record.stats.count(&self.node, queued.spec, arguments, None, data.since(mark));
             self.audit_queued_command(queued.spec, arguments, data.since(mark));
         });
-        obstacle.map_or(Ok((data, published)), Err)
+        stop.map_or(Ok((data, published)), Err)
     }
 
-    /// Handles a read-only transaction whose script has met an obstacle. Its replies are dropped.
+    /// Handles a read-only transaction that has stopped. Its replies are dropped.
     fn repeat_transaction(
         &mut self,
-        obstacle: Obstacle,
+        stop: ReadStop,
         (transaction, watched): (Transaction, Vec<Precondition>),
         exchange: &mut Exchange,
     ) -> Next {
-        let Obstacle::Locked(keys) = obstacle else {
+        if let ReadStop::Obstacle(Obstacle::OtherShard) = stop {
             return self.reply_with_marker(Marker::Coordinate, true, exchange);
-        };
+        }
+        let mixed = transaction.data_count() < transaction.len();
         self.multi.put_back(transaction);
         self.multi.add_watched(watched);
-        Next::Locked(Box::new(keys))
+        if let ReadStop::Obstacle(Obstacle::Locked(keys)) = stop {
+            return Next::Locked(Box::new(keys));
+        }
+        self.limits.memory.require_evaluation();
+        self.propose_transaction(mixed, exchange)
     }
+}
+
+/// Why a read-only transaction has not run to its end.
+enum ReadStop {
+    /// A script needs a key that is not available.
+    Obstacle(Obstacle),
+    /// A command is too slow for an I/O thread, so the shard's apply thread must evaluate the transaction.
+    Slow,
 }
 
 /// Whether the shard's fence refuses the transaction, because the shard does not serve its slot.

@@ -21,6 +21,7 @@ use slot::Slot;
 use super::auth::users::UserChange;
 use super::blocking::Unblock;
 use super::dispatch::query::SlowQuery;
+use super::dispatch::slow_read::SlowRead;
 use super::modules::ModuleChange;
 use super::scripts::slow::SlowScript;
 use super::server::config::ConfigChange;
@@ -139,6 +140,8 @@ pub(crate) enum Deferred {
     Functions(Box<FunctionChange>),
     /// A query that is too slow to run on the connection's thread.
     Query(Box<SlowQuery>),
+    /// The same for any other read.
+    Read(Box<SlowRead>),
     /// FT.CREATE, or another command that changes the search indexes.
     IndexChange(Vec<u8>),
     /// FLUSHALL or FLUSHDB while there are search indexes. It is staged or queued, unless it is for several shards.

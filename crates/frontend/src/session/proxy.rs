@@ -173,7 +173,7 @@ impl Session {
         }
         exchange.commands += 1;
         self.profile.set_last_command(Some(spec));
-        exchange.forward_queue.push(spec, plan, effect_of(spec));
+        exchange.forward_queue.push(spec, plan, effect_of(spec, &shard_map));
         if self.tracking.tracks_reads() {
             exchange.forward_queue.tracks_reads = true;
             self.track_keys(spec, arguments);
@@ -306,13 +306,19 @@ impl Session {
 }
 
 /// What a forwarded command may do besides replying.
-fn effect_of(spec: &Spec) -> Effect {
+fn effect_of(spec: &Spec, shard_map: &ShardMap) -> Effect {
     use ScriptCommand::{FunctionDelete, FunctionFlush, FunctionLoad, FunctionRestore};
     match spec.handler {
         Handler::Script(FunctionLoad | FunctionDelete | FunctionFlush | FunctionRestore)
         | Handler::Node(NodeCommand::Acl(_)) => Effect::Unstored,
         Handler::Script(ScriptCommand::Load | ScriptCommand::Flush) | Handler::Write(_) => Effect::Stored,
         _ if spec.may_write_by_script() => Effect::Stored,
+        // FCALL_RO may use the variables of its library. In a cluster it needs a request id for that.
+        Handler::Script(ScriptCommand::Run(ScriptRun { by: ScriptName::Function, .. }))
+            if matches!(shard_map, ShardMap::Cluster(_)) =>
+        {
+            Effect::Stored
+        }
         _ if spec.changes_data() => Effect::Unstored,
         _ => Effect::None,
     }

@@ -38,6 +38,13 @@ pub(super) enum ReadRight {
     Unconfirmed,
 }
 
+impl ReadRight {
+    /// The time by which keys expire for a read. A stale read cannot wait for the entry that removes a key.
+    pub(crate) fn now_ms(self, log_clock_ms: u64, wall_ms: u64) -> u64 {
+        if self == Self::Stale { log_clock_ms.max(wall_ms) } else { log_clock_ms }
+    }
+}
+
 /// Which read barrier the connection has passed since it received its pending commands.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Barrier {

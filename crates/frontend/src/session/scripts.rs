@@ -211,7 +211,6 @@ impl Session {
         if let Some(why) = refusal.filter(|_| found.has_flags && !found.only_reads(run)) {
             return refuse(why, exchange);
         }
-        let now_ms = if right == ReadRight::Stale { data.clock_ms().max(wall_ms) } else { data.clock_ms() };
         let recorder = read_recorder(&self.node, &self.client, self.tracking.tracks_reads());
         let read_call = ReadCall {
             call,
@@ -219,12 +218,13 @@ impl Session {
             found: &found,
             database: self.context.database_byte(),
             databases: databases_of_scripts(&self.replica, scope),
-            times_ms: (now_ms, wall_ms),
+            times_ms: (right.now_ms(data.clock_ms(), wall_ms), wall_ms),
             wall_us: self.node.clock.wall_us(),
             monotonic_ns: &|| self.node.clock.monotonic_ns(),
             subscribers: &self.node.notifier.subscriber_index.for_scripts,
             stats: &self.node.stats,
             memory_bytes_max: self.replica.shard.script_memory_bytes(),
+            is_brief: true,
             seed,
             refusal,
             caller: self.login.caller(&self.node, &self.client, !remember),
@@ -378,6 +378,7 @@ impl Session {
             subscribers: &self.node.notifier.subscriber_index.for_scripts,
             stats: &self.node.stats,
             memory_bytes_max: self.replica.shard.script_memory_bytes(),
+            is_brief: false,
             seed: context.seed,
             refusal: Some(
                 script_write_refusal(&self.node, &self.replica, &self.login, &self.limits.min_replicas, spec, false)

@@ -57,9 +57,9 @@ pub(super) fn get(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, r
         return Ok(());
     };
     let parsed = |paths: &[Path<'_>]| paths.iter().map(|path| path.parse()).collect::<Outcome<Vec<_>>>();
-    let mut budget = Budget::for_document(root.size());
+    let mut budget = Budget::for_read(root.size(), context);
     if let Some(expansion) = expansion {
-        return expand(&parsed(&paths)?, root, (expansion, style), reply);
+        return expand(&parsed(&paths)?, root, (expansion, style), &mut budget, reply);
     }
     let (is_legacy, mut printer) = (paths.iter().all(|path| path.is_legacy()), Printer::for_reply(style, reply));
     let print = |printer: &mut Printer<'_>, values: Vec<Value<'_>>| {
@@ -79,11 +79,17 @@ pub(super) fn get(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, r
 }
 
 /// Replies with an array of the matches of each path.
-fn expand(paths: &[Vec<Selector>], root: Value<'_>, how: (Expansion, Style<'_>), reply: &mut Reply) -> Outcome {
-    let (mut budget, start) = (Budget::for_document(root.size()), reply.len());
+fn expand(
+    paths: &[Vec<Selector>],
+    root: Value<'_>,
+    how: (Expansion, Style<'_>),
+    budget: &mut Budget,
+    reply: &mut Reply,
+) -> Outcome {
+    let start = reply.len();
     reply.array(paths.len());
     for path in paths {
-        let values = results(path, root, false, &mut budget)?;
+        let values = results(path, root, false, budget)?;
         reply.array(values.len());
         for value in values {
             how.0.write(value, how.1, reply)?;
@@ -121,7 +127,7 @@ pub(super) fn get_several(keyspace: &Keyspace, args: &mut Args<'_>, context: &Co
             continue;
         }
         let mut printer = Printer::new(Style::default());
-        match results(&selectors, root, path.is_legacy(), &mut Budget::for_document(root.size())) {
+        match results(&selectors, root, path.is_legacy(), &mut Budget::for_read(root.size(), context)) {
             Err(why) if why == NO_PATH.into() => {
                 reply.null();
                 continue;

@@ -42,7 +42,7 @@ impl<'a> Target<'a> {
         answer: impl FnOnce(Option<&[Value<'_>]>, &mut Budget) -> Outcome,
     ) -> Outcome {
         let Some(root) = root(keyspace, context, self.key)? else { return answer(None, &mut Budget::for_document(0)) };
-        let (selectors, mut budget) = (self.path.parse()?, Budget::for_document(root.size()));
+        let (selectors, mut budget) = (self.path.parse()?, Budget::for_read(root.size(), context));
         let mut values = path::values(&selectors, root, &mut budget)?;
         if self.path.is_legacy() {
             values.truncate(1);

@@ -10,6 +10,9 @@ use crate::value::{Items, Kind, Step, Value};
 /// The steps that changing a match costs, for each level above the match.
 const EDIT_STEPS: usize = 16;
 
+/// The memory of this many matches is negligible.
+const UNCOUNTED_VALUES_MAX: usize = 1024;
+
 /// A value that a path has selected.
 pub(crate) struct Match<'a> {
     pub(crate) value: Value<'a>,
@@ -66,7 +69,11 @@ impl<'a, 'b> Query<'a, 'b> {
 
     fn values(&mut self, path: &'a [Selector], from: Value<'a>) -> Outcome<Vec<Value<'a>>> {
         let mut values = Vec::new();
-        self.walk(path, from, &mut |_, value| {
+        self.walk(path, from, &mut |query, value| {
+            // The vector grows by doubling. The short ones of a filter's operands are freed at once, and do not count.
+            if values.len() >= UNCOUNTED_VALUES_MAX {
+                query.budget.allocate(2 * size_of::<Value<'_>>())?;
+            }
             values.push(value);
             if values.len() > MATCHES_MAX { Err(RESULT_TOO_LARGE.into()) } else { Ok(()) }
         })?;

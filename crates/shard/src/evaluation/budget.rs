@@ -1,5 +1,7 @@
 //! How much an evaluated batch may write, so that every voter can hold its entries and its data.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::overlay::Overlay;
 use crate::shard::Shard;
 use crate::shard::refusals::WriteRefusal;
@@ -8,6 +10,8 @@ use crate::shard::refusals::WriteRefusal;
 const LOG_BYTES_MAX: usize = 3 << 30;
 /// How often a voter may hold the effects in memory: as entries, in messages, and in the buffers of its log.
 const LOG_COPIES: u64 = 3;
+/// How many times its length a reply takes on every voter, if the change feed parses it.
+pub(super) const FEED_REPLY_COPIES: u64 = 8;
 /// What a batch may use on a node without free memory, so that scripts can still delete. It comes out of the node's margin.
 const BYTES_MIN: u64 = 4 << 20;
 /// The same for the VM.
@@ -42,6 +46,11 @@ impl Budget {
         self.used_bytes(overlay).saturating_add(bytes) <= self.free_bytes
     }
 
+    /// The longest reply that the change feed may parse.
+    pub(super) fn feed_reply_bytes_max(&self) -> usize {
+        usize::try_from(self.free_bytes / FEED_REPLY_COPIES).unwrap_or(usize::MAX)
+    }
+
     pub(super) fn is_much_used(&self, overlay: &Overlay<'_>) -> bool {
         self.used_bytes(overlay) > self.free_bytes / BATCH_SHARE
     }
@@ -63,6 +72,13 @@ impl Budget {
 }
 
 impl Shard {
+    /// Whether the change feed is on, and the voters may lack the memory to parse a reply with much of the data.
+    #[inline]
+    pub fn limits_replies_for_feed(&self) -> bool {
+        self.has_feed.load(Relaxed)
+            && self.data_bytes.load(Relaxed).saturating_mul(FEED_REPLY_COPIES) > self.headroom.free_bytes()
+    }
+
     /// How much memory the VM of a script may use on this node now.
     pub fn script_memory_bytes(&self) -> usize {
         usize::try_from((self.headroom.local_free_bytes() / 2).max(VM_BYTES_MIN)).unwrap_or(usize::MAX)

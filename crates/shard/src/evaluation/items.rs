@@ -6,6 +6,7 @@ use keyspace::{Context, Semantics};
 use resp::{ArgumentRanges, Arguments, ErrorLine, Reply};
 use slot::Slot;
 
+use super::budget::FEED_REPLY_COPIES;
 use super::overlay::named_keys;
 use super::{Evaluation, STAGED};
 use crate::batch::outcome::ReadNotice;
@@ -51,6 +52,8 @@ impl Evaluation<'_> {
         commands::resolve(arguments).is_ok_and(|spec| match spec.handler {
             Handler::Write(_) => {
                 self.admission() == Admission::Yes
+                    && !self.is_parsed_by_feed(spec)
+                    && !commands::stores_optionally(spec)
                     && self.has_memory_for(spec, arguments, head.database, ESTIMATE_MARGIN)
             }
             handler => matches!(handler, Handler::Script(ScriptCommand::Load | ScriptCommand::Flush)),
@@ -192,7 +195,7 @@ impl Evaluation<'_> {
         database: u8,
         reply: &mut Reply,
     ) -> Result<(), Stop> {
-        let grows = commands::growth(spec, arguments) != Growth::Length;
+        let grows = commands::growth(spec, arguments) != Growth::Length || self.is_parsed_by_feed(spec);
         if grows && !self.has_memory_for(spec, arguments, database, 1) {
             return Err(Stop::Refused(NODE_OOM.into()));
         }
@@ -210,7 +213,8 @@ impl Evaluation<'_> {
         if commands::growth(spec, arguments) == Growth::Length {
             return 0;
         }
-        let context = Context::of_entry(usize::from(database), self.header.now_ms, 0);
+        let mut context = Context::of_entry(usize::from(database), self.header.now_ms, 0);
+        context.working_bytes_max = self.shard.working_bytes_max();
         commands::allocation_estimate(spec, self.overlay.keys_of(spec, arguments, &context), arguments, &context)
     }
 
@@ -226,7 +230,19 @@ impl Evaluation<'_> {
         let command = LoggedCommand { arguments, database, seed: self.next_seed(), is_in_script };
         let mut context = command.context(self.header.now_ms);
         context.no_touch = self.client.no_touch;
-        if self.overlay.is_logged(spec) {
+        // Apply runs any other command as the client has sent it, and must get the same result.
+        if commands::logged_growth(spec, arguments) == Growth::OfValues {
+            context.working_bytes_max = self.shard.working_bytes_max();
+        }
+        if self.is_parsed_by_feed(spec) {
+            let bytes_max = self.budget.feed_reply_bytes_max();
+            let bytes = reply.with_room(bytes_max, |reply| {
+                let start = reply.len();
+                self.overlay.write(spec, &command, &context, reply);
+                if reply.has_overflowed() { bytes_max.saturating_add(1) } else { reply.len() - start }
+            });
+            self.budget.noted_bytes += bytes as u64 * FEED_REPLY_COPIES;
+        } else if self.overlay.is_logged(spec) {
             self.overlay.write(spec, &command, &context, reply);
         } else {
             self.overlay.read(spec, arguments, &context, reply);
@@ -236,6 +252,11 @@ impl Evaluation<'_> {
             }
         }
         self.shard.count_lookups(spec, &context);
+    }
+
+    /// Whether every replica builds and parses the command's whole reply, whatever the client's limit is.
+    fn is_parsed_by_feed(&self, spec: &Spec) -> bool {
+        self.shard.limits_replies_for_feed() && commands::FeedEncoder::needs_long_reply(spec)
     }
 
     fn note_read(&mut self, key_bytes: usize, notice: ReadNotice) {

@@ -242,7 +242,11 @@ impl Copies {
         };
         let shared_before = shared_bytes(&self.keyspace);
         let rewritten_bytes = match commands::growth(spec, arguments) {
-            Growth::OfValues => commands::allocation_estimate(spec, &self.keyspace, arguments, context) as usize,
+            Growth::OfValues => match commands::allocation_estimate(spec, &self.keyspace, arguments, context) {
+                // The command will fail for lack of memory too.
+                u64::MAX => 0,
+                bytes => bytes as usize,
+            },
             // A node without free memory must still run a script that removes many elements.
             _ => usize::from(spec.flags.contains(Flags::DENYOOM)) * CHUNK_BYTES,
         };

@@ -59,6 +59,8 @@ pub struct ReadCall<'a> {
     pub stats: &'a Stats,
     /// How much memory the VM may use.
     pub memory_bytes_max: usize,
+    /// Whether a slow command halts the script with [`Halt::Slow`].
+    pub is_brief: bool,
     /// The seed for the script's random choices.
     pub seed: u64,
     /// The error reply for a command that writes. If it is `None`, a write aborts the script instead, so that the
@@ -170,7 +172,12 @@ impl ReadHost<'_> {
         let seed = self.asked.seed ^ self.calls.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut context = Context::of_read(usize::from(self.rules.database), now_ms, wall_ms, seed);
         (context.no_touch, context.is_in_script) = (self.asked.no_touch, true);
-        commands::run_read(spec, self.shown.keyspace, command, &context, reply);
+        context.working_bytes_max = self.asked.memory_bytes_max;
+        if !self.asked.is_brief {
+            commands::run_read(spec, self.shown.keyspace, command, &context, reply);
+        } else if !commands::try_brief_read(spec, self.shown.keyspace, command, &mut context, reply) {
+            return Err(Halt::Slow);
+        }
         self.asked.on_read.iter().for_each(|on_read| on_read(spec, command, &context));
         // If a key has expired by the leader's clock but not yet by the log's, abort and run the script in a log entry.
         // That entry removes the key on all replicas.

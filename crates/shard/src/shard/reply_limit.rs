@@ -27,6 +27,11 @@ impl Shard {
         let bytes = self.headroom.reply_bytes() / FREE_MEMORY_DIVISOR;
         usize::try_from(bytes).unwrap_or(usize::MAX).max(REPLY_BYTES_MIN)
     }
+
+    /// How much memory the node's free memory allows one command for its work, such as sorting.
+    pub fn working_bytes_max(&self) -> usize {
+        usize::try_from(self.headroom.reply_bytes() / 2).unwrap_or(usize::MAX).max(2 * REPLY_BYTES_MIN)
+    }
 }
 
 impl Route {

@@ -103,7 +103,9 @@ impl Turn<'_> {
         let Item::Command = again.item()? else { return Err(EntryError::Malformed("a transaction that blocks")) };
         let (head, arguments) = again.command()?;
         let spec = commands::resolve(arguments).expect("it has just run");
-        let mut command = BlockedCommand::new(run.route, run.protocol, head.database, arguments.raw(), spec, false);
+        let bounded = commands::with_bounded_growth(spec, arguments);
+        let raw = bounded.as_deref().unwrap_or_else(|| arguments.raw());
+        let mut command = BlockedCommand::new(run.route, run.protocol, head.database, raw, spec, false);
         command.request = request;
         *is_blocked = self.block(command, reply);
         Ok(None)

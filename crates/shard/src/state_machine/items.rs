@@ -335,6 +335,7 @@ fn run_read(turn: &mut Turn<'_>, ranges: &mut ArgumentRanges, raw: &[u8], databa
     let arguments = resp::parse_stored(raw, ranges).expect("a piggybacked read was decoded before");
     let mut context = Context::of_entry(usize::from(database), turn.data.clock_ms(), seed);
     context.no_touch = turn.no_touch;
+    context.working_bytes_max = turn.shard.working_bytes_max();
     let spec = commands::resolve(arguments).expect("a piggybacked read was resolved before");
     if !turn.data.fence.admits(spec, arguments) {
         return turn.write_not_served(slot_of(spec, arguments), reply);

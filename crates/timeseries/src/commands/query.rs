@@ -219,7 +219,8 @@ fn collect_ranges<const REVERSE: bool>(
         (query.is_reverse, query.count) = (false, usize::MAX);
     }
     selection.collect((keyspace, context), records, |key, series| {
-        query.run(series, query.has_latest.then(|| rules::latest(keyspace, context, key, series)).flatten())
+        let latest = query.has_latest.then(|| rules::latest(keyspace, context, key, series)).flatten();
+        query.run(series, latest, context.working_bytes_max)
     })
 }
 

@@ -1,7 +1,7 @@
 //! GEOSEARCH and GEORADIUS, including the variants that store their result.
 
 use keyspace::{Context, Found, Keyspace, Position, Search, Shape, SortedSetValue, parse_integer};
-use module_api::{Growth, GrowthRule};
+use module_api::GrowthRule;
 use resp::{Arguments, Reply};
 
 use super::{position, unit_m, write_distance, write_position};
@@ -36,18 +36,15 @@ fn find_stored(arguments: Arguments<'_>) -> Option<KeyPositions> {
 
 pub(super) const STORE_GROWTH: GrowthRule = GrowthRule::OfValues(|k, a, c| stored_bytes(k, a, c, Form::OptionsStored));
 pub(super) const BY_RADIUS_GROWTH: GrowthRule =
-    GrowthRule::Varies(growth, |k, a, c| stored_bytes(k, a, c, Form::Coordinates(true)));
+    GrowthRule::OfValues(|k, a, c| stored_bytes(k, a, c, Form::Coordinates(true)));
 pub(super) const BY_MEMBER_GROWTH: GrowthRule =
-    GrowthRule::Varies(growth, |k, a, c| stored_bytes(k, a, c, Form::Member(true)));
-
-fn growth(arguments: Arguments<'_>) -> Growth {
-    Growth::of_values_if(find_stored(arguments).is_some_and(|keys| keys.count() > 1))
-}
+    GrowthRule::OfValues(|k, a, c| stored_bytes(k, a, c, Form::Member(true)));
 
 /// Runs the search, because its result is usually a tiny part of the source.
 fn stored_bytes(keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context, form: Form) -> Option<usize> {
     let (query, source) = parse(keyspace, &mut Args::new(arguments, 1), context, form).ok()?;
-    let (found, _) = query.run(source);
+    query.store?;
+    let (found, _) = query.run(source, context).ok()?;
     Some(found.iter().map(|found| 3 * found.member.len() + SORTED_MEMBER_BYTES).sum())
 }
 
@@ -220,16 +217,16 @@ impl<'a> Query<'a> {
     }
 
     /// Runs the search. Returns the members found in the source, and the length of the distance unit in metres.
-    fn run(self, source: Option<&SortedSetValue>) -> (Vec<Found>, f64) {
+    fn run(self, source: Option<&SortedSetValue>, context: &Context) -> Result<(Vec<Found>, f64), CommandError> {
         let (search, unit_m) = match (self.from, self.by) {
             (_, Some(By::Polygon(vertices))) => (Search::within(vertices), 1.0),
             (Some(From::Coordinates(middle) | From::Member(Some(middle))), Some(By::Shape(shape, unit_m))) => {
                 (Search::around(middle, shape, unit_m), unit_m)
             }
-            _ => return (Vec::new(), 1.0),
+            _ => return Ok((Vec::new(), 1.0)),
         };
-        let Some(source) = source else { return (Vec::new(), unit_m) };
-        let mut found = search.find(source, if self.any { self.count } else { 0 });
+        let Some(source) = source else { return Ok((Vec::new(), unit_m)) };
+        let mut found = search.find(source, if self.any { self.count } else { 0 }, context)?;
         // With a COUNT, the nearest members are wanted, unless ANY was given.
         let order = self.order.or_else(|| (self.count > 0 && !self.any).then_some(Order::Nearest));
         let by_distance = |left: &Found, right: &Found| left.distance_m.total_cmp(&right.distance_m);
@@ -241,7 +238,7 @@ impl<'a> Query<'a> {
         if self.count > 0 {
             found.truncate(self.count);
         }
-        (found, unit_m)
+        Ok((found, unit_m))
     }
 }
 
@@ -309,14 +306,18 @@ fn write_result(
     form: Form,
 ) -> CommandResult {
     let (query, source) = parse(keyspace, args, context, form)?;
-    write_found(query, source, reply);
-    Ok(())
+    write_found(query, source, context, reply)
 }
 
-fn write_found(query: Query<'_>, source: Option<&SortedSetValue>, reply: &mut Reply) {
+fn write_found(
+    query: Query<'_>,
+    source: Option<&SortedSetValue>,
+    context: &Context,
+    reply: &mut Reply,
+) -> CommandResult {
     let (with_distance, with_hash, with_position) = (query.with_distance, query.with_hash, query.with_position);
     let parts = [with_distance, with_hash, with_position].into_iter().filter(|with| *with).count();
-    let (found, unit_m) = query.run(source);
+    let (found, unit_m) = query.run(source, context)?;
     reply.array(found.len());
     for place in found {
         if parts > 0 {
@@ -334,6 +335,7 @@ fn write_found(query: Query<'_>, source: Option<&SortedSetValue>, reply: &mut Re
             write_position(place.position, reply);
         }
     }
+    Ok(())
 }
 
 fn write_or_store(
@@ -346,10 +348,9 @@ fn write_or_store(
     let settings = *keyspace.settings();
     let (query, source) = context.reading(|| parse(keyspace, args, context, form))?;
     let Some((destination, of_distances)) = query.store else {
-        write_found(query, source, reply);
-        return Ok(());
+        return write_found(query, source, context, reply);
     };
-    let (found, unit_m) = query.run(source);
+    let (found, unit_m) = query.run(source, context)?;
     let score = |place: &Found| if of_distances { place.distance_m / unit_m } else { place.score };
     let members = found.iter().map(|place| (&place.member, score(place)));
     let stored = SortedSetValue::collect(members, &settings);

@@ -6,6 +6,7 @@ use slot::Slot;
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult, KeyError};
+use crate::growth_rules::COPY_BYTES;
 
 /// How many keys a step of SCAN visits without COUNT.
 const COUNT_DEFAULT: usize = 10;
@@ -81,7 +82,10 @@ impl<'a> ScanOptions<'a> {
 pub(super) fn scan(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let cursor = args.cursor()?;
     let options = ScanOptions::parse(keyspace, args)?;
-    let page = keyspace.scan(context, cursor, options.count, |key| options.wants(&key));
+    context.check_steps(options.count.min(keyspace.key_count(context.database)))?;
+    let page = keyspace
+        .scan(context, cursor, options.count, |key| options.wants(&key) && context.allocate(COPY_BYTES).is_ok());
+    context.check_memory()?;
     reply.array(2);
     reply.bulk(page.cursor.to_string());
     reply.array(page.keys.len());
@@ -92,6 +96,7 @@ pub(super) fn scan(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, 
 pub(super) fn keys(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let pattern = args.bytes()?;
     args.end()?;
+    context.check_steps(keyspace.key_count(context.database))?;
     let (array, mut count) = (reply.array_deferred(), 0);
     for key in keyspace.keys(context).filter(|key| matches_glob(pattern, key, false)) {
         reply.bulk(key);

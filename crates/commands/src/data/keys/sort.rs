@@ -16,7 +16,7 @@ use keyspace::{
     Context, DataError, Keyspace, ListValue, Member, Semantics, SetValue, SortedSetValue, StringRef, Value, ValueType,
     parse_double,
 };
-use module_api::{Growth, GrowthRule};
+use module_api::GrowthRule;
 use resp::{Arguments, Reply};
 
 use crate::args::Args;
@@ -83,23 +83,21 @@ impl<'a> SortOptions<'a> {
 }
 
 /// STORE keeps the outputs. BY with ALPHA holds a copy of each weight while it sorts.
-pub(super) const GROWTH: GrowthRule = GrowthRule::Varies(
-    |arguments| {
-        let options = SortOptions::parse(&mut Args::new(arguments, 2), true);
-        Growth::of_values_if(options.is_ok_and(|options| options.store.is_some() || options.text_weights().is_some()))
-    },
-    estimate,
-);
+pub(super) const GROWTH: GrowthRule = GrowthRule::OfValues(estimate);
+
+/// An element and its weight in the vectors of [`sorted`].
+const SORTED_BYTES: usize = 96;
 
 /// Does not sort: with LIMIT, it assumes that the elements with the longest outputs are stored.
 fn estimate(keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) -> Option<usize> {
-    /// An element and its weight in the vectors of [`sorted`].
-    const SORTED_BYTES: usize = 96;
     const FRAMING_BYTES: usize = 8;
     /// The command fails when its outputs or its weights reach this size.
     const COPIED_BYTES_MAX: usize = 1 << 30;
     let key = arguments.get(1)?;
     let options = SortOptions::parse(&mut Args::new(arguments, 2), true).ok()?;
+    if options.store.is_none() && options.text_weights().is_none() {
+        return None;
+    }
     let elements = elements(keyspace, context, (key, keyspace.value_type(context, key)?), |count| 0..count).ok()?;
     let stored_count = options.store.map_or(0, |_| options.window(elements.len()).len());
     let patterns = if options.get.is_empty() { vec![&b"#"[..]] } else { options.get.clone() };
@@ -250,6 +248,7 @@ fn sorted<'a>(
         let is_text = options.is_alphabetic || is_forced;
         if is_text && let Some(text) = &weight {
             budget.spend(text.len())?;
+            context.allocate(if let Cow::Owned(copy) = text { copy.len() } else { 0 })?;
         }
         weighed.push((if is_text { Weight::Text(weight) } else { Weight::number(weight, context)? }, element));
     }
@@ -300,18 +299,22 @@ fn elements<'a>(
     range: impl Fn(usize) -> Range<usize>,
 ) -> Result<Vec<Text<'a>>, CommandError> {
     let missing = "the key has a value of its type";
+    let range = |count| {
+        let range = range(count);
+        context.allocate(range.len() * SORTED_BYTES).map(|()| range)
+    };
     Ok(match value_type {
         ValueType::List => {
             let list = keyspace.read::<ListValue>(context, key)?.expect(missing);
-            list.range(range(list.len())).map(Cow::Borrowed).collect()
+            list.range(range(list.len())?).map(Cow::Borrowed).collect()
         }
         ValueType::SortedSet => {
             let set = keyspace.read::<SortedSetValue>(context, key)?.expect(missing);
-            set.range(range(set.len())).map(|(member, _)| Cow::Borrowed(member)).collect()
+            set.range(range(set.len())?).map(|(member, _)| Cow::Borrowed(member)).collect()
         }
         ValueType::Set => {
             let set = keyspace.read::<SetValue>(context, key)?.expect(missing);
-            let range = range(set.len());
+            let range = range(set.len())?;
             let members = set.iter().skip(range.start).take(range.len());
             let text = |member| match member {
                 Member::Bytes(bytes) => Cow::Borrowed(bytes),

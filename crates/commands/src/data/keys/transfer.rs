@@ -1,6 +1,6 @@
 //! DUMP and RESTORE, which serialize values so that they can move between servers.
 
-use keyspace::{Context, EventClass, Keyspace, Semantics};
+use keyspace::{Context, EventClass, Keyspace, Semantics, Value};
 use module_api::GrowthRule;
 use rdb::PayloadError;
 use resp::Reply;
@@ -11,7 +11,12 @@ use crate::error::{CommandError, CommandResult, KeyError};
 pub(super) fn dump(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let key = args.bytes()?;
     args.end()?;
-    match keyspace.value(context, key) {
+    let value = keyspace.value(context, key);
+    if let Some((Value::Collection(collection), _)) = &value {
+        // A flat copy, its compressed form, and the payload.
+        context.allocate(3 * collection.allocated_bytes())?;
+    }
+    match value {
         Some((value, _)) if context.semantics == Semantics::V1 => reply.bulk(rdb::dump(&value)),
         Some((value, _)) => reply.bulk(rdb::dump_with_producers(&rdb::without_empty_chunks(value), context.wall_ms)),
         None => reply.null(),

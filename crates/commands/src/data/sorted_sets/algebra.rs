@@ -2,6 +2,7 @@
 //! having score 1.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use keyspace::{Context, DataError, Keyspace, Member, Semantics, SetValue, SortedSetValue, ValueType};
 use resp::Reply;
@@ -10,6 +11,7 @@ use super::write_members;
 use crate::args::Args;
 use crate::data::sets::parse_limit;
 use crate::error::{CommandError, CommandResult};
+use crate::growth_rules::SORTED_MEMBER_BYTES;
 
 /// How the sources are combined.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -197,33 +199,48 @@ impl<'a> Query<'a> {
         if operation != Operation::Difference {
             sources.sort_by_key(|(source, _)| source.len());
         }
+        let step_count = match operation {
+            Operation::Union => sources.iter().map(|(source, _)| source.len()).sum(),
+            Operation::Intersection | Operation::Difference => sources[0].0.len().saturating_mul(count),
+        };
+        context.check_steps(step_count)?;
         Ok(Self { operation, sources, options })
     }
 
     /// The members of the result with their scores, ordered by member.
-    fn compute(&self) -> BTreeMap<Vec<u8>, f64> {
+    fn compute(&self, context: &Context) -> Result<BTreeMap<Vec<u8>, f64>, DataError> {
         let mut scores: BTreeMap<Vec<u8>, f64> = BTreeMap::new();
+        let allocate = |member: &[u8]| context.allocate(member.len() + SORTED_MEMBER_BYTES);
         match self.operation {
             Operation::Union => {
                 for &(source, weight) in &self.sources {
                     for (member, score) in source.iter() {
                         let score = zero_if_nan(self.options.aggregate.weigh(weight, score));
-                        let put = scores.entry(member.to_vec());
-                        put.and_modify(|sum| *sum = self.options.aggregate.apply(*sum, score)).or_insert(score);
+                        match scores.entry(member.to_vec()) {
+                            Entry::Occupied(mut sum) => {
+                                *sum.get_mut() = self.options.aggregate.apply(*sum.get(), score)
+                            }
+                            Entry::Vacant(new) => {
+                                allocate(&member)?;
+                                new.insert(score);
+                            }
+                        }
                     }
                 }
             }
             Operation::Intersection => {
-                scores.extend(self.common().map(|(member, score)| (member.to_vec(), score)));
+                let common = self.common().take_while(|(member, _)| allocate(member).is_ok());
+                scores.extend(common.map(|(member, score)| (member.to_vec(), score)));
             }
             Operation::Difference => {
                 let (first, others) = self.sources.split_first().expect("there is at least one key");
                 let left =
                     first.0.iter().filter(|(member, _)| others.iter().all(|other| other.0.score(member).is_none()));
+                let left = left.take_while(|(member, _)| allocate(member).is_ok());
                 scores.extend(left.map(|(member, score)| (member.to_vec(), score)));
             }
         }
-        scores
+        context.check_memory().map(|()| scores)
     }
 
     /// The members that all sources have in common, with their scores.
@@ -249,7 +266,7 @@ fn write_result(
     name: &'static str,
 ) -> CommandResult {
     let query = Query::parse(keyspace, args, context, operation, Purpose::Reply, name)?;
-    let mut result: Vec<_> = query.compute().into_iter().collect();
+    let mut result: Vec<_> = query.compute(context)?.into_iter().collect();
     // The sort is stable: members with equal scores stay in the order of their names.
     result.sort_by(|left, right| left.1.partial_cmp(&right.1).expect("a score is a number"));
     let members = result.iter().map(|(member, score)| (member.as_slice(), *score));
@@ -267,7 +284,7 @@ fn store(
 ) -> CommandResult {
     let destination = args.bytes()?;
     let query = context.reading(|| Query::parse(keyspace, args, context, operation, Purpose::Store, name))?;
-    let result = SortedSetValue::collect(query.compute().into_iter(), keyspace.settings());
+    let result = SortedSetValue::collect(query.compute(context)?.into_iter(), keyspace.settings());
     reply.count(result.len());
     keyspace.store(context, destination, result.into_value(), name);
     Ok(())

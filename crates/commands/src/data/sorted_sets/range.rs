@@ -229,6 +229,7 @@ fn query(
     };
     let ranks = query.ranks(set);
     let count = ranks.len();
+    context.check_reply_elements(count)?;
     let members = set.range(ranks);
     if query.is_reversed {
         write_members(count, members.rev(), query.with_scores, reply);

@@ -55,7 +55,12 @@ fn range(k: &Keyspace, args: &mut Args<'_>, context: &Context, is_reversed: bool
         }
         count = usize::try_from(args.integer()?).unwrap_or(0);
     }
-    match k.read::<StreamValue>(context, key)? {
+    let stream = k.read::<StreamValue>(context, key)?;
+    if let Some(stream) = stream.filter(|stream| count.min(stream.entry_count()) > context.steps_max) {
+        // A range without COUNT is often a small part of the stream.
+        context.check_steps(stream.range(start, end).take(context.steps_max + 1).count())?;
+    }
+    match stream {
         None => reply.array(0),
         Some(_) if count == 0 => reply.null_array(),
         Some(stream) if is_reversed => {

@@ -168,6 +168,21 @@ pub(crate) fn resolve_dollar_ids(k: &Keyspace, arguments: Arguments<'_>, context
     raw
 }
 
+/// For an XREADGROUP that blocks: the call with a COUNT that keeps its pending entries within a node's safety margin.
+/// `None` if it has such a count.
+pub(crate) fn with_bounded_count(arguments: Arguments<'_>) -> Option<Vec<u8>> {
+    const PENDING_MAX: usize = 1 << 16;
+    let request = Request::parse(&mut Args::new(arguments, 1), &Context::of_entry(0, 0, 0), true).ok()?;
+    let (first_key, _) = scan_options(arguments).filter(|_| request.pending_max() > PENDING_MAX)?;
+    let count = (PENDING_MAX / request.streams.len()).max(1).to_string();
+    let mut words: Vec<_> = arguments.iter().collect();
+    // The last COUNT before STREAMS wins.
+    words.splice(first_key - 1..first_key - 1, [b"COUNT", count.as_bytes()]);
+    let mut raw = Vec::new();
+    resp::write_command(&mut raw, words);
+    Some(raw)
+}
+
 /// Whether a call of XREADGROUP would get a reply now: stream entries or an error.
 pub(super) fn has_reply(k: &Keyspace, arguments: Arguments<'_>, context: &Context) -> bool {
     let Ok(request) = Request::parse(&mut Args::new(arguments, 1), context, true) else { return true };

@@ -136,6 +136,7 @@ pub(super) fn lcs(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, r
     // redis: t_string.c lcsCommand reads the keys before the options.
     let (left, right) = (string(left)?, string(right)?);
     let options = LcsOptions::parse(args)?;
+    context.check_steps(left.len().saturating_mul(right.len()) / 32)?;
     let table = Table::new(&left, &right).ok_or(StringError::LcsTooLong)?;
     if options.matches {
         write_matches(&table, &options, reply);

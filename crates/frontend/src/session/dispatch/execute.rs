@@ -26,7 +26,7 @@ impl Session {
         // command.
         let has_no_reply_yet = matches!(spec.handler, Handler::Read(_) | Handler::Script(_))
             && reply.is_empty()
-            && !matches!(next, Next::Deferred(Deferred::Functions(_) | Deferred::Query(_)));
+            && !matches!(next, Next::Deferred(Deferred::Functions(_) | Deferred::Query(_) | Deferred::Read(_)));
         match &next {
             _ if has_no_reply_yet => (),
             Next::Deferred(Deferred::Wait(_)) => (),

@@ -11,7 +11,7 @@
 //! deletes an expired key that it finds. Such a read becomes a command of the next log entry, so that every replica
 //! stores the effect. A replica that cannot propose replies at once and stores nothing.
 
-use commands::{Growth, NOT_SERVED, Spec};
+use commands::{Flags, Growth, NOT_SERVED, Spec};
 use keyspace::Context;
 use resp::Arguments;
 use shard::Marker;
@@ -57,8 +57,7 @@ impl Session {
         if let Some(keys) = keyspace.transactions.blocks(spec, arguments).filter(|_| right == ReadRight::Linearizable) {
             return Next::Locked(Box::new(keys));
         }
-        let clock_ms = keyspace.clock_ms();
-        let now_ms = if right == ReadRight::Stale { clock_ms.max(wall_ms) } else { clock_ms };
+        let now_ms = right.now_ms(keyspace.clock_ms(), wall_ms);
         let mut context = Context::of_read(self.context.database(), now_ms, wall_ms, seed);
         context.no_touch = self.context.is_no_touch();
         let of_cursor = || spec.scans_cluster().then(|| commands::slot_of(spec, arguments).ok()?)?;
@@ -68,10 +67,15 @@ impl Session {
             return Next::Command;
         }
         let mark = exchange.reply.mark();
-        if !spec.is_query() {
+        if spec.is_query() {
+            context.working_bytes_max = self.replica.shard.working_bytes_max();
+            if let Some(next) = self.try_query(spec, arguments, keyspace, &context, &mut exchange.reply) {
+                return next;
+            }
+        } else if spec.flags.contains(Flags::FAST) {
             commands::run_read(spec, keyspace, arguments, &context, &mut exchange.reply);
-        } else if let Some(next) = self.try_query(spec, arguments, keyspace, &context, &mut exchange.reply) {
-            return next;
+        } else if !commands::try_brief_read(spec, keyspace, arguments, &mut context, &mut exchange.reply) {
+            return self.defer_slow_read((spec, arguments), keyspace, context, (right, scanned.is_some()), exchange);
         }
         let needs_apply =
             context.expired_by_wall_clock.get() || wait.is_some() && commands::is_null(exchange.reply.since(mark));
@@ -97,7 +101,7 @@ impl Session {
 
     /// Keeps the reply from `mark` on, or stages the read if it needs an entry.
     #[inline]
-    fn finish_read(
+    pub(super) fn finish_read(
         &self,
         (spec, arguments): (&'static Spec, Arguments<'_>),
         context: &Context,

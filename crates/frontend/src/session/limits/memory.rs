@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use commands::{Flags, Growth, Spec};
+use commands::{FeedEncoder, Flags, Growth, Spec};
 use resp::{ArgumentRanges, Arguments};
 use shard::{Admission, EFFECTS_FORMAT, MemoryReservation, NODE_OOM, Replica, Shard, Shortage, Staged, WriteRefusal};
 
@@ -92,6 +92,11 @@ impl MemoryLimit {
         if self.reserved.is_any() {
             self.reserved.release();
         }
+    }
+
+    /// Makes the leader evaluate the next command, whatever its growth.
+    pub(crate) const fn require_evaluation(&mut self) {
+        self.needs_evaluation = true;
     }
 
     /// Checks a command against the shard's limits; see [`Session::ask_for_memory`].
@@ -214,6 +219,14 @@ impl Session {
             None => (),
         }
         let shard = &self.replica.shard;
+        if shard.limits_replies_for_feed() {
+            let is_parsed = FeedEncoder::needs_long_reply;
+            let has_long_reply = match self.multi.queued() {
+                Some(transaction) => command_kind::is_exec(spec) && transaction.any(|queued| is_parsed(queued.spec)),
+                None => is_parsed(spec),
+            };
+            demand.growth = if has_long_reply { Growth::OfValues } else { demand.growth };
+        }
         let memory = &mut self.limits.memory;
         memory.is_short = false;
         memory.needs_evaluation = false;

@@ -174,17 +174,22 @@ impl Session {
 
     /// For a backend session: records what a command has led to. `mark` is where its reply begins, if it has one yet.
     pub(crate) fn end_backend_command(&mut self, next: Next, mark: resp::Mark, exchange: &mut Exchange) -> Next {
-        if exchange.reply.has_overflowed() {
-            self.client.route().drop_reply(mark, &mut exchange.reply);
-            // The later commands of the request get only markers.
-            exchange.reply.set_limit(usize::MAX);
-        }
+        self.mark_dropped_reply(mark, exchange);
         let next = if let Next::Leader = next { self.reply_with_marker(NOT_HERE, false, exchange) } else { next };
         if let Some(backend) = self.proxy.backend_session.as_mut().filter(|_| !next.is_repeated()) {
             backend.commands_before_last_write = backend.commands_before_last_write.saturating_sub(1);
         }
         self.record_unlogged_replies(mark, exchange);
         next
+    }
+
+    /// For a backend session: puts a marker in place of the reply at `mark`, if that has overflowed.
+    pub(crate) fn mark_dropped_reply(&self, mark: resp::Mark, exchange: &mut Exchange) {
+        if exchange.reply.has_overflowed() && self.client.is_backend() {
+            self.client.route().drop_reply(mark, &mut exchange.reply);
+            // The later commands of the request get only markers.
+            exchange.reply.set_limit(usize::MAX);
+        }
     }
 
     /// For a backend session: records that the replies since `mark` do not come from the log.

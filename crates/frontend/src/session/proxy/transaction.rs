@@ -21,7 +21,9 @@ impl Session {
         self.check_queued();
         let transaction = self.multi.queued()?;
         let is_watching = self.proxy.links.as_ref().is_some_and(|links| links.watch.is_some());
-        let writes = transaction.proposed().any(|(spec, _)| effect_of(spec) != Effect::None);
+        let shard_map = self.shard_map();
+        let has_effect = |spec| shard_map.as_ref().is_some_and(|map| effect_of(spec, map) != Effect::None);
+        let writes = transaction.proposed().any(|(spec, _)| has_effect(spec));
         let is_pipelined = writes && !is_watching && self.may_pipeline(transaction);
         if exchange.must_wait() && (!is_pipelined || exchange.forward_queue.is_full()) {
             return Some(Next::Replies);
@@ -30,7 +32,7 @@ impl Session {
             self.proxy.forget_watch();
             return None;
         }
-        let shard_map = self.shard_map()?;
+        let shard_map = shard_map?;
         let mut transaction = self.multi.take()?;
         transaction.put_log_forms(&self.context.fieldsets);
         exchange.commands += 1;

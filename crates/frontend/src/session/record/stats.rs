@@ -67,7 +67,7 @@ impl CommandStats {
         start_ns: Option<u64>,
     ) {
         let time = match (deferred, start_ns) {
-            (Deferred::Sleep(_) | Deferred::Query(_), Some(start_ns)) => Time::Since(start_ns),
+            (Deferred::Sleep(_) | Deferred::Query(_) | Deferred::Read(_), Some(start_ns)) => Time::Since(start_ns),
             _ => Time::Known(start_ns.map(|start_ns| passed_ns(node, start_ns))),
         };
         self.unfinished = Some(Box::new(UnfinishedCommand { spec, raw: arguments.raw().to_vec(), time }));

@@ -117,6 +117,7 @@ impl SlowScript {
             subscribers: &node.notifier.subscriber_index.for_scripts,
             stats: &node.stats,
             memory_bytes_max: self.memory_bytes_max,
+            is_brief: false,
             seed: self.seed,
             refusal: self.refusal,
             caller: self.caller.clone(),

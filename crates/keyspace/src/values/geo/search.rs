@@ -2,6 +2,8 @@
 
 use super::cell::{Bounds, Cell, STEP_MAX};
 use super::{EARTH_RADIUS_M, MERCATOR, Position, degrees, radians};
+use crate::context::Context;
+use crate::error::DataError;
 use crate::values::sorted_set::SortedSetValue;
 
 /// Half of the width of Web Mercator, in metres.
@@ -65,10 +67,13 @@ impl Search {
     /// Finds the members within the shape, cell by cell and within a cell by score. Returns at most `count_max` of
     /// them, unless that is 0. Finds nothing if the centre is nearer to a pole than any valid location, which happens
     /// for a polygon around the pole. Valkey has no cell for such a centre, and searches with uninitialized memory.
-    pub fn find(&self, set: &SortedSetValue, count_max: usize) -> Vec<Found> {
+    ///
+    /// # Errors
+    /// If the context has no memory for the members.
+    pub fn find(&self, set: &SortedSetValue, count_max: usize, context: &Context) -> Result<Vec<Found>, DataError> {
         let mut found = Vec::new();
         if self.middle.latitude.abs() > MERCATOR.latitude_max {
-            return found;
+            return Ok(found);
         }
         let mut last = None;
         for (at, cell) in self.cells().into_iter().enumerate() {
@@ -82,15 +87,17 @@ impl Search {
             let first = set.partition_by_score(|score| score < scores.start);
             for (member, score) in set.range(first..set.len()).take_while(|(_, score)| *score < scores.end) {
                 if count_max > 0 && found.len() >= count_max {
-                    return found;
+                    return Ok(found);
                 }
                 let position = Position::of_score(score);
                 if let Some(distance_m) = self.distance_within(position) {
+                    // The vector doubles, and a sort copies half of it.
+                    context.allocate(member.len() + 3 * size_of::<Found>())?;
                     found.push(Found { member: member.to_vec(), score, position, distance_m });
                 }
             }
         }
-        found
+        Ok(found)
     }
 
     /// The distance of a location from the centre, in metres. `None`: the location lies outside the shape.

@@ -73,14 +73,16 @@ fn finds_what_lies_within() {
             Search::within((0..3 + random.below(4)).map(|_| near(&mut random, 4.0)).collect()),
         ];
         for search in searches {
-            let mut found: Vec<_> = search.find(&set, 0).into_iter().map(|found| found.member).collect();
+            let context = crate::Context::of_entry(0, 0, 0);
+            let mut found: Vec<_> =
+                search.find(&set, 0, &context).unwrap().into_iter().map(|found| found.member).collect();
             found.sort();
             let is_in = |score: f64| search.distance_within(Position::of_score(score)).is_some();
             let mut expected: Vec<_> =
                 members.iter().filter(|(_, score)| is_in(*score)).map(|(member, _)| member.to_vec()).collect();
             expected.sort();
             assert_eq!(found, expected, "{search:?}");
-            assert_eq!(search.find(&set, 2).len(), expected.len().min(2));
+            assert_eq!(search.find(&set, 2, &context).unwrap().len(), expected.len().min(2));
         }
     }
 }

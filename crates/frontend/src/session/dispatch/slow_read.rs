@@ -1,0 +1,124 @@
+//! Runs a slow read on a frozen view and a thread of its own, so that it delays neither the writes of its shard nor the
+//! other clients of its I/O thread.
+//!
+//! The reads of all these threads share the node's free memory. A read that needs more than its share runs again, alone.
+
+use std::sync::Arc;
+
+use commands::Spec;
+use keyspace::{Context, Keyspace};
+use resp::{ArgumentRanges, Arguments, Protocol, Reply, parse_stored};
+use tokio::sync::oneshot;
+
+use crate::queries::THREADS_MAX;
+use crate::session::read_access::ReadRight;
+use crate::session::{Deferred, Exchange, Next, Session};
+
+/// A read with everything that it needs to run on another thread.
+pub(crate) struct SlowRead {
+    spec: &'static Spec,
+    raw: Vec<u8>,
+    keyspace: Keyspace,
+    context: Context,
+    right: ReadRight,
+    is_scan: bool,
+    /// What the client's limits leave for the reply.
+    reply_bytes_max: usize,
+}
+
+impl SlowRead {
+    fn arguments<'a>(&'a self, ranges: &'a mut ArgumentRanges) -> Arguments<'a> {
+        parse_stored(&self.raw, ranges).expect("it was a command that decoded")
+    }
+
+    /// Returns false if the read needs more than its share of the memory for its work.
+    fn run(&self, is_alone: bool, reply: &mut Reply) -> bool {
+        let mut ranges = ArgumentRanges::default();
+        let arguments = self.arguments(&mut ranges);
+        self.context.restart();
+        if is_alone {
+            commands::run_read(self.spec, &self.keyspace, arguments, &self.context, reply);
+            return true;
+        }
+        commands::try_read(self.spec, &self.keyspace, arguments, &self.context, reply)
+    }
+}
+
+impl Session {
+    /// Continues a read that has exceeded the limits of an I/O thread. The caller holds the lock of `keyspace`.
+    #[cold]
+    pub(super) fn defer_slow_read(
+        &self,
+        (spec, arguments): (&'static Spec, Arguments<'_>),
+        keyspace: &Keyspace,
+        context: Context,
+        (right, is_scan): (ReadRight, bool),
+        exchange: &Exchange,
+    ) -> Next {
+        // Track the keys BEFORE the lock is released, so that no later change is missed.
+        self.tracking.record_read(&self.node, &self.client, spec, arguments, &context);
+        Next::Deferred(Deferred::Read(Box::new(SlowRead {
+            spec,
+            raw: arguments.raw().to_vec(),
+            keyspace: keyspace.copy_to_read(),
+            context,
+            right,
+            is_scan,
+            reply_bytes_max: exchange.reply.room(),
+        })))
+    }
+
+    pub(crate) async fn finish_slow_read(&self, mut read: SlowRead, exchange: &mut Exchange) {
+        let mut is_alone = false;
+        let reply = loop {
+            match self.run_on_thread(read, is_alone, exchange.reply.protocol()).await {
+                Ok((done, Some(reply))) => {
+                    read = done;
+                    break reply;
+                }
+                Ok((unfinished, None)) => (read, is_alone) = (unfinished, true),
+                Err(why) => return exchange.reply.error(why),
+            }
+        };
+        let mark = exchange.reply.mark();
+        if reply.has_overflowed() {
+            exchange.reply.overflow();
+            return self.mark_dropped_reply(mark, exchange);
+        }
+        if exchange.reply.is_empty() {
+            exchange.reply.swap(&mut reply.into_bytes());
+        } else {
+            exchange.reply.raw(reply.as_bytes());
+        }
+        let mut ranges = ArgumentRanges::default();
+        let call = (read.spec, read.arguments(&mut ranges));
+        // Nothing is staged, so the read fits if it needs an entry.
+        self.finish_read(call, &read.context, (read.right, read.is_scan), mark, exchange);
+    }
+
+    /// Returns the read, and its reply unless it must run alone.
+    async fn run_on_thread(
+        &self,
+        mut read: SlowRead,
+        is_alone: bool,
+        protocol: Protocol,
+    ) -> Result<(SlowRead, Option<Reply>), String> {
+        let (turn_count, divisor) = if is_alone { (THREADS_MAX, 1) } else { (1, THREADS_MAX as usize) };
+        let turns = Arc::clone(&self.node.queries.turns).acquire_many_owned(turn_count).await;
+        let shard = &self.replica.shard;
+        read.context.working_bytes_max = shard.working_bytes_max() / divisor;
+        let mut reply = Reply::new(protocol);
+        let share_bytes = shard.reply_bytes_max() / divisor;
+        let is_limited_by_share = !is_alone && share_bytes < read.reply_bytes_max;
+        reply.set_limit(if is_limited_by_share { share_bytes } else { read.reply_bytes_max });
+        let (done, ended) = oneshot::channel();
+        let run = async move {
+            let is_done = read.run(is_alone, &mut reply) && !(is_limited_by_share && reply.has_overflowed());
+            // The client may have gone.
+            drop((done.send((read, is_done.then_some(reply))), turns));
+        };
+        let started = self.node.queries.threads.submit(Box::new(move || Box::pin(run)));
+        started.map_err(|why| format!("ERR no thread could be started for the command: {why}"))?;
+        ended.await.map_err(|_| "ERR the node is stopping".to_owned())
+    }
+}
