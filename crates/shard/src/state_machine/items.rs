@@ -1,4 +1,4 @@
-//! Runs the items of an entry, which are commands and transactions. The module documentation of state_machine.rs has a
+//! Runs the items of an entry, which are commands and transactions. The module documentation of apply.rs has a
 //! diagram of the cursors.
 
 use commands::{Handler, Spec};
