@@ -25,6 +25,7 @@ mod streams;
 mod value;
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use keyspace::{Collection, Context, Expired, Keyspace, Semantics, TouchedKey};
 use resp::{Arguments, Value, parse_reply, write_command};
@@ -220,9 +221,19 @@ impl FeedEncoder {
         }
     }
 
-    /// Whether the command [needs its reply](Self::needs_reply), and that may have any number of elements.
-    pub fn needs_long_reply(spec: &Spec) -> bool {
-        matches!(spec.name, "SPOP" | "LMPOP" | "BLMPOP" | "ZMPOP" | "BZMPOP" | "XREADGROUP" | "XAUTOCLAIM")
+    /// Whether a call [needs its reply](Self::needs_reply), and that may have many elements.
+    pub fn needs_long_reply(spec: &Spec, arguments: Arguments<'_>) -> bool {
+        const FEW: RangeInclusive<i64> = 1..=100;
+        let is_many = |count: &[u8]| !keyspace::parse_integer(count).is_some_and(|count| FEW.contains(&count));
+        let pairs = arguments.iter().zip(arguments.iter().skip(1));
+        let mut counts =
+            pairs.filter(|(word, _)| word.eq_ignore_ascii_case(b"COUNT")).map(|(_, count)| count).peekable();
+        match spec.name {
+            "SPOP" => arguments.get(2).is_some_and(is_many),
+            "LMPOP" | "BLMPOP" | "ZMPOP" | "BZMPOP" | "XAUTOCLAIM" => counts.any(is_many),
+            "XREADGROUP" => counts.peek().is_none() || counts.any(is_many),
+            _ => false,
+        }
     }
 
     /// Propagates the changes of a command.

@@ -21,6 +21,7 @@
 
 mod growth;
 mod quoting;
+mod read_limits;
 mod support;
 mod thresholds;
 

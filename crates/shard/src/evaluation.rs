@@ -262,10 +262,12 @@ impl Evaluation<'_> {
     /// Runs an item. If it stops, nothing of it remains.
     fn run_atomically(&mut self, item: &[u8], reply: &mut Reply) -> Result<(), Deferral> {
         let mark = self.overlay.mark();
+        let noted_bytes = self.budget.noted_bytes;
         self.engine().begin_item();
         let Err(stop) = self.run_item(item, reply) else { return Ok(()) };
         self.overlay.roll_back(mark);
         self.notices = Notices::default();
+        self.budget.noted_bytes = noted_bytes;
         self.engine().undo_item();
         reply.clear();
         match stop {

@@ -75,10 +75,10 @@ fn a_read_whose_work_outgrows_the_memory_is_refused() {
     let mut server = Server::start_program(UNDER_RLIMIT, &[]);
     let client = &mut server.client();
     let fill = "for i = 1, ARGV[1] do
-        local member = string.rep('x', 600) .. string.format('%05d', i)
+        local member = string.rep('x', 1400) .. string.format('%05d', i)
         redis.call('GEOADD', 'places', i / ARGV[1], 0, member)
         redis.call('SADD', 'set', member)
-        redis.call('RPUSH', 'list', 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
+        redis.call('RPUSH', 'list', string.byte(member, 1, 30))
     end";
     assert!(!client.call(&[b"EVAL", fill.as_bytes(), b"0", COUNT.to_string().as_bytes()]).is_error(""));
     let document = format!("JSON.SET json $ [{}0]", "0,".repeat(20 * COUNT));
@@ -116,6 +116,7 @@ fn a_read_whose_work_outgrows_the_memory_is_refused() {
         assert_eq!(client.reply().expect("a reply"), Value::Integer(0));
         is_refused(client.reply().expect("a reply"));
     }
+    assert_eq!(client.run("EXISTS near"), Value::Integer(0), "a refused write has no effect");
     for line in ["SSCAN set 0 COUNT 1000000 MATCH *00001", "GEOSEARCH places FROMLONLAT 0 0 BYRADIUS 10 m"] {
         assert!(!client.run(line).is_error(""), "a small result is served: {line}");
     }

@@ -137,8 +137,12 @@ fn bitpos(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &m
     };
     let all = 0..string.len() * 8;
     let bits = part.map_or_else(|| all.clone(), |part| part.bits(string.len()));
-    context.check_steps(bits.len() / BITS_PER_STEP)?;
-    match string.find_bit(is_set, bits.clone()) {
+    let searched_count = bits.len().min(context.steps_max.saturating_add(1).saturating_mul(BITS_PER_STEP));
+    let found = string.find_bit(is_set, bits.start..bits.end.min(bits.start + searched_count));
+    if found.is_none() {
+        context.check_steps(bits.len() / BITS_PER_STEP)?;
+    }
+    match found {
         Some(bit) => reply.count(bit),
         // If the range has no end, the string counts as padded with zeros.
         None if !is_set && !has_end && !bits.is_empty() => reply.count(all.end),

@@ -545,25 +545,26 @@ impl Search {
         number.map(magnitude).ok_or(CommandError::NegativeOption(option))
     }
 
-    /// How many elements the search may compare.
-    fn scan_count(&self, list: &ListValue) -> usize {
-        if self.scan_max == 0 { list.len() } else { list.len().min(self.scan_max) }
-    }
-
     /// The indexes of the wanted matches, in the order of the search.
-    fn find(&self, list: &ListValue, element: &[u8]) -> Vec<usize> {
+    fn find(&self, list: &ListValue, element: &[u8], context: &Context) -> Result<Vec<usize>, CommandError> {
+        const ELEMENTS_PER_STEP: usize = 16;
         let all_if_zero = |number: usize| if number == 0 { usize::MAX } else { number };
-        let scan_count = self.scan_count(list);
+        let wanted_count = list.len().min(all_if_zero(self.scan_max));
+        let scan_count = wanted_count.min(context.steps_max.saturating_add(1).saturating_mul(ELEMENTS_PER_STEP));
         let skipped = magnitude(self.rank) - 1;
         let requested = self.count.map_or(1, all_if_zero);
         let matches = |(index, found): (usize, &[u8])| if found == element { Some(index) } else { None };
-        if self.rank > 0 {
+        let indexes: Vec<_> = if self.rank > 0 {
             let indexes = list.elements().take(scan_count).enumerate().filter_map(matches);
             indexes.skip(skipped).take(requested).collect()
         } else {
             let indexes = list.elements().rev().take(scan_count).enumerate().filter_map(matches);
             indexes.skip(skipped).take(requested).map(|index| list.len() - 1 - index).collect()
+        };
+        if indexes.len() < requested {
+            context.check_steps(wanted_count / ELEMENTS_PER_STEP)?;
         }
+        Ok(indexes)
     }
 }
 
@@ -571,9 +572,7 @@ fn lpos(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut
     let (key, element) = (args.bytes()?, args.bytes()?);
     let search = Search::parse(args)?;
     let list = keyspace.read::<ListValue>(context, key)?;
-    let scan_count = list.map_or(0, |list| search.scan_count(list));
-    context.check_steps(scan_count / 16)?;
-    let indexes = list.map_or_else(Vec::new, |list| search.find(list, element));
+    let indexes = list.map_or_else(|| Ok(Vec::new()), |list| search.find(list, element, context))?;
     if search.count.is_some() {
         reply.array(indexes.len());
         indexes.into_iter().for_each(|index| reply.count(index));

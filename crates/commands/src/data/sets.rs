@@ -310,10 +310,22 @@ fn sets_to_compare<'a, 'b>(
 
 /// The members that all sets have in common. Iterates over the smallest set.
 fn intersection<'a>(sets: &[Option<&'a SetValue>]) -> impl Iterator<Item = Member<'a>> + use<'a> {
+    intersection_within(sets, usize::MAX)
+}
+
+/// The same among the first `member_count` members of the smallest set.
+fn intersection_within<'a>(
+    sets: &[Option<&'a SetValue>],
+    member_count: usize,
+) -> impl Iterator<Item = Member<'a>> + use<'a> {
     let mut all: Vec<_> = sets.iter().copied().collect::<Option<_>>().unwrap_or_default();
     all.sort_by_key(|set| set.len());
     let smallest = all.first().copied();
-    smallest.into_iter().flat_map(SetValue::iter).filter(move |member| all[1..].iter().all(|set| set.contains(member)))
+    smallest
+        .into_iter()
+        .flat_map(SetValue::iter)
+        .take(member_count)
+        .filter(move |member| all[1..].iter().all(|set| set.contains(member)))
 }
 
 /// The members of the first set that are in none of the other sets.
@@ -361,9 +373,13 @@ fn sinterstore(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, 
 
 fn sintercard(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let (keys, limit) = (counted_keys(args)?, take_limit(args, false)?);
-    let found =
-        intersection(&sets_to_compare(keyspace, context, keys.into_iter(), |sets| lengths(sets).min())?).take(limit);
-    reply.count(found.count());
+    let sets = sets(keyspace, context, keys.into_iter())?;
+    // With LIMIT, the first few members usually give the answer.
+    let count = intersection_within(&sets, (context.steps_max / sets.len()).saturating_add(1)).take(limit).count();
+    if count < limit {
+        context.check_steps(lengths(&sets).min().unwrap_or(0).saturating_mul(sets.len()))?;
+    }
+    reply.count(count);
     Ok(())
 }
 

@@ -39,7 +39,8 @@ pub(super) struct Feed {
 struct Reader {
     position: u64,
     lease_until: Instant,
-    flushes: PendingFlushes,
+    /// `None` if the proxy has no subscribers left.
+    flushes: Option<PendingFlushes>,
 }
 
 impl Feed {
@@ -77,21 +78,24 @@ impl Feed {
             None if self.readers.len() >= PROXIES_MAX => return None,
             None => end,
         };
-        let mut flushes = self.readers.remove(&proxy).map(|reader| reader.flushes).unwrap_or_default();
+        let mut flushes = self.readers.remove(&proxy).and_then(|reader| reader.flushes).unwrap_or_default();
         flushes.confirm(position);
-        self.readers.insert(proxy, Reader { position, lease_until: now + LEASE, flushes });
+        self.readers.insert(proxy, Reader { position, lease_until: now + LEASE, flushes: Some(flushes) });
         Some(position)
     }
 
-    /// Ends the lease of a proxy that has no subscribers left.
+    /// Lets no flush wait for a proxy until its next fetch. Its lease stays, because this request may be late.
     pub(super) fn leave(&mut self, proxy: NodeId) {
-        self.readers.remove(&proxy);
+        self.readers.get_mut(&proxy).into_iter().for_each(|reader| reader.flushes = None);
     }
 
     /// Keeps a flush waiting until the proxies have confirmed the messages so far.
     pub(super) fn hold(&mut self, flush: &Flush, now: Instant) {
         let end = self.end();
-        self.readers.values_mut().for_each(|reader| reader.flushes.add(flush, end, now));
+        self.readers
+            .values_mut()
+            .flat_map(|reader| &mut reader.flushes)
+            .for_each(|flushes| flushes.add(flush, end, now));
     }
 
     /// Packs the next batch from `position` on, without the messages that this proxy has relayed itself.
@@ -111,7 +115,7 @@ impl Feed {
         }
         // The proxy gets no answer that it could confirm.
         if let Some(reader) = self.readers.get_mut(&proxy).filter(|_| batch.is_empty()) {
-            reader.flushes.confirm(position);
+            reader.flushes.iter_mut().for_each(|flushes| flushes.confirm(position));
         }
         Fetched { position, messages: PackedMessages(batch.into()) }
     }

@@ -46,6 +46,11 @@ impl Budget {
         self.used_bytes(overlay).saturating_add(bytes) <= self.free_bytes
     }
 
+    /// How much memory a write may use for its work.
+    pub(super) fn working_bytes_max(&self) -> usize {
+        usize::try_from(self.free_bytes).unwrap_or(usize::MAX)
+    }
+
     /// The longest reply that the change feed may parse.
     pub(super) fn feed_reply_bytes_max(&self) -> usize {
         usize::try_from(self.free_bytes / FEED_REPLY_COPIES).unwrap_or(usize::MAX)

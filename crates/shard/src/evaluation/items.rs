@@ -52,7 +52,7 @@ impl Evaluation<'_> {
         commands::resolve(arguments).is_ok_and(|spec| match spec.handler {
             Handler::Write(_) => {
                 self.admission() == Admission::Yes
-                    && !self.is_parsed_by_feed(spec)
+                    && !self.is_parsed_by_feed(spec, arguments)
                     && !commands::stores_optionally(spec)
                     && self.has_memory_for(spec, arguments, head.database, ESTIMATE_MARGIN)
             }
@@ -195,11 +195,11 @@ impl Evaluation<'_> {
         database: u8,
         reply: &mut Reply,
     ) -> Result<(), Stop> {
-        let grows = commands::growth(spec, arguments) != Growth::Length || self.is_parsed_by_feed(spec);
+        let grows = commands::growth(spec, arguments) != Growth::Length || self.is_parsed_by_feed(spec, arguments);
         if grows && !self.has_memory_for(spec, arguments, database, 1) {
             return Err(Stop::Refused(NODE_OOM.into()));
         }
-        self.run_on_data(spec, arguments, database, false, reply);
+        self.run_on_data(spec, arguments, database, false, reply).map_err(|why| Stop::Refused(why.into()))?;
         if grows && !self.budget.fits(&self.overlay, 0) { Err(Stop::Refused(NODE_OOM.into())) } else { Ok(()) }
     }
 
@@ -214,11 +214,22 @@ impl Evaluation<'_> {
             return 0;
         }
         let mut context = Context::of_entry(usize::from(database), self.header.now_ms, 0);
-        context.working_bytes_max = self.shard.working_bytes_max();
+        context.working_bytes_max = self.working_bytes_max(spec);
         commands::allocation_estimate(spec, self.overlay.keys_of(spec, arguments, &context), arguments, &context)
     }
 
-    /// Runs a read or a write on the overlay.
+    /// How much memory a command may use for its work. Every voter repeats the work of a write.
+    fn working_bytes_max(&self, spec: &Spec) -> usize {
+        match spec.is_write() {
+            true => self.budget.working_bytes_max(),
+            // The limit would fail the command here, and not in apply.
+            false if self.overlay.is_logged(spec) => usize::MAX,
+            false => self.shard.working_bytes_max(),
+        }
+    }
+
+    /// Runs a read or a write on the overlay. Fails if a write has run out of memory. That write would succeed in apply,
+    /// so the caller must roll the overlay back.
     pub(super) fn run_on_data(
         &mut self,
         spec: &Spec,
@@ -226,15 +237,15 @@ impl Evaluation<'_> {
         database: u8,
         is_in_script: bool,
         reply: &mut Reply,
-    ) {
+    ) -> Result<(), &'static str> {
         let command = LoggedCommand { arguments, database, seed: self.next_seed(), is_in_script };
         let mut context = command.context(self.header.now_ms);
         context.no_touch = self.client.no_touch;
         // Apply runs any other command as the client has sent it, and must get the same result.
         if commands::logged_growth(spec, arguments) == Growth::OfValues {
-            context.working_bytes_max = self.shard.working_bytes_max();
+            context.working_bytes_max = self.working_bytes_max(spec);
         }
-        if self.is_parsed_by_feed(spec) {
+        if self.is_parsed_by_feed(spec, arguments) {
             let bytes_max = self.budget.feed_reply_bytes_max();
             let bytes = reply.with_room(bytes_max, |reply| {
                 let start = reply.len();
@@ -252,11 +263,12 @@ impl Evaluation<'_> {
             }
         }
         self.shard.count_lookups(spec, &context);
+        if spec.is_write() && context.check_memory().is_err() { Err(NODE_OOM) } else { Ok(()) }
     }
 
     /// Whether every replica builds and parses the command's whole reply, whatever the client's limit is.
-    fn is_parsed_by_feed(&self, spec: &Spec) -> bool {
-        self.shard.limits_replies_for_feed() && commands::FeedEncoder::needs_long_reply(spec)
+    fn is_parsed_by_feed(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
+        self.shard.limits_replies_for_feed() && commands::FeedEncoder::needs_long_reply(spec, arguments)
     }
 
     fn note_read(&mut self, key_bytes: usize, notice: ReadNotice) {

@@ -96,6 +96,7 @@ impl<'a> Evaluation<'a> {
         let mark = self.overlay.mark();
         let reads_before = self.notices.reads.len();
         let calls_before = self.notices.calls.len();
+        let noted_before = self.budget.noted_bytes;
         self.time_us += 1;
         let seed = self.next_seed();
         let mut host =
@@ -106,6 +107,7 @@ impl<'a> Evaluation<'a> {
             self.overlay.roll_back(mark);
             self.notices.reads.truncate(reads_before);
             self.notices.calls.truncate(calls_before);
+            self.budget.noted_bytes = noted_before;
         }
         if matches!(result, Ok(()) | Err(Stop::Refused(_))) {
             self.record_use(&found, call, is_writer);
@@ -242,10 +244,12 @@ impl ScriptHost<'_, '_> {
             self.refusal = None;
         }
         reply.set_limit(self.evaluation.shard.script_memory_bytes().min(scripts::MEMORY_BYTES_MAX));
+        let mut refusal = None;
         self.evaluation.count(spec, command, reply, |evaluation, reply| {
-            evaluation.run_on_data(spec, command, database, true, reply);
+            refusal = evaluation.run_on_data(spec, command, database, true, reply).err();
             if reply.has_overflowed() { Err(Halt::OutOfMemory) } else { Ok(()) }
         })?;
+        self.halt_for(refusal)?;
         self.check_budget(0)
     }
 

@@ -14,6 +14,9 @@ use crate::queries::THREADS_MAX;
 use crate::session::read_access::ReadRight;
 use crate::session::{Deferred, Exchange, Next, Session};
 
+/// Below the size from which a read fails with an error, so that a longer reply overflows and runs again.
+const SHARE_BYTES_MAX: usize = 512 << 20;
+
 /// A read with everything that it needs to run on another thread.
 pub(crate) struct SlowRead {
     spec: &'static Spec,
@@ -108,7 +111,7 @@ impl Session {
         let shard = &self.replica.shard;
         read.context.working_bytes_max = shard.working_bytes_max() / divisor;
         let mut reply = Reply::new(protocol);
-        let share_bytes = shard.reply_bytes_max() / divisor;
+        let share_bytes = (shard.reply_bytes_max() / divisor).min(SHARE_BYTES_MAX);
         let is_limited_by_share = !is_alone && share_bytes < read.reply_bytes_max;
         reply.set_limit(if is_limited_by_share { share_bytes } else { read.reply_bytes_max });
         let (done, ended) = oneshot::channel();

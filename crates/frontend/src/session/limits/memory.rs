@@ -220,10 +220,11 @@ impl Session {
         }
         let shard = &self.replica.shard;
         if shard.limits_replies_for_feed() {
-            let is_parsed = FeedEncoder::needs_long_reply;
+            let mut ranges = ArgumentRanges::default();
+            let is_long = |(spec, raw)| FeedEncoder::needs_long_reply(spec, stored(raw, &mut ranges));
             let has_long_reply = match self.multi.queued() {
-                Some(transaction) => command_kind::is_exec(spec) && transaction.any(|queued| is_parsed(queued.spec)),
-                None => is_parsed(spec),
+                Some(transaction) => command_kind::is_exec(spec) && transaction.proposed().any(is_long),
+                None => FeedEncoder::needs_long_reply(spec, arguments),
             };
             demand.growth = if has_long_reply { Growth::OfValues } else { demand.growth };
         }

@@ -27,6 +27,20 @@ async fn a_script_pays_for_the_keys_that_it_copies_and_for_each_only_once() {
 }
 
 #[tokio::test]
+async fn a_write_that_runs_out_of_memory_is_not_logged() {
+    let mut leader = nearly_full_leader().await;
+    leader.run("EVAL for~i=1,1e4~do~redis.call('rpush','list',1,2,3,4,5,6,7,8,9,0)end 0").await;
+    for line in ["SORT list LIMIT 0 1", "EVAL redis.call('set','a',1)redis.pcall('SORT','list','LIMIT',0,1) 0"] {
+        leader.send(line);
+        let (entries, reply) = leader.commit().await;
+        assert!(reply.starts_with("-OOM"), "{reply}");
+        let command = b"$4\r\nSORT\r\n";
+        assert!(!entries.concat().windows(command.len()).any(|window| window == command), "apply would run it");
+    }
+    assert_eq!(leader.run("EXISTS a").await, ":0\r\n");
+}
+
+#[tokio::test]
 async fn scripts_that_begin_with_a_deletion_cannot_fill_the_margin() {
     let mut leader = nearly_full_leader().await;
     let mut accepted = 0;
