@@ -74,13 +74,17 @@ fn a_read_whose_work_outgrows_the_memory_is_refused() {
     const COUNT: usize = 50_000;
     let mut server = Server::start_program(UNDER_RLIMIT, &[]);
     let client = &mut server.client();
-    let fill = "for i = 1, ARGV[1] do
+    let fill = "for i = ARGV[2], ARGV[1], 10 do
         local member = string.rep('x', 1400) .. string.format('%05d', i)
         redis.call('GEOADD', 'places', i / ARGV[1], 0, member)
         redis.call('SADD', 'set', member)
         redis.call('RPUSH', 'list', string.byte(member, 1, 30))
     end";
-    assert!(!client.call(&[b"EVAL", fill.as_bytes(), b"0", COUNT.to_string().as_bytes()]).is_error(""));
+    for first in 1..=10 {
+        let reply =
+            client.call(&[b"EVAL", fill.as_bytes(), b"0", COUNT.to_string().as_bytes(), first.to_string().as_bytes()]);
+        assert!(!reply.is_error(""), "{reply:?}");
+    }
     let document = format!("JSON.SET json $ [{}0]", "0,".repeat(20 * COUNT));
     for line in [&document, "TS.ADD series 1 1", "TS.ADD series 9000000 1"] {
         assert!(!client.run(line).is_error(""), "{line:.20}");

@@ -31,7 +31,10 @@ async fn a_write_that_runs_out_of_memory_is_not_logged() {
     let mut leader = nearly_full_leader().await;
     leader.run("EVAL for~i=1,1e4~do~redis.call('rpush','list',1,2,3,4,5,6,7,8,9,0)end 0").await;
     for line in ["SORT list LIMIT 0 1", "EVAL redis.call('set','a',1)redis.pcall('SORT','list','LIMIT',0,1) 0"] {
-        leader.send(line);
+        leader.add(|staged| {
+            stage(staged, line);
+            staged.require_evaluation();
+        });
         let (entries, reply) = leader.commit().await;
         assert!(reply.starts_with("-OOM"), "{reply}");
         let command = b"$4\r\nSORT\r\n";
