@@ -6,6 +6,7 @@ mod proxy;
 mod pubsub;
 mod scripts;
 mod stated;
+mod working_memory;
 
 use std::fs;
 use std::io::{Read, Write};

@@ -22,7 +22,7 @@ pub(crate) const COMMANDS: &[Command] = &[
     Command::new("ARSET",       -4, Grow(write::set),           "8.8.0", "key index:integer value...",             "Sets values at consecutive indexes.").fast(),
     Command::new("ARMSET",      -4, Grow(write::set_many),      "8.8.0", "key data=(index:integer value)...",      "Sets values at any indexes.").fast(),
     Command::new("ARINSERT",    -3, Grow(write::insert),        "8.8.0", "key value...",                           "Sets values at the cursor, and advances it.").fast(),
-    Command::new("ARRING",      -4, Grow(write::insert_in_ring), "8.8.0", "key size:integer value...",             "Adds values to a ring buffer."),
+    Command::new("ARRING",      -4, Grow(write::insert_in_ring), "8.8.0", "key size:integer value...",             "Adds values to a ring buffer.").grows(write::RING_GROWTH),
     Command::new("ARSEEK",       3, Write(write::seek),         "8.8.0", "key index:integer",                      "Moves the cursor.").fast(),
     Command::new("ARDEL",       -3, Write(write::delete),       "8.8.0", "key index:integer...",                   "Deletes elements.").fast(),
     Command::new("ARDELRANGE",  -4, Write(write::delete_ranges), "8.8.0", "key range=(start:integer end:integer)...", "Deletes the elements in ranges of indexes."),

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use keyspace::{Context, Keyspace, SetValue, SortedSetValue, parse_integer};
-use module_api::GrowthRule;
+use keyspace::{Context, Keyspace, ListValue, SetValue, SortedSetValue, StreamValue, ValueType, parse_integer};
+use module_api::{Growth, GrowthRule};
 use resp::Arguments;
 
 /// For commands that store a `long double` with all its digits: `1e4000` takes 4001 bytes.
@@ -33,6 +33,50 @@ pub(crate) const SORTED_UNION: GrowthRule =
 pub(crate) const SORTED_INTERSECTION: GrowthRule =
     GrowthRule::OfValues(|k, a, c| sorted_sets(k, a, c)?.into_iter().min());
 pub(crate) const SORTED_DIFFERENCE: GrowthRule = GrowthRule::OfValues(|k, a, c| sorted_sets(k, a, c)?.first().copied());
+
+/// For commands that collect the elements that they pop, move or claim. They need memory only while they run.
+pub(crate) const TAKES_ELEMENTS: GrowthRule = GrowthRule::Varies(
+    |arguments| Growth::of_values_if(requested_count(arguments) > FEW_ELEMENTS_MAX),
+    |keyspace, arguments, context| {
+        let count = requested_count(arguments);
+        // Any argument may be a key.
+        arguments.iter().skip(1).filter_map(|key| taken_bytes(keyspace, key, count, context)).max()
+    },
+);
+
+/// A node's safety margin covers this many elements.
+const FEW_ELEMENTS_MAX: usize = 1000;
+
+/// The count after the key, or else the highest after COUNT or EXACTLY.
+#[inline]
+fn requested_count(arguments: Arguments<'_>) -> usize {
+    let number = |word| parse_integer(word).and_then(|number| usize::try_from(number).ok());
+    if arguments.len() <= 3 {
+        return arguments.get(2).and_then(number).unwrap_or(1);
+    }
+    let names_count = |word: &[u8]| word.eq_ignore_ascii_case(b"COUNT") || word.eq_ignore_ascii_case(b"EXACTLY");
+    let pairs = arguments.iter().zip(arguments.iter().skip(1));
+    pairs.filter(|(word, _)| names_count(word)).filter_map(|(_, count)| number(count)).max().unwrap_or(1)
+}
+
+fn taken_bytes(keyspace: &Keyspace, key: &[u8], count: usize, context: &Context) -> Option<usize> {
+    /// Removing a random member may copy a chunk of this size that a frozen view shares.
+    const CHUNK_BYTES: usize = 4 << 10;
+    let value_bytes = keyspace.key_bytes(context, key)?;
+    let (length, copied_bytes) = match keyspace.value_type(context, key)? {
+        ValueType::List => (keyspace.read::<ListValue>(context, key).ok()??.len(), 0),
+        ValueType::SortedSet => (keyspace.read::<SortedSetValue>(context, key).ok()??.len(), 0),
+        ValueType::Set => {
+            (keyspace.read::<SetValue>(context, key).ok()??.len(), value_bytes.min(count.saturating_mul(CHUNK_BYTES)))
+        }
+        // Only the ids are collected.
+        ValueType::Stream => {
+            return Some(count.min(keyspace.read::<StreamValue>(context, key).ok()??.entry_count()) * COPY_BYTES);
+        }
+        _ => return None,
+    };
+    Some(count.min(length) * (COPY_BYTES + value_bytes.checked_div(length)?) + copied_bytes)
+}
 
 /// For each distinct source of SUNIONSTORE and its like, the bytes of a result that has all its members.
 fn sets(keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) -> Option<Vec<usize>> {

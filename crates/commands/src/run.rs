@@ -84,6 +84,9 @@ fn read(
         Reader::Query(query) => crate::query::run(query, keyspace, arguments, context, &crate::query::InPlace, reply)
             .map_err(CommandError::Module),
     });
+    if context.is_cut_short.get() {
+        return Err(DataError::TooSlow.into());
+    }
     result.unwrap_or(Err(CommandError::ReplyTooLarge))
 }
 

@@ -19,6 +19,9 @@ pub(crate) struct NodeScripts {
     pub(crate) read_file: ReadFile,
     /// The node compiles one module at a time.
     pub(crate) compiling: tokio::sync::Semaphore,
+    /// Read-only scripts and those across shards first run with a share of the memory for scripts. One that needs more
+    /// runs again with this permit, and with all of that memory.
+    pub(crate) large: tokio::sync::Semaphore,
     /// The slow scripts that are running on the threads from `threads`.
     pub(crate) running: RunningScripts,
     /// The scripts that this node's proxy runs across shards.
@@ -33,6 +36,7 @@ impl NodeScripts {
             threads,
             read_file,
             compiling: tokio::sync::Semaphore::new(1),
+            large: tokio::sync::Semaphore::new(1),
             running: RunningScripts::default(),
             across_shards: RunningScripts::default(),
         }

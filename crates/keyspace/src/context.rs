@@ -9,6 +9,9 @@ use crate::error::DataError;
 /// The number of databases of a keyspace (`SELECT 0` to `SELECT 15`).
 pub const DATABASE_COUNT: usize = 16;
 
+/// Reading this many consecutive elements counts as one of [`Context::steps_max`].
+const ELEMENTS_PER_STEP: usize = 4;
+
 /// The version of the commands' behaviour. The format of the log entry selects it, so an entry has the same result on
 /// every release that can read it. `commands::semantics` lists the differences.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +75,8 @@ pub struct Context {
     working_bytes: Cell<usize>,
     /// How much work the command may do. A step is about one lookup in a collection. Apply sets no limit.
     pub steps_max: usize,
+    /// Set when [`Self::metered`] has left out elements. The command's reply is then void.
+    pub is_cut_short: Cell<bool>,
 }
 
 impl Context {
@@ -108,6 +113,7 @@ impl Context {
             working_bytes_max: usize::MAX,
             working_bytes: Cell::new(0),
             steps_max: usize::MAX,
+            is_cut_short: Cell::new(false),
         }
     }
 
@@ -133,7 +139,22 @@ impl Context {
     /// Like [`Self::check_steps`], for writing this many elements to the reply.
     #[inline]
     pub const fn check_reply_elements(&self, count: usize) -> Result<(), DataError> {
-        self.check_steps(count / 4)
+        self.check_steps(count / ELEMENTS_PER_STEP)
+    }
+
+    /// Ends an iteration of unknown length when it exceeds [`Self::steps_max`].
+    pub fn metered<T>(&self, elements: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
+        let mut left = self.steps_max.saturating_mul(ELEMENTS_PER_STEP);
+        elements.take_while(move |_| match left.checked_sub(1) {
+            Some(rest) => {
+                left = rest;
+                true
+            }
+            None => {
+                self.is_cut_short.set(true);
+                false
+            }
+        })
     }
 
     /// Forgets what a read has recorded, so that it can run again.
@@ -142,6 +163,7 @@ impl Context {
         self.misses.take();
         self.missed.take();
         self.working_bytes.take();
+        self.is_cut_short.take();
     }
 
     /// The time from which a relative TTL counts, in ms since 1970. A replayed command has 0 as `now_ms`, so that

@@ -132,6 +132,10 @@ impl Vm {
         if is_v3 {
             self.clean_up_after_halt(run);
         }
+        if is_v3 && halt == Halt::OutOfMemory {
+            // The next script may run in another VM, and needs this memory.
+            let _ = self.sandbox.collector.prepare(&self.sandbox.lua, true);
+        }
         Err(halt)
     }
 

@@ -114,7 +114,8 @@ impl StateMachine {
         let idle = Arc::new(IdleApply(Mutex::new(Some(apply))));
         let inline = Arc::downgrade(&idle);
         let work = async move {
-            while let Some(job) = indexing::until_next_job(&indexed, &work_clock, &mut queue).await {
+            let mut indexer = indexing::Indexer::default();
+            while let Some(job) = indexer.until_next_job(&indexed, &work_clock, &mut queue).await {
                 let mut apply = idle.0.lock().take().expect("only this loop takes the state");
                 // The time for a snapshot depends on its size, and is no stall.
                 if !matches!(job, Job::Install(..) | Job::Freeze(..)) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use keyspace::{ModuleValue, Random};
+use keyspace::{Context, ModuleValue, Random};
 
 use crate::aggregator::{Buckets, Kind};
 use crate::compaction::Change;
@@ -23,7 +23,12 @@ fn aggregated(series: &Series, kind: Kind, buckets: Buckets) -> Vec<(u64, f64)> 
     let (times, values, count) = (None, None, usize::MAX);
     let query =
         RangeQuery { from: 0, to: TIME_MAX, is_reverse: false, has_latest: false, times, values, count, aggregation };
-    query.run(series, None, usize::MAX).unwrap().iter().map(|(time, values)| (time, values[0])).collect()
+    query
+        .run(series, None, &Context::of_entry(0, 0, 0))
+        .unwrap()
+        .iter()
+        .map(|(time, values)| (time, values[0]))
+        .collect()
 }
 
 #[test]

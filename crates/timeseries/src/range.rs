@@ -2,7 +2,7 @@
 
 use std::iter::Peekable;
 
-use keyspace::DataError;
+use keyspace::{Context, DataError};
 use module_api::Outcome;
 
 use crate::Sample;
@@ -70,7 +70,7 @@ impl Rows {
 
 impl RangeQuery {
     /// `latest` is the open bucket of the series' source.
-    pub(crate) fn run(&self, series: &Series, latest: Option<Sample>, working_bytes_max: usize) -> Outcome<Rows> {
+    pub(crate) fn run(&self, series: &Series, latest: Option<Sample>, context: &Context) -> Outcome<Rows> {
         let mut times = series.retained(self.from, self.to);
         if let Some(listed) = &self.times {
             times = listed[0].max(*times.start())..=listed[listed.len() - 1].min(self.to);
@@ -78,10 +78,12 @@ impl RangeQuery {
         let is_after_last = |latest: &Sample| series.samples.last().is_none_or(|last| last.time < latest.time);
         let latest = latest.filter(|latest| times.contains(&latest.time) && is_after_last(latest));
         let width = self.aggregation.as_ref().map_or(1, |aggregation| aggregation.kinds.len());
-        let rows = Rows { working_bytes_max, ..Rows::new(width) };
+        let rows = Rows { working_bytes_max: context.working_bytes_max, ..Rows::new(width) };
         match self.is_reverse {
-            false => self.collect(series, rows, series.samples.ascending(times).chain(latest)),
-            true => self.collect(series, rows, latest.into_iter().chain(series.samples.descending(times))),
+            false => self.collect(series, rows, context.metered(series.samples.ascending(times)).chain(latest)),
+            true => {
+                self.collect(series, rows, latest.into_iter().chain(context.metered(series.samples.descending(times))))
+            }
         }
     }
 

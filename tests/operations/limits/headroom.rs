@@ -7,15 +7,15 @@ use crate::harness::trio::Trio;
 use crate::harness::wire::encode;
 use crate::harness::{Client, Server, Value, wait_for};
 
-const MIB: u64 = 1 << 20;
-const NODE_OOM: &str = "OOM command not allowed when a node of the shard";
+pub(super) const MIB: u64 = 1 << 20;
+pub(super) const NODE_OOM: &str = "OOM command not allowed when a node of the shard";
 
-fn number(server: &Server, field: &str) -> u64 {
+pub(super) fn number(server: &Server, field: &str) -> u64 {
     server.info(field).parse().expect(field)
 }
 
 /// Caps the memory of a server a little above what it has mapped, plus the safety margin. Returns the cap.
-fn cap_tightly(server: &mut Server) -> u64 {
+pub(super) fn cap_tightly(server: &mut Server) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", server.process().id())).expect("it runs");
     let kib = |line: &str| line.strip_prefix("VmData:")?.strip_suffix("kB")?.trim().parse::<u64>().ok();
     let cap_bytes = ((status.lines().find_map(kib).expect("Linux reports it") << 10) + 48 * MIB) * 5 / 4;

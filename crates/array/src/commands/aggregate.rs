@@ -33,7 +33,7 @@ pub(super) fn aggregate(keyspace: &Keyspace, args: &mut Args<'_>, context: &Cont
     };
     args.end()?;
     let array = keyspace.read_module::<Array>(context, key)?;
-    let values = array.into_iter().flat_map(|array| array.between(from, to)).map(|(_, value)| value);
+    let values = array.into_iter().flat_map(|array| context.metered(array.between(from, to))).map(|(_, value)| value);
     match operation {
         Operation::Count(wanted) => {
             reply.count(values.filter(|value| wanted.is_none_or(|text| text == *value)).count());

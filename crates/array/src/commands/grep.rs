@@ -48,7 +48,7 @@ pub(super) fn grep(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, 
     let array = keyspace.read_module::<Array>(context, key)?;
     let elements = array.into_iter().flat_map(|array| {
         let [from, to] = [from, to].map(|bound| bound.unwrap_or_else(|| array.len() - 1));
-        array.between(from, to)
+        context.metered(array.between(from, to))
     });
     let found = elements.filter(|(_, value)| {
         let holds = |predicate: &Predicate<'_>| predicate.holds(value, ignores_case);

@@ -47,7 +47,8 @@ pub(super) fn scan(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, 
         _ => return Err(args.wrong_arity()),
     };
     let array = keyspace.read_module::<Array>(context, key)?;
-    write_elements(array.into_iter().flat_map(|array| array.between(from, to)).take(limit), true, reply);
+    let elements = array.into_iter().flat_map(|array| array.between(from, to)).take(limit);
+    write_elements(context.metered(elements), true, reply);
     Ok(())
 }
 
@@ -69,6 +70,7 @@ pub(super) fn last_items(keyspace: &Keyspace, args: &mut Args<'_>, context: &Con
         return Ok(());
     };
     let count = array.count().min(wanted.cast_unsigned());
+    context.check_reply_elements(count as usize)?;
     let recent = count.min(array.cursor);
     let mut parts = [array.len() - (count - recent)..array.len(), array.cursor - recent..array.cursor];
     if is_reverse {

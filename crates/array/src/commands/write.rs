@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use keyspace::{Context, EventClass, Keyspace};
-use module_api::{Args, Outcome};
+use module_api::{Args, GrowthRule, Outcome};
 use resp::Reply;
 
 use super::{parse_index, parse_unsigned, take_index, write_unsigned};
@@ -55,11 +55,23 @@ pub(super) fn insert_in_ring(
     Ok(())
 }
 
+/// A resize lists the elements that it keeps, and copies them.
+pub(super) const RING_GROWTH: GrowthRule = GrowthRule::OfValues(|keyspace, arguments, context| {
+    let array = keyspace.read_module::<Array>(context, arguments.get(1)?).ok()??;
+    let size = u64::try_from(keyspace::parse_integer(arguments.get(2)?)?).ok()?;
+    let listed_bytes = array.count().min(size) as usize * 2 * size_of::<&[u8]>();
+    needs_resize(array, size).then_some(listed_bytes + keyspace.key_bytes(context, arguments.get(1)?)?)
+});
+
+fn needs_resize(array: &Array, size: u64) -> bool {
+    size < array.len() || size > array.len() && (1..array.len()).contains(&array.cursor)
+}
+
 /// If a ring shrinks, or grows after it has wrapped, moves its newest elements to the front, the oldest first. An empty
 /// index ends the elements that are kept.
 fn resize_ring(array: &mut Array, size: u64) {
     let len = array.len();
-    if size == len || size > len && !(1..len).contains(&array.cursor) {
+    if !needs_resize(array, size) {
         return;
     }
     let newest = array.cursor.checked_sub(1).map_or(len - 1, |last| last % len);

@@ -50,6 +50,8 @@ fn pfcount(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &
         }
         sketch.map_or(Ok(0), |sketch| sketch.count())?
     } else {
+        const STEPS_PER_KEY: usize = 200;
+        context.check_steps(keys.clone().count() * STEPS_PER_KEY)?;
         let mut registers = Registers::default();
         for key in keys {
             keyspace.hyperloglog(context, key)?.map_or(Ok(()), |sketch| sketch.merge_into(&mut registers))?;

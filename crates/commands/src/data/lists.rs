@@ -11,6 +11,7 @@ use crate::args::Args;
 use crate::blocking::{TimeoutPosition, Waits};
 use crate::data::pops::Pops;
 use crate::error::{CommandError, CommandResult};
+use crate::growth_rules::TAKES_ELEMENTS;
 use crate::spec::{Arity::*, KeySpecFlags, Keys, Spec};
 
 const TWO: Keys = Keys::Range { first: 1, last: 2, step: 1 };
@@ -42,11 +43,11 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::write("LREM",      Exactly(4), Keys::One(1), lrem,      "Removes equal elements from a list.").uses(&[KeySpecFlags::DISCARD]),
     Spec::write("LTRIM",     Exactly(4), Keys::One(1), ltrim,     "Removes what lies outside of a range of a list.").uses(&[KeySpecFlags::DISCARD]),
     // From the documentation of Redis 8.10: redis.io/docs/latest/commands/lmovem.
-    Spec::write("LMOVEM",    AtLeast(5), TWO,          lmovem,    "Moves elements from an end of one list to an end of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]),
+    Spec::write("LMOVEM",    AtLeast(5), TWO,          lmovem,    "Moves elements from an end of one list to an end of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).grows(TAKES_ELEMENTS),
     Spec::write("LMOVE",     Exactly(5), TWO,          lmove,     "Moves an element from an end of one list to an end of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]),
     Spec::write("RPOPLPUSH", Exactly(3), TWO,          rpoplpush, "Moves the last element of one list to the front of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]),
     // From the documentation of Redis 8.10: redis.io/docs/latest/commands/blmovem.
-    Spec::write("BLMOVEM",   AtLeast(6), TWO,          waiting::blmovem, "As LMOVEM; waits for the elements.").denyoom().waits(Waits { has_reply: Some(waiting::has_enough), ..waits(5) }).uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]),
+    Spec::write("BLMOVEM",   AtLeast(6), TWO,          waiting::blmovem, "As LMOVEM; waits for the elements.").denyoom().waits(Waits { has_reply: Some(waiting::has_enough), ..waits(5) }).uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).grows(TAKES_ELEMENTS),
     Spec::write("BLMOVE",    Exactly(6), TWO,          waiting::blmove, "As LMOVE; waits for an element.").denyoom().waits(waits(5)).uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]),
     Spec::write("BRPOPLPUSH", Exactly(4), TWO,         waiting::brpoplpush, "As RPOPLPUSH; waits for an element.").denyoom().waits(waits(3)).uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]),
 ];

@@ -6,7 +6,7 @@ use resp::{Mark, Reply};
 use crate::args::Args;
 use crate::data::scan::{ScanExtra, ScanOptions};
 use crate::error::{CommandError, CommandResult};
-use crate::growth_rules::{COPY_BYTES, SET_DIFFERENCE, SET_INTERSECTION, SET_UNION, SET_UNION_REPLY};
+use crate::growth_rules::{COPY_BYTES, SET_DIFFERENCE, SET_INTERSECTION, SET_UNION, SET_UNION_REPLY, TAKES_ELEMENTS};
 use crate::spec::{Arity::*, KeySpecFlags, Keys, Spec};
 
 const ALL: Keys = Keys::Range { first: 1, last: -1, step: 1 };
@@ -24,7 +24,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::write("SADD",        AtLeast(3), Keys::One(1), sadd,        "Adds members to a set.").fast().denyoom().uses(&[KeySpecFlags::ADD]),
     Spec::write("SREM",        AtLeast(3), Keys::One(1), srem,        "Removes members from a set.").fast().uses(&[KeySpecFlags::DISCARD]),
     Spec::write("SMOVE",       Exactly(4), FROM_TO,      smove,       "Moves a member to another set.").fast().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]),
-    Spec::write("SPOP",        AtLeast(2), Keys::One(1), spop,        "Removes and returns random members of a set.").fast().uses(&[KeySpecFlags::TAKE]).tips(&["nondeterministic_output"]),
+    Spec::write("SPOP",        AtLeast(2), Keys::One(1), spop,        "Removes and returns random members of a set.").fast().uses(&[KeySpecFlags::TAKE]).tips(&["nondeterministic_output"]).grows(TAKES_ELEMENTS),
     Spec::read ("SMEMBERS",    Exactly(2), Keys::One(1), smembers,    "Returns the members of a set.").tips(&["nondeterministic_output_order"]),
     Spec::read ("SISMEMBER",   Exactly(3), Keys::One(1), sismember,   "Says whether a member is in a set.").fast().uses(&[KeySpecFlags::INSPECT]),
     Spec::read ("SMISMEMBER",  AtLeast(3), Keys::One(1), smismember,  "Says which of the members are in a set.").fast(),

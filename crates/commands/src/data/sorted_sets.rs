@@ -13,7 +13,7 @@ use crate::data::pops::Pops;
 use crate::data::scan::{ScanExtra, ScanOptions};
 use crate::data::sets::{DRAW_BYTES, Draws, check_drawn, positive, write_finished_scan};
 use crate::error::{CommandError, CommandResult};
-use crate::growth_rules::{COPY_BYTES, SORTED_DIFFERENCE, SORTED_INTERSECTION, SORTED_UNION};
+use crate::growth_rules::{COPY_BYTES, SORTED_DIFFERENCE, SORTED_INTERSECTION, SORTED_UNION, TAKES_ELEMENTS};
 use crate::spec::{Arity::*, KeySpecFlags, Keys, Spec};
 
 const ONE: Keys = Keys::One(1);
@@ -48,12 +48,12 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::write("ZREMRANGEBYRANK",  Exactly(4), ONE,     range::zremrangebyrank,  "Removes members within a range of ranks.").uses(&[KeySpecFlags::DISCARD]),
     Spec::write("ZREMRANGEBYSCORE", Exactly(4), ONE,     range::zremrangebyscore, "Removes members within a range of scores.").uses(&[KeySpecFlags::DISCARD]),
     Spec::write("ZREMRANGEBYLEX",   Exactly(4), ONE,     range::zremrangebylex,   "Removes members within a range of names.").uses(&[KeySpecFlags::DISCARD]),
-    Spec::write("ZPOPMIN",          AtLeast(2), ONE,     zpopmin,                 "Removes and returns members with the lowest scores.").fast().uses(&[KeySpecFlags::TAKE]),
-    Spec::write("ZPOPMAX",          AtLeast(2), ONE,     zpopmax,                 "Removes and returns members with the highest scores.").fast().uses(&[KeySpecFlags::TAKE]),
-    Spec::write("ZMPOP",            AtLeast(4), COUNTED, zmpop,                   "Pops members from the first sorted set that has any.").uses(&[KeySpecFlags::TAKE]),
+    Spec::write("ZPOPMIN",          AtLeast(2), ONE,     zpopmin,                 "Removes and returns members with the lowest scores.").fast().uses(&[KeySpecFlags::TAKE]).grows(TAKES_ELEMENTS),
+    Spec::write("ZPOPMAX",          AtLeast(2), ONE,     zpopmax,                 "Removes and returns members with the highest scores.").fast().uses(&[KeySpecFlags::TAKE]).grows(TAKES_ELEMENTS),
+    Spec::write("ZMPOP",            AtLeast(4), COUNTED, zmpop,                   "Pops members from the first sorted set that has any.").uses(&[KeySpecFlags::TAKE]).grows(TAKES_ELEMENTS),
     Spec::write("BZPOPMIN",         AtLeast(3), ALL_BUT_LAST, waiting::bzpopmin,  "ZPOPMIN of the first sorted set that is there; waits for one.").fast().waits(waits(-1)).uses(&[KeySpecFlags::TAKE]),
     Spec::write("BZPOPMAX",         AtLeast(3), ALL_BUT_LAST, waiting::bzpopmax,  "ZPOPMAX of the first sorted set that is there; waits for one.").fast().waits(waits(-1)).uses(&[KeySpecFlags::TAKE]),
-    Spec::write("BZMPOP",           AtLeast(5), Keys::Counted { count: 2, also: None }, waiting::bzmpop, "As ZMPOP; waits for a sorted set.").waits(waits(1)).uses(&[KeySpecFlags::TAKE]),
+    Spec::write("BZMPOP",           AtLeast(5), Keys::Counted { count: 2, also: None }, waiting::bzmpop, "As ZMPOP; waits for a sorted set.").waits(waits(1)).uses(&[KeySpecFlags::TAKE]).grows(TAKES_ELEMENTS),
     Spec::read ("ZRANDMEMBER",      AtLeast(2), ONE,     zrandmember,             "Returns random members of a sorted set.").tips(&["nondeterministic_output"]),
     Spec::read ("ZSCAN",            AtLeast(3), ONE,     zscan,                   "Walks over the members of a sorted set.").tips(&["nondeterministic_output"]),
     Spec::read ("ZUNION",           AtLeast(3), COUNTED, algebra::zunion,         "Returns the members that any sorted set has."),

@@ -18,6 +18,7 @@ use resp::Reply;
 use crate::args::Args;
 use crate::blocking::{TimeoutPosition, Waits};
 use crate::error::{CommandError, CommandResult, StreamError};
+use crate::growth_rules::TAKES_ELEMENTS;
 use crate::spec::{Arity::*, Flags, KeySpecFlags, Keys, Spec};
 
 use delete::{xackdel, xdel, xdelex};
@@ -55,7 +56,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::write("XNACK",      AtLeast(7), Keys::One(1), xnack,      "Releases pending stream entries, for others to claim at once.").fast(),
     Spec::read ("XPENDING",   AtLeast(3), Keys::One(1), xpending,   "Returns what a group was given and has not acknowledged.").tips(NONDETERMINISTIC),
     Spec::write("XCLAIM",     AtLeast(6), Keys::One(1), xclaim,     "Gives pending stream entries to another consumer.").fast().tips(NONDETERMINISTIC),
-    Spec::write("XAUTOCLAIM", AtLeast(6), Keys::One(1), xautoclaim, "Gives what has been pending for long to another consumer.").fast().uses(&[KeySpecFlags::DISCARD]).tips(NONDETERMINISTIC),
+    Spec::write("XAUTOCLAIM", AtLeast(6), Keys::One(1), xautoclaim, "Gives what has been pending for long to another consumer.").fast().uses(&[KeySpecFlags::DISCARD]).tips(NONDETERMINISTIC).grows(TAKES_ELEMENTS),
 
     Spec::container("XGROUP", "Groups of consumers."),
     Spec::write("XGROUP|CREATE",         AtLeast(5), Keys::One(2), groups::create,          "Creates a group.").denyoom().uses(&[KeySpecFlags::ADD]),

@@ -32,8 +32,9 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("DEBUG|HELP",                       Exactly(2), Keys::None, help,              "Lists the subcommands.").flags(FLAGS),
 ];
 
-fn digest(keyspace: &Keyspace, args: &mut Args<'_>, _: &Context, reply: &mut Reply) -> CommandResult {
+fn digest(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     args.end()?;
+    context.check_steps(keyspace.allocated_bytes() / 16)?;
     let frozen = keyspace.freeze();
     let (mut all, mut last) = (Fingerprint::default(), None);
     for key in frozen.keys() {

@@ -29,10 +29,12 @@ fn context(client: &Client) -> Context {
     Context::of_entry(client.database, client.now_ms, 0)
 }
 
-/// Whether the black-box test of `maxmemory` needs a call of a growing row. CMS.MERGE takes memory only while it runs.
+/// Whether the black-box test of `maxmemory` needs a call of a growing row. Some take memory only while they run.
 fn lacks_call(spec: &Spec) -> bool {
     let is_listed = include_str!("calls.txt").lines().any(|line| line.split(' ').next() == Some(spec.name));
-    !is_listed && spec.flags.contains(Flags::DENYOOM) && spec.name != "CMS.MERGE"
+    !is_listed
+        && spec.flags.contains(Flags::DENYOOM)
+        && !["CMS.MERGE", "LMOVEM", "BLMOVEM", "ARRING"].contains(&spec.name)
 }
 
 /// Runs a write. Returns a complaint if its keys grow by more than its row says.

@@ -48,9 +48,20 @@ fn the_reads_of_all_golden_scripts_are_complete_or_stop() {
             client.call(&words(&line));
         }
     }
-    for name in
-        ["KEYS", "SCAN", "SSCAN", "SINTERCARD", "ZUNION", "GEOSEARCH", "SORT_RO", "XRANGE", "JSON.GET", "TS.RANGE"]
-    {
+    for name in [
+        "KEYS",
+        "SCAN",
+        "SSCAN",
+        "SINTERCARD",
+        "ZUNION",
+        "GEOSEARCH",
+        "SORT_RO",
+        "XRANGE",
+        "JSON.GET",
+        "TS.RANGE",
+        "ARGREP",
+        "VSIM",
+    ] {
         assert!(stopped.contains(name), "no limit has stopped {name}");
     }
 }

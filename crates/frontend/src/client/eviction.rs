@@ -1,4 +1,5 @@
-//! Enforces `maxmemory-clients`, the limit on the memory of all clients together, by closing the biggest ones.
+//! Enforces `maxmemory-clients`, the limit on the memory of all clients together, by closing the biggest ones. The same
+//! happens when their buffers take the last of the node's memory.
 //!
 //! Each connection reports its memory use whenever the amount has changed noticeably ([`Service::record_held_bytes`]).
 //! A report costs one atomic addition.
@@ -14,6 +15,14 @@ use crate::service::Service;
 
 /// After a search that found too few clients to close, the next search waits this long.
 const SEARCH_AGAIN_AFTER_NS: u64 = 100_000_000;
+
+/// The node measures its memory when the clients have taken this share of the free memory, or `GROWTH_BYTES_MIN`.
+const GROWTH_SHARE: u64 = 16;
+const GROWTH_BYTES_MIN: u64 = 1 << 20;
+/// A lack of memory closes no client while all together hold less than this share of the node's limit, or
+/// `KEPT_BYTES_MIN`. One reply of the largest size that a full node allows is less.
+const KEPT_SHARE: u64 = 32;
+const KEPT_BYTES_MIN: u64 = 8 << 20;
 
 impl Service {
     /// Enforces `maxmemory-clients` from now on, and follows changes of the directive.
@@ -43,13 +52,25 @@ impl Service {
             if limit.is_reached() && is_due() {
                 self.evict_clients();
             }
+            let memory = &self.stats.memory;
+            if limit.has_grown_by((memory.free_bytes() / GROWTH_SHARE).max(GROWTH_BYTES_MIN))
+                && let Some(sample) = memory.measure().filter(|sample| sample.spare_bytes() < 0 && is_due())
+            {
+                let kept_bytes = (sample.limit_bytes / KEPT_SHARE).max(KEPT_BYTES_MIN);
+                self.evict_clients_above(limit.bytes().saturating_add_signed(sample.spare_bytes()).max(kept_bytes));
+            }
         }
     }
 
     /// Closes the clients that use the most memory, until the total is below `maxmemory-clients`.
     pub(crate) fn evict_clients(&self) {
+        self.evict_clients_above(self.clients.limit.limit_bytes.load(Ordering::Relaxed));
+    }
+
+    fn evict_clients_above(&self, limit_bytes: u64) {
         let limit = &self.clients.limit;
-        if !limit.is_reached() {
+        let is_reached = || limit.bytes() >= limit_bytes;
+        if !is_reached() {
             return;
         }
         let mut closing = limit.closing.lock();
@@ -57,7 +78,7 @@ impl Service {
         clients.retain(|client| !client.summary.lock().no_evict);
         clients.sort_by_key(|client| std::cmp::Reverse(client.held_bytes.load(Ordering::Relaxed)));
         for client in clients {
-            if !limit.is_reached() {
+            if !is_reached() {
                 return;
             }
             tracing::info!("Evicting client: {}", client.log_line(self.clock.wall_ms()));
@@ -65,7 +86,7 @@ impl Service {
             limit.record_held(&client, 0);
             limit.evicted.fetch_add(1, Ordering::Relaxed);
         }
-        if limit.is_reached() {
+        if is_reached() {
             tracing::warn!("Over client maxmemory after evicting all evictable clients");
             *closing = self.clock.monotonic_ns() + SEARCH_AGAIN_AFTER_NS;
         }

@@ -59,6 +59,8 @@ pub(crate) enum Stop {
     NeedsAllKeys,
     /// The attempt first needs a shard long after its start, when that shard's time is too far from the others'.
     LateShard,
+    /// A script needs more than its share of the memory for scripts.
+    NeedsMemory,
     /// A shard has no leader, or no longer has a slot. Holds the error reply, if the cause is another one.
     Unavailable(Option<Bytes>),
     /// The client gets this error reply.

@@ -8,7 +8,7 @@ use shard::{Functions, TransactionId};
 use tokio::sync::Semaphore;
 
 /// The most scripts that run on this node's proxy at once. Each has its own VM.
-const SCRIPTS_MAX: usize = 64;
+pub(super) const SCRIPTS_MAX: usize = 64;
 /// The most finished commits that wait for one shard. The shard forgets any others by itself.
 const FINISHED_MAX: usize = 1024;
 

@@ -46,6 +46,9 @@ use slow::SlowScript;
 
 /// How long a script that runs as a read may hold the shard's data lock.
 const SLICE_NS: u64 = 2_000_000;
+/// Such a script moves to another thread too if it needs more than this share of the memory for scripts.
+const BRIEF_MEMORY_SHARE: usize = 16;
+const BRIEF_MEMORY_BYTES_MIN: usize = 8 << 20;
 /// The same limit as `SLICE_NS` for a script in a transaction. It is higher because such a script cannot move to
 /// another thread.
 const QUEUED_NS: u64 = 1_000_000_000;
@@ -223,7 +226,7 @@ impl Session {
             monotonic_ns: &|| self.node.clock.monotonic_ns(),
             subscribers: &self.node.notifier.subscriber_index.for_scripts,
             stats: &self.node.stats,
-            memory_bytes_max: self.replica.shard.script_memory_bytes(),
+            memory_bytes_max: BRIEF_MEMORY_BYTES_MIN.max(self.replica.shard.script_memory_bytes() / BRIEF_MEMORY_SHARE),
             is_brief: true,
             seed,
             refusal,

@@ -14,6 +14,15 @@ pub(super) const ONE_PATH: GrowthRule = GrowthRule::Varies(
     |keyspace, arguments, context| estimate(keyspace, arguments, context, 1, arguments.len()),
 );
 
+/// For `key path ...` of a command that stores no value. It still collects its matches, and copies what they lie in.
+pub(super) const MATCHES: GrowthRule = GrowthRule::Varies(
+    |arguments| Growth::of_values_if(wide_path(arguments, 1).is_some()),
+    |keyspace, arguments, context| {
+        let match_bytes = estimate(keyspace, arguments, context, 1, 3)?;
+        Some(match_bytes + keyspace.key_bytes(context, arguments.get(1)?)?.min(64 * match_bytes))
+    },
+);
+
 /// For `key path value`, repeated.
 pub(super) const TRIPLETS: GrowthRule = GrowthRule::Varies(
     |arguments| Growth::of_values_if((1..arguments.len()).step_by(3).any(|at| wide_path(arguments, at).is_some())),

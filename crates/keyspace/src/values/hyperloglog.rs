@@ -79,9 +79,12 @@ impl<'a> HyperLogLog<'a> {
     /// Interprets a string as a HyperLogLog. Checks only the header, and returns `NotHyperLogLog` if the header is
     /// invalid.
     pub fn of(string: StringRef<'a>) -> Result<Self, DataError> {
+        // Look at the start first, because a large string would be copied.
+        if !string.pieces().flatten().take(MAGIC.len()).eq(MAGIC) {
+            return Err(DataError::NotHyperLogLog);
+        }
         let bytes = string.to_bytes();
         let is_sound = bytes.len() >= HEADER_BYTES
-            && bytes.starts_with(MAGIC)
             && match bytes[ENCODING_AT] {
                 DENSE => bytes.len() == HEADER_BYTES + dense::BYTES,
                 encoding => encoding == SPARSE,

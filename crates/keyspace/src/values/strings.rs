@@ -79,6 +79,12 @@ impl<'a> StringRef<'a> {
         }
     }
 
+    /// Like [`Self::to_bytes`], but cuts a string that is too long for any number, so that it copies little.
+    pub fn to_number_text(self) -> Cow<'a, [u8]> {
+        const BYTES_MAX: usize = 8 << 10;
+        if self.len() > BYTES_MAX { self.range(0, BYTES_MAX).flatten().copied().collect() } else { self.to_bytes() }
+    }
+
     /// Whether the string has exactly these bytes.
     pub fn is(self, bytes: &[u8]) -> bool {
         let mut rest = Some(bytes);

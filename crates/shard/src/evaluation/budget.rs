@@ -46,6 +46,11 @@ impl Budget {
         self.used_bytes(overlay).saturating_add(bytes) <= self.free_bytes
     }
 
+    /// Whether the batch may add this much more data.
+    pub(super) fn may_grow_by(&self, overlay: &Overlay<'_>, bytes: u64) -> bool {
+        bytes <= self.growth_bytes.saturating_sub(overlay.grown_bytes())
+    }
+
     /// How much memory a write may use for its work.
     pub(super) fn working_bytes_max(&self) -> usize {
         usize::try_from(self.free_bytes).unwrap_or(usize::MAX)

@@ -54,7 +54,11 @@ impl Evaluation<'_> {
                 self.admission() == Admission::Yes
                     && !self.is_parsed_by_feed(spec, arguments)
                     && !commands::stores_optionally(spec)
-                    && self.has_memory_for(spec, arguments, head.database, ESTIMATE_MARGIN)
+                    && {
+                        let bytes =
+                            self.allocation_estimate(spec, arguments, head.database).saturating_mul(ESTIMATE_MARGIN);
+                        self.budget.fits(&self.overlay, bytes) && self.budget.may_grow_by(&self.overlay, bytes)
+                    }
             }
             handler => matches!(handler, Handler::Script(ScriptCommand::Load | ScriptCommand::Flush)),
         })
@@ -196,17 +200,20 @@ impl Evaluation<'_> {
         reply: &mut Reply,
     ) -> Result<(), Stop> {
         let grows = commands::growth(spec, arguments) != Growth::Length || self.is_parsed_by_feed(spec, arguments);
-        if grows && !self.has_memory_for(spec, arguments, database, 1) {
+        if grows && !self.has_memory_for(spec, arguments, database) {
             return Err(Stop::Refused(NODE_OOM.into()));
         }
+        let grown_before = self.overlay.grown_bytes();
         self.run_on_data(spec, arguments, database, false, reply).map_err(|why| Stop::Refused(why.into()))?;
-        if grows && !self.budget.fits(&self.overlay, 0) { Err(Stop::Refused(NODE_OOM.into())) } else { Ok(()) }
+        let fits =
+            || self.budget.fits(&self.overlay, 0) && self.budget.growth_refusal(&self.overlay, grown_before).is_none();
+        if grows && !fits() { Err(Stop::Refused(NODE_OOM.into())) } else { Ok(()) }
     }
 
-    /// Whether the budget has room for `factor` times what a command is estimated to allocate.
-    fn has_memory_for(&mut self, spec: &Spec, arguments: Arguments<'_>, database: u8, factor: u64) -> bool {
+    /// Whether the budget has room for what a command is estimated to allocate.
+    fn has_memory_for(&mut self, spec: &Spec, arguments: Arguments<'_>, database: u8) -> bool {
         let bytes = self.allocation_estimate(spec, arguments, database);
-        self.budget.fits(&self.overlay, bytes.saturating_mul(factor))
+        self.budget.fits(&self.overlay, bytes)
     }
 
     pub(super) fn allocation_estimate(&mut self, spec: &Spec, arguments: Arguments<'_>, database: u8) -> u64 {

@@ -23,7 +23,7 @@ use crate::limits::memory::Admission;
 const UNKNOWN: u64 = u64::MAX;
 /// The process is measured again when the data has changed by `headroom / DRIFT_SHARE`. Indexes may grow this many
 /// times faster than the data.
-const DRIFT_SHARE: u64 = 16;
+const DRIFT_SHARE: u64 = 64;
 /// The safety margin has at least `limit / MARGIN_SHARE`.
 const MARGIN_SHARE: u64 = 16;
 /// How much of the safety margin scripts may fill.
@@ -45,6 +45,14 @@ pub struct MemorySample {
     pub limit_bytes: u64,
     /// What the process may still allocate. Negative if it uses a part of its safety margin.
     pub free_bytes: i64,
+}
+
+impl MemorySample {
+    /// What client buffers and search indexes may still allocate. They may use a part of the safety margin, so that a
+    /// full node can reply, and can build the indexes that it had before a restart.
+    pub const fn spare_bytes(&self) -> i64 {
+        self.free_bytes.saturating_add_unsigned(self.limit_bytes / MARGIN_SHARE / 2)
+    }
 }
 
 /// The memory that all shards of a node share.

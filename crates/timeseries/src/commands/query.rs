@@ -220,7 +220,7 @@ fn collect_ranges<const REVERSE: bool>(
     }
     selection.collect((keyspace, context), records, |key, series| {
         let latest = query.has_latest.then(|| rules::latest(keyspace, context, key, series)).flatten();
-        query.run(series, latest, context.working_bytes_max)
+        query.run(series, latest, context)
     })
 }
 

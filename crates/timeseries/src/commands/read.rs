@@ -40,7 +40,7 @@ pub(super) fn range<const REVERSE: bool>(
     }
     let query = options.finish()?;
     let latest = query.has_latest.then(|| rules::latest(keyspace, context, key, series)).flatten();
-    write_rows(&query.run(series, latest, context.working_bytes_max)?, reply);
+    write_rows(&query.run(series, latest, context)?, reply);
     Ok(())
 }
 

@@ -156,6 +156,7 @@ pub(super) fn range(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context,
     };
     let first = rank(from, false);
     let count = rank(to, true).saturating_sub(first).min(usize::try_from(count).unwrap_or(usize::MAX));
+    context.check_reply_elements(count)?;
     reply.array(count);
     slots.range(first..first + count).for_each(|(name, _)| reply.bulk(name));
     Ok(())

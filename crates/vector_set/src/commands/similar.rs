@@ -10,6 +10,9 @@ use crate::filter::Filter;
 use crate::set::VectorSet;
 use crate::vector::Vector;
 
+/// Comparing this many dimensions is one of [`Context::steps_max`].
+const DIMENSIONS_PER_STEP: usize = 128;
+
 #[derive(Default)]
 struct Options<'a> {
     with_scores: bool,
@@ -49,6 +52,12 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
+    /// About how many vectors the search compares with the query.
+    fn compared_count(&self, set: &VectorSet) -> usize {
+        let filter_effort = self.filter_effort.filter(|_| self.filter.is_some()).unwrap_or(0);
+        if self.is_exact { set.len() } else { self.effort.max(self.count).max(filter_effort).min(set.len()) }
+    }
+
     fn search(&self, set: &VectorSet, query: &Vector) -> Vec<Link> {
         let passes =
             |filter: &Filter<'_>, slot| set.elements[slot].attributes.as_ref().is_some_and(|of| filter.accepts(of));
@@ -68,6 +77,9 @@ pub(super) fn similar(keyspace: &Keyspace, args: &mut Args<'_>, context: &Contex
         return Ok(());
     };
     let (query, options) = (take_query(set, args)?, Options::parse(args)?);
+    context.check_steps(
+        options.compared_count(set).saturating_mul(1 + set.graph.space.dimensions / DIMENSIONS_PER_STEP),
+    )?;
     let mut found = options.search(set, &query);
     found.truncate(found.partition_point(|link| link.distance() / 2.0 <= options.epsilon).min(options.count));
     let extra_count = usize::from(options.with_scores) + usize::from(options.with_attributes);

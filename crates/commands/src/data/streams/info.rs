@@ -128,6 +128,7 @@ pub(super) fn stream(k: &Keyspace, args: &mut Args<'_>, context: &Context, reply
         entry("last-entry", stream.last());
         return Ok(());
     };
+    context.check_steps(count.min(stream.entry_count()))?;
     reply.bulk("entries");
     write_entries(reply, stream.range(StreamId::MIN, StreamId::MAX).take(count));
     reply.bulk("groups");

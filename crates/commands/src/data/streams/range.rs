@@ -55,19 +55,14 @@ fn range(k: &Keyspace, args: &mut Args<'_>, context: &Context, is_reversed: bool
         }
         count = usize::try_from(args.integer()?).unwrap_or(0);
     }
-    let stream = k.read::<StreamValue>(context, key)?;
-    if let Some(stream) = stream.filter(|stream| count.min(stream.entry_count()) > context.steps_max) {
-        // A range without COUNT is often a small part of the stream.
-        context.check_steps(stream.range(start, end).take(context.steps_max + 1).count())?;
-    }
-    match stream {
+    match k.read::<StreamValue>(context, key)? {
         None => reply.array(0),
         Some(_) if count == 0 => reply.null_array(),
         Some(stream) if is_reversed => {
-            write_entries(reply, stream.range_back(start, end).take(count));
+            write_entries(reply, context.metered(stream.range_back(start, end).take(count)));
         }
         Some(stream) => {
-            write_entries(reply, stream.range(start, end).take(count));
+            write_entries(reply, context.metered(stream.range(start, end).take(count)));
         }
     }
     Ok(())

@@ -110,6 +110,12 @@ impl<'a> Request<'a> {
         self.count.saturating_mul(stream_count).min(self.bounds.count)
     }
 
+    /// How many entries that are pending already the call can collect.
+    fn revisited_max(&self) -> usize {
+        let stream_count = self.streams.iter().filter(|(_, id)| *id != b">" || self.claim_idle_ms.is_some()).count();
+        self.count.saturating_mul(stream_count)
+    }
+
     /// Each stream stores the name of a new consumer.
     fn copied_name_bytes(&self) -> usize {
         self.group.map_or(0, |(_, consumer)| consumer.len() * self.streams.len())
@@ -240,8 +246,16 @@ fn growth(arguments: Arguments<'_>) -> Growth {
     /// A higher count usually stands for "all", and says nothing about the growth.
     const COUNT_MAX: usize = 1 << 20;
     match Request::parse(&mut Args::new(arguments, 1), &Context::of_entry(0, 0, 0), true) {
-        Ok(request) if request.pending_max() > COUNT_MAX => Growth::OfValues,
-        Ok(request) => Growth::at_most(request.pending_max() * PENDING_BYTES + request.copied_name_bytes()),
+        Ok(request) if request.pending_max().max(request.revisited_max()) > COUNT_MAX => Growth::OfValues,
+        // Nothing else stops readers that never acknowledge, so even one pending entry counts.
+        Ok(request) => {
+            let bytes = request.pending_max() * PENDING_BYTES + request.revisited_max() * ID_BYTES;
+            if bytes > 0 {
+                Growth::AtMost((bytes + request.copied_name_bytes()) as u64)
+            } else {
+                Growth::at_most(request.copied_name_bytes())
+            }
+        }
         Err(_) => Growth::Length,
     }
 }
@@ -251,13 +265,15 @@ fn estimate(keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) ->
     let (group, _) = request.group?;
     let pending_max = request.pending_max();
     let mut count = 0;
+    let mut revisited_count = 0;
     for key in distinct(request.streams.iter().map(|(key, _)| *key)) {
         let stream = keyspace.read::<StreamValue>(context, key).ok()??;
+        revisited_count += stream.group(group)?.pending_count();
         if let Some(from) = stream.group(group)?.last_id.next() {
             count += stream.range(from, StreamId::MAX).take(pending_max - count).count();
         }
     }
-    Some(count * PENDING_BYTES + request.copied_name_bytes())
+    Some(count * PENDING_BYTES + revisited_count.min(request.revisited_max()) * ID_BYTES + request.copied_name_bytes())
 }
 
 pub(super) fn xreadgroup(k: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {

@@ -47,7 +47,7 @@ pub(super) fn incrbyfloat(
 ) -> CommandResult {
     let (key, by) = (args.bytes()?, args.bytes()?);
     args.end()?;
-    let old = keyspace.string(context, key)?.map(StringRef::to_bytes);
+    let old = keyspace.string(context, key)?.map(StringRef::to_number_text);
     let sum = Extended::add_text(old.as_deref().unwrap_or(b"0"), by)?;
     keyspace.set_string(context, key, sum.as_bytes(), ExpiryChange::Keep);
     keyspace.notify(context, EventClass::String, "incrbyfloat", key);

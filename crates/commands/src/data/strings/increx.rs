@@ -132,7 +132,7 @@ pub(super) fn increx(
 ) -> CommandResult {
     let key = args.bytes()?;
     let options = Options::parse(args, context)?;
-    let old = keyspace.string(context, key)?.map(StringRef::to_bytes);
+    let old = keyspace.string(context, key)?.map(StringRef::to_number_text);
     let old = old.as_deref().unwrap_or(b"0");
     let by = options.by.unwrap_or(By::Integer(b"1"));
     let stored = match by {

@@ -26,12 +26,20 @@ pub(super) struct Fingerprint([u8; BYTES]);
 
 impl Fingerprint {
     fn xor(&mut self, bytes: &[u8]) {
-        let hash = Sha1::digest(bytes);
+        self.xor_pieces([bytes].into_iter());
+    }
+
+    fn xor_pieces<'a>(&mut self, pieces: impl Iterator<Item = &'a [u8]>) {
+        let hash = pieces.fold(Sha1::new(), Sha1::chain_update).finalize();
         self.0.iter_mut().zip(hash).for_each(|(byte, other)| *byte ^= other);
     }
 
     fn mix(&mut self, bytes: &[u8]) {
-        self.xor(bytes);
+        self.mix_pieces([bytes].into_iter());
+    }
+
+    fn mix_pieces<'a>(&mut self, pieces: impl Iterator<Item = &'a [u8]>) {
+        self.xor_pieces(pieces);
         self.0 = Sha1::digest(self.0).into();
     }
 
@@ -58,7 +66,7 @@ impl Fingerprint {
         self.mix(&type_number(value_type).to_be_bytes());
         match value {
             Value::String(bytes, _) => self.mix(bytes),
-            Value::Collection(Collection::String(big)) => self.mix(&big.pieces().collect::<Vec<_>>().concat()),
+            Value::Collection(Collection::String(big)) => self.mix_pieces(big.pieces()),
             Value::Collection(Collection::List(list)) => list.elements().for_each(|element| self.mix(element)),
             Value::Collection(Collection::Set(set)) => set.iter().for_each(|member| self.xor(&member)),
             Value::Collection(Collection::SortedSet(set)) => {

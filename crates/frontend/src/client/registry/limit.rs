@@ -19,6 +19,8 @@ pub(crate) struct ClientMemoryLimit {
     /// The total in bytes. It can be negative for a moment, because threads add their differences in any order.
     bytes: AtomicI64,
     pub(crate) limit_bytes: AtomicU64,
+    /// The lowest total since the node has last measured its memory for the clients.
+    lowest_bytes: AtomicU64,
     /// Locked while clients are being evicted. Holds the earliest time for the next search for clients to evict, by the
     /// monotonic clock.
     pub(crate) closing: Mutex<u64>,
@@ -29,7 +31,13 @@ pub(crate) struct ClientMemoryLimit {
 impl Default for ClientMemoryLimit {
     fn default() -> Self {
         let (bytes, limit_bytes) = (AtomicI64::new(0), AtomicU64::new(u64::MAX));
-        Self { bytes, limit_bytes, closing: Mutex::default(), evicted: AtomicU64::new(0) }
+        Self {
+            bytes,
+            limit_bytes,
+            lowest_bytes: AtomicU64::new(0),
+            closing: Mutex::default(),
+            evicted: AtomicU64::new(0),
+        }
     }
 }
 
@@ -40,8 +48,19 @@ impl ClientMemoryLimit {
         self.bytes.fetch_add(bytes.wrapping_sub(before).cast_signed(), Ordering::Relaxed);
     }
 
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         u64::try_from(self.bytes.load(Ordering::Relaxed)).unwrap_or(0)
+    }
+
+    /// Whether the total has grown by this much since the last call that returned true.
+    pub(crate) fn has_grown_by(&self, bytes: u64) -> bool {
+        let total = self.bytes();
+        let lowest = self.lowest_bytes.load(Ordering::Relaxed);
+        let has_grown = total.saturating_sub(lowest) >= bytes;
+        if has_grown || total < lowest {
+            self.lowest_bytes.store(total, Ordering::Relaxed);
+        }
+        has_grown
     }
 
     /// Whether clients have to be closed.

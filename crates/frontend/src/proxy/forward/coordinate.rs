@@ -49,7 +49,9 @@ impl Forwarder {
             Err(Stop::Refused(reply)) => Coordinated::Reply(reply),
             Err(Stop::Unsupported) => Coordinated::Unsupported,
             Err(Stop::Unavailable(cause)) => Coordinated::Failed(cause.unwrap_or_else(|| error(DOWN))),
-            Err(Stop::Conflict | Stop::NeedsAllKeys | Stop::LateShard) => Coordinated::Reply(error(TOO_MANY_CONFLICTS)),
+            Err(Stop::Conflict | Stop::NeedsAllKeys | Stop::LateShard | Stop::NeedsMemory) => {
+                Coordinated::Reply(error(TOO_MANY_CONFLICTS))
+            }
             Err(Stop::Uncertain) => {
                 self.node.request_ids.uncertain.fetch_add(1, Ordering::Relaxed);
                 Coordinated::Failed(error(UNCERTAIN))

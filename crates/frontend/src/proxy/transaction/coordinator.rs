@@ -70,7 +70,7 @@ impl<'a> Coordinator<'a> {
                     return Ok(reply);
                 }
                 Err(Stop::NeedsAllKeys) => used.is_all = true,
-                Err(Stop::LateShard) => (),
+                Err(Stop::LateShard | Stop::NeedsMemory) => (),
                 Err(Stop::Conflict) if began.elapsed() < CONFLICTS_TIME_MAX => {
                     node.transactions.conflicts.fetch_add(1, Ordering::Relaxed);
                     conflicts += 1;

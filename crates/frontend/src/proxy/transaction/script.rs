@@ -26,9 +26,12 @@ use super::step::Step;
 use super::strategy::execute_on_data;
 use crate::proxy::plan::any_slot;
 use crate::proxy::queue::error;
+use crate::proxy::transaction_state::SCRIPTS_MAX;
 
 /// How long a script may compute between two commands. The other clients of its I/O thread wait meanwhile.
 const COMPUTE_MAX_NS: u64 = 5_000_000_000;
+/// The least memory of a script's first attempt.
+const SHARE_BYTES_MIN: usize = 2 << 20;
 /// After computing for this long, a script lets the other clients of its thread run.
 const SLICE_NS: u64 = 1_000_000;
 /// A script may see keys of different moments, and loop for that reason. So its attempt is validated this often.
@@ -47,6 +50,8 @@ pub(super) struct Scripts {
     bodies: BTreeMap<ScriptHash, Bytes>,
     /// The functions, once a shard has confirmed their version.
     functions: Option<Functions>,
+    /// A script has needed more than its share of the memory for scripts.
+    is_large: bool,
 }
 
 /// A script, or the error reply.
@@ -54,7 +59,7 @@ type Found = Result<ResolvedScript, ErrorLine>;
 
 impl Scripts {
     pub(super) fn new(client: u64, caller: Option<Caller>) -> Self {
-        Self { client, caller, bodies: BTreeMap::new(), functions: None }
+        Self { client, caller, bodies: BTreeMap::new(), functions: None, is_large: false }
     }
 
     /// Runs SCRIPT LOAD or SCRIPT FLUSH on all shards. The script cache is not a part of the transaction.
@@ -175,6 +180,12 @@ pub(super) async fn run(
         scripts.functions.as_ref().map(|all| (all.libraries.clone(), all.modules.clone())).unwrap_or_default();
     let node = attempt.sender.node;
     let _permit = node.transactions.scripts.acquire().await.expect("the semaphore is never closed");
+    let _large = if scripts.is_large { Some(node.scripts.large.acquire().await) } else { None };
+    if scripts.is_large {
+        node.stats.memory.measure();
+    }
+    let all_bytes = node.control.home().shard.script_memory_bytes();
+    let memory_bytes_max = if scripts.is_large { all_bytes } else { (all_bytes / SCRIPTS_MAX).max(SHARE_BYTES_MIN) };
     attempt.checks_memory &= !found.flags.allow_oom;
     let running =
         CommandRelay { call, has_written: found.has_flags, has_opened_keys: false, validated: Instant::now() };
@@ -198,7 +209,7 @@ pub(super) async fn run(
         caller: scripts.caller.clone(),
         subscribers: Arc::clone(&node.notifier.subscriber_index.for_scripts),
         stats: Arc::clone(&node.stats),
-        memory_bytes_max: node.control.home().shard.script_memory_bytes(),
+        memory_bytes_max,
         watch: Rc::new(move || (watched.is_killed() || watched_time.total_ns() > COMPUTE_MAX_NS).then_some(Halt::Slow)),
         is_slice_over: Box::new(move || slice_time.slice_ns() > SLICE_NS),
     });
@@ -207,7 +218,10 @@ pub(super) async fn run(
     if listed.script.end() {
         return Err(Stop::Refused(error(shard::RunningScript::killed_error(listed.script.is_function))));
     }
-    let mut result = result?;
+    let mut result = match result {
+        Err(Stop::NeedsMemory) if std::mem::replace(&mut scripts.is_large, true) => Err(Stop::refused(OUT_OF_MEMORY)),
+        result => result,
+    }?;
     let reply = std::mem::take(&mut result.reply);
     results.push(result);
     Ok(reply.into())
@@ -268,7 +282,7 @@ impl CommandRelay<'_> {
                     attempt.validate(false).await?;
                     return Err(match failure {
                         ScriptFailure::Module(why) => Stop::Refused(error(why)),
-                        ScriptFailure::Halted(Halt::OutOfMemory) => Stop::refused(OUT_OF_MEMORY),
+                        ScriptFailure::Halted(Halt::OutOfMemory) => Stop::NeedsMemory,
                         ScriptFailure::Halted(_) => Stop::refused(COMPUTES_TOO_LONG),
                     });
                 }

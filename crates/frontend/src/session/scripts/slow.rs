@@ -10,7 +10,7 @@ use raft::Clock;
 use resp::{ArgumentRanges, Protocol, Reply};
 use shard::{
     Caller, Fence, Halt, LOCKED, Marker, Obstacle, ReadCall, ReadOutcome, ReadStop, ResolvedScript, RunningScript,
-    ScriptScope, ScriptView, Scripts, TransactionTable, WriteRefusal,
+    ScriptScope, ScriptView, Scripts, Shard, TransactionTable, WriteRefusal,
 };
 use tokio::sync::oneshot;
 
@@ -29,7 +29,6 @@ const OUT_OF_MEMORY: &str = "ERR the script needs more memory than a script may 
 /// A slow read-only script, with a copy of everything that it needs to run on another thread.
 pub(crate) struct SlowScript {
     raw: bytes::Bytes,
-    memory_bytes_max: usize,
     spec: &'static Spec,
     run: ScriptRun,
     found: ResolvedScript,
@@ -69,7 +68,6 @@ impl SlowScript {
     ) -> Self {
         Self {
             raw: read_call.call.arguments.raw().to_vec().into(),
-            memory_bytes_max: read_call.memory_bytes_max,
             spec,
             run: read_call.run,
             found: read_call.found.clone(),
@@ -99,7 +97,24 @@ impl SlowScript {
     }
 
     /// Runs the script to its end.
-    fn run(self, running: &Arc<RunningScript>, node: &Service) -> Result<Outcome, ReadStop> {
+    async fn run(self, running: &Arc<RunningScript>, node: &Service, shard: &Shard) -> Result<Outcome, ReadStop> {
+        match self.run_within(shard.script_memory_bytes() / RUNNING_MAX, running, node) {
+            Err(ReadStop::Halted(Halt::OutOfMemory)) => {
+                let _permit = node.scripts.large.acquire().await;
+                // The last measurement may include the previous holder of the permit.
+                node.stats.memory.measure();
+                self.run_within(shard.script_memory_bytes(), running, node)
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn run_within(
+        &self,
+        memory_bytes_max: usize,
+        running: &Arc<RunningScript>,
+        node: &Service,
+    ) -> Result<Outcome, ReadStop> {
         let mut ranges = ArgumentRanges::default();
         let arguments = resp::parse_stored(&self.raw, &mut ranges).expect("it was a command that decoded");
         let running = Arc::clone(running);
@@ -116,7 +131,7 @@ impl SlowScript {
             monotonic_ns: &|| node.clock.monotonic_ns(),
             subscribers: &node.notifier.subscriber_index.for_scripts,
             stats: &node.stats,
-            memory_bytes_max: self.memory_bytes_max,
+            memory_bytes_max,
             is_brief: false,
             seed: self.seed,
             refusal: self.refusal,
@@ -150,10 +165,11 @@ impl Session {
         let (done, ended) = oneshot::channel();
         let running = Arc::clone(&listed.script);
         let service = Arc::clone(&node);
+        let shard = Arc::clone(&self.replica.shard);
         let started = self.node.scripts.threads.submit(Box::new(move || {
             Box::pin(async move {
                 // The client may have gone.
-                drop(done.send(slow.run(&running, &service)));
+                drop(done.send(slow.run(&running, &service, &shard).await));
             })
         }));
         let outcome = match started {

@@ -1,0 +1,88 @@
+//! A node survives commands and clients whose work needs more memory than it has.
+
+use super::headroom::{MIB, NODE_OOM, cap_tightly, number};
+use crate::harness::server::UNDER_RLIMIT;
+use crate::harness::wire::encode;
+use crate::harness::{Client, Server, Value, wait_for};
+
+/// Starts a server, runs a script ten times with `ARGV[1]` from 0 to 9, and then leaves the server little memory.
+fn loaded_by(script: &str) -> (Server, Client) {
+    let mut server = Server::start_program(UNDER_RLIMIT, &[]);
+    let mut client = server.client();
+    for round in 0..10 {
+        let reply = client.call(&[b"EVAL", script.as_bytes(), b"0", round.to_string().as_bytes()]);
+        assert!(!reply.is_error(""), "{reply:?}");
+    }
+    cap_tightly(&mut server);
+    wait_for("the limit", || (number(&server, "cairn_node_headroom_bytes") < 64 * MIB).then_some(()));
+    (server, client)
+}
+
+#[test]
+fn a_removal_that_collects_too_much_is_refused() {
+    let (_server, mut client) = loaded_by(
+        "redis.call('JSON.SET', 'json', '$', '[' .. string.rep('{\"a\":true},', ARGV[1] == '9' and 600000 or 0) .. '0]')
+        for i = ARGV[1], 40000, 10 do redis.call('SADD', 'set', string.rep('x', 1000) .. i) end",
+    );
+    for line in ["JSON.DEL json $..a", "JSON.TOGGLE json $..a", "JSON.CLEAR json $..a", "SPOP set 39000"] {
+        assert!(client.run(line).is_error(NODE_OOM), "{line}");
+    }
+    assert_eq!(client.run("JSON.DEL json $[0:2].a"), Value::Integer(2));
+    assert_eq!(client.run("SPOP set 1000").elements().len(), 1000);
+    assert_eq!(client.run("SCARD set"), Value::Integer(39_001));
+}
+
+#[test]
+fn readers_that_never_acknowledge_are_refused() {
+    let (_server, mut client) = loaded_by("for i = 1, 3000 do redis.call('XADD', 's', '*', 'f', 1) end");
+    (0..100).for_each(|group| assert_eq!(client.run(&format!("XGROUP CREATE s {group} 0")), Value::ok()));
+    let refused = (0..100).find(|group| {
+        (0..3).any(|_| client.run(&format!("XREADGROUP GROUP {group} c COUNT 10000 STREAMS s >")).is_error(NODE_OOM))
+    });
+    assert!(refused > Some(2), "{refused:?}");
+    assert_eq!(client.run("XGROUP DESTROY s 0"), Value::Integer(1));
+}
+
+#[test]
+fn an_index_that_does_not_fit_is_not_built_further() {
+    let (mut server, mut client) = loaded_by(
+        "for key = 1, 500 do
+            local words = {}
+            for i = 1, 200 do words[i] = 'w' .. ARGV[1] .. 'k' .. key .. 'n' .. i end
+            redis.call('HSET', ARGV[1] .. ':' .. key, 'text', table.concat(words, ' '))
+        end",
+    );
+    assert_eq!(client.run("FT.CREATE index SCHEMA text TEXT NOSTEM"), Value::ok());
+    wait_for("the pause", || server.process().output().contains("no memory to build a search index").then_some(()));
+    assert!(client.run("FT.SEARCH index w0k1n1 TIMEOUT 1").is_error("TRYAGAIN"));
+    assert_eq!(client.run("FT.DROPINDEX index"), Value::ok());
+    wait_for("writes to resume", || (client.run("SET key 1") == Value::ok()).then_some(()));
+}
+
+#[test]
+fn greedy_scripts_of_many_clients_get_errors() {
+    let (server, _) = loaded_by("");
+    let mut clients = [(); 8].map(|()| server.client());
+    let script = b"local t = {} while true do t[#t + 1] = string.rep('x', 1000) .. #t end";
+    clients.iter_mut().for_each(|client| client.send(&encode(&[b"EVAL_RO", script, b"0"])).expect("the server reads"));
+    for client in &mut clients {
+        assert!(client.reply().expect("a reply").text().contains("needs more memory"));
+    }
+    let large = b"local t = {} for i = 1, 10000 do t[i] = string.rep('x', 1000) .. i end return #t";
+    // The stacks of the other scripts' threads count until those have ended.
+    wait_for("a script that may exceed its share", || {
+        (clients[0].call(&[b"EVAL_RO", large, b"0"]) == Value::Integer(10_000)).then_some(())
+    });
+}
+
+#[test]
+fn clients_that_do_not_read_are_closed_before_the_memory_ends() {
+    let (server, mut client) = loaded_by("redis.call('SETRANGE', 'value', 3000000, 'x')");
+    let _readers = [(); 100].map(|()| {
+        let mut reader = server.client();
+        reader.send(&encode(&[b"GET", b"value"]).repeat(4)).expect("the server reads");
+        assert_eq!(client.run("STRLEN value"), Value::Integer(3_000_001));
+        reader
+    });
+    wait_for("an eviction", || (number(&server, "evicted_clients") > 0).then_some(()));
+}
