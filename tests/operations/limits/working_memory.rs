@@ -68,11 +68,9 @@ fn greedy_scripts_of_many_clients_get_errors() {
     for client in &mut clients {
         assert!(client.reply().expect("a reply").text().contains("needs more memory"));
     }
-    let large = b"local t = {} for i = 1, 10000 do t[i] = string.rep('x', 1000) .. i end return #t";
-    // The stacks of the other scripts' threads count until those have ended.
-    wait_for("a script that may exceed its share", || {
-        (clients[0].call(&[b"EVAL_RO", large, b"0"]) == Value::Integer(10_000)).then_some(())
-    });
+    let large =
+        b"local t = {} for i = 1, 4000 do t[i] = string.rep('x', 1000) .. i end for i = 1, 1e6 do end return #t";
+    assert_eq!(clients[0].call(&[b"EVAL_RO", large, b"0"]), Value::Integer(4000), "one may exceed its share");
 }
 
 #[test]
