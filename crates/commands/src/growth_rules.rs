@@ -18,7 +18,7 @@ pub(crate) const DECIMAL: GrowthRule = GrowthRule::Adds(|arguments| {
 });
 
 /// What a member of a new set takes besides its size in the source, where it may be a packed integer.
-const SET_MEMBER_BYTES: usize = 32;
+pub(crate) const SET_MEMBER_BYTES: usize = 32;
 /// What a member takes besides its text while a sorted set is built.
 pub(crate) const SORTED_MEMBER_BYTES: usize = 128;
 
@@ -87,10 +87,6 @@ fn copied_set_bytes(keyspace: &Keyspace, key: &[u8], context: &Context) -> Optio
     let count = keyspace.read::<SetValue>(context, key).ok()?.map_or(0, SetValue::len);
     Some(keyspace.key_bytes(context, key).unwrap_or(0) + count * SET_MEMBER_BYTES)
 }
-
-/// SUNION stores nothing, but builds its result before it replies.
-pub(crate) const SET_UNION_REPLY: GrowthRule =
-    GrowthRule::OfValues(|k, a, c| distinct(a.iter().skip(1)).map(|key| copied_set_bytes(k, key, c)).sum());
 
 /// The same for ZUNIONSTORE and its like, which hold each member twice while they run.
 fn sorted_sets(keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) -> Option<Vec<usize>> {

@@ -6,7 +6,6 @@ use resp::{Arguments, Reply};
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult};
-use crate::growth::allocation_estimate;
 use crate::reply_limit::reply_bytes_max;
 use crate::spec::{Handler, Reader, Spec, Writer};
 
@@ -72,10 +71,6 @@ fn read(
 ) -> CommandResult {
     let Handler::Read(read) = spec.handler else { unreachable!("{} does not read", spec.name) };
     let at = first_argument(spec, arguments);
-    let is_limited = context.working_bytes_max < usize::MAX;
-    if is_limited && allocation_estimate(spec, keyspace, arguments, context) > context.working_bytes_max as u64 {
-        return Err(DataError::NoMemory.into());
-    }
     let result = reply.bounded(reply_bytes_max(context), |reply| match read {
         Reader::Core(read) => read(keyspace, &mut Args::new(arguments, at), context, reply),
         Reader::Module(read) => {

@@ -1,12 +1,12 @@
 //! Sets.
 
-use keyspace::{Context, DataError, EventClass, FETCHED_MAX, Keyspace, Member, Random, SetValue};
+use keyspace::{CollectionValue as _, Context, DataError, EventClass, FETCHED_MAX, Keyspace, Member, Random, SetValue};
 use resp::{Mark, Reply};
 
 use crate::args::Args;
 use crate::data::scan::{ScanExtra, ScanOptions};
 use crate::error::{CommandError, CommandResult};
-use crate::growth_rules::{COPY_BYTES, SET_DIFFERENCE, SET_INTERSECTION, SET_UNION, SET_UNION_REPLY, TAKES_ELEMENTS};
+use crate::growth_rules::{COPY_BYTES, SET_DIFFERENCE, SET_INTERSECTION, SET_MEMBER_BYTES, SET_UNION, TAKES_ELEMENTS};
 use crate::spec::{Arity::*, KeySpecFlags, Keys, Spec};
 
 const ALL: Keys = Keys::Range { first: 1, last: -1, step: 1 };
@@ -37,7 +37,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("SDIFFCARD",   AtLeast(3), COUNTED,      sdiffcard,   "Counts the first set's members that no other set has."),
     Spec::read ("SUNIONCARD",  AtLeast(3), COUNTED,      sunioncard,  "Counts the members that any set has."),
     Spec::write("SINTERSTORE", AtLeast(3), ALL,          sinterstore, "Stores the members that all sets have.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(SET_INTERSECTION),
-    Spec::read ("SUNION",      AtLeast(2), ALL,          sunion,      "Returns the members that any set has.").tips(&["nondeterministic_output_order"]).grows(SET_UNION_REPLY),
+    Spec::read ("SUNION",      AtLeast(2), ALL,          sunion,      "Returns the members that any set has.").tips(&["nondeterministic_output_order"]),
     Spec::write("SUNIONSTORE", AtLeast(3), ALL,          sunionstore, "Stores the members that any set has.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(SET_UNION),
     Spec::read ("SDIFF",       AtLeast(2), ALL,          sdiff,       "Returns the first set's members that no other set has.").tips(&["nondeterministic_output_order"]),
     Spec::write("SDIFFSTORE",  AtLeast(3), ALL,          sdiffstore,  "Stores the first set's members that no other set has.").denyoom().uses(&[KeySpecFlags::OVERWRITE, KeySpecFlags::READ]).grows(SET_DIFFERENCE),
@@ -440,6 +440,12 @@ pub(crate) fn parse_limit(argument: &[u8]) -> Result<usize, CommandError> {
 fn sunion(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mut Reply) -> CommandResult {
     let sets = sets(keyspace, context, args.take_rest())?;
     context.check_steps(lengths(&sets).sum())?;
+    for (at, set) in sets.iter().flatten().enumerate() {
+        // A key that is named again adds nothing. Only the first few are compared, so that this takes linear time.
+        if !sets.iter().flatten().take(at.min(16)).any(|earlier| std::ptr::eq(*earlier, *set)) {
+            context.allocate(set.allocated_bytes() + set.len() * SET_MEMBER_BYTES)?;
+        }
+    }
     let union = SetValue::collect(sets.iter().flatten().flat_map(|set| set.iter()), keyspace.settings());
     reply.set(union.len());
     union.iter().for_each(|member| reply.bulk(member));

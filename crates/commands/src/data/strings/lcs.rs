@@ -131,12 +131,14 @@ pub(super) fn lcs(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, r
     let (left, right) = (args.bytes()?, args.bytes()?);
     let string = |key| {
         let found = keyspace.string(context, key).map_err(|_| StringError::LcsNotStrings)?;
+        context.allocate(found.map_or(0, StringRef::len))?;
         Ok::<_, CommandError>(found.map(StringRef::to_bytes).unwrap_or_default())
     };
     // redis: t_string.c lcsCommand reads the keys before the options.
     let (left, right) = (string(left)?, string(right)?);
     let options = LcsOptions::parse(args)?;
     context.check_steps(left.len().saturating_mul(right.len()) / 32)?;
+    context.allocate(cell_count(left.len(), right.len()).unwrap_or(0) / 8)?;
     let table = Table::new(&left, &right).ok_or(StringError::LcsTooLong)?;
     if options.matches {
         write_matches(&table, &options, reply);

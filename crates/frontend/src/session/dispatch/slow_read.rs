@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use commands::Spec;
 use keyspace::{Context, Keyspace};
-use resp::{ArgumentRanges, Arguments, Protocol, Reply, parse_stored};
+use resp::{ArgumentRanges, Arguments, ErrorLine, Protocol, Reply, parse_stored};
 use tokio::sync::oneshot;
 
 use crate::queries::THREADS_MAX;
@@ -105,7 +105,7 @@ impl Session {
         mut read: SlowRead,
         is_alone: bool,
         protocol: Protocol,
-    ) -> Result<(SlowRead, Option<Reply>), String> {
+    ) -> Result<(SlowRead, Option<Reply>), ErrorLine> {
         let (turn_count, divisor) = if is_alone { (THREADS_MAX, 1) } else { (1, THREADS_MAX as usize) };
         let turns = Arc::clone(&self.node.queries.turns).acquire_many_owned(turn_count).await;
         let shard = &self.replica.shard;
@@ -121,7 +121,7 @@ impl Session {
             drop((done.send((read, is_done.then_some(reply))), turns));
         };
         let started = self.node.queries.threads.submit(Box::new(move || Box::pin(run)));
-        started.map_err(|why| format!("ERR no thread could be started for the command: {why}"))?;
-        ended.await.map_err(|_| "ERR the node is stopping".to_owned())
+        started.map_err(|why| ErrorLine::err(format!("no thread could be started for the command: {why}")))?;
+        ended.await.map_err(|_| "ERR the node is stopping".into())
     }
 }
