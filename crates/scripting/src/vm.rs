@@ -119,7 +119,7 @@ impl Vm {
                 ReplyWriter { names: &self.names, reply, script_protocol, length_max, meter }.write(&result);
             }
             // The bridge's error handler had no memory to run. An error of the script always has a location.
-            Ok((false, Value::String(text), None)) if is_v3 && *text.as_bytes() == *NO_MEMORY => {
+            Ok((false, Value::String(text), None)) if is_v3 && self.lacked_memory(&text, memory_bytes_max) => {
                 meter.halt(Halt::OutOfMemory);
             }
             Ok((false, text, location)) => reply.error(error_line(&text, location.as_ref())),
@@ -137,6 +137,14 @@ impl Vm {
             let _ = self.sandbox.collector.prepare(&self.sandbox.lua, true);
         }
         Err(halt)
+    }
+
+    /// Whether an error that has bypassed the bridge's handler comes from the memory limit.
+    fn lacked_memory(&self, text: &LuaString, memory_bytes_max: usize) -> bool {
+        /// Luau allocates small objects in pages of up to half this size.
+        const NEAR_BYTES: usize = 64 << 10;
+        let is_near_limit = self.used_bytes().saturating_add(NEAR_BYTES) > memory_bytes_max;
+        *text.as_bytes() == *NO_MEMORY || is_near_limit && *text.as_bytes() == *b"error in error handling"
     }
 
     /// Drops what a halted function may have left half done.
