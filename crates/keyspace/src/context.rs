@@ -5,12 +5,15 @@ use std::cell::{Cell, RefCell};
 use slot::Slot;
 
 use crate::error::DataError;
+use crate::text::glob::matches_glob_within;
 
 /// The number of databases of a keyspace (`SELECT 0` to `SELECT 15`).
 pub const DATABASE_COUNT: usize = 16;
 
 /// Reading this many consecutive elements counts as one of [`Context::steps_max`].
 const ELEMENTS_PER_STEP: usize = 4;
+/// Reading this many bytes, of a pattern or of a text that is searched, counts as one step too.
+const SEARCHED_BYTES_PER_STEP: usize = 32;
 
 /// The version of the commands' behaviour. The format of the log entry selects it, so an entry has the same result on
 /// every release that can read it. `commands::semantics` lists the differences.
@@ -75,7 +78,8 @@ pub struct Context {
     working_bytes: Cell<usize>,
     /// How much work the command may do. A step is about one lookup in a collection. Apply sets no limit.
     pub steps_max: usize,
-    /// Set when [`Self::metered`] has left out elements. The command's reply is then void.
+    searched_bytes: Cell<usize>,
+    /// Set when [`Self::metered`] or a search has left out elements. The command's reply is then void.
     pub is_cut_short: Cell<bool>,
 }
 
@@ -113,6 +117,7 @@ impl Context {
             working_bytes_max: usize::MAX,
             working_bytes: Cell::new(0),
             steps_max: usize::MAX,
+            searched_bytes: Cell::new(0),
             is_cut_short: Cell::new(false),
         }
     }
@@ -157,12 +162,30 @@ impl Context {
         })
     }
 
+    /// Like [`crate::matches_glob`], but cuts the command short when its searches exceed [`Self::steps_max`].
+    pub fn matches_glob(&self, pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
+        let bytes_max =
+            self.steps_max.saturating_mul(SEARCHED_BYTES_PER_STEP).saturating_sub(self.searched_bytes.get());
+        let mut bytes_left = bytes_max;
+        let is_match = matches_glob_within(pattern, text, ignore_case, &mut bytes_left);
+        self.may_search(is_match.map_or(usize::MAX, |_| bytes_max - bytes_left)) && is_match == Some(true)
+    }
+
+    /// Counts bytes that the command is about to search. Cuts the command short if they exceed [`Self::steps_max`].
+    pub fn may_search(&self, bytes: usize) -> bool {
+        self.searched_bytes.update(|total| total.saturating_add(bytes));
+        let fits = self.searched_bytes.get() <= self.steps_max.saturating_mul(SEARCHED_BYTES_PER_STEP);
+        self.is_cut_short.update(|is_cut_short| is_cut_short || !fits);
+        fits
+    }
+
     /// Forgets what a read has recorded, so that it can run again.
     pub fn restart(&self) {
         self.hits.take();
         self.misses.take();
         self.missed.take();
         self.working_bytes.take();
+        self.searched_bytes.take();
         self.is_cut_short.take();
     }
 

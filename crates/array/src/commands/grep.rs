@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
-use keyspace::{Context, Keyspace, matches_glob};
+use keyspace::{Context, Keyspace};
 use memchr::memmem::Finder;
 use module_api::{Args, Error, Outcome};
 use regex::bytes::{Regex, RegexBuilder};
@@ -51,7 +51,7 @@ pub(super) fn grep(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, 
         context.metered(array.between(from, to))
     });
     let found = elements.filter(|(_, value)| {
-        let holds = |predicate: &Predicate<'_>| predicate.holds(value, ignores_case);
+        let holds = |predicate: &Predicate<'_>| predicate.holds(context, value, ignores_case);
         if needs_all { predicates.iter().all(holds) } else { predicates.iter().any(holds) }
     });
     write_elements(found.take(limit), with_values, reply);
@@ -85,12 +85,15 @@ impl<'a> Predicate<'a> {
         })
     }
 
-    fn holds(&self, value: &[u8], ignores_case: bool) -> bool {
+    fn holds(&self, context: &Context, value: &[u8], ignores_case: bool) -> bool {
         match self {
+            Self::Part(_) if !context.may_search(value.len()) => false,
+            // An expression that is too large for a DFA reads each byte once for each of its own.
+            Self::Regex(regex) if !context.may_search(value.len().saturating_mul(regex.as_str().len())) => false,
             Self::Exact(text) if ignores_case => value.eq_ignore_ascii_case(text),
             Self::Exact(text) => value == *text,
             Self::Part(finder) => finder.find(&folded(value, ignores_case)).is_some(),
-            Self::Glob(pattern) => matches_glob(pattern, value, ignores_case),
+            Self::Glob(pattern) => context.matches_glob(pattern, value, ignores_case),
             Self::Regex(regex) => regex.is_match(value),
         }
     }

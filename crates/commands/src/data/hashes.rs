@@ -268,7 +268,7 @@ fn hscan(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mu
     let options = options?;
     context.check_reply_elements(options.count.min(hash.len()))?;
     let (next, pairs) = hash.scan(cursor, options.count);
-    let pairs = pairs.filter(|pair| options.matches(pair.0));
+    let pairs = pairs.filter(|pair| options.matches(context, pair.0));
     reply.bulk(next.to_string());
     reply.array(pairs.clone().count() * if options.elements_only { 1 } else { 2 });
     for (field, value) in pairs {

@@ -1,6 +1,6 @@
 //! The options that HSCAN, SSCAN and ZSCAN share. SCAN, which scans keys, is in `keys/scan.rs`.
 
-use keyspace::matches_glob;
+use keyspace::Context;
 
 use crate::args::Args;
 use crate::error::CommandError;
@@ -56,7 +56,7 @@ impl<'a> ScanOptions<'a> {
     }
 
     /// Whether an element passes the MATCH filter.
-    pub(crate) fn matches(&self, element: &[u8]) -> bool {
-        self.pattern.is_none_or(|pattern| matches_glob(pattern, element, false))
+    pub(crate) fn matches(&self, context: &Context, element: &[u8]) -> bool {
+        self.pattern.is_none_or(|pattern| context.matches_glob(pattern, element, false))
     }
 }

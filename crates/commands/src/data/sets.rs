@@ -263,7 +263,7 @@ fn sscan(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, reply: &mu
     context.check_reply_elements(options.count.min(set.len()))?;
     let mut found = Vec::new();
     let cursor = set.scan(cursor, options.count, context.semantics, |member| {
-        if options.matches(member) && context.allocate(member.len() + COPY_BYTES).is_ok() {
+        if options.matches(context, member) && context.allocate(member.len() + COPY_BYTES).is_ok() {
             found.push(member.to_vec());
         }
     });

@@ -80,3 +80,32 @@ fn a_search_stops_only_if_its_first_steps_find_no_answer() {
         assert!(check(&client, line).is_some(), "{line}");
     }
 }
+
+#[test]
+fn a_slow_pattern_stops_a_read_of_one_element() {
+    let mut client = Client::new(Settings::new([7, 11]));
+    let long = "a".repeat(2000);
+    for line in ["SET # 1", "SADD set #", "HSET hash # 1", "ZADD zset 1 #", "ARSET array 0 #"] {
+        client.call(&words(&line.replace('#', &long)));
+    }
+    let is_brief = |line: &str| {
+        let mut bytes = Vec::new();
+        let mut ranges = ArgumentRanges::new();
+        write_command(&mut bytes, words(line));
+        let arguments = parse_stored(&bytes, &mut ranges).unwrap();
+        let mut context = Context::of_entry(0, client.now_ms, 1);
+        let mut reply = Reply::new(Protocol::Resp3);
+        commands::try_brief_read(resolve(arguments).unwrap(), &client.keyspace, arguments, &mut context, &mut reply)
+    };
+    for command in [
+        "KEYS",
+        "SCAN 0 MATCH",
+        "SSCAN set 0 MATCH",
+        "HSCAN hash 0 MATCH",
+        "ZSCAN zset 0 MATCH",
+        "ARGREP array - + GLOB",
+    ] {
+        assert!(is_brief(&format!("{command} *aab")), "{command}");
+        assert!(!is_brief(&format!("{command} *{}b", &long[..1000])), "{command}");
+    }
+}

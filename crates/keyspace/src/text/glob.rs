@@ -9,27 +9,43 @@ const STARS_MAX: usize = 1000;
 /// Whether the whole text matches the pattern. Never takes exponential time: on a mismatch only the last star is
 /// retried.
 pub fn matches_glob(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
+    let mut unlimited = usize::MAX;
+    matches_glob_within(pattern, text, ignore_case, &mut unlimited) == Some(true)
+}
+
+/// Like [`matches_glob`], but counts each byte of the pattern that it reads. `None` if it needs more than `bytes_left`.
+#[inline]
+pub(crate) fn matches_glob_within(
+    pattern: &[u8],
+    text: &[u8],
+    ignore_case: bool,
+    bytes_left: &mut usize,
+) -> Option<bool> {
     let (mut at, mut done) = (0, 0);
     // Where to retry if the pattern after the last star does not match: after the star, one byte later in the text.
     let (mut retry, mut stars): (Option<(usize, usize)>, _) = (None, 0);
     loop {
         if pattern.get(at) == Some(&b'*') {
-            at += pattern[at..].iter().take_while(|&&byte| byte == b'*').count();
+            let length = pattern[at..].iter().take_while(|&&byte| byte == b'*').count();
+            *bytes_left = bytes_left.checked_sub(length)?;
+            at += length;
             stars += 1;
             if at == pattern.len() {
-                return true;
+                return Some(true);
             }
             if stars > STARS_MAX {
-                return false;
+                return Some(false);
             }
             retry = Some((at, done));
             continue;
         }
         if done == text.len() && at == pattern.len() {
-            return true;
+            return Some(true);
         }
-        let matched = text.get(done).and_then(|&byte| match_one(&pattern[at..], byte, ignore_case));
-        if let Some(length) = matched {
+        let (is_match, length) =
+            text.get(done).map_or((false, 1), |&byte| match_one(&pattern[at..], byte, ignore_case));
+        *bytes_left = bytes_left.checked_sub(length)?;
+        if is_match {
             at += length;
             done += 1;
             continue;
@@ -39,17 +55,17 @@ pub fn matches_glob(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
                 retry = Some((behind_star, from + 1));
                 (at, done) = (behind_star, from + 1);
             }
-            _ => return false,
+            _ => return Some(false),
         }
     }
 }
 
-/// Matches one byte against the pattern's first element, which must not be a star. Returns the length of that element
-/// if it matches.
-fn match_one(pattern: &[u8], byte: u8, ignore_case: bool) -> Option<usize> {
+/// Matches one byte against the pattern's first element, which must not be a star. Also returns the length of that
+/// element.
+fn match_one(pattern: &[u8], byte: u8, ignore_case: bool) -> (bool, usize) {
     let fold = |byte: u8| if ignore_case { byte.to_ascii_lowercase() } else { byte };
-    let (matched, length) = match pattern {
-        [] => return None,
+    match pattern {
+        [] => (false, 1),
         [b'?', ..] => (true, 1),
         [b'[', class @ ..] => {
             let (matched, length) = match_class(class, fold(byte), fold);
@@ -57,8 +73,7 @@ fn match_one(pattern: &[u8], byte: u8, ignore_case: bool) -> Option<usize> {
         }
         [b'\\', escaped, ..] => (fold(*escaped) == fold(byte), 2),
         [literal, ..] => (fold(*literal) == fold(byte), 1),
-    };
-    matched.then_some(length)
+    }
 }
 
 /// Returns whether a character class matches the byte, and the length of the class including its `]`. `class` starts

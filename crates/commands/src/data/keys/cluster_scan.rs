@@ -62,7 +62,7 @@ pub(super) fn cluster_scan(
     let position = if goes_on { cursor.position } else { scan_from(cursor.slot) };
     // Stop at the end of this shard's consecutive slot range: other nodes serve the slots after it.
     let last = if only.is_some() { cursor.slot } else { context.last_slot.unwrap_or(cursor.slot).max(cursor.slot) };
-    let page = keyspace.scan_until(context, position, last, options.count, |key| options.wants(&key));
+    let page = keyspace.scan_until(context, position, last, options.count, |key| options.wants(context, &key));
     let next = if page.cursor != SCAN_DONE {
         format!("{order}-{{{}}}-{}", scan_slot(page.cursor).tag(), page.cursor)
     } else {

@@ -1,6 +1,6 @@
 //! SCAN, KEYS and RANDOMKEY.
 
-use keyspace::{Context, Keyspace, ScannedKey, matches_glob};
+use keyspace::{Context, Keyspace, ScannedKey};
 use resp::Reply;
 use slot::Slot;
 
@@ -73,8 +73,8 @@ impl<'a> ScanOptions<'a> {
     }
 
     /// Whether a key passes the MATCH and TYPE filters.
-    pub(super) fn wants(&self, key: &ScannedKey<'_>) -> bool {
-        self.pattern.is_none_or(|pattern| matches_glob(pattern, key.name, false))
+    pub(super) fn wants(&self, context: &Context, key: &ScannedKey<'_>) -> bool {
+        self.pattern.is_none_or(|pattern| context.matches_glob(pattern, key.name, false))
             && self.value_type.is_none_or(|name| name.eq_ignore_ascii_case(key.type_name.as_bytes()))
     }
 }
@@ -83,8 +83,9 @@ pub(super) fn scan(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, 
     let cursor = args.cursor()?;
     let options = ScanOptions::parse(keyspace, args)?;
     context.check_steps(options.count.min(keyspace.key_count(context.database)))?;
-    let page = keyspace
-        .scan(context, cursor, options.count, |key| options.wants(&key) && context.allocate(COPY_BYTES).is_ok());
+    let page = keyspace.scan(context, cursor, options.count, |key| {
+        options.wants(context, &key) && context.allocate(COPY_BYTES).is_ok()
+    });
     context.check_memory()?;
     reply.array(2);
     reply.bulk(page.cursor.to_string());
@@ -98,7 +99,7 @@ pub(super) fn keys(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, 
     args.end()?;
     context.check_steps(keyspace.key_count(context.database))?;
     let (array, mut count) = (reply.array_deferred(), 0);
-    for key in keyspace.keys(context).filter(|key| matches_glob(pattern, key, false)) {
+    for key in keyspace.keys(context).filter(|key| context.matches_glob(pattern, key, false)) {
         reply.bulk(key);
         count += 1;
     }
