@@ -4,7 +4,9 @@ mod waiting;
 
 use std::ops::Range;
 
-use keyspace::{Context, DataError, EventClass, Keyspace, ListEnd, ListValue, ValueType, parse_integer};
+use keyspace::{
+    CollectionValue as _, Context, DataError, EventClass, Keyspace, ListEnd, ListValue, ValueType, parse_integer,
+};
 use resp::Reply;
 
 use crate::args::Args;
@@ -393,12 +395,11 @@ fn move_elements(
     let (settings, count) = (*keyspace.settings(), many.count.min(length));
     let mut list = keyspace.edit::<ListValue>(context, source)?.expect("it was just read");
     let range = if from == ListEnd::Front { 0..count } else { length - count..length };
-    // The elements are collected in source order, and then put into target order.
-    let mut moved: Vec<Vec<u8>> = list.range(range).map(<[u8]>::to_vec).collect();
-    if many.one_by_one && (from == ListEnd::Front) == (to == ListEnd::Front) {
-        moved.reverse();
-    }
-    let elements = moved.iter().map(Vec::as_slice);
+    // A list holds short elements in far less memory than a vector of vectors.
+    let mut moved = ListValue::empty();
+    let is_reversed = many.one_by_one && (from == ListEnd::Front) == (to == ListEnd::Front);
+    moved.push_all(if is_reversed { ListEnd::Front } else { ListEnd::Back }, list.range(range), &settings);
+    let elements = moved.elements();
     if source == target {
         // Move within a single edit. Otherwise a list that is moved as a whole would become empty, and lose its key and
         // its expiry time.
@@ -413,7 +414,7 @@ fn move_elements(
     }
     report_move(keyspace, context, (source, from), (target, to), source != target && count == length);
     reply.array(count);
-    moved.iter().for_each(|element| reply.bulk(element));
+    moved.elements().for_each(|element| reply.bulk(element));
     Ok(())
 }
 

@@ -347,46 +347,50 @@ fn pop(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, reply: &
     let count = if args.is_empty() { None } else { Some(args.bytes()?) };
     args.end()?;
     let count = count.map(positive).transpose()?;
-    let popped = take_members(keyspace, context, key, end, count.unwrap_or(1))?;
-    let members = popped.iter().map(|(member, score)| (member.as_slice(), *score));
-    match count {
-        Some(_) => write_members(popped.len(), members, true, reply),
-        // Without a count, the reply is one flat array of member and score in both protocols.
-        None => {
-            reply.array(popped.len() * 2);
-            for (member, score) in members {
-                reply.bulk(member);
-                write_score(score, reply);
-            }
+    // Without a count, the reply is one flat array of member and score in both protocols.
+    let is_nested = count.is_some() && reply.protocol() == Protocol::Resp3;
+    let count = count.unwrap_or(1);
+    match keyspace.edit::<SortedSetValue>(context, key)? {
+        Some(mut set) => {
+            reply.array(count.min(set.len()) * if is_nested { 1 } else { 2 });
+            pop_members(&mut set, end, count, is_nested, reply);
         }
+        None => reply.array(0),
     }
     Ok(())
 }
 
-/// Removes at most `count` members from one end, and returns them in the order in which they are popped.
-fn take_members(
-    keyspace: &mut Keyspace,
-    context: &Context,
-    key: &[u8],
-    end: End,
-    count: usize,
-) -> Result<Vec<(Vec<u8>, f64)>, CommandError> {
-    let Some(mut set) = keyspace.edit::<SortedSetValue>(context, key)? else { return Ok(Vec::new()) };
-    let (length, count) = (set.len(), count.min(set.len()));
+/// Removes at most `count` members from one end. Writes each with its score, in an array of two if `is_nested`.
+fn pop_members(set: &mut Edit<'_, SortedSetValue>, end: End, count: usize, is_nested: bool, reply: &mut Reply) {
+    let count = count.min(set.len());
     if count == 0 {
-        return Ok(Vec::new());
+        return;
     }
-    let owned = |(member, score): (&[u8], f64)| (member.to_vec(), score);
-    let (ranks, taken, event): (_, _, &[&str]) = match end {
-        End::Lowest => (0..count, set.range(0..count).map(owned).collect(), &["zpopmin"]),
-        End::Highest => {
-            (length - count..length, set.range(length - count..length).rev().map(owned).collect(), &["zpopmax"])
+    let write = |(member, score): (&[u8], f64)| {
+        if is_nested {
+            reply.array(2);
         }
+        reply.bulk(member);
+        write_score(score, reply);
     };
-    set.free_later(ranks.len());
-    set.remove_range(ranks);
+    let (ranks, event): (_, &[&str]) = match end {
+        End::Lowest => (0..count, &["zpopmin"]),
+        End::Highest => (set.len() - count..set.len(), &["zpopmax"]),
+    };
+    match end {
+        End::Lowest => set.range(ranks.clone()).for_each(write),
+        End::Highest => set.range(ranks.clone()).rev().for_each(write),
+    }
+    remove_ranks(set, ranks);
     set.report(event);
-    Ok(taken)
+}
+
+fn remove_ranks(set: &mut Edit<'_, SortedSetValue>, ranks: std::ops::Range<usize>) {
+    // Fewer members are removed in place, which would copy a set that another thread holds.
+    if ranks.len() > set.len() / 2 {
+        set.free_later(ranks.len());
+    }
+    set.remove_range(ranks);
 }
 
 fn take_end(args: &mut Args<'_>) -> Result<End, CommandError> {
@@ -402,16 +406,11 @@ fn take_end(args: &mut Args<'_>) -> Result<End, CommandError> {
 /// Pops from the first of the keys that holds members.
 fn pop_first(pops: &Pops<'_, End>, keyspace: &mut Keyspace, context: &Context, reply: &mut Reply) -> CommandResult {
     for key in &pops.keys {
-        let popped = take_members(keyspace, context, key, pops.end, pops.count)?;
-        if !popped.is_empty() {
+        if let Some(mut set) = keyspace.edit::<SortedSetValue>(context, key)? {
             reply.array(2);
             reply.bulk(key);
-            reply.array(popped.len());
-            for (member, score) in popped {
-                reply.array(2);
-                reply.bulk(member);
-                write_score(score, reply);
-            }
+            reply.array(pops.count.min(set.len()));
+            pop_members(&mut set, pops.end, pops.count, true, reply);
             return Ok(());
         }
     }

@@ -1,10 +1,10 @@
 //! The handlers of the blocking sorted set commands. They never wait themselves: if there is nothing to pop, they reply
 //! with a null (see `blocking`).
 
-use keyspace::{Context, Keyspace};
+use keyspace::{Context, Keyspace, SortedSetValue};
 use resp::Reply;
 
-use super::{End, pop_first, take_end, take_members, write_score};
+use super::{End, pop_first, pop_members, take_end};
 use crate::args::Args;
 use crate::blocking::take_keys_and_seconds;
 use crate::data::pops::Pops;
@@ -31,11 +31,10 @@ pub(super) fn bzpopmax(
 fn pop(keyspace: &mut Keyspace, args: &mut Args<'_>, context: &Context, end: End, reply: &mut Reply) -> CommandResult {
     let keys = take_keys_and_seconds(args, context)?;
     for key in keys {
-        if let Some((member, score)) = take_members(keyspace, context, key, end, 1)?.pop() {
+        if let Some(mut set) = keyspace.edit::<SortedSetValue>(context, key)? {
             reply.array(3);
             reply.bulk(key);
-            reply.bulk(member);
-            write_score(score, reply);
+            pop_members(&mut set, end, 1, false, reply);
             return Ok(());
         }
     }
