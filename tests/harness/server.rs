@@ -30,6 +30,8 @@ pub(crate) const POWER_CUT: &str = "cairn-server that loses its power";
 
 /// The normal server under `ulimit -d` of 1 GiB. Its allocator then unmaps what it frees, so a later cap is exact.
 pub(crate) const UNDER_RLIMIT: &str = "cairn-server under an rlimit";
+/// The same with 256 MiB.
+pub(crate) const UNDER_SMALL_RLIMIT: &str = "cairn-server under a small rlimit";
 
 /// A process whose output goes to a file that is shown when the test fails.
 pub(crate) struct Process {
@@ -275,11 +277,12 @@ pub(crate) const FILE: &str = "cairn.conf";
 pub(crate) fn command(program: &str, port: u16, directory: &Directory, arguments: &[String]) -> Command {
     let mut command = match program {
         CAIRN | POWER_CUT => Command::new(CAIRN),
-        UNDER_RLIMIT => Command::new("sh"),
+        UNDER_RLIMIT | UNDER_SMALL_RLIMIT => Command::new("sh"),
         _ => outside_program(program),
     };
-    if program == UNDER_RLIMIT {
-        command.args(["-c", r#"ulimit -d 1048576 && exec "$0" "$@""#, CAIRN]);
+    if let UNDER_RLIMIT | UNDER_SMALL_RLIMIT = program {
+        let kib = if program == UNDER_RLIMIT { 1 << 20 } else { 256 << 10 };
+        command.args(["-c", &format!(r#"ulimit -d {kib} && exec "$0" "$@""#), CAIRN]);
     }
     if program == POWER_CUT {
         const { assert!(cfg!(debug_assertions), "only a build with debug assertions can lose what was not synced") };

@@ -57,7 +57,12 @@ impl BigString {
             && last.len() < CHUNK_BYTES
         {
             let (now, later) = bytes.split_at(bytes.len().min(CHUNK_BYTES - last.len()));
-            Arc::make_mut(last).extend_from_slice(now);
+            let last = Arc::make_mut(last);
+            if last.len() + now.len() > last.capacity() {
+                // A vector would grow beyond a chunk.
+                last.reserve_exact((last.len() + now.len()).next_power_of_two() - last.len());
+            }
+            last.extend_from_slice(now);
             bytes = later;
         }
         self.chunks.extend(bytes.chunks(CHUNK_BYTES).map(|chunk| Arc::new(chunk.to_vec())));

@@ -26,9 +26,10 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// jemalloc's settings. Its background threads return freed memory to the system within ten seconds. (A shorter time
 /// would cost more, because copy-on-write during a snapshot would always need new pages.) A node has many threads, so
-/// they share two arenas, and each thread caches little memory.
-const ALLOCATOR_SETTINGS: &str =
-    "background_thread:true,dirty_decay_ms:10000,muzzy_decay_ms:0,narenas:2,lg_tcache_max:8,tcache_nslots_small_max:8";
+/// they share two arenas, and each thread caches little memory. `cache_oblivious` would add a page to each chunk of a
+/// large string.
+const ALLOCATOR_SETTINGS: &str = "background_thread:true,dirty_decay_ms:10000,muzzy_decay_ms:0,narenas:2,\
+    lg_tcache_max:8,tcache_nslots_small_max:8,cache_oblivious:false";
 /// Further settings under an rlimit. An arena never unmaps its address space, so only with a single arena can every
 /// allocation use what was freed.
 const RLIMIT_SETTINGS: &str = ",narenas:1,oversize_threshold:0";

@@ -20,6 +20,8 @@ const RESIDENT_MARGIN_SHARE: u64 = 16;
 const MAPPED_MARGIN_SHARE: u64 = 5;
 /// The allocator rounds and pads new allocations, which takes up to `free / WASTE_SHARE` of the free memory.
 const WASTE_SHARE: i64 = 5;
+/// About what a node allocates besides its data when it has just started.
+const IDLE_HEAP_BYTES: u64 = 8 << 20;
 
 /// The rlimits, with their names in INFO and the fields of `/proc/self/status` that they limit.
 const RLIMITS: [(Resource, &str, &str); 2] =
@@ -58,7 +60,8 @@ fn heap_bytes(heap: &Heap, data_bytes: u64, margin_bytes: u64) -> u64 {
     // The gaps between allocations suit only values of the same sizes, so they count as free only within the margin.
     let used_bytes = heap.allocated.max(heap.active.saturating_sub(margin_bytes / 2));
     // Copies and strings of zeros share their memory, until a write or a restart allocates it.
-    used_bytes.max(data_bytes) + heap.metadata
+    let shared_bytes = (data_bytes + IDLE_HEAP_BYTES.min(data_bytes)).saturating_sub(used_bytes);
+    used_bytes + shared_bytes + shared_bytes / (WASTE_SHARE.unsigned_abs() - 1) + heap.metadata
 }
 
 /// Reads a size from `/proc/self/status`; 0 if it is missing.
@@ -81,8 +84,8 @@ mod tests {
     fn large_gaps_and_shared_data_count_as_used() {
         let heap = Heap { allocated: 100, active: 150, metadata: 5, resident: 400, retained: 900 };
         assert_eq!(
-            [heap_bytes(&heap, 80, 200), heap_bytes(&heap, 80, 20), heap_bytes(&heap, 300, 20)],
-            [105, 145, 305]
+            [heap_bytes(&heap, 40, 200), heap_bytes(&heap, 40, 20), heap_bytes(&heap, 270, 20)],
+            [105, 145, 645]
         );
     }
 }
