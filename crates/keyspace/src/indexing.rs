@@ -22,8 +22,9 @@ pub type Garbage = Box<dyn Any + Send + Sync>;
 pub trait SecondaryIndexes: Any + Send + Sync {
     /// Whether a key with this name can be in an index.
     fn covers(&self, key: &[u8]) -> bool;
-    /// Follows the changes, in the order of their fields. Returns the structures that it has replaced.
-    fn update(&mut self, keyspace: &Keyspace, changes: &IndexChanges) -> Option<Garbage>;
+    /// Follows the changes, in the order of their fields, and takes its growth from `room_bytes`. Returns the structures
+    /// that it has replaced.
+    fn update(&mut self, keyspace: &Keyspace, changes: &IndexChanges, room_bytes: &mut usize) -> Option<Garbage>;
     /// A copy-on-write snapshot.
     fn frozen(&self) -> Box<dyn SecondaryIndexes>;
 }
@@ -63,6 +64,8 @@ impl ScanPosition {
 pub(crate) struct Indexing {
     indexes: Option<Box<dyn SecondaryIndexes>>,
     changes: Option<Box<IndexChanges>>,
+    /// See [`Keyspace::set_index_room`]. `None` is no limit.
+    room_bytes: Option<usize>,
     /// How often the indexes were updated.
     update_count: u64,
     /// See [`Keyspace::labelled_change_count`].
@@ -96,7 +99,7 @@ impl Indexing {
 
     pub(crate) fn frozen(&self) -> Self {
         let indexes = self.indexes.as_ref().map(|indexes| indexes.frozen());
-        Self { indexes, changes: self.changes.clone(), ..Self::default() }
+        Self { indexes, changes: self.changes.clone(), room_bytes: self.room_bytes, ..Self::default() }
     }
 }
 
@@ -109,6 +112,17 @@ impl Keyspace {
     /// Whether there are secondary indexes.
     pub fn has_indexes(&self) -> bool {
         self.indexing.indexes.is_some()
+    }
+
+    /// Sets how much memory the indexes may still take on this node. A key that needs more waits, and its index answers
+    /// no query meanwhile.
+    pub const fn set_index_room(&mut self, bytes: usize) {
+        self.indexing.room_bytes = Some(bytes);
+    }
+
+    /// What the indexes have left of [`Self::set_index_room`].
+    pub fn index_room_bytes(&self) -> usize {
+        self.indexing.room_bytes.unwrap_or(usize::MAX)
     }
 
     /// A number that rises when a key with the prefix of an index changes.
@@ -153,7 +167,9 @@ impl Keyspace {
         };
         changes.keys.sort_unstable();
         changes.keys.dedup();
-        let garbage = indexes.update(self, &changes);
+        let mut room_bytes = self.index_room_bytes();
+        let garbage = indexes.update(self, &changes, &mut room_bytes);
+        self.set_index_room(room_bytes);
         self.indexing.update_count += 1;
         self.effects.indexes.extend(garbage);
         self.indexing.indexes = Some(indexes);

@@ -12,6 +12,7 @@
 mod document;
 mod field;
 mod numeric;
+mod peak_memory;
 mod postings;
 mod slab;
 mod tag;
@@ -27,6 +28,8 @@ pub(crate) use self::document::Document;
 use self::document::{Content, passes_filter};
 pub(crate) use self::field::{FieldIndex, ValueIndex};
 pub(crate) use self::numeric::Ordered;
+use self::peak_memory::Change;
+pub use self::peak_memory::INDEXING_FACTOR_MAX;
 pub(crate) use self::postings::Postings;
 use self::slab::Slab;
 pub(crate) use self::tag::normalized;
@@ -64,6 +67,8 @@ pub(crate) struct Index {
     pub(crate) fields: Vec<FieldIndex>,
     /// By the position of the field.
     pub(crate) failures: OrderedMap<usize, Failures>,
+    /// The keys whose changes wait for memory, and how many bytes each needs.
+    waiting: OrderedMap<Arc<[u8]>, usize>,
     /// The memory of the keys, and of the values that the keyspace does not share.
     document_bytes: usize,
 }
@@ -80,6 +85,7 @@ impl Index {
             field_expiries: OrderedMap::default(),
             text: TextIndex::default(),
             failures: OrderedMap::default(),
+            waiting: OrderedMap::default(),
             document_bytes: 0,
         }
     }
@@ -93,18 +99,38 @@ impl Index {
         self.ids.get(key).copied()
     }
 
-    /// Makes the index reflect a key that has one of its prefixes. `stored` is `None` if the key is gone.
-    pub(crate) fn update(&mut self, key: &[u8], stored: Option<&IndexedKey>, now_ms: u64) {
+    /// A key whose change waits for memory, and how many bytes it needs. The index is outdated while there is one.
+    pub(crate) fn waiting_key(&self) -> Option<(&Arc<[u8]>, usize)> {
+        self.waiting.iter().next().map(|(key, bytes)| (key, *bytes))
+    }
+
+    /// The memory that [`Self::update`] needs at its peak.
+    pub(crate) fn bytes_to_update(&self, key: &[u8], stored: &IndexedKey, now_ms: u64) -> usize {
+        let context = Context::of_entry(0, now_ms, 0);
+        let source = indexed_source(&self.definition, key, stored, &context);
+        let Some(Ok(content)) = source.map(|source| Content::read(&self.definition, source)) else { return 0 };
+        let old = self.id_of(key).map(|id| self.document(id));
+        let then = Context::of_entry(0, old.map_or(0, |old| old.indexed_at_ms), 0);
+        let before = old.map(|old| indexed_content(&self.definition, old, &then));
+        Change::new(&self.definition, before.as_ref(), &content).bytes()
+    }
+
+    /// Makes the index reflect a key that has one of its prefixes, and takes its growth from `room_bytes`. A key that needs
+    /// more than that waits. `stored` is `None` if the key is gone.
+    pub(crate) fn update(&mut self, key: &[u8], stored: Option<&IndexedKey>, now_ms: u64, room_bytes: &mut usize) {
         let (definition, context) = (Arc::clone(&self.definition), Context::of_entry(0, now_ms, 0));
-        let source = stored.and_then(|stored| Source::of(&stored.value, definition.key_type, &context));
-        let source = source.filter(|source| !source.is_empty() && passes_filter(&definition, key, *source));
+        let source = stored.and_then(|stored| indexed_source(&definition, key, stored, &context));
+        let bytes_before = self.memory().total();
+        self.waiting.remove(key);
         let is_indexed = stored.zip(source).is_some_and(|(stored, source)| {
-            let put = Content::read(&definition, source).and_then(|content| self.put(key, stored, &content, now_ms));
+            let content = Content::read(&definition, source);
+            let put = content.and_then(|content| self.put(key, stored, &content, now_ms, *room_bytes));
             put.map_err(|(field, why)| self.record_failure(field, why, key, stored.revision)).is_ok()
         });
         if let Some(id) = (!is_indexed).then(|| self.id_of(key)).flatten() {
             self.remove(id);
         }
+        *room_bytes = room_bytes.saturating_add(bytes_before).saturating_sub(self.memory().total());
     }
 
     /// Adds or replaces a document. Only the fields that have changed are indexed again.
@@ -114,20 +140,22 @@ impl Index {
         stored: &IndexedKey,
         content: &Content<'_>,
         now_ms: u64,
+        room_bytes: usize,
     ) -> Result<(), (usize, Unfit)> {
         let (definition, known) = (Arc::clone(&self.definition), self.id_of(key));
         let (id, old) = (known.unwrap_or_else(|| self.documents.next_id()), known.map(|id| self.document(id).clone()));
         let then = Context::of_entry(0, old.as_ref().map_or(0, |old| old.indexed_at_ms), 0);
         let before = old.as_ref().map(|old| indexed_content(&definition, old, &then));
+        let change = Change::new(&definition, before.as_ref(), content);
+        if let Some(bytes) = change.bytes_beyond(room_bytes) {
+            self.waiting.insert(key.into(), bytes);
+            return Ok(());
+        }
 
         let is_text = |at: &usize| matches!(definition.fields[*at].kind, FieldKind::Text { .. });
-        let mut texts = (0..definition.fields.len()).filter(is_text);
-        let first_text = texts.clone().next().unwrap_or(0);
-        let has_same_text = |before: &Content<'_>| {
-            before.language == content.language && texts.all(|at| before.values[at] == content.values[at])
-        };
+        let first_text = (0..definition.fields.len()).find(is_text).unwrap_or(0);
         let occurrences = match &old {
-            Some(old) if before.as_ref().is_some_and(has_same_text) => old.occurrences.clone(),
+            Some(old) if !change.has_new_text => old.occurrences.clone(),
             _ => {
                 let words = Words::of(&definition, &content.values).map_err(|why| (first_text, why))?;
                 old.iter().for_each(|old| self.text.remove(id, &old.occurrences));
@@ -204,6 +232,9 @@ impl Index {
         let ids = RoaringBitmap::from_sorted_iter(ids).expect("a bitmap is sorted");
         *Arc::make_mut(&mut self.live) -= &ids;
         *Arc::make_mut(&mut self.dropped) |= ids;
+        for (key, _) in self.waiting.clone().iter().filter(|(key, _)| slots.contains(Slot::of_key(key))) {
+            self.waiting.remove(key);
+        }
     }
 
     pub(crate) fn has_dropped(&self) -> bool {
@@ -256,6 +287,17 @@ impl Memory {
     pub(crate) fn total(&self) -> usize {
         self.inverted + self.vectors + self.occurrences + self.documents + self.keys
     }
+}
+
+/// The value of a key, if it belongs into the index.
+fn indexed_source<'a>(
+    definition: &Definition,
+    key: &[u8],
+    stored: &'a IndexedKey,
+    context: &'a Context,
+) -> Option<Source<'a>> {
+    let source = Source::of(&stored.value, definition.key_type, context);
+    source.filter(|source| !source.is_empty() && passes_filter(definition, key, *source))
 }
 
 /// `then` has the time at which the document was indexed.

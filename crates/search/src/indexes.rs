@@ -5,6 +5,7 @@
 //! 1. A new index scans the keyspace. It follows all writes meanwhile, so it is complete when the scan ends.
 //! 2. The documents of slots that have migrated away are removed.
 //! 3. Vectors are linked into their HNSW graph, or unlinked. A query searches the waiting vectors exactly.
+//! 4. Keys for which the node had no memory are indexed, once it has.
 
 mod prefixes;
 
@@ -60,6 +61,8 @@ enum Step {
     RemoveDropped,
     /// For the vector field at this position of the schema.
     Link(usize, GraphChange),
+    /// Indexes a key that needs this many bytes.
+    Retry(Arc<[u8]>, usize),
 }
 
 /// Figures for INFO.
@@ -78,20 +81,29 @@ pub struct IndexStats {
 /// Makes the indexes of a keyspace match a catalog. Returns the indexes that were dropped.
 pub fn define_indexes(keyspace: &mut Keyspace, catalog: &Catalog) -> Option<Garbage> {
     let mut old = keyspace.take_indexes::<Indexes>().unwrap_or_default();
+    let mut room_bytes = keyspace.index_room_bytes();
     let mut indexes =
         Indexes { catalog: catalog.clone(), prefixes: Prefixes::of(catalog).into(), ..Indexes::default() };
     for definition in catalog.definitions() {
         let name = &definition.name[..];
         let is_same = old.entries.get(name).is_some_and(|old| old.index.definition.command == definition.command);
         let kept = is_same.then(|| old.entries.remove(name)).flatten();
-        let new = || Entry::new(Index::new(Arc::clone(definition)), keyspace, catalog);
+        let new = || Entry::new(Index::new(Arc::clone(definition)), keyspace, catalog, &mut room_bytes);
         indexes.entries.insert(name.into(), kept.unwrap_or_else(new));
     }
+    keyspace.set_index_room(room_bytes);
     indexes.find_busy();
     if !catalog.is_empty() {
         keyspace.put_indexes(Box::new(indexes));
     }
     (!old.entries.is_empty()).then_some(old as Garbage)
+}
+
+/// The memory that the indexes of `indexed` need at their peak to follow a key to its value in `written`.
+pub fn indexing_bytes(indexed: &Keyspace, written: &Keyspace, key: &[u8]) -> usize {
+    let Some((indexes, stored)) = indexed.indexes::<Indexes>().zip(written.key_to_index(key)) else { return 0 };
+    let entries = indexes.prefixes.indexes_of(key).map(|name| &indexes.entries[name]);
+    entries.map(|entry| entry.index.bytes_to_update(key, &stored, written.clock_ms())).sum()
 }
 
 /// Figures about the indexes of a keyspace.
@@ -100,7 +112,7 @@ pub fn index_stats(keyspace: &Keyspace) -> IndexStats {
     for entry in keyspace.indexes::<Indexes>().into_iter().flat_map(|indexes| indexes.entries.values()) {
         let Entry { index, build } = &**entry;
         stats.index_count += 1;
-        stats.building_count += usize::from(build.is_some());
+        stats.building_count += usize::from(build.is_some() || index.waiting_key().is_some());
         let vectors = index.fields.iter().filter_map(|field| field.vectors());
         stats.waiting_vector_count += vectors.map(|vectors| vectors.waiting_count()).sum::<usize>();
         stats.allocated_bytes += index.memory().total();
@@ -123,14 +135,26 @@ impl IndexWork {
         first(&|entry| entry.build.map(|_| Step::Scan))
             .or_else(|| first(&|entry| entry.index.has_dropped().then_some(Step::RemoveDropped)))
             .or_else(|| first(&link))
+            .or_else(|| {
+                first(&|entry| entry.index.waiting_key().map(|(key, bytes)| Step::Retry(Arc::clone(key), bytes)))
+            })
+    }
+
+    /// The room that the step needs to make progress; see [`Keyspace::set_index_room`].
+    pub const fn bytes(&self) -> usize {
+        if let Step::Retry(_, bytes) = self.step { bytes } else { 0 }
     }
 
     /// Finishes the step. The keyspace must not have changed since [`Self::plan`].
     pub fn apply(self, keyspace: &mut Keyspace) {
         let mut indexes = keyspace.take_indexes::<Indexes>().expect("the step was planned for an index");
         let entry = Arc::make_mut(indexes.entries.get_mut(&self.index).expect("the step was planned for this index"));
+        let mut room_bytes = keyspace.index_room_bytes();
         match self.step {
-            Step::Scan => entry.scan(keyspace),
+            Step::Scan => entry.scan(keyspace, &mut room_bytes),
+            Step::Retry(key, _) => {
+                entry.index.update(&key, keyspace.key_to_index(&key).as_ref(), keyspace.clock_ms(), &mut room_bytes);
+            }
             Step::RemoveDropped => {
                 let mut bytes = 0;
                 while let Some(removed) = (bytes < STEP_BYTES).then(|| entry.index.remove_dropped()).flatten() {
@@ -145,6 +169,7 @@ impl IndexWork {
         if !entry.has_work() {
             indexes.busy.remove(&self.index);
         }
+        keyspace.set_index_room(room_bytes);
         keyspace.put_indexes(indexes);
     }
 }
@@ -152,19 +177,22 @@ impl IndexWork {
 impl Entry {
     fn has_work(&self) -> bool {
         let mut vectors = self.index.fields.iter().filter_map(|field| field.vectors());
-        self.build.is_some() || self.index.has_dropped() || vectors.any(|vectors| vectors.has_work())
+        self.build.is_some()
+            || self.index.waiting_key().is_some()
+            || self.index.has_dropped()
+            || vectors.any(|vectors| vectors.has_work())
     }
 
-    fn new(index: Index, keyspace: &Keyspace, catalog: &Catalog) -> Arc<Self> {
+    fn new(index: Index, keyspace: &Keyspace, catalog: &Catalog, room_bytes: &mut usize) -> Arc<Self> {
         let mut entry = Self { index, build: Some(Build { next: ScanPosition::START, scanned_count: 0 }) };
         if keyspace.count_to_index() * catalog.names().len() <= FIRST_STEPS * STEP_KEYS {
-            (0..FIRST_STEPS).for_each(|_| entry.scan(keyspace));
+            (0..FIRST_STEPS).for_each(|_| entry.scan(keyspace, room_bytes));
         }
         Arc::new(entry)
     }
 
     /// Indexes the next few keys.
-    fn scan(&mut self, keyspace: &Keyspace) {
+    fn scan(&mut self, keyspace: &Keyspace, room_bytes: &mut usize) {
         let Some(Build { next, mut scanned_count }) = self.build else { return };
         let ((keys, mut next), mut bytes) = (keyspace.scan_to_index(next, STEP_KEYS), 0);
         for same in keys.chunk_by(|one, other| one.0 == other.0) {
@@ -177,7 +205,7 @@ impl Entry {
                 if self.index.definition.has_prefix_of(key) && self.index.id_of(key).is_none() {
                     let stored = keyspace.key_to_index(key);
                     bytes += stored.as_ref().map_or(0, |stored| stored.value.allocated_bytes());
-                    self.index.update(key, stored.as_ref(), keyspace.clock_ms());
+                    self.index.update(key, stored.as_ref(), keyspace.clock_ms(), room_bytes);
                 }
             }
         }
@@ -203,11 +231,12 @@ impl SecondaryIndexes for Indexes {
         self.prefixes.indexes_of(key).next().is_some()
     }
 
-    fn update(&mut self, keyspace: &Keyspace, changes: &IndexChanges) -> Option<Garbage> {
+    fn update(&mut self, keyspace: &Keyspace, changes: &IndexChanges, room_bytes: &mut usize) -> Option<Garbage> {
         if changes.is_replaced {
             let old = self.entries.clone();
             for entry in self.entries.values_mut() {
-                *entry = Entry::new(Index::new(Arc::clone(&entry.index.definition)), keyspace, &self.catalog);
+                *entry =
+                    Entry::new(Index::new(Arc::clone(&entry.index.definition)), keyspace, &self.catalog, room_bytes);
             }
             self.find_busy();
             return Some(Box::new(old));
@@ -220,7 +249,7 @@ impl SecondaryIndexes for Indexes {
             let stored = keyspace.key_to_index(key);
             for name in self.prefixes.indexes_of(key) {
                 let entry = Arc::make_mut(self.entries.get_mut(name).expect("each definition has an index"));
-                entry.index.update(key, stored.as_ref(), keyspace.clock_ms());
+                entry.index.update(key, stored.as_ref(), keyspace.clock_ms(), room_bytes);
                 if entry.has_work() {
                     self.busy.insert(Arc::clone(name));
                 } else {

@@ -32,7 +32,8 @@ mod vector;
 use module_api::{Family, Module, Packaging, RedisGaps};
 
 pub use catalog::Catalog;
-pub use indexes::{IndexStats, IndexWork, define_indexes, index_stats};
+pub use index::INDEXING_FACTOR_MAX;
+pub use indexes::{IndexStats, IndexWork, define_indexes, index_stats, indexing_bytes};
 
 /// The module.
 pub static MODULE: Module = Module {

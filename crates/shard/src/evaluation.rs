@@ -111,8 +111,9 @@ fn evaluate_in(
     evaluation.evaluate_runs(&mut reader, &runs, &ops)?;
     let Evaluation { mut entry, outcomes, overlay, .. } = evaluation;
     entry.extend_from_slice(reader.rest());
+    let removed_bytes = overlay.removed_bytes;
     let (parts, entry) = overlay.into_log().seal(header, entry);
-    Some(Evaluated { parts, entry, outcomes })
+    Some(Evaluated { parts, entry, outcomes, removed_bytes })
 }
 
 /// The shard as the items of a batch have left it so far, and the results of these items.
@@ -124,7 +125,7 @@ struct Evaluation<'a> {
     staged: &'a Bytes,
     header: Header,
     overlay: Overlay<'a>,
-    budget: Budget,
+    budget: Budget<'a>,
     /// Private copies of the script cache, of the cached ACL rules, and of the sessions that the batch uses.
     scripts: ScriptTable,
     callers: ScriptTable,

@@ -1,7 +1,7 @@
 //! A node survives commands and clients whose work needs more memory than it has.
 
 use super::headroom::{MIB, NODE_OOM, cap_tightly, number};
-use crate::harness::server::UNDER_RLIMIT;
+use crate::harness::server::{UNDER_RLIMIT, UNDER_SMALL_RLIMIT};
 use crate::harness::wire::encode;
 use crate::harness::{Client, Server, Value, wait_for};
 
@@ -57,6 +57,36 @@ fn an_index_that_does_not_fit_is_not_built_further() {
     assert!(client.run("FT.SEARCH index w0k1n1 TIMEOUT 1").is_error("TRYAGAIN"));
     assert_eq!(client.run("FT.DROPINDEX index"), Value::ok());
     wait_for("writes to resume", || (client.run("SET key 1") == Value::ok()).then_some(()));
+}
+
+#[test]
+fn a_document_whose_index_does_not_fit_is_refused_or_waits() {
+    let (_server, mut client) = loaded_by("");
+    let words: String = (0..600_000).map(|word| format!("w{word:x} ")).collect();
+    let store = |client: &mut Client, key: &str| client.call(&[b"HSET", key.as_bytes(), b"text", words.as_bytes()]);
+    assert_eq!(store(&mut client, "a:large"), Value::Integer(1));
+    assert_eq!(client.run("FT.CREATE index PREFIX 1 a: SCHEMA text TEXT"), Value::ok());
+    assert_eq!(client.run("HSET a:small text w1"), Value::Integer(1));
+    let waiting = client.run("FT.SEARCH index w1 TIMEOUT 1");
+    assert!(waiting.is_error("TRYAGAIN") && waiting.text().ends_with("the key a:large"), "{waiting:?}");
+    assert_eq!(client.run("RENAME a:large b:large"), Value::ok());
+
+    assert!(store(&mut client, "a:other").is_error(NODE_OOM));
+    let script = b"return redis.call('HSET', 'a:other', 'text', redis.call('HGET', 'b:large', 'text'))";
+    assert!(client.call(&[b"EVAL", script, b"0"]).is_error(""));
+    assert_eq!(store(&mut client, "b:other"), Value::Integer(1), "no index covers it");
+    assert_eq!(client.run("FT.SEARCH index w1 LIMIT 0 0").elements(), [Value::Integer(1)]);
+}
+
+#[test]
+fn a_node_that_is_full_of_sparse_bitmaps_starts_again() {
+    let mut server = Server::start_program(UNDER_SMALL_RLIMIT, &[]);
+    let mut client = server.client();
+    let count = (0..5000).position(|key| client.run(&format!("SETBIT {key} 1000000 1")).is_error(NODE_OOM));
+    assert_eq!(client.run("SAVE"), Value::ok());
+    server.kill();
+    server.restart();
+    assert_eq!(server.client().run("DBSIZE"), Value::Integer(count.expect("a refusal") as i64));
 }
 
 #[test]

@@ -27,7 +27,12 @@ pub(super) fn find<'a>(
 
 /// The share of the keys that the scan of an index has visited.
 pub(super) fn progress(keyspace: &Keyspace, entry: &Entry) -> f64 {
-    entry.build.map_or(1.0, |build| (build.scanned_count as f64 / keyspace.count_to_index().max(1) as f64).min(0.99))
+    const INCOMPLETE_MAX: f64 = 0.99;
+    match entry.build {
+        Some(build) => (build.scanned_count as f64 / keyspace.count_to_index().max(1) as f64).min(INCOMPLETE_MAX),
+        None if entry.index.waiting_key().is_some() => INCOMPLETE_MAX,
+        None => 1.0,
+    }
 }
 
 /// Calls `run` with a complete index, and with a context for reading its documents.
@@ -43,6 +48,15 @@ pub(super) fn with_searcher<T>(
         let (name, percent) = (shown(name), (100.0 * progress(keyspace, entry)).floor());
         return Err(Error::new(format!(
             "TRYAGAIN the index {name} is being built: {percent}% of the keys are indexed"
+        )));
+    }
+    if let Some((key, bytes)) = entry.index.waiting_key() {
+        records.host.await_index(options.timeout_ms);
+        return Err(Error::new(format!(
+            "TRYAGAIN the index {} is being built: a node lacks the {} MB of memory to index the key {}",
+            shown(name),
+            bytes.div_ceil(1 << 20),
+            shown(key)
         )));
     }
     let check = |steps, timeout_ms| records.host.check(steps, timeout_ms);
@@ -61,11 +75,12 @@ pub(super) fn with_searcher<T>(
 /// there are no such fields.
 fn without_expired_fields(index: &Index, now_ms: u64, budget: &Budget<'_>) -> Outcome<Option<Index>> {
     let mut copy = None;
+    let mut unlimited = usize::MAX;
     for document in index.with_expired_fields(now_ms) {
         budget.spend(REINDEX_STEPS)?;
         let (expires_at_ms, revision) = (Some(document.expires_at_ms), document.revision);
         let stored = IndexedKey { value: document.value.clone(), expires_at_ms, revision };
-        copy.get_or_insert_with(|| index.clone()).update(&document.key, Some(&stored), now_ms);
+        copy.get_or_insert_with(|| index.clone()).update(&document.key, Some(&stored), now_ms, &mut unlimited);
     }
     Ok(copy)
 }

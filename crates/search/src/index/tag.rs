@@ -51,13 +51,18 @@ pub(crate) fn normalized<'a>(field: &Field, tag: impl Into<Cow<'a, [u8]>>) -> Co
     if field.is_case_sensitive { tag.into() } else { lowercase(tag) }
 }
 
+/// The tags in the values of a field, as they are written.
+pub(super) fn pieces<'a>(field: &Field, texts: &[&'a [u8]]) -> impl Iterator<Item = &'a [u8]> {
+    let separator = if let FieldKind::Tag { separator } = field.kind { separator } else { None };
+    let pieces = texts.iter().flat_map(move |text| text.split(move |byte| Some(*byte) == separator));
+    let pieces = pieces.map(move |piece| if separator.is_some() { piece.trim_ascii() } else { piece });
+    pieces.filter(|piece| field.indexes_empty || !piece.is_empty())
+}
+
 /// The distinct tags in the values of a field.
 fn tags<'a>(field: &Field, texts: &[&'a [u8]]) -> BTreeSet<Cow<'a, [u8]>> {
-    let separator = if let FieldKind::Tag { separator } = field.kind { separator } else { None };
-    let pieces = texts.iter().flat_map(|text| text.split(move |byte| Some(*byte) == separator));
-    let pieces = pieces.map(|piece| if separator.is_some() { piece.trim_ascii() } else { piece });
     // `collect` would first buffer all pieces, including the duplicates.
     let mut tags = BTreeSet::new();
-    tags.extend(pieces.filter(|piece| field.indexes_empty || !piece.is_empty()).map(|piece| normalized(field, piece)));
+    tags.extend(pieces(field, texts).map(|piece| normalized(field, piece)));
     tags
 }

@@ -1,8 +1,12 @@
-//! How much an evaluated batch may write, so that every voter can hold its entries and its data.
+//! How much an evaluated batch may write, so that every voter can hold its entries and its data. The shards of a node
+//! evaluate at the same time, and share its memory.
 
+use std::cell::Cell;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::overlay::Overlay;
+use crate::scripts::MEMORY_BYTES_MAX;
 use crate::shard::Shard;
 use crate::shard::refusals::WriteRefusal;
 
@@ -22,19 +26,61 @@ const BATCH_SHARE: u64 = 8;
 const NO_MEMORY: &str = "OOM the script was undone: its writes need more memory than a node of the shard has free";
 const TOO_MANY_WRITES: &str = "ERR the script was undone: its write commands may have 3gb in all";
 
+/// A batch's part of a sum over all shards.
+struct Share<'a> {
+    total_bytes: &'a AtomicU64,
+    bytes: Cell<u64>,
+}
+
+impl<'a> Share<'a> {
+    const fn of(total_bytes: &'a AtomicU64) -> Self {
+        Self { total_bytes, bytes: Cell::new(0) }
+    }
+
+    /// Sets the own part, and returns that of the other shards.
+    fn set(&self, bytes: u64) -> u64 {
+        let before = self.bytes.replace(bytes);
+        match bytes.wrapping_sub(before) {
+            0 => self.total_bytes.load(Relaxed) - before,
+            change => self.total_bytes.fetch_add(change, Relaxed) - before,
+        }
+    }
+}
+
+impl Drop for Share<'_> {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
 /// The memory that one batch may use.
-pub(super) struct Budget {
+pub(super) struct Budget<'a> {
     free_bytes: u64,
+    used: Share<'a>,
+    vm: Share<'a>,
     /// How much of that may remain as data after a script.
     growth_bytes: u64,
-    /// The memory of the batch's notices.
+    /// What the batch needs besides its keys and its log: for notices, the change feed and search indexes.
     pub(super) noted_bytes: u64,
 }
 
-impl Budget {
-    pub(super) fn new(shard: &Shard) -> Self {
-        let free_bytes = shard.headroom.free_bytes().max(BYTES_MIN);
-        Self { free_bytes, growth_bytes: shard.headroom.script_growth_bytes(), noted_bytes: 0 }
+impl<'a> Budget<'a> {
+    pub(super) fn new(shard: &'a Shard) -> Self {
+        Self {
+            free_bytes: shard.headroom.free_bytes().max(BYTES_MIN),
+            used: Share::of(&shard.stats.memory.evaluation_bytes),
+            vm: Share::of(&shard.stats.memory.vm_bytes),
+            growth_bytes: shard.headroom.script_growth_bytes(),
+            noted_bytes: 0,
+        }
+    }
+
+    /// How much memory the VM may use: half of what the VMs of the other shards leave.
+    pub(super) fn take_vm_bytes(&self, shard: &Shard) -> usize {
+        let others_bytes = self.vm.set(self.vm.bytes.get());
+        let bytes = (shard.headroom.local_free_bytes().saturating_sub(others_bytes) / 2).max(VM_BYTES_MIN);
+        self.vm.set(bytes.min(MEMORY_BYTES_MAX as u64));
+        usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
     fn used_bytes(&self, overlay: &Overlay<'_>) -> u64 {
@@ -43,7 +89,11 @@ impl Budget {
 
     /// Whether the batch may allocate this much more.
     pub(super) fn fits(&self, overlay: &Overlay<'_>, bytes: u64) -> bool {
-        self.used_bytes(overlay).saturating_add(bytes) <= self.free_bytes
+        let used_bytes = self.used_bytes(overlay).saturating_add(bytes);
+        if used_bytes <= BYTES_MIN || self.free_bytes == u64::MAX {
+            return true;
+        }
+        used_bytes <= self.free_bytes && self.used.set(used_bytes) <= self.free_bytes - used_bytes
     }
 
     /// Whether the batch may add this much more data.
@@ -92,5 +142,37 @@ impl Shard {
     /// How much memory the VM of a script may use on this node now.
     pub fn script_memory_bytes(&self) -> usize {
         usize::try_from((self.headroom.local_free_bytes() / 2).max(VM_BYTES_MIN)).unwrap_or(usize::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use keyspace::{EventClasses, Keyspace, Settings};
+
+    use super::*;
+    use crate::inbox::Inbox;
+    use crate::limits::headroom::MemorySample;
+    use crate::state::fence::Fence;
+    use crate::stats::Stats;
+
+    #[test]
+    fn the_evaluations_of_a_node_share_its_memory() {
+        const FREE_BYTES: u64 = 100 << 20;
+        let stats = Arc::new(Stats::default());
+        stats
+            .memory
+            .set_probe(|_| Some(MemorySample { source: "test", limit_bytes: 0, free_bytes: FREE_BYTES as i64 }));
+        let keyspace = || Keyspace::new(Settings::new([1, 2]));
+        let shard = Shard::new(keyspace(), Fence::All, Arc::new([Inbox::default()]), stats);
+        let data = keyspace();
+        let overlay = Overlay::new(&data, 0, EventClasses::default());
+        let [one, other] = [Budget::new(&shard), Budget::new(&shard)];
+        assert_eq!([one.take_vm_bytes(&shard), other.take_vm_bytes(&shard)], [50 << 20, 25 << 20]);
+        assert!(one.fits(&overlay, 60 << 20) && !other.fits(&overlay, 60 << 20));
+        drop(one);
+        assert!(other.fits(&overlay, FREE_BYTES));
+        assert_eq!(other.take_vm_bytes(&shard), 50 << 20);
     }
 }

@@ -52,7 +52,7 @@ impl Evaluation<'_> {
         commands::resolve(arguments).is_ok_and(|spec| match spec.handler {
             Handler::Write(_) => {
                 self.admission() == Admission::Yes
-                    && !self.is_parsed_by_feed(spec, arguments)
+                    && !self.has_further_cost(spec, arguments)
                     && !commands::stores_optionally(spec)
                     && {
                         let bytes =
@@ -199,7 +199,7 @@ impl Evaluation<'_> {
         database: u8,
         reply: &mut Reply,
     ) -> Result<(), Stop> {
-        let grows = commands::growth(spec, arguments) != Growth::Length || self.is_parsed_by_feed(spec, arguments);
+        let grows = commands::growth(spec, arguments) != Growth::Length || self.has_further_cost(spec, arguments);
         if grows && !self.has_memory_for(spec, arguments, database) {
             return Err(Stop::Refused(NODE_OOM.into()));
         }
@@ -269,8 +269,22 @@ impl Evaluation<'_> {
                 named_keys(spec, arguments).for_each(|key| self.note_read(key.len(), ReadNotice::Tracked(key.into())));
             }
         }
+        if database == 0 && self.may_outgrow_indexes(spec, arguments) {
+            let written = self.overlay.keys_of(spec, arguments, &context);
+            let bytes = named_keys(spec, arguments).map(|key| search::indexing_bytes(self.data, written, key));
+            self.budget.noted_bytes += bytes.sum::<usize>() as u64;
+        }
         self.shard.count_lookups(spec, &context);
         if spec.is_write() && context.check_memory().is_err() { Err(NODE_OOM) } else { Ok(()) }
+    }
+
+    /// Whether a write may need much memory outside of the keyspace.
+    fn has_further_cost(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
+        self.is_parsed_by_feed(spec, arguments) || self.may_outgrow_indexes(spec, arguments)
+    }
+
+    fn may_outgrow_indexes(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
+        spec.flags.contains(Flags::DENYOOM) && self.shard.headroom.may_lack_index_memory(arguments.raw().len())
     }
 
     /// Whether every replica builds and parses the command's whole reply, whatever the client's limit is.

@@ -32,6 +32,8 @@ pub(super) struct Overlay<'a> {
     writes: u64,
     /// The net growth of the data.
     grown_bytes: i64,
+    /// What all writes have removed, including those that were rolled back.
+    pub(super) removed_bytes: u64,
 }
 
 /// The state to which [`Overlay::roll_back`] returns.
@@ -44,7 +46,16 @@ pub(super) struct OverlayMark {
 
 impl<'a> Overlay<'a> {
     pub(super) fn new(data: &'a Keyspace, now_ms: u64, events: EventClasses) -> Self {
-        Self { data, now_ms, events, copies: None, log: EffectLog::default(), writes: 0, grown_bytes: 0 }
+        Self {
+            data,
+            now_ms,
+            events,
+            copies: None,
+            log: EffectLog::default(),
+            writes: 0,
+            grown_bytes: 0,
+            removed_bytes: 0,
+        }
     }
 
     /// Whether a command may change keys. PFCOUNT stores its estimate, and without active expiry any read removes keys.
@@ -89,7 +100,9 @@ impl<'a> Overlay<'a> {
     pub(super) fn write(&mut self, spec: &Spec, command: &LoggedCommand<'_>, context: &Context, reply: &mut Reply) {
         let data = self.data;
         let copies = self.copies(uses_any_key(spec, command.arguments));
-        self.grown_bytes += copies.write(data, spec, command.arguments, context, reply);
+        let grown_bytes = copies.write(data, spec, command.arguments, context, reply);
+        self.grown_bytes += grown_bytes;
+        self.removed_bytes += grown_bytes.min(0).unsigned_abs();
         self.writes += 1;
         self.log.push(&Effect::Command(*command));
     }

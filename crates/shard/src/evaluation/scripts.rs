@@ -223,7 +223,7 @@ impl ScriptHost<'_, '_> {
             steps_max: u64::MAX,
             watch: Some(Rc::new(move || watch.poll())),
             keeps_variables: true,
-            memory_bytes_max: self.evaluation.shard.script_memory_bytes(),
+            memory_bytes_max: self.evaluation.budget.take_vm_bytes(self.evaluation.shard),
         };
         let leader = self.evaluation.engine.take().expect("scripts do not run scripts");
         if found.script.is_none() {

@@ -12,7 +12,7 @@
 //! A follower reports how large its replica may become, and the leader compares that with its own replica. So entries
 //! that the follower has not applied yet count too.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -69,6 +69,9 @@ pub struct NodeMemory {
     measured_data_bytes: AtomicU64,
     /// What commands in flight have reserved.
     reserved_bytes: AtomicU64,
+    /// What the evaluations of all shards hold for their writes, and what their VMs may take.
+    pub(crate) evaluation_bytes: AtomicU64,
+    pub(crate) vm_bytes: AtomicU64,
 }
 
 impl Default for NodeMemory {
@@ -82,6 +85,8 @@ impl Default for NodeMemory {
             data_bytes: AtomicU64::new(0),
             measured_data_bytes: AtomicU64::new(0),
             reserved_bytes: AtomicU64::new(0),
+            evaluation_bytes: AtomicU64::new(0),
+            vm_bytes: AtomicU64::new(0),
         }
     }
 }
@@ -138,6 +143,7 @@ pub struct Headroom {
     follower_capacity_bytes: AtomicU64,
     /// The data of this node's other shards when the followers reported. They may hold those shards too.
     others_then_bytes: AtomicU64,
+    has_indexes: AtomicBool,
 }
 
 impl Headroom {
@@ -148,6 +154,7 @@ impl Headroom {
             snapshot_bytes: AtomicU64::new(0),
             follower_capacity_bytes: AtomicU64::new(UNKNOWN),
             others_then_bytes: AtomicU64::new(0),
+            has_indexes: AtomicBool::new(false),
         }
     }
 
@@ -168,6 +175,23 @@ impl Headroom {
     #[inline]
     pub(crate) fn reply_bytes(&self) -> u64 {
         self.local_free_bytes().max(self.node.limit_bytes.load(Relaxed) / MARGIN_SHARE)
+    }
+
+    /// What search indexes may still allocate on this node; see [`MemorySample::spare_bytes`].
+    pub(crate) fn index_room_bytes(&self) -> usize {
+        let margin_bytes = self.node.limit_bytes.load(Relaxed) / MARGIN_SHARE / 2;
+        usize::try_from(self.local_free_bytes().saturating_add(margin_bytes)).unwrap_or(usize::MAX)
+    }
+
+    /// Whether a voter may lack the memory to index a document of this length.
+    #[inline]
+    pub fn may_lack_index_memory(&self, bytes: usize) -> bool {
+        self.has_indexes.load(Relaxed) && bytes.saturating_mul(search::INDEXING_FACTOR_MAX) as u64 > self.free_bytes()
+    }
+
+    /// Records whether the shard has search indexes.
+    pub(crate) fn record_indexes(&self, has_indexes: bool) {
+        self.has_indexes.store(has_indexes, Relaxed);
     }
 
     /// By how much scripts that have begun to write may still grow the data. All scripts together may take a little of

@@ -25,6 +25,8 @@ pub(crate) struct Evaluated {
     pub(crate) parts: Vec<Bytes>,
     pub(crate) entry: Bytes,
     pub(crate) outcomes: Vec<Outcome>,
+    /// How much data the effects remove. Only apply frees that memory.
+    pub(crate) removed_bytes: u64,
 }
 
 impl Shard {
@@ -49,7 +51,7 @@ impl Shard {
     pub(crate) fn end_evaluation(self: &Arc<Self>, sealed: Sealed, result: Option<Evaluated>) -> Vec<Sealed> {
         let Sealed { mut owner, term, .. } = sealed;
         self.open.lock().is_evaluating = false;
-        let entries = result.and_then(|Evaluated { parts, entry, outcomes }| {
+        let entries = result.and_then(|Evaluated { parts, entry, outcomes, .. }| {
             // The batch is gone if its clients have timed out.
             owner.with_batch(|batch| batch.set_evaluated(entry.clone(), outcomes))?;
             Some((parts, entry))

@@ -21,6 +21,7 @@ use resp::ArgumentRanges;
 
 use super::effects::PendingParts;
 use super::feed::{self, FeedCopy};
+use super::inline::QuickEntry;
 use super::item_hooks::ItemHooks;
 use super::reclaim::Reclaim;
 use super::rules::{self, acknowledge};
@@ -39,6 +40,9 @@ use crate::state::settings::ShardSettings;
 use crate::state::users::USERS_CHANGED;
 use crate::state::{LastAccepted, ShardState};
 
+/// How much memory the indexes of a snapshot may take while it is installed.
+const FIRST_INDEX_BYTES: usize = 4 << 20;
+
 pub(super) struct Apply {
     pub(super) shard: Arc<Shard>,
     pub(super) clock: DynClock,
@@ -47,6 +51,7 @@ pub(super) struct Apply {
     pub(super) hooks: Arc<ItemHooks>,
     /// An evaluated entry was applied since the last evaluation.
     was_evaluation_applied: bool,
+    pub(super) quick_entry: QuickEntry,
     applied_index: u64,
     settings: ShardSettings,
     on_settings: OnSettings,
@@ -76,6 +81,7 @@ impl Apply {
             parts: PendingParts::default(),
             hooks: Arc::default(),
             was_evaluation_applied: false,
+            quick_entry: QuickEntry::default(),
             applied_index: 0,
             settings,
             on_settings,
@@ -96,7 +102,9 @@ impl Apply {
             }
             Job::Evaluate(sealed, done) => {
                 let was_applied = std::mem::take(&mut self.was_evaluation_applied);
+                let start_ns = self.clock.monotonic_ns();
                 let result = evaluate(&self.shard, &self.clock, self.last_accepted, was_applied, &sealed);
+                self.quick_entry = QuickEntry::of(result.as_ref(), self.clock.monotonic_ns() - start_ns);
                 drop(done.send((sealed, result)));
             }
             Job::Freeze(done) => {
@@ -175,6 +183,8 @@ impl Apply {
         self.shard.backlog.restart(feed.as_ref());
         let mut data = Data { keyspace, fence, scripts, migrations, import, feed, transactions };
         data.publish_fence();
+        // The headroom does not count the new keys yet. The apply thread's next step measures it.
+        data.set_index_room(self.shard.headroom.index_room_bytes().min(FIRST_INDEX_BYTES));
         data.publish_definitions();
         self.shard.publish_modules(&data.scripts.functions);
         // The snapshot may contain one.
@@ -316,6 +326,7 @@ impl Apply {
             self.shard.revision.store(data.revision(), Ordering::Relaxed);
             self.shard.clock_ms.store(data.clock_ms(), Ordering::Relaxed);
             self.shard.serves_any.store(data.serves_any(), Ordering::Relaxed);
+            self.shard.headroom.record_indexes(data.has_indexes());
             self.shard.has_feed.store(data.feed.is_some(), Ordering::Relaxed);
             self.shard.imported.is_incomplete.store(data.is_incomplete(), Ordering::Relaxed);
             self.shard.imported.is_importing.store(data.import.is_some(), Ordering::Relaxed);

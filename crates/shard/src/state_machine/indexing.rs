@@ -26,6 +26,8 @@ const STEP_BYTES: u64 = 256 << 10;
 pub(super) struct Indexer {
     /// How many steps may run before the memory is measured again.
     steps_left: u64,
+    /// What those steps may allocate.
+    room_bytes: usize,
     /// Set while the work lacks memory: when to measure again.
     paused_until: Option<Instant>,
 }
@@ -65,29 +67,32 @@ impl Indexer {
             self.paused_until = None;
             return false;
         };
-        if self.steps_left == 0 && !self.find_memory(shard) {
+        if (self.steps_left == 0 || work.bytes() > self.room_bytes) && !self.find_memory(shard, work.bytes()) {
             return false;
         }
         self.steps_left -= 1;
         shard.begin_work(clock.monotonic_ns());
         let mut data = shard.data.write();
+        data.set_index_room(self.room_bytes);
         work.apply(&mut data);
+        self.room_bytes = data.index_room_bytes();
         RwLockWriteGuard::unlock_fair(data);
         shard.end_work();
         true
     }
 
-    /// Allows further steps, or pauses the work. Returns whether there is memory.
-    fn find_memory(&mut self, shard: &Shard) -> bool {
+    /// Allows further steps, or pauses the work. Returns whether there is memory for a step that needs `bytes`.
+    fn find_memory(&mut self, shard: &Shard, bytes: usize) -> bool {
         const STEPS_MAX: u64 = 1024;
         let spare_bytes = shard.stats.memory.measure().map_or(i64::MAX, |sample| sample.spare_bytes());
         // The other shards of the node may be building too.
         self.steps_left = (u64::try_from(spare_bytes).unwrap_or(0) / 4).div_ceil(STEP_BYTES).min(STEPS_MAX);
-        let has_memory = self.steps_left > 0;
+        self.room_bytes = usize::try_from(spare_bytes).unwrap_or(0);
+        let has_memory = self.steps_left > 0 && bytes <= self.room_bytes;
         if !has_memory && self.paused_until.is_none() {
             tracing::warn!(
-                "the node has no memory to build a search index further, and refuses writes meanwhile: drop the index with \
-                 FT.DROPINDEX, delete keys, or give the node more memory"
+                "the node has no memory to build a search index further: drop the index with FT.DROPINDEX, delete keys, \
+                 or give the node more memory"
             );
         }
         self.paused_until = (!has_memory).then(|| Instant::now() + PAUSE);

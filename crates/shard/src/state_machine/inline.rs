@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use raft::CommittedEntry;
 use resp::{ArgumentRanges, Arguments};
@@ -15,11 +16,16 @@ use super::{Apply, Turn};
 use crate::changes::Interest;
 use crate::entry::effects::Effect;
 use crate::entry::{EntryKind, Item, Reader};
-use crate::shard::BatchOwner;
+use crate::shard::{BatchOwner, Evaluated};
 
 /// The most bytes of entries that are applied at once on the Raft thread. Larger batches come from many clients, who
 /// share the wake-ups, and who gain from a second core.
 const INLINE_BYTES_MAX: usize = 1024;
+
+/// The limits of a [`QuickEntry`]: its length, the time that its evaluation took, and the data that it removes.
+const QUICK_BYTES_MAX: usize = 8 << 10;
+const QUICK_NS_MAX: u64 = 1_000_000;
+const QUICK_REMOVED_BYTES_MAX: u64 = 1 << 20;
 
 /// The commands whose cost and reply depend on the length of their arguments, and hardly on the size of their values.
 const CHEAP: [&str; 20] = [
@@ -32,15 +38,38 @@ const CHEAP_SET_OPTIONS: [&str; 7] = ["NX", "XX", "EX", "PX", "EXAT", "PXAT", "K
 
 type Entries = Vec<CommittedEntry<BatchOwner>>;
 
+/// The entry that this leader has evaluated last, if that was quick. Its effects have run once on the same values, so they
+/// are cheap whatever their commands are.
+#[derive(Default)]
+pub(super) struct QuickEntry(Option<Bytes>);
+
+impl QuickEntry {
+    pub(super) fn of(evaluated: Option<&Evaluated>, elapsed_ns: u64) -> Self {
+        let is_quick = |evaluated: &&Evaluated| {
+            let is_short = evaluated.entry.len() <= QUICK_BYTES_MAX && evaluated.parts.is_empty();
+            is_short && elapsed_ns <= QUICK_NS_MAX && evaluated.removed_bytes <= QUICK_REMOVED_BYTES_MAX
+        };
+        Self(evaluated.filter(is_quick).map(|evaluated| evaluated.entry.clone()))
+    }
+
+    fn is(&self, entries: &Entries) -> bool {
+        matches!(&entries[..], [only] if self.0.is_some() && only.payload == self.0)
+    }
+}
+
 /// The state of apply, unless the apply thread is running a job with it.
 pub(super) struct IdleApply(pub(super) Mutex<Option<Box<Apply>>>);
 
 impl IdleApply {
     /// Applies the entries on this thread if that is quick. Otherwise returns them.
     pub(super) fn try_apply(&self, mut entries: Entries) -> Result<(), Entries> {
-        let bytes: usize = entries.iter().filter_map(|entry| entry.payload.as_ref()).map(bytes::Bytes::len).sum();
-        let mut idle = (bytes <= INLINE_BYTES_MAX).then(|| self.0.lock());
+        let bytes: usize = entries.iter().filter_map(|entry| entry.payload.as_ref()).map(Bytes::len).sum();
+        let mut idle = (bytes <= QUICK_BYTES_MAX).then(|| self.0.lock());
         let Some(apply) = idle.as_mut().and_then(|idle| idle.as_mut()) else { return Err(entries) };
+        let is_quick = apply.quick_entry.is(&entries);
+        if bytes > INLINE_BYTES_MAX && !is_quick {
+            return Err(entries);
+        }
         let (shard, clock, reclaim) = (Arc::clone(&apply.shard), apply.clock.clone(), apply.reclaim.clone());
         // Blocked commands, notifications, evictions and a full queue of large values all add work without a bound.
         if shard.has_blocked()
@@ -55,7 +84,10 @@ impl IdleApply {
             shard.next_expiry_ms.load(Ordering::Relaxed).min(shard.reply_table.lock().next_expiry_ms());
         let is_cheap = |entry: &CommittedEntry<BatchOwner>| {
             entry.owner.as_ref().is_none_or(|owner| owner.with_batch(|batch| batch.has_unlogged_work()) != Some(true))
-                && entry.payload.as_ref().is_none_or(|payload| is_cheap(payload, next_expiry_ms, &mut apply.ranges))
+                && entry
+                    .payload
+                    .as_ref()
+                    .is_none_or(|payload| is_cheap(payload, is_quick, next_expiry_ms, &mut apply.ranges))
         };
         let data = entries.iter().all(is_cheap).then(|| shard.data.try_write()).flatten();
         // Indexing a key may be slow, and leaves background work for the apply thread.
@@ -72,10 +104,12 @@ impl IdleApply {
 }
 
 /// Whether an entry has only cheap commands, and comes before the next expiry of a key, a field or a proxy's session.
-fn is_cheap(payload: &[u8], next_expiry_ms: u64, ranges: &mut ArgumentRanges) -> bool {
+fn is_cheap(payload: &[u8], is_quick: bool, next_expiry_ms: u64, ranges: &mut ArgumentRanges) -> bool {
     let Ok((header, mut reader)) = Reader::open(payload, ranges) else { return false };
     let has_cheap_kind = match header.kind {
-        EntryKind::Evaluated => matches!(reader.take_part(), Ok((0, effects)) if are_effects_cheap(effects)),
+        EntryKind::Evaluated => {
+            matches!(reader.take_part(), Ok((0, effects)) if is_quick || are_effects_cheap(effects))
+        }
         kind => kind == EntryKind::Commands,
     };
     let mut is_next_cheap = || match reader.item() {
@@ -146,6 +180,19 @@ mod tests {
             Header { version: 1, kind, now_ms, seed: 1, sequence, items: 1, databases: ALL_DATABASES },
         );
         vec![CommittedEntry { id: LogId { term: 1, index: sequence + 1 }, payload: Some(bytes.into()), owner: None }]
+    }
+
+    #[test]
+    fn an_entry_is_quick_only_if_its_evaluation_was() {
+        let entries = entry(0, "LPOP list");
+        let is_quick = |elapsed_ns, removed_bytes, entries_to_apply: &Entries| {
+            let entry = entries[0].payload.clone().unwrap();
+            let evaluated = Evaluated { parts: Vec::new(), entry, outcomes: Vec::new(), removed_bytes };
+            QuickEntry::of(Some(&evaluated), elapsed_ns).is(entries_to_apply)
+        };
+        assert!(is_quick(QUICK_NS_MAX, QUICK_REMOVED_BYTES_MAX, &entries));
+        assert!(!is_quick(QUICK_NS_MAX + 1, 0, &entries) && !is_quick(0, QUICK_REMOVED_BYTES_MAX + 1, &entries));
+        assert!(!is_quick(0, 0, &entry(1, "LPOP list")));
     }
 
     #[tokio::test(start_paused = true)]

@@ -115,6 +115,7 @@ impl<'a> Turn<'a> {
             ahead: Prefetcher::default(),
         };
         turn.renew_interest();
+        turn.data.set_index_room(shard.headroom.index_room_bytes());
         turn
     }
 

@@ -228,6 +228,10 @@ impl Session {
             };
             demand.growth = if has_long_reply { Growth::OfValues } else { demand.growth };
         }
+        let is_queued = self.multi.queued().is_some() && !command_kind::is_exec(spec);
+        if demand.adds_data && !is_queued && shard.headroom.may_lack_index_memory(demand.bytes) {
+            demand.growth = Growth::OfValues;
+        }
         let memory = &mut self.limits.memory;
         memory.is_short = false;
         memory.needs_evaluation = false;
