@@ -64,7 +64,7 @@ impl<'c, 'a> Change<'c, 'a> {
                 let term_count = distinct_count * (1 + usize::from(field.is_stemmed));
                 count * WORD_BYTES + term_count * TERM_BYTES + 3 * text_bytes
             }
-            FieldValues::Texts(texts) => count(pieces(field, texts), text_bytes).1 * 2 * TERM_BYTES + 2 * text_bytes,
+            FieldValues::Texts(texts) => count(pieces(field, texts), text_bytes).1 * TERM_BYTES + 2 * text_bytes,
             FieldValues::Numbers(_) | FieldValues::Positions(_) => text_bytes * POINT_BYTES,
             FieldValues::Vectors(vectors) => match field.kind {
                 FieldKind::Vector { space, .. } => vectors.len() * (space.blob_bytes() + TERM_BYTES),
