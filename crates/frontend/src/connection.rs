@@ -12,6 +12,7 @@ mod deferred;
 mod feed;
 mod functions;
 mod indexes;
+mod input_limit;
 mod latency;
 mod locks;
 mod migrate;
@@ -313,6 +314,10 @@ impl Connection {
                 }
                 Ok(Decoded::Incomplete { needed }) if self.decoder.parsed_bytes() <= ARGUMENTS_BYTES_MAX => {
                     self.missing_bytes = needed;
+                    if self.lacks_input_memory() {
+                        self.refuse_input()?;
+                        continue;
+                    }
                     return Err(if self.is_over_query_limit() { Next::Abort } else { Next::Input });
                 }
                 Ok(Decoded::Incomplete { .. }) => None,

@@ -61,6 +61,7 @@ pub(crate) use client::profile::{publish_buffers, publish_input, publish_timeout
 use context::CommandContext;
 pub(crate) use exchange::Exchange;
 use limits::WriteLimits;
+pub(crate) use limits::memory::REQUEST_BYTES_UNCHECKED;
 pub(crate) use limits::shard::is_busy_for_long;
 pub(crate) use next::{Deferred, Next};
 use proxy::ProxyState;

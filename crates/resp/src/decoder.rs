@@ -60,7 +60,7 @@ pub enum Decoded {
         /// The length of the command in bytes. The next command starts after these bytes.
         consumed: usize,
     },
-    /// `consumed` bytes without a command: an empty line or an empty array. The caller drops them and sends no reply.
+    /// `consumed` bytes without a command: an empty line, an empty array or a skipped piece. The caller drops them and sends no reply.
     Nothing {
         /// How many bytes to drop.
         consumed: usize,
@@ -106,6 +106,8 @@ pub struct RequestDecoder {
     at: usize,
     /// The line that begins at `at` has no line end before this position.
     scanned: usize,
+    /// Set while a command is being skipped: how many bytes of its current argument are missing.
+    skipped_bytes: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -173,12 +175,26 @@ impl RequestDecoder {
         self.at
     }
 
+    /// After [`Decoded::Incomplete`]: gives up the current command, and frees its memory. [`RequestDecoder::decode`]
+    /// then reports its bytes as [`Decoded::Nothing`], piece by piece. Returns false, and does nothing, if the command
+    /// is no array or its count has not arrived.
+    pub fn skip_command(&mut self) -> bool {
+        if self.left > 0 {
+            self.ranges = ArgumentRanges::new();
+            self.skipped_bytes = Some(0);
+        }
+        self.left > 0
+    }
+
     /// How many bytes are allocated.
     pub const fn held_bytes(&self) -> usize {
         self.ranges.held_bytes() + self.scratch.capacity()
     }
 
     fn advance(&mut self, buffer: &[u8], limits: &Limits) -> Result<Decoded, ProtocolError> {
+        if let Some(missing) = self.skipped_bytes {
+            return self.skip(missing, buffer, limits);
+        }
         if self.left == 0 {
             self.forget();
             match buffer.first() {
@@ -197,6 +213,26 @@ impl RequestDecoder {
             }
         }
         Ok(self.finish(Source::Buffer { end: self.at }))
+    }
+
+    /// Passes over the bytes of a command that was given up. `missing` bytes of its current argument are still to come.
+    #[cold]
+    fn skip(&mut self, mut missing: usize, buffer: &[u8], limits: &Limits) -> Result<Decoded, ProtocolError> {
+        loop {
+            let passed = missing.min(buffer.len() - self.at);
+            self.at += passed;
+            missing -= passed;
+            if missing > 0 || self.left == 0 {
+                break;
+            }
+            let Line::Number(length) = self.line(buffer, b'$', limits, ProtocolError::BulkLineTooBig)? else { break };
+            let length = length.and_then(|length| usize::try_from(length).ok());
+            missing =
+                length.filter(|&length| length <= limits.bulk_max_bytes).ok_or(ProtocolError::InvalidBulkLength)? + 2;
+            self.left -= 1;
+        }
+        self.skipped_bytes = (missing > 0 || self.left > 0).then_some(missing);
+        Ok(if self.at == 0 { Decoded::Incomplete { needed: 1 } } else { self.finish(Source::None) })
     }
 
     /// Removes the data of the previous command.

@@ -62,7 +62,7 @@ fn an_index_that_does_not_fit_is_not_built_further() {
 #[test]
 fn a_document_whose_index_does_not_fit_is_refused_or_waits() {
     let (_server, mut client) = loaded_by("");
-    let words: String = (0..600_000).map(|word| format!("w{word:x} ")).collect();
+    let words: String = (0..300_000).map(|word| format!("w{word:x} ")).collect();
     let store = |client: &mut Client, key: &str| client.call(&[b"HSET", key.as_bytes(), b"text", words.as_bytes()]);
     assert_eq!(store(&mut client, "a:large"), Value::Integer(1));
     assert_eq!(client.run("FT.CREATE index PREFIX 1 a: SCHEMA text TEXT"), Value::ok());
@@ -72,9 +72,9 @@ fn a_document_whose_index_does_not_fit_is_refused_or_waits() {
     assert_eq!(client.run("RENAME a:large b:large"), Value::ok());
 
     assert!(store(&mut client, "a:other").is_error(NODE_OOM));
+    assert_eq!(store(&mut client, "b:other"), Value::Integer(1), "no index covers it");
     let script = b"return redis.call('HSET', 'a:other', 'text', redis.call('HGET', 'b:large', 'text'))";
     assert!(client.call(&[b"EVAL", script, b"0"]).is_error(""));
-    assert_eq!(store(&mut client, "b:other"), Value::Integer(1), "no index covers it");
     assert_eq!(client.run("FT.SEARCH index w1 LIMIT 0 0").elements(), [Value::Integer(1)]);
 }
 
@@ -113,4 +113,20 @@ fn clients_that_do_not_read_are_closed_before_the_memory_ends() {
         reader
     });
     wait_for("an eviction", || (number(&server, "evicted_clients") > 0).then_some(()));
+}
+
+#[test]
+fn a_request_that_does_not_fit_is_refused_and_the_connection_goes_on() {
+    let (_server, mut client) = loaded_by("");
+    assert!(client.call(&[b"SET", b"key", &vec![b'x'; 200 << 20]]).is_error(NODE_OOM));
+    for name in [&b"RPUSH"[..], b"DEL", b"MGET"] {
+        let words: Vec<&[u8]> = std::iter::once(name).chain(std::iter::repeat_n(&b"x"[..], 5_000_000)).collect();
+        assert!(client.call(&words).is_error(NODE_OOM));
+    }
+    assert_eq!(client.run("MULTI"), Value::ok());
+    let value = vec![b'x'; 100_000];
+    let refusals = (0..2000).filter(|_| client.call(&[b"SET", b"key", &value]).is_error(NODE_OOM));
+    assert!((1000..2000).contains(&refusals.count()));
+    assert!(client.run("EXEC").is_error("EXECABORT"));
+    assert_eq!(client.run("DBSIZE"), Value::Integer(0));
 }

@@ -54,10 +54,19 @@ impl Service {
             }
             let memory = &self.stats.memory;
             if limit.has_grown_by((memory.free_bytes() / GROWTH_SHARE).max(GROWTH_BYTES_MIN))
-                && let Some(sample) = memory.measure().filter(|sample| sample.spare_bytes() < 0 && is_due())
+                && let Some(sample) = memory.measure().filter(|sample| sample.spare_bytes() < 0)
             {
                 let kept_bytes = (sample.limit_bytes / KEPT_SHARE).max(KEPT_BYTES_MIN);
-                self.evict_clients_above(limit.bytes().saturating_add_signed(sample.spare_bytes()).max(kept_bytes));
+                // The tasks of evicted clients may wait behind many that build further replies. This one runs now.
+                if limit.unfreed_bytes() >= KEPT_BYTES_MIN
+                    && bytes >= GROWTH_BYTES_MIN
+                    && !client.summary.lock().no_evict
+                {
+                    return self.evict(client);
+                }
+                if is_due() {
+                    self.evict_clients_above(limit.bytes().saturating_add_signed(sample.spare_bytes()).max(kept_bytes));
+                }
             }
         }
     }
@@ -81,14 +90,17 @@ impl Service {
             if !is_reached() {
                 return;
             }
-            tracing::info!("Evicting client: {}", client.log_line(self.clock.wall_ms()));
-            self.kill(&client);
-            limit.record_held(&client, 0);
-            limit.evicted.fetch_add(1, Ordering::Relaxed);
+            self.evict(&client);
         }
         if is_reached() {
             tracing::warn!("Over client maxmemory after evicting all evictable clients");
             *closing = self.clock.monotonic_ns() + SEARCH_AGAIN_AFTER_NS;
         }
+    }
+
+    fn evict(&self, client: &Client) {
+        tracing::info!("Evicting client: {}", client.log_line(self.clock.wall_ms()));
+        self.kill(client);
+        self.clients.limit.record_evicted(client);
     }
 }

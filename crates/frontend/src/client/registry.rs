@@ -85,6 +85,8 @@ pub(crate) struct Client {
     has_published: AtomicBool,
     /// The memory held for the client, in bytes. Only [`ClientMemoryLimit`] changes this.
     pub(crate) held_bytes: AtomicU64,
+    /// What the client held when it was evicted.
+    evicted_bytes: AtomicU64,
     /// What the client's blocked command waits for.
     pub(crate) waits_on: Mutex<Option<WaitsOn>>,
     /// The route to the client's connection, once an I/O thread has it.
@@ -280,6 +282,7 @@ impl Clients {
             killed: AtomicBool::new(false),
             has_published: AtomicBool::new(false),
             held_bytes: AtomicU64::new(0),
+            evicted_bytes: AtomicU64::new(0),
             waits_on: Mutex::default(),
             route: OnceLock::new(),
             certificate: OnceLock::new(),
@@ -293,7 +296,7 @@ impl Clients {
     /// Removes a connection that has closed.
     pub(crate) fn remove(&self, id: u64) {
         let client = self.list.lock().remove(&id).or_else(|| self.backend_connections.lock().remove(&id));
-        client.iter().for_each(|client| self.limit.record_held(client, 0));
+        client.iter().for_each(|client| self.limit.record_closed(client));
     }
 
     /// The address and the name of a client. Both are empty if the client has disconnected.

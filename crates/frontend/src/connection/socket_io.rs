@@ -211,6 +211,11 @@ impl Connection {
                 None => self.flush_messages(stream).await?,
             }
         };
+        if self.lacks_input_memory() {
+            tracing::warn!("Evicting client: {} (its waiting commands exceed the free memory)", self.session.line());
+            self.io.node.clients.limit.evicted.fetch_add(1, Ordering::Relaxed);
+            return Err(self.give_up("the input exceeds the free memory"));
+        }
         Ok(bytes > 0 && !self.is_over_query_limit())
     }
 

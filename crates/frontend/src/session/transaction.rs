@@ -131,7 +131,7 @@ impl MultiState {
     }
 
     /// Makes EXEC refuse the transaction, if one is open.
-    pub(super) fn fail(&mut self) {
+    pub(crate) fn fail(&mut self) {
         if let Some(transaction) = &mut self.transaction {
             transaction.fail();
         }

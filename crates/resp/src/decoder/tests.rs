@@ -259,3 +259,22 @@ fn debugging_shows_no_arguments() {
     let shown = format!("{decoder:?} {:?}", decoder.arguments(b"AUTH secret\r\n"));
     assert!(!shown.contains("secret"), "{shown}");
 }
+
+#[test]
+fn a_skipped_command_ends_at_the_next_one_however_it_is_split() {
+    let bytes = b"*4\r\n$3\r\nSET\r\n$0\r\n\r\n$14\r\n*1\r\n$4\r\nECHO\r\n\r\n$1\r\nx\r\n*1\r\n$4\r\nPING\r\n";
+    for (first, step) in (4..bytes.len() - 14).flat_map(|first| [1, 3, 100].map(|step| (first, step))) {
+        let (mut decoder, limits) = (RequestDecoder::new(), Limits::default());
+        assert!(matches!(decoder.decode(&bytes[..first], &limits), Ok(Decoded::Incomplete { .. })));
+        assert!(decoder.skip_command());
+        let (mut start, mut end) = (0, first);
+        loop {
+            match decoder.decode(&bytes[start..end], &limits).unwrap() {
+                Decoded::Nothing { consumed } => start += consumed,
+                Decoded::Incomplete { .. } if end < bytes.len() => end = bytes.len().min(end + step),
+                found => break assert_eq!(found, Decoded::Command { consumed: 14 }, "{first} {step}"),
+            }
+        }
+        assert_eq!(decoder.arguments(&bytes[start..]).name(), b"PING");
+    }
+}

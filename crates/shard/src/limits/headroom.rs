@@ -32,6 +32,8 @@ const SCRIPT_MARGIN_BYTES: u64 = 4 << 20;
 const DRIFT_BYTES_MIN: u64 = 256 << 10;
 /// The process is measured again before a reservation of this size is refused.
 const LARGE_BYTES: u64 = 1 << 20;
+/// The process is measured again before a buffer takes more than `headroom / BUFFER_SHARE`.
+const BUFFER_SHARE: u64 = 8;
 
 /// The longest field of a module's value, such as the table of a filter.
 const FIELD_BYTES_MAX: u64 = keyspace::STRING_BYTES_MAX as u64;
@@ -117,6 +119,12 @@ impl NodeMemory {
         remainder(self.capacity_bytes(), self.data_bytes.load(Relaxed))
     }
 
+    /// Whether a client's buffers may grow by this much; see [`MemorySample::spare_bytes`].
+    pub fn has_room_for_buffer(&self, bytes: usize) -> bool {
+        let fits = |sample: MemorySample| usize::try_from(sample.spare_bytes()).is_ok_and(|spare| bytes <= spare);
+        bytes as u64 <= self.free_bytes() / BUFFER_SHARE || self.measure().is_none_or(fits)
+    }
+
     /// What all shards keep free for saving and loading their snapshots.
     pub fn snapshot_bytes(&self) -> u64 {
         self.snapshot_bytes.load(Relaxed)
@@ -200,8 +208,9 @@ impl Headroom {
         self.voter_free_bytes_with(SCRIPT_MARGIN_BYTES)
     }
 
+    /// As [`Self::free_bytes`], without regard to reservations.
     #[inline]
-    fn voter_free_bytes(&self) -> u64 {
+    pub fn voter_free_bytes(&self) -> u64 {
         self.voter_free_bytes_with(0)
     }
 

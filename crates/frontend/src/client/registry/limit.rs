@@ -14,6 +14,9 @@ const LIMIT_BYTES_MIN: u64 = 128 * 1024;
 /// If `maxmemory-clients` sets no limit, the limit is the machine's memory divided by this number.
 const MACHINE_MEMORY_DIVISOR: u64 = 4;
 
+/// `Client::evicted_bytes` of a closed connection.
+const CLOSED: u64 = u64::MAX;
+
 /// The memory that all clients hold together.
 pub(crate) struct ClientMemoryLimit {
     /// The total in bytes. It can be negative for a moment, because threads add their differences in any order.
@@ -21,6 +24,8 @@ pub(crate) struct ClientMemoryLimit {
     pub(crate) limit_bytes: AtomicU64,
     /// The lowest total since the node has last measured its memory for the clients.
     lowest_bytes: AtomicU64,
+    /// What evicted clients still hold, because their tasks have not run since. Negative like `bytes`.
+    unfreed_bytes: AtomicI64,
     /// Locked while clients are being evicted. Holds the earliest time for the next search for clients to evict, by the
     /// monotonic clock.
     pub(crate) closing: Mutex<u64>,
@@ -35,6 +40,7 @@ impl Default for ClientMemoryLimit {
             bytes,
             limit_bytes,
             lowest_bytes: AtomicU64::new(0),
+            unfreed_bytes: AtomicI64::new(0),
             closing: Mutex::default(),
             evicted: AtomicU64::new(0),
         }
@@ -42,10 +48,32 @@ impl Default for ClientMemoryLimit {
 }
 
 impl ClientMemoryLimit {
-    /// Records how many bytes are held for a client; 0 once the client is closed.
+    /// Records how many bytes are held for a client.
     pub(crate) fn record_held(&self, client: &Client, bytes: u64) {
         let before = client.held_bytes.swap(bytes, Ordering::Relaxed);
         self.bytes.fetch_add(bytes.wrapping_sub(before).cast_signed(), Ordering::Relaxed);
+    }
+
+    /// Takes an evicted client's memory out of the total.
+    pub(crate) fn record_evicted(&self, client: &Client) {
+        let bytes = client.held_bytes.swap(0, Ordering::Relaxed);
+        self.bytes.fetch_sub(bytes.cast_signed(), Ordering::Relaxed);
+        self.evicted.fetch_add(1, Ordering::Relaxed);
+        let is_open = |before| (before != CLOSED).then(|| before + bytes);
+        if client.evicted_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, is_open).is_ok() {
+            self.unfreed_bytes.fetch_add(bytes.cast_signed(), Ordering::Relaxed);
+        }
+    }
+
+    /// Records that a client's connection has closed. Called once.
+    pub(super) fn record_closed(&self, client: &Client) {
+        self.record_held(client, 0);
+        let bytes = client.evicted_bytes.swap(CLOSED, Ordering::Relaxed);
+        self.unfreed_bytes.fetch_sub(bytes.cast_signed(), Ordering::Relaxed);
+    }
+
+    pub(crate) fn unfreed_bytes(&self) -> u64 {
+        u64::try_from(self.unfreed_bytes.load(Ordering::Relaxed)).unwrap_or(0)
     }
 
     pub(crate) fn bytes(&self) -> u64 {

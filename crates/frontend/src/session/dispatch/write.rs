@@ -3,7 +3,7 @@
 
 use commands::{Flags, Handler, Spec};
 use resp::Arguments;
-use shard::{COMMAND_BYTES_MAX, TOO_LARGE};
+use shard::{COMMAND_BYTES_MAX, NODE_OOM, TOO_LARGE};
 
 use crate::session::blocking::stage_blocking;
 use crate::session::limits::shard::{disk_space_refusal, write_refusal};
@@ -77,7 +77,9 @@ impl Session {
         arguments: Arguments<'_>,
         exchange: &mut Exchange,
     ) -> Next {
+        let growth = self.multi.queued().and_then(|queue| queue.growth_bytes(arguments.raw().len()));
         let refusal = match spec.handler {
+            _ if growth.is_some_and(|bytes| !self.node.stats.memory.has_room_for_buffer(bytes)) => Some(NODE_OOM),
             // The leader checks the commands of a proxy client.
             _ if self.proxy.is_proxy_client() => None,
             // Check only the disk space: the command was already routed, and EXEC is routed again.

@@ -21,6 +21,14 @@ const UNRESERVED_SHARE: u64 = 4096;
 /// With less headroom, a group that cannot evaluate commands runs those of unknown growth one at a time.
 const AMPLE_BYTES: u64 = 1 << 30;
 
+/// A lack of memory refuses no shorter request, unless it adds data.
+pub(crate) const REQUEST_BYTES_UNCHECKED: usize = 4 << 20;
+/// How often a node copies a command on its way into the log.
+const COPIES: usize = 3;
+/// Each replica lists a command's arguments. Beyond the first ones, each counts as this many bytes of its length.
+const ARGUMENT_BYTES: usize = 8;
+const ARGUMENTS_UNCOUNTED: usize = 4096;
+
 /// What a command or a transaction asks of the memory.
 #[derive(Clone, Copy)]
 struct Demand {
@@ -30,7 +38,7 @@ struct Demand {
     may_add_data: bool,
     /// It may block.
     may_block: bool,
-    /// Its length in the log.
+    /// Its length in the log, and an amount for a long list of arguments.
     bytes: usize,
     growth: Growth,
 }
@@ -42,7 +50,7 @@ impl Demand {
             adds_data: spec.flags.contains(Flags::DENYOOM),
             may_add_data: spec.may_write_by_script(),
             may_block: spec.waits.is_some(),
-            bytes: arguments.raw().len(),
+            bytes: arguments.raw().len() + arguments.len().saturating_sub(ARGUMENTS_UNCOUNTED) * ARGUMENT_BYTES,
             growth: commands::growth(spec, arguments),
         }
     }
@@ -231,6 +239,17 @@ impl Session {
         let is_queued = self.multi.queued().is_some() && !command_kind::is_exec(spec);
         if demand.adds_data && !is_queued && shard.headroom.may_lack_index_memory(demand.bytes) {
             demand.growth = Growth::OfValues;
+        }
+        // A command that adds data reserves its copies.
+        if demand.bytes >= REQUEST_BYTES_UNCHECKED
+            && !(demand.adds_data && self.replica.leads())
+            && !self.node.stats.memory.has_room_for_buffer(COPIES * demand.bytes)
+        {
+            return Err(if exchange.must_wait() {
+                Stop::Wait(Next::Replies)
+            } else {
+                Rejection::OutOfMemory(NODE_OOM).into()
+            });
         }
         let memory = &mut self.limits.memory;
         memory.is_short = false;

@@ -9,6 +9,7 @@ use shard::{COMMAND_BYTES_MAX, TOO_LARGE};
 use slot::Slot;
 
 use crate::routing::fan_out::is_about_all_keys;
+use crate::session::REQUEST_BYTES_UNCHECKED;
 use crate::session::command_kind::is_about_data;
 use crate::session::context::selected;
 
@@ -97,6 +98,14 @@ impl Transaction {
     /// The memory that the transaction holds.
     pub(crate) fn held_bytes(&self) -> usize {
         self.bytes.capacity() + self.commands.capacity() * size_of::<QueuedCommand>()
+    }
+
+    /// What queueing a command of this length allocates, if the queue is large and has to grow.
+    pub(crate) fn growth_bytes(&self, command_bytes: usize) -> Option<usize> {
+        let is_full =
+            self.bytes.len() + command_bytes > self.bytes.capacity() || self.commands.len() == self.commands.capacity();
+        let bytes = self.held_bytes() + command_bytes;
+        (is_full && bytes >= REQUEST_BYTES_UNCHECKED).then_some(2 * bytes)
     }
 
     pub(crate) fn raw(&self, queued: QueuedCommand) -> &[u8] {
