@@ -9,6 +9,7 @@
 //! - `local` runs a job that copies data (`jobs`) on this machine, and `meter` shows the job's progress.
 
 mod arguments;
+mod check;
 mod connection;
 mod grow;
 mod jobs;
@@ -193,6 +194,7 @@ impl Operator {
                 return Ok(cluster.problems.first().map_or(0, |worst| if worst.is_outage { OUTAGE } else { AT_RISK }));
             }
             Query::OkToStop { node } => return self.ok_to_stop(&cluster().await?, node.as_deref()),
+            Query::Check => return self.check().await,
             Query::Nodes => self.print(&cluster().await?.nodes[..], show::nodes),
             Query::Shards => self.print(&cluster().await?.shards[..], show::shards),
             Query::Operations => {
@@ -268,6 +270,7 @@ impl Operator {
             Change::Drain { node } => client.drain(about(node)).await,
             Change::Remove { node } => client.remove(about(node)).await,
             Change::Replace { node, by } => client.replace(ReplaceRequest { dry_run, node, by }).await,
+            Change::Resync { node } => return self.resync(about(node)).await.map(|()| 0),
             Change::Failover(failover) => {
                 let (node, role) = failover.node_and_role();
                 client.failover(NodeRequest { role: role.to_owned(), ..about(node) }).await

@@ -147,12 +147,14 @@ calls! {
     activity(Empty) -> RecentActivity;
     hot_keys(KeysRequest) -> Keys;
     big_keys(KeysRequest) -> Keys;
+    check(CheckRequest) -> CheckResult;
     join(JoinRequest) -> Outcome;
     drain(NodeRequest) -> Outcome;
     remove(NodeRequest) -> Outcome;
     replace(ReplaceRequest) -> Outcome;
     failover(NodeRequest) -> Outcome;
     restart(NodeRequest) -> Outcome;
+    resync(NodeRequest) -> Outcome;
     recover(NodeRequest) -> Outcome;
     move_slots(MoveSlotsRequest) -> Outcome;
     rebalance(ClusterRequest) -> Outcome;

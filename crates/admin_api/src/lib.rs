@@ -33,7 +33,7 @@ pub use events::events;
 pub use generated::*;
 pub use growth::Growth;
 pub use history::History;
-pub use problems::{missing_redundancy, needed_for_majority, problems};
+pub use problems::{is_catching_up, missing_redundancy, needed_for_majority, problems};
 pub use recovery::Continuation;
 pub use warnings::warnings;
 
@@ -60,6 +60,10 @@ pub enum Question {
     Lead,
     /// The receiver restarts.
     Restart,
+    /// The receiver replaces its replicas that differ. The answer lists the files that keep their data.
+    Resync,
+    /// The answer is a [`CheckResult`] for the shards that the receiver leads.
+    Check(CheckRequest),
     /// The receiver checks that it could restart.
     CheckRestart,
     /// The receiver continues without the other servers of its shard.
@@ -121,12 +125,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// Checks that the cluster has no problem.
+    /// The worst problem that a restart of a node could make worse.
+    pub fn restart_obstacle(&self) -> Option<&Problem> {
+        self.problems.iter().find(|problem| !problem.allows_restart)
+    }
+
+    /// Checks that the cluster has no problem that forbids a restart.
     ///
     /// # Errors
     /// The worst problem, with its remedy.
     pub fn check_healthy(&self) -> Result<(), String> {
-        self.problems.first().map_or(Ok(()), |problem| Err(format!("{}: {}", problem.text, problem.advice)))
+        self.restart_obstacle().map_or(Ok(()), |problem| Err(format!("{}: {}", problem.text, problem.advice)))
     }
 }
 

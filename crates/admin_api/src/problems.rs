@@ -23,9 +23,12 @@ pub fn problems(cluster: &Cluster) -> Vec<Problem> {
     }
     found.extend(of_metadata(cluster));
     found.extend(cluster.nodes.iter().filter_map(|node| of_node(cluster, node)));
+    found.extend(cluster.nodes.iter().flat_map(reported_by));
+    found.extend(cluster.nodes.iter().filter_map(|node| of_links(cluster, node)));
     let of_shard = |shard: &Shard| Some(Problem { shard: shard.id.clone(), ..of_shard(cluster, shard)? });
     found.extend(cluster.shards.iter().filter_map(of_shard));
     found.extend(cluster.shards.iter().filter_map(of_stall));
+    found.extend(of_voter_count(cluster));
     found.sort_by_key(|problem| !problem.is_outage);
     found
 }
@@ -45,6 +48,13 @@ pub fn missing_redundancy(cluster: &Cluster) -> Option<Problem> {
     of_metadata(cluster).or_else(of_shards).or_else(of_metadata_voters)
 }
 
+/// Whether waiting would add redundancy: a replica on a node that answers is behind, in a group that has a leader.
+pub fn is_catching_up(cluster: &Cluster) -> bool {
+    let led = cluster.shards.iter().chain(&cluster.metadata).filter(|group| !group.leader.is_empty());
+    let mut replicas = led.filter(|group| !cluster.has_lost_majority(group)).flat_map(|group| &group.replicas);
+    replicas.any(|replica| cluster.answers(&replica.node) && !replica.is_up_to_date())
+}
+
 /// Names each group that has a majority now, and would lose it without this node. Also names each group whose
 /// majority may be running out of sight with this node: a network partition looks the same as stopped nodes.
 pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
@@ -56,7 +66,7 @@ pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
             return Some(format!("{asked} reaches neither this node nor a majority of {name}: ask another node"));
         }
         let missing: Vec<&str> =
-            others.iter().filter(|other| !is_up_to_date(other)).map(|other| &*other.address).collect();
+            others.iter().filter(|other| !other.is_up_to_date()).map(|other| &*other.address).collect();
         let is_needed = node.answers && !own.is_empty() && 2 * (others.len() - missing.len()) <= voters().count();
         (is_needed && !cluster.has_lost_majority(group)).then(|| match &missing[..] {
             [] => format!("{} has too few other voters", group.name()),
@@ -66,8 +76,38 @@ pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
     cluster.shards.iter().chain(&cluster.metadata).filter_map(reason).collect()
 }
 
-fn is_up_to_date(replica: &Replica) -> bool {
-    replica.is_in_touch && replica.lag_entries <= LAG_ENTRIES_MAX
+impl Replica {
+    /// Whether the replica could take over now.
+    pub const fn is_up_to_date(&self) -> bool {
+        self.is_in_touch && !self.is_impaired && self.lag_entries <= LAG_ENTRIES_MAX
+    }
+}
+
+fn reported_by(node: &Node) -> impl Iterator<Item = Problem> {
+    let reported = node.process.iter().flat_map(|process| &process.problems);
+    let named = |text: &str| text.replace("NODE", &node.address);
+    reported.map(move |problem| Problem {
+        text: format!("{} {}", node.address, problem.text),
+        advice: named(&problem.advice),
+        ..problem.clone()
+    })
+}
+
+/// Names the running nodes that a node does not reach. They could not elect a leader together.
+fn of_links(cluster: &Cluster, node: &Node) -> Option<Problem> {
+    let is_unreached = |other: &&Node| node.process.iter().any(|process| process.unreached_nodes.contains(&other.id));
+    let others: Vec<&str> =
+        cluster.nodes.iter().filter(|other| other.answers).filter(is_unreached).map(|other| &*other.address).collect();
+    let text = format!("{} does not reach {}", node.address, others.join(" and "));
+    (!others.is_empty()).then(|| warning("member", text, "check the network between their peer ports"))
+}
+
+/// Replicated servers need three voters to outlive one of them.
+fn of_voter_count(cluster: &Cluster) -> Option<Problem> {
+    (cluster.mode == "replicated" && cluster.wanted_voters < 3).then(|| {
+        let text = "the shard has fewer than three voters, so it cannot fail over by itself".to_owned();
+        Problem { allows_restart: true, ..warning("member", text, "add a third server, or a Sentinel that votes") }
+    })
 }
 
 fn of_metadata(cluster: &Cluster) -> Option<Problem> {
@@ -149,7 +189,7 @@ fn of_shard(cluster: &Cluster, shard: &Shard) -> Option<Problem> {
             "wait a second; then check the network between its nodes",
         ));
     }
-    let ready = voters().filter(|voter| is_up_to_date(voter)).count();
+    let ready = voters().filter(|voter| voter.is_up_to_date()).count();
     let desired = cluster.wanted_voters as usize;
     (ready < desired)
         .then(|| warning("member", format!("{name} has {ready} of {desired} voters up to date"), STOP_NO_NODE))

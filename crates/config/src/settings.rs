@@ -244,6 +244,8 @@ pub struct Settings {
     pub election_timeout_ms: ElectionTimeout,
     /// How long a leader keeps log entries for a replica that lacks them.
     pub log_retention_seconds: u64,
+    /// `replica-check-seconds`
+    pub replica_check_seconds: u64,
     /// The client addresses of all voters that form the shard, including this node; empty: this node is the only one.
     pub initial_members: Vec<Member>,
     /// How many replicas each master gets if `initial_members` form a cluster.

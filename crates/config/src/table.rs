@@ -404,6 +404,13 @@ pub const PARAMS: &[Param] = &[
     )
     .fixed(),
     Param::new(
+        "replica-check-seconds",
+        DirectiveScope::Node,
+        integer(0, INT_MAX, |s| s.replica_check_seconds as i64, |s, v| s.replica_check_seconds = v as u64),
+        "86400",
+        "How often a master has the replicas of its shard compared, and their files read. 0 leaves that to `cairn-admin check`.",
+    ),
+    Param::new(
         "cluster-enabled",
         DirectiveScope::Node,
         ParamKind::Flag { get: |s| s.cluster_enabled, set: |s, v| s.cluster_enabled = v },

@@ -16,6 +16,7 @@ use raft::{Clock, GroupConfig, GroupId, Member, NodeId, PeerAddress, PeerLink, T
 use shard::{Fence, Replica};
 use topology::{Endpoint, ShardId};
 
+use crate::check::LedChecks;
 use crate::clock::skew::ClockCheck;
 use crate::cluster::{Cluster, Meta, TopologyObserver, named};
 use crate::failover::state::FailoverState;
@@ -99,6 +100,7 @@ pub struct ControlPlane {
     /// The format versions that this node and the other nodes can read.
     pub(crate) formats: FormatAgreement,
     pub(crate) failover: FailoverState,
+    pub(crate) checks: LedChecks,
     pub(crate) propagation: PropagationState,
     pub(crate) quarantine: QuarantineState,
 }
@@ -134,6 +136,7 @@ impl ControlPlane {
             single_shard,
             formats: FormatAgreement::new(options.formats),
             failover: FailoverState::default(),
+            checks: LedChecks::default(),
             propagation,
             quarantine: QuarantineState::new(options.notes),
         })
@@ -221,6 +224,12 @@ impl ControlPlane {
             Some(cluster) => cluster.replicas().into_iter().map(|(_, replica)| replica).collect(),
             None => vec![self.home()],
         }
+    }
+
+    /// The open Raft groups of this node.
+    pub fn groups(&self) -> Vec<raft::Group> {
+        let meta = self.cluster.as_ref().and_then(Cluster::meta).and_then(|meta| meta.group().cloned());
+        self.replicas().iter().filter_map(|replica| replica.group().cloned()).chain(meta).collect()
     }
 
     /// The replicas whose data clients see on this node. There are several if the node leads other shards besides its

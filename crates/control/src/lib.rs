@@ -16,6 +16,7 @@
 //! | `reconciler` | brings a node of a cluster into the state that the topology specifies |
 //! | `migration` | handles clients' requests for slot migrations |
 //! | `failover` | handles the priorities of replicas, interim leaders and Sentinels |
+//! | `check` | compares the replicas of a shard, and reads their files |
 //! | `quarantine` | holds back replicas that may have lost acknowledged entries |
 //! | `recovery` | continues a group that has lost its majority for good |
 //! | `propagation` | carries changes of users, functions, settings and other state to a Raft log |
@@ -31,6 +32,7 @@
 //! This crate depends on `shard`, `raft` and `topology`. It knows neither connections nor commands, and a
 //! [`TopologyObserver`] decides how the cluster is shown to clients.
 
+mod check;
 mod clock;
 mod cluster;
 mod control_plane;
@@ -54,6 +56,7 @@ mod sole_voter;
 mod start;
 mod upgrade;
 
+pub use check::{CheckReport, Finding, Verdict};
 pub use cluster::{Cluster, Decision, Meet, Meta, Routes, TopologyObserver, Undecided};
 pub use control_plane::{ControlPlane, ControlPlaneOptions};
 pub use failover::profile::Profile;

@@ -84,6 +84,7 @@ async fn run_replica(node: &Arc<ControlPlane>, log_store: DynLogStore, transport
     tasks::spawn(guard_process(Arc::clone(node), group.status()));
     tasks::spawn(shard::seal_batches(Arc::clone(node), Arc::clone(&home), group.clone()));
     tasks::spawn(witness::track_acknowledgements(Arc::clone(node), group.clone()));
+    tasks::spawn(crate::check::run(Arc::clone(node), Arc::clone(&home), group.clone()));
     tasks::spawn(promotion::leave_interim(Arc::clone(node), Arc::clone(&home), group.clone()));
     tasks::spawn(bootstrap::admit_newcomers(group.clone(), node.single_shard.take_newcomers()));
     let mut status = group.status();

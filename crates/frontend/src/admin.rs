@@ -8,11 +8,12 @@
 //! - `node_calls` asks single nodes to act, for example to fail over or restart.
 //! - `changes` changes the topology, for example to drain a node, migrate slots or join a cluster.
 //! - `recovery` continues the groups of a cluster that have lost their majority.
+//! - `check` compares the replicas of all shards, and replaces those that differ.
 //! - `readiness` answers the readiness checks of the HTTP port.
 //!
 //! These modules run on every node, on its thread for the admin API:
 //!
-//! - `agent` answers the requests of the modules above, with the help of `report` and `keys`.
+//! - `agent` answers the requests of the modules above, with the help of `report`, `health` and `keys`.
 //! - `history` polls the status, so that events are recorded while no operator is watching.
 //! - `jobs` runs backups and imports as child processes.
 //!
@@ -22,7 +23,9 @@
 
 pub(crate) mod agent;
 pub(crate) mod changes;
+pub(crate) mod check;
 pub(crate) mod gather;
+pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod jobs;
 mod keys;

@@ -211,6 +211,7 @@ impl Group {
             lease,
             progress,
             log: log_state,
+            store: group.inner.store.clone(),
             status,
             clocks: ClockPair::new(),
             history: CommitHistory::default(),
@@ -434,6 +435,14 @@ impl Group {
     /// If the log store failed. The group then stops.
     pub async fn sync(&self) -> io::Result<()> {
         self.inner.store.submit_and_wait(self.id(), LogChange::Sync).await
+    }
+
+    /// Marks the log as possibly truncated, so that the next start replaces this replica.
+    ///
+    /// # Errors
+    /// If the log store failed. The group then stops.
+    pub async fn quarantine(&self) -> io::Result<()> {
+        self.inner.store.submit_and_wait(self.id(), LogChange::Quarantine).await
     }
 
     /// Whether the log store is still writing a large change. Other large writes should wait.

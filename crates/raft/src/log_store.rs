@@ -113,6 +113,28 @@ pub struct SnapshotMeta {
     pub length_bytes: u64,
 }
 
+/// Why a store that still runs cannot be relied on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DiskFault {
+    /// A write or a sync has not returned for seconds.
+    Stalled,
+    /// A test write has failed with this error.
+    Unwritable(String),
+    /// This file is no longer where the next start will look for it.
+    Moved(String),
+}
+
+/// What reads have found damaged in the files of a group, and what is not replaced yet.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Damage {
+    /// The error of the latest read that failed.
+    pub error: String,
+    /// The newest snapshot is damaged or missing.
+    pub has_snapshot: bool,
+    /// The log is damaged at or before this index.
+    pub log_index: Option<u64>,
+}
+
 /// The log and the snapshots of all groups of one node. Cheap to clone.
 pub trait LogStore: Clone + Send + Sync + 'static {
     /// Loads the stored state of a group. An error means damage or a newer format; its text names the file and the
@@ -160,6 +182,22 @@ pub trait LogStore: Clone + Send + Sync + 'static {
     /// then delay other large changes; small changes need not wait.
     fn is_writing_large(&self) -> bool {
         false
+    }
+
+    /// What is wrong with the disk now.
+    fn fault(&self) -> Option<DiskFault> {
+        None
+    }
+
+    /// The known damage of a group's files. A new snapshot and a purge end it.
+    fn damage(&self, group: GroupId) -> Option<Damage> {
+        let _ = group;
+        None
+    }
+
+    /// Makes the next reads of a group's files come from the disk, and not from the page cache.
+    fn evict_cache(&self, group: GroupId) {
+        let _ = group;
     }
 
     /// Reads entries `from..to`, as many as fit in `max_bytes` but at least one. The read sees all changes that were

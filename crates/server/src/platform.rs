@@ -127,6 +127,7 @@ pub(crate) fn start(
     });
     let node = Node::start(start).context("starting the node's threads")?;
     store.on_sync(node.sync_recorder());
+    store.start_watchdog().context("starting the thread that checks the disk")?;
     Ok((node, store))
 }
 

@@ -275,6 +275,11 @@ impl Batch {
         Self { kind: EntryKind::Feed, ..Self::of_step(&[], words, 0, now_ns) }
     }
 
+    /// Builds a batch that begins or ends a check. No client gets a reply.
+    pub(crate) fn of_check(words: &[String], now_ns: u64) -> Self {
+        Self { kind: EntryKind::Check, ..Self::of_step(&[], words, 0, now_ns) }
+    }
+
     fn of_words(words: &[String], now_ns: u64) -> Self {
         Self { kind: EntryKind::Fence, ..Self::of_step(&[], words, 0, now_ns) }
     }
@@ -434,6 +439,7 @@ impl Batch {
             EntryKind::Import => IMPORT_FORMAT,
             EntryKind::SlotMigrations => SLOT_MIGRATION_FORMAT,
             EntryKind::Feed => FEED_FORMAT,
+            EntryKind::Check => entry::CHECK_FORMAT,
             _ if self.has_users => USERS_FORMAT,
             _ if self.has_scripts => SCRIPTS_FORMAT,
             _ => FIRST_ENTRY_FORMAT,

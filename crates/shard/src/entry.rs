@@ -8,7 +8,8 @@
 //! header, 32 bytes, integers little-endian
 //!   0  u8   format version: the oldest one that can express everything in the entry
 //!   1  u8   kind: 0 commands, 1 settings, 2 fence; version >= 2: 3 functions; version >= 3: 4 users,
-//!           5 slot migration, 13 import, 20 feed; version >= 7: 6 evaluated commands, 7 a part of their effects
+//!           5 slot migration, 13 import, 20 feed; version >= 7: 6 evaluated commands, 7 a part of their effects,
+//!           8 check
 //!   2  u8   0, or in version 2: how many databases scripts may use, if clients may not use all 16
 //!   3  u8   0, or in version 4: 1 if the entry ends with a trailer
 //!   4  u64  now_ms, the leader's clock, never less than in an earlier entry
@@ -38,6 +39,7 @@
 //! slot migration (kind 5): one step of a slot migration (slot_migration.rs)
 //! import (kind 13): an RESP array with the state of the import (import.rs), then commands as in kind 0, which are the items
 //! feed (kind 20): one RESP array (feed.rs)
+//! check (kind 8): one RESP array (check/record.rs)
 //! trailer, after the items of an entry with scripts: their inputs (scripts/inputs.rs), then u32 length of the inputs
 //! trailer of kinds 6 and 7: effects (entry/effects.rs), then u32 length
 //! ```
@@ -95,6 +97,8 @@ pub const REQUESTS_FORMAT: u8 = 5;
 pub const TRANSACTIONS_FORMAT: u8 = 6;
 /// The first entry format with the effects of scripts in place of the scripts.
 pub const EFFECTS_FORMAT: u8 = 7;
+/// The first entry format with checks.
+pub const CHECK_FORMAT: u8 = 7;
 
 /// The number of databases of a keyspace.
 pub(crate) const ALL_DATABASES: u8 = DATABASE_COUNT as u8;
@@ -208,6 +212,8 @@ pub(crate) enum EntryKind {
     Users,
     /// A record that the change feed has a consumer.
     Feed,
+    /// The beginning or the result of a comparison of the replicas.
+    Check,
 }
 
 /// The header, with the context that all commands of an entry share.
@@ -277,6 +283,7 @@ pub(crate) fn seal(bytes: &mut [u8], header: Header) {
         EntryKind::Users => 4,
         EntryKind::Evaluated => 6,
         EntryKind::EffectsPart => 7,
+        EntryKind::Check => 8,
         EntryKind::Feed => 20,
     };
     bytes[2..4].copy_from_slice(&[if header.databases < ALL_DATABASES { header.databases } else { 0 }, 0]);
@@ -592,6 +599,7 @@ fn read_header(bytes: &[u8]) -> Result<Header, EntryError> {
             4 => EntryKind::Users,
             6 => EntryKind::Evaluated,
             7 => EntryKind::EffectsPart,
+            8 => EntryKind::Check,
             20 => EntryKind::Feed,
             _ => return Err(EntryError::Malformed("a kind that this version does not know")),
         },

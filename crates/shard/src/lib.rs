@@ -26,6 +26,7 @@
 mod batch;
 mod blocked;
 mod changes;
+mod check;
 mod crash_marker;
 mod entry;
 mod evaluation;
@@ -56,13 +57,16 @@ pub use blocked::{CheckPermissions, DEMOTED, Revoked, UNBLOCKED, UnblockReason, 
 pub use changes::packed::{Notification, unpack_keys};
 pub use changes::stream::{StreamBatch, StreamCursor, StreamKind};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, gate, missed_events};
+pub use check::digest::{KEY_BUCKETS, KeyDigest, OTHER_BUCKETS, VERSION as DIGEST_VERSION};
+pub use check::record::CheckRecord;
+pub use check::{CheckProgress, CheckQuery, CheckReply, Checks};
 pub use commands::ModuleTable;
 pub use crash_marker::CrashMarker;
 pub use entry::item_id::ItemId;
 pub use entry::{
-    EFFECTS_FORMAT, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, NEWEST_ENTRY_FORMAT, Precondition, REQUESTS_FORMAT,
-    SCRIPTS_FORMAT, SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, Shortage, TRANSACTIONS_FORMAT, USERS_FORMAT,
-    entry_time_ms,
+    CHECK_FORMAT, EFFECTS_FORMAT, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, NEWEST_ENTRY_FORMAT, Precondition,
+    REQUESTS_FORMAT, SCRIPTS_FORMAT, SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, Shortage, TRANSACTIONS_FORMAT,
+    USERS_FORMAT, entry_time_ms,
 };
 pub use exactly_once::marker::Marker;
 pub use exactly_once::table::RequestState;
@@ -95,7 +99,7 @@ pub use sealer::seal_batches;
 pub use search::{Catalog, IndexStats};
 pub use shard::key_waiters::PlaceInLine;
 pub use shard::refusals::{
-    MISCONF, NO_SWAPDB, NODE_OOM, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN, WriteRefusal,
+    DIFFERS, MISCONF, NO_SWAPDB, NODE_OOM, NOREPLICAS, OOM, READONLY, TOO_LARGE, UNCERTAIN, WriteRefusal,
 };
 pub use shard::reply_limit::{REPLY_BYTES_MIN, REPLY_DROPPED};
 pub use shard::{
@@ -111,7 +115,7 @@ pub use state::data::Data;
 pub use state::fence::{Fence, FencedSlots};
 pub use state::settings::{EvictionPolicy, Fsync, ShardSettings};
 pub use state::users::{SharedUsers, USERS_CHANGED};
-pub use state_machine::{BlockingRead, FeedCopy, OnSettings, StateMachine};
+pub use state_machine::{BlockingRead, FeedCopy, LocalWrite, OnSettings, StateMachine};
 pub use stats::{
     CommandLog, Distribution, ExecutedCommand, Histogram, HotKeysOptions, HotKeysReport, IoCounters, ScriptDeniedHook,
     Stats, StatsHooks, Tally, Totals, vm_bytes,

@@ -206,5 +206,6 @@ fn internal_work(header: &Header) -> Option<&'static str> {
         EntryKind::SlotMigrations => "slot migration",
         EntryKind::Users => "users",
         EntryKind::Feed => "change feed",
+        EntryKind::Check => "check",
     })
 }

@@ -9,10 +9,11 @@
 //!    the shard. Leaders that are hidden from clients use this method.
 //! 2. `transfer_leadership` also resumes the shard. CLUSTER FAILOVER and topology changes use this method.
 //! 3. `transfer_leadership_to_any` transfers to any voter that accepts. A node uses this method when it shuts down, its
-//!    disk is full, or its clock is wrong.
+//!    disk is full or fails, or its clock is wrong.
 
 pub(crate) mod contact;
 pub(crate) mod follower_reads;
+pub(crate) mod health;
 pub(crate) mod host;
 pub(crate) mod migrate_locks;
 pub(crate) mod probe;
@@ -55,6 +56,8 @@ const ANSWERS_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// How suitable a voter is as the next leader. The voter with the greatest value is asked first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Successor {
+    /// The voter has answered recently, and has not reported that it could not lead.
+    is_healthy: bool,
     /// The voter is visible to clients, and has answered recently.
     is_preferred: bool,
     /// The voter has answered recently.
@@ -122,6 +125,7 @@ impl Replica {
 
     /// Stores the Raft group after it was opened.
     pub fn opened(&self, group: Group) {
+        self.shard.checks.set_local(group.id(), group.me().replica);
         assert!(self.group.set(group).is_ok(), "a replica opens its group once");
     }
 
@@ -328,6 +332,14 @@ impl Replica {
         successors.iter().any(|(successor, _)| successor.is_preferred)
     }
 
+    /// Whether another voter may serve clients, and has reported that it could lead.
+    pub(crate) fn has_fit_successor(&self, node: &impl ReplicaHost) -> bool {
+        let Some(group) = self.group.get() else { return false };
+        let is_fit = |member: &Member| self.shard.health.is_reported_fit(member.replica) == Some(true);
+        let successors = self.successors(|member| is_fit(member) && node.may_serve(group.id(), member));
+        successors.iter().any(|(successor, _)| successor.is_preferred)
+    }
+
     /// Whether [`Self::transfer_leadership_to_any`] is running.
     pub(crate) fn is_transferring_leadership(&self) -> bool {
         self.transferring.try_lock().is_err()
@@ -340,7 +352,12 @@ impl Replica {
             let member = status.voters.get(replica)?;
             let is_reachable = heard_ms.get(replica).is_some_and(|ms| *ms <= HEARD_WITHIN_MS);
             Some((
-                Successor { is_preferred: is_reachable && prefers(member), is_reachable, matched: *matched },
+                Successor {
+                    is_healthy: is_reachable && !self.is_reported_unfit(*replica),
+                    is_preferred: is_reachable && prefers(member),
+                    is_reachable,
+                    matched: *matched,
+                },
                 *replica,
             ))
         };

@@ -35,6 +35,7 @@ pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, g
     let (mut ticked, mut last_health_check) = (Instant::now(), Instant::now());
     let mut proposed_at_ns = 0;
     let mut stall_log = stall_log::StallLog::default();
+    let mut disk_faults = disk::FaultHandler::default();
     let mut evaluation: Option<Evaluation> = None;
     loop {
         // A node can hold many idle replicas, so each should wake up rarely.
@@ -62,6 +63,8 @@ pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, g
             if last_health_check.elapsed() >= HEALTH_CHECK_INTERVAL {
                 last_health_check = ticked;
                 disk::handle_low_space(&node, &replica, &group);
+                disk_faults.check(&node, &replica, &group);
+                replica.check_warm(&group);
                 node.check_memory();
                 replica.shard.memory.set_effort(node.eviction_effort());
                 replica.shard.backlog.set_retained_bytes(node.backlog_bytes());

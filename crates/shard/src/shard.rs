@@ -72,6 +72,7 @@ use tokio::sync::Notify;
 use crate::batch::{Batch, Staged};
 use crate::blocked::BlockedCommands;
 use crate::changes::ObserverState;
+use crate::check::Checks;
 use crate::entry::ALL_DATABASES;
 use crate::exactly_once::table::ReplyTable;
 use crate::feed::backlog::Backlog;
@@ -79,6 +80,7 @@ use crate::inbox::{Delivery, Inbox, Route};
 use crate::limits::disk::DiskGauge;
 use crate::limits::headroom::Headroom;
 use crate::limits::memory::MemoryGauge;
+use crate::replica::health::Health;
 use crate::scripts::Functions;
 use crate::shard::key_waiters::KeyWaiters;
 use crate::shard::refusals::WriteRefusal;
@@ -230,6 +232,9 @@ pub struct Shard {
     pub(crate) has_feed: AtomicBool,
     /// The status of an import into this shard.
     pub imported: ImportStatus,
+    pub(crate) health: Health,
+    /// The comparisons of this replica with the others.
+    pub checks: Checks,
     /// The free disk space, as this shard sees it.
     pub disk: DiskGauge,
     /// The shard's memory usage and limit.
@@ -346,6 +351,8 @@ impl Shard {
             clock_ms: AtomicU64::new(0),
             serves_any: AtomicBool::new(!in_cluster),
             has_feed: AtomicBool::new(false),
+            health: Health::default(),
+            checks: Checks::default(),
             disk: DiskGauge::default(),
             memory: MemoryGauge::default(),
             held_slots: HeldSlots::default(),
@@ -379,6 +386,7 @@ impl Shard {
             // Report a full disk if that is the only problem: the log of this leader, or of a single node, waits for
             // free space.
             ServingState::Leading | ServingState::Leaderless if self.disk.is_full() => Some(WriteRefusal::DiskFull),
+            ServingState::Leading if self.disk.has_moved() => Some(WriteRefusal::DirectoryMoved),
             ServingState::Leading if self.follows_source() => Some(WriteRefusal::ReadOnly),
             ServingState::Leading => None,
             ServingState::Following => Some(WriteRefusal::ReadOnly),

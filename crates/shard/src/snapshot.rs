@@ -16,6 +16,7 @@
 //!                12 (format >= 7) the reply table (exactly_once/table.rs)
 //!                13 (format >= 8) the transaction table (transaction/table.rs)
 //!                20 the RESP array of the change feed (feed.rs)
+//!                21 (format >= 9) the RESP array with the result of the last check (check/record.rs)
 //! ```
 //!
 //! The apply thread freezes the state, which copies nothing. Encoding can take seconds, so another thread does it, one
@@ -36,6 +37,7 @@ use resp::ArgumentRanges;
 use slot::{Slot, SlotRange, SlotSet};
 use tokio::sync::mpsc;
 
+use crate::check::record::CheckRecord;
 use crate::entry::{FIRST_ENTRY_FORMAT, NEWEST_ENTRY_FORMAT, REQUESTS_FORMAT, SEMANTICS_FORMAT, TRANSACTIONS_FORMAT};
 use crate::exactly_once::table::ReplyTable;
 use crate::feed::Feed;
@@ -60,7 +62,7 @@ const WITH_SECTIONS: u32 = 5;
 const WITH_SEMANTICS: u32 = 6;
 /// The snapshot format that adds the `REPLY_TABLE` section.
 const WITH_REQUESTS: u32 = 7;
-/// The snapshot format that adds the `TRANSACTIONS` section. The next format has the same layout. Its number tells
+/// The snapshot format that adds the `TRANSACTIONS` section. The next format adds `CHECK`, and tells
 /// version 0.3.0 that the group writes entries which that version cannot read.
 const WITH_TRANSACTIONS: u32 = 8;
 const USERS: u8 = 1;
@@ -72,6 +74,7 @@ const SCRIPT_INPUTS: u8 = 11;
 const REPLY_TABLE: u8 = 12;
 const TRANSACTIONS: u8 = 13;
 const FEED: u8 = 20;
+const CHECK: u8 = 21;
 
 /// The size of one encoded chunk of a snapshot. Encoding one takes a few ms.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -179,6 +182,7 @@ pub(crate) struct ShardMetadata<'a> {
     pub(crate) scripts: &'a Scripts,
     pub(crate) import: Option<&'a Import>,
     pub(crate) feed: Option<&'a Feed>,
+    pub(crate) check: Option<&'a CheckRecord>,
     pub(crate) migrations: &'a SlotMigrations,
     /// The encoded reply table.
     pub(crate) reply_table: &'a [u8],
@@ -239,6 +243,11 @@ impl ShardMetadata<'_> {
             let mut words = Vec::new();
             resp::write_command(&mut words, feed.to_words());
             sections.push((FEED, words));
+        }
+        if let Some(check) = self.check {
+            let mut words = Vec::new();
+            resp::write_command(&mut words, check.to_words());
+            sections.push((CHECK, words));
         }
         sections
     }
@@ -301,6 +310,7 @@ fn decode_metadata(rest: &mut &[u8], keyspace: Keyspace) -> Option<ShardState> {
         migrations,
         import,
         feed,
+        check: None,
         reply_table,
         transactions: TransactionTable::default(),
         settings,
@@ -340,6 +350,10 @@ fn decode_section(rest: &mut &[u8], state: &mut ShardState) -> Option<()> {
         FEED => {
             let mut ranges = ArgumentRanges::default();
             state.feed = Some(Feed::parse(resp::parse_stored(content, &mut ranges).ok()?)?);
+        }
+        CHECK => {
+            let mut ranges = ArgumentRanges::default();
+            state.check = Some(CheckRecord::parse(resp::parse_stored(content, &mut ranges).ok()?)?);
         }
         _ => return None,
     }

@@ -7,6 +7,7 @@ pub(crate) mod users;
 
 use keyspace::Keyspace;
 
+use crate::check::record::CheckRecord;
 use crate::exactly_once::table::ReplyTable;
 use crate::feed::Feed;
 use crate::import::Import;
@@ -46,6 +47,7 @@ pub(crate) struct ShardState {
     pub(crate) import: Option<Import>,
     pub(crate) migrations: SlotMigrations,
     pub(crate) feed: Option<Feed>,
+    pub(crate) check: Option<CheckRecord>,
     pub(crate) reply_table: ReplyTable,
     pub(crate) transactions: TransactionTable,
     pub(crate) settings: ShardSettings,

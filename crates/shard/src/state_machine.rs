@@ -7,6 +7,7 @@
 mod answers;
 mod apply;
 mod blocked;
+mod check;
 mod conflicts;
 mod effects;
 mod eviction;
@@ -39,6 +40,7 @@ use parking_lot::Mutex;
 use raft::{Clock, CommittedEntry, DynClock, LogId, SnapshotReader};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::check::digest::Digester;
 use crate::crash_marker::{CrashMarker, SAVE_EVERY};
 use crate::entry::EntryError;
 use crate::entry::item_id::ItemId;
@@ -48,6 +50,7 @@ use crate::state::ShardState;
 use crate::state::settings::ShardSettings;
 use apply::Apply;
 pub use blocked::BlockingRead;
+pub use check::LocalWrite;
 pub use feed::FeedCopy;
 use inline::IdleApply;
 use item_hooks::ItemHooks;
@@ -66,6 +69,7 @@ enum Job {
     Freeze(oneshot::Sender<FrozenState>),
     Install(u64, Pin<Box<dyn Future<Output = io::Result<ShardState>> + Send>>, oneshot::Sender<io::Result<()>>),
     Sleep(Duration, oneshot::Sender<()>),
+    WriteLocally(LocalWrite, oneshot::Sender<()>),
     Read(Box<BlockingRead>),
     Copy(oneshot::Sender<Option<FeedCopy>>),
 }
@@ -85,7 +89,7 @@ pub struct StateMachine {
 
 impl StateMachine {
     /// Creates a state machine, and the futures for its two threads. The first applies entries; the second encodes
-    /// snapshots and frees large values.
+    /// snapshots, computes digests and frees large values.
     pub(crate) fn new(
         shard: Arc<Shard>,
         clock: DynClock,
@@ -103,13 +107,14 @@ impl StateMachine {
             }
         };
         let (encoder, encoding) = snapshot::encoder();
+        let (digester, digesting) = Digester::new(Arc::clone(&shard));
         let reclaiming = async move {
-            tokio::join!(freeing, encoding);
+            tokio::join!(freeing, encoding, digesting);
         };
         let indexed = Arc::clone(&shard);
         let work_clock = clock.clone();
         let reclaim = Reclaim { queue: garbage, shard: Arc::clone(&shard) };
-        let apply = Box::new(Apply::new(shard, clock, on_settings, reclaim, encoder));
+        let apply = Box::new(Apply::new(shard, clock, on_settings, reclaim, encoder, digester));
         let hooks = Arc::clone(&apply.hooks);
         let idle = Arc::new(IdleApply(Mutex::new(Some(apply))));
         let inline = Arc::downgrade(&idle);

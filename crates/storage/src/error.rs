@@ -130,8 +130,9 @@ impl fmt::Display for Error {
             ),
             Self::Damaged { path, why } => write!(
                 f,
-                "{} is damaged: {why}; keep the directory for inspection, start with an empty `dir` and let the other \
-                 voters bring this node up to date, or restore a backup if it has none; never start on an older copy of it",
+                "{} is damaged: {why}; keep the directory for inspection. If the node runs, do not stop it: it writes \
+                 the file anew from memory. If it does not start and other voters serve its data, start it with an empty \
+                 `dir`; otherwise restore a backup. Never start on an older copy of it",
                 path.display()
             ),
             Self::Copied { dir, why } => write!(

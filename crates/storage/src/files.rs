@@ -86,6 +86,20 @@ pub(crate) fn free_bytes(dir: &Path) -> io::Result<u64> {
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
+/// Whether an error says that too many files are open, and nothing about the disk.
+pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {
+    let source = error.get_ref().and_then(|inner| inner.source()?.downcast_ref()).unwrap_or(error);
+    matches!(Errno::from_io_error(source), Some(Errno::MFILE | Errno::NFILE))
+}
+
+/// Removes the clean pages of the files in a folder from the page cache, as far as the system allows.
+pub(crate) fn evict_cache(folder: &Path) {
+    let files = fs::read_dir(folder).into_iter().flatten().flatten().filter_map(|entry| File::open(entry.path()).ok());
+    for file in files {
+        let _advice = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+    }
+}
+
 /// Makes each write to the file durable before it returns, through whichever descriptor (`chattr +S`). Fails on a file
 /// system without that attribute.
 pub(crate) fn make_writes_synchronous(file: &File) -> io::Result<()> {

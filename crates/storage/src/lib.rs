@@ -106,6 +106,9 @@
 //! snapshots. It syncs a snapshot after every MiB and truncates a removed one in steps, so that the log's syncs do not
 //! wait for it.
 //!
+//! The thread `watchdog` notices a disk that hangs and files that have moved (watchdog.rs). Damage that a read finds is
+//! recorded until `raft` has replaced the file (damage.rs).
+//!
 //! # Costs and known limits
 //!
 //! - Committing one small entry takes the log thread 30 to 35 µs of CPU on a busy machine with two cores. Writing
@@ -134,6 +137,7 @@
 
 mod attempt;
 mod copies;
+mod damage;
 mod disk;
 mod error;
 mod files;
@@ -154,6 +158,7 @@ mod scan;
 mod sled_thread;
 mod snapshot;
 mod store;
+mod watchdog;
 mod writer;
 
 pub use error::Error;

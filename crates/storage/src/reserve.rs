@@ -177,10 +177,23 @@ impl Reserve {
         self.free_space()
     }
 
+    /// Whether the log waits for free space.
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Asks through the open file if the directory was moved or deleted.
+    fn disk_free_bytes(&self) -> io::Result<u64> {
+        files::free_bytes(&self.dir).or_else(|_| {
+            let stat = rustix::fs::fstatvfs(&self.db)?;
+            Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+        })
+    }
+
     /// Measures the free space, without the blocks that the reserve is about to take back.
     fn free_bytes_after_refill(&self) -> io::Result<u64> {
         // sled may shrink its file, or the reserve may be refilled, during the measurement.
-        let (missing_before, free_bytes) = (self.missing_bytes()?, files::free_bytes(&self.dir)?);
+        let (missing_before, free_bytes) = (self.missing_bytes()?, self.disk_free_bytes()?);
         Ok(free_bytes.saturating_sub(missing_before.max(self.missing_bytes()?)))
     }
 
@@ -196,7 +209,7 @@ impl Reserve {
 
     /// Allows a snapshot to write this many more bytes, or returns an error if the disk has too little space.
     pub(crate) fn grant_to_snapshot(&self, bytes: u64) -> io::Result<()> {
-        let free = files::free_bytes(&self.dir)?;
+        let free = self.disk_free_bytes()?;
         if free < bytes + LEFT_FREE_BYTES {
             let why = format!("a snapshot does not fit on the disk of {}: {free} bytes are free", self.dir.display());
             return Err(io::Error::new(io::ErrorKind::StorageFull, why));
@@ -227,7 +240,7 @@ impl Reserve {
 
     /// Waits until a segment of the journal can grow by this many bytes.
     pub(crate) fn wait_for_journal(&self, bytes: u64) -> io::Result<()> {
-        self.wait_until(|| Ok(files::free_bytes(&self.dir)? >= bytes + LEFT_FREE_BYTES))
+        self.wait_until(|| Ok(self.disk_free_bytes()? >= bytes + LEFT_FREE_BYTES))
     }
 
     /// Waits until the journal has space for a long record of this many bytes, and claims the space that sled will need
@@ -236,7 +249,7 @@ impl Reserve {
         self.wait_until(|| {
             let mut claimed_bytes = self.claimed_bytes.lock();
             let more = SLED_AMPLIFICATION * bytes;
-            if files::free_bytes(&self.dir)? < bytes + more + LEFT_FREE_BYTES {
+            if self.disk_free_bytes()? < bytes + more + LEFT_FREE_BYTES {
                 return Ok(false);
             }
             let file = OpenOptions::new().write(true).create(true).truncate(false).open(claimed(&self.dir))?;
@@ -299,7 +312,7 @@ impl Reserve {
         if held >= self.bytes / 4 * 3 + taken {
             return Ok(true);
         }
-        let free = files::free_bytes(&self.dir)?;
+        let free = self.disk_free_bytes()?;
         let wanted = self.bytes.min(held + free.saturating_sub(LEFT_FREE_BYTES));
         if wanted > held {
             return match fallocate(&self.db, FallocateFlags::KEEP_SIZE, metadata.len(), wanted) {
@@ -320,7 +333,7 @@ impl Reserve {
             if fs::metadata(&path).is_ok_and(|spare| spare.len() >= bytes / 2) {
                 return Ok(());
             }
-            if files::free_bytes(&self.dir)? < 2 * bytes + LEFT_FREE_BYTES {
+            if self.disk_free_bytes()? < 2 * bytes + LEFT_FREE_BYTES {
                 return Ok(());
             }
             let file = File::create(&path)?;
@@ -381,9 +394,9 @@ pub(crate) fn release_reserved_space(dir: &Path) -> Result<(), Error> {
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "the age of a free space sample; production only, `sim` has another store"
+    reason = "the age of a free space sample or a disk check; production only, `sim` has another store"
 )]
-fn now() -> Instant {
+pub(crate) fn now() -> Instant {
     Instant::now()
 }
 

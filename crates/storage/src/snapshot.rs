@@ -117,7 +117,7 @@ pub(crate) fn verify(snapshots: &Path, group: GroupId, expected: Option<LogId>) 
 }
 
 /// Finds the newest snapshot in a folder. Reports damage if it is missing or older than `expected`.
-fn find(folder: &Path, expected: Option<LogId>) -> Result<Option<(LogId, PathBuf)>, Error> {
+pub(crate) fn find(folder: &Path, expected: Option<LogId>) -> Result<Option<(LogId, PathBuf)>, Error> {
     let found = list(folder).map_err(|source| Error::from_io(folder, source))?.into_iter().next();
     match expected {
         Some(expected) if found.as_ref().is_none_or(|(last, _)| last.index < expected.index) => {
@@ -135,6 +135,7 @@ pub(crate) fn newest(
     group: GroupId,
     expected: Option<LogId>,
     thread: FilesThread,
+    failed: OnReadError,
 ) -> Result<Option<(SnapshotMeta, Reader)>, Error> {
     let folder = folder(snapshots, group);
     for _ in 0..REPLACED_MAX {
@@ -146,7 +147,7 @@ pub(crate) fn newest(
         if meta.last != last {
             return Err(Error::damaged(&source.path, format!("it holds the state at {}", meta.last)));
         }
-        return Ok(Some((meta, Reader { thread, source: Some(source) })));
+        return Ok(Some((meta, Reader { thread, source: Some(source), failed })));
     }
     let why = "each snapshot that was listed had been replaced when it was opened";
     Err(Error::from_io(&folder, io::Error::new(io::ErrorKind::WouldBlock, why)))
@@ -421,13 +422,17 @@ pub struct Reader {
     /// The snapshot file. `None` while a read is running, and permanently after a read failed or its future was
     /// dropped.
     source: Option<Source>,
+    failed: OnReadError,
 }
+
+/// Called with the error of a read.
+pub(crate) type OnReadError = Box<dyn Fn(&io::Error) + Send + Sync>;
 
 impl raft::SnapshotReader for Reader {
     async fn read(&mut self) -> io::Result<Option<Bytes>> {
         let gave_up = || io::Error::other("an earlier read of this snapshot failed");
         let mut source = self.source.take().ok_or_else(gave_up)?;
-        let (chunk, source) = self.thread.run(move || Ok((source.read()?, source))).await?;
+        let (chunk, source) = self.thread.run(move || Ok((source.read()?, source))).await.inspect_err(&self.failed)?;
         self.source = Some(source);
         Ok(chunk)
     }

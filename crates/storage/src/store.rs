@@ -2,24 +2,29 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use raft::{Done, Durability, GroupId, GroupLog, LogChange, LogId, LogStore, SnapshotMeta, StoredEntry};
+use raft::{
+    Damage, DiskFault, Done, Durability, GroupId, GroupLog, LogChange, LogId, LogStore, SnapshotMeta, StoredEntry,
+};
 use tokio::sync::{oneshot, watch};
 
+use crate::damage::KnownDamage;
 use crate::files_thread::FilesThread;
+use crate::group::GroupState;
 use crate::identity::Identity;
 use crate::notes::Notes;
 use crate::opening::{DirectoryComponents, DirectoryLock};
 use crate::queue::{Queue, Work};
 use crate::reserve::{FreeSpace, Reserve};
+use crate::watchdog::{self, DiskHealth, Watchdog};
 use crate::writer::{Shared, Writer};
-use crate::{Error, scan, snapshot};
+use crate::{Error, files, scan, snapshot};
 
 /// How often a read is repeated because the log changed meanwhile. Each repetition needs another purge, truncation or
 /// relocation that hits the entries while they are read.
@@ -87,6 +92,8 @@ impl Store {
             groups: Mutex::new(groups),
             durability: Mutex::default(),
             may_upgrade: AtomicBool::new(false),
+            health: DiskHealth::default(),
+            damage: KnownDamage::default(),
             on_sync: std::sync::OnceLock::new(),
             invalidations: AtomicU64::new(0),
             failure: watch::Sender::new(None),
@@ -109,6 +116,28 @@ impl Store {
     pub fn notes(&self) -> Notes {
         let dir = self.0.snapshots.parent().expect("it lies in the data directory");
         Notes::new(dir, self.0.files.clone())
+    }
+
+    /// Starts the thread that checks the disk and the place of the files until the store closes; see
+    /// [`LogStore::fault`].
+    ///
+    /// # Errors
+    /// If a file cannot be opened, or the thread cannot be started.
+    pub fn start_watchdog(&self) -> io::Result<()> {
+        let watchdog = Watchdog::new(self.0.snapshots.parent().expect("it lies in the data directory"))?;
+        // The thread must not keep the store open, because it may hang.
+        let (is_open, shared) = (Arc::downgrade(&self.0), Arc::clone(&self.0.shared));
+        let snapshots = self.0.snapshots.clone();
+        let watch = move || {
+            while is_open.strong_count() > 0 {
+                watchdog.check(&shared.health);
+                if shared.health.moved_file().is_none() {
+                    find_missing_snapshots(&shared, &snapshots);
+                }
+                files::pause(watchdog::CHECK_EVERY);
+            }
+        };
+        spawn("watchdog", watch).map(drop)
     }
 
     /// Waits until a write or a sync has failed, and returns a text that tells the operator what to do. After a failure
@@ -148,6 +177,12 @@ impl Store {
     /// thread. Blocks until then. Later changes are refused.
     pub fn close(&self) {
         self.0.close();
+    }
+
+    /// The indexes of a group's entries that can be read.
+    fn held_range(&self, group: GroupId) -> Range<u64> {
+        let groups = self.0.shared.groups.lock();
+        groups.get(&group).and_then(|state| state.as_ref().ok()).map_or(0..0, GroupState::range)
     }
 
     async fn read_once(&self, group: GroupId, indexes: Range<u64>, max_bytes: usize) -> io::Result<Vec<StoredEntry>> {
@@ -202,6 +237,23 @@ impl Drop for Inner {
     }
 }
 
+/// The newest snapshot that the log of a group knows of.
+fn expected_snapshot(shared: &Shared, group: GroupId) -> Option<LogId> {
+    shared.groups.lock().get(&group)?.as_ref().ok()?.snapshot
+}
+
+fn find_missing_snapshots(shared: &Shared, snapshots: &Path) {
+    let groups: Vec<GroupId> = shared.groups.lock().keys().copied().collect();
+    for group in groups {
+        let Some(expected) = expected_snapshot(shared, group) else { continue };
+        if let Err(error) = snapshot::find(&snapshot::folder(snapshots, group), Some(expected))
+            && expected_snapshot(shared, group) == Some(expected)
+        {
+            shared.damage.record_snapshot(group, &error.into());
+        }
+    }
+}
+
 fn stopping() -> io::Error {
     io::Error::other("the store is stopping")
 }
@@ -241,6 +293,19 @@ impl LogStore for Store {
         self.0.has_large.load(Ordering::Relaxed)
     }
 
+    fn fault(&self) -> Option<DiskFault> {
+        self.0.shared.health.fault(self.0.reserve.is_full())
+    }
+
+    fn damage(&self, group: GroupId) -> Option<Damage> {
+        self.0.shared.damage.of(group, || self.held_range(group).start)
+    }
+
+    fn evict_cache(&self, group: GroupId) {
+        let folders = [snapshot::folder(&self.0.snapshots, group), self.0.journal.clone()];
+        self.0.files.run_later(move || folders.iter().for_each(|folder| files::evict_cache(folder)));
+    }
+
     async fn read(&self, group: GroupId, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<StoredEntry>> {
         // A purge or a relocation may let the journal overwrite a payload while it is read, which looks like damage. So
         // only a read of a stable log may report damage. The next read sees the purge or the new pointer.
@@ -249,6 +314,14 @@ impl LogStore for Store {
             let before = invalidations();
             match self.read_once(group, from..to, max_bytes).await {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData && invalidations() != before => (),
+                Err(error) if invalidations() == before && self.held_range(group).contains(&from) => {
+                    self.0.shared.damage.record_log(
+                        group,
+                        to.min(self.held_range(group).end).saturating_sub(1),
+                        &error,
+                    );
+                    return Err(error);
+                }
                 result => return result,
             }
         }
@@ -257,7 +330,12 @@ impl LogStore for Store {
 
     async fn create_snapshot(&self, group: GroupId) -> io::Result<snapshot::Writer> {
         let shared = Arc::clone(&self.0.shared);
+        // The snapshot would go to a new directory, and the log that it lets `raft` purge is in the old one.
+        if let Some(path) = shared.health.moved_file() {
+            return Err(io::Error::new(io::ErrorKind::NotFound, format!("{path} was moved, replaced or deleted")));
+        }
         let finished = Box::new(move |last| {
+            shared.damage.snapshot_replaced(group);
             // The push fails if the store is closing. That is harmless: the next start finds the snapshot in its
             // folder.
             let _stopping = shared.queue.push(Work::Snapshot(group, last));
@@ -266,11 +344,11 @@ impl LogStore for Store {
     }
 
     fn newest_snapshot(&self, group: GroupId) -> io::Result<Option<(SnapshotMeta, snapshot::Reader)>> {
-        let expected = match self.0.shared.groups.lock().get(&group) {
-            Some(Ok(state)) => state.snapshot,
-            _ => None,
-        };
-        Ok(snapshot::newest(&self.0.snapshots, group, expected, self.0.files.clone())?)
+        let (shared, files) = (Arc::clone(&self.0.shared), self.0.files.clone());
+        let expected = expected_snapshot(&shared, group);
+        let failed = move |error: &io::Error| shared.damage.record_snapshot(group, error);
+        let newest = snapshot::newest(&self.0.snapshots, group, expected, files, Box::new(failed.clone()));
+        newest.map_err(io::Error::from).inspect_err(failed)
     }
 
     type SnapshotWriter = snapshot::Writer;

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use raft::{Done, Durability, GroupId, LogChange};
 use tokio::sync::watch;
 
+use crate::damage::KnownDamage;
 use crate::disk::Disk;
 use crate::files_thread::FilesThread;
 use crate::group::{GroupState, Plan};
@@ -28,6 +29,7 @@ use crate::keys::{self, KeyKind};
 use crate::marks::{GROUPS_MAX, Marks};
 use crate::queue::{Queue, ROUND_CHANGES_MAX, Work};
 use crate::scan::ScannedGroup;
+use crate::watchdog::DiskHealth;
 use crate::{relocation, snapshot};
 
 /// The longest delay for updating the `marks` file after a sync, and for writing a commit index that no other record
@@ -55,6 +57,8 @@ pub(crate) struct Shared {
     /// Counts the changes that remove entries or move their payloads. It grows BEFORE such a change takes effect, so a
     /// read during which it stays the same has seen a stable log.
     pub(crate) invalidations: AtomicU64,
+    pub(crate) health: DiskHealth,
+    pub(crate) damage: KnownDamage,
     /// Gets the duration of each round that syncs.
     pub(crate) on_sync: OnceLock<Box<dyn Fn(Duration) + Send + Sync>>,
     /// The fatal error after which nothing is written any more, as a message for the operator.
@@ -124,8 +128,10 @@ impl Writer {
     /// file.
     pub(crate) fn run(mut self) {
         while let Some(work) = self.shared.queue.round(self.timeout()) {
+            self.shared.health.record_round(Some(now()));
             self.round(work);
             self.idle_work();
+            self.shared.health.record_round(None);
         }
         if self.failed.is_some() {
             return;
@@ -277,6 +283,7 @@ impl Writer {
         self.commit(round)?;
         self.disk.make_readable()?;
         self.shared.groups.lock().remove(&group);
+        self.shared.damage.forget(group);
         self.pending_commit_indexes.remove(&group);
         self.unsynced.remove(&group);
         for key in self.disk.tree().scan_prefix(keys::group_key(KeyKind::Entry, group)).keys() {

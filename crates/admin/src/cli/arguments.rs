@@ -106,6 +106,8 @@ pub(super) enum Query {
         /// By default, the node of --host
         node: Option<String>,
     },
+    /// Compare the replicas of each shard, and read their files
+    Check,
     /// List the nodes
     Nodes,
     /// List the shards with their slots and copies
@@ -157,6 +159,8 @@ pub(super) enum Change {
         /// HOST:PORT of the new node
         by: String,
     },
+    /// Replace a node's copies that differ from their masters, and keep them as RDB files
+    Resync { node: String },
     /// Change the master of a shard
     Failover(Failover),
     /// Move slots with their keys

@@ -10,6 +10,7 @@ use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tonic::codegen::{BoxFuture, InterceptedService, Service};
 use tonic::metadata::AsciiMetadataValue;
@@ -23,6 +24,9 @@ use crate::generated::admin_client::AdminClient;
 
 /// How long a node may take to accept a connection, or to answer a ping.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The next host is tried if a node has accepted the connection, and stays silent for this long.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) type Client = AdminClient<InterceptedService<Channel, Login>>;
 
@@ -68,12 +72,18 @@ struct Dialer {
 }
 
 impl Dialer {
-    async fn dial(&self, address: &str) -> io::Result<Box<dyn Stream>> {
+    /// Also returns whether the node has shown that it runs. The system accepts connections for a frozen process too.
+    async fn dial(&self, address: &str) -> io::Result<(Box<dyn Stream>, bool)> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
+        let Some(tls) = &self.tls else {
+            // An HTTP/2 server sends its settings unasked.
+            let has_spoken = async || matches!(timeout(GREETING_TIMEOUT, stream.peek(&mut [0])).await, Ok(Ok(1)));
+            let is_running = self.hosts.len() == 1 || has_spoken().await;
+            return Ok((Box::new(stream), is_running));
+        };
         let name = ServerName::try_from(hostport::host(address).to_owned()).map_err(io::Error::other)?;
-        Ok(Box::new(tls.connect(name, stream).await?))
+        Ok((Box::new(tls.connect(name, stream).await?), true))
     }
 }
 
@@ -89,15 +99,18 @@ impl Service<Uri> for Dialer {
     fn call(&mut self, _: Uri) -> Self::Future {
         let dialer = self.clone();
         Box::pin(async move {
-            let mut failures = Vec::new();
+            let (mut failures, mut silent) = (Vec::new(), None);
             for address in &dialer.hosts {
-                match tokio::time::timeout(TIMEOUT, dialer.dial(address)).await.unwrap_or_else(|late| Err(late.into()))
-                {
-                    Ok(stream) => return Ok(TokioIo::new(stream)),
+                match timeout(TIMEOUT, dialer.dial(address)).await.unwrap_or_else(|late| Err(late.into())) {
+                    Ok((stream, true)) => return Ok(TokioIo::new(stream)),
+                    Ok((stream, false)) => silent = silent.or(Some(stream)),
                     Err(why) => failures.push(format!("{address}: {why}")),
                 }
             }
-            Err(io::Error::other(format!("No node answers ({})", failures.join("; "))))
+            // A proxy or a TLS port waits for the client to speak first.
+            silent
+                .map(TokioIo::new)
+                .ok_or_else(|| io::Error::other(format!("No node answers ({})", failures.join("; "))))
         })
     }
 }

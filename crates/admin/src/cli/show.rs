@@ -40,6 +40,12 @@ pub(super) fn status(cluster: &Cluster) -> String {
             "- note: each shard has only one voter, so one failed node can cause an outage and lose data".to_owned(),
         );
     }
+    if cluster.problems.is_empty() && cluster.mode == "standalone" {
+        lines.push(
+            "- note: this server has no replicas, so its failure is an outage, and its disk has the only copy"
+                .to_owned(),
+        );
+    }
     lines.extend(cluster.warnings.iter().map(warning));
     let running: Vec<String> =
         cluster.operations.iter().filter(|known| known.is_running()).map(Operation::title).collect();
@@ -179,6 +185,6 @@ mod tests {
         let shown =
             |mode: &str, wanted_voters| status(&Cluster { mode: mode.into(), wanted_voters, ..Cluster::default() });
         assert!(shown("cluster", 1).starts_with("OK: all is well") && shown("cluster", 1).contains("only one voter"));
-        assert!(!shown("cluster", 3).contains("note") && !shown("standalone", 1).contains("note"));
+        assert!(!shown("cluster", 3).contains("note") && shown("standalone", 1).contains("has no replicas"));
     }
 }

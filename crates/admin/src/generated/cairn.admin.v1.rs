@@ -218,6 +218,31 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "BigKeys"));
             self.inner.unary(req, path, codec).await
         }
+        /// Compares the replicas of each shard, and reads their files. Returns at once: repeat the call until all shards are done.
+        pub async fn check(
+            &mut self,
+            request: impl tonic::IntoRequest<::admin_api::CheckRequest>,
+        ) -> std::result::Result<
+            tonic::Response<::admin_api::CheckResult>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cairn.admin.v1.Admin/Check",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Check"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Adds a new, empty node.
         pub async fn join(
             &mut self,
@@ -347,6 +372,28 @@ pub mod admin_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Restart"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Saves the replicas of a node that differ from their leaders as RDB files, and restarts the node to copy them anew.
+        pub async fn resync(
+            &mut self,
+            request: impl tonic::IntoRequest<::admin_api::NodeRequest>,
+        ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/cairn.admin.v1.Admin/Resync",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("cairn.admin.v1.Admin", "Resync"));
             self.inner.unary(req, path, codec).await
         }
         /// Continues from the best surviving copy, after the permanent loss of a majority. Needs `force`. In a cluster it recovers the
@@ -646,6 +693,14 @@ pub mod admin_server {
             &self,
             request: tonic::Request<::admin_api::KeysRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Keys>, tonic::Status>;
+        /// Compares the replicas of each shard, and reads their files. Returns at once: repeat the call until all shards are done.
+        async fn check(
+            &self,
+            request: tonic::Request<::admin_api::CheckRequest>,
+        ) -> std::result::Result<
+            tonic::Response<::admin_api::CheckResult>,
+            tonic::Status,
+        >;
         /// Adds a new, empty node.
         async fn join(
             &self,
@@ -673,6 +728,11 @@ pub mod admin_server {
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
         /// Makes a node transfer its leaderships, stop, and start the installed binary.
         async fn restart(
+            &self,
+            request: tonic::Request<::admin_api::NodeRequest>,
+        ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
+        /// Saves the replicas of a node that differ from their leaders as RDB files, and restarts the node to copy them anew.
+        async fn resync(
             &self,
             request: tonic::Request<::admin_api::NodeRequest>,
         ) -> std::result::Result<tonic::Response<::admin_api::Outcome>, tonic::Status>;
@@ -1076,6 +1136,49 @@ pub mod admin_server {
                     };
                     Box::pin(fut)
                 }
+                "/cairn.admin.v1.Admin/Check" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<::admin_api::CheckRequest>
+                    for CheckSvc<T> {
+                        type Response = ::admin_api::CheckResult;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<::admin_api::CheckRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::check(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/cairn.admin.v1.Admin/Join" => {
                     #[allow(non_camel_case_types)]
                     struct JoinSvc<T: Admin>(pub Arc<T>);
@@ -1321,6 +1424,49 @@ pub mod admin_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RestartSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/cairn.admin.v1.Admin/Resync" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResyncSvc<T: Admin>(pub Arc<T>);
+                    impl<T: Admin> tonic::server::UnaryService<::admin_api::NodeRequest>
+                    for ResyncSvc<T> {
+                        type Response = ::admin_api::Outcome;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<::admin_api::NodeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Admin>::resync(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResyncSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

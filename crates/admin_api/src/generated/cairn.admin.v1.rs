@@ -147,6 +147,12 @@ pub struct Process {
     /// `tls-http`.
     #[prost(bool, tag = "18")]
     pub has_tls_http: bool,
+    /// What only the node itself can see. Each text continues a sentence that begins with the node's address.
+    #[prost(message, repeated, tag = "19")]
+    pub problems: ::prost::alloc::vec::Vec<Problem>,
+    /// The ids of the nodes that share a shard with this node, and have not answered it for some seconds.
+    #[prost(string, repeated, tag = "20")]
+    pub unreached_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Counts of durations.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -258,13 +264,25 @@ pub struct Replica {
     /// The replica is quarantined because `cairn-admin log skip` has changed it. Only a recovery can use it.
     #[prost(bool, tag = "19")]
     pub is_withdrawn: bool,
+    /// The replica could not take over now, for a reason among the problems of its node.
+    #[prost(bool, tag = "20")]
+    pub is_impaired: bool,
+    /// On the leader: the ids of the nodes whose replicas do not answer it.
+    #[prost(string, repeated, tag = "21")]
+    pub silent_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The last check has found that the replica differs from the leader.
+    #[prost(bool, tag = "22")]
+    pub differs: bool,
+    /// When the last check of the shard ended; 0 if there was none.
+    #[prost(uint64, tag = "23")]
+    pub checked_ms: u64,
 }
 /// A problem that needs attention.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Problem {
-    /// "leader", "member", "move", "damage", "disk" or "stall".
+    /// "leader", "member", "move", "damage", "disk", "stall", "memory" or "certificate".
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
     /// Whether the problem causes errors for clients.
@@ -285,6 +303,9 @@ pub struct Problem {
     /// For a problem of a shard: the id of the shard.
     #[prost(string, tag = "7")]
     pub shard: ::prost::alloc::string::String,
+    /// A restart of a node does not make the problem worse, so the problem blocks no restart and no upgrade.
+    #[prost(bool, tag = "8")]
+    pub allows_restart: bool,
 }
 /// A setting that guarantees less than the operator may expect.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -609,6 +630,73 @@ pub struct KeysRequest {
     /// The time limit in seconds: by default 3 for hot keys and 60 for big keys, at most 600.
     #[prost(uint32, tag = "2")]
     pub seconds: u32,
+}
+/// A request to begin or to follow a check.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[serde(deny_unknown_fields)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckRequest {
+    /// The shards of the last result, with their `shard` and `after`. Empty in the first call.
+    #[prost(message, repeated, tag = "1")]
+    pub shards: ::prost::alloc::vec::Vec<ShardCheck>,
+}
+/// The state of a check.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckResult {
+    /// In the order of the shards in the status.
+    #[prost(message, repeated, tag = "1")]
+    pub shards: ::prost::alloc::vec::Vec<ShardCheck>,
+}
+/// The check of one shard.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShardCheck {
+    /// The id of the shard.
+    #[prost(string, tag = "1")]
+    pub shard: ::prost::alloc::string::String,
+    /// The check compares the data at a log index after this one.
+    #[prost(uint64, tag = "2")]
+    pub after: u64,
+    /// The check has ended.
+    #[prost(bool, tag = "3")]
+    pub is_done: bool,
+    /// The keys that the slowest replica has read.
+    #[prost(uint64, tag = "4")]
+    pub done_keys: u64,
+    /// The number of all keys.
+    #[prost(uint64, tag = "5")]
+    pub total_keys: u64,
+    /// The number of replicas.
+    #[prost(uint32, tag = "6")]
+    pub replicas: u32,
+    /// Why the check cannot run now; empty if it runs or has ended.
+    #[prost(string, tag = "7")]
+    pub obstacle: ::prost::alloc::string::String,
+    /// Empty if all replicas are equal and readable.
+    #[prost(message, repeated, tag = "8")]
+    pub findings: ::prost::alloc::vec::Vec<Finding>,
+}
+/// What a check has found out about one replica.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Finding {
+    /// The address of the node.
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// "differs", "damaged" or "not compared".
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    /// The description.
+    #[prost(string, tag = "3")]
+    pub text: ::prost::alloc::string::String,
+    /// Up to ten keys that differ. A key outside database 0 is followed by its database in brackets.
+    #[prost(string, repeated, tag = "4")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What a search has found.
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -16,12 +16,14 @@ pub enum AdminCommand {
     Activity,
     HotKeys,
     BigKeys,
+    Check,
     Join,
     Drain,
     Remove,
     Replace,
     Failover,
     Restart,
+    Resync,
     Recover,
     MoveSlots,
     Rebalance,
@@ -38,7 +40,7 @@ pub enum AdminCommand {
 impl AdminCommand {
     /// Whether the call is read-only.
     pub const fn only_reads(self) -> bool {
-        matches!(self, Status | Events | History | Activity | HotKeys | BigKeys | Users | Settings)
+        matches!(self, Status | Events | History | Activity | HotKeys | BigKeys | Check | Users | Settings)
     }
 }
 
@@ -52,12 +54,14 @@ pub(crate) const COMMANDS: &[Spec] = &[
     row("ADMIN|ACTIVITY", Activity, "Shows the slow commands and refusals of all nodes."),
     row("ADMIN|HOTKEYS", HotKeys, "Finds the keys that take most time."),
     row("ADMIN|BIGKEYS", BigKeys, "Finds the keys that take most memory."),
+    row("ADMIN|CHECK", Check, "Compares the replicas of all shards."),
     row("ADMIN|JOIN", Join, "Adds a node."),
     row("ADMIN|DRAIN", Drain, "Has a node give its slots and votes away."),
     row("ADMIN|REMOVE", Remove, "Drains a node, and forgets it."),
     row("ADMIN|REPLACE", Replace, "Puts a new node in the place of another one."),
     row("ADMIN|FAILOVER", Failover, "Makes a replica the master."),
     row("ADMIN|RESTART", Restart, "Has a node start the program that is installed now."),
+    row("ADMIN|RESYNC", Resync, "Replaces the replicas of a node that differ."),
     row("ADMIN|RECOVER", Recover, "Has a server go on without its lost majority."),
     row("ADMIN|MOVESLOTS", MoveSlots, "Moves slots with their keys."),
     row("ADMIN|REBALANCE", Rebalance, "Gives all masters the same number of slots."),

@@ -105,6 +105,8 @@ pub enum NodeCommand {
     MemoryHelp,
     /// `DEBUG SLEEP seconds`
     DebugSleep,
+    /// `DEBUG SET-LOCAL key value`
+    DebugSetLocal,
     /// `SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER]`
     Shutdown,
 }
@@ -250,6 +252,13 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::container("DEBUG", "For tests of the server.").flags(ADMIN),
     Spec::node("DEBUG|SLEEP", Exactly(3), NodeCommand::DebugSleep, "Holds this node's apply thread for some seconds.")
         .flags(ADMIN),
+    Spec::node(
+        "DEBUG|SET-LOCAL",
+        Exactly(4),
+        NodeCommand::DebugSetLocal,
+        "Sets a string on this replica only, so that it differs.",
+    )
+    .flags(ADMIN.with(Flags::NO_MULTI)),
     Spec::node("SHUTDOWN", AtLeast(1), NodeCommand::Shutdown, "Stops the node.")
         .flags(ADMIN.with(Flags::NO_MULTI).with(Flags::ALLOW_BUSY)),
 ];

@@ -15,7 +15,7 @@ use crate::failover::profile::{DEFAULT_PRIORITY, Profile};
 use crate::peer::addresses::PeerTransport;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask_each;
-use crate::replicas::headroom;
+use crate::replicas::health;
 
 /// The pause between two rounds of requests.
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -31,7 +31,7 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
         let before = home.status();
         let asked = shard_peers(&node);
         let profiles = ask_each(&transport, &asked, &Request::Profile, ANSWER_WITHIN);
-        let (answers, is_memory_tight) = tokio::join!(profiles, headroom::poll(&node, &transport, ANSWER_WITHIN));
+        let (answers, is_memory_tight) = tokio::join!(profiles, health::poll(&node, &transport, ANSWER_WITHIN));
         let profile = |answer| if let Answer::Profile(profile) = answer { profile } else { Profile::default() };
         let round = asked.iter().zip(answers).map(|(other, answer)| (other.node, answer.map(profile)));
         node.failover.profiles.record(round.collect(), &node.clock);
@@ -60,6 +60,11 @@ fn shard_peers(node: &ControlPlane) -> Vec<PeerAddress> {
 }
 
 impl ControlPlane {
+    /// The members of this node's shards that have not answered it for some seconds.
+    pub fn unreached_nodes(&self) -> Vec<NodeId> {
+        self.failover.profiles.unreached()
+    }
+
     /// The last reported profile of a node; the default profile if it has reported none.
     pub fn profile(&self, node: NodeId) -> Profile {
         if node != self.id() {

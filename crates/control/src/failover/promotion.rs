@@ -3,7 +3,8 @@
 //!
 //! Elections ignore priorities, because a voter with priority 0 may hold the only complete log. If such a voter wins,
 //! it is an **interim leader**. An interim leader replicates its log and changes members, but clients do not see it as
-//! the leader. It transfers its leadership as soon as another voter can take over.
+//! the leader. It transfers its leadership as soon as another voter can take over. So does a voter that a check has
+//! fenced.
 //!
 //! A leader with priority 0 does serve clients if
 //! - an operator has promoted it (`REPLICAOF NO ONE`, `FAILOVER TO`, `CLUSTER FAILOVER`);
@@ -46,10 +47,13 @@ impl ControlPlane {
             }
             return false;
         }
-        if self.failover.promotions.leadership(group) == Some(Leadership::Serving) {
+        // A new leader may learn that it is fenced only when it applies the entries before its term.
+        let is_fenced = replica.shard.checks.is_fenced() && status.voters.len() > 1;
+        if self.failover.promotions.leadership(group) == Some(Leadership::Serving) && (!is_fenced || replica.leads()) {
             return false;
         }
-        let is_promotable = self.priority_in(group, self.id()) > 0 || self.has_no_alternative(group, replica, status);
+        let is_promotable =
+            !is_fenced && (self.priority_in(group, self.id()) > 0 || self.has_no_alternative(group, replica, status));
         self.failover.promotions.lead(group, is_promotable, &self.clock) == Leadership::Interim
     }
 
@@ -111,7 +115,15 @@ impl ControlPlane {
             let is_behind = !status.caught_up.contains(&member.replica);
             let is_hidden = !self.is_visible(group.id(), member);
             let learns = !status.voters.contains_key(&member.replica);
-            (is_behind, priority == 0, is_hidden, priority, learns, Reverse(status.matched.get(&member.replica)))
+            (
+                is_behind,
+                priority == 0,
+                replica.is_reported_unfit(member.replica),
+                is_hidden,
+                priority,
+                learns,
+                Reverse(status.matched.get(&member.replica)),
+            )
         });
         best.map(|member| member.replica)
     }

@@ -24,29 +24,42 @@ pub(crate) struct FailoverState {
 
 /// The last profile of each other node, with the monotonic time at which it arrived.
 #[derive(Default)]
-pub(super) struct Profiles(Mutex<BTreeMap<NodeId, (Profile, u64)>>);
+pub(super) struct Profiles {
+    known: Mutex<BTreeMap<NodeId, (Profile, u64)>>,
+    /// The nodes that have missed the last round, and how many rounds in a row.
+    missed: Mutex<BTreeMap<NodeId, u32>>,
+}
 
 impl Profiles {
     /// Records a round of requests: each node that was asked, with its profile if it has answered. Forgets all other
     /// nodes.
     pub(super) fn record(&self, round: Vec<(NodeId, Option<Profile>)>, clock: &impl Clock) {
-        let (mut known, now_ns) = (self.0.lock(), clock.monotonic_ns());
+        let (mut known, now_ns) = (self.known.lock(), clock.monotonic_ns());
         known.retain(|node, _| round.iter().any(|(asked, _)| asked == node));
+        let mut missed = self.missed.lock();
+        let silent = round.iter().filter(|(_, profile)| profile.is_none());
+        *missed =
+            silent.map(|(node, _)| (*node, missed.get(node).map_or(1, |rounds| rounds.saturating_add(1)))).collect();
         known.extend(round.into_iter().filter_map(|(node, profile)| Some((node, (profile?, now_ns)))));
     }
 
     /// The last profile of a node; the default profile if it has reported none.
     pub(super) fn of(&self, node: NodeId) -> Profile {
-        self.0.lock().get(&node).map(|(profile, _)| profile.clone()).unwrap_or_default()
+        self.known.lock().get(&node).map(|(profile, _)| profile.clone()).unwrap_or_default()
     }
 
     pub(super) fn priority(&self, node: NodeId) -> u32 {
-        self.0.lock().get(&node).map_or(DEFAULT_PRIORITY, |(profile, _)| profile.priority)
+        self.known.lock().get(&node).map_or(DEFAULT_PRIORITY, |(profile, _)| profile.priority)
+    }
+
+    pub(super) fn unreached(&self) -> Vec<NodeId> {
+        const MISSED_ROUNDS_MIN: u32 = 5;
+        self.missed.lock().iter().filter(|(_, rounds)| **rounds >= MISSED_ROUNDS_MIN).map(|(node, _)| *node).collect()
     }
 
     /// When a node last answered, by the monotonic clock.
     pub(super) fn heard_ns(&self, node: NodeId) -> Option<u64> {
-        self.0.lock().get(&node).map(|(_, heard_ns)| *heard_ns)
+        self.known.lock().get(&node).map(|(_, heard_ns)| *heard_ns)
     }
 }
 
@@ -91,8 +104,8 @@ impl Promotions {
         if !serves && before.is_none() {
             tracing::warn!(
                 %group,
-                "this replica was elected, but replica-priority 0 or cluster-replica-no-failover keeps it from being promoted: \
-                 it waits for another voter. REPLICAOF NO ONE or CLUSTER FAILOVER FORCE promotes it"
+                "this replica was elected, but replica-priority 0 or cluster-replica-no-failover keeps it from being promoted, \
+                 or it differs from the others: it waits for another voter. REPLICAOF NO ONE or CLUSTER FAILOVER FORCE promotes it"
             );
         }
         leadership

@@ -1,5 +1,6 @@
 //! The messages that nodes exchange, besides those of Raft groups.
 
+mod check;
 mod codec;
 mod fields;
 
@@ -118,8 +119,10 @@ pub(crate) enum Request {
     /// Which groups of this cluster were recovered, and which replica of the metadata group does this node have? Added in
     /// message format 5.
     Recoveries(GroupId, NodeId),
-    /// To how many bytes may your replica of this shard grow? Nodes up to version 0.3.0 refuse the request.
-    MemoryCapacity(GroupId),
+    /// Could your replica of this shard lead, and to how many bytes may it grow? Nodes up to version 0.3.0 refuse the request.
+    Health(GroupId),
+    /// A question about the check with this id, which needs this version of the digest; see check.rs.
+    Check { group: GroupId, id: u64, version: u8, query: shard::CheckQuery },
 }
 
 /// The nodes that have failed, according to the leader of the metadata group. All other nodes count as alive.
@@ -176,6 +179,10 @@ pub(crate) enum Answer {
     Configured(Bytes),
     /// For [`Request::Recoveries`].
     Recoveries(Recoveries),
+    /// For [`Request::Check`].
+    Check(shard::CheckReply),
+    /// For [`Request::Health`].
+    Health { capacity_bytes: u64, is_fit: bool },
 }
 
 /// The state of a node's replica, as reported to a quarantined replica.

@@ -17,7 +17,7 @@ use crate::proxy_only::answer;
 use crate::pubsub::broadcast;
 use crate::quarantine::{decision, witness};
 use crate::reconciler;
-use crate::replicas::headroom;
+use crate::replicas::health;
 use crate::single_shard::join;
 use crate::upgrade::negotiation;
 
@@ -176,7 +176,11 @@ impl Peers {
             Some(Request::Formats) => Answer::Formats(negotiation::local_formats(&self.node)),
             Some(Request::Listeners) => Answer::Listeners(announced::local(&self.node.config.current())),
             Some(Request::Profile) => Answer::Profile(self.node.profile(self.node.id())),
-            Some(Request::MemoryCapacity(group)) => headroom::answer(&self.node, group),
+            Some(Request::Health(group)) => health::answer(&self.node, group),
+            Some(Request::Check { group, id, version: shard::DIGEST_VERSION, query }) => {
+                self.node.answer_check(group, id, &query)
+            }
+            Some(Request::Check { .. }) => Answer::Refused("its version computes other digests".to_owned()),
             Some(Request::Promote(group)) => self.promote(group),
             Some(Request::Process) => Answer::Process { node: self.node.id(), run: self.node.process.run },
             Some(Request::Probe) => {

@@ -109,6 +109,7 @@ pub(super) async fn open_replica(reconciler: &Reconciler, identity: Identity) ->
     tasks::spawn(shard::seal_batches(Arc::clone(node), Arc::clone(&replica), group.clone()));
     tasks::spawn(witness::track_acknowledgements(Arc::clone(node), group.clone()));
     tasks::spawn(watch(reconciler.clone(), shard, Arc::clone(&replica), group.clone()));
+    tasks::spawn(crate::check::run(Arc::clone(node), Arc::clone(&replica), group.clone()));
     tasks::spawn(promotion::leave_interim(Arc::clone(node), Arc::clone(&replica), group.clone()));
     tasks::spawn(start_reconciling(reconciler.clone(), shard, replica, group));
     reconciler.cluster().changed.notify_one();

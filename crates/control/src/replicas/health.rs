@@ -1,4 +1,5 @@
-//! A leader asks the other voters how large its shard may become on their nodes; see `shard::Headroom`.
+//! A leader asks the other voters whether they could lead, and how large its shard may become on their nodes; see
+//! `shard::Headroom`.
 //!
 //! The requests go out with each round of failover/profile_exchange.rs. A voter sets no limit if it is unreachable, or
 //! if it runs an earlier version, which refuses the request.
@@ -16,14 +17,17 @@ use crate::peer::request::{ConcurrentRequests, ask_each};
 /// Writes can use up this much headroom between two ordinary rounds.
 const TIGHT_BYTES: u64 = 256 << 20;
 
-/// This node's answer to [`Request::MemoryCapacity`].
+/// This node's answer to [`Request::Health`].
 pub(crate) fn answer(node: &ControlPlane, group: GroupId) -> Answer {
     let replica = node.replica_of(group).filter(|replica| replica.group().is_some_and(|open| open.id() == group));
     replica.map_or(Answer::NotNow, |replica| {
         if replica.shard.headroom.local_free_bytes() < TIGHT_BYTES {
             node.resources.stats.memory.measure();
         }
-        Answer::Index(replica.shard.headroom.local_capacity_bytes())
+        Answer::Health {
+            capacity_bytes: replica.shard.headroom.local_capacity_bytes(),
+            is_fit: replica.is_fit_to_lead(),
+        }
     })
 }
 
@@ -42,7 +46,9 @@ pub(crate) async fn poll(node: &ControlPlane, transport: &PeerTransport, timeout
 async fn poll_voters(replica: &Replica, transport: &PeerTransport, timeout: Duration) -> bool {
     let headroom = &replica.shard.headroom;
     let status = replica.status();
-    let Some(group) = replica.group().filter(|_| status.leads() && headroom.local_free_bytes() != u64::MAX) else {
+    let is_needed = || headroom.local_free_bytes() != u64::MAX || !replica.can_write();
+    let Some(group) = replica.group().filter(|_| status.leads() && is_needed()) else {
+        replica.record_fitness([]);
         headroom.record_followers(u64::MAX);
         return false;
     };
@@ -51,9 +57,13 @@ async fn poll_voters(replica: &Replica, transport: &PeerTransport, timeout: Dura
     let counts = |voter: &&Member| voter.replica != group.me().replica && !needs_snapshot(voter);
     let voters: Vec<&Member> = status.voters.values().filter(counts).collect();
     let addresses: Vec<_> = voters.iter().copied().map(Member::address).collect();
-    let answers = ask_each(transport, &addresses, &Request::MemoryCapacity(group.id()), timeout).await;
+    let answers = ask_each(transport, &addresses, &Request::Health(group.id()), timeout).await;
+    replica.record_fitness(voters.iter().zip(&answers).filter_map(|(voter, answer)| match answer {
+        Some(Answer::Health { is_fit, .. }) => Some((voter.replica, *is_fit)),
+        _ => None,
+    }));
     let capacities = voters.iter().zip(answers).filter_map(|(voter, answer)| match answer {
-        Some(Answer::Index(bytes)) => Some(bytes),
+        Some(Answer::Health { capacity_bytes, .. }) => Some(capacity_bytes),
         // The voter is only slow, and still gets entries.
         None if replica.hears(voter.replica) => Some(headroom.follower_capacity_bytes()),
         _ => None,

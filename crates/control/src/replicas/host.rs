@@ -40,6 +40,10 @@ impl ReplicaHost for ControlPlane {
         self.is_visible(group, member) && self.is_promotable(group, member.node)
     }
 
+    fn may_serve(&self, group: GroupId, member: &Member) -> bool {
+        self.is_shown(member) && self.is_promotable(group, member.node)
+    }
+
     fn check_memory(&self) {
         self.resources.stats.memory.measure();
         let bytes = |replica: Arc<Replica>| replica.shard.data_bytes.load(Ordering::Relaxed);

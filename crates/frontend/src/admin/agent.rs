@@ -10,7 +10,7 @@ use resp::ErrorLine;
 use serde::Serialize;
 
 use super::jobs::{JobSpec, Jobs, Launcher};
-use super::{CallResult, encode, history, keys, report};
+use super::{CallResult, check, encode, history, keys, report};
 use crate::not_done::error_line;
 use crate::service::Service;
 use crate::shutdown::Restart;
@@ -68,6 +68,8 @@ async fn answer(node: &Arc<Service>, jobs: &Jobs, question: Question) -> Vec<u8>
         }
         Question::Lead => encode(control.take_leadership().await.map_err(error_line)),
         Question::Restart => encode(restart(node, jobs, Restart::Upgraded)),
+        Question::Resync => encode(resync(node, jobs).await),
+        Question::Check(request) => encode_ok(check::of_led_shards(node, &request)),
         Question::CheckRestart => encode(check_restart(jobs)),
         Question::Recover => encode(restart(node, jobs, Restart::Alone)),
         Question::RecoverMetadata => encode(control.recover_metadata().await.map_err(error_line)),
@@ -101,6 +103,12 @@ fn restart(node: &Arc<Service>, jobs: &Jobs, why: Restart) -> CallResult<()> {
         node.shutdown.request_restart(why);
     });
     Ok(())
+}
+
+async fn resync(node: &Arc<Service>, jobs: &Jobs) -> CallResult<Vec<String>> {
+    check_restart(jobs)?;
+    let files = check::give_up_copies(node).await?;
+    restart(node, jobs, Restart::Upgraded).map(|()| files)
 }
 
 async fn set(node: &Service, request: SetRequest) -> CallResult<()> {

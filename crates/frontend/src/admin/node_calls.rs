@@ -12,7 +12,7 @@ use super::{ANSWER_WITHIN, CallResult, ask, changes, recovery, request_node, ste
 use crate::service::Service;
 
 /// Finds the node with this name. Fails if the node is unreachable.
-fn responsive_node<'a>(cluster: &'a Cluster, name: &str) -> CallResult<&'a Node> {
+pub(super) fn responsive_node<'a>(cluster: &'a Cluster, name: &str) -> CallResult<&'a Node> {
     let found = cluster.node(name).map_err(ErrorLine::err)?;
     if found.answers {
         Ok(found)
@@ -61,7 +61,7 @@ pub(crate) async fn failover(node: &Service, request: NodeRequest) -> CallResult
 pub(crate) async fn restart(node: &Service, request: NodeRequest) -> CallResult {
     let cluster = cluster_status(node).await?;
     let named = responsive_node(&cluster, &request.node)?;
-    if let Some(problem) = cluster.problems.first().filter(|_| !request.force) {
+    if let Some(problem) = cluster.restart_obstacle().filter(|_| !request.force) {
         return Err(ErrorLine::err(format!(
             "No node is restarted while {}: {}. Or use --force",
             problem.text, problem.advice

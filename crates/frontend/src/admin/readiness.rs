@@ -40,6 +40,7 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
     let me = topology::NodeId(node.control.id().0);
     let is_drained = topology.as_ref().is_some_and(|topology| topology.is_draining(me));
     let is_member = topology.is_none_or(|topology| topology.node(me).is_some());
+    let home = node.control.home();
     let why = match assigned_and_unavailable_slots(node) {
         // Load balancers must send clients elsewhere BEFORE the node is removed, because it then serves nobody.
         _ if is_drained => "this node is drained",
@@ -48,6 +49,8 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
         _ if !node.is_serving() && !awaited.is_empty() => &format!("waiting for the voters {}", awaited.join(" ")),
         _ if !node.control.is_loaded() && node.control.has_peers() => "loading data, or waiting for other nodes",
         _ if !node.is_serving() => "the data is being loaded",
+        _ if home.shard.checks.is_fenced() && !home.leads() => "this replica differs from its master",
+        _ if home.is_building_indexes() => "the search indexes are being built",
         None if node.control.is_cut_off() => "no other node of the cluster answers",
         // Without `initial-members`, the operator forms the cluster from nodes that are ready.
         Some((0, _)) if !node.config.current().initial_members.is_empty() => "the cluster is being formed",
@@ -63,12 +66,21 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
 }
 
 /// Checks that this node is ready, and that any one node may stop: every group has all its voters, and they are up to
-/// date. It asks all nodes.
+/// date. Once the missing voters are overdue, the check passes without them. It asks all nodes.
 pub(crate) async fn check_redundant(node: &Service) -> CallResult<()> {
     check_ready(node)?;
     if node.control.upstream().is_some() {
         return Ok(());
     }
     let cluster = cluster_status(node).await?;
-    admin_api::missing_redundancy(&cluster).map_or(Ok(()), |problem| Err(ErrorLine::err(problem.text)))
+    let topology = node.control.cluster().and_then(control::Cluster::topology);
+    let overdue_ms =
+        topology.map_or(node.config.current().cluster_voter_replace_after_ms, |known| known.voter_replace_after_ms());
+    // Kubernetes sends no client to a pod that has not started, so waiting for a dead node would be an outage.
+    let is_overdue = node.process.uptime_seconds(node.clock.wall_ms()) * 1000 > overdue_ms;
+    let is_hopeless =
+        is_overdue && cluster.nodes.iter().any(|other| !other.answers) && !admin_api::is_catching_up(&cluster);
+    admin_api::missing_redundancy(&cluster)
+        .filter(|_| !is_hopeless)
+        .map_or(Ok(()), |problem| Err(ErrorLine::err(problem.text)))
 }

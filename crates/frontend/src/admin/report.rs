@@ -10,7 +10,7 @@ use control::LocalCopy;
 use raft::Clock;
 use shard::ReplicaHost as _;
 
-use super::shown;
+use super::{health, shown};
 use crate::replication::good_replicas::GoodReplicas;
 use crate::service::Service;
 
@@ -51,7 +51,9 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
         latency: Some(latency(node)),
         http_port: settings.http_port.into(),
         has_tls_http: settings.tls.http,
-        warnings: settings.warnings().into_iter().map(warning).collect(),
+        warnings: settings.warnings().into_iter().map(warning).chain(health::warning(node)).collect(),
+        problems: health::problems(node),
+        unreached_nodes: node.control.unreached_nodes().iter().map(ToString::to_string).collect(),
         topology_format: node.control.formats().topology.into(),
     };
     Cluster {
@@ -87,10 +89,27 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) ->
         stalled_seconds: stall.seconds,
         stalled_command: stall.command,
         stalled_client: stall.client,
+        is_impaired: node
+            .control
+            .groups()
+            .iter()
+            .any(|group| group.id() == copy.group && health::is_impaired(group, open)),
+        silent_nodes: open.map(|replica| silent_nodes(replica)).unwrap_or_default(),
+        differs: open.is_some_and(|replica| replica.shard.checks.differs()),
+        checked_ms: open.and_then(|replica| replica.shard.checks.record()).map_or(0, |record| record.time_ms),
         ..Replica::default()
     };
     let keys = open.map_or(0, |replica| replica.shard.summary().key_count() as u64);
     Shard { id: copy.group.to_string(), keys, replicas: vec![local], ..Shard::default() }
+}
+
+/// On the leader: the nodes of which no voter answers.
+fn silent_nodes(replica: &shard::Replica) -> Vec<String> {
+    let (status, heard) = (replica.status(), replica.heard());
+    let is_silent = |voter: &&raft::Member| {
+        replica.leads() && !replica.hears(voter.replica) && heard.iter().all(|(member, _)| member.node != voter.node)
+    };
+    status.voters.values().filter(is_silent).map(|voter| voter.node.to_string()).collect()
 }
 
 /// Collects the newest entries of SLOWLOG and ACL LOG.

@@ -98,6 +98,10 @@ fn fill_in(shard: &mut Shard, reports: &BTreeMap<String, CallResult<Cluster>>) {
     if !shard.replicas.iter().any(|replica| replica.address == shard.leader && replica.is_in_touch) {
         shard.leader.clear();
     }
+    // A follower that hears its leader does not know whether its answers arrive.
+    let leader = shard.replicas.iter().find(|replica| replica.address == shard.leader);
+    let silent = leader.map(|leader| leader.silent_nodes.clone()).unwrap_or_default();
+    shard.replicas.iter_mut().for_each(|replica| replica.is_in_touch &= !silent.contains(&replica.node));
 }
 
 /// The client address of a node, or the beginning of its id if the node has left.

@@ -46,6 +46,12 @@ impl Connection {
     /// cluster, a read whose replica loses the leadership meanwhile is routed again instead of being refused.
     pub(super) async fn confirm_reading(&mut self) {
         let replica = Arc::clone(&self.session.replica);
+        if !replica.leads() && replica.shard.checks.is_fenced() {
+            return match self.session.client.is_backend() {
+                true => self.session.proxy.stop_request(),
+                false => self.exchange.denied = Some(shard::DIFFERS),
+            };
+        }
         if !replica.leads() && !replica.shard.may_read_older_data() {
             if Box::pin(replica.catch_up()).await {
                 self.exchange.barrier = Barrier::CaughtUp;

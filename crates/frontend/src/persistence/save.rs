@@ -49,12 +49,7 @@ impl Service {
             FileContents::of(&data.keyspace, &data.scripts.functions.payload)
         };
         let (revision, settings) = (contents.revision(), self.config.current());
-        let options = FileOptions {
-            compresses: settings.files.is_compressed,
-            has_checksum: settings.files.has_checksum,
-            field_ttls: field_ttls::of_files(&settings),
-            about: self.rdb_aux_fields(),
-        };
+        let options = self.file_options(&settings);
         if contents.has_field_ttls() {
             field_ttls::log_limits(&settings.files.dump, options.field_ttls);
         }
@@ -84,6 +79,34 @@ impl Service {
             Err(why) => tracing::warn!("{why}"),
         }
         outcome.map(drop)
+    }
+
+    /// Writes the data of any replica as an RDB file with this name. It does not count as a save.
+    pub(crate) async fn save_copy(&self, replica: &shard::Replica, name: String) -> io::Result<()> {
+        let contents = {
+            let data = replica.shard.read_data().await;
+            FileContents::of(&data.keyspace, &data.scripts.functions.payload)
+        };
+        let (settings, saving) = (self.config.current(), &self.persistence.saving);
+        let (options, create) = (self.file_options(&settings), Arc::clone(&saving.create));
+        let target = saving.stream_target(name.clone(), settings.files.has_redis_field_ttls);
+        let free_bytes_min = replica.shard.next_snapshots_bytes();
+        let (done, written) = oneshot::channel();
+        saving.threads.submit(Box::new(move || {
+            let writer = target.writer(contents, &options);
+            let outcome = write(&*create, &name, writer, free_bytes_min, &AtomicBool::new(false));
+            Box::pin(async { drop(done.send(outcome)) })
+        }))?;
+        written.await.unwrap_or_else(|_| Err(io::Error::other("the node is stopping"))).map(drop)
+    }
+
+    fn file_options(&self, settings: &config::Settings) -> FileOptions {
+        FileOptions {
+            compresses: settings.files.is_compressed,
+            has_checksum: settings.files.has_checksum,
+            field_ttls: field_ttls::of_files(settings),
+            about: self.rdb_aux_fields(),
+        }
     }
 
     /// The auxiliary fields of the RDB file, which describe the server that wrote it.

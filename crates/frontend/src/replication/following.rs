@@ -28,6 +28,8 @@ pub(crate) struct Source {
     pub(super) progress: Mutex<Progress>,
     /// Why replication has halted; `None` if it has not.
     pub(super) halt: Mutex<Option<String>>,
+    /// Why the link last broke.
+    pub(super) link_error: Mutex<Option<String>>,
     /// Set when the node must stop following the source.
     pub(super) is_over: watch::Sender<bool>,
     /// Set by the replication thread when it exits.
@@ -54,6 +56,13 @@ pub(crate) struct Progress {
 impl Source {
     pub(crate) fn progress(&self) -> Progress {
         *self.progress.lock()
+    }
+
+    /// Why nothing arrives from the source; `None` while the link is up, or the first attempt runs.
+    pub(crate) fn failure(&self) -> Option<String> {
+        let is_down = |progress: Progress| !progress.is_up && progress.copying.is_none();
+        let halt = self.halt.lock().clone();
+        halt.or_else(|| self.link_error.lock().clone().filter(|_| is_down(self.progress())))
     }
 
     pub(crate) fn update_progress(&self, change: impl FnOnce(&mut Progress)) {

@@ -90,7 +90,14 @@ impl Service {
         }
         let (is_over, has_ended) = (watch::Sender::new(false), watch::Sender::new(false));
         let progress = Mutex::new(Progress { changed_ms: self.clock.wall_ms(), ..Progress::default() });
-        let source = Arc::new(Source { address, progress, halt: Mutex::default(), is_over, has_ended });
+        let source = Arc::new(Source {
+            address,
+            progress,
+            halt: Mutex::default(),
+            link_error: Mutex::default(),
+            is_over,
+            has_ended,
+        });
         *self.replication.following.source.lock() = Some(Arc::clone(&source));
         // Refuse writes BEFORE the reply: the full copy would replace whatever a client writes from now on.
         self.control.home().shard.follow_source(true);
@@ -242,7 +249,8 @@ impl Service {
                     return;
                 }
                 Err(SyncError::Link(why)) => {
-                    tracing::warn!("the link to {address} is broken, and is tried again: {why}")
+                    tracing::warn!("the link to {address} is broken, and is tried again: {why}");
+                    *source.link_error.lock() = Some(shard::one_line(&why.to_string()));
                 }
             }
             tokio::select! {

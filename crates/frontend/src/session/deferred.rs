@@ -3,7 +3,7 @@
 use super::auth::users::finish_user_change;
 use super::replication::replica_of::replica_of;
 use super::server::save::save;
-use super::server::{finish_shutdown, finish_sleep};
+use super::server::{finish_local_write, finish_shutdown, finish_sleep};
 use super::{Deferred, Exchange, Session};
 
 impl Session {
@@ -11,6 +11,7 @@ impl Session {
     pub(crate) async fn finish(&mut self, deferred: Deferred, exchange: &mut Exchange) {
         match deferred {
             Deferred::Sleep(time) => finish_sleep(&self.replica, time, &mut exchange.reply).await,
+            Deferred::WriteLocally(write) => finish_local_write(&self.node, *write, &mut exchange.reply).await,
             Deferred::Save(begun) => match save(&self.node, &self.replica, begun).await {
                 Ok(()) => exchange.reply.ok(),
                 Err(why) => exchange.reply.error(format!("ERR {why}")),

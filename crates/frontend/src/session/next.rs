@@ -110,6 +110,8 @@ pub(crate) enum Deferred {
     Modules(Box<ModuleChange>),
     /// DEBUG SLEEP.
     Sleep(Duration),
+    /// DEBUG SET-LOCAL.
+    WriteLocally(Box<shard::LocalWrite>),
     /// A failed login: its reply is delayed by this time.
     FailedLogin(Duration),
     /// WAIT or WAITAOF.

@@ -58,6 +58,7 @@ fn needs_member(command: NodeCommand) -> bool {
             | NodeCommand::BackgroundRewrite
             | NodeCommand::BackgroundSave
             | NodeCommand::ConfigRewrite
+            | NodeCommand::DebugSetLocal
             | NodeCommand::DebugSleep
             | NodeCommand::Failover
             | NodeCommand::Feed(_)

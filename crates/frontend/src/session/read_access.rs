@@ -35,6 +35,7 @@ pub(super) enum ReadRight {
     Stale,
     /// Only after a read barrier. There are three cases. A leader may have lost its leadership. A recent leader may
     /// lack writes that it had shown to clients. A follower holds entries that may be committed but are not applied.
+    /// For a fenced follower the barrier fails.
     Unconfirmed,
 }
 
@@ -76,6 +77,7 @@ impl<'a> ReadAccess<'a> {
         *self.right.get_or_insert_with(|| match shard.serving_state() {
             ServingState::Leading if confirmed || holds_lease() => ReadRight::Linearizable,
             ServingState::Leading => ReadRight::Unconfirmed,
+            _ if shard.checks.is_fenced() => ReadRight::Unconfirmed,
             _ if shard.may_read_older_data() && !confirmed => ReadRight::Unconfirmed,
             _ if barrier == Barrier::Pending && replica.must_catch_up() => ReadRight::Unconfirmed,
             ServingState::Following | ServingState::Leaderless | ServingState::Awaiting => ReadRight::Stale,

@@ -103,6 +103,7 @@ impl Session {
             NodeCommand::MemoryMallocStats => malloc_stats(&self.node, reply),
             NodeCommand::MemoryPurge => memory_purge(&self.node, reply),
             NodeCommand::MemoryHelp => commands::write_help("MEMORY", reply),
+            NodeCommand::DebugSetLocal => return debug_set_local(self.context.database(), arguments),
             NodeCommand::DebugSleep => return debug_sleep(arguments),
             NodeCommand::Shutdown => return shutdown(&self.node, arguments, reply),
         }
@@ -140,6 +141,23 @@ fn debug_sleep(arguments: Arguments<'_>) -> Next {
 pub(super) async fn finish_sleep(replica: &Replica, time: Duration, reply: &mut Reply) {
     replica.machine.sleep(time).await;
     reply.ok();
+}
+
+fn debug_set_local(database: usize, arguments: Arguments<'_>) -> Next {
+    let [key, value] = [2, 3].map(|at| arguments.get(at).unwrap_or_default().to_vec());
+    Next::Deferred(Deferred::WriteLocally(Box::new(shard::LocalWrite { database, key, value })))
+}
+
+/// Finishes DEBUG SET-LOCAL, on the node's replica of the key's shard.
+pub(super) async fn finish_local_write(node: &Service, write: shard::LocalWrite, reply: &mut Reply) {
+    let slot = slot::Slot::of_key(&write.key);
+    match node.control.replicas().iter().find(|replica| replica.shard.summary().fence.serves(slot)) {
+        Some(replica) => {
+            replica.machine.write_locally(write).await;
+            reply.ok();
+        }
+        None => reply.error("ERR This node has no replica of the key's shard"),
+    }
 }
 
 fn role(node: &Service, client: &Client, routing: &Routing, proxy: &ProxyState, reply: &mut Reply) {

@@ -141,10 +141,20 @@ impl FrozenKey<'_> {
     }
 
     fn digest(&self) -> u64 {
+        self.digest_with(Some(self.revision))
+    }
+
+    /// A digest of the name, the value and the expiry times. It leaves out the revision, because one command that ran
+    /// differently shifts the revisions of all later ones.
+    pub fn content_digest(&self) -> u64 {
+        self.digest_with(None)
+    }
+
+    fn digest_with(&self, revision: Option<u64>) -> u64 {
         let mut digest = Digest::new();
         digest.number(self.database as u64);
         digest.bytes(self.key);
-        digest.number(self.revision);
+        revision.into_iter().for_each(|revision| digest.number(revision));
         digest.number(self.expires_at_ms.map_or(0, |expires_at_ms| expires_at_ms.saturating_add(1)));
         match (self.string, &self.collection) {
             (Some(StringRef::Inline(bytes, raw)), _) => {

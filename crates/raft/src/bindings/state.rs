@@ -197,7 +197,16 @@ impl RaftStateMachine<Types> for StateMachineAdapter {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
-        newest(&self.snapshots)
+        match newest(&self.snapshots) {
+            Err(damage) if self.applied.is_some() && damage.kind() == io::ErrorKind::InvalidData => {
+                // An error would stop the replica, which has the only good copy of its state in memory.
+                if self.machine.get_mut().can_freeze() {
+                    self.get_snapshot_builder().await.write(LocalInstant::now()).await?;
+                }
+                newest(&self.snapshots)
+            }
+            newest => newest,
+        }
     }
 }
 
@@ -234,7 +243,8 @@ impl Builder {
         let last = log_id(&self.last.ok_or_else(|| invalid("nothing was applied yet"))?);
         let mut sink = self.snapshots.create().await?;
         sink.write_all(&mut **self.frozen.get_mut()).await?;
-        if self.snapshots.newest()?.is_some_and(|(meta, _)| meta.last > last) {
+        // This snapshot replaces one that cannot be read.
+        if self.snapshots.newest().is_ok_and(|newest| newest.is_some_and(|(meta, _)| meta.last > last)) {
             return Ok(());
         }
         let meta =

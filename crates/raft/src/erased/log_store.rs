@@ -8,7 +8,8 @@ use futures_util::future::BoxFuture;
 
 use crate::ids::{GroupId, LogId};
 use crate::log_store::{
-    Done, Durability, GroupLog, LogChange, LogStore, SnapshotMeta, SnapshotReader, SnapshotWriter, StoredEntry,
+    Damage, DiskFault, Done, Durability, GroupLog, LogChange, LogStore, SnapshotMeta, SnapshotReader, SnapshotWriter,
+    StoredEntry,
 };
 
 /// Any [`LogStore`]. Cheap to clone.
@@ -60,6 +61,18 @@ impl LogStore for DynLogStore {
         self.0.is_writing_large()
     }
 
+    fn fault(&self) -> Option<DiskFault> {
+        self.0.fault()
+    }
+
+    fn damage(&self, group: GroupId) -> Option<Damage> {
+        self.0.damage(group)
+    }
+
+    fn evict_cache(&self, group: GroupId) {
+        self.0.evict_cache(group);
+    }
+
     fn read(
         &self,
         group: GroupId,
@@ -104,6 +117,9 @@ trait StoreObject: Send + Sync {
     fn synced(&self, group: GroupId) -> Option<LogId>;
     fn allow_newest_format(&self);
     fn is_writing_large(&self) -> bool;
+    fn fault(&self) -> Option<DiskFault>;
+    fn damage(&self, group: GroupId) -> Option<Damage>;
+    fn evict_cache(&self, group: GroupId);
     fn read(&self, group: GroupId, from: u64, to: u64, max_bytes: usize)
     -> BoxFuture<'_, io::Result<Vec<StoredEntry>>>;
     fn create_snapshot(&self, group: GroupId) -> BoxFuture<'_, io::Result<DynSnapshotWriter>>;
@@ -150,6 +166,18 @@ impl<L: LogStore> StoreObject for Erased<L> {
 
     fn is_writing_large(&self) -> bool {
         self.0.is_writing_large()
+    }
+
+    fn fault(&self) -> Option<DiskFault> {
+        self.0.fault()
+    }
+
+    fn damage(&self, group: GroupId) -> Option<Damage> {
+        self.0.damage(group)
+    }
+
+    fn evict_cache(&self, group: GroupId) {
+        self.0.evict_cache(group);
     }
 
     fn read(

@@ -19,11 +19,12 @@ use crate::bindings::state::StateMachineAdapter;
 use crate::bindings::types::{Types, log_id};
 use crate::clock::Clock;
 use crate::config::GroupConfig;
-use crate::erased::DynClock;
+use crate::erased::{DynClock, DynLogStore};
 use crate::group::progress::Progress;
 use crate::group::retention::Retention;
 use crate::ids::{LogId, ReplicaId};
 use crate::lease::Lease;
+use crate::log_store::LogStore as _;
 use crate::member::next_voters;
 use crate::status::{Role, Status};
 
@@ -41,6 +42,7 @@ pub(crate) struct Observer {
     pub(crate) lease: Arc<Lease>,
     pub(crate) progress: Arc<Progress>,
     pub(crate) log: Arc<LogState>,
+    pub(crate) store: DynLogStore,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) clocks: ClockPair,
     pub(crate) history: CommitHistory,
@@ -154,7 +156,7 @@ impl Observer {
         if let Some(index) = releasable(&status, !changed) {
             self.log.release(index);
         }
-        let purge = self.purgeable(&status);
+        let purge = self.purgeable(&status).max(self.replace_damaged_files(&status));
         if changed {
             self.status.send_replace(status);
         }
@@ -227,6 +229,21 @@ impl Observer {
             return 0;
         }
         now_ns.saturating_add(u64::try_from(left.as_nanos()).unwrap_or(0))
+    }
+
+    /// Requests a snapshot that replaces damaged files. Once it exists, returns the index up to which to purge the log.
+    /// Members that lack those entries get the snapshot.
+    fn replace_damaged_files(&self, status: &Status) -> Option<u64> {
+        let damage = self.store.damage(self.config.group)?;
+        let index = |id: Option<LogId>| id.map(|id| id.index);
+        let written = index(self.progress.attempts.borrow().newest);
+        if damage.has_snapshot || damage.log_index > written && damage.log_index <= index(status.applied) {
+            self.progress.request_soon();
+            return None;
+        }
+        let upto = index(status.snapshot).filter(|upto| damage.log_index <= Some(*upto))?;
+        self.log.release(upto);
+        Some(upto)
     }
 
     /// The index up to which the log may be purged. A snapshot must cover the entries, they must no longer be in memory

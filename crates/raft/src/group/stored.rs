@@ -1,4 +1,4 @@
-//! Reads the stored snapshot and log of a replica, for a backup.
+//! Reads the stored snapshot and log of a replica, for a backup and to find damage.
 
 use std::io;
 
@@ -8,7 +8,10 @@ use super::Group;
 use crate::bindings::entry::Entry;
 use crate::erased::DynSnapshotReader;
 use crate::ids::LogId;
-use crate::log_store::{LogStore as _, SnapshotReader as _, StoredEntry};
+use crate::log_store::{Damage, DiskFault, LogStore as _, SnapshotReader as _, StoredEntry};
+
+/// How much of the log a verification reads at a time.
+const VERIFY_BYTES: usize = 256 << 10;
 
 /// The newest snapshot of a replica. It stays readable after a newer one has replaced it.
 pub struct StoredSnapshot {
@@ -30,6 +33,45 @@ impl StoredSnapshot {
 }
 
 impl Group {
+    /// What is wrong with the disk of this replica now.
+    pub fn disk_fault(&self) -> Option<DiskFault> {
+        self.inner.store.fault()
+    }
+
+    /// The known damage of this replica's files. The replica writes a snapshot from memory to replace them.
+    pub fn damage(&self) -> Option<Damage> {
+        self.inner.store.damage(self.id())
+    }
+
+    /// Reads the snapshot and the log from the disk, and calls `pace` after each piece. [`Self::damage`] then reports
+    /// what could not be read.
+    ///
+    /// # Errors
+    /// The first error of a read.
+    pub async fn verify_files(&self, pace: impl AsyncFn()) -> io::Result<()> {
+        self.inner.store.evict_cache(self.id());
+        let snapshot = async {
+            let Some(mut snapshot) = self.stored_snapshot()? else { return Ok(()) };
+            while snapshot.read().await?.is_some() {
+                pace().await;
+            }
+            Ok(())
+        };
+        let snapshot = snapshot.await;
+        let store = &self.inner.store;
+        let first = || Ok::<_, io::Error>(store.load(self.id())?.purged.map_or(0, |purged| purged.index + 1));
+        let (mut next, end) = (first()?, self.inner.progress.applied().map_or(0, |applied| applied.index + 1));
+        while next < end {
+            match store.read(self.id(), next, end, VERIFY_BYTES).await {
+                Ok(entries) => next = entries.last().map_or(end, |last| last.id.index + 1),
+                Err(_) if first()? > next => next = first()?,
+                Err(error) => return snapshot.and(Err(error)),
+            }
+            pace().await;
+        }
+        snapshot
+    }
+
     /// Opens the newest snapshot of this replica; `None` if there is none yet.
     ///
     /// # Errors

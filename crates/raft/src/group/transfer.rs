@@ -37,7 +37,7 @@ impl Group {
         // heartbeats, even if the target cannot be elected.
         if !ask_eligible(&inner.transport, &inner.config, &target).await {
             return Err(refused(
-                "the target does not answer, has a full disk, or has just started and may not vote yet",
+                "the target does not answer, has a full or failing disk, or has just started and may not vote yet",
             ));
         }
         inner.lease.close(term);

@@ -7,8 +7,8 @@
 //! used up, commands that add data are refused, and other commands are still accepted.
 //!
 //! Before the space for data runs out, a snapshot replaces a long log. If something else fills the disk, the log waits
-//! for free space: every write is refused, and a leader transfers its leadership. The sealer task takes these actions
-//! (sealer/disk.rs).
+//! for free space: every write is refused. A leader that refuses writes transfers its leadership. The sealer task takes
+//! these actions (sealer/disk.rs).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -47,9 +47,10 @@ pub struct DiskGauge {
     /// The length of the longest command that may still be in the log.
     longest_bytes: AtomicU64,
     is_full: AtomicBool,
-    /// Whether the warning was already logged that the disk is nearly full (`was_low`) or full (`was_full`).
+    /// The files are no longer where the next start will look.
+    pub(crate) has_moved: AtomicBool,
+    /// Whether the warning was already logged that the disk is nearly full.
     pub(crate) was_low: AtomicBool,
-    pub(crate) was_full: AtomicBool,
     /// The newest snapshot, its length, and the size of the data in memory when it was taken.
     snapshot: Mutex<Option<LogId>>,
     snapshot_bytes: AtomicU64,
@@ -70,7 +71,7 @@ impl Default for DiskGauge {
             longest_bytes: AtomicU64::new(0),
             is_full: AtomicBool::new(false),
             was_low: AtomicBool::new(false),
-            was_full: AtomicBool::new(false),
+            has_moved: AtomicBool::new(false),
             snapshot: Mutex::default(),
             snapshot_bytes: AtomicU64::new(0),
             data_bytes_then: AtomicU64::new(0),
@@ -109,6 +110,10 @@ impl DiskGauge {
     /// Whether the log waits for free space.
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn has_moved(&self) -> bool {
+        self.has_moved.load(Ordering::Relaxed)
     }
 
     /// An upper bound for the size of the next snapshot: the size of the last one, plus the growth of the data in

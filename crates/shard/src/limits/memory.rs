@@ -110,6 +110,11 @@ impl MemoryGauge {
         self.limit_bytes.load(Ordering::Relaxed)
     }
 
+    /// Whether the limit is exceeded, and there is nothing to evict.
+    pub fn is_full(&self) -> bool {
+        self.is_limited() && self.is_full.load(Ordering::Relaxed)
+    }
+
     /// The bytes in use.
     pub fn used_bytes(&self) -> u64 {
         self.used_bytes.load(Ordering::Relaxed)

@@ -26,6 +26,8 @@ pub trait ReplicaHost: 'static {
     fn check_clock(&self) -> bool;
     /// Whether this member of a group is visible to clients. A leader transfer prefers such a member.
     fn is_visible(&self, group: GroupId, member: &Member) -> bool;
+    /// Whether this member of a group would serve clients as its leader, at least if no visible member can.
+    fn may_serve(&self, group: GroupId, member: &Member) -> bool;
     /// Lets the node check its memory. Called about once a second by each replica.
     fn check_memory(&self);
     /// `maxmemory-samples` and `maxmemory-eviction-tenacity`.

@@ -1,10 +1,10 @@
-//! Keeps [`DiskGauge`](crate::limits::disk::DiskGauge) up to date, and acts when the disk gets full.
+//! Keeps [`DiskGauge`](crate::limits::disk::DiskGauge) up to date, and acts when the disk gets full or fails.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use platform::tasks;
-use raft::Group;
+use raft::{DiskFault, Group};
 
 use crate::replica::Replica;
 use crate::replica::host::ReplicaHost;
@@ -23,8 +23,7 @@ pub(super) fn measure(node: &impl ReplicaHost, shard: &Shard, group: &Group) {
     }
 }
 
-/// Warns if the disk is nearly full, requests snapshots that make space, and transfers leadership if the disk is full.
-/// Called every second.
+/// Warns if the disk is nearly full, and requests snapshots that make space. Called every second.
 pub(super) fn handle_low_space<H: ReplicaHost>(node: &Arc<H>, replica: &Arc<Replica>, group: &Group) {
     let Some(disk) = node.disk_space() else { return };
     let (shard, gauge) = (&replica.shard, &replica.shard.disk);
@@ -51,14 +50,62 @@ pub(super) fn handle_low_space<H: ReplicaHost>(node: &Arc<H>, replica: &Arc<Repl
     if is_snapshot_old || is_low && gauge.is_estimate() {
         group.request_snapshot_soon();
     }
-    group.decline_leadership(gauge.is_full());
-    let was_full = gauge.was_full.swap(gauge.is_full(), Ordering::Relaxed);
-    if gauge.is_full() && replica.leads() && !replica.is_transferring_leadership() && replica.status().voters.len() > 1
-    {
-        if !was_full {
-            tracing::warn!("transferring leadership: the disk of the data directory is full");
+}
+
+/// Reacts to the faults of a replica's disk.
+#[derive(Default)]
+pub(super) struct FaultHandler {
+    fault: Option<DiskFault>,
+    is_damaged: bool,
+}
+
+impl FaultHandler {
+    /// Logs what has changed, and keeps the leadership away from a replica that cannot write or is fenced.
+    /// Called every second.
+    pub(super) fn check<H: ReplicaHost>(&mut self, node: &Arc<H>, replica: &Arc<Replica>, group: &Group) {
+        let (fault, damage) = (group.disk_fault(), group.damage());
+        match (&fault, fault == self.fault) {
+            (None, _) | (_, true) => (),
+            (Some(DiskFault::Stalled), _) => tracing::error!("the disk of the data directory does not answer"),
+            (Some(DiskFault::Unwritable(why)), _) => tracing::error!("the data directory cannot be written: {why}"),
+            (Some(DiskFault::Moved(path)), _) => {
+                tracing::error!(
+                    "{path} was moved, replaced or deleted: do not stop this node before you have put it back or its data is safe elsewhere"
+                );
+            }
         }
-        let (node, replica) = (Arc::clone(node), Arc::clone(replica));
-        drop(tasks::spawn(async move { replica.transfer_leadership_to_any(&*node).await }));
+        match (&damage, std::mem::replace(&mut self.is_damaged, damage.is_some())) {
+            (Some(damage), false) => tracing::error!(group = %group.id(), "{}", damage.error),
+            (None, true) => tracing::info!(group = %group.id(), "a new snapshot has replaced the damaged files"),
+            _ => (),
+        }
+        replica.shard.disk.has_moved.store(matches!(fault, Some(DiskFault::Moved(_))), Ordering::Relaxed);
+        self.fault = fault;
+        self.hand_over(node, replica, group);
+    }
+
+    fn hand_over<H: ReplicaHost>(&self, node: &Arc<H>, replica: &Arc<Replica>, group: &Group) {
+        let has_handed_over = &replica.shard.health.has_handed_over;
+        let is_fenced = replica.shard.checks.is_fenced();
+        if replica.can_write() {
+            has_handed_over.store(false, Ordering::Relaxed);
+            return group.decline_leadership(is_fenced);
+        }
+        let (status, is_full) = (replica.status(), replica.shard.disk.is_full());
+        let may_transfer = replica.leads() && !replica.is_transferring_leadership() && status.voters.len() > 1;
+        let transfers = may_transfer && (is_full || replica.has_fit_successor(&**node));
+        if transfers && !has_handed_over.swap(true, Ordering::Relaxed) {
+            tracing::warn!("transferring leadership: the disk of the data directory is full or fails");
+        }
+        // Replicas with equal disks get nearly full together, and one of them must still lead, for reads and deletions.
+        // So such a replica declines only after it has found a better one, and never an offer of a leader that serves nobody.
+        let is_served = || status.leader.as_ref().is_none_or(|leader| node.may_serve(group.id(), leader));
+        let cannot_append = is_full || self.fault == Some(DiskFault::Stalled);
+        let is_replaced = self.fault.is_some() || has_handed_over.load(Ordering::Relaxed);
+        group.decline_leadership(is_fenced || cannot_append || is_replaced && is_served());
+        if transfers {
+            let (node, replica) = (Arc::clone(node), Arc::clone(replica));
+            drop(tasks::spawn(async move { replica.transfer_leadership_to_any(&*node).await }));
+        }
     }
 }

@@ -4,6 +4,7 @@
 
 use super::Shard;
 use crate::batch::Batch;
+use crate::check::record::{BEGIN, CheckRecord};
 use crate::feed::Feed;
 use crate::state::fence::FencedSlots;
 
@@ -37,6 +38,12 @@ impl Shard {
     /// forever.
     pub fn propose_feed(&self, id: &str, idle_timeout_ms: u64, is_restart: bool, now_ns: u64) {
         self.hold(Batch::of_feed(&Feed::entry(id, idle_timeout_ms, is_restart), now_ns));
+        self.due.notify_one();
+    }
+
+    /// Proposes the beginning of a check, or its result. The group must allow [`crate::CHECK_FORMAT`].
+    pub fn propose_check(&self, result: Option<&CheckRecord>, now_ns: u64) {
+        self.hold(Batch::of_check(&result.map_or_else(|| vec![BEGIN.to_owned()], CheckRecord::to_words), now_ns));
         self.due.notify_one();
     }
 

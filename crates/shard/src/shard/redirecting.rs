@@ -36,7 +36,7 @@ impl Shard {
             WriteRefusal::TooLongForDisk => reply.error(why.error()),
             // The command has already waited as long as a proxy would.
             WriteRefusal::Locked => reply.error(why.error()),
-            WriteRefusal::DiskFull | WriteRefusal::Stalled if route.is_backend => {
+            WriteRefusal::DiskFull | WriteRefusal::DirectoryMoved | WriteRefusal::Stalled if route.is_backend => {
                 Marker::NotRun(why.error().as_bytes()).write(reply);
             }
             _ => route.write_not_run(&self.not_applied_error(why, slot, route.client), reply),

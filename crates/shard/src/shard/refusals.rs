@@ -17,6 +17,9 @@ pub const NODE_OOM: &str = "OOM command not allowed when a node of the shard is 
 /// A leader's reply to a write when the log makes no progress although a majority answers.
 pub(crate) const STALLED: &str = "MISCONF The disk that holds the data directory, here or on most replicas, has not \
     answered for a minute: the write was not done.";
+/// The reply to a read on a replica that differs from the others.
+pub const DIFFERS: &str =
+    "MASTERDOWN This replica differs from its master and serves no data: see `cairn-admin status`.";
 /// The reply to SWAPDB in a cluster, where the shards could not all swap atomically.
 pub const NO_SWAPDB: &str = "ERR SWAPDB is not allowed in cluster mode";
 /// The reply to a write while no leader is known.
@@ -33,6 +36,8 @@ pub enum WriteRefusal {
     Stalled,
     /// The log waits for free disk space.
     DiskFull,
+    /// The next start would not find the log.
+    DirectoryMoved,
     /// The command is too long for the free disk space, whether it adds data or not.
     TooLongForDisk,
     /// The shard does not serve the command's slot.
@@ -50,6 +55,9 @@ impl WriteRefusal {
             Self::Stalled => STALLED,
             Self::DiskFull => {
                 "MISCONF The disk that holds the data directory is full: nothing can be written until space is freed."
+            }
+            Self::DirectoryMoved => {
+                "MISCONF The files of the data directory were moved, replaced or deleted: a restart would lose new writes."
             }
             Self::TooLongForDisk => {
                 "MISCONF The disk that holds the data directory has too little free space for a command of this length."

@@ -26,8 +26,9 @@ use super::item_hooks::ItemHooks;
 use super::reclaim::Reclaim;
 use super::rules::{self, acknowledge};
 use super::turn::{EntryPosition, Turn};
-use super::{Job, OnSettings, eviction, import, items, slot_migration, users};
+use super::{Job, OnSettings, check, eviction, import, items, slot_migration, users};
 use crate::batch::Batch;
+use crate::check::digest::Digester;
 use crate::entry::{EntryKind, IMPORT_FORMAT, Reader, SCRIPTS_FORMAT, SLOT_MIGRATION_FORMAT, USERS_FORMAT};
 use crate::evaluation::evaluate;
 use crate::inbox::Delivery;
@@ -58,6 +59,7 @@ pub(super) struct Apply {
     pub(super) reclaim: Reclaim,
     evictor: Evictor,
     encoder: Encoder,
+    digester: Digester,
     pub(super) ranges: ArgumentRanges,
     read_ranges: ArgumentRanges,
     deliveries: Vec<Delivery>,
@@ -70,6 +72,7 @@ impl Apply {
         on_settings: OnSettings,
         reclaim: Reclaim,
         encoder: Encoder,
+        digester: Digester,
     ) -> Self {
         let deliveries = (0..shard.io_threads()).map(|_| Delivery::default()).collect();
         let (ranges, read_ranges) = (ArgumentRanges::default(), ArgumentRanges::default());
@@ -88,6 +91,7 @@ impl Apply {
             reclaim,
             evictor: Evictor::new(),
             encoder,
+            digester,
             ranges,
             read_ranges,
             deliveries,
@@ -124,7 +128,9 @@ impl Apply {
                 let saving = Arc::clone(&self.shard.saving);
                 let reply_table = self.shard.reply_table.lock().encode();
                 let transactions = self.shard.data.read().transactions.encode();
+                let check = self.shard.checks.record();
                 let rest = ShardMetadata {
+                    check: check.as_ref(),
                     settings: &self.settings,
                     last_accepted: self.last_accepted,
                     fence: &fence,
@@ -140,12 +146,19 @@ impl Apply {
                 let _ = done.send(begun);
             }
             Job::Install(last, decoding, done) => {
+                self.shard.health.record_install();
+                self.shard.checks.begin(0);
                 self.shard.discard_keys();
                 let installed = decoding.await.map(|state| self.replace(last, state));
                 let _ = done.send(installed);
             }
             Job::Sleep(time, done) => {
                 tokio::time::sleep(time).await;
+                let _ = done.send(());
+            }
+            Job::WriteLocally(write, done) => {
+                write.run(&self.shard);
+                self.publish();
                 let _ = done.send(());
             }
             Job::Read(read) => self.read_or_block(*read),
@@ -174,6 +187,7 @@ impl Apply {
                 self.shard.formats.record(format).expect("the format of a decoded snapshot is supported");
             }
         }
+        self.shard.checks.set_record(state.check.take());
         self.shard.held_slots.follow(&state.migrations);
         let ShardState { keyspace, fence, scripts, migrations, import, feed, reply_table, transactions, .. } = state;
         self.shard.lock_queue.replace_locks(transactions.locks());
@@ -283,6 +297,7 @@ impl Apply {
             }
             (EntryKind::SlotMigrations, _) => slot_migration::step(turn, &mut reader, header),
             (EntryKind::Feed, _) => feed::apply_feed_entry(turn, &mut reader),
+            (EntryKind::Check, _) => check::apply_check_entry(turn, &mut reader, &self.settings, &self.digester),
             (EntryKind::Functions, _) => rules::replace_functions(turn, &mut reader).map(|is_news| {
                 let result = if is_news { Ok(()) } else { Err(FUNCTIONS_CHANGED) };
                 batch.iter().for_each(|batch| acknowledge(batch, &mut self.deliveries, result));

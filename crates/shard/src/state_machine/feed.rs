@@ -187,10 +187,10 @@ pub struct FeedCopy {
 }
 
 impl FeedCopy {
-    /// Takes the copy. Called between two entries. `None` if the shard has no feed.
+    /// Takes the copy. Called between two entries. `None` if the shard has no feed, or this replica is fenced.
     pub(super) fn take(shard: &Arc<Shard>) -> Option<Self> {
         let data = shard.data.read();
-        let Feed { id, offset, .. } = data.feed.clone()?;
+        let Feed { id, offset, .. } = data.feed.clone().filter(|_| !shard.checks.is_fenced())?;
         let contents = || FileContents::of(&data.keyspace, &data.scripts.functions.payload);
         Some(Self { contents: [contents(), contents()], id, offset, reader: FeedConsumer::at_end(&shard.backlog) })
     }

@@ -42,7 +42,9 @@ impl Indexer {
         jobs: &mut Receiver<T>,
     ) -> Option<T> {
         loop {
-            if self.step(shard, clock) {
+            let has_worked = self.step(shard, clock);
+            shard.health.record_building(|| has_worked && search::index_stats(&shard.data.read()).building_count > 0);
+            if has_worked {
                 tokio::task::yield_now().await;
                 match jobs.try_recv() {
                     Err(TryRecvError::Empty) => (),

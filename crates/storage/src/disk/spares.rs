@@ -56,7 +56,7 @@ impl Spares {
         }
         let bytes = count as u64 * journal.file_bytes();
         if count > 0
-            && (self.unused_count > 0 || FREE_SHARE * bytes > files::free_bytes(journal.dir())?)
+            && (self.unused_count > 0 || files::free_bytes(journal.dir()).is_ok_and(|free| FREE_SHARE * bytes > free))
             && let Some(file) = journal.remove_segment()?
         {
             self.unused_count = self.unused_count.saturating_sub(1);

@@ -78,7 +78,8 @@ impl Request {
             Self::Users(group, users) => out.about_bytes(45, *group, users),
             Self::Follow(member) => out.with_member(70, member),
             Self::Profile => out.u8(71),
-            Self::MemoryCapacity(group) => out.about(73, *group),
+            Self::Health(group) => out.about(73, *group),
+            Self::Check { group, id, version, query } => out.check(*group, *id, *version, query),
             Self::Promote(group) => out.about(72, *group),
             Self::NodeAddress(cluster, node, address) => {
                 out.about_bytes(13, *cluster, &node.0);
@@ -135,7 +136,10 @@ impl Request {
             70 => Self::Follow(read.member()?),
             71 => Self::Profile,
             72 => Self::Promote(read.group()?),
-            73 => Self::MemoryCapacity(read.group()?),
+            73 => Self::Health(read.group()?),
+            74 => {
+                Self::Check { group: read.group()?, id: read.u64()?, version: read.u8()?, query: read.check_query()? }
+            }
             13 => Self::NodeAddress(read.group()?, NodeId(read.array()?), read.text()?),
             12 => Self::IsMember(read.group()?, ReplicaId(read.u64()?)),
             11 => {
@@ -170,6 +174,8 @@ impl Answer {
             Self::Configured(outcome) => out.with_bytes(41, outcome),
             Self::Profile(profile) => out.profile(profile),
             Self::Recoveries(known) => out.recoveries(known),
+            Self::Health { capacity_bytes, is_fit } => out.health(*capacity_bytes, *is_fit),
+            Self::Check(reply) => out.check_reply(reply),
             Self::NotNow => out.with_text(2, ""),
             Self::Refused(why) => out.with_text(3, why),
             Self::LacksCapacity(why) => out.with_text(13, why),
@@ -260,6 +266,8 @@ impl Answer {
             20 => Self::Report(read.rest()),
             41 => Self::Configured(read.rest()),
             15 => Self::Recoveries(read.recoveries()?),
+            16 => Self::Health { capacity_bytes: read.u64()?, is_fit: read.flag()? },
+            17 => Self::Check(read.check_reply()?),
             14 => Self::Profile(read.profile()?),
             10 => Self::Acknowledged(if read.flag()? { Some(read.log_id()?) } else { None }),
             _ => return None,
@@ -338,6 +346,18 @@ impl Writer {
     fn with_member(&mut self, kind: u8, member: &Member) {
         self.u8(kind);
         self.member(member);
+    }
+
+    fn health(&mut self, capacity_bytes: u64, is_fit: bool) {
+        self.u8(16);
+        self.u64(capacity_bytes);
+        self.u8(u8::from(is_fit));
+    }
+
+    fn check(&mut self, group: GroupId, id: u64, version: u8, query: &shard::CheckQuery) {
+        self.about_number(74, group, id);
+        self.u8(version);
+        self.check_query(query);
     }
 
     fn profile(&mut self, profile: &Profile) {

@@ -9,6 +9,7 @@ use shard::{Distribution, KeyCounts, Replica, ReplicaHost as _, Totals};
 
 use super::metric::Source::{Always, Labelled, Optional};
 use super::metric::{Metric, Sample, counter, gauge, histogram};
+use crate::admin::health;
 use crate::admin::readiness::assigned_and_unavailable_slots;
 use crate::service::Service;
 
@@ -41,6 +42,11 @@ const SERVER: &[Metric] = &[
     .also("redis_uptime_in_seconds"),
     gauge("cairn_up", "1 if the node serves clients, 0 while it loads data.", Always(|node| node.is_serving().into()))
         .also("redis_up"),
+    gauge(
+        "cairn_certificate_expiry_seconds",
+        "Time until the first of the node's TLS certificates expires; 0 once it has. Only with TLS.",
+        Optional(|node| Some(health::certificate_seconds(node)? as f64)),
+    ),
 ];
 
 const CLIENTS: &[Metric] = &[
@@ -245,6 +251,16 @@ const DISK: &[Metric] = &[
         Always(|node| node.control.replicas().iter().any(|replica| replica.shard.disk.refuses_writes()).into()),
     ),
     gauge(
+        "cairn_disk_failing",
+        "1 if the disk hangs or cannot be written, or the files of the data directory were moved or deleted.",
+        Always(|node| health::disk_fault(node).is_some().into()),
+    ),
+    gauge(
+        "cairn_files_damaged",
+        "1 while a snapshot or the log is damaged and not replaced yet.",
+        Always(|node| health::damage(node).is_some().into()),
+    ),
+    gauge(
         "cairn_snapshot_running",
         "1 while the node takes a snapshot of its home shard.",
         Always(|node| (Arc::strong_count(&node.control.home().shard.saving) > 1).into()),
@@ -309,6 +325,28 @@ const REPLICATION: &[Metric] = &[
         "cairn_voters_silent",
         "Voters of the home shard that do not respond. Only on the shard's leader.",
         Optional(silent_voters),
+    ),
+    gauge(
+        "cairn_shard_differs",
+        "1 if a check has found that the node's replica of a shard differs from its master.",
+        Labelled("shard", |node| by_shard(node, |replica| replica.shard.checks.differs().into())),
+    ),
+    gauge(
+        "cairn_shard_check_timestamp_seconds",
+        "When the replicas of a shard were last compared; 0 if never.",
+        Labelled("shard", |node| {
+            by_shard(node, |replica| replica.shard.checks.record().map_or(0, |record| record.time_ms / 1000))
+        }),
+    ),
+    gauge(
+        "cairn_shard_out_of_memory",
+        "1 if the node leads a shard that refuses writes at maxmemory, or at the memory limit of a voter.",
+        Labelled("shard", |node| by_shard(node, |replica| health::is_out_of_memory(replica).into())),
+    ),
+    gauge(
+        "cairn_master_link_failing",
+        "1 if the node cannot replicate from the server that REPLICAOF names.",
+        Always(|node| health::source_failure(node).is_some().into()),
     ),
     gauge(
         "cairn_commit_index",

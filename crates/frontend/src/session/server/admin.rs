@@ -9,7 +9,7 @@ use shard::Replica;
 use topology::OperationKind;
 
 use crate::admin::status::cluster_status;
-use crate::admin::{CallResult, changes, gather, history, json, node_calls, step};
+use crate::admin::{CallResult, changes, check, gather, history, json, node_calls, step};
 use crate::service::Service;
 use crate::session::auth::login::Login;
 use crate::session::auth::users::{UserChange, change_users};
@@ -50,6 +50,8 @@ impl Session {
             AdminCommand::Activity => json(&gather::activity(node).await?),
             AdminCommand::HotKeys => json(&gather::hot_keys(node, read(request)?).await?),
             AdminCommand::BigKeys => json(&gather::big_keys(node, read(request)?).await?),
+            AdminCommand::Check => json(&check::check(node, read(request)?).await?),
+            AdminCommand::Resync => json(&check::resync(node, read(request)?).await?),
             AdminCommand::Settings => json(&gather::settings(node, read(request)?).await?),
             AdminCommand::Join => json(&changes::join(node, read(request)?).await?),
             AdminCommand::Drain => json(&changes::drain(node, OperationKind::Drain, read(request)?).await?),

@@ -1,0 +1,162 @@
+//! Schedules the comparisons of a shard's replicas, and reads a replica's files when one begins. `check.rs` in the crate
+//! `shard` describes the mechanism.
+
+mod comparison;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use raft::{Clock, Group, GroupId};
+use shard::{CHECK_FORMAT, CheckQuery, CheckRecord, Replica};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::control_plane::ControlPlane;
+use crate::peer::messages::Answer;
+pub use comparison::{CheckReport, Finding, Verdict};
+
+/// A node begins no check of its own accord in its first minutes, when its clients and its peers need it most.
+const QUIET_AFTER_START: Duration = Duration::from_secs(600);
+/// A check that has missed a member, or has failed, is repeated after this time.
+const RETRY_AFTER: Duration = Duration::from_secs(3600);
+/// How often a leader looks whether a check is due.
+const POLL_EVERY: Duration = Duration::from_secs(10);
+/// The pause after each piece of a file.
+const FILE_PAUSE: Duration = Duration::from_millis(5);
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
+/// The checks that this node leads.
+#[derive(Default)]
+pub(crate) struct LedChecks {
+    groups: Mutex<BTreeMap<GroupId, LedCheck>>,
+    requested: Notify,
+}
+
+#[derive(Default)]
+struct LedCheck {
+    /// An operator wants a check that begins after this log index.
+    requested_after: Option<u64>,
+    /// The running or the last check.
+    report: CheckReport,
+}
+
+impl LedChecks {
+    fn with<T>(&self, group: GroupId, work: impl FnOnce(&mut LedCheck) -> T) -> T {
+        work(self.groups.lock().entry(group).or_default())
+    }
+}
+
+impl ControlPlane {
+    /// On the leader: reports on a check that began after this log index. Begins one if there is none, and returns
+    /// `None` then.
+    ///
+    /// # Errors
+    /// If the group cannot write the entries of a check.
+    pub fn request_check(&self, replica: &Replica, after: u64) -> Result<Option<CheckReport>, &'static str> {
+        let group = replica.group().filter(|_| replica.shard.formats.allows(CHECK_FORMAT));
+        let group =
+            group.ok_or("a node of it runs a version without checks, has hold-formats set, or was never reached")?;
+        let report = self.checks.with(group.id(), |led| {
+            let report = Some(led.report.clone()).filter(|report| report.id > after);
+            if report.is_none() {
+                led.requested_after = led.requested_after.max(Some(after));
+            }
+            report
+        });
+        self.checks.requested.notify_waiters();
+        Ok(report)
+    }
+
+    /// Answers a leader's question about a check.
+    pub(crate) fn answer_check(&self, group: GroupId, id: u64, query: &CheckQuery) -> Answer {
+        let replica = self.replica_of(group).filter(|replica| replica.group().is_some_and(|open| open.id() == group));
+        replica.map_or(Answer::NotNow, |replica| {
+            Answer::Check(replica.shard.checks.answer(id, query, replica.shard.applied_index()))
+        })
+    }
+}
+
+/// Takes part in the checks of a shard, and leads them while the replica leads. Ends when the group stops.
+pub(crate) async fn run(node: Arc<ControlPlane>, replica: Arc<Replica>, group: Group) {
+    let mut status = group.status();
+    tokio::select! {
+        biased;
+        _ = status.wait_for(|status| status.stopped.is_some()) => (),
+        () = verify_files(&node, &replica, &group) => (),
+        () = lead(&node, &replica, &group) => (),
+    }
+    node.checks.groups.lock().remove(&group.id());
+}
+
+async fn verify_files(node: &ControlPlane, replica: &Arc<Replica>, group: &Group) {
+    let checks = &replica.shard.checks;
+    loop {
+        let Some(id) = checks.unverified_id() else {
+            checks.begun.notified().await;
+            continue;
+        };
+        let pace = async || {
+            checks.record_file_step(id);
+            sleep(FILE_PAUSE).await;
+        };
+        let mut outcome = group.verify_files(&pace).await;
+        // The metadata group has no checks of its own.
+        let meta = node.cluster.as_ref().and_then(crate::Cluster::meta);
+        if let Some(meta) = meta.as_ref().and_then(|meta| meta.group()) {
+            outcome = outcome.and(meta.verify_files(&pace).await);
+        }
+        checks.record_files(id, outcome.map_err(|error| error.to_string()));
+    }
+}
+
+async fn lead(node: &ControlPlane, replica: &Replica, group: &Group) {
+    let (opened, mut last_attempt) = (Instant::now(), None::<Instant>);
+    loop {
+        let requested = node.checks.requested.notified();
+        let interval = Duration::from_secs(node.config.current().replica_check_seconds);
+        let is_scheduled = !interval.is_zero()
+            && opened.elapsed() >= QUIET_AFTER_START.min(interval)
+            && last_attempt.is_none_or(|at| at.elapsed() >= RETRY_AFTER.min(interval))
+            && is_due(replica.shard.checks.record().as_ref(), interval, node.clock.wall_ms());
+        let is_requested = node.checks.with(group.id(), |led| led.requested_after.take() >= Some(led.report.id));
+        if (is_scheduled || is_requested) && replica.leads() && replica.shard.formats.allows(CHECK_FORMAT) {
+            last_attempt = Some(Instant::now());
+            Box::pin(comparison::run(node, replica, group)).await;
+        } else {
+            let pause = if interval.is_zero() { POLL_EVERY } else { POLL_EVERY.min(interval) };
+            drop(timeout(node.until_next(pause), requested).await);
+        }
+    }
+}
+
+fn is_due(last: Option<&CheckRecord>, interval: Duration, now_ms: u64) -> bool {
+    last.is_none_or(|last| {
+        // A clock that was set back must not postpone the check.
+        let age = Duration::from_millis(now_ms.abs_diff(last.time_ms));
+        last.release != RELEASE || age >= interval || !last.is_complete && age >= RETRY_AFTER
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_is_due_daily_after_an_upgrade_and_hourly_while_incomplete() {
+        let last = |release: &str, is_complete| CheckRecord {
+            group: GroupId(1),
+            id: 1,
+            time_ms: 0,
+            release: release.to_owned(),
+            version: 1,
+            digest: 0,
+            is_complete,
+            differing: Vec::new(),
+        };
+        let first_hour = |last: CheckRecord| (0..).find(|hour| is_due(Some(&last), 24 * RETRY_AFTER, hour * 3_600_000));
+        let hours = [last(RELEASE, true), last(RELEASE, false), last("0.3.0", true)].map(first_hour);
+        assert_eq!(hours, [Some(24), Some(1), Some(0)]);
+    }
+}

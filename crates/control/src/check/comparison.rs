@@ -1,0 +1,282 @@
+//! One check, on the leader: collects the digests of all members, finds the keys that differ, and logs the result.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use raft::{Clock, Group, Member, ReplicaId};
+use shard::{
+    CheckProgress, CheckQuery, CheckRecord, CheckReply, DIGEST_VERSION, KEY_BUCKETS, KeyDigest, OTHER_BUCKETS, Replica,
+};
+use tokio::time::{Instant, sleep};
+
+use crate::control_plane::ControlPlane;
+use crate::peer::messages::{Answer, Request};
+use crate::peer::request::ask;
+
+const ASK_EVERY: Duration = Duration::from_millis(100);
+/// How long an entry of the check may take to be applied.
+const APPLIED_WITHIN: Duration = Duration::from_secs(30);
+/// A member is left out if it has not answered for this long, or has made no progress for that long.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+const STANDSTILL_MAX: Duration = Duration::from_secs(120);
+/// A listing has about this many keys at most, and the keys of at most `BUCKETS_LISTED_MAX` buckets.
+const KEYS_LISTED: u64 = 4096;
+const BUCKETS_LISTED_MAX: u64 = 10;
+
+/// The progress and the findings of a check.
+#[derive(Clone, Debug, Default)]
+pub struct CheckReport {
+    /// The index of the entry that began the check.
+    pub id: u64,
+    /// Whether the check has ended.
+    pub is_done: bool,
+    /// The progress of the slowest member.
+    pub progress: CheckProgress,
+    /// What is wrong; empty if all replicas are equal and readable.
+    pub findings: Vec<Finding>,
+}
+
+/// What a check has found out about one replica.
+#[derive(Clone, Debug)]
+pub struct Finding {
+    /// The replica.
+    pub member: Member,
+    /// What is wrong with it.
+    pub verdict: Verdict,
+}
+
+/// What is wrong with a replica.
+#[derive(Clone, Debug)]
+pub enum Verdict {
+    /// It has no digest, for this reason.
+    NotCompared(String),
+    /// One of its files could not be read, with this error.
+    Damaged(String),
+    /// It differs from the leader.
+    Differs {
+        /// Some of the keys that differ or exist on one side only, with their databases.
+        keys: Vec<(u8, Vec<u8>)>,
+        /// At least this many keys differ.
+        key_count: usize,
+        /// What differs besides keys.
+        others: Vec<&'static str>,
+    },
+}
+
+struct Comparison<'a> {
+    node: &'a ControlPlane,
+    replica: &'a Replica,
+    group: &'a Group,
+    id: u64,
+    /// The leader comes first.
+    members: Vec<Member>,
+}
+
+/// Runs a check. It leaves no result if the replica loses its leadership.
+pub(super) async fn run(node: &ControlPlane, replica: &Replica, group: &Group) {
+    let (checks, before) = (&replica.shard.checks, replica.shard.applied_index());
+    replica.shard.propose_check(None, node.clock.monotonic_ns());
+    if !until_applied(replica, || checks.newest_id() > before).await {
+        return;
+    }
+    let (status, id) = (replica.status(), checks.newest_id());
+    let others = status.voters.values().chain(status.learners.values());
+    let others = others.filter(|member| member.replica != group.me().replica && !status.is_replaced(member.replica));
+    let members = std::iter::once(group.me()).chain(others).cloned().collect();
+    node.checks.with(group.id(), |led| led.report = CheckReport { id, ..CheckReport::default() });
+    let (findings, record) = Comparison { node, replica, group, id, members }.compare().await;
+    let still_leads = || replica.leads() && replica.status().term == status.term;
+    if let Some(record) = record.as_ref().filter(|_| still_leads()) {
+        replica.shard.propose_check(Some(record), node.clock.monotonic_ns());
+        until_applied(replica, || checks.record().is_some_and(|applied| applied.id == id)).await;
+    }
+    findings.iter().for_each(|finding| log(node, group, finding));
+    let is_valid = still_leads();
+    node.checks.with(group.id(), |led| match is_valid {
+        true => (led.report.is_done, led.report.findings) = (true, findings),
+        false => led.report = CheckReport::default(),
+    });
+}
+
+async fn until_applied(replica: &Replica, is_applied: impl Fn() -> bool) -> bool {
+    let until = Instant::now() + APPLIED_WITHIN;
+    while !is_applied() && replica.leads() && Instant::now() < until {
+        sleep(ASK_EVERY / 10).await;
+    }
+    is_applied()
+}
+
+/// Logs a finding without the names of keys.
+fn log(node: &ControlPlane, group: &Group, Finding { member, verdict }: &Finding) {
+    let (group, address) = (group.id(), node.client_address(member));
+    match verdict {
+        Verdict::NotCompared(why) => tracing::warn!(%group, "the replica on {address} was not compared: {why}"),
+        Verdict::Damaged(why) => tracing::warn!(%group, "the replica on {address} has found a damaged file: {why}"),
+        Verdict::Differs { .. } => {
+            tracing::error!(%group, "the replica on {address} differs from its master: `cairn-admin check` names the keys");
+        }
+    }
+}
+
+impl Comparison<'_> {
+    /// Returns no record if the leader itself has no digest.
+    async fn compare(&self) -> (Vec<Finding>, Option<CheckRecord>) {
+        let (mut findings, mut digests) = (Vec::new(), Vec::new());
+        for (member, reply) in self.members.iter().zip(self.collect(&self.members, &CheckQuery::Digest).await) {
+            let (digest, verdict) = match reply {
+                CheckReply::Digest(digest, damage) => (Some(digest), damage.map(Verdict::Damaged)),
+                CheckReply::Abandoned(why) => (None, Some(Verdict::NotCompared(why))),
+                _ => (None, Some(Verdict::NotCompared("its answer cannot be read".to_owned()))),
+            };
+            findings.extend(verdict.map(|verdict| Finding { member: member.clone(), verdict }));
+            digests.push((member.replica, digest));
+        }
+        let Some(digest) = digests[0].1 else { return (findings, None) };
+        for (member, _) in
+            self.members.iter().zip(&digests).filter(|(_, (_, own))| own.is_some_and(|own| own != digest))
+        {
+            findings.push(Finding { member: member.clone(), verdict: self.difference(member).await });
+        }
+        let before = self.replica.shard.checks.record();
+        let record = CheckRecord {
+            group: self.group.id(),
+            id: self.id,
+            time_ms: self.node.clock.wall_ms(),
+            release: super::RELEASE.to_owned(),
+            version: DIGEST_VERSION,
+            digest,
+            is_complete: digests.iter().all(|(_, digest)| digest.is_some()),
+            differing: differing(digest, &digests[1..], |id| before.as_ref()?.is_fenced(self.group.id(), id)),
+        };
+        (findings, Some(record))
+    }
+
+    /// Finds out where a member differs from the leader, as far as both can tell.
+    async fn difference(&self, member: &Member) -> Verdict {
+        let both = [self.members[0].clone(), member.clone()];
+        let buckets: Vec<usize> = match &self.collect(&both, &CheckQuery::Buckets).await[..] {
+            [CheckReply::Buckets(own), CheckReply::Buckets(other)] => {
+                (0..own.len()).filter(|at| own.get(*at) != other.get(*at)).collect()
+            }
+            _ => Vec::new(),
+        };
+        let (of_keys, others) = buckets.split_at(buckets.partition_point(|bucket| *bucket < KEY_BUCKETS));
+        let keys_per_bucket = (self.replica.shard.summary().key_count() / KEY_BUCKETS) as u64 + 1;
+        let count = (KEYS_LISTED / keys_per_bucket).clamp(1, BUCKETS_LISTED_MAX) as usize;
+        let listed = CheckQuery::Keys(of_keys.iter().take(count).map(|bucket| *bucket as u16).collect());
+        let keys: BTreeSet<_> = match &self.collect(&both, &listed).await[..] {
+            [CheckReply::Keys(own), CheckReply::Keys(other)] => {
+                let [own, other] = [own, other].map(|keys| keys.iter().collect::<BTreeSet<&KeyDigest>>());
+                own.symmetric_difference(&other).map(|key| (key.database, key.name.clone())).collect()
+            }
+            _ => BTreeSet::new(),
+        };
+        Verdict::Differs {
+            key_count: of_keys.len().max(keys.len()),
+            keys: keys.into_iter().take(BUCKETS_LISTED_MAX as usize).collect(),
+            others: others.iter().filter_map(|bucket| OTHER_BUCKETS.get(bucket - KEY_BUCKETS).copied()).collect(),
+        }
+    }
+
+    /// Asks these members until none of them is still at work. The other members are asked too, so that they keep
+    /// their frozen data.
+    async fn collect(&self, members: &[Member], query: &CheckQuery) -> Vec<CheckReply> {
+        let mut polls: Vec<Poll> = members.iter().map(|_| Poll::new()).collect();
+        loop {
+            for member in &self.members {
+                match members.iter().position(|asked| asked.replica == member.replica).map(|at| &mut polls[at]) {
+                    Some(poll) if poll.progress().is_some() => poll.record(self.ask(member, query).await),
+                    _ if self.replica.hears(member.replica) => drop(self.ask(member, &CheckQuery::Digest).await),
+                    _ => (),
+                }
+            }
+            let slowest = polls.iter().filter_map(Poll::progress).min_by_key(|progress| progress.done_keys);
+            let Some(slowest) = slowest.filter(|_| self.replica.leads()) else {
+                return polls.into_iter().map(|poll| poll.reply).collect();
+            };
+            self.node.checks.with(self.group.id(), |led| led.report.progress = slowest);
+            sleep(ASK_EVERY).await;
+        }
+    }
+
+    async fn ask(&self, member: &Member, query: &CheckQuery) -> Option<CheckReply> {
+        let answer = if member.replica == self.group.me().replica {
+            self.node.answer_check(self.group.id(), self.id, query)
+        } else {
+            let request =
+                Request::Check { group: self.group.id(), id: self.id, version: DIGEST_VERSION, query: query.clone() };
+            ask(self.node.transport()?, &member.address(), &request).await?
+        };
+        match answer {
+            Answer::Check(reply) => Some(reply),
+            Answer::Refused(why) => Some(CheckReply::Abandoned(why)),
+            _ => None,
+        }
+    }
+}
+
+/// The wait for one member's reply.
+struct Poll {
+    reply: CheckReply,
+    heard: Instant,
+    changed: Instant,
+}
+
+impl Poll {
+    fn new() -> Self {
+        Self { reply: CheckReply::Running(CheckProgress::default()), heard: Instant::now(), changed: Instant::now() }
+    }
+
+    /// `None` once the wait is over.
+    const fn progress(&self) -> Option<CheckProgress> {
+        if let CheckReply::Running(progress) = self.reply { Some(progress) } else { None }
+    }
+
+    fn record(&mut self, reply: Option<CheckReply>) {
+        match reply {
+            None if self.heard.elapsed() >= SILENCE_MAX => {
+                self.reply = CheckReply::Abandoned("it does not answer".to_owned())
+            }
+            None => (),
+            Some(reply) if reply != self.reply => *self = Self { reply, ..Self::new() },
+            Some(_) if self.changed.elapsed() >= STANDSTILL_MAX => {
+                self.reply = CheckReply::Abandoned("it makes no progress".to_owned());
+            }
+            Some(_) => self.heard = Instant::now(),
+        }
+    }
+}
+
+/// Lists the followers that differ from the leader, each with whether it is fenced. A follower without a digest keeps
+/// the state that it had `before`, and so does one that no other follower can testify against now.
+fn differing(
+    of_leader: u64,
+    followers: &[(ReplicaId, Option<u64>)],
+    before: impl Fn(ReplicaId) -> Option<bool>,
+) -> Vec<(ReplicaId, bool)> {
+    let is_confirmed = followers.iter().any(|(_, digest)| *digest == Some(of_leader));
+    let state = |(replica, digest): &(ReplicaId, Option<u64>)| match digest {
+        None => Some((*replica, before(*replica)?)),
+        Some(digest) => (*digest != of_leader).then(|| (*replica, is_confirmed || before(*replica) == Some(true))),
+    };
+    followers.iter().filter_map(state).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_follower_is_fenced_only_if_another_one_agrees_with_the_leader() {
+        let (one, two) = (ReplicaId(1), ReplicaId(2));
+        let found = |first, second, before: Option<bool>| {
+            differing(7, &[(one, first), (two, second)], |replica| before.filter(|_| replica == two))
+        };
+        assert_eq!(found(Some(7), Some(8), None), [(two, true)]);
+        assert_eq!(found(Some(8), Some(8), None), [(one, false), (two, false)]);
+        assert_eq!(found(None, Some(8), None), [(two, false)]);
+        assert_eq!(found(None, Some(8), Some(true)), [(two, true)]);
+        assert_eq!(found(Some(7), None, Some(true)), [(two, true)]);
+        assert_eq!(found(Some(7), Some(7), Some(true)), []);
+    }
+}

@@ -1,0 +1,144 @@
+//! The problems that only a node itself can see: those of its disk, its replicas, its link to a master and its
+//! certificates. The status, the metrics and the readiness check share them.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use admin_api::{Problem, Warning, short_id};
+use raft::{DiskFault, Group};
+use shard::Replica;
+
+use crate::service::Service;
+
+/// A certificate with less time left causes a warning.
+const CERTIFICATE_WARNING_SECONDS: u64 = 7 * 24 * 3600;
+/// With less headroom a shard refuses ordinary writes.
+const HEADROOM_BYTES_MIN: u64 = 64 << 10;
+
+/// Lists the node's problems. Each text continues a sentence that begins with the node's address, and `NODE` in the
+/// advice stands for that address.
+pub(super) fn problems(node: &Service) -> Vec<Problem> {
+    let replicas = node.control.replicas();
+    let leads = replicas.iter().any(|replica| replica.leads());
+    let mut found = Vec::from_iter(disk_fault(node).map(|fault| of_disk(&fault, leads)));
+    if damage(node).is_some() {
+        let advice =
+            "do not stop it: it writes the file anew from memory, and its log names the file. Then check the disk";
+        found.push(problem("damage", "has a damaged file".to_owned(), advice));
+    }
+    found.extend(replicas.iter().filter_map(of_replica));
+    if let Some((source, why)) = source_failure(node) {
+        let advice = format!("{why}; check masteruser, masterauth and the master, or send REPLICAOF NO ONE");
+        found.push(Problem {
+            allows_restart: true,
+            ..problem("member", format!("cannot replicate from {source}"), &advice)
+        });
+    }
+    if certificate_seconds(node) == Some(0) {
+        let advice = "renew it: new TLS connections fail. `INFO tls` there shows which one";
+        let expired = problem("certificate", "has an expired certificate".to_owned(), advice);
+        found.push(Problem { is_outage: true, allows_restart: true, ..expired });
+    }
+    found
+}
+
+/// Warns of a certificate that expires soon.
+pub(super) fn warning(node: &Service) -> Option<Warning> {
+    certificate_seconds(node).filter(|seconds| (1..CERTIFICATE_WARNING_SECONDS).contains(seconds)).map(|_| Warning {
+        directive: "tls-cert-file".to_owned(),
+        text: "a certificate expires within a week".to_owned(),
+        advice: "renew it; `INFO tls` shows which one".to_owned(),
+        nodes: Vec::new(),
+    })
+}
+
+/// Whether a replica could not take over now, or would not after a restart.
+pub(super) fn is_impaired(group: &Group, replica: Option<&Arc<Replica>>) -> bool {
+    let cannot_serve = |replica: &Arc<Replica>| {
+        replica.shard.disk.is_full() || replica.shard.checks.is_fenced() || replica.is_building_indexes()
+    };
+    group.disk_fault().is_some() || replica.is_some_and(cannot_serve)
+}
+
+pub(crate) fn disk_fault(node: &Service) -> Option<DiskFault> {
+    node.control.groups().first()?.disk_fault()
+}
+
+/// The error of a read that has found damage which is not repaired yet.
+pub(crate) fn damage(node: &Service) -> Option<String> {
+    node.control.groups().iter().find_map(Group::damage).map(|damage| damage.error)
+}
+
+/// Whether a leader refuses writes that add data, for lack of memory.
+pub(crate) fn is_out_of_memory(replica: &Replica) -> bool {
+    let shard = &replica.shard;
+    replica.leads()
+        && shard.serves_any.load(Ordering::Relaxed)
+        && (shard.memory.is_full() || shard.headroom.voter_free_bytes() < HEADROOM_BYTES_MIN)
+}
+
+/// The server that REPLICAOF names, and why the link to it is down.
+pub(crate) fn source_failure(node: &Service) -> Option<(String, String)> {
+    let source = node.replication.following.source()?;
+    Some((source.address.to_string(), source.failure()?))
+}
+
+/// The time until the first of the node's certificates expires; `None` without TLS.
+pub(crate) fn certificate_seconds(node: &Service) -> Option<u64> {
+    let facts = (node.process.certificates)();
+    let loaded = facts.as_chunks().0.iter().filter(|[(_, serial), _]| serial != "none");
+    loaded.filter_map(|[_, (_, seconds)]| seconds.parse().ok()).min()
+}
+
+fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
+    const REPLACE: &str =
+        "repair the disk; otherwise stop the node once others serve its shards, and start it with an empty dir";
+    let (text, advice) = match fault {
+        DiskFault::Stalled => ("has a disk that does not answer".to_owned(), REPLACE),
+        DiskFault::Unwritable(why) => (format!("cannot write to its data directory: {why}"), REPLACE),
+        DiskFault::Moved(path) => (
+            format!("has lost {path}, which was moved, replaced or deleted"),
+            "put it back. Otherwise start the node with an empty dir once others serve its shards; if there are none, \
+             first copy its data to another server with `cairn-admin import`",
+        ),
+    };
+    Problem { is_outage: leads && !matches!(fault, DiskFault::Unwritable(_)), ..problem("disk", text, advice) }
+}
+
+fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {
+    let id = replica.group()?.id().to_string();
+    let (shard, checks) = (short_id(&id), &replica.shard.checks);
+    let found = if checks.differs() {
+        let (reference, advice) = match (replica.leads(), checks.is_fenced()) {
+            (true, _) => (
+                "the last check",
+                "`cairn-admin check` compares it with its replicas; without any, compare it with a backup",
+            ),
+            (false, true) => (
+                "its master, and serves nothing",
+                "`cairn-admin check` names the keys; `cairn-admin resync NODE` replaces the copy",
+            ),
+            (false, false) => (
+                "its master",
+                "`cairn-admin check` names the keys. If the master is right: `cairn-admin resync NODE`; otherwise fail over, and check again",
+            ),
+        };
+        problem("damage", format!("has a copy of shard {shard} that differs from {reference}"), advice)
+    } else if is_out_of_memory(replica) {
+        let (limit, advice) = match replica.shard.memory.is_full() {
+            true => ("maxmemory", "delete keys, raise maxmemory, or choose a maxmemory-policy that evicts"),
+            false => ("the memory limit of one of its nodes", "delete keys, or give the nodes more memory"),
+        };
+        let full = problem("memory", format!("refuses writes: shard {shard} has reached {limit}"), advice);
+        Problem { is_outage: true, allows_restart: true, ..full }
+    } else if replica.is_building_indexes() {
+        problem("member", format!("is building the search indexes of shard {shard}"), "wait")
+    } else {
+        return None;
+    };
+    Some(Problem { shard: id, ..found })
+}
+
+fn problem(topic: &str, text: String, advice: &str) -> Problem {
+    Problem { topic: topic.to_owned(), text, advice: advice.to_owned(), ..Problem::default() }
+}

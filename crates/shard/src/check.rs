@@ -1,0 +1,196 @@
+//! Compares the replicas of a shard while they run, like etcd's corruption check and CockroachDB's consistency checker.
+//!
+//! ```text
+//! leader:    begin ........ asks all members for their digests, and for keys where they differ ........ end
+//! replicas:    `-- freeze the data, and digest it in the background (check/digest.rs)                    `-- record.rs
+//! ```
+//!
+//! Both `begin` and `end` are log entries. So all replicas digest the same state, and all learn the result, even after a
+//! restart. The index of `begin` is the id of the check. The crate `control` drives a check on the leader.
+//!
+//! Clients have seen the leader's data, so the leader is the reference, and a majority repairs nothing. A follower that
+//! differs is *fenced*: it votes and stores the log, but serves no client. If no follower agrees with the leader, nobody
+//! is fenced, because a false alarm must not cause an outage.
+
+pub(crate) mod digest;
+pub(crate) mod record;
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::Mutex;
+use raft::{GroupId, ReplicaId};
+use tokio::sync::Notify;
+
+use digest::{Digests, KeyDigest};
+use record::CheckRecord;
+
+/// What the leader asks a member about a check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CheckQuery {
+    /// The answer is [`CheckReply::Digest`].
+    Digest,
+    /// The answer is [`CheckReply::Buckets`].
+    Buckets,
+    /// The answer is [`CheckReply::Keys`], for the keys in these buckets.
+    Keys(Vec<u16>),
+}
+
+/// A member's answer to a [`CheckQuery`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CheckReply {
+    /// Ask again.
+    Running(CheckProgress),
+    /// The member has no result, for this reason.
+    Abandoned(String),
+    /// The digest of all data, and the error if one of the member's files could not be read.
+    Digest(u64, Option<String>),
+    /// The digest of each bucket.
+    Buckets(Arc<[u64]>),
+    /// The keys of the buckets that were asked for.
+    Keys(Vec<KeyDigest>),
+}
+
+/// How far a replica has come with a check.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CheckProgress {
+    /// The keys that have a digest.
+    pub done_keys: u64,
+    /// All keys.
+    pub total_keys: u64,
+    /// Grows with any work, also on files.
+    pub steps: u64,
+}
+
+/// This replica's work on the newest check that it has applied.
+#[derive(Default)]
+struct Run {
+    id: u64,
+    progress: CheckProgress,
+    digests: Option<Digests>,
+    /// Set when the files were read.
+    files: Option<Result<(), String>>,
+    /// Why the frozen data is gone.
+    abandoned: Option<&'static str>,
+    /// The buckets whose keys the leader wants, and those keys once they are listed.
+    listing: Option<(Vec<u16>, Option<Vec<KeyDigest>>)>,
+    /// The leader has asked since the digest task last looked.
+    was_asked: bool,
+}
+
+/// The checks of one replica.
+#[derive(Default)]
+pub struct Checks {
+    /// Replicated state: only apply changes it.
+    record: Mutex<Option<CheckRecord>>,
+    run: Mutex<Run>,
+    local: OnceLock<(GroupId, ReplicaId)>,
+    is_fenced: AtomicBool,
+    /// Notified when a check begins.
+    pub begun: Notify,
+}
+
+impl Checks {
+    /// The result of the last check that has ended.
+    pub fn record(&self) -> Option<CheckRecord> {
+        self.record.lock().clone()
+    }
+
+    /// Whether this replica must serve no client, because it differs from the others.
+    #[inline]
+    pub fn is_fenced(&self) -> bool {
+        self.is_fenced.load(Relaxed)
+    }
+
+    /// Whether the leader has found that this replica differs, or the replica itself has when it replayed its log.
+    pub fn differs(&self) -> bool {
+        let Some(record) = self.record() else { return false };
+        let own = self.with_run(record.id, |run| run.digests.as_ref().map(Digests::total)).flatten();
+        self.local.get().is_some_and(|(group, replica)| record.is_fenced(*group, *replica).is_some())
+            || own.is_some_and(|own| record.version == digest::VERSION && own != record.digest)
+    }
+
+    /// The id of the check for which this replica still has to read its files.
+    pub fn unverified_id(&self) -> Option<u64> {
+        let ended = self.record.lock().as_ref().map_or(0, |record| record.id);
+        let run = self.run.lock();
+        (run.id > ended && run.files.is_none()).then_some(run.id)
+    }
+
+    /// Counts a piece of a file that was read for a check.
+    pub fn record_file_step(&self, id: u64) {
+        self.with_run(id, |run| run.progress.steps += 1);
+    }
+
+    /// Records that the files were read for a check.
+    pub fn record_files(&self, id: u64, outcome: Result<(), String>) {
+        self.with_run(id, |run| run.files = Some(outcome));
+    }
+
+    /// The id of the newest check that this replica has begun; 0 if there is none.
+    pub fn newest_id(&self) -> u64 {
+        self.run.lock().id
+    }
+
+    /// Answers the leader. `applied_index` must be read before this call.
+    pub fn answer(&self, id: u64, query: &CheckQuery, applied_index: u64) -> CheckReply {
+        let missed = || match applied_index < id {
+            true => CheckReply::Running(CheckProgress { steps: applied_index, ..CheckProgress::default() }),
+            false => CheckReply::Abandoned("it has loaded a snapshot meanwhile".to_owned()),
+        };
+        self.with_run(id, |run| run.answer(query)).unwrap_or_else(missed)
+    }
+
+    /// Tells the replica who it is, once its group is open.
+    pub(crate) fn set_local(&self, group: GroupId, replica: ReplicaId) {
+        self.local.get_or_init(|| (group, replica));
+        self.publish(&self.record.lock());
+    }
+
+    /// Applies the end of a check, or the record in a snapshot.
+    pub(crate) fn set_record(&self, record: Option<CheckRecord>) {
+        let mut current = self.record.lock();
+        *current = record;
+        self.publish(&current);
+    }
+
+    fn publish(&self, record: &Option<CheckRecord>) {
+        let found = record.as_ref().zip(self.local.get());
+        let is_fenced = found.and_then(|(record, (group, replica))| record.is_fenced(*group, *replica));
+        self.is_fenced.store(is_fenced == Some(true), Relaxed);
+    }
+
+    /// Ends the work on any earlier check. The id 0 begins no new one.
+    pub(crate) fn begin(&self, id: u64) {
+        *self.run.lock() = Run { id, ..Run::default() };
+        self.begun.notify_one();
+    }
+
+    /// Returns `None` if the check with this id is not the newest.
+    fn with_run<T>(&self, id: u64, work: impl FnOnce(&mut Run) -> T) -> Option<T> {
+        let mut run = self.run.lock();
+        (run.id == id).then(|| work(&mut run))
+    }
+}
+
+impl Run {
+    fn answer(&mut self, query: &CheckQuery) -> CheckReply {
+        self.was_asked = true;
+        let ready = match query {
+            CheckQuery::Digest => {
+                let both = self.digests.as_ref().zip(self.files.clone());
+                both.map(|(digests, files)| CheckReply::Digest(digests.total(), files.err()))
+            }
+            CheckQuery::Buckets => self.digests.as_ref().map(|digests| CheckReply::Buckets(digests.buckets())),
+            CheckQuery::Keys(buckets) => {
+                self.listing.take_if(|(listed, _)| listed != buckets);
+                self.listing.get_or_insert_with(|| (buckets.clone(), None)).1.clone().map(CheckReply::Keys)
+            }
+        };
+        let needs_data = self.digests.is_none() || matches!(query, CheckQuery::Keys(_));
+        ready.unwrap_or_else(|| match self.abandoned.filter(|_| needs_data) {
+            Some(why) => CheckReply::Abandoned(why.to_owned()),
+            None => CheckReply::Running(self.progress),
+        })
+    }
+}

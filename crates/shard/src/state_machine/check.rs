@@ -1,0 +1,59 @@
+//! Applies the entries of a check, and changes one replica on purpose.
+
+use keyspace::DATABASE_COUNT;
+use tokio::sync::oneshot;
+
+use super::turn::Turn;
+use super::{Applied, Job, StateMachine};
+use crate::check::digest::{Digester, FrozenCheck};
+use crate::check::record::{BEGIN, CheckRecord};
+use crate::entry::{EntryError, Reader};
+use crate::shard::Shard;
+use crate::state::settings::ShardSettings;
+
+/// A string that only one replica stores.
+pub struct LocalWrite {
+    /// The key's database.
+    pub database: usize,
+    /// The key.
+    pub key: Vec<u8>,
+    /// Its new value.
+    pub value: Vec<u8>,
+}
+
+impl LocalWrite {
+    /// Keeps the shard's revision, so that later entries run as on the other replicas.
+    pub(super) fn run(&self, shard: &Shard) {
+        let mut data = shard.data.write();
+        let revision = data.revision();
+        data.restore_string(self.database, &self.key, &self.value, false, None, revision);
+    }
+}
+
+impl StateMachine {
+    /// Runs DEBUG SET-LOCAL.
+    pub async fn write_locally(&self, write: LocalWrite) {
+        let (done, written) = oneshot::channel();
+        self.ask(Job::WriteLocally(write, done), written).await;
+    }
+}
+
+pub(super) fn apply_check_entry(
+    turn: &Turn<'_>,
+    reader: &mut Reader<'_>,
+    settings: &ShardSettings,
+    digester: &Digester,
+) -> Applied {
+    let Turn { shard, data, index, .. } = turn;
+    let words = reader.array()?;
+    if words.name() == BEGIN.as_bytes() {
+        let key_count = (0..DATABASE_COUNT).map(|database| data.key_count(database)).sum();
+        let others = [data.scripts.functions.payload.clone(), settings.users.payload.clone()];
+        digester.begin(shard, FrozenCheck { id: *index, keys: data.freeze_all(), key_count, others });
+    } else {
+        let record =
+            CheckRecord::parse(words).ok_or(EntryError::Malformed("a check that this version does not know"))?;
+        shard.checks.set_record(Some(record));
+    }
+    Ok(())
+}

@@ -1,0 +1,152 @@
+//! Finds the faults of a disk that no write reports: a disk that hangs or has become read-only while the node is idle,
+//! and files that were deleted, moved or hidden by a mount. A process can still write to such files.
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use raft::DiskFault;
+
+use crate::reserve::now;
+
+/// The pause between two checks.
+pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(2);
+/// A check that takes this long has found a disk that hangs. It writes one block.
+const CHECK_STALLED_AFTER: Duration = Duration::from_secs(5);
+/// The same for a round of the log thread, which may write hundreds of MB.
+const ROUND_STALLED_AFTER: Duration = Duration::from_secs(30);
+
+/// The files and folders that keep their inode while the store is open.
+const PINNED: [&str; 4] = ["raft/db", "marks", "journal", "snap"];
+/// The further files without which a start fails.
+const REQUIRED: [&str; 3] = ["node", "journal/0", "journal/1"];
+
+/// What the watchdog and the log thread have observed.
+#[derive(Default)]
+pub(crate) struct DiskHealth {
+    check_began: Mutex<Option<Instant>>,
+    round_began: Mutex<Option<Instant>>,
+    found: Mutex<Option<DiskFault>>,
+}
+
+impl DiskHealth {
+    /// Records when the log thread has begun to write; `None` when it is done.
+    pub(crate) fn record_round(&self, began: Option<Instant>) {
+        *self.round_began.lock() = began;
+    }
+
+    /// The present fault. A log that `waits_for_space` does not count as stalled.
+    pub(crate) fn fault(&self, waits_for_space: bool) -> Option<DiskFault> {
+        let exceeds = |began: &Mutex<Option<Instant>>, limit| began.lock().is_some_and(|at| now() - at >= limit);
+        let is_stalled = exceeds(&self.check_began, CHECK_STALLED_AFTER)
+            || !waits_for_space && exceeds(&self.round_began, ROUND_STALLED_AFTER);
+        self.found.lock().clone().or_else(|| is_stalled.then_some(DiskFault::Stalled))
+    }
+
+    /// The file that is no longer in its place, if there is one.
+    pub(crate) fn moved_file(&self) -> Option<String> {
+        match &*self.found.lock() {
+            Some(DiskFault::Moved(path)) => Some(path.clone()),
+            _ => None,
+        }
+    }
+}
+
+/// Checks one data directory.
+pub(crate) struct Watchdog {
+    dir: PathBuf,
+    /// An open file keeps its inode number, even on file systems that invent those numbers.
+    pinned: Vec<(PathBuf, File)>,
+}
+
+impl Watchdog {
+    pub(crate) fn new(dir: &Path) -> io::Result<Self> {
+        let dir = std::path::absolute(dir)?;
+        let pinned = PINNED.iter().map(|name| dir.join(name)).map(|path| Ok((path.clone(), File::open(path)?)));
+        Ok(Self { pinned: pinned.collect::<io::Result<_>>()?, dir })
+    }
+
+    /// Checks the directory once, and records the result. Blocks for as long as the disk hangs.
+    pub(crate) fn check(&self, health: &DiskHealth) {
+        *health.check_began.lock() = Some(now());
+        let fault = match self.moved_file() {
+            Some(path) => Some(DiskFault::Moved(path.display().to_string())),
+            None => self.write_probe().err().map(|error| DiskFault::Unwritable(error.to_string())),
+        };
+        let began = health.check_began.lock().take();
+        if began.is_some_and(|at| now() - at >= CHECK_STALLED_AFTER) {
+            tracing::info!("the disk of {} answers again", self.dir.display());
+        }
+        let before = std::mem::replace(&mut *health.found.lock(), fault.clone());
+        if before.is_some() && fault.is_none() {
+            tracing::info!("the data directory {} is usable again", self.dir.display());
+        }
+    }
+
+    fn moved_file(&self) -> Option<PathBuf> {
+        let is_gone = |error: &io::Error| {
+            use io::ErrorKind::{NotADirectory, NotFound, StaleNetworkFileHandle};
+            matches!(error.kind(), NotFound | NotADirectory | StaleNetworkFileHandle)
+        };
+        let is_replaced = |(path, file): &&(PathBuf, File)| match (fs::metadata(path), file.metadata()) {
+            (Ok(named), Ok(open)) => (named.dev(), named.ino()) != (open.dev(), open.ino()),
+            (Err(error), _) | (_, Err(error)) => is_gone(&error),
+        };
+        let mut required = REQUIRED.iter().map(|name| self.dir.join(name));
+        let replaced = self.pinned.iter().find(is_replaced).map(|(path, _)| path.clone());
+        replaced.or_else(|| required.find(|path| fs::metadata(path).is_err_and(|error| is_gone(&error))))
+    }
+
+    /// Writes the first byte of the file `place` again, and syncs it.
+    fn write_probe(&self) -> io::Result<()> {
+        let written = OpenOptions::new().read(true).write(true).open(self.dir.join("place")).and_then(|file| {
+            let mut first = [0];
+            let length = file.read_at(&mut first, 0)?;
+            file.write_all_at(&first[..length], 0)?;
+            file.sync_data()
+        });
+        // The store reports a full disk in another way. The file is missing if the disk was full at the start.
+        written.or_else(|error| match error.kind() {
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::NotFound => Ok(()),
+            _ if crate::files::lacks_descriptors(&error) => Ok(()),
+            _ => Err(error),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::TestDir;
+
+    #[test]
+    fn each_needed_file_is_missed_until_it_is_back() {
+        let dir = TestDir::new();
+        let _opened = crate::open(&crate::Options::new(dir.data())).unwrap();
+        let (watchdog, health) = (Watchdog::new(&dir.data()).unwrap(), DiskHealth::default());
+        let fault = || {
+            watchdog.check(&health);
+            health.fault(false)
+        };
+        for name in PINNED.iter().chain(&REQUIRED) {
+            let (path, aside) = (dir.data().join(name), dir.data().join("aside"));
+            fs::rename(&path, &aside).unwrap();
+            assert_eq!(fault(), Some(DiskFault::Moved(path.display().to_string())));
+            fs::rename(&aside, &path).unwrap();
+            assert_eq!(fault(), None);
+        }
+        fs::copy(dir.data().join("marks"), dir.data().join("copy")).unwrap();
+        fs::rename(dir.data().join("copy"), dir.data().join("marks")).unwrap();
+        assert!(matches!(fault(), Some(DiskFault::Moved(_))), "writes go to the original");
+    }
+
+    #[test]
+    fn a_long_round_is_a_stall_unless_it_waits_for_space() {
+        let health = DiskHealth::default();
+        health.record_round(now().checked_sub(ROUND_STALLED_AFTER));
+        assert_eq!([health.fault(false), health.fault(true)], [Some(DiskFault::Stalled), None]);
+    }
+}
