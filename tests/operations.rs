@@ -4,6 +4,7 @@ pub(crate) mod admin_cli;
 mod config_files;
 mod every_write;
 mod first_steps;
+mod health;
 mod info;
 mod limits;
 mod memory;

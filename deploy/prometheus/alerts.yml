@@ -1,9 +1,10 @@
 # What should wake somebody, or can wait until the morning. Each alert says what to do.
+# The labels job, namespace and cluster keep clusters apart: give each cluster its own value in one of them.
 groups:
   - name: cairn
     rules:
       - alert: CairnNodeDown
-        expr: up{job="cairn"} == 0
+        expr: up{job=~"cairn.*"} == 0
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -12,7 +13,7 @@ groups:
 
       # A node that is cut off cannot tell. If all nodes are cut off, they must agree.
       - alert: CairnSlotsUnavailable
-        expr: max(cairn_slots_unavailable and cairn_cut_off == 0) > 0 or min(cairn_slots_unavailable) > 0
+        expr: max by (job, namespace, cluster) (cairn_slots_unavailable and cairn_cut_off == 0) > 0 or min by (job, namespace, cluster) (cairn_slots_unavailable) > 0
         for: 15s
         labels: { severity: critical }
         annotations:
@@ -28,7 +29,7 @@ groups:
           description: "Clients of this shard cannot write. Start the other nodes, or restore the network between them."
 
       - alert: CairnShardStalled
-        expr: max by (shard) (cairn_shard_stalled_seconds) > 0
+        expr: max by (job, namespace, cluster, shard) (cairn_shard_stalled_seconds) > 0
         for: 15s
         labels: { severity: critical }
         annotations:
@@ -50,6 +51,60 @@ groups:
           summary: "The disk of {{ $labels.instance }} is full"
           description: "Writes get -MISCONF. Free some space: the server goes on by itself. Deletions still work."
 
+      - alert: CairnDiskFailing
+        expr: cairn_disk_failing == 1
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} hangs, cannot be written, or has lost files"
+          description: "`cairn-admin status` says which. Stop no other node until it is repaired."
+
+      - alert: CairnFilesDamaged
+        expr: cairn_files_damaged == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged file, and has not replaced it"
+          description: "Do not stop the node: it has the data in memory. Its log says why it writes no new snapshot."
+
+      - alert: CairnReplicaDiffers
+        expr: cairn_shard_differs == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The copy of shard {{ $labels.shard }} on {{ $labels.instance }} differs from its master"
+          description: "`cairn-admin check` names the keys, and `cairn-admin resync` replaces the copy."
+
+      - alert: CairnWritesRefused
+        expr: cairn_shard_out_of_memory == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Shard {{ $labels.shard }} refuses writes with -OOM"
+          description: "Delete keys, raise maxmemory, or give its nodes more memory."
+
+      - alert: CairnMasterLink
+        expr: cairn_master_link_failing == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot replicate from its master"
+          description: "`cairn-admin status` says why. Check masteruser, masterauth and the master."
+
+      - alert: CairnCertificateExpired
+        expr: cairn_certificate_expiry_seconds == 0
+        labels: { severity: critical }
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} has expired"
+          description: "New TLS connections fail. Renew it: INFO tls shows which one."
+
+      - alert: CairnCertificateExpiring
+        expr: cairn_certificate_expiry_seconds > 0 < 7 * 24 * 3600
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Renew it: INFO tls shows which one."
+
       - alert: CairnDiskLow
         expr: cairn_disk_free_bytes < 1024 ^ 3 or cairn_disk_free_bytes < sum without (shard) (cairn_shard_memory_bytes)
         for: 10m
@@ -59,7 +114,7 @@ groups:
           description: "That is less than 1 GiB, or less than the next snapshots may need. Free some space before writes get -MISCONF."
 
       - alert: CairnLeaderChanges
-        expr: max(increase(cairn_leader_changes_total[10m])) > 10
+        expr: max by (job, namespace, cluster) (increase(cairn_leader_changes_total[10m])) > 10
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -68,14 +123,14 @@ groups:
 
       # A node forgets the time of the backup when it restarts.
       - alert: CairnBackupOld
-        expr: time() - max(max_over_time(cairn_backup_timestamp_seconds[14d])) > 36 * 3600
+        expr: time() - max by (job, namespace, cluster) (max_over_time(cairn_backup_timestamp_seconds[14d])) > 36 * 3600
         labels: { severity: warning }
         annotations:
           summary: "The last complete backup is {{ $value | humanizeDuration }} old"
           description: "Run `cairn-admin backup`, and see why it fails."
 
       - alert: CairnTooFewVoters
-        expr: max(cairn_shards_underreplicated) > 0
+        expr: max by (job, namespace, cluster) (cairn_shards_underreplicated) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -91,7 +146,7 @@ groups:
           description: "See which node is down or cut off. CLUSTER NODES names it."
 
       - alert: CairnOnePlace
-        expr: max(cairn_shards_in_one_place) > 0
+        expr: max by (job, namespace, cluster) (cairn_shards_in_one_place) > 0
         for: 30m
         labels: { severity: warning }
         annotations:
@@ -99,7 +154,7 @@ groups:
           description: "The loss of that place stops them. Add nodes in other zones."
 
       - alert: CairnMemory
-        expr: max by (shard) (cairn_shard_memory_bytes / (cairn_shard_memory_max_bytes > 0)) > 0.9
+        expr: max by (job, namespace, cluster, shard) (cairn_shard_memory_bytes / (cairn_shard_memory_max_bytes > 0)) > 0.9
         for: 10m
         labels: { severity: warning }
         annotations:

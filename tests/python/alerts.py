@@ -108,7 +108,7 @@ def check_limits():
     time.sleep(5)
     assert "CairnMemory" not in firing(), "each shard has half of its limit, although each node has more"
     assert admin("set", "maxmemory", "1mb")
-    expect("CairnMemory")
+    expect("CairnMemory", "CairnWritesRefused")
     assert admin("set", "maxmemory", "0")
 
     node = redis.Redis(port=int(client_ports[1]))
@@ -116,6 +116,9 @@ def check_limits():
     expect("CairnClientsRefused", meanwhile=lambda: socket.create_connection(("127.0.0.1", client_ports[1])).close())
     node.config_set("maxclients", 1000)
 
+    snapshots = pathlib.Path(f"/proc/{processes[0].pid}/root{home}/0/snap")
+    redis.Redis(port=int(client_ports[0])).bgrewriteaof()
+    wait_for("a snapshot", lambda: any(snapshots.glob("*/*.snap")))
     filler = pathlib.Path(f"/proc/{processes[0].pid}/root{home}/0/filler")
     with filler.open("wb") as file:
         disk = os.fstatvfs(file.fileno())
@@ -125,6 +128,9 @@ def check_limits():
     wait_for("other masters for all slots", lambda: write(cluster))
     time.sleep(5)
     assert write(cluster), "the node with the full disk has got its shard back"
+    for snapshot in snapshots.glob("*/*.snap"):
+        snapshot.unlink()
+    expect("CairnFilesDamaged")
     filler.unlink()
 
 
@@ -169,8 +175,38 @@ def check_stall():
         assert sleeper.recv(5) == b"+OK\r\n"
 
 
+def check_copies():
+    (home / "1").rename(home / "aside")
+    expect("CairnDiskFailing")
+    (home / "aside").rename(home / "1")
+    wait_for("a healthy cluster", lambda: admin("status"))
+    redis.Redis(port=int(client_ports[2])).execute_command("DEBUG", "SET-LOCAL", "key:0", "other")
+    assert not admin("check")
+    expect("CairnReplicaDiffers")
+    # The write makes the copies equal again, whichever of them leads.
+    redis.RedisCluster("127.0.0.1", int(client_ports[0])).set("key:0", "same")
+    assert admin("check")
+
+
+def check_lone_server():
+    """Restarts the second node as a server with a certificate, whose master is not there."""
+    key, request, certificate = (home / name for name in ("key.pem", "request.pem", "certificate.pem"))
+    create = ["openssl", "req", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=node", "-keyout", key, "-out", request]
+    subprocess.run([*create, "-addext", "basicConstraints=CA:FALSE"], check=True, capture_output=True)
+    for days, alert in (("1", "CairnCertificateExpiring"), ("0", "CairnCertificateExpired")):
+        sign = ["openssl", "x509", "-req", "-in", request, "-key", key, "-days", days, "-out", certificate]
+        subprocess.run([*sign, "-copy_extensions", "copy"], check=True, capture_output=True)
+        stop(1)
+        command = [binary, "--port", client_ports[1], "--http-port", http_ports[1], "--dir", home / "alone"]
+        command += ["--tls-cert-file", certificate, "--tls-key-file", key, "--tls-ca-cert-file", certificate]
+        command += ["--replicaof", "127.0.0.1", client_ports[2]]
+        processes[1] = subprocess.Popen(command, stdout=subprocess.DEVNULL)
+        expect(alert, "CairnMasterLink")
+
+
 def check_all():
     check_stall()
+    check_copies()
     check_limits()
     check_restarts()
     check_faults()
@@ -179,6 +215,7 @@ def check_all():
     (home / "1").rename(home / "former")
     start(1, "--cluster-enabled", "no")
     expect("CairnNotServing")
+    check_lone_server()
     assert not untested, untested
 
 

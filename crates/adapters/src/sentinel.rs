@@ -77,6 +77,8 @@ pub struct Master {
     pub is_lost: bool,
     /// Whether a failover is in progress.
     pub is_changing: bool,
+    /// Clients do not get the address, because another server may answer there by now.
+    pub is_withheld: bool,
     /// The config epoch, which increases whenever another server becomes the master.
     pub epoch: u64,
     /// The replicas, in the order of their addresses.
@@ -313,6 +315,9 @@ fn answer(name: &str, watched: &SentinelState, arguments: Arguments<'_>, reply: 
         }
         "simulate-failure" => reply.error("ERR There is no failure to simulate: this Sentinel elects nobody"),
         "get-master-addr-by-name" | "get-primary-addr-by-name" => match watched.master(asked) {
+            Some(master) if master.is_withheld => {
+                reply.error("IDONTKNOW The master is not confirmed, and a failover may be under way: ask again")
+            }
             Some(master) if !master.at.host.is_empty() => {
                 reply.array(2);
                 reply.bulk(&master.at.host);

@@ -9,4 +9,5 @@ pub(crate) mod bootstrap;
 pub(crate) mod initial_members;
 pub(crate) mod join;
 pub(crate) mod state;
+pub(crate) mod superseded;
 pub(crate) mod voter_set;

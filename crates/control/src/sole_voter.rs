@@ -12,7 +12,7 @@ use topology::{ShardId, Topology};
 
 use crate::cluster::stored_topology;
 use crate::control_plane::ControlPlane;
-use crate::identity::manifest::{ManifestEntry, ReplicaManifest};
+use crate::identity::manifest::{ManifestEntry, Peering, ReplicaManifest};
 use crate::peer::messages::Identity;
 use crate::single_shard::initial_members::InitialMembers;
 
@@ -62,10 +62,21 @@ impl LocalReplicas {
 impl LocalReplica {
     /// Encodes the manifest of a node that holds only this replica, as the only voter of its group.
     pub fn record(&self) -> Vec<u8> {
+        self.manifest().encode()
+    }
+
+    /// As [`Self::record`], for a node that had the manifest `former`. The node keeps its peer port open, so that the
+    /// voters that it has given up learn of that.
+    pub fn record_after(&self, former: &[u8]) -> Vec<u8> {
+        let peering = ReplicaManifest::decode(former).ok().and_then(|former| former.peering);
+        let alone = |known| Peering { is_vote_only: false, join_addresses: Vec::new(), abandoned: None, ..known };
+        ReplicaManifest { peering: peering.map(alone), ..self.manifest() }.encode()
+    }
+
+    fn manifest(&self) -> ReplicaManifest {
         let Self { group, replica, hash_key } = *self;
         let identity = Identity { group, replica, hash_key, initial_voters: Vec::new() };
         ReplicaManifest { shards: vec![ManifestEntry { identity, since: ALONE }], ..ReplicaManifest::default() }
-            .encode()
     }
 }
 

@@ -10,6 +10,8 @@ pub enum Restart {
     Joined,
     /// The other servers of the shard are gone, so this server continues alone with the data that it has.
     Alone,
+    /// As [`Self::Alone`], and an operator has given up the other servers for good.
+    Recovered,
     /// An operator has requested a restart, to run the binary that is installed now.
     Upgraded,
 }

@@ -24,6 +24,26 @@ pub struct LogId {
     pub index: u64,
 }
 
+impl GroupId {
+    /// The id of the group that continues this one after an operator has given up its other voters. The first 64 bits
+    /// stay, the next 16 count the recoveries, and the rest come from `random`, because two survivors may both continue.
+    #[must_use]
+    pub const fn successor(self, random: u64) -> Self {
+        let generation = self.generation().wrapping_add(1) as u128;
+        Self(self.0 >> 64 << 64 | generation << 48 | (random >> 16) as u128)
+    }
+
+    /// How many recoveries lead from `earlier` to this group; `None` if none do.
+    pub fn recoveries_since(self, earlier: Self) -> Option<u16> {
+        let count = self.generation().wrapping_sub(earlier.generation());
+        (self.0 >> 64 == earlier.0 >> 64 && (1..1 << 15).contains(&count)).then_some(count)
+    }
+
+    const fn generation(self) -> u16 {
+        (self.0 >> 48) as u16
+    }
+}
+
 /// The last bytes of the id of a proxy-only node.
 const PROXY_SUFFIX: [u8; 8] = *b"\0\0\0proxy";
 

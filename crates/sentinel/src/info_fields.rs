@@ -1,5 +1,7 @@
 //! Parses the INFO of a watched server.
 
+use raft::GroupId;
+
 /// A server's address for clients.
 pub(crate) type Address = (String, u16);
 
@@ -64,10 +66,20 @@ impl InfoFields {
         fields
     }
 
+    /// The Raft group of a Cairn server.
+    pub(crate) fn group(&self) -> Option<GroupId> {
+        group_of(&self.data_id).filter(|_| self.is_cairn)
+    }
+
     /// `replica-priority`.
     pub(crate) fn priority(&self) -> u32 {
         self.priority.unwrap_or(DEFAULT_PRIORITY)
     }
+}
+
+/// Parses the `master_replid` of a Cairn server, which begins with the id of its group.
+pub(crate) fn group_of(data_id: &str) -> Option<GroupId> {
+    u128::from_str_radix(data_id.get(..32)?, 16).ok().map(GroupId)
 }
 
 /// Parses a replica's address from a `slaveN` field of INFO: `ip=127.0.0.1,port=6380,...`.

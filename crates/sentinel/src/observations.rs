@@ -3,7 +3,8 @@
 //! The master is the server that reports itself as the master. A Cairn server does so only while a majority of its
 //! shard's voters follows it. If several servers claim the role, the master is the one with the previous master's data
 //! set (`master_replid`) and the newest term. A server that has lost its data also reports itself as a master, but has
-//! another `master_replid`.
+//! another `master_replid`. It may start at the master's address at any moment, so clients get no address from the moment
+//! that the connection to the master breaks. After `cairn-admin recover` the id shows which data set it continues.
 //!
 //! A server may be known at several addresses, such as a host name and an IP address. Its `run_id` reveals that, and
 //! clients get only one of the addresses.
@@ -15,7 +16,7 @@ use std::net::IpAddr;
 use adapters::sentinel::{Instance, Master, MasterSettings, PeerSentinel, Replica, SentinelState, Votes};
 use config::{Member, WatchedMaster};
 
-use crate::info_fields::{Address, InfoFields};
+use crate::info_fields::{Address, InfoFields, group_of};
 
 /// After this time without an answer, a server no longer counts as a master.
 const SILENT_MS: u64 = 400;
@@ -26,6 +27,8 @@ const UNREACHABLE_MS: u64 = 2_000;
 const PEER_SENTINEL_DOWN_MS: u64 = 5_000;
 /// How long the Sentinel waits before it demotes an empty [`SecondMaster`] to a replica.
 const EMPTY_MASTER_GRACE_MS: u64 = 10_000;
+/// A replica that still follows this long after the Sentinel has lost the master shows that the master runs.
+const LINK_NOTICED_MS: u64 = 3_000;
 /// The maximum number of servers, and of other Sentinels, that are tracked per master.
 const SERVERS_MAX: usize = 64;
 
@@ -304,13 +307,32 @@ impl ObservedMaster {
         Some(Votes { total: fields.voter_count, remaining, has_candidate })
     }
 
+    /// Whether the server at the master's address may lack the data, while another server has it.
+    fn is_unconfirmed(&self) -> bool {
+        let Some(master) = self.servers.get(&self.master).filter(|master| master.fields.is_cairn) else { return false };
+        let is_other =
+            |server: &&Server| server.fields.run_id != master.fields.run_id && server.fields.data_id == self.data_id;
+        let mut others = self.servers.values().filter(is_other);
+        if master.fields.data_id != self.data_id {
+            return others.next().is_some();
+        }
+        let testifies = |other: &Server| {
+            let is_recent = other.last_info_ms > master.heard_ms + LINK_NOTICED_MS;
+            is_recent && !other.is_gone && other.fields.follows
+        };
+        master.is_gone && others.clone().any(|other| !other.is_gone) && !others.any(testifies)
+    }
+
     /// Decides which server is the master.
     fn choose_master(&mut self, host_names: HostNames, now_ms: u64) {
         let known = &self.data_id;
-        let is_it = |server: &Server| server.is_master(now_ms) && (known.is_empty() || server.fields.data_id == *known);
+        let recoveries = |server: &Server| server.fields.group()?.recoveries_since(group_of(known)?);
+        let has_data =
+            |server: &Server| known.is_empty() || server.fields.data_id == *known || recoveries(server).is_some();
+        let is_it = |server: &Server| server.is_master(now_ms) && has_data(server);
         let newest = self.servers.iter().filter(|(_, server)| is_it(server));
         // The current master stays if no other master has a newer term.
-        let newest = newest.max_by_key(|(at, server)| (server.fields.term, **at == self.master));
+        let newest = newest.max_by_key(|(at, server)| (recoveries(server), server.fields.term, **at == self.master));
         // A Redis server gets a new `master_replid` in a failover. So accept any Redis master once the current master
         // is gone.
         let foreign = || {
@@ -376,6 +398,7 @@ impl ObservedMaster {
             is_lost: at.is_down,
             at,
             is_changing: false,
+            is_withheld: self.is_unconfirmed(),
             epoch: self.epoch,
             replicas: self.servers.iter().filter(is_replica).map(replica).collect(),
             sentinels: self.others.iter().map(peer_sentinel).collect(),

@@ -234,7 +234,10 @@ impl<C: Clock> Watch<C> {
             if let Some(state) = second_master {
                 self.resolve_second_master(name, at, state, &mut link).await?;
             }
-            tokio::time::sleep(ROLE_EVERY).await;
+            // Read during the pause, to notice at once that the server has died.
+            if let Ok(unasked) = tokio::time::timeout(ROLE_EVERY, link.next()).await {
+                return unasked.and_then(|_| Err("it has sent a reply to no command".to_owned()));
+            }
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 //!
 //! - If the file is missing, the server never left a shard, or has joined another shard since.
 //! - If the file is empty, the server must leave its shard at the next start.
+//! - If the file holds the word `recover`, it must do that too, and the other servers are given up for good.
 //! - If the file holds a timestamp, the server has left. It has the writes of its old shard up to that time.
 
 use std::fs::{self, File};
@@ -17,6 +18,7 @@ use storage::Opened;
 use crate::tools::backups::continue_alone;
 
 const FILE: &str = "left-shard";
+const RECOVER: &str = "recover";
 
 /// Updates the `left-shard` file at shutdown. Creates it empty if the next start has to leave the shard, and removes it
 /// if the server has joined another shard.
@@ -24,6 +26,7 @@ pub(crate) fn at_stop(settings: &Settings, restart: Option<Restart>) -> anyhow::
     let path = Path::new(&settings.dir).join(FILE);
     let done = match restart {
         Some(Restart::Alone) => write(&path, ""),
+        Some(Restart::Recovered) => write(&path, RECOVER),
         Some(Restart::Joined) if path.exists() => fs::remove_file(&path),
         _ => Ok(()),
     };
@@ -37,10 +40,11 @@ pub(crate) async fn at_start(settings: &Settings, opened: &Opened) -> anyhow::Re
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         read => read.with_context(|| path.display().to_string())?,
     };
-    if !recorded.is_empty() {
+    let is_final = recorded == RECOVER;
+    if !recorded.is_empty() && !is_final {
         return Ok(Some(recorded.trim().to_owned()));
     }
-    let moment = continue_alone(settings, opened).await.context("leaving the shard")?;
+    let moment = continue_alone(settings, opened, is_final).await.context("leaving the shard")?;
     write(&path, &moment).with_context(|| path.display().to_string())?;
     tracing::warn!(
         "MASTER MODE enabled: this server has left its shard. It has that shard's writes up to {moment}; later ones may be MISSING"

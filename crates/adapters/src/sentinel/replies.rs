@@ -52,7 +52,9 @@ fn write(fields: &[(&'static str, String)], reply: &mut Reply) {
 
 pub(super) fn write_master(master: &Master, reply: &mut Reply) {
     let flags = if master.is_changing { "master,failover_in_progress" } else { "master" };
-    let (at, rules) = (&master.at, &master.rules);
+    // Clients that find the master in this reply skip one that is down.
+    let (at, rules) =
+        (&Instance { is_down: master.at.is_down || master.is_withheld, ..master.at.clone() }, &master.rules);
     let mut fields = common(master.name.clone(), flags, at, master.is_lost, rules);
     fields.extend([
         ("info-refresh", at.last_info_ms.to_string()),

@@ -29,7 +29,7 @@ use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::ask;
 use crate::quarantine::decision::{self, QuarantineDecision};
 use crate::single_shard::initial_members::InitialMembers;
-use crate::single_shard::{join, voter_set};
+use crate::single_shard::{join, superseded, voter_set};
 use crate::sole_voter;
 
 /// The pause between two rounds of requests.
@@ -83,6 +83,9 @@ pub(crate) async fn open_group(
     };
     if is_held {
         identity = replace_if_superseded(node, &log_store, &transport, identity, listed.as_ref()).await?;
+        if listed.is_some() || node.is_peered() {
+            superseded::wait_unless_current(node, &log_store, &transport, identity.group).await;
+        }
     }
     // Set the group id BEFORE the log is opened, so that the shard settings that are read from the log also set the
     // log's durability.
@@ -103,6 +106,7 @@ pub(crate) async fn open_group(
     if !is_started && !identity.initial_voters.is_empty() {
         start_group(node, &group, &identity, &transport).await?;
     }
+    tasks::spawn(superseded::watch(Arc::clone(node), group.clone(), transport.clone()));
     match listed {
         Some(listed) => drop(tasks::spawn(ask_to_become_voter(group.clone(), listed, transport))),
         None => {

@@ -71,7 +71,7 @@ async fn answer(node: &Arc<Service>, jobs: &Jobs, question: Question) -> Vec<u8>
         Question::Resync => encode(resync(node, jobs).await),
         Question::Check(request) => encode_ok(check::of_led_shards(node, &request)),
         Question::CheckRestart => encode(check_restart(jobs)),
-        Question::Recover => encode(restart(node, jobs, Restart::Alone)),
+        Question::Recover => encode(restart(node, jobs, Restart::Recovered)),
         Question::RecoverMetadata => encode(control.recover_metadata().await.map_err(error_line)),
         Question::BeginJob(import) => {
             encode(async { jobs.begin(node, JobSpec::of(import.as_ref(), &node.config.current())?).await }.await)

@@ -117,7 +117,9 @@ impl Service {
         let (settings, address) = (self.config.current(), source.address.to_string());
         let mut link = SourceLink::open(self.process.connect, address.clone(), &Login::of(&settings)).await?;
         // A server with peers does not join the shard of another Cairn server. It reads that server's change feed.
-        let is_alone = !self.control.is_peered() && !settings.has_peers();
+        let status = self.control.home().status();
+        let has_members = self.control.is_peered() && status.voters.len() + status.learners.len() != 1;
+        let is_alone = !has_members && !settings.has_peers();
         if is_alone && let Some(invitation) = link.invitation().await? {
             tracing::info!("{address} is a server of Cairn: this one gives up its data, and joins its shard");
             self.join_shard(invitation).await.map_err(SyncError::link)?;

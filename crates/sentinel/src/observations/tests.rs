@@ -144,3 +144,40 @@ fn priorities_and_votes_decide_on_a_failover() {
     observations.record_broken_link(NAME, &at(3), 1200);
     assert_eq!(votes(&observations), Some(Votes { total: 5, remaining: 3, has_candidate: false }));
 }
+
+/// A master and its replica, each with a run id.
+fn pair(data: &str) -> (Observations, impl Fn(&mut Observations, u16, bool, &str, u64)) {
+    let report = |observations: &mut Observations, port, is_master, data: &str, now_ms| {
+        let info = format!("run_id:{port}\r\n{}", info(is_master, data, 3, 3 - port));
+        observations.receive(NAME, &at(port), is_master, Some(&info), now_ms);
+    };
+    let mut observations = observations();
+    report(&mut observations, 1, true, data, 1100);
+    report(&mut observations, 2, false, data, 1100);
+    (observations, report)
+}
+
+#[test]
+fn clients_get_no_address_at_which_an_empty_server_may_answer() {
+    let is_withheld = |observations: &Observations| observations.watched(1200).masters[0].is_withheld;
+    let (mut observations, report) = pair("data");
+    assert!(!is_withheld(&observations));
+    observations.record_broken_link(NAME, &at(1), 1200);
+    assert!(is_withheld(&observations));
+    report(&mut observations, 2, false, "data", 5000);
+    assert!(!is_withheld(&observations), "only this Sentinel has lost the master");
+    report(&mut observations, 1, true, "other", 5100);
+    assert!(is_withheld(&observations));
+    report(&mut observations, 2, true, "data", 5200);
+    assert_eq!((is_withheld(&observations), master(&observations)), (false, 2));
+}
+
+#[test]
+fn the_survivor_of_a_recovery_stays_the_master() {
+    let former = raft::GroupId(u128::MAX);
+    let [old, new] = [former, former.successor(7)].map(|group| format!("{:032x}00000000", group.0));
+    let (mut observations, report) = pair(&old);
+    report(&mut observations, 2, true, &new, 1200);
+    report(&mut observations, 1, true, &old, 1300);
+    assert_eq!(master(&observations), 2);
+}

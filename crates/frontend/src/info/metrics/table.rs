@@ -44,8 +44,8 @@ const SERVER: &[Metric] = &[
         .also("redis_up"),
     gauge(
         "cairn_certificate_expiry_seconds",
-        "Time until the first of the node's TLS certificates expires; 0 once it has. Only with TLS.",
-        Optional(|node| Some(health::certificate_seconds(node)? as f64)),
+        "Time until the first of the node's TLS certificates expires; 0 once it has, infinite without TLS.",
+        Always(|node| health::certificate_seconds(node).map_or(f64::INFINITY, |seconds| seconds as f64)),
     ),
 ];
 

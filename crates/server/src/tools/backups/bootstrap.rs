@@ -25,30 +25,41 @@ pub(super) struct NewGroup {
     log: RebuiltLog<Store>,
     entries: Vec<StoredEntry>,
     bytes: usize,
+    /// The group supersedes the one that the node had.
+    is_final: bool,
 }
 
 impl NewGroup {
     /// Begins a Raft group whose keyspace uses `hash_key` as its hash seed. `me` holds the node's addresses; its
     /// replica gets a new id.
     pub(super) fn begin(store: &Store, me: Member, hash_key: [u64; 2]) -> Self {
-        let word = || SystemRandom.next_u64();
-        let group = GroupId(u128::from(word()) << 64 | u128::from(word()));
-        let held = LocalReplica { group, replica: ReplicaId(word()), hash_key };
-        let log = RebuiltLog::new(store.clone(), group, Member { replica: held.replica, ..me });
-        Self { held, log, entries: Vec::new(), bytes: 0 }
+        let [high, low] = [(); 2].map(|()| u128::from(SystemRandom.next_u64()));
+        Self::with_id(store, GroupId(high << 64 | low), me, hash_key)
     }
 
-    /// Begins the group that will take the place of `former`, with that replica's addresses and hash seed.
+    fn with_id(store: &Store, group: GroupId, me: Member, hash_key: [u64; 2]) -> Self {
+        let held = LocalReplica { group, replica: ReplicaId(SystemRandom.next_u64()), hash_key };
+        let log = RebuiltLog::new(store.clone(), group, Member { replica: held.replica, ..me });
+        Self { held, log, entries: Vec::new(), bytes: 0, is_final: false }
+    }
+
+    /// Begins the group that will take the place of `former`, with that replica's addresses and hash seed. If
+    /// `is_final`, the other members of the former group stop serving when they reach this node.
     pub(super) async fn succeeding(
         store: &Store,
         former: &LocalReplica,
         settings: &Settings,
         identity: &Identity,
+        is_final: bool,
     ) -> anyhow::Result<Self> {
         let members = StoredMembers::read(store, former.group).await?;
         let known = members.members().find(|member| member.replica == former.replica).cloned();
         let me = known.map_or_else(|| own_member(settings, identity.node()), Ok)?;
-        Ok(Self::begin(store, me, former.hash_key))
+        if !is_final {
+            return Ok(Self::begin(store, me, former.hash_key));
+        }
+        let group = former.group.successor(SystemRandom.next_u64());
+        Ok(Self { is_final, ..Self::with_id(store, group, me, former.hash_key) })
     }
 
     /// Writes the snapshot with which the log begins.
@@ -76,7 +87,8 @@ impl NewGroup {
     pub(super) async fn finish(mut self, identity: &Identity) -> anyhow::Result<()> {
         self.write().await?;
         self.log.finish().await?;
-        identity.set(identity.node(), &self.held.record()).context("writing the record of the node")
+        let record = if self.is_final { self.held.record_after(&identity.record()) } else { self.held.record() };
+        identity.set(identity.node(), &record).context("writing the record of the node")
     }
 
     /// As [`Self::finish`], and deletes the log of `former`.

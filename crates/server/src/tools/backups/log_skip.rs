@@ -202,7 +202,7 @@ impl Skip<'_> {
         if self.node.held.cluster.is_some() {
             return Ok(raft::withdraw(store, self.replica.group, end, chunks).await?);
         }
-        let mut new_group = NewGroup::succeeding(store, self.replica, settings, identity).await?;
+        let mut new_group = NewGroup::succeeding(store, self.replica, settings, identity, true).await?;
         new_group.snapshot(end, chunks).await?;
         new_group.replace(store, self.replica, identity).await
     }

@@ -76,21 +76,22 @@ fn make_only_voter(
     if !is_confirmed {
         confirm(terminal)?;
     }
-    runtime.block_on(continue_alone(settings, opened))?;
+    runtime.block_on(continue_alone(settings, opened, true))?;
     Ok(vec![format!("this node is the only voter now, with everything up to {until}. Start it as before")])
 }
 
 /// Copies the data of a non-cluster node into a new Raft group whose only voter is this node. Returns the time of the
-/// last write.
+/// last write. See [`NewGroup::succeeding`] for `is_final`.
 pub(crate) async fn continue_alone(
     settings: &Settings,
     Opened { identity, store, .. }: &Opened,
+    is_final: bool,
 ) -> anyhow::Result<String> {
     let held = LocalReplicas::from_manifest(&identity.record()).map_err(|why| anyhow!(why))?;
     let replica = held.shards.first().context("this node has no shard")?;
     let last = store.load(replica.group)?.last.context("this replica has no data")?;
     let time_ms = newest_time(store, replica.group, last.index).await?;
-    let new_group = NewGroup::succeeding(store, replica, settings, identity).await?;
+    let new_group = NewGroup::succeeding(store, replica, settings, identity, is_final).await?;
     copy(store, replica, last, new_group).await?.replace(store, replica, identity).await?;
     Ok(time_ms.map_or_else(|| "unknown".to_owned(), format_timestamp))
 }

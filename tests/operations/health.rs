@@ -1,0 +1,223 @@
+//! `cairn-admin status` says OK only while the copies are equal and readable, and any one node may stop.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+
+use rustix::process::Signal;
+
+use super::admin_cli::{Admin, port_of};
+use super::metrics::{metric, page};
+use crate::harness::nodes::{FREE_PORT, Nodes, address};
+use crate::harness::server::free_port;
+use crate::harness::trio::Trio;
+use crate::harness::{Server, Value, wait_for};
+
+const DIFFERS: &str = "MASTERDOWN This replica differs";
+
+fn trio() -> (Trio, Admin) {
+    let trio = Trio::start(&["--admin-port", FREE_PORT, "--http-port", FREE_PORT, "--enable-debug-command", "yes"]);
+    let admin = Admin::of(&trio.nodes);
+    admin.await_well();
+    (trio, admin)
+}
+
+fn alone(flags: &str) -> (Server, Admin) {
+    let flags = format!("--admin-port {} --http-port {} --enable-debug-command yes {flags}", free_port(), free_port());
+    let server = Server::start(&flags.split_whitespace().collect::<Vec<_>>());
+    let admin = Admin::of([&server]);
+    (server, admin)
+}
+
+fn data(server: &Server) -> PathBuf {
+    server.directory().join("data")
+}
+
+fn files_in(folder: PathBuf) -> Vec<PathBuf> {
+    fs::read_dir(folder).into_iter().flatten().map(|entry| entry.expect("it is readable").path()).collect()
+}
+
+fn snapshot(server: &Server) -> PathBuf {
+    let files = || files_in(data(server).join("snap")).into_iter().flat_map(files_in);
+    wait_for("a snapshot", || files().find(|path| path.extension().is_some_and(|end| end == "snap")))
+}
+
+fn flip_bit(path: &PathBuf, at: u64) {
+    let (file, mut byte) = (File::options().read(true).write(true).open(path).expect("the file exists"), [0]);
+    file.read_exact_at(&mut byte, at).expect("the file exists");
+    file.write_all_at(&[byte[0] ^ 1], at).expect("the file exists");
+}
+
+#[test]
+fn a_follower_that_differs_is_named_fenced_and_replaced() {
+    let (mut trio, admin) = trio();
+    let leader = trio.leader();
+    let [odd, healthy] = trio.others(leader)[..] else { panic!("three nodes") };
+    let mut client = trio.nodes[leader].client();
+    for line in ["SET order paid", "HSET h a 1 b 2", "HEXPIRE h 999 FIELDS 1 a", "XADD s * f 1", "JSON.SET j $ [1]"] {
+        assert!(!client.run(line).is_error(""), "{line}");
+    }
+    admin.says("check", 0, "keys: 4; copies: 3");
+    let name = address(trio.nodes[odd].port);
+    admin.says(&format!("resync {name}"), 1, "No check has found");
+
+    assert_eq!(trio.nodes[odd].client().run("DEBUG SET-LOCAL order open"), Value::ok());
+    admin.says("check", 5, &format!("- {name} differs from its master in at least 1 key\n    order\n"));
+    admin.await_status(5, &format!("`cairn-admin resync {name}`"));
+    admin.says(&format!("ok-to-stop {}", address(trio.nodes[healthy].port)), 5, "NO");
+    assert!(page(port_of(&trio.nodes[odd], "http-port"), "/readyz").1.contains("differs"));
+    assert!(trio.nodes[odd].client().run("BGREWRITEAOF").text().contains("started"));
+    snapshot(&trio.nodes[odd]);
+    trio.nodes[odd].kill();
+    trio.nodes[odd].restart();
+    wait_for("a refusal", || trio.nodes[odd].client().run("GET order").is_error(DIFFERS).then_some(()));
+
+    // Only the replica that differs has the whole log, so it must win the election and hand over.
+    trio.nodes[healthy].kill();
+    assert_eq!(client.run("SET late 1"), Value::ok());
+    trio.nodes[leader].kill();
+    trio.nodes[healthy].restart();
+    assert_eq!(trio.write_somewhere(&[odd, healthy], &[b"SET", b"last", b"1"]).0, healthy);
+    assert_eq!(trio.nodes[healthy].client().run("MGET order late").elements()[0].text(), "paid");
+    trio.nodes[leader].restart();
+    wait_for("a resync", || (admin.run(&format!("resync {name}")).0 == 0).then_some(()));
+    admin.await_well();
+    admin.says("check", 0, "all copies are equal");
+    assert_eq!(trio.nodes[odd].client().run("GET order").text(), "paid");
+    let kept = files_in(data(&trio.nodes[odd])).into_iter().find(|path| path.to_str().unwrap().contains("differs-"));
+    assert!(fs::read(kept.expect("the old copy")).unwrap().windows(4).any(|bytes| bytes == b"open"));
+}
+
+#[test]
+fn nobody_is_fenced_if_no_follower_agrees_with_the_leader() {
+    let (mut trio, admin) = trio();
+    let leader = trio.leader();
+    assert_eq!(trio.nodes[leader].client().run("SET order paid"), Value::ok());
+    assert_eq!(trio.nodes[leader].client().run("DEBUG SET-LOCAL order open"), Value::ok());
+    admin.says("check", 5, "order");
+    admin.await_status(5, "If the master is right");
+    let followers = trio.others(leader);
+    assert_eq!(trio.nodes[followers[0]].client().run("GET order").text(), "paid");
+    trio.nodes[followers[0]].kill();
+    admin.says("check", 5, "was not compared: it does not answer");
+}
+
+#[test]
+fn a_cluster_compares_its_hidden_replicas_by_itself() {
+    let directives = ["admin-port FREE-PORT", "enable-debug-command yes", "replica-check-seconds 1"];
+    let nodes = Nodes::create_with(3, 0, &directives);
+    let admin = Admin::of(&nodes.list);
+    admin.await_well();
+    let odd = (nodes.master_of(0, "order") + 1) % 3;
+    assert_eq!(nodes.client(odd).run("DEBUG SET-LOCAL order open"), Value::ok());
+    admin.await_status(5, "differs from its master, and serves nothing");
+    wait_for("a resync", || (admin.run(&format!("resync {}", address(nodes.list[odd].port))).0 == 0).then_some(()));
+    admin.await_well();
+    admin.says("check", 0, "all copies are equal");
+}
+
+#[test]
+fn a_lone_server_checks_its_own_replay() {
+    let (mut server, admin) = alone("");
+    admin.says("status", 0, "has no replicas");
+    assert_eq!(server.client().run("SET order paid"), Value::ok());
+    assert_eq!(server.client().run("DEBUG SET-LOCAL order open"), Value::ok());
+    admin.says("check", 0, "copies: 1");
+    server.kill();
+    server.restart();
+    admin.await_status(5, "differs from the last check");
+    admin.says("check", 0, "copies: 1");
+    admin.await_well();
+}
+
+#[test]
+fn damaged_and_deleted_files_are_written_anew() {
+    let (mut server, admin) = alone("");
+    let mut client = server.client();
+    let value: Vec<u8> = (0..100_000_u32).map(|at| (at.wrapping_mul(at) >> 8) as u8).collect();
+    assert_eq!(client.call(&[b"SET", b"early", &value]), Value::ok());
+    assert!(client.run("BGREWRITEAOF").text().contains("started"));
+    let is_sound = || (admin.run("check").0 == 0).then_some(());
+    // The first byte is in the head, and the other one in the data.
+    for at in [0, 1000] {
+        flip_bit(&snapshot(&server), at);
+        admin.says("check", 5, "do not stop it");
+        wait_for("a new snapshot", is_sound);
+    }
+    fs::remove_file(snapshot(&server)).unwrap();
+    snapshot(&server);
+
+    let marked = [&b"the damaged entry"[..], &value].concat();
+    assert_eq!(client.call(&[b"SET", b"late", &marked]), Value::ok());
+    let in_journal = |path: PathBuf| {
+        let at = fs::read(&path).ok()?.windows(17).position(|bytes| bytes == &marked[..17])?;
+        Some((path, at as u64))
+    };
+    let (segment, at) = files_in(data(&server).join("journal")).into_iter().find_map(in_journal).expect("the entry");
+    flip_bit(&segment, at);
+    admin.says("check", 5, "could not read a file");
+    wait_for("a purged log", is_sound);
+    admin.await_well();
+    server.process().signal(Signal::TERM);
+    server.process().end();
+    server.restart();
+    assert_eq!(server.client().run("STRLEN late"), Value::Integer(marked.len() as i64));
+}
+
+#[test]
+fn a_master_whose_directory_has_moved_hands_over() {
+    let (trio, admin) = trio();
+    let leader = trio.leader();
+    let (place, aside) = (data(&trio.nodes[leader]), trio.nodes[leader].directory().join("aside"));
+    fs::rename(&place, &aside).unwrap();
+    admin.await_status(5, "was moved, replaced or deleted");
+    assert_ne!(trio.leader(), leader);
+    assert_eq!(metric(port_of(&trio.nodes[leader], "http-port"), "cairn_disk_failing"), Some(1.0));
+    admin.says(&format!("ok-to-stop {}", address(trio.nodes[trio.leader()].port)), 5, "NO");
+    fs::rename(&aside, &place).unwrap();
+    admin.await_well();
+}
+
+#[test]
+fn a_lone_server_without_its_directory_refuses_writes() {
+    let (server, admin) = alone("");
+    assert_eq!(server.client().run("SET key 1"), Value::ok());
+    fs::remove_dir_all(data(&server)).unwrap();
+    admin.await_status(6, "was moved, replaced or deleted");
+    wait_for("a refusal", || server.client().run("SET key 1").is_error("MISCONF The files").then_some(()));
+    assert_eq!(server.client().run("GET key").text(), "1");
+}
+
+#[test]
+fn refused_writes_and_a_refused_login_are_problems() {
+    let (server, admin) = alone("--maxmemory 2mb");
+    assert!(!server.client().run("SETRANGE key 1500000 x").is_error(""));
+    assert_eq!(server.client().run("CONFIG SET maxmemory 1mb"), Value::ok());
+    admin.await_status(6, "has reached maxmemory");
+    assert_eq!(server.client().run("DEL key"), Value::Integer(1));
+    admin.await_well();
+
+    let master = Server::start_with_password("secret", &[]);
+    assert_eq!(server.client().run(&format!("REPLICAOF 127.0.0.1 {}", master.port)), Value::ok());
+    admin.await_status(5, &format!("cannot replicate from {}", address(master.port)));
+}
+
+#[test]
+fn voters_that_a_recovery_has_given_up_serve_nothing() {
+    let (mut trio, admin) = trio();
+    let survivor = trio.leader();
+    let lost = trio.others(survivor);
+    trio.nodes[lost[0]].kill();
+    trio.nodes[lost[1]].process().stop();
+    admin.await_status(6, "has lost its majority");
+    Admin::of([&trio.nodes[survivor]]).does("recover --force");
+    trio.write_somewhere(&[survivor], &[b"SET", b"lock", b"first"]);
+
+    trio.nodes[lost[0]].relaunch();
+    trio.nodes[lost[1]].process().signal(Signal::CONT);
+    for node in lost {
+        let has_noticed = |node: &mut Server| node.process().output().contains("has continued the shard without");
+        wait_for("a fenced voter", || has_noticed(&mut trio.nodes[node]).then_some(()));
+    }
+    assert_eq!(trio.leader(), survivor);
+}
