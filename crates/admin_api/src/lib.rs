@@ -64,6 +64,8 @@ pub enum Question {
     Resync,
     /// The answer is a [`CheckResult`] for the shards that the receiver leads.
     Check(CheckRequest),
+    /// The receiver leads a replicated server, and removes the node with this id. The answer says whether it is gone.
+    RemoveServer(String),
     /// The receiver checks that it could restart.
     CheckRestart,
     /// The receiver continues without the other servers of its shard.

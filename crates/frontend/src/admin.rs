@@ -7,6 +7,7 @@
 //! - `gather` collects lists from all nodes: keys, activity and settings.
 //! - `node_calls` asks single nodes to act, for example to fail over or restart.
 //! - `changes` changes the topology, for example to drain a node, migrate slots or join a cluster.
+//! - `servers` adds and removes the members of a replicated server.
 //! - `recovery` continues the groups of a cluster that have lost their majority.
 //! - `check` compares the replicas of all shards, and replaces those that differ.
 //! - `readiness` answers the readiness checks of the HTTP port.
@@ -33,6 +34,7 @@ pub(crate) mod node_calls;
 pub(crate) mod readiness;
 mod recovery;
 mod report;
+mod servers;
 pub(crate) mod status;
 
 use std::collections::BTreeMap;

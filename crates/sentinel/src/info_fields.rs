@@ -29,6 +29,8 @@ pub(crate) struct InfoFields {
     pub(crate) votes: bool,
     /// How many voters its shard has.
     pub(crate) voter_count: usize,
+    /// The server has `initial-members`, so its shard takes no vote from a Sentinel.
+    pub(crate) has_initial_members: bool,
     /// On the master: how many voters do not answer.
     pub(crate) silent_voter_count: usize,
 }
@@ -51,6 +53,7 @@ impl InfoFields {
                 "slave_priority" => fields.priority = value.parse().ok(),
                 "replica_announced" => fields.is_unlisted = value == "0",
                 "raft_role" => fields.votes = value != "learner",
+                "raft_initial_members" => fields.has_initial_members = value != "0",
                 "raft_voters" => fields.voter_count = value.parse().unwrap_or_default(),
                 // Count only the words that are addresses. The list also has the word `voter` before the address of
                 // each Sentinel's voter process.

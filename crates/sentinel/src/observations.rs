@@ -180,7 +180,8 @@ impl Observations {
     /// Whether this server is the master, runs Cairn and has replicas. Its shard may then need the votes of Sentinels.
     pub(crate) fn may_need_votes(&self, name: &str, at: &Address) -> bool {
         let Some(of) = self.masters.get(name).filter(|of| of.master == *at) else { return false };
-        of.servers.get(at).is_some_and(|server| server.fields.is_cairn && !server.fields.replicas.is_empty())
+        let takes_votes = |fields: &InfoFields| fields.is_cairn && !fields.has_initial_members;
+        of.servers.get(at).is_some_and(|server| takes_votes(&server.fields) && !server.fields.replicas.is_empty())
     }
 
     /// Whether the master is a server of Cairn.

@@ -290,7 +290,7 @@ impl<C: Clock> Watch<C> {
 
     async fn ask_for_invitation(&self, name: &str, link: &mut Link) {
         let text = |value: &Value| value.as_bytes().map(|bytes| String::from_utf8_lossy(bytes).into_owned());
-        // Ignore a refusal: a shard with `initial-members` already has its voters.
+        // Ignore a refusal: `CKQUORUM` reports the missing vote.
         let Ok(answer) = link.call(&[b"SHARDJOIN"]).await else { return };
         if let Some([peer, host]) = answer.as_array()
             && let (Some(peer), Some(host)) = (text(peer), text(host))

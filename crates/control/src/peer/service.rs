@@ -187,10 +187,8 @@ impl Peers {
                 Answer::Node { node: self.node.id(), group: self.node.local.identity().map(|identity| identity.group) }
             }
             Some(Request::Bootstrap(invitation)) => self.form(&invitation),
-            Some(Request::Join { member } | Request::Follow(member)) if self.node.is_peered() => {
-                join::admit(&self.node, member)
-            }
-            Some(Request::Follow(_)) => Answer::Refused("this server has no peers".to_owned()),
+            Some(Request::Follow(member)) => join::admit(&self.node, member),
+            Some(Request::Join { member }) if self.node.chooses_voters() => join::admit(&self.node, member),
             Some(Request::Join { member }) => self.join(member),
             Some(Request::Change(group, payload)) => self.change(group, payload),
             Some(Request::Leads { group, term, node }) => {

@@ -109,11 +109,9 @@ pub(crate) async fn open_group(
     tasks::spawn(superseded::watch(Arc::clone(node), group.clone(), transport.clone()));
     match listed {
         Some(listed) => drop(tasks::spawn(ask_to_become_voter(group.clone(), listed, transport))),
-        None => {
-            tasks::spawn(join::watch_admission(Arc::clone(node), group.clone(), transport));
-            tasks::spawn(voter_set::keep(Arc::clone(node), group.clone()));
-        }
+        None => drop(tasks::spawn(join::watch_admission(Arc::clone(node), group.clone(), transport))),
     }
+    tasks::spawn(voter_set::keep(Arc::clone(node), group.clone()));
     Ok(group)
 }
 

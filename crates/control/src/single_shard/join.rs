@@ -1,5 +1,5 @@
 //! Peering: servers that form a shard without `initial-members`. One server follows another with `REPLICAOF`, and a
-//! Sentinel can add a vote-only member.
+//! Sentinel can add a vote-only member. A server can join a shard of `initial-members` in the same way.
 //!
 //! 1. The joining server sends SHARDJOIN to the master. The master opens its peer port, which was closed until then
 //!    (`invite`).
@@ -72,12 +72,12 @@ impl ControlPlane {
         if self.cluster.is_some() {
             return Err("it is a node of a cluster: CLUSTER REPLICATE makes replicas there".into());
         }
-        if self.process.member_index.is_some() {
-            return Err("its voters are those of initial-members: list this server there".into());
-        }
         let is_loopback = |host: &str| host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback());
         if !is_loopback(host) && settings.peer_secret().is_empty() && !settings.encrypts_peers() {
             return Err("servers on different machines need the same masterauth, which this one does not have".into());
+        }
+        if self.process.member_index.is_some() {
+            return Ok(self.home().group().ok_or("it is not ready yet")?.me().peer_address.clone());
         }
         self.open_port()?;
         let known = self.local.manifest().peering;
@@ -192,7 +192,8 @@ async fn ask_all(transport: &PeerTransport, me: &Member, known: &[String]) -> Re
 /// Answers a server that asks for admission.
 pub(crate) fn admit(node: &ControlPlane, member: Member) -> Answer {
     let home = node.home();
-    let (Some(group), Some(identity), true) = (home.group(), node.local.identity(), node.is_peered()) else {
+    let has_peers = node.is_peered() || node.cluster.is_none() && node.process.member_index.is_some();
+    let (Some(group), Some(identity), true) = (home.group(), node.local.identity(), has_peers) else {
         return Answer::Refused("this server has no peers, or is not ready yet".to_owned());
     };
     let status = home.status();
@@ -207,7 +208,7 @@ pub(crate) fn admit(node: &ControlPlane, member: Member) -> Answer {
     if status.member(member.replica).is_some() {
         return Answer::Accepted(Some(fresh));
     }
-    if is_hidden(&member) && !needs_vote_only_member(&inspect_members(node, group)) {
+    if is_hidden(&member) && !(node.is_peered() && needs_vote_only_member(&inspect_members(node, group))) {
         return Answer::NotNow;
     }
     match node.single_shard.voter_set.lock().expect(member, node.clock.monotonic_ns()) {

@@ -1,6 +1,6 @@
 //! The state of a node without a cluster: its only group, and the servers that are being admitted to that group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, OnceLock};
 
@@ -20,7 +20,7 @@ pub type OpenPort = Box<dyn Fn(u16) -> io::Result<()> + Send + Sync>;
 pub(crate) struct SingleShard {
     /// The node's only group, once it is known.
     pub(crate) group: Arc<OnceLock<GroupId>>,
-    /// On the leader of a group without `initial-members`: the servers that are expected to join.
+    /// On the leader: the servers that are expected to join or to leave.
     pub(super) voter_set: Mutex<VoterSet>,
     pub(super) open_port: OpenPort,
     /// The peering state that the node was started with. It is held here until it is saved in the node's manifest.
@@ -88,6 +88,8 @@ pub(super) struct VoterSet {
     pub(super) led_since_ns: u64,
     /// The servers that have asked for admission, and when they asked.
     pub(super) applicants: BTreeMap<NodeId, (Member, u64)>,
+    /// The servers that an operator has removed, while they are still members.
+    pub(super) leaving: BTreeSet<NodeId>,
     /// The term in which a server was made a temporary extra voter for a leader transfer, and when that grant expires.
     pub(super) extra_vote: Option<(u64, u64)>,
 }

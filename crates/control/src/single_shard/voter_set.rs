@@ -1,5 +1,5 @@
-//! Chooses the voter set of a shard whose servers found each other without `initial-members` (see join.rs). This
-//! code runs on the shard's leader.
+//! Chooses the voter set of a shard whose servers found each other without `initial-members`, or have changed since
+//! (see join.rs). This code runs on the shard's leader.
 //!
 //! | the shard has | voters | consequence |
 //! | --- | --- | --- |
@@ -9,7 +9,7 @@
 //! | three servers | 3 | any one server can be lost |
 //!
 //! A lost server stays a voter unless a live member can replace it. A vote-only member votes only if the number of
-//! servers is even. There are at most [`VOTERS_MAX`] voters; further servers are learners.
+//! servers is even. A shard grows to at most [`VOTERS_MAX`] voters; further servers are learners.
 //!
 //! A learner is promoted in three steps: it becomes an extra voter ([`grant_vote`]), the leader transfers its
 //! leadership, and the new leader makes the number of voters odd again. So with two servers, the single vote moves with
@@ -101,7 +101,9 @@ pub(crate) fn voters(seen: &[MemberState]) -> BTreeSet<ReplicaId> {
     let mut order: Vec<MemberState> = seen.iter().filter(|one| !one.is_lost || !one.is_learner).copied().collect();
     order.sort_unstable();
     let servers = order.iter().filter(|one| !one.is_vote_only).count();
-    let voter_count = match servers.min(VOTERS_MAX) {
+    // `initial-members` may have listed more.
+    let present = order.iter().filter(|one| !one.is_learner).count();
+    let voter_count = match servers.min(VOTERS_MAX.max(present.saturating_sub(1) | 1)) {
         count if !count.is_multiple_of(2) => count,
         count if servers < order.len() => count + 1,
         count => count.saturating_sub(1),
@@ -151,6 +153,8 @@ pub(crate) fn inspect_members(node: &ControlPlane, group: &Group) -> Vec<(Member
         };
         seen.push((member.clone(), of));
     }
+    voter_set.leaving.retain(|node| seen.iter().any(|(member, _)| member.node == *node));
+    seen.retain(|(member, of)| !of.is_follower || !voter_set.leaving.contains(&member.node));
     voter_set.applicants.retain(|_, (_, at_ns)| now_ns.saturating_sub(*at_ns) / 1_000_000 < APPLICANT_TTL_MS);
     for (member, _) in voter_set.applicants.values() {
         // A server that comes back with an empty directory replaces its old member.
@@ -182,15 +186,17 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
         tokio::select! {
             biased;
             () = tokio::time::sleep(if has_even_votes { POLL_WHILE_EVEN_EVERY } else { POLL_EVERY }) => (),
-            _ = status.wait_for(is_even), if !has_even_votes && node.is_peered() => (),
+            _ = status.wait_for(is_even), if !has_even_votes && node.chooses_voters() => (),
         }
         let now = status.borrow_and_update().clone();
-        has_even_votes = is_even(&now) && node.is_peered();
+        has_even_votes = is_even(&now) && node.chooses_voters();
         if now.stopped.is_some() || status.has_changed().is_err() {
             return;
         }
-        let Some(local) = node.peering_member(group.me().replica) else { continue };
-        if !std::mem::replace(&mut is_guarded, true) {
+        let is_listed = node.process.member_index.is_some();
+        let local = node.peering_member(group.me().replica).or_else(|| is_listed.then(|| group.me().clone()));
+        let Some(local) = local else { continue };
+        if !is_listed && !std::mem::replace(&mut is_guarded, true) {
             single_process::guard(&node);
         }
         let leads = now.leads() && now.ready;
@@ -202,7 +208,7 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
                 _ => (),
             }
         }
-        if !leads {
+        if !leads || !node.chooses_voters() {
             continue;
         }
         if is_hidden(&local) {
@@ -291,7 +297,7 @@ pub(crate) async fn grant_vote(node: &ControlPlane, led: &Replica, to: ReplicaId
     }
     // As a voter the member will be needed for commits, so it must be responsive now.
     let answers = group.heard_ms_ago().get(&to).is_some_and(|ms| *ms <= HEARD_WITHIN_MS);
-    if !node.is_peered() || !answers || !status.caught_up.contains(&to) {
+    if !node.chooses_voters() || !answers || !status.caught_up.contains(&to) {
         return Err("The replica does not vote: it has not caught up yet".into());
     }
     if status.voters.len().is_multiple_of(2) || status.is_joint() {
@@ -309,10 +315,36 @@ pub(crate) async fn grant_vote(node: &ControlPlane, led: &Replica, to: ReplicaId
 }
 
 impl ControlPlane {
+    /// Whether this module chooses the voters. A shard of `initial-members` keeps them until it gets other members.
+    pub fn chooses_voters(&self) -> bool {
+        let has_changed = || {
+            let (settings, status) = (self.config.current(), self.home().status());
+            let is_listed = |member: &Member| {
+                let mut listed = settings.initial_members.iter();
+                listed.any(|listed| hostport::join_bare(&listed.host, listed.port) == member.client_address)
+            };
+            let voter_set = self.single_shard.voter_set.lock();
+            !voter_set.applicants.is_empty()
+                || !voter_set.leaving.is_empty()
+                || !status.voters.values().chain(status.learners.values()).all(is_listed)
+        };
+        self.is_peered() || self.cluster.is_none() && self.process.member_index.is_some() && has_changed()
+    }
+
+    /// On the leader: has a server removed from the shard. Returns whether it is gone.
+    pub fn remove_server(&self, node: raft::NodeId) -> bool {
+        let status = self.home().status();
+        let is_member = status.voters.values().chain(status.learners.values()).any(|member| member.node == node);
+        if is_member && status.leads() {
+            self.single_shard.voter_set.lock().leaving.insert(node);
+        }
+        !is_member && status.is_membership_committed
+    }
+
     /// Waits briefly until the temporary extra voter of a promotion is removed. After that the previous leader may
     /// stop.
     pub async fn until_voters_are_odd(&self) {
-        if self.is_peered() {
+        if self.chooses_voters() {
             let mut status = self.home().watch_status();
             let is_odd = |status: &Status| status.voters.is_empty() || !status.voters.len().is_multiple_of(2);
             drop(tokio::time::timeout(ODD_WITHIN, status.wait_for(is_odd)).await);

@@ -70,6 +70,7 @@ async fn answer(node: &Arc<Service>, jobs: &Jobs, question: Question) -> Vec<u8>
         Question::Restart => encode(restart(node, jobs, Restart::Upgraded)),
         Question::Resync => encode(resync(node, jobs).await),
         Question::Check(request) => encode_ok(check::of_led_shards(node, &request)),
+        Question::RemoveServer(id) => encode_ok(raft::NodeId::parse(&id).is_some_and(|id| control.remove_server(id))),
         Question::CheckRestart => encode(check_restart(jobs)),
         Question::Recover => encode(restart(node, jobs, Restart::Recovered)),
         Question::RecoverMetadata => encode(control.recover_metadata().await.map_err(error_line)),

@@ -16,7 +16,7 @@ use topology::{
 };
 
 use super::status::{NOT_READY, address, cluster_status};
-use super::{CallResult, OVER, refused, step};
+use super::{CallResult, OVER, refused, servers, step};
 use crate::not_done::error_line;
 use crate::service::Service;
 
@@ -59,6 +59,9 @@ fn begin(node: &Service, kind: OperationKind, about: NodeId, force: bool) -> Cha
 }
 
 pub(crate) async fn join(node: &Service, request: JoinRequest) -> CallResult {
+    if node.control.cluster().is_none() {
+        return servers::join(node, request).await;
+    }
     let (cluster, known) = (cluster_status(node).await?, topology(node)?);
     let master = Some(&request.replica_of)
         .filter(|name| !name.is_empty())
@@ -112,6 +115,9 @@ async fn admit_node(node: &Service, address: &str, dry_run: bool) -> CallResult<
 
 /// Runs the calls Drain and Remove.
 pub(crate) async fn drain(node: &Service, kind: OperationKind, request: NodeRequest) -> CallResult {
+    if node.control.cluster().is_none() && kind == OperationKind::Remove {
+        return servers::remove(node, request).await;
+    }
     let (cluster, known) = (cluster_status(node).await?, topology(node)?);
     let leaving = cluster.node(&request.node).map_err(ErrorLine::err)?;
     refuse_lost_majority(&cluster, &request.node)?;
@@ -140,6 +146,9 @@ fn drained(next: &Topology, id: NodeId, dry_run: bool) -> Outcome {
 }
 
 pub(crate) async fn replace(node: &Service, request: ReplaceRequest) -> CallResult {
+    if node.control.cluster().is_none() {
+        return servers::replace(node, request).await;
+    }
     let (cluster, known) = (cluster_status(node).await?, topology(node)?);
     refuse_lost_majority(&cluster, &request.node)?;
     let (old, home) = id_and_home_shard(&known, cluster.node(&request.node).map_err(ErrorLine::err)?)?;

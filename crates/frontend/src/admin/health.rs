@@ -19,7 +19,7 @@ const HEADROOM_BYTES_MIN: u64 = 64 << 10;
 /// advice stands for that address.
 pub(super) fn problems(node: &Service) -> Vec<Problem> {
     let replicas = node.control.replicas();
-    let leads = replicas.iter().any(|replica| replica.leads());
+    let leads = replicas.iter().any(|replica| replica.leads() && replica.is_in_touch());
     let mut found = Vec::from_iter(disk_fault(node).map(|fault| of_disk(&fault, leads)));
     if damage(node).is_some() {
         let advice =

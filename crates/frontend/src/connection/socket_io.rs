@@ -117,7 +117,8 @@ impl Connection {
         }
         self.update_soft_limit();
         self.report_memory();
-        Ok(())
+        // Free the replies BEFORE other connections run and build theirs.
+        if self.session.client.is_evicted() { Err(self.give_up("evicted")) } else { Ok(()) }
     }
 
     /// For `disconnect-when-unavailable`: records the replies after offset `start` as results of commands that have

@@ -97,6 +97,13 @@ impl ClientMemoryLimit {
     }
 }
 
+impl Client {
+    /// Whether the client is being closed for the memory that it holds.
+    pub(crate) fn is_evicted(&self) -> bool {
+        self.evicted_bytes.load(Ordering::Relaxed) > 0
+    }
+}
+
 /// Computes the effective `maxmemory-clients` limit in bytes.
 pub(crate) fn limit_bytes(settings: &Settings, machine_bytes: Option<u64>) -> u64 {
     let configured = match settings.maxmemory_clients {

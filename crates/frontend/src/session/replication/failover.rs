@@ -140,7 +140,7 @@ impl RunningFailover {
                 // Skip a vote-only member that runs in a Sentinel: it would give the leadership back.
                 None => control.is_shown(member) && control.priority(member.node) > 0,
             };
-            let can_vote = control.is_peered() || status.voters.contains_key(&member.replica);
+            let can_vote = control.chooses_voters() || status.voters.contains_key(&member.replica);
             is_selected && can_vote && status.caught_up.contains(&member.replica)
         };
         // Wait during a joint configuration: the successor might be a voter that is about to be removed.
@@ -247,7 +247,7 @@ fn begin_or_abort(node: &Arc<Service>, call: FailoverArgs) -> Result<(), ErrorLi
             let is_meant = |member: &&Member| is_at(&control.client_address(member), host, *port);
             let target = replicas.iter().find(is_meant);
             let target = target.ok_or("ERR FAILOVER target HOST and PORT is not a replica.")?;
-            if !home.status().voters.contains_key(&target.replica) && !control.is_peered() {
+            if !home.status().voters.contains_key(&target.replica) && !control.chooses_voters() {
                 return Err("ERR FAILOVER target replica is not online.".into());
             }
             Some(target.replica)

@@ -1,13 +1,13 @@
 //! REPLICAOF and SLAVEOF. The effect depends on the argument, and on this node's role in its shard:
 //!
-//! - If the command names a member of this shard, it has no effect, with one exception. A member that does not answer
-//!   may have left the shard. If that member has a new shard, this server joins the new shard.
+//! - If the command names a member of this shard, the leader hands over to it, and a follower refuses unless that member
+//!   leads. A member that does not answer may have left the shard. If it has a new shard, this server joins that one.
 //! - If the command names another server, the leader begins to follow that server. A follower refuses the command.
 //! - With NO ONE, the leader stops replicating from another server, and a follower becomes the leader. A follower that
 //!   hears from no leader continues alone, provided that it had joined the shard by REPLICAOF.
 //!
 //! Redis Sentinel sends REPLICAOF inside MULTI, whenever it believes that the master has changed. Inside MULTI a server
-//! never leaves its shard, because the master may only be cut off, and writes would be lost.
+//! never leaves its shard, because the master may only be cut off, and writes would be lost. It does not hand over either.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +75,7 @@ fn has_others(replica: &Replica) -> bool {
     status.voters.len() + status.learners.len() > 1
 }
 
-/// Runs a REPLICAOF that names a member of this shard. That changes nothing, unless the member has left the shard.
+/// Runs a REPLICAOF that names a member of this shard.
 async fn follow_member(
     node: &Service,
     replica: &Replica,
@@ -85,8 +85,17 @@ async fn follow_member(
 ) -> Result<(), ErrorLine> {
     let leads = replica.leads();
     let is_self = replica.group().is_some_and(|group| group.me().replica == member);
-    let is_in_touch = if leads { is_self || replica.hears(member) } else { replica.is_in_touch() };
-    if is_in_touch || !may_leave || !node.control.is_peered() {
+    let is_in_touch = if leads { replica.hears(member) } else { replica.is_in_touch() };
+    if !may_leave {
+        return Ok(());
+    }
+    if is_self {
+        return Err("ERR This server cannot be a replica of itself".into());
+    }
+    if is_in_touch || leads && !node.control.is_peered() {
+        return until_member_leads(node, replica, address, member).await;
+    }
+    if !node.control.is_peered() {
         return Ok(());
     }
     match node.join_if_left(address).await {
@@ -94,6 +103,32 @@ async fn follow_member(
         // A replica continues to wait for its master.
         _ => Ok(()),
     }
+}
+
+/// Hands the leadership over to a member if this replica has it, and waits until that member leads.
+async fn until_member_leads(
+    node: &Service,
+    replica: &Replica,
+    address: &Member,
+    member: ReplicaId,
+) -> Result<(), ErrorLine> {
+    let until = tokio::time::Instant::now() + LEADER_WITHIN;
+    while replica.status().leader.is_none_or(|leader| leader.replica != member) {
+        if tokio::time::Instant::now() >= until {
+            return Err(ErrorLine::err(match replica.leads() {
+                true => format!("This server stays the master, because {address} cannot take over now"),
+                false => format!(
+                    "{address} is not the master of this shard: send it REPLICAOF NO ONE, and all replicas follow it"
+                ),
+            }));
+        }
+        if replica.leads() && node.control.prepare_promotion(member, true).await.is_ok() {
+            replica.transfer_leadership(|other| other.replica == member).await;
+        }
+        tokio::time::sleep(AGAIN_AFTER).await;
+    }
+    node.control.until_voters_are_odd().await;
+    Ok(())
 }
 
 fn member_at(node: &Service, replica: &Replica, server: &Member) -> Option<ReplicaId> {
