@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use rustix::process::Signal;
 
 use super::admin_cli::{Admin, port_of};
+use super::limits::headroom::cap_tightly;
 use super::metrics::{metric, page};
 use crate::harness::namespace::Namespace;
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
@@ -223,6 +224,22 @@ fn voters_that_a_recovery_has_given_up_serve_nothing() {
         wait_for("a fenced voter", || has_noticed(&mut trio.nodes[node]).then_some(()));
     }
     assert_eq!(trio.leader(), survivor);
+}
+
+#[test]
+fn a_repair_places_no_replica_on_a_node_without_the_memory() {
+    let mut nodes = Nodes::create_with(4, 0, &["cluster-node-timeout 1000", "cluster-voter-replace-after-ms 2000"]);
+    let master = nodes.master_of(0, "key");
+    assert!(!nodes.client(master).run("SETRANGE key 100000000 x").is_error(""));
+    let holds_key = |at: &usize| nodes.list[*at].info("used_memory").parse::<u64>().unwrap() > 50_000_000;
+    let holders =
+        wait_for("three copies", || Some((0..4).filter(holds_key).collect::<Vec<_>>()).filter(|all| all.len() == 3));
+    let small = (0..4).find(|at| !holders.contains(at)).unwrap();
+    cap_tightly(&mut nodes.list[small]);
+    nodes.list[*holders.iter().find(|at| **at != master).unwrap()].kill();
+    let has_refused = |node: &mut Server| node.process().output().contains("too little memory for a replica");
+    wait_for("a refusal", || nodes.list.iter_mut().any(has_refused).then_some(()));
+    assert!(nodes.list[small].process().ended().is_none());
 }
 
 /// Runs `status_promise.py`, whose rounds go through seven kinds of faults in the order of the seed.

@@ -1,7 +1,7 @@
 //! Bad input, limits and refusals: each gets an error, and no other client is affected.
 
 mod buffers;
-mod headroom;
+pub(super) mod headroom;
 mod proxy;
 mod pubsub;
 mod scripts;

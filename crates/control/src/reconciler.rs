@@ -33,6 +33,7 @@
 //!   takes its former replicas out of service.
 
 mod bootstrap;
+mod capacity;
 mod groups;
 mod health;
 mod held;

@@ -108,7 +108,10 @@ impl World {
     /// Builds a `Liveness` in which the dead nodes have been silent for an hour, and all others answer.
     pub(crate) fn liveness(&self) -> Liveness {
         let silent = |node: NodeId| if self.dead.contains(&node) { 3_600_000 } else { 0 };
-        Liveness { silent_ms: self.topology.nodes().keys().map(|&node| (node, silent(node))).collect() }
+        Liveness {
+            silent_ms: self.topology.nodes().keys().map(|&node| (node, silent(node))).collect(),
+            ..Liveness::default()
+        }
     }
 
     /// Plans changes and lets the leaders change members, until nothing is left to do.

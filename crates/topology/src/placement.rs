@@ -42,12 +42,14 @@ pub const LIVE_WITHIN_MS: u64 = 2000;
 pub struct Liveness {
     /// How many ms ago each node was last heard from; 0 for the caller's own node.
     pub silent_ms: BTreeMap<NodeId, u64>,
+    /// The nodes that lack the memory for a new replica of a shard.
+    pub too_small: BTreeSet<(NodeId, ShardId)>,
 }
 
 impl Liveness {
     /// Creates a `Liveness` in which all nodes of the topology have just been heard from.
     pub fn all_live(topology: &Topology) -> Self {
-        Self { silent_ms: topology.nodes().keys().map(|&node| (node, 0)).collect() }
+        Self { silent_ms: topology.nodes().keys().map(|&node| (node, 0)).collect(), ..Self::default() }
     }
 
     fn is_live(&self, node: NodeId) -> bool {
@@ -221,9 +223,10 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the live nodes that have no replica of a shard and could get one, hidden from clients.
-    fn free(&self, shard: &Shard) -> Vec<Candidate<'static>> {
+    fn free(&self, id: ShardId, shard: &Shard) -> Vec<Candidate<'static>> {
         let is_fit = |node: &NodeId| self.liveness.is_live(*node) && !self.topology.is_draining(*node);
-        let is_free = |node: &NodeId| is_fit(node) && shard.replica_on(*node).is_none();
+        let has_memory = |node: &NodeId| !self.liveness.too_small.contains(&(*node, id));
+        let is_free = |node: &NodeId| is_fit(node) && has_memory(node) && shard.replica_on(*node).is_none();
         let candidate = |node: NodeId| {
             let (location, load) = (self.locations.of(node), self.load.get(&node).copied().unwrap_or_default());
             Candidate { rank: Rank::Free, node, location, replica: None, is_new: (true, true), load }
@@ -261,7 +264,7 @@ impl<'a> Planner<'a> {
         let factor = usize::from(self.topology.replication_factor());
         let wanted = if self.respects_drains { factor.min(self.staying_count()) } else { 1 };
         let mut candidates = self.ranked(&shard.replicas, shard.leader.map(|leader| leader.node));
-        candidates.extend(self.free(shard));
+        candidates.extend(self.free(id, shard));
         let chosen = best(candidates, wanted);
         let mut voters: BTreeSet<ReplicaId> = chosen.iter().filter_map(Candidate::id).collect();
         let mut changes = Vec::new();

@@ -15,7 +15,7 @@ pub(super) fn number(server: &Server, field: &str) -> u64 {
 }
 
 /// Caps the memory of a server a little above what it has mapped, plus the safety margin. Returns the cap.
-pub(super) fn cap_tightly(server: &mut Server) -> u64 {
+pub(crate) fn cap_tightly(server: &mut Server) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", server.process().id())).expect("it runs");
     let kib = |line: &str| line.strip_prefix("VmData:")?.strip_suffix("kB")?.trim().parse::<u64>().ok();
     let cap_bytes = ((status.lines().find_map(kib).expect("Linux reports it") << 10) + 48 * MIB) * 5 / 4;

@@ -121,6 +121,8 @@ pub(crate) enum Request {
     Recoveries(GroupId, NodeId),
     /// Could your replica of this shard lead, and to how many bytes may it grow? Nodes up to version 0.3.0 refuse the request.
     Health(GroupId),
+    /// How many more bytes of data can you hold? Nodes up to version 0.3.0 refuse the request.
+    FreeMemory,
     /// A question about the check with this id, which needs this version of the digest; see check.rs.
     Check { group: GroupId, id: u64, version: u8, query: shard::CheckQuery },
 }
@@ -182,7 +184,7 @@ pub(crate) enum Answer {
     /// For [`Request::Check`].
     Check(shard::CheckReply),
     /// For [`Request::Health`].
-    Health { capacity_bytes: u64, is_fit: bool },
+    Health { capacity_bytes: u64, data_bytes: u64, is_fit: bool },
 }
 
 /// The state of a node's replica, as reported to a quarantined replica.

@@ -181,6 +181,7 @@ impl Peers {
                 self.node.answer_check(group, id, &query)
             }
             Some(Request::Check { .. }) => Answer::Refused("its version computes other digests".to_owned()),
+            Some(Request::FreeMemory) => health::free_memory(&self.node),
             Some(Request::Promote(group)) => self.promote(group),
             Some(Request::Process) => Answer::Process { node: self.node.id(), run: self.node.process.run },
             Some(Request::Probe) => {

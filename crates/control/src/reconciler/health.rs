@@ -86,7 +86,7 @@ mod tests {
 
     fn silence(nodes: &[(u8, u64)]) -> Liveness {
         let silent_ms = nodes.iter().map(|&(node, ms)| (NodeId([node; 20]), ms)).collect();
-        Liveness { silent_ms }
+        Liveness { silent_ms, ..Liveness::default() }
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use raft::Clock;
 use topology::{Change, ReplicaId, Topology, generation_of, next_steps, plan};
 
+use super::capacity::Capacity;
 use super::health::Health;
 use super::members::{CallerAction, change_members};
 use super::{CheckSchedule, Reconciler, location, report_changes};
@@ -36,6 +37,7 @@ pub(super) async fn reconcile_meta(reconciler: Reconciler, meta: Arc<Meta>) {
     let mut checks = CheckSchedule::new(&reconciler, group.status());
     let (mut shape, mut began_ns) = (0, node.clock.monotonic_ns());
     let (mut health, mut risks) = (Health::default(), Vec::new());
+    let mut capacity = Capacity::default();
     loop {
         let before_ns = node.clock.monotonic_ns();
         if !checks.next().await {
@@ -70,7 +72,8 @@ pub(super) async fn reconcile_meta(reconciler: Reconciler, meta: Arc<Meta>) {
             continue;
         }
         let now_ns = node.clock.monotonic_ns();
-        let liveness = health.liveness(&topology, &group.heard_ms_ago(), reconciler.cluster().me(), now_ns);
+        let mut liveness = health.liveness(&topology, &group.heard_ms_ago(), reconciler.cluster().me(), now_ns);
+        liveness.too_small.extend(capacity.too_small(&topology, now_ns));
         let after_ms = node.config.current().node_timeout_ms();
         if let Some(failed) = health.due_report(&liveness, after_ms, now_ns) {
             let report = FailedNodes { cluster: meta.identity.group, term: meta.status().term, failed };
@@ -83,8 +86,10 @@ pub(super) async fn reconcile_meta(reconciler: Reconciler, meta: Arc<Meta>) {
             location::warn(&topology, &mut risks);
         }
         for changes in planned {
-            // The topology refuses the plan if something has changed meanwhile. The next check then plans again.
-            let _ = node.change_topology(changes).await;
+            if capacity.admits(&reconciler, &topology, &changes).await {
+                // The topology refuses the plan if something has changed meanwhile. The next check then plans again.
+                let _ = node.change_topology(changes).await;
+            }
         }
         for changes in next_steps(&topology, node.clock.wall_ms(), &mut || node.new_migration_id()) {
             let _ = node.change_topology(changes).await;

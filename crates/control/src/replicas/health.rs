@@ -4,6 +4,7 @@
 //! The requests go out with each round of failover/profile_exchange.rs. A voter sets no limit if it is unreachable, or
 //! if it runs an earlier version, which refuses the request.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft::{GroupId, Member};
@@ -26,9 +27,15 @@ pub(crate) fn answer(node: &ControlPlane, group: GroupId) -> Answer {
         }
         Answer::Health {
             capacity_bytes: replica.shard.headroom.local_capacity_bytes(),
+            data_bytes: replica.shard.data_bytes.load(Ordering::Relaxed),
             is_fit: replica.is_fit_to_lead(),
         }
     })
+}
+
+/// This node's answer to [`Request::FreeMemory`].
+pub(crate) fn free_memory(node: &ControlPlane) -> Answer {
+    Answer::Index(node.resources.stats.memory.free_bytes())
 }
 
 /// Updates the headroom of all shards. Returns whether the next round is urgent: a shard with little headroom is

@@ -78,6 +78,7 @@ impl Request {
             Self::Users(group, users) => out.about_bytes(45, *group, users),
             Self::Follow(member) => out.with_member(70, member),
             Self::Profile => out.u8(71),
+            Self::FreeMemory => out.u8(75),
             Self::Health(group) => out.about(73, *group),
             Self::Check { group, id, version, query } => out.check(*group, *id, *version, query),
             Self::Promote(group) => out.about(72, *group),
@@ -135,6 +136,7 @@ impl Request {
             46 => Self::ModulesVersion,
             70 => Self::Follow(read.member()?),
             71 => Self::Profile,
+            75 => Self::FreeMemory,
             72 => Self::Promote(read.group()?),
             73 => Self::Health(read.group()?),
             74 => {
@@ -174,7 +176,7 @@ impl Answer {
             Self::Configured(outcome) => out.with_bytes(41, outcome),
             Self::Profile(profile) => out.profile(profile),
             Self::Recoveries(known) => out.recoveries(known),
-            Self::Health { capacity_bytes, is_fit } => out.health(*capacity_bytes, *is_fit),
+            Self::Health { capacity_bytes, data_bytes, is_fit } => out.health([*capacity_bytes, *data_bytes], *is_fit),
             Self::Check(reply) => out.check_reply(reply),
             Self::NotNow => out.with_text(2, ""),
             Self::Refused(why) => out.with_text(3, why),
@@ -266,7 +268,7 @@ impl Answer {
             20 => Self::Report(read.rest()),
             41 => Self::Configured(read.rest()),
             15 => Self::Recoveries(read.recoveries()?),
-            16 => Self::Health { capacity_bytes: read.u64()?, is_fit: read.flag()? },
+            16 => Self::Health { capacity_bytes: read.u64()?, data_bytes: read.u64()?, is_fit: read.flag()? },
             17 => Self::Check(read.check_reply()?),
             14 => Self::Profile(read.profile()?),
             10 => Self::Acknowledged(if read.flag()? { Some(read.log_id()?) } else { None }),
@@ -348,9 +350,9 @@ impl Writer {
         self.member(member);
     }
 
-    fn health(&mut self, capacity_bytes: u64, is_fit: bool) {
+    fn health(&mut self, sizes: [u64; 2], is_fit: bool) {
         self.u8(16);
-        self.u64(capacity_bytes);
+        sizes.into_iter().for_each(|bytes| self.u64(bytes));
         self.u8(u8::from(is_fit));
     }
 
