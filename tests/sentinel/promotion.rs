@@ -171,7 +171,7 @@ fn a_sentinel_with_its_own_user_changes_the_master() {
     first.kill();
     await_reply(second.port, "INFO raft", "raft_role:leader");
     assert!(second.client().run("INCR key").is_error("NOREPLICAS"));
-    assert_eq!((second.info("role"), told_master(sentinel.port)), ("slave".to_owned(), Some(first.port)));
+    assert_eq!((second.info("role"), told_master(sentinel.port)), ("slave".to_owned(), None));
     first.restart();
     assert_eq!(await_increment(first.port), 3);
 }
