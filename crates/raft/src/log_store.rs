@@ -195,8 +195,9 @@ pub trait LogStore: Clone + Send + Sync + 'static {
         None
     }
 
-    /// Makes the next reads of a group's files come from the disk, and not from the page cache.
-    fn evict_cache(&self, group: GroupId) {
+    /// Makes the next reads of a group's files come from the disk, and not from the page cache. Also renews what
+    /// only a start reads.
+    fn begin_verification(&self, group: GroupId) {
         let _ = group;
     }
 

@@ -59,6 +59,7 @@ pub(crate) struct Disk {
     /// When [`Disk::tidy`] has work next.
     tidy_due: Option<Instant>,
     spares: Spares,
+    is_turn_requested: bool,
     /// Only for tests with [`Options::withhold`]: the delay of each sync, and the records that are held back until the
     /// next sync.
     withheld: Option<(Duration, Vec<Record>)>,
@@ -89,6 +90,7 @@ impl Disk {
             dirty_since: None,
             tidy_due: None,
             spares,
+            is_turn_requested: false,
             withheld: options.withhold.map(|delay| (delay, Vec::new())),
         })
     }
@@ -130,8 +132,14 @@ impl Disk {
         self.append(record)
     }
 
+    /// Continues in another segment as soon as one is reusable. A replay ends at a damaged record, and so would miss all
+    /// records behind it in the same segment.
+    pub(crate) fn request_turn(&mut self) {
+        self.is_turn_requested = self.journal.at() > 0;
+    }
+
     fn append(&mut self, mut record: Record) -> io::Result<()> {
-        if !self.journal.fits(&record) {
+        if !self.journal.fits(&record) || self.is_turn_requested && self.journal.can_turn() {
             self.make_room(&record)?;
         }
         if record.is_long() {
@@ -162,6 +170,7 @@ impl Disk {
             self.complete_checkpoint()?;
         }
         self.journal.turn()?;
+        self.is_turn_requested = false;
         if self.journal.segments.wants_checkpoint() { self.maybe_begin_checkpoint() } else { Ok(()) }
     }
 

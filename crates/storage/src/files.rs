@@ -26,6 +26,13 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     path.parent().map_or(Ok(()), sync_dir)
 }
 
+/// Replaces a damaged file, and logs that.
+pub(crate) fn repair(path: &Path, bytes: &[u8]) -> Result<(), Error> {
+    replace(path, bytes)?;
+    tracing::error!("{} was damaged, and has been written anew from memory; check the disk", path.display());
+    Ok(())
+}
+
 /// Reads a whole file; `None` if it does not exist.
 pub(crate) fn read_if_present(path: &Path) -> Result<Option<Vec<u8>>, Error> {
     match fs::read(path) {

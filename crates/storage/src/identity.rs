@@ -9,6 +9,7 @@
 //! ```
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use raft::NodeId;
@@ -23,10 +24,10 @@ pub const RECORD_BYTES_MAX: usize = 1 << 20;
 
 /// The node id of a data directory, and the node's replica manifest (the *record*), which this crate does not
 /// interpret.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Identity {
     path: PathBuf,
-    held: Mutex<(NodeId, Vec<u8>)>,
+    held: Arc<Mutex<(NodeId, Vec<u8>)>>,
 }
 
 impl Identity {
@@ -38,14 +39,14 @@ impl Identity {
             ParseError::Newer(found) => Error::Newer { path: path.clone(), found, known: FORMAT },
             ParseError::Damaged(why) => Error::damaged(&path, why),
         })?;
-        Ok(Some(Self { path, held: Mutex::new((node, record)) }))
+        Ok(Some(Self { path, held: Arc::new(Mutex::new((node, record))) }))
     }
 
     /// Creates an identity with a random node id. It is not on disk until [`Identity::set`] is called.
     pub(crate) fn draw(dir: &Path) -> Result<Self, Error> {
         let mut id = [0; 20];
         files::random(&mut id)?;
-        Ok(Self { path: dir.join("node"), held: Mutex::new((NodeId(id), Vec::new())) })
+        Ok(Self { path: dir.join("node"), held: Arc::new(Mutex::new((NodeId(id), Vec::new()))) })
     }
 
     /// The node's id.
@@ -80,6 +81,16 @@ impl Identity {
         }
         *held = (node, record.to_vec());
         Ok(())
+    }
+
+    /// Writes the file anew if it is damaged.
+    pub(crate) fn maybe_repair(&self) -> Result<(), Error> {
+        // Read without the lock, because the disk may hang. The file is only ever replaced as a whole.
+        if files::read_if_present(&self.path)?.is_none_or(|bytes| parse(&bytes).is_ok()) {
+            return Ok(());
+        }
+        let held = self.held.lock();
+        files::repair(&self.path, render(held.0, &held.1).as_bytes())
     }
 }
 

@@ -36,7 +36,7 @@ pub fn open(options: &Options) -> Result<Opened, Error> {
     let own = options.clone();
     let opened = attempt::run(&dir.join("raft"), move || open_parts(&own, is_copy));
     let (identity, parts, is_new) = opened.map_err(|error| if is_copy { error.of_copy(dir) } else { error })?;
-    let store = Store::start(lock, parts).map_err(|source| Error::from_io(dir, source))?;
+    let store = Store::start(lock, identity.clone(), parts).map_err(|source| Error::from_io(dir, source))?;
     copies::record_location(dir);
     Ok(Opened { identity, store, is_new })
 }

@@ -21,6 +21,9 @@ pub(crate) enum Work {
     Change(GroupId, LogChange, Done),
     /// Records that a snapshot up to this log id is complete.
     Snapshot(GroupId, LogId),
+    /// Writes the file `marks` anew, and continues the journal in another segment. Only a start reads them, so their
+    /// damage would otherwise stay hidden.
+    Refresh,
     /// Completes when everything queued before it is visible to readers.
     Barrier(oneshot::Sender<io::Result<()>>),
 }

@@ -70,6 +70,7 @@ pub struct Store(Arc<Inner>);
 
 struct Inner {
     shared: Arc<Shared>,
+    identity: Identity,
     /// The sled tree, for readers. `None` once the store is closed, because sled's file stays locked as long as a
     /// handle exists.
     tree: Mutex<Option<sled::Tree>>,
@@ -85,7 +86,7 @@ struct Inner {
 
 impl Store {
     /// Starts the log thread and the files thread.
-    pub(crate) fn start(lock: DirectoryLock, parts: DirectoryComponents) -> io::Result<Self> {
+    pub(crate) fn start(lock: DirectoryLock, identity: Identity, parts: DirectoryComponents) -> io::Result<Self> {
         let DirectoryComponents { groups, disk, marks, snapshots } = parts;
         let shared = Arc::new(Shared {
             queue: Queue::new(),
@@ -109,13 +110,27 @@ impl Store {
             drop(lock);
         })?;
         let log_thread = Mutex::new(Some(log_thread));
-        Ok(Self(Arc::new(Inner { shared, tree, raft, journal, snapshots, files, has_large, reserve, log_thread })))
+        Ok(Self(Arc::new(Inner {
+            shared,
+            identity,
+            tree,
+            raft,
+            journal,
+            snapshots,
+            files,
+            has_large,
+            reserve,
+            log_thread,
+        })))
     }
 
     /// Returns a handle of the file `notes`, in which this node records what other nodes have acknowledged.
     pub fn notes(&self) -> Notes {
-        let dir = self.0.snapshots.parent().expect("it lies in the data directory");
-        Notes::new(dir, self.0.files.clone())
+        Notes::new(self.dir(), self.0.files.clone())
+    }
+
+    fn dir(&self) -> &Path {
+        self.0.snapshots.parent().expect("it lies in the data directory")
     }
 
     /// Starts the thread that checks the disk and the place of the files until the store closes; see
@@ -124,7 +139,7 @@ impl Store {
     /// # Errors
     /// If a file cannot be opened, or the thread cannot be started.
     pub fn start_watchdog(&self) -> io::Result<()> {
-        let watchdog = Watchdog::new(self.0.snapshots.parent().expect("it lies in the data directory"))?;
+        let watchdog = Watchdog::new(self.dir(), self.0.identity.clone())?;
         // The thread must not keep the store open, because it may hang.
         let (is_open, shared) = (Arc::downgrade(&self.0), Arc::clone(&self.0.shared));
         let snapshots = self.0.snapshots.clone();
@@ -301,8 +316,10 @@ impl LogStore for Store {
         self.0.shared.damage.of(group, || self.held_range(group).start)
     }
 
-    fn evict_cache(&self, group: GroupId) {
-        let folders = [snapshot::folder(&self.0.snapshots, group), self.0.journal.clone()];
+    fn begin_verification(&self, group: GroupId) {
+        let _stopping = self.0.shared.queue.push(Work::Refresh);
+        let snapshots = snapshot::folder(&self.0.snapshots, group);
+        let folders = [snapshots, self.0.journal.clone(), self.0.raft.clone(), self.dir().to_path_buf()];
         self.0.files.run_later(move || folders.iter().for_each(|folder| files::evict_cache(folder)));
     }
 

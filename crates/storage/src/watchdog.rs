@@ -1,5 +1,6 @@
 //! Finds the faults of a disk that no write reports: a disk that hangs or has become read-only while the node is idle,
-//! and files that were deleted, moved or hidden by a mount. A process can still write to such files.
+//! and files that were deleted, moved or hidden by a mount. A process can still write to such files. It also repairs
+//! the small files that only a start reads.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -11,6 +12,7 @@ use parking_lot::Mutex;
 use raft::DiskFault;
 
 use crate::reserve::now;
+use crate::{Error, Identity, files};
 
 /// The pause between two checks.
 pub(crate) const CHECK_EVERY: Duration = Duration::from_secs(2);
@@ -23,6 +25,7 @@ const ROUND_STALLED_AFTER: Duration = Duration::from_secs(30);
 const PINNED: [&str; 4] = ["raft/db", "marks", "journal", "snap"];
 /// The further files without which a start fails.
 const REQUIRED: [&str; 3] = ["node", "journal/0", "journal/1"];
+const SLED_SETTINGS: &str = "raft/conf";
 
 /// What the watchdog and the log thread have observed.
 #[derive(Default)]
@@ -60,13 +63,17 @@ pub(crate) struct Watchdog {
     dir: PathBuf,
     /// An open file keeps its inode number, even on file systems that invent those numbers.
     pinned: Vec<(PathBuf, File)>,
+    identity: Identity,
+    /// The content of [`SLED_SETTINGS`], which never changes.
+    sled_settings: Vec<u8>,
 }
 
 impl Watchdog {
-    pub(crate) fn new(dir: &Path) -> io::Result<Self> {
+    pub(crate) fn new(dir: &Path, identity: Identity) -> io::Result<Self> {
         let dir = std::path::absolute(dir)?;
         let pinned = PINNED.iter().map(|name| dir.join(name)).map(|path| Ok((path.clone(), File::open(path)?)));
-        Ok(Self { pinned: pinned.collect::<io::Result<_>>()?, dir })
+        let sled_settings = fs::read(dir.join(SLED_SETTINGS))?;
+        Ok(Self { pinned: pinned.collect::<io::Result<_>>()?, identity, sled_settings, dir })
     }
 
     /// Checks the directory once, and records the result. Blocks for as long as the disk hangs.
@@ -74,7 +81,11 @@ impl Watchdog {
         *health.check_began.lock() = Some(now());
         let fault = match self.moved_file() {
             Some(path) => Some(DiskFault::Moved(path.display().to_string())),
-            None => self.write_probe().err().map(|error| DiskFault::Unwritable(error.to_string())),
+            None => self
+                .write_probe()
+                .and_then(|()| self.repair_small_files())
+                .err()
+                .map(|error| DiskFault::Unwritable(error.to_string())),
         };
         let began = health.check_began.lock().take();
         if began.is_some_and(|at| now() - at >= CHECK_STALLED_AFTER) {
@@ -100,6 +111,20 @@ impl Watchdog {
         replaced.or_else(|| required.find(|path| fs::metadata(path).is_err_and(|error| is_gone(&error))))
     }
 
+    fn repair_small_files(&self) -> io::Result<()> {
+        let repair = || {
+            let path = self.dir.join(SLED_SETTINGS);
+            if files::read_if_present(&path)?.as_ref() != Some(&self.sled_settings) {
+                files::repair(&path, &self.sled_settings)?;
+            }
+            self.identity.maybe_repair()
+        };
+        match repair() {
+            Err(Error::Io { source, .. }) if files::lacks_descriptors(&source) => Ok(()),
+            repaired => Ok(repaired?),
+        }
+    }
+
     /// Writes the first byte of the file `place` again, and syncs it.
     fn write_probe(&self) -> io::Result<()> {
         let written = OpenOptions::new().read(true).write(true).open(self.dir.join("place")).and_then(|file| {
@@ -111,7 +136,7 @@ impl Watchdog {
         // The store reports a full disk in another way. The file is missing if the disk was full at the start.
         written.or_else(|error| match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::NotFound => Ok(()),
-            _ if crate::files::lacks_descriptors(&error) => Ok(()),
+            _ if files::lacks_descriptors(&error) => Ok(()),
             _ => Err(error),
         })
     }
@@ -125,8 +150,8 @@ mod tests {
     #[test]
     fn each_needed_file_is_missed_until_it_is_back() {
         let dir = TestDir::new();
-        let _opened = crate::open(&crate::Options::new(dir.data())).unwrap();
-        let (watchdog, health) = (Watchdog::new(&dir.data()).unwrap(), DiskHealth::default());
+        let opened = crate::open(&crate::Options::new(dir.data())).unwrap();
+        let (watchdog, health) = (Watchdog::new(&dir.data(), opened.identity).unwrap(), DiskHealth::default());
         let fault = || {
             watchdog.check(&health);
             health.fault(false)

@@ -199,6 +199,10 @@ impl Writer {
                     state.set_snapshot(group, last, &mut self.plan);
                 }
             }
+            Work::Refresh => {
+                round.marks_first = true;
+                self.disk.request_turn();
+            }
             Work::Barrier(barrier) => round.barriers.push(barrier),
         }
     }

@@ -14,6 +14,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures_util::stream::{self, Stream};
 use openraft::storage::{IOFlushed, RaftLogStorage};
@@ -35,6 +36,8 @@ pub const COMMITTED_ENTRIES_LOST: &str =
 
 /// The most bytes that one read for a follower returns; a single larger entry is still returned.
 const READ_BYTES_MAX: usize = 1 << 20;
+/// The pause between two reads of a damaged entry.
+const DAMAGE_PAUSE: Duration = Duration::from_millis(200);
 
 /// The state that the log, its readers and the task that runs [`LogState::report`] share.
 pub(crate) struct LogState {
@@ -42,6 +45,8 @@ pub(crate) struct LogState {
     /// The sequence number of the newest durable append.
     durable: AtomicU64,
     failed: AtomicBool,
+    /// The index of an entry that a follower needs, and that could not be read; `u64::MAX` if there is none.
+    unreadable_index: AtomicU64,
     changed: Notify,
 }
 
@@ -79,6 +84,7 @@ impl LogState {
             }),
             durable: AtomicU64::new(0),
             failed: AtomicBool::new(false),
+            unreadable_index: AtomicU64::new(u64::MAX),
             changed: Notify::new(),
         }
     }
@@ -104,6 +110,11 @@ impl LogState {
         if inner.tail.len() < inner.tail.capacity() / 4 {
             inner.tail.shrink_to_fit();
         }
+    }
+
+    /// Whether the last read for a follower has found damage at this index.
+    pub(crate) fn is_unreadable(&self, index: u64) -> bool {
+        self.unreadable_index.load(Ordering::Relaxed) == index
     }
 
     /// The last entry, durable or not.
@@ -395,8 +406,22 @@ impl RaftLogReader<Types> for Log {
         Ok(self.state.inner.lock().vote)
     }
 
+    /// Reads entries for a follower. An error would stop the replica, which can still replace damaged entries with a
+    /// snapshot. So this returns no entries instead, and the network fails the append. openraft purges the log only
+    /// while no append is in flight.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read(start, end, READ_BYTES_MAX).await
+        match self.read(start, end, READ_BYTES_MAX).await {
+            Err(_) if self.store.damage(self.group).is_some_and(|damage| damage.log_index >= Some(start)) => {
+                self.state.unreadable_index.store(start, Ordering::Relaxed);
+                tokio::time::sleep(DAMAGE_PAUSE).await;
+                Ok(Vec::new())
+            }
+            read => {
+                let _other =
+                    self.state.unreadable_index.compare_exchange(start, u64::MAX, Ordering::Relaxed, Ordering::Relaxed);
+                read
+            }
+        }
     }
 
     async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = io::Result<Entry>> + Send

@@ -259,14 +259,13 @@ impl Builder {
 impl RaftSnapshotBuilder<Types> for Builder {
     type SnapshotData = SnapshotData;
 
-    /// Abandons a snapshot that cannot be written, without returning an error. An error would make openraft stop the
-    /// group, although the previous snapshot and the log after it still hold everything. Only damage of stored data is
-    /// an error.
+    /// Abandons a snapshot that cannot be written or read back, without returning an error. An error would make openraft
+    /// stop the group, although the replica has its state in memory.
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let begun = LocalInstant::now();
-        match self.write(begun).await {
-            Ok(()) => newest(&self.snapshots)?.ok_or_else(|| invalid("the snapshot just written is gone")),
-            Err(damage) if damage.kind() == io::ErrorKind::InvalidData => Err(damage),
+        let written = self.write(begun).await.and_then(|()| newest(&self.snapshots));
+        match written.and_then(|newest| newest.ok_or_else(|| invalid("the snapshot just written is gone"))) {
+            Ok(snapshot) => Ok(snapshot),
             Err(error) => {
                 tracing::warn!(%error, "a snapshot was given up, and is tried again later; the log keeps what it would have held");
                 self.progress.snapshot_abandoned(&error, LocalInstant::now() - begun);

@@ -69,8 +69,8 @@ impl LogStore for DynLogStore {
         self.0.damage(group)
     }
 
-    fn evict_cache(&self, group: GroupId) {
-        self.0.evict_cache(group);
+    fn begin_verification(&self, group: GroupId) {
+        self.0.begin_verification(group);
     }
 
     fn read(
@@ -119,7 +119,7 @@ trait StoreObject: Send + Sync {
     fn is_writing_large(&self) -> bool;
     fn fault(&self) -> Option<DiskFault>;
     fn damage(&self, group: GroupId) -> Option<Damage>;
-    fn evict_cache(&self, group: GroupId);
+    fn begin_verification(&self, group: GroupId);
     fn read(&self, group: GroupId, from: u64, to: u64, max_bytes: usize)
     -> BoxFuture<'_, io::Result<Vec<StoredEntry>>>;
     fn create_snapshot(&self, group: GroupId) -> BoxFuture<'_, io::Result<DynSnapshotWriter>>;
@@ -176,8 +176,8 @@ impl<L: LogStore> StoreObject for Erased<L> {
         self.0.damage(group)
     }
 
-    fn evict_cache(&self, group: GroupId) {
-        self.0.evict_cache(group);
+    fn begin_verification(&self, group: GroupId) {
+        self.0.begin_verification(group);
     }
 
     fn read(

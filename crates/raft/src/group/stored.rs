@@ -49,7 +49,10 @@ impl Group {
     /// # Errors
     /// The first error of a read.
     pub async fn verify_files(&self, pace: impl AsyncFn()) -> io::Result<()> {
-        self.inner.store.evict_cache(self.id());
+        if let Some(DiskFault::Moved(path)) = self.disk_fault() {
+            return Err(io::Error::new(io::ErrorKind::NotFound, format!("{path} was moved, replaced or deleted")));
+        }
+        self.inner.store.begin_verification(self.id());
         let snapshot = async {
             let Some(mut snapshot) = self.stored_snapshot()? else { return Ok(()) };
             while snapshot.read().await?.is_some() {

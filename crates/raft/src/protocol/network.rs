@@ -182,11 +182,17 @@ impl Client {
         let previous = request.prev_log_id;
         let last = request.entries.last().map(|entry| entry.id).or(previous);
         let (commit, committed) = (self.commit.clone(), committed_by(request));
+        let next_index = previous.map_or(0, |previous| previous.index + 1);
+        let lacks_entries =
+            self.append_class == Class::Log && request.entries.is_empty() && self.log.is_unreadable(next_index);
         let message = message::encode_append(&self.route, request);
         let (unanswered, timeout) = self.expect_append(message.len());
         let answer = self.ask(self.append_class, message, timeout);
         async move {
             let _unanswered = unanswered;
+            if lacks_entries {
+                return Err(unreachable("the entries that the peer needs are damaged here"));
+            }
             let answer: AppendEntriesResponse<Types> = message::read_append_answer(answer.await?).ok_or_else(unread)?;
             if previous.is_none() && matches!(answer, AppendEntriesResponse::Conflict) {
                 return Err(unread());
