@@ -9,6 +9,8 @@ use crate::tokens::{Token, Tokens};
 const TOKEN_BYTES: usize = 384;
 /// How often a byte of a string or a name is copied.
 const TEXT_COPIES: usize = 12;
+/// The same for comments and white space.
+const BLANK_COPIES: usize = 4;
 /// The compiler folds a concatenation or an interpolation of constants into a string of up to this length.
 const FOLDED_BYTES: usize = 4096;
 
@@ -16,7 +18,11 @@ const FOLDED_BYTES: usize = 4096;
 pub(crate) fn estimate(source: &[u8]) -> usize {
     let mut tokens = Tokens::new(source);
     let mut bytes = source.len().saturating_mul(TEXT_COPIES);
-    while let Some(token) = tokens.next() {
+    loop {
+        let end = tokens.at;
+        tokens.skip_blanks();
+        bytes -= (tokens.at - end) * (TEXT_COPIES - BLANK_COPIES);
+        let Some(token) = tokens.next() else { return bytes };
         bytes = bytes.saturating_add(match token {
             Token::Concat => FOLDED_BYTES,
             // `Tokens` does not know Luau's interpolated strings, so each further byte may be a token.
@@ -26,7 +32,6 @@ pub(crate) fn estimate(source: &[u8]) -> usize {
             _ => TOKEN_BYTES,
         });
     }
-    bytes
 }
 
 const fn byte_as_token(byte: &u8) -> usize {

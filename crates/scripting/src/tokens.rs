@@ -68,7 +68,8 @@ impl<'a> Tokens<'a> {
         self.at += self.source[self.at..].iter().take_while(|&&byte| belongs(byte)).count();
     }
 
-    fn skip_blanks(&mut self) {
+    /// Skips white space and comments.
+    pub(crate) fn skip_blanks(&mut self) {
         loop {
             self.skip_while(|byte| byte.is_ascii_whitespace() || byte == 0x0B);
             if !self.source[self.at..].starts_with(b"--") {
