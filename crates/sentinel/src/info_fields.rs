@@ -31,6 +31,8 @@ pub(crate) struct InfoFields {
     pub(crate) voter_count: usize,
     /// The server has `initial-members`, so its shard takes no vote from a Sentinel.
     pub(crate) has_initial_members: bool,
+    /// An operator has made the server continue without its shard.
+    pub(crate) has_left_shard: bool,
     /// On the master: how many voters do not answer.
     pub(crate) silent_voter_count: usize,
 }
@@ -54,6 +56,7 @@ impl InfoFields {
                 "replica_announced" => fields.is_unlisted = value == "0",
                 "raft_role" => fields.votes = value != "learner",
                 "raft_initial_members" => fields.has_initial_members = value != "0",
+                "cairn_master_data_until" => fields.has_left_shard = true,
                 "raft_voters" => fields.voter_count = value.parse().unwrap_or_default(),
                 // Count only the words that are addresses. The list also has the word `voter` before the address of
                 // each Sentinel's voter process.

@@ -81,6 +81,16 @@ impl Server {
         answers && !self.fields.is_master && self.fields.priority() > 0
     }
 
+    /// Whether this is a Cairn master that may just have started without its directory.
+    fn is_alone(&self) -> bool {
+        let fields = &self.fields;
+        fields.is_cairn
+            && fields.is_master
+            && fields.voter_count <= 1
+            && fields.replicas.is_empty()
+            && !fields.has_left_shard
+    }
+
     fn is_master(&self, now_ms: u64) -> bool {
         self.fields.is_master && !self.is_gone && self.heard_ms > 0 && self.silent_ms(now_ms) < SILENT_MS
     }
@@ -310,7 +320,18 @@ impl ObservedMaster {
 
     /// Whether the server at the master's address may lack the data, while another server has it.
     fn is_unconfirmed(&self) -> bool {
-        let Some(master) = self.servers.get(&self.master).filter(|master| master.fields.is_cairn) else { return false };
+        let Some(master) = self.servers.get(&self.master) else { return false };
+        if self.data_id.is_empty() && self.servers.len() > 1 {
+            // After a start, any of the servers may turn out to have the data.
+            let is_untried = |server: &Server| server.last_info_ms == 0 && !server.is_gone;
+            let is_of_shard = |server: &Server| {
+                server.fields.is_cairn && !server.is_alone() && server.fields.data_id != master.fields.data_id
+            };
+            return self.servers.values().any(|server| is_untried(server) || is_of_shard(server));
+        }
+        if !master.fields.is_cairn {
+            return false;
+        }
         let is_other =
             |server: &&Server| server.fields.run_id != master.fields.run_id && server.fields.data_id == self.data_id;
         let mut others = self.servers.values().filter(is_other);
@@ -333,7 +354,9 @@ impl ObservedMaster {
         let is_it = |server: &Server| server.is_master(now_ms) && has_data(server);
         let newest = self.servers.iter().filter(|(_, server)| is_it(server));
         // The current master stays if no other master has a newer term.
-        let newest = newest.max_by_key(|(at, server)| (recoveries(server), server.fields.term, **at == self.master));
+        let newest = newest.max_by_key(|(at, server)| {
+            (recoveries(server), !server.is_alone(), server.fields.term, **at == self.master)
+        });
         // A Redis server gets a new `master_replid` in a failover. So accept any Redis master once the current master
         // is gone.
         let foreign = || {
@@ -344,6 +367,13 @@ impl ObservedMaster {
         let Some((at, server)) = newest.or_else(foreign) else { return };
         // Wait for the server's first INFO: until then its `master_replid` is unknown.
         if server.last_info_ms == 0 {
+            return;
+        }
+        // A lone server's data set is not final while one of the known replicas may have another.
+        let may_differ = |other: &Server| {
+            other.last_info_ms == 0 || other.fields.data_id != server.fields.data_id && !other.is_alone()
+        };
+        if known.is_empty() && server.is_alone() && self.servers.values().any(may_differ) {
             return;
         }
         let at = self.main_address(at, host_names, now_ms);

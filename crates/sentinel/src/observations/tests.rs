@@ -181,3 +181,20 @@ fn the_survivor_of_a_recovery_stays_the_master() {
     report(&mut observations, 1, true, &old, 1300);
     assert_eq!(master(&observations), 2);
 }
+
+#[test]
+fn a_sentinel_that_has_just_started_does_not_choose_an_empty_master() {
+    let member = |port| Member { host: "10.0.0.1".to_owned(), port };
+    let watched = WatchedMaster { replicas: vec![member(2)], ..WatchedMaster::new(NAME.to_owned(), member(1), 2) };
+    let mut observations = Observations::new("f".repeat(40), vec![watched], 1000);
+    let named = |observations: &Observations| {
+        (!observations.watched(1000).masters[0].is_withheld).then(|| master(observations))
+    };
+    let empty = "server_name:cairn\r\nrole:master\r\nmaster_replid:other\r\nraft_term:9\r\nraft_voters:1\r\n";
+    observations.receive(NAME, &at(1), true, Some(empty), 1100);
+    assert_eq!(named(&observations), None);
+    observations.receive(NAME, &at(2), false, Some(&info(false, "data", 3, 1)), 1100);
+    assert_eq!(named(&observations), None);
+    observations.receive(NAME, &at(2), true, Some(&info(true, "data", 4, 1)), 1200);
+    assert_eq!(named(&observations), Some(2));
+}
