@@ -18,6 +18,8 @@ use crate::harness::trio::Trio;
 use crate::harness::{Directory, Server, Value, wait_for};
 
 const DIFFERS: &str = "MASTERDOWN This replica differs";
+/// The start of a value whose log entry a test damages.
+const MARK: &[u8] = b"the damaged entry";
 
 fn trio() -> (Trio, Admin) {
     let trio = Trio::start(&["--admin-port", FREE_PORT, "--http-port", FREE_PORT, "--enable-debug-command", "yes"]);
@@ -50,6 +52,15 @@ fn flip_bit(path: &PathBuf, at: u64) {
     let (file, mut byte) = (File::options().read(true).write(true).open(path).expect("the file exists"), [0]);
     file.read_exact_at(&mut byte, at).expect("the file exists");
     file.write_all_at(&[byte[0] ^ 1], at).expect("the file exists");
+}
+
+fn damage_marked_entry(server: &Server) {
+    let in_journal = |path: PathBuf| {
+        let at = fs::read(&path).ok()?.windows(MARK.len()).position(|bytes| bytes == MARK)?;
+        Some((path, at as u64))
+    };
+    let (segment, at) = files_in(data(server).join("journal")).into_iter().find_map(in_journal).expect("the entry");
+    flip_bit(&segment, at);
 }
 
 #[test]
@@ -102,7 +113,11 @@ fn nobody_is_fenced_if_no_follower_agrees_with_the_leader() {
     admin.await_status(5, "If the master is right");
     let followers = trio.others(leader);
     assert_eq!(trio.nodes[followers[0]].client().run("GET order").text(), "paid");
-    trio.nodes[followers[0]].kill();
+
+    assert_eq!(trio.nodes[leader].client().run("FAILOVER"), Value::ok());
+    admin.await_status(5, &format!("{} has a copy of", address(trio.nodes[leader].port)));
+    let healthy = followers.into_iter().find(|node| *node != trio.leader()).expect("two followers");
+    trio.nodes[healthy].kill();
     admin.says("check", 5, "was not compared: it does not answer");
 }
 
@@ -151,14 +166,9 @@ fn damaged_and_deleted_files_are_written_anew() {
     fs::remove_file(snapshot(&server)).unwrap();
     snapshot(&server);
 
-    let marked = [&b"the damaged entry"[..], &value].concat();
+    let marked = [MARK, &value].concat();
     assert_eq!(client.call(&[b"SET", b"late", &marked]), Value::ok());
-    let in_journal = |path: PathBuf| {
-        let at = fs::read(&path).ok()?.windows(17).position(|bytes| bytes == &marked[..17])?;
-        Some((path, at as u64))
-    };
-    let (segment, at) = files_in(data(&server).join("journal")).into_iter().find_map(in_journal).expect("the entry");
-    flip_bit(&segment, at);
+    damage_marked_entry(&server);
     admin.says("check", 5, "could not read a file");
     wait_for("a purged log", is_sound);
     admin.await_well();
@@ -166,6 +176,49 @@ fn damaged_and_deleted_files_are_written_anew() {
     server.process().end();
     server.restart();
     assert_eq!(server.client().run("STRLEN late"), Value::Integer(marked.len() as i64));
+}
+
+#[test]
+fn files_that_only_a_start_reads_are_renewed() {
+    let (mut server, admin) = alone("");
+    assert_eq!(server.client().run("SET early 1"), Value::ok());
+    for (name, at) in [("node", 20), ("raft/conf", 3), ("journal/0", 40), ("marks", 30), ("marks", (128 << 10) + 30)] {
+        flip_bit(&data(&server).join(name), at);
+    }
+    admin.says("check", 0, "copies: 1");
+    wait_for("two repairs", || (server.process().output().matches("written anew from").count() == 2).then_some(()));
+    // sled syncs the damaged record two seconds after it was written.
+    wait_for("a checkpoint", || (server.info("uptime_in_seconds").parse::<u64>().unwrap() > 5).then_some(()));
+    assert_eq!(server.client().run("SET late 1"), Value::ok());
+    admin.says("check", 0, "keys: 2");
+    server.kill();
+    server.restart();
+    assert_eq!(server.client().run("EXISTS early late"), Value::Integer(2));
+}
+
+#[test]
+fn a_follower_gets_a_snapshot_in_place_of_a_damaged_entry() {
+    let (mut trio, admin) = trio();
+    let leader = trio.leader();
+    let away = trio.others(leader)[0];
+    let mut client = trio.nodes[leader].client();
+    wait_for("a journal that keeps large entries", || {
+        assert_eq!(client.call(&[b"SET", b"filler", &[1; 2000]]), Value::ok());
+        data(&trio.nodes[leader]).join("journal/2").exists().then_some(())
+    });
+    trio.nodes[away].kill();
+    assert_eq!(client.call(&[b"SET", b"marked", &[MARK, &[0; 2000]].concat()]), Value::ok());
+    // The leader keeps the newest 16 MiB of its log in memory.
+    for _ in 0..20 {
+        assert_eq!(client.call(&[b"SET", b"filler", &vec![1; 1 << 20]]), Value::ok());
+    }
+    damage_marked_entry(&trio.nodes[leader]);
+    trio.nodes[away].restart();
+    wait_for("a snapshot", || {
+        trio.nodes[away].process().output().contains("loading the leader's snapshot").then_some(())
+    });
+    admin.await_well();
+    admin.says("check", 0, "keys: 2; copies: 3");
 }
 
 #[test]
@@ -190,6 +243,7 @@ fn a_lone_server_without_its_directory_refuses_writes() {
     admin.await_status(6, "was moved, replaced or deleted");
     wait_for("a refusal", || server.client().run("SET key 1").is_error("MISCONF The files").then_some(()));
     assert_eq!(server.client().run("GET key").text(), "1");
+    assert_ne!(admin.run("check").0, 0);
 }
 
 #[test]
@@ -204,6 +258,22 @@ fn refused_writes_and_a_refused_login_are_problems() {
     let master = Server::start_with_password("secret", &[]);
     assert_eq!(server.client().run(&format!("REPLICAOF 127.0.0.1 {}", master.port)), Value::ok());
     admin.await_status(5, &format!("cannot replicate from {}", address(master.port)));
+    admin.says("status", 5, "clients cannot write");
+}
+
+#[test]
+fn settings_that_need_every_node_forbid_a_stop() {
+    let (trio, admin) = trio();
+    let leader = trio.leader();
+    let may_stop = |node: usize| admin.run(&format!("ok-to-stop {}", address(trio.nodes[node].port))).0 == 0;
+    admin.does("set min-replicas-to-write 2");
+    admin.await_status(5, "min-replicas-to-write needs all of its replicas");
+    assert!(!(0..3).any(may_stop));
+    admin.does("set min-replicas-to-write 1");
+    admin.await_well();
+    admin.does("set replica-priority 0");
+    admin.await_status(5, "all of its replicas have priority 0");
+    assert_eq!((0..3).filter(|node| may_stop(*node)).collect::<Vec<_>>(), trio.others(leader));
 }
 
 #[test]
@@ -230,8 +300,8 @@ fn voters_that_a_recovery_has_given_up_serve_nothing() {
 fn a_repair_places_no_replica_on_a_node_without_the_memory() {
     let mut nodes = Nodes::create_with(4, 0, &["cluster-node-timeout 1000", "cluster-voter-replace-after-ms 2000"]);
     let master = nodes.master_of(0, "key");
-    assert!(!nodes.client(master).run("SETRANGE key 100000000 x").is_error(""));
-    let holds_key = |at: &usize| nodes.list[*at].info("used_memory").parse::<u64>().unwrap() > 50_000_000;
+    assert_eq!(nodes.client(master).call(&[b"SET", b"key", &vec![1; 100_000_000]]), Value::ok());
+    let holds_key = |at: &usize| nodes.list[*at].info("used_memory_rss").parse::<u64>().unwrap() > 130_000_000;
     let holders =
         wait_for("three copies", || Some((0..4).filter(holds_key).collect::<Vec<_>>()).filter(|all| all.len() == 3));
     let small = (0..4).find(|at| !holders.contains(at)).unwrap();

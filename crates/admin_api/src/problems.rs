@@ -56,7 +56,8 @@ pub fn is_catching_up(cluster: &Cluster) -> bool {
 }
 
 /// Names each group that has a majority now, and would lose it without this node. Also names each group whose
-/// majority may be running out of sight with this node: a network partition looks the same as stopped nodes.
+/// majority may be running out of sight with this node: a network partition looks the same as stopped nodes. And
+/// each shard whose settings need this node for writes.
 pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
     let reason = |group: &Shard| {
         let voters = || group.replicas.iter().filter(|replica| replica.votes);
@@ -73,7 +74,10 @@ pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
             _ => format!("{} would lose its majority, because it lacks {}", group.name(), missing.join(" and ")),
         })
     };
-    cluster.shards.iter().chain(&cluster.metadata).filter_map(reason).collect()
+    let needs_it = |shard: &&Shard| shard.replicas.iter().any(|replica| replica.needed_nodes.contains(&node.id));
+    let by_setting = cluster.shards.iter().filter(needs_it);
+    let by_setting = by_setting.map(|shard| format!("{} would take no writes: see `cairn-admin status`", shard.name()));
+    cluster.shards.iter().chain(&cluster.metadata).filter_map(reason).chain(by_setting).collect()
 }
 
 impl Replica {

@@ -3,19 +3,16 @@
 
 mod comparison;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use raft::{Clock, Group, GroupId};
 use shard::{CHECK_FORMAT, CheckQuery, CheckRecord, Replica};
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::check_report::CheckReport;
 use crate::control_plane::ControlPlane;
 use crate::peer::messages::Answer;
-pub use comparison::{CheckReport, Finding, Verdict};
 
 /// A node begins no check of its own accord in its first minutes, when its clients and its peers need it most.
 const QUIET_AFTER_START: Duration = Duration::from_secs(600);
@@ -26,27 +23,6 @@ const POLL_EVERY: Duration = Duration::from_secs(10);
 /// The pause after each piece of a file.
 const FILE_PAUSE: Duration = Duration::from_millis(5);
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
-
-/// The checks that this node leads.
-#[derive(Default)]
-pub(crate) struct LedChecks {
-    groups: Mutex<BTreeMap<GroupId, LedCheck>>,
-    requested: Notify,
-}
-
-#[derive(Default)]
-struct LedCheck {
-    /// An operator wants a check that begins after this log index.
-    requested_after: Option<u64>,
-    /// The running or the last check.
-    report: CheckReport,
-}
-
-impl LedChecks {
-    fn with<T>(&self, group: GroupId, work: impl FnOnce(&mut LedCheck) -> T) -> T {
-        work(self.groups.lock().entry(group).or_default())
-    }
-}
 
 impl ControlPlane {
     /// On the leader: reports on a check that began after this log index. Begins one if there is none, and returns
@@ -107,7 +83,7 @@ async fn verify_files(node: &ControlPlane, replica: &Arc<Replica>, group: &Group
         if let Some(meta) = meta.as_ref().and_then(|meta| meta.group()) {
             outcome = outcome.and(meta.verify_files(&pace).await);
         }
-        checks.record_files(id, outcome.map_err(|error| error.to_string()));
+        checks.record_files(id, outcome);
     }
 }
 
@@ -121,7 +97,12 @@ async fn lead(node: &ControlPlane, replica: &Replica, group: &Group) {
             && last_attempt.is_none_or(|at| at.elapsed() >= RETRY_AFTER.min(interval))
             && is_due(replica.shard.checks.record().as_ref(), interval, node.clock.wall_ms());
         let is_requested = node.checks.with(group.id(), |led| led.requested_after.take() >= Some(led.report.id));
-        if (is_scheduled || is_requested) && replica.leads() && replica.shard.formats.allows(CHECK_FORMAT) {
+        // After a failover from a master that differed from all others, the last check blames the wrong replicas.
+        let is_blamed = last_attempt.is_none_or(|at| at.elapsed() >= POLL_EVERY)
+            && replica.shard.checks.is_blamed()
+            && !node.is_interim_leader(group.id());
+        if (is_scheduled || is_requested || is_blamed) && replica.leads() && replica.shard.formats.allows(CHECK_FORMAT)
+        {
             last_attempt = Some(Instant::now());
             Box::pin(comparison::run(node, replica, group)).await;
         } else {

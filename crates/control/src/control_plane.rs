@@ -16,7 +16,7 @@ use raft::{Clock, GroupConfig, GroupId, Member, NodeId, PeerAddress, PeerLink, T
 use shard::{Fence, Replica};
 use topology::{Endpoint, ShardId};
 
-use crate::check::LedChecks;
+use crate::check_report::LedChecks;
 use crate::clock::skew::ClockCheck;
 use crate::cluster::{Cluster, Meta, TopologyObserver, named};
 use crate::failover::state::FailoverState;

@@ -33,6 +33,7 @@
 //! [`TopologyObserver`] decides how the cluster is shown to clients.
 
 mod check;
+mod check_report;
 mod clock;
 mod cluster;
 mod control_plane;
@@ -56,7 +57,7 @@ mod sole_voter;
 mod start;
 mod upgrade;
 
-pub use check::{CheckReport, Finding, Verdict};
+pub use check_report::{CheckReport, Finding, Verdict};
 pub use cluster::{Cluster, Decision, Meet, Meta, Routes, TopologyObserver, Undecided};
 pub use control_plane::{ControlPlane, ControlPlaneOptions};
 pub use failover::profile::Profile;

@@ -92,6 +92,7 @@ impl Setup {
         stats.memory.set_probe(memory.sample);
         let subscriber_index = Arc::new(SubscriberIndex::new(io_threads));
         let tracking = Arc::new(Tracking::new(Arc::clone(&clients), Arc::clone(&subscriber_index)));
+        stats.memory.measure().into_iter().for_each(|sample| tracking.limit_memory(sample.limit_bytes));
         let notifier = Notifier::new(config, &subscriber_index, &tracking);
         Self {
             config: config.clone(),

@@ -84,6 +84,13 @@ impl QueryHost for Attempt<'_> {
 
     fn open_cursor(&self, cursor: Box<dyn Cursor>, idle_ms: u64) -> QueryOutcome<i64> {
         let (user, now_ns) = (self.client.summary.lock().user.to_vec(), self.node.clock.monotonic_ns());
-        Ok(self.node.queries.cursors.open(cursor, user, idle_ms, now_ns, self.node.control.random.next_u64())?)
+        Ok(self.node.queries.cursors.open(
+            cursor,
+            user,
+            idle_ms,
+            now_ns,
+            self.node.control.random.next_u64(),
+            &self.node.stats.memory,
+        )?)
     }
 }

@@ -131,6 +131,12 @@ impl Tracking {
         }
     }
 
+    /// Limits the table to a part of the memory that the node may use.
+    pub(crate) fn limit_memory(&self, node_bytes: u64) {
+        const SHARE: u64 = 16;
+        self.readers.lock().bytes_max = usize::try_from(node_bytes / SHARE).ok();
+    }
+
     /// Changes `tracking-table-max-keys`; 0 is no limit.
     pub(crate) fn set_keys_max(&self, keys_max: u64) {
         let keys_max = usize::try_from(keys_max).ok().filter(|&keys_max| keys_max > 0).unwrap_or(usize::MAX);

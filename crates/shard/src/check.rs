@@ -15,6 +15,7 @@
 pub(crate) mod digest;
 pub(crate) mod record;
 
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
@@ -69,7 +70,7 @@ struct Run {
     progress: CheckProgress,
     digests: Option<Digests>,
     /// Set when the files were read.
-    files: Option<Result<(), String>>,
+    files: Option<io::Result<()>>,
     /// Why the frozen data is gone.
     abandoned: Option<&'static str>,
     /// The buckets whose keys the leader wants, and those keys once they are listed.
@@ -102,6 +103,13 @@ impl Checks {
         self.is_fenced.load(Relaxed)
     }
 
+    /// Whether the leader of the last check has found that this replica differs, but agreed with no follower.
+    pub fn is_blamed(&self) -> bool {
+        let (record, local) = (self.record.lock(), self.local.get());
+        record.as_ref().zip(local).and_then(|(record, (group, replica))| record.is_fenced(*group, *replica))
+            == Some(false)
+    }
+
     /// Whether the leader has found that this replica differs, or the replica itself has when it replayed its log.
     pub fn differs(&self) -> bool {
         let Some(record) = self.record() else { return false };
@@ -123,7 +131,7 @@ impl Checks {
     }
 
     /// Records that the files were read for a check.
-    pub fn record_files(&self, id: u64, outcome: Result<(), String>) {
+    pub fn record_files(&self, id: u64, outcome: io::Result<()>) {
         self.with_run(id, |run| run.files = Some(outcome));
     }
 
@@ -178,8 +186,10 @@ impl Run {
         self.was_asked = true;
         let ready = match query {
             CheckQuery::Digest => {
-                let both = self.digests.as_ref().zip(self.files.clone());
-                both.map(|(digests, files)| CheckReply::Digest(digests.total(), files.err()))
+                let both = self.digests.as_ref().zip(self.files.as_ref());
+                both.map(|(digests, files)| {
+                    CheckReply::Digest(digests.total(), files.as_ref().err().map(ToString::to_string))
+                })
             }
             CheckQuery::Buckets => self.digests.as_ref().map(|digests| CheckReply::Buckets(digests.buckets())),
             CheckQuery::Keys(buckets) => {

@@ -32,6 +32,7 @@ mod entry;
 mod evaluation;
 mod exactly_once;
 mod feed;
+mod health;
 mod import;
 mod importer;
 mod inbox;

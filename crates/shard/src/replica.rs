@@ -13,7 +13,7 @@
 
 pub(crate) mod contact;
 pub(crate) mod follower_reads;
-pub(crate) mod health;
+mod health;
 pub(crate) mod host;
 pub(crate) mod migrate_locks;
 pub(crate) mod probe;

@@ -233,6 +233,11 @@ impl Scripts {
         out.extend_from_slice(payload);
     }
 
+    /// About the length of [`Self::encode`].
+    pub(crate) fn stored_bytes(&self) -> usize {
+        self.table.body_bytes() + self.functions.payload.len()
+    }
+
     /// Reads what [`Self::encode`] wrote.
     pub(crate) fn decode(rest: &mut &[u8]) -> Option<Self> {
         let table = ScriptTable::decode(rest)?;

@@ -76,11 +76,11 @@ use crate::check::Checks;
 use crate::entry::ALL_DATABASES;
 use crate::exactly_once::table::ReplyTable;
 use crate::feed::backlog::Backlog;
+use crate::health::Health;
 use crate::inbox::{Delivery, Inbox, Route};
 use crate::limits::disk::DiskGauge;
 use crate::limits::headroom::Headroom;
 use crate::limits::memory::MemoryGauge;
-use crate::replica::health::Health;
 use crate::scripts::Functions;
 use crate::shard::key_waiters::KeyWaiters;
 use crate::shard::refusals::WriteRefusal;
@@ -234,7 +234,7 @@ pub struct Shard {
     pub imported: ImportStatus,
     pub(crate) health: Health,
     /// The comparisons of this replica with the others.
-    pub checks: Checks,
+    pub checks: Arc<Checks>,
     /// The free disk space, as this shard sees it.
     pub disk: DiskGauge,
     /// The shard's memory usage and limit.
@@ -352,7 +352,7 @@ impl Shard {
             serves_any: AtomicBool::new(!in_cluster),
             has_feed: AtomicBool::new(false),
             health: Health::default(),
-            checks: Checks::default(),
+            checks: Arc::default(),
             disk: DiskGauge::default(),
             memory: MemoryGauge::default(),
             held_slots: HeldSlots::default(),

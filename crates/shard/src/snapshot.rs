@@ -196,6 +196,8 @@ impl ShardMetadata<'_> {
     fn encode(&self) -> Vec<u8> {
         let mut out = encode_metadata(self.settings, self.last_accepted, self.fence);
         let sections = self.sections();
+        let bytes = self.scripts.stored_bytes() + sections.iter().map(|(_, content)| content.len()).sum::<usize>();
+        out.reserve(bytes + bytes / 8);
         if !self.scripts.is_new() || !sections.is_empty() {
             self.scripts.encode(&mut out);
         }

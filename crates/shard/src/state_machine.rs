@@ -107,7 +107,8 @@ impl StateMachine {
             }
         };
         let (encoder, encoding) = snapshot::encoder();
-        let (digester, digesting) = Digester::new(Arc::clone(&shard));
+        let measured = Arc::clone(&shard);
+        let (digester, digesting) = Digester::new(Arc::clone(&shard.checks), move || measured.stats.memory.measure());
         let reclaiming = async move {
             tokio::join!(freeing, encoding, digesting);
         };

@@ -130,3 +130,52 @@ fn a_request_that_does_not_fit_is_refused_and_the_connection_goes_on() {
     assert!(client.run("EXEC").is_error("EXECABORT"));
     assert_eq!(client.run("DBSIZE"), Value::Integer(0));
 }
+
+#[test]
+fn a_node_that_is_full_of_scripts_functions_or_users_starts_again() {
+    let padding = "x".repeat(512 << 10);
+    let library =
+        |number| format!("#!lua name=l{number}\nredis.register_function('f{number}', function() end) --{padding}");
+    let commands: [&dyn Fn(usize) -> [String; 4]; 3] = [
+        &|number| ["SCRIPT", "LOAD", &format!("return {number} --{padding}"), ""].map(str::to_owned),
+        &|number| ["FUNCTION", "LOAD", &library(number), ""].map(str::to_owned),
+        &|number| ["ACL", "SETUSER", &format!("u{number}"), &format!("~{padding}")].map(str::to_owned),
+    ];
+    for command in commands {
+        let mut server = Server::start_program(UNDER_SMALL_RLIMIT, &[]);
+        let mut client = server.client();
+        let mut call = |words: [String; 4]| {
+            client.call(&words.iter().filter(|word| !word.is_empty()).map(String::as_bytes).collect::<Vec<_>>())
+        };
+        let refusal = (0..128).map(|number| call(command(number))).find(|reply| reply.is_error(""));
+        assert!(refusal.as_ref().is_some_and(|reply| reply.is_error(NODE_OOM)), "{refusal:?}");
+        assert_eq!(client.run("SAVE"), Value::ok());
+        server.kill();
+        server.restart();
+    }
+}
+
+#[test]
+fn unread_cursors_and_tracked_keys_do_not_fill_a_node() {
+    let server = Server::start_program(UNDER_SMALL_RLIMIT, &[]);
+    let mut client = server.client();
+    assert_eq!(client.run("FT.CREATE index SCHEMA n NUMERIC"), Value::ok());
+    let fill = b"for i = 1, 3000 do redis.call('HSET', i, 'n', i, 'text', string.rep('x', 1000)) end";
+    assert!(!client.call(&[b"EVAL", fill, b"0"]).is_error(""));
+    assert!((0..100).any(|_| client.run("FT.AGGREGATE index * LOAD * WITHCURSOR COUNT 1").is_error("OOM")));
+    assert_eq!(client.run("CLIENT TRACKING ON"), Value::ok());
+    for key in 0..3000 {
+        assert_eq!(client.run(&format!("EXISTS {key}{}", "x".repeat(100_000))), Value::Integer(0));
+    }
+}
+
+#[test]
+fn a_write_that_repeats_a_large_key_for_hours_is_refused() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    assert!(!client.run("SETRANGE large 10000000 x").is_error(""));
+    let repeated = |count| format!("BITOP OR result{}", " large".repeat(count));
+    let mut call = |line: String| client.call(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+    assert_eq!(call(repeated(40)), Value::Integer(10_000_001));
+    assert!(call(repeated(200_000)).is_error("ERR The command names the same keys"));
+}

@@ -276,6 +276,9 @@ pub struct Replica {
     /// When the last check of the shard ended; 0 if there was none.
     #[prost(uint64, tag = "23")]
     pub checked_ms: u64,
+    /// On the leader: the ids of the nodes without which the shard would take no writes, although it kept its majority.
+    #[prost(string, repeated, tag = "24")]
+    pub needed_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A problem that needs attention.
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -1,7 +1,7 @@
 //! HyperLogLogs: estimates of how many different elements were added.
 
 use keyspace::{Context, EventClass, HyperLogLog, Keyspace, Random, Registers};
-use module_api::GrowthRule;
+use module_api::{Growth, GrowthRule};
 use resp::Reply;
 
 use crate::args::Args;
@@ -11,13 +11,19 @@ use crate::spec::{Arity::*, Flags, KeySpecFlags, Keys, Spec};
 const ALL: Keys = Keys::Range { first: 1, last: -1, step: 1 };
 
 /// The dense form has 12 KiB of registers. PFADD reaches it only after many elements.
-const MAKES_DENSE: GrowthRule = GrowthRule::Adds(|_| Some(13 << 10));
+const MAKES_DENSE: GrowthRule = GrowthRule::Adds(|_| Some(DENSE_BYTES));
+const DENSE_BYTES: usize = 13 << 10;
+/// A merge of very many keys is slow, so the leader looks at its sources before it is logged.
+const MERGE_GROWTH: GrowthRule = GrowthRule::Varies(
+    |arguments| if arguments.len() > 4096 { Growth::OfValues } else { Growth::at_most(DENSE_BYTES) },
+    |_, _, _| Some(DENSE_BYTES),
+);
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
     Spec::write("PFADD",      AtLeast(2), Keys::One(1), pfadd,   "Adds elements to a HyperLogLog.").fast().denyoom().uses(&[KeySpecFlags::ADD]),
     Spec::read ("PFCOUNT",    AtLeast(2), ALL,          pfcount, "Estimates how many elements were added to HyperLogLogs.").stores_result(pfcount_and_cache).uses(&[KeySpecFlags::RW.with(KeySpecFlags::ACCESS)]),
-    Spec::write("PFMERGE",    AtLeast(2), ALL,          pfmerge, "Adds to a HyperLogLog what was added to others.").denyoom().uses(&[KeySpecFlags::ADD.with(KeySpecFlags::ACCESS), KeySpecFlags::READ]).grows(MAKES_DENSE),
+    Spec::write("PFMERGE",    AtLeast(2), ALL,          pfmerge, "Adds to a HyperLogLog what was added to others.").denyoom().uses(&[KeySpecFlags::ADD.with(KeySpecFlags::ACCESS), KeySpecFlags::READ]).grows(MERGE_GROWTH),
     Spec::write("PFDEBUG",    Exactly(3), Keys::One(2), pfdebug, "Shows how a HyperLogLog is kept.").denyoom().flags(Flags::ADMIN).uses(&[KeySpecFlags::RW.with(KeySpecFlags::ACCESS)]).grows(MAKES_DENSE),
     Spec::read ("PFSELFTEST", Exactly(1), Keys::None,   pfselftest, "Checks that HyperLogLogs estimate well.").flags(Flags::ADMIN),
 ];

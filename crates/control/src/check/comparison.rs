@@ -9,6 +9,7 @@ use shard::{
 };
 use tokio::time::{Instant, sleep};
 
+use crate::check_report::{CheckReport, Finding, Verdict};
 use crate::control_plane::ControlPlane;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask;
@@ -22,46 +23,6 @@ const STANDSTILL_MAX: Duration = Duration::from_secs(120);
 /// A listing has about this many keys at most, and the keys of at most `BUCKETS_LISTED_MAX` buckets.
 const KEYS_LISTED: u64 = 4096;
 const BUCKETS_LISTED_MAX: u64 = 10;
-
-/// The progress and the findings of a check.
-#[derive(Clone, Debug, Default)]
-pub struct CheckReport {
-    /// The index of the entry that began the check.
-    pub id: u64,
-    /// Whether the check has ended.
-    pub is_done: bool,
-    /// The progress of the slowest member.
-    pub progress: CheckProgress,
-    /// What is wrong; empty if all replicas are equal and readable.
-    pub findings: Vec<Finding>,
-}
-
-/// What a check has found out about one replica.
-#[derive(Clone, Debug)]
-pub struct Finding {
-    /// The replica.
-    pub member: Member,
-    /// What is wrong with it.
-    pub verdict: Verdict,
-}
-
-/// What is wrong with a replica.
-#[derive(Clone, Debug)]
-pub enum Verdict {
-    /// It has no digest, for this reason.
-    NotCompared(String),
-    /// One of its files could not be read, with this error.
-    Damaged(String),
-    /// It differs from the leader.
-    Differs {
-        /// Some of the keys that differ or exist on one side only, with their databases.
-        keys: Vec<(u8, Vec<u8>)>,
-        /// At least this many keys differ.
-        key_count: usize,
-        /// What differs besides keys.
-        others: Vec<&'static str>,
-    },
-}
 
 struct Comparison<'a> {
     node: &'a ControlPlane,

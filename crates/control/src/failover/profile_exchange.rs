@@ -2,7 +2,7 @@
 //!
 //! Every node polls the other members of its shards once a second. When a node is silent, its last answer is retained.
 //! A node of an earlier version refuses the request, and gets the default profile. In the same round, a leader asks
-//! its followers for their memory (replicas/headroom.rs).
+//! its followers for their memory (replicas/health.rs).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -58,7 +58,7 @@ impl ControlPlane {
     }
 
     /// Whether this node leads the group without serving its clients.
-    pub(crate) fn is_interim_leader(&self, group: GroupId) -> bool {
+    pub fn is_interim_leader(&self, group: GroupId) -> bool {
         self.failover.promotions.leadership(group) == Some(Leadership::Interim)
     }
 

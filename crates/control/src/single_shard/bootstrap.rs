@@ -82,10 +82,10 @@ pub(crate) async fn open_group(
         }
     };
     if is_held {
-        identity = replace_if_superseded(node, &log_store, &transport, identity, listed.as_ref()).await?;
         if listed.is_some() || node.is_peered() {
             superseded::wait_unless_current(node, &log_store, &transport, identity.group).await;
         }
+        identity = replace_if_superseded(node, &log_store, &transport, identity, listed.as_ref()).await?;
     }
     // Set the group id BEFORE the log is opened, so that the shard settings that are read from the log also set the
     // log's durability.

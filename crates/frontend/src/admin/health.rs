@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use admin_api::{Problem, Warning, short_id};
-use raft::{DiskFault, Group};
-use shard::Replica;
+use raft::{DiskFault, Group, Member, NodeId};
+use shard::{Replica, ReplicaHost as _};
 
 use crate::service::Service;
 
@@ -27,6 +27,7 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         found.push(problem("damage", "has a damaged file".to_owned(), advice));
     }
     found.extend(replicas.iter().filter_map(of_replica));
+    found.extend(replicas.iter().filter_map(|replica| of_leader(node, replica)));
     if let Some((source, why)) = source_failure(node) {
         let advice = format!("{why}; check masteruser, masterauth and the master, or send REPLICAOF NO ONE");
         found.push(Problem {
@@ -42,14 +43,27 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
     found
 }
 
-/// Warns of a certificate that expires soon.
-pub(super) fn warning(node: &Service) -> Option<Warning> {
-    certificate_seconds(node).filter(|seconds| (1..CERTIFICATE_WARNING_SECONDS).contains(seconds)).map(|_| Warning {
-        directive: "tls-cert-file".to_owned(),
-        text: "a certificate expires within a week".to_owned(),
-        advice: "renew it; `INFO tls` shows which one".to_owned(),
+/// Warns of a certificate that expires soon, and of a server that follows another one.
+pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
+    let warning = |directive: &str, text: String, advice: &str| Warning {
+        directive: directive.to_owned(),
+        text,
+        advice: advice.to_owned(),
         nodes: Vec::new(),
-    })
+    };
+    let expiring = certificate_seconds(node).filter(|seconds| (1..CERTIFICATE_WARNING_SECONDS).contains(seconds));
+    let expiring = expiring.map(|_| {
+        warning(
+            "tls-cert-file",
+            "a certificate expires within a week".to_owned(),
+            "renew it; `INFO tls` shows which one",
+        )
+    });
+    let following = node.replication.following.source().map(|source| {
+        let text = format!("the data is a copy of {}, and clients cannot write", source.address);
+        warning("replicaof", text, "REPLICAOF NO ONE ends that")
+    });
+    expiring.into_iter().chain(following)
 }
 
 /// Whether a replica could not take over now, or would not after a restart.
@@ -105,6 +119,37 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
     Problem { is_outage: leads && !matches!(fault, DiskFault::Unwritable(_)), ..problem("disk", text, advice) }
 }
 
+/// On the leader: the nodes without which the shard would take no writes although it kept its majority, and why.
+pub(super) fn needed_nodes(node: &Service, replica: &Arc<Replica>) -> Option<(Vec<NodeId>, &'static str)> {
+    let (group, status) = (replica.group().filter(|_| replica.leads())?, replica.status());
+    let is_other = |member: &&Member| member.node != node.control.id() && node.control.is_shown(member);
+    let required = node.config.current().replication.min_replicas();
+    if required.is_some_and(|required| node.good_replica_count(replica) == required) {
+        let others = status.voters.values().chain(status.learners.values()).filter(is_other);
+        let all = others.map(|member| member.node).chain([node.control.id()]);
+        return Some((all.collect(), "min-replicas-to-write needs all of its replicas"));
+    }
+    let mut others = status.voters.values().filter(is_other).peekable();
+    let has_no_successor = others.peek().is_some() && others.all(|member| !node.control.may_serve(group.id(), member));
+    has_no_successor.then(|| (vec![node.control.id()], "all of its replicas have priority 0"))
+}
+
+fn of_leader(node: &Service, replica: &Arc<Replica>) -> Option<Problem> {
+    let group = replica.group()?.id();
+    let id = group.to_string();
+    let found = if node.control.is_interim_leader(group) && replica.is_in_touch() {
+        let text = format!("has won the election of shard {}, but may not serve it", short_id(&id));
+        let advice =
+            "start the other nodes; if they are lost, promote it with REPLICAOF NO ONE or CLUSTER FAILOVER FORCE";
+        Problem { is_outage: true, ..problem("leader", text, advice) }
+    } else {
+        let (_, why) = needed_nodes(node, replica).filter(|_| replica.shard.serves_any.load(Ordering::Relaxed))?;
+        let text = format!("leads shard {}, which one failure would stop: {why}", short_id(&id));
+        Problem { allows_restart: true, ..problem("member", text, "change that setting, or add a replica") }
+    };
+    Some(Problem { shard: id, ..found })
+}
+
 fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {
     let id = replica.group()?.id().to_string();
     let (shard, checks) = (short_id(&id), &replica.shard.checks);
@@ -120,7 +165,7 @@ fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {
             ),
             (false, false) => (
                 "its master",
-                "`cairn-admin check` names the keys. If the master is right: `cairn-admin resync NODE`; otherwise fail over, and check again",
+                "`cairn-admin check` names the keys. If the master is right: `cairn-admin resync NODE`; otherwise fail over, and the new master checks again",
             ),
         };
         problem("damage", format!("has a copy of shard {shard} that differs from {reference}"), advice)

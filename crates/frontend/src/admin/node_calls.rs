@@ -84,13 +84,15 @@ pub(crate) async fn recover(node: &Service, request: NodeRequest) -> CallResult 
     let lost = cluster.shards.iter().find(|shard| cluster.has_lost_majority(shard)).ok_or(recovery::NOTHING_LOST)?;
     let left = lost.replicas.iter().filter(|replica| cluster.answers(&replica.node) && !replica.is_hidden);
     let best = left
-        .max_by_key(|replica| (replica.last_term, replica.last_index, replica.applied_index))
+        .max_by_key(|replica| (!replica.differs, replica.last_term, replica.last_index, replica.applied_index))
         .ok_or("ERR No server answers")?;
     let named = responsive_node(&cluster, if request.node.is_empty() { &best.node } else { &request.node })?;
     let others: Vec<&str> =
         cluster.nodes.iter().filter(|other| other.id != named.id).map(|other| &*other.address).collect();
+    let differs = lost.replicas.iter().any(|replica| replica.node == named.id && replica.differs);
+    let warning = if differs { " A check has found that its data DIFFERS from its master's." } else { "" };
     let plan = format!(
-        "make {} the only voter. The last writes may be MISSING. Never start {} again without emptying their data directories",
+        "make {} the only voter.{warning} The last writes may be MISSING. Never start {} again without emptying their data directories",
         named.address,
         others.join(" and ")
     );

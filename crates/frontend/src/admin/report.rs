@@ -51,7 +51,7 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
         latency: Some(latency(node)),
         http_port: settings.http_port.into(),
         has_tls_http: settings.tls.http,
-        warnings: settings.warnings().into_iter().map(warning).chain(health::warning(node)).collect(),
+        warnings: settings.warnings().into_iter().map(warning).chain(health::warnings(node)).collect(),
         problems: health::problems(node),
         unreached_nodes: node.control.unreached_nodes().iter().map(ToString::to_string).collect(),
         topology_format: node.control.formats().topology.into(),
@@ -95,6 +95,12 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) ->
             .iter()
             .any(|group| group.id() == copy.group && health::is_impaired(group, open)),
         silent_nodes: open.map(|replica| silent_nodes(replica)).unwrap_or_default(),
+        needed_nodes: open
+            .and_then(|replica| health::needed_nodes(node, replica))
+            .iter()
+            .flat_map(|(nodes, _)| nodes)
+            .map(ToString::to_string)
+            .collect(),
         differs: open.is_some_and(|replica| replica.shard.checks.differs()),
         checked_ms: open.and_then(|replica| replica.shard.checks.record()).map_or(0, |record| record.time_ms),
         ..Replica::default()

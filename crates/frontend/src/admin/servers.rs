@@ -97,20 +97,18 @@ async fn send_replicaof(node: &Service, address: &str, master: &str, dry_run: bo
     let mut link =
         SourceLink::open(node.process.connect, address.to_owned(), &Login::of(&node.config.current())).await?;
     let length = link.ask(&[b"INFO", b"keyspace", b"raft"]).await?;
-    let mut left: usize = length
-        .strip_prefix('$')
-        .and_then(|length| length.parse().ok())
-        .ok_or_else(|| io::Error::other(length.clone()))?;
-    let mut is_alone = false;
-    while left > 0 {
-        let line = link.line().await?;
+    if !length.starts_with('$') {
+        return Err(io::Error::other(length));
+    }
+    // The reply to PING ends the lines of INFO.
+    let (mut line, mut is_alone) = (link.ask(&[b"PING"]).await?, false);
+    while !line.starts_with(['+', '-']) {
         if line.starts_with("db") {
             return Err(io::Error::other("it has keys, which it would lose"));
         }
         is_alone |= line == "raft_voters:1";
-        left = left.saturating_sub(line.len() + 2);
+        line = link.line().await?;
     }
-    link.line().await?;
     if !is_alone {
         return Err(io::Error::other("it is no lone server of Cairn"));
     }

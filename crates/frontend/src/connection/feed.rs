@@ -105,7 +105,11 @@ impl Connection {
         }
         self.session.replication.announced.set_reading_feed(&self.session.client, true);
         let line = self.session.line();
+        let home = self.io.node.control.home();
         let outcome = match call.announced.wants_only_file {
+            _ if home.shard.checks.is_fenced() && !home.leads() => {
+                Err(FeedEnd::Refused("this replica differs from its master".to_owned()))
+            }
             true => self.send_only_file(call, stream).await,
             false => self.serve_consumer(call, stream).await,
         };

@@ -45,6 +45,11 @@ impl Connection {
             if next.payload.len() > FUNCTIONS_BYTES_MAX.max(current.payload.len()) {
                 return self.exchange.reply.error(format!("ERR {}", Refusal::FunctionsTooLarge));
             }
+            if next.payload.len() > current.payload.len()
+                && !self.session.replica.shard.headroom.admits_metadata(next.payload.len())
+            {
+                return self.exchange.reply.error(shard::NODE_OOM);
+            }
             if next.format() > current.format() && !self.io.node.control.all_read_entries_of(next.format()).await {
                 return self.exchange.reply.error(NEEDS_UPGRADE);
             }

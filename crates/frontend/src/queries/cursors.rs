@@ -8,14 +8,21 @@ use keyspace::parse_integer;
 use parking_lot::Mutex;
 use raft::Clock;
 use resp::{Arguments, Reply};
+use shard::NodeMemory;
 
 const CURSORS_MAX: usize = 4096;
 /// The total size of the rows of all cursors.
 const BYTES_MAX: usize = 1 << 30;
+/// A lack of memory refuses no cursor while all have less than this.
+const BYTES_UNCHECKED: usize = 4 << 20;
+/// A query holds its rows about this often.
+const QUERY_COPIES: usize = 3;
 const EXPIRE_EVERY: Duration = Duration::from_secs(30);
 
 const TOO_MANY: &str =
     "SEARCH_LIMIT_OVER A node is limited to 4096 cursors with 1 GiB of rows: read cursors to their end, or delete them";
+
+const NO_MEMORY: &str = "OOM The node has no memory for another cursor: read cursors to their end, or delete them";
 
 struct OpenCursor {
     rows: Box<dyn Cursor>,
@@ -38,12 +45,20 @@ impl Cursors {
         idle_ms: u64,
         now_ns: u64,
         random: u64,
+        memory: &NodeMemory,
     ) -> Result<i64, &'static str> {
         self.remove_expired(now_ns);
         let mut open = self.0.lock();
         let bytes: usize = open.values().map(|cursor| cursor.rows.allocated_bytes()).sum();
         if open.len() >= CURSORS_MAX || bytes + rows.allocated_bytes() > BYTES_MAX {
             return Err(TOO_MANY);
+        }
+        // Cursors take at most half of the free memory, and leave room for the next query.
+        let total_bytes = bytes + rows.allocated_bytes();
+        if total_bytes > BYTES_UNCHECKED
+            && !memory.has_room_for_buffer(total_bytes + QUERY_COPIES * rows.allocated_bytes())
+        {
+            return Err(NO_MEMORY);
         }
         // Some clients hold the id in a double.
         let id = ((random >> 12).cast_signed() + 1..).find(|id| !open.contains_key(id)).expect("few ids are in use");

@@ -5,6 +5,10 @@ use std::ops::Bound;
 
 use crate::client::registry::ChangeSource;
 
+/// The memory of a key besides its name, and of a client in a key's list.
+const KEY_BYTES: usize = 96;
+const ITEM_BYTES: usize = 16;
+
 /// The tracking tables of both sources of changes.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
@@ -14,6 +18,8 @@ pub(super) struct Readers {
     /// Those with REDIRECT that wait for the reply to a read. They stay in the table when a key changes: the change may
     /// precede the read, and its invalidation may overtake the reply.
     reading: BTreeSet<u64>,
+    /// The limit of both tables' memory.
+    pub(super) bytes_max: Option<usize>,
 }
 
 impl Readers {
@@ -60,11 +66,15 @@ impl Readers {
         }
     }
 
-    /// Evicts keys from the larger table until both together have at most `keys_max`. Returns the evicted keys, each
-    /// with the clients that have read it.
+    /// Evicts keys from the larger table until both together have at most `keys_max` and fit into their memory.
+    /// Returns the evicted keys, each with the clients that have read it.
     pub(super) fn shrink(&mut self, keys_max: usize) -> Vec<(Box<[u8]>, Vec<u64>)> {
-        let surplus = self.key_count().saturating_sub(keys_max);
-        (0..surplus).filter_map(|_| self.tables.iter_mut().max_by_key(|table| table.keys.len())?.evict_one()).collect()
+        let evict = || {
+            let bytes = self.tables.iter().map(|table| table.key_bytes + ITEM_BYTES * table.item_count).sum::<usize>();
+            (self.key_count() > keys_max || self.bytes_max.is_some_and(|max| bytes > max)).then_some(())?;
+            self.tables.iter_mut().max_by_key(|table| table.keys.len())?.evict_one()
+        };
+        std::iter::from_fn(evict).collect()
     }
 
     pub(super) fn key_count(&self) -> usize {
@@ -83,6 +93,7 @@ struct TrackingTable {
     /// For each key, the sorted ids of the clients that have read it.
     keys: BTreeMap<Box<[u8]>, Vec<u64>>,
     item_count: usize,
+    key_bytes: usize,
     /// The key that was evicted last. Eviction continues with the next key in sort order.
     last_evicted: Box<[u8]>,
 }
@@ -93,6 +104,7 @@ impl TrackingTable {
         let is_new = match self.keys.get_mut(key) {
             None => {
                 self.keys.insert(key.into(), vec![client]);
+                self.key_bytes += KEY_BYTES + key.len();
                 true
             }
             Some(clients) => {
@@ -105,7 +117,8 @@ impl TrackingTable {
 
     /// Removes a key that has changed. Returns the clients that have read it.
     fn take(&mut self, key: &[u8]) -> Vec<u64> {
-        let clients = self.keys.remove(key).unwrap_or_default();
+        let Some(clients) = self.keys.remove(key) else { return Vec::new() };
+        self.key_bytes -= KEY_BYTES + key.len();
         self.item_count -= clients.len();
         clients
     }

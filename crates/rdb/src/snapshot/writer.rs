@@ -105,6 +105,8 @@ fn write_head(out: &mut Vec<u8>, frozen: &Frozen, owner: &[u8], format: u32) {
     write_length(out, frozen.clock_ms);
     write_length(out, frozen.revision);
     out.push(u8::from(frozen.expires_actively));
+    // Without room behind the owner's data, the buffer would double.
+    out.reserve(owner.len() + owner.len() / 8);
     write_string(out, owner);
     let (forgotten, ring) = frozen.deletions.parts();
     write_length(out, forgotten);

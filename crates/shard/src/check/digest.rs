@@ -10,7 +10,8 @@ use keyspace::{Digest, Frozen, FrozenKey};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use crate::shard::Shard;
+use super::Checks;
+use crate::MemorySample;
 
 /// Changes whenever the same data gets another digest. Digests of different versions are never compared.
 pub const VERSION: u8 = 1;
@@ -74,32 +75,42 @@ pub(crate) struct Digester(mpsc::Sender<FrozenCheck>);
 
 impl Digester {
     /// Creates the handle, and the task.
-    pub(crate) fn new(shard: Arc<Shard>) -> (Self, impl Future<Output = ()>) {
+    pub(crate) fn new(
+        checks: Arc<Checks>,
+        measure_memory: impl Fn() -> Option<MemorySample> + Send + Sync,
+    ) -> (Self, impl Future<Output = ()>) {
         // A new check cancels the one before, which ends within a pause.
         let (sender, mut queue) = mpsc::channel::<FrozenCheck>(4);
         let work = async move {
             while let Some(frozen) = queue.recv().await {
-                let mut task = Task { shard: &shard, frozen: &frozen, queue: &queue, measure_at: Instant::now() };
+                let mut task = Task {
+                    checks: &checks,
+                    measure_memory: &measure_memory,
+                    frozen: &frozen,
+                    queue: &queue,
+                    measure_at: Instant::now(),
+                };
                 let why = task.run().await.err().unwrap_or(IS_OVER);
-                shard.checks.with_run(frozen.id, |run| run.abandoned = Some(why));
+                checks.with_run(frozen.id, |run| run.abandoned = Some(why));
             }
         };
         (Self(sender), work)
     }
 
     /// Begins a check.
-    pub(crate) fn begin(&self, shard: &Shard, frozen: FrozenCheck) {
+    pub(crate) fn begin(&self, checks: &Checks, frozen: FrozenCheck) {
         let id = frozen.id;
-        shard.checks.begin(id);
+        checks.begin(id);
         if self.0.try_send(frozen).is_err() {
-            shard.checks.with_run(id, |run| run.abandoned = Some("it is busy with earlier checks"));
+            checks.with_run(id, |run| run.abandoned = Some("it is busy with earlier checks"));
         }
     }
 }
 
 /// The work on one check. An error says why it has ended early.
 struct Task<'a> {
-    shard: &'a Shard,
+    checks: &'a Checks,
+    measure_memory: &'a (dyn Fn() -> Option<MemorySample> + Sync),
     frozen: &'a FrozenCheck,
     queue: &'a mpsc::Receiver<FrozenCheck>,
     measure_at: Instant,
@@ -107,7 +118,7 @@ struct Task<'a> {
 
 impl Task<'_> {
     async fn run(&mut self) -> Result<(), &'static str> {
-        let (checks, id) = (&self.shard.checks, self.frozen.id);
+        let (checks, id) = (self.checks, self.frozen.id);
         self.digest().await?;
         let mut asked = Instant::now();
         while asked.elapsed() < ASKED_WITHIN && checks.record().is_none_or(|record| record.id < id) {
@@ -132,7 +143,7 @@ impl Task<'_> {
             digest.bytes(content);
             buckets.push(digest.finish());
         }
-        self.shard.checks.with_run(self.frozen.id, |run| run.digests = Some(Digests(buckets.into())));
+        self.checks.with_run(self.frozen.id, |run| run.digests = Some(Digests(buckets.into())));
         Ok(())
     }
 
@@ -162,7 +173,7 @@ impl Task<'_> {
                 done_keys += 1;
             }
             if bytes >= SLICE_BYTES {
-                self.shard.checks.with_run(*id, |run| {
+                self.checks.with_run(*id, |run| {
                     run.progress.done_keys = run.progress.done_keys.max(done_keys);
                     run.progress.total_keys = *key_count as u64;
                     run.progress.steps += 1;
@@ -176,14 +187,13 @@ impl Task<'_> {
 
     async fn pause(&mut self, time: Duration) -> Result<(), &'static str> {
         sleep(time).await;
-        if self.shard.checks.newest_id() != self.frozen.id || self.queue.is_closed() {
+        if self.checks.newest_id() != self.frozen.id || self.queue.is_closed() {
             return Err(IS_OVER);
         }
         if Instant::now() >= self.measure_at {
             self.measure_at = Instant::now() + MEASURE_EVERY;
-            let is_short =
-                |sample: crate::MemorySample| sample.free_bytes < (sample.limit_bytes / FREE_SHARE).cast_signed();
-            if self.shard.stats.memory.measure().is_some_and(is_short) {
+            let is_short = |sample: MemorySample| sample.free_bytes < (sample.limit_bytes / FREE_SHARE).cast_signed();
+            if (self.measure_memory)().is_some_and(is_short) {
                 return Err(LACKS_MEMORY);
             }
         }

@@ -1,6 +1,8 @@
 //! Evaluates one command or transaction. The rules are those of apply (`state_machine/items.rs`), with the memory limits
 //! in addition.
 
+use std::collections::BTreeSet;
+
 use commands::{Flags, Growth, Handler, NOT_SERVED, ScriptCommand, Spec};
 use keyspace::{Context, Semantics};
 use resp::{ArgumentRanges, Arguments, ErrorLine, Reply};
@@ -17,6 +19,11 @@ use crate::entry::{CommandHead, Item, PreconditionRef, Reader};
 use crate::limits::memory::Admission;
 use crate::shard::refusals::{NODE_OOM, OOM};
 use crate::transaction::{KeySet, Obstacle};
+
+/// How much a write may read again, because it names a key more than once.
+const REPEATED_BYTES_MAX: usize = 16 << 30;
+const TOO_MUCH_REPEATED: &str =
+    "ERR The command names the same keys so often that it would read more than 16 GiB again";
 
 /// A write is logged without a trial if this many times its estimated memory is free.
 const ESTIMATE_MARGIN: u64 = 4;
@@ -54,6 +61,7 @@ impl Evaluation<'_> {
                 self.admission() == Admission::Yes
                     && !self.has_further_cost(spec, arguments)
                     && !commands::stores_optionally(spec)
+                    && !self.repeats_too_much(spec, arguments, head.database)
                     && {
                         let bytes =
                             self.allocation_estimate(spec, arguments, head.database).saturating_mul(ESTIMATE_MARGIN);
@@ -225,6 +233,21 @@ impl Evaluation<'_> {
         commands::allocation_estimate(spec, self.overlay.keys_of(spec, arguments, &context), arguments, &context)
     }
 
+    /// Whether a write names large keys so often that it would block its shard for minutes or days.
+    fn repeats_too_much(&mut self, spec: &Spec, arguments: Arguments<'_>, database: u8) -> bool {
+        const ARGUMENTS_UNCHECKED: usize = 32;
+        if arguments.len() <= ARGUMENTS_UNCHECKED {
+            return false;
+        }
+        let mut context = Context::of_entry(usize::from(database), self.header.now_ms, 0);
+        context.no_touch = true;
+        context.ignore_missed();
+        let keyspace = self.overlay.keys_of(spec, arguments, &context);
+        let mut seen = BTreeSet::new();
+        let repeated = named_keys(spec, arguments).filter(|key| !seen.insert(*key));
+        repeated.filter_map(|key| keyspace.key_bytes(&context, key)).sum::<usize>() > REPEATED_BYTES_MAX
+    }
+
     /// How much memory a command may use for its work. Every voter repeats the work of a write.
     fn working_bytes_max(&self, spec: &Spec) -> usize {
         match spec.is_write() {
@@ -251,6 +274,9 @@ impl Evaluation<'_> {
         // Apply runs any other command as the client has sent it, and must get the same result.
         if commands::logged_growth(spec, arguments) == Growth::OfValues {
             context.working_bytes_max = self.working_bytes_max(spec);
+            if spec.is_write() && self.repeats_too_much(spec, arguments, database) {
+                return Err(TOO_MUCH_REPEATED);
+            }
         }
         if self.is_parsed_by_feed(spec, arguments) {
             let bytes_max = self.budget.feed_reply_bytes_max();

@@ -35,6 +35,11 @@ const LARGE_BYTES: u64 = 1 << 20;
 /// The process is measured again before a buffer takes more than `headroom / BUFFER_SHARE`.
 const BUFFER_SHARE: u64 = 8;
 
+/// A snapshot holds the shard's metadata this often while it is saved or loaded.
+const METADATA_COPIES: u64 = 3;
+/// So much metadata fits into the safety margin. A full node must still load the scripts that drain it.
+const METADATA_BYTES_UNCOUNTED: u64 = 2 << 20;
+
 /// The longest field of a module's value, such as the table of a filter.
 const FIELD_BYTES_MAX: u64 = keyspace::STRING_BYTES_MAX as u64;
 
@@ -152,6 +157,7 @@ pub struct Headroom {
     /// The data of this node's other shards when the followers reported. They may hold those shards too.
     others_then_bytes: AtomicU64,
     has_indexes: AtomicBool,
+    metadata_bytes: AtomicU64,
 }
 
 impl Headroom {
@@ -163,6 +169,7 @@ impl Headroom {
             follower_capacity_bytes: AtomicU64::new(UNKNOWN),
             others_then_bytes: AtomicU64::new(0),
             has_indexes: AtomicBool::new(false),
+            metadata_bytes: AtomicU64::new(0),
         }
     }
 
@@ -195,6 +202,19 @@ impl Headroom {
     #[inline]
     pub fn may_lack_index_memory(&self, bytes: usize) -> bool {
         self.has_indexes.load(Relaxed) && bytes.saturating_mul(search::INDEXING_FACTOR_MAX) as u64 > self.free_bytes()
+    }
+
+    /// Whether the shard's scripts, functions and users need memory of their own once they have grown by this much.
+    pub fn counts_metadata(&self, more_bytes: usize) -> bool {
+        self.metadata_bytes.load(Relaxed) + more_bytes as u64 > METADATA_BYTES_UNCOUNTED
+    }
+
+    /// Whether all voters have the memory for an entry of this length that adds to the scripts, functions or users.
+    pub fn admits_metadata(&self, entry_bytes: usize) -> bool {
+        !self.counts_metadata(entry_bytes) || {
+            self.node.measure();
+            (2 + METADATA_COPIES) * entry_bytes as u64 <= self.free_bytes()
+        }
     }
 
     /// Records whether the shard has search indexes.
@@ -259,9 +279,11 @@ impl Headroom {
     }
 
     /// Keeps memory free for the shard's largest value of a module's type. To save or load it, a node holds all its
-    /// fields twice, and one field a third time.
-    pub(crate) fn record_largest_value(&self, value_bytes: u64) {
-        let bytes = 2 * value_bytes + value_bytes.min(FIELD_BYTES_MAX);
+    /// fields twice, and one field a third time. The same goes for the metadata: scripts, functions and users.
+    pub(crate) fn record_largest_value(&self, value_bytes: u64, metadata_bytes: u64) {
+        self.metadata_bytes.store(metadata_bytes, Relaxed);
+        let for_metadata = METADATA_COPIES * metadata_bytes.saturating_sub(METADATA_BYTES_UNCOUNTED);
+        let bytes = 2 * value_bytes + value_bytes.min(FIELD_BYTES_MAX) + for_metadata;
         let change = bytes.wrapping_sub(self.snapshot_bytes.swap(bytes, Relaxed));
         if change != 0 {
             self.node.snapshot_bytes.fetch_add(change, Relaxed);
@@ -300,7 +322,7 @@ impl Headroom {
 impl Drop for Headroom {
     fn drop(&mut self) {
         self.record(0);
-        self.record_largest_value(0);
+        self.record_largest_value(0, 0);
     }
 }
 
@@ -340,11 +362,11 @@ mod tests {
     #[test]
     fn memory_stays_free_for_the_snapshots_of_all_shards() {
         let [shard, other] = shards();
-        shard.record_largest_value(100);
-        other.record_largest_value(50);
+        shard.record_largest_value(100, 0);
+        other.record_largest_value(50, 0);
         assert_eq!([shard.free_bytes(), shard.local_capacity_bytes()], [550; 2]);
         drop(other);
-        shard.record_largest_value(10);
+        shard.record_largest_value(10, 0);
         assert_eq!(shard.free_bytes(), 970);
     }
 

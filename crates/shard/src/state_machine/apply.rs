@@ -335,7 +335,7 @@ impl Apply {
     /// Publishes the values that other threads read without the data lock. Called when the effects are visible, before
     /// any client gets a reply.
     fn publish(&self) {
-        let (deadline, expires, bytes, largest_bytes) = {
+        let (deadline, expires, bytes) = {
             let data = self.shard.data.read();
             self.shard.publish_summary(&data);
             self.shard.revision.store(data.revision(), Ordering::Relaxed);
@@ -346,10 +346,11 @@ impl Apply {
             self.shard.imported.is_incomplete.store(data.is_incomplete(), Ordering::Relaxed);
             self.shard.imported.is_importing.store(data.import.is_some(), Ordering::Relaxed);
             let deadline = data.next_expiry_ms().filter(|_| data.import.is_none());
-            (deadline, data.expires_actively(), data.allocated_bytes(), data.largest_module_value_bytes())
+            let metadata_bytes = data.scripts.stored_bytes() + self.settings.users.payload.len();
+            self.shard.headroom.record_largest_value(data.largest_module_value_bytes() as u64, metadata_bytes as u64);
+            (deadline, data.expires_actively(), data.allocated_bytes())
         };
         self.shard.data_bytes.store(bytes as u64, Ordering::Relaxed);
-        self.shard.headroom.record_largest_value(largest_bytes as u64);
         self.evictor.record(&self.shard, &self.settings, &self.clock);
         self.shard.expires_actively.store(expires, Ordering::Relaxed);
         self.shard.next_expiry_ms.store(deadline.unwrap_or(u64::MAX), Ordering::Relaxed);

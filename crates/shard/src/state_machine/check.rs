@@ -49,7 +49,7 @@ pub(super) fn apply_check_entry(
     if words.name() == BEGIN.as_bytes() {
         let key_count = (0..DATABASE_COUNT).map(|database| data.key_count(database)).sum();
         let others = [data.scripts.functions.payload.clone(), settings.users.payload.clone()];
-        digester.begin(shard, FrozenCheck { id: *index, keys: data.freeze_all(), key_count, others });
+        digester.begin(&shard.checks, FrozenCheck { id: *index, keys: data.freeze_all(), key_count, others });
     } else {
         let record =
             CheckRecord::parse(words).ok_or(EntryError::Malformed("a check that this version does not know"))?;

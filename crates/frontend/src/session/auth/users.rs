@@ -150,8 +150,12 @@ pub(crate) async fn change_users(
             None => change.apply(&users, &config.current())?,
         };
         let is_news = next != *users;
+        let stored = next.to_stored();
+        if !replica.shard.headroom.admits_metadata(stored.len()) && stored.len() > users.to_stored().len() {
+            return Err(shard::NODE_OOM.into());
+        }
         let is_done = match is_news {
-            true => control.replace_users(replica, version + 1, &next.to_stored()).await,
+            true => control.replace_users(replica, version + 1, &stored).await,
             false => control.are_users_newest(replica, version).await,
         };
         if is_done.map_err(error_line)? {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use commands::{FeedEncoder, Flags, Growth, Spec};
+use commands::{FeedEncoder, Flags, Growth, Handler, ScriptCommand, Spec};
 use resp::{ArgumentRanges, Arguments};
 use shard::{Admission, EFFECTS_FORMAT, MemoryReservation, NODE_OOM, Replica, Shard, Shortage, Staged, WriteRefusal};
 
@@ -239,6 +239,14 @@ impl Session {
         let is_queued = self.multi.queued().is_some() && !command_kind::is_exec(spec);
         if demand.adds_data && !is_queued && shard.headroom.may_lack_index_memory(demand.bytes) {
             demand.growth = Growth::OfValues;
+        }
+        if matches!(spec.handler, Handler::Script(ScriptCommand::Load)) {
+            let held_bytes = exchange.staged.item_bytes() + self.multi.queued().map_or(0, Transaction::bytes);
+            if exchange.must_wait() && shard.headroom.counts_metadata(held_bytes + demand.bytes) {
+                return Err(Stop::Wait(Next::Replies));
+            } else if !shard.headroom.admits_metadata(held_bytes + demand.bytes) {
+                return Err(Rejection::OutOfMemory(NODE_OOM).into());
+            }
         }
         // A command that adds data reserves its copies.
         if demand.bytes >= REQUEST_BYTES_UNCHECKED
