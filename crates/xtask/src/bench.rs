@@ -60,7 +60,7 @@ enum Benchmark {
 }
 
 /// The name of each task on the command line, and what it measures.
-const BENCHMARKS: [(&str, Benchmark, &str); 21] = [
+const BENCHMARKS: [(&str, Benchmark, &str); 22] = [
     ("standalone", Benchmark::Standalone, "GET and SET against Valkey and Redis"),
     ("shard", Benchmark::Shard, "SET and GET over three voters, CPU and commands for each log entry"),
     ("failover", Benchmark::Failover, "Gaps and losses when the leader is killed"),
@@ -76,6 +76,7 @@ const BENCHMARKS: [(&str, Benchmark, &str); 21] = [
     ("expiry", Benchmark::Python("expiry"), "A million keys that expire"),
     ("moves", Benchmark::Python("moves"), "The migration of a third of all slots, under load"),
     ("files", Benchmark::Python("files"), "SAVE, loading a file, and a backup"),
+    ("check", Benchmark::Python("check"), "Writes during a check of ten million keys"),
     ("families", Benchmark::Python("families"), "Each family of commands, and scripts"),
     ("latency", Benchmark::Python("latency"), "20,000 writes a second on schedule, and one client of redis-py"),
     ("six_nodes", Benchmark::Python("six_nodes"), "redis-benchmark --cluster"),
@@ -86,7 +87,7 @@ const BENCHMARKS: [(&str, Benchmark, &str); 21] = [
 
 /// The benchmarks that run by default. `pauses` is left out because it takes half an hour, and `log` because it
 /// measures no server.
-const ALL: [Benchmark; 19] = [
+const ALL: [Benchmark; 20] = [
     Benchmark::Standalone,
     Benchmark::Shard,
     Benchmark::Failover,
@@ -101,6 +102,7 @@ const ALL: [Benchmark; 19] = [
     Benchmark::Python("expiry"),
     Benchmark::Python("moves"),
     Benchmark::Python("files"),
+    Benchmark::Python("check"),
     Benchmark::Python("families"),
     Benchmark::Python("latency"),
     Benchmark::Python("six_nodes"),
