@@ -178,8 +178,8 @@ pub fn with_fixed_ids(keyspace: &Keyspace, arguments: Arguments<'_>, context: &C
     words.iter().ne(arguments.iter()).then_some(fixed)
 }
 
-/// For a blocking write that has found nothing: the form in which it runs again, if that differs. Nothing checks the free
-/// memory then, so this form adds little.
+/// For a blocking write that has found nothing: the form in which it runs again, if that differs. Nothing evaluates
+/// it then, so this form adds little.
 pub fn with_bounded_growth(spec: &Spec, arguments: Arguments<'_>) -> Option<Vec<u8>> {
     (spec.name == "XREADGROUP").then(|| streams::with_bounded_count(arguments))?
 }

@@ -27,7 +27,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use commands::{KeySpecFlags, Spec};
+use commands::{Growth, KeySpecFlags, Spec};
 use keyspace::ValueType;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply};
 use slot::Slot;
@@ -55,6 +55,8 @@ pub(crate) struct BlockedCommand {
     pub(crate) wants: ValueType,
     /// Whether the command writes, and so runs as part of an entry.
     pub(crate) writes: bool,
+    /// The most that the command adds to the data, apart from elements that it moves.
+    pub(crate) growth_bytes: u64,
     /// The client accepts stale data, so the command may wait on a follower.
     pub(crate) stale: bool,
     /// For a proxy client: the request under which every replica stores the reply.
@@ -138,9 +140,15 @@ impl BlockedCommand {
     /// Creates a blocked command from the call that found nothing.
     pub(crate) fn new(route: Route, protocol: Protocol, database: u8, raw: &[u8], spec: &Spec, stale: bool) -> Self {
         let wants = spec.waits.expect("only a blocking command blocks").wants;
+        let mut ranges = ArgumentRanges::default();
+        let growth_bytes =
+            match commands::growth(spec, resp::parse_stored(raw, &mut ranges).expect("it was read before")) {
+                Growth::AtMost(bytes) => bytes,
+                Growth::Length | Growth::OfValues => 0,
+            };
         let (writes, raw) = (spec.is_write(), raw.into());
         let phase = BlockedPhase::Waiting;
-        Self { route, protocol, database, raw, wants, writes, stale, request: None, phase, reason: None }
+        Self { route, protocol, database, raw, wants, writes, growth_bytes, stale, request: None, phase, reason: None }
     }
 
     /// Parses the stored command. Returns its row in the command table, and its arguments.
@@ -398,6 +406,13 @@ impl BlockedCommands {
         let (check, mut ranges) = (self.check.as_ref()?, ArgumentRanges::default());
         let (spec, arguments) = command.parsed(&mut ranges);
         check(command.route.client, command.database, spec, arguments)
+    }
+
+    /// Ends a command that is not in flight with this error, as if the ACL had denied it.
+    pub(crate) fn refuse(&mut self, id: BlockedId, error: &str) {
+        if self.commands.get(&id).is_some_and(|command| command.phase != BlockedPhase::InFlight) {
+            self.deny(id, Revoked { error: error.to_owned(), log: Box::new(drop) });
+        }
     }
 
     fn deny(&mut self, id: BlockedId, revoked: Revoked) {

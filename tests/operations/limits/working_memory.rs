@@ -179,3 +179,24 @@ fn a_write_that_repeats_a_large_key_for_hours_is_refused() {
     assert_eq!(call(repeated(40)), Value::Integer(10_000_001));
     assert!(call(repeated(200_000)).is_error("ERR The command names the same keys"));
 }
+
+#[test]
+fn readers_that_wake_together_do_not_fill_a_node() {
+    let mut server = Server::start_program(UNDER_SMALL_RLIMIT, &[]);
+    let mut client = server.client();
+    let mut readers: Vec<Client> = (0..100).map(|_| server.client()).collect();
+    for (number, reader) in readers.iter_mut().enumerate() {
+        assert_eq!(client.run(&format!("XGROUP CREATE s g{number} $ MKSTREAM")), Value::ok());
+        let read = format!("XREADGROUP GROUP g{number} c BLOCK 0 STREAMS s >\r\n");
+        reader.send(read.as_bytes()).expect("it is connected");
+    }
+    wait_for("blocked readers", || (number(&server, "blocked_clients") == 100).then_some(()));
+    assert!(
+        !client.call(&[b"EVAL", b"for i = 1, 20000 do redis.call('XADD', 's', '*', 'a', 1) end", b"0"]).is_error("")
+    );
+    let replies: Vec<Value> = readers.iter_mut().filter_map(|reader| reader.reply().ok()).collect();
+    assert!(!replies[0].is_error("") && replies.iter().any(|reply| reply.is_error(NODE_OOM)));
+    server.kill();
+    server.restart();
+    assert_eq!(server.client().run("XLEN s"), Value::Integer(20_000));
+}

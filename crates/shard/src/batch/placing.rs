@@ -13,6 +13,7 @@ use super::{BATCH_BYTES_MAX, Batch, Op, slot_of_item};
 use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId};
 use crate::entry::{self, CommandHead, EntryKind, Reader};
 use crate::exactly_once::RequestTag;
+use crate::shard::refusals::NODE_OOM;
 
 /// The most blocked commands that are inserted after one command or transaction.
 const PLACED_MAX: usize = 1024;
@@ -24,6 +25,9 @@ const REWRITTEN_BYTES_MAX: usize = 4 * BATCH_BYTES_MAX;
 /// The single command or transaction of a large batch is scanned for keys only if it has at most this many arguments.
 /// Scanning more would take too long.
 const SCANNED_ARGUMENTS_MAX: usize = 1 << 16;
+/// The blocked commands of one batch may take this fraction of the headroom, and one command more. The headroom does
+/// not show the batches in flight.
+const HEADROOM_SHARE: u64 = 8;
 
 /// The blocked commands that were chosen so far, and their positions in the batch.
 struct Placement<'a> {
@@ -33,6 +37,9 @@ struct Placement<'a> {
     placed: Vec<(usize, Vec<BlockedId>)>,
     /// How many more bytes of blocked commands may be inserted.
     budget_bytes: usize,
+    /// The shard's headroom, and how much the inserted commands may add to the data.
+    free_bytes: u64,
+    growth_bytes: u64,
     items: usize,
 }
 
@@ -47,8 +54,13 @@ struct AddedKey {
 impl Batch {
     /// Inserts blocked commands into a batch that is about to be sealed for the first time. The commands in `due` can
     /// already be served, so they go to the front. Each write is followed by the blocked commands that it may serve.
-    /// Returns the commands of `due` that did not fit.
-    pub(crate) fn place(&mut self, blocked: &mut BlockedCommands, due: Vec<BlockedId>) -> Vec<BlockedId> {
+    /// Returns the commands of `due` that did not fit. `free_bytes` is the shard's headroom.
+    pub(crate) fn place(
+        &mut self,
+        blocked: &mut BlockedCommands,
+        due: Vec<BlockedId>,
+        free_bytes: u64,
+    ) -> Vec<BlockedId> {
         assert!(self.sealed.is_none(), "what was proposed is proposed again as it was");
         let mut ranges = ArgumentRanges::default();
         let mut reader = Reader::of_items(self.payload.get(entry::HEADER_BYTES..).unwrap_or_default(), &mut ranges);
@@ -57,7 +69,14 @@ impl Batch {
         if self.kind != EntryKind::Commands || is_large && !(self.items == 1 && is_simple()) {
             return due;
         }
-        let mut placing = Placement { blocked, placed: Vec::new(), budget_bytes: BATCH_BYTES_MAX, items: 0 };
+        let mut placing = Placement {
+            blocked,
+            placed: Vec::new(),
+            budget_bytes: BATCH_BYTES_MAX,
+            free_bytes,
+            growth_bytes: 0,
+            items: 0,
+        };
         let mut in_front = Vec::new();
         let mut due = due.into_iter();
         while placing.budget_bytes > 0
@@ -140,10 +159,17 @@ impl Batch {
 }
 
 impl Placement<'_> {
-    /// Marks a blocked command as in flight, unless it already is, and charges its length to the byte budget.
+    /// Marks a blocked command as in flight, unless it already is, and charges its length and its growth to the budget.
     fn launch(&mut self, id: BlockedId) -> Option<BlockedId> {
+        let growth_bytes = self.blocked.get(id)?.growth_bytes;
+        if growth_bytes > 0 && self.free_bytes == 0 {
+            self.blocked.refuse(id, NODE_OOM);
+            return None;
+        }
         let bytes = self.blocked.launch(id)?.raw.len();
-        self.budget_bytes = self.budget_bytes.saturating_sub(bytes);
+        self.growth_bytes += growth_bytes;
+        let may_grow = self.growth_bytes <= self.free_bytes / HEADROOM_SHARE;
+        self.budget_bytes = if may_grow { self.budget_bytes.saturating_sub(bytes) } else { 0 };
         Some(id)
     }
 
@@ -317,7 +343,7 @@ mod tests {
     fn blocked_commands_stand_behind_what_may_serve_them() {
         let mut blocked = waiting(&["BLPOP a b 0", "BZPOPMIN a 0", "BLMOVE b c LEFT LEFT 0", "BRPOP c 0", "BLPOP a 0"]);
         let mut batch = batch(&["RPUSH a 1", "RPUSH b 1 2", "DEL a", "SET b x"]);
-        assert!(batch.place(&mut blocked, Vec::new()).is_empty());
+        assert!(batch.place(&mut blocked, Vec::new(), u64::MAX).is_empty());
         // Blocked command 1 is already in flight when the push to `b` runs. Blocked command 4 follows the BLMOVE whose
         // element it takes.
         let expected = [
@@ -340,7 +366,7 @@ mod tests {
         let mut blocked = waiting(&["BLPOP a 0", "BLMOVE b a LEFT LEFT 0", "BLPOP z 0"]);
         assert!(blocked.make_due(2) && blocked.make_due(3));
         let mut batch = batch(&["GETDEL x"]);
-        assert!(batch.place(&mut blocked, vec![2, 3, 7]).is_empty());
+        assert!(batch.place(&mut blocked, vec![2, 3, 7], u64::MAX).is_empty());
         let expected = [(2, "BLMOVE b a LEFT LEFT 0"), (3, "BLPOP z 0"), (1, "BLPOP a 0"), (0, "GETDEL x")];
         assert_eq!(commands_of(&mut batch), owned(&expected));
     }
@@ -353,12 +379,12 @@ mod tests {
             let (mut batch, mut staged) = (Batch::default(), Staged::default());
             staged.write(5, &raw(line));
             batch.add(&mut staged, ROUTE, Protocol::Resp2);
-            batch.place(&mut blocked, Vec::new());
+            batch.place(&mut blocked, Vec::new(), u64::MAX);
             assert_eq!(commands_of(&mut batch), owned(&[(0, line), (1, "BLPOP a 0")]));
         }
         let mut blocked = waiting(&["BLPOP a 0"]);
         let mut elsewhere = batch(&["MOVE a 5", "SWAPDB 4 5", "COPY b a DB 5", "SWAPDB 0 x"]);
-        elsewhere.place(&mut blocked, Vec::new());
+        elsewhere.place(&mut blocked, Vec::new(), u64::MAX);
         assert_eq!(elsewhere.blocked().count(), 0);
     }
 
@@ -371,12 +397,12 @@ mod tests {
         staged.write(0, &raw(&line));
         staged.read(0, &raw("LLEN a"));
         large.add(&mut staged, ROUTE, Protocol::Resp2);
-        assert_eq!(large.place(&mut blocked, vec![2]), [2], "nothing is put in front of it");
+        assert_eq!(large.place(&mut blocked, vec![2], u64::MAX), [2], "nothing is put in front of it");
         assert!(matches!(large.ops[..], [Op::Item, Op::Blocked(1), Op::Read { .. }]));
         large.ops.pop();
         assert_eq!(commands_of(&mut large), owned(&[(0, &line), (1, "BLPOP a 0")]));
         let mut many = batch(&[&format!("RPUSH a{}", " xxxx".repeat(SCANNED_ARGUMENTS_MAX))]);
-        many.place(&mut waiting(&["BLPOP a 0"]), Vec::new());
+        many.place(&mut waiting(&["BLPOP a 0"]), Vec::new(), u64::MAX);
         assert_eq!(many.blocked().count(), 0, "it has too many arguments");
     }
 
@@ -384,10 +410,10 @@ mod tests {
     fn a_push_of_one_element_serves_one() {
         let mut blocked = waiting(&["BLPOP a 0"; 100]);
         let mut one = batch(&["LPUSH a 1"]);
-        one.place(&mut blocked, Vec::new());
+        one.place(&mut blocked, Vec::new(), u64::MAX);
         assert_eq!(one.blocked().collect::<Vec<_>>(), [1]);
         let mut many = batch(&["RENAME other a"]);
-        many.place(&mut blocked, Vec::new());
+        many.place(&mut blocked, Vec::new(), u64::MAX);
         assert_eq!(many.blocked().count(), ESTIMATED_MAX);
     }
 
@@ -395,7 +421,7 @@ mod tests {
     fn a_push_of_many_elements_serves_many() {
         let mut blocked = waiting(&["BLPOP a 0"; 300]);
         let mut push = batch(&[&format!("RPUSH a{}", " x".repeat(250)), "LPOP a"]);
-        push.place(&mut blocked, Vec::new());
+        push.place(&mut blocked, Vec::new(), u64::MAX);
         assert_eq!(push.blocked().count(), 250);
         assert!(matches!(push.ops[..], [Op::Item, .., Op::Blocked(250), Op::Item]));
     }
@@ -407,7 +433,7 @@ mod tests {
             staged.transaction(&[], u32::try_from(lines.len()).unwrap());
             lines.iter().for_each(|line| staged.transaction_command(0, &raw(line)));
             batch.add(&mut staged, ROUTE, Protocol::Resp2);
-            batch.place(&mut waiting(&["BLPOP a 0"]), Vec::new());
+            batch.place(&mut waiting(&["BLPOP a 0"]), Vec::new(), u64::MAX);
             batch.blocked().count()
         };
         let large = format!("SET b {}", "x".repeat(REWRITTEN_BYTES_MAX));

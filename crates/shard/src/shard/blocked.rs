@@ -114,7 +114,9 @@ impl Shard {
     /// Adds blocked commands to a batch that is about to be sealed. Sends an error to the clients that have lost the
     /// ACL permission for their command. Returns the commands that are left for the next batch.
     pub(super) fn place_blocked(&self, batch: &mut Batch, due: Vec<BlockedId>, wall_ms: u64) -> Vec<BlockedId> {
-        let (mut due, denied) = self.with_blocked(|blocked| (batch.place(blocked, due), blocked.take_denied()));
+        let free_bytes = self.headroom.free_bytes();
+        let (mut due, denied) =
+            self.with_blocked(|blocked| (batch.place(blocked, due, free_bytes), blocked.take_denied()));
         for Denied { command, revoked, successors } in denied {
             (revoked.log)(wall_ms);
             self.deliver_each([(command.route, command.error(&revoked.error))]);
