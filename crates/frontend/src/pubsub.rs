@@ -30,7 +30,7 @@ mod queue;
 mod subscribers;
 mod subscriptions;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -53,6 +53,8 @@ pub(crate) use subscriptions::Subscriptions;
 
 /// After this many deliveries the other tasks of the thread get a turn.
 const DELIVERIES_PER_TURN: usize = 65_536;
+/// A publisher yields to the other connections when this many patterns were compared with channels.
+const PATTERNS_PER_TURN: usize = 16_384;
 
 /// The name of a channel, or a pattern.
 type Name = Arc<[u8]>;
@@ -66,6 +68,8 @@ pub(crate) struct PubSub {
     subscribers: RefCell<Registry>,
     patterns: RefCell<PatternCache>,
     receivers: RefCell<Receivers>,
+    /// How many patterns were compared with a channel since a publisher last yielded.
+    compared_count: Cell<usize>,
     /// Notified when there is a subscriber of a sharded channel.
     has_sharded: Notify,
 }
@@ -74,7 +78,7 @@ pub(crate) struct PubSub {
 pub(crate) struct PublishOutcome {
     /// How many subscribers of this node get the message.
     pub(crate) receiver_count: usize,
-    /// A thread's queue is full, so the publisher has to wait before it continues.
+    /// A thread's queue is full, or matching has taken long, so the publisher has to wait before it continues.
     pub(crate) must_wait: bool,
 }
 
@@ -88,6 +92,7 @@ impl PubSub {
             subscribers: RefCell::default(),
             patterns: RefCell::default(),
             receivers: RefCell::default(),
+            compared_count: Cell::new(0),
             has_sharded: Notify::new(),
         })
     }
@@ -97,11 +102,15 @@ impl PubSub {
         let is_wanted_elsewhere = self.broadcast.outboxes.is_wanted();
         let matching = self.find_receivers(channel, is_sharded);
         let receiver_count = self.receivers.borrow().count;
+        let must_yield = self.compared_count.get() >= PATTERNS_PER_TURN;
+        if must_yield {
+            self.compared_count.set(0);
+        }
         if receiver_count == 0 && !is_wanted_elsewhere {
-            return PublishOutcome { receiver_count, must_wait: false };
+            return PublishOutcome { receiver_count, must_wait: must_yield };
         }
         let pubsub_message = Arc::new(PubSubMessage::new(channel, message, is_sharded));
-        let must_wait = self.enqueue(&pubsub_message, &matching);
+        let must_wait = self.enqueue(&pubsub_message, &matching) || must_yield;
         if is_wanted_elsewhere {
             self.broadcast.outboxes.send(self.io, pubsub_message);
         }
@@ -120,6 +129,7 @@ impl PubSub {
         self.subscriber_index.find(Subscribed::Channel, channel, &mut receivers);
         let mut patterns = self.patterns.borrow_mut();
         self.subscriber_index.renew(&mut patterns);
+        self.compared_count.set(self.compared_count.get() + patterns.len());
         patterns.matching(channel, &mut receivers)
     }
 
@@ -157,6 +167,10 @@ impl PubSub {
                         for pubsub_message in messages {
                             let patterns = self.find_receivers(pubsub_message.channel(), pubsub_message.is_sharded);
                             self.enqueue(&Arc::new(pubsub_message), &patterns);
+                            if self.compared_count.get() >= PATTERNS_PER_TURN {
+                                self.compared_count.set(0);
+                                tokio::task::yield_now().await;
+                            }
                             delivery_count += 1;
                         }
                         drop(done);

@@ -83,3 +83,18 @@ fn a_slow_sidecar() {
     let mut sidecar = proxy_only::start(&[cluster.list[0].port], &[]);
     overflow_buffer(&mut cluster.list[0], &mut sidecar);
 }
+
+#[test]
+fn a_pipeline_that_meets_many_patterns_lets_other_clients_in() {
+    const PUBLISHED: u64 = 100;
+    let server = Server::start(&["--io-threads", "1"]);
+    let [mut subscriber, mut publisher, mut other] = [(); 3].map(|()| server.client());
+    let patterns: String = (0..20_000).map(|number| format!(" *:{number}")).collect();
+    subscriber.run(&format!("PSUBSCRIBE{patterns}"));
+    publisher.send("PUBLISH news 1\r\n".repeat(PUBLISHED as usize).as_bytes()).expect("it is connected");
+    let first_seen: u64 = wait_for("a PUBLISH", || {
+        let stats = other.run("INFO commandstats").text();
+        stats.split_once("cmdstat_publish:calls=")?.1.split(',').next()?.parse().ok()
+    });
+    assert!(first_seen < PUBLISHED);
+}

@@ -96,6 +96,10 @@ impl Receivers {
 }
 
 impl PatternCache {
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
     /// Adds the subscribers of all patterns that match `channel` to `receivers`. Returns the matching patterns.
     pub(super) fn matching(&self, channel: &[u8], receivers: &mut Receivers) -> Vec<Name> {
         let matching = self.all.iter().filter(|(pattern, _)| matches_glob(pattern, channel, false));
@@ -247,6 +251,8 @@ impl SubscriberIndex {
 
     /// Waits until all I/O threads have caught up with what was published.
     pub(crate) async fn wait_for_capacity(&self) {
+        // A publisher also gets here after many comparisons with patterns.
+        tokio::task::yield_now().await;
         for queue in &self.queues {
             queue.wait_for_capacity().await;
         }
