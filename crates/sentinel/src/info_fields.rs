@@ -29,6 +29,8 @@ pub(crate) struct InfoFields {
     pub(crate) votes: bool,
     /// How many voters its shard has.
     pub(crate) voter_count: usize,
+    /// How many members of its shard have no vote.
+    pub(crate) learner_count: usize,
     /// The server has `initial-members`, so its shard takes no vote from a Sentinel.
     pub(crate) has_initial_members: bool,
     /// An operator has made the server continue without its shard.
@@ -57,6 +59,7 @@ impl InfoFields {
                 "raft_role" => fields.votes = value != "learner",
                 "raft_initial_members" => fields.has_initial_members = value != "0",
                 "cairn_master_data_until" => fields.has_left_shard = true,
+                "raft_learners" => fields.learner_count = value.parse().unwrap_or_default(),
                 "raft_voters" => fields.voter_count = value.parse().unwrap_or_default(),
                 // Count only the words that are addresses. The list also has the word `voter` before the address of
                 // each Sentinel's voter process.

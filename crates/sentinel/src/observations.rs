@@ -86,9 +86,13 @@ impl Server {
         let fields = &self.fields;
         fields.is_cairn
             && fields.is_master
-            && fields.voter_count <= 1
+            && fields.voter_count + fields.learner_count <= 1
             && fields.replicas.is_empty()
             && !fields.has_left_shard
+    }
+
+    fn has_keys(&self) -> bool {
+        self.info.lines().any(|line| line.starts_with("db") && line.contains(":keys="))
     }
 
     fn is_master(&self, now_ms: u64) -> bool {
@@ -256,8 +260,7 @@ impl Observations {
             server.fields.is_cairn && server.fields.data_id != of.data_id && server.is_master(now_ms)
         };
         let server = of.servers.get(at).filter(is_other)?;
-        let is_database = |line: &str| line.starts_with("db") && line.contains(":keys=");
-        if server.info.lines().any(is_database) {
+        if server.has_keys() {
             return Some(SecondMaster::HasKeys);
         }
         (now_ms.saturating_sub(server.role_since_ms) >= EMPTY_MASTER_GRACE_MS).then_some(SecondMaster::Empty)
@@ -327,7 +330,13 @@ impl ObservedMaster {
             let is_of_shard = |server: &Server| {
                 server.fields.is_cairn && !server.is_alone() && server.fields.data_id != master.fields.data_id
             };
-            return self.servers.values().any(|server| is_untried(server) || is_of_shard(server));
+            // A master that had the known replicas would still count them as members.
+            let is_new = master.is_alone() && !master.has_keys();
+            let may_have_data = |server: &Server| is_new && server.last_info_ms == 0;
+            return self
+                .servers
+                .values()
+                .any(|server| is_untried(server) || is_of_shard(server) || may_have_data(server));
         }
         if !master.fields.is_cairn {
             return false;

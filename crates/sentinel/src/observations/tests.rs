@@ -193,6 +193,8 @@ fn a_sentinel_that_has_just_started_does_not_choose_an_empty_master() {
     let empty = "server_name:cairn\r\nrole:master\r\nmaster_replid:other\r\nraft_term:9\r\nraft_voters:1\r\n";
     observations.receive(NAME, &at(1), true, Some(empty), 1100);
     assert_eq!(named(&observations), None);
+    observations.record_broken_link(NAME, &at(2), 1100);
+    assert_eq!(named(&observations), None, "the replica may start later");
     observations.receive(NAME, &at(2), false, Some(&info(false, "data", 3, 1)), 1100);
     assert_eq!(named(&observations), None);
     observations.receive(NAME, &at(2), true, Some(&info(true, "data", 4, 1)), 1200);
