@@ -9,9 +9,11 @@ import sys
 import time
 
 from files import write_p99_ms
-from servers import SYNCED, VALUE, Figures, command, compare, free_port, running, started, writers
+from servers import SYNCED, VALUE, Figures, compare, free_port, running, started, writers
 
 STEADY_S = 10.0
+KEYS_AT_ONCE = 50_000
+FILL = "for i = tonumber(ARGV[1]), tonumber(ARGV[2]) do redis.call('SET', 'key:' .. i, ARGV[3]) end"
 
 
 def measure(program: pathlib.Path, count: int) -> Figures:
@@ -19,7 +21,8 @@ def measure(program: pathlib.Path, count: int) -> Figures:
     is_cairn = program.name == "cairn-server"
     flags = ("--admin-port", admin_port) if is_cairn else ("--enable-debug-command", "yes")
     with started(program, *SYNCED, *flags) as server:
-        server.load(command(b"SET", b"key:%d" % number, VALUE) for number in range(count))
+        for first in range(0, count, KEYS_AT_ONCE):
+            server.client.eval(FILL, 0, first, min(first + KEYS_AT_ONCE, count) - 1, VALUE)
         check = (admin, "--host", f"127.0.0.1:{admin_port}", "check")
         digest = ("redis-cli", "-p", server.port, "DEBUG", "DIGEST")
         with writers(server, "-c", 10):

@@ -22,6 +22,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(3600);
 const POLL_EVERY: Duration = Duration::from_secs(10);
 /// The pause after each piece of a file.
 const FILE_PAUSE: Duration = Duration::from_millis(5);
+/// A node with less free memory does not verify the index of its store.
+const INDEX_TRIAL_BYTES: u64 = 128 << 20;
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 impl ControlPlane {
@@ -82,6 +84,9 @@ async fn verify_files(node: &ControlPlane, replica: &Arc<Replica>, group: &Group
         let meta = node.cluster.as_ref().and_then(crate::Cluster::meta);
         if let Some(meta) = meta.as_ref().and_then(|meta| meta.group()) {
             outcome = outcome.and(meta.verify_files(&pace).await);
+        }
+        if node.resources.stats.memory.free_bytes() >= INDEX_TRIAL_BYTES {
+            outcome = group.verify_index().await.and(outcome);
         }
         checks.record_files(id, outcome);
     }

@@ -72,6 +72,7 @@ struct Inner {
     progress: Arc<Progress>,
     lease: Arc<Lease>,
     reads: Arc<Reads>,
+    withholds_snapshot: Arc<AtomicBool>,
     /// Whether this replica may vote and be elected. False for some time after a restart.
     may_vote: watch::Receiver<bool>,
     status: watch::Receiver<Status>,
@@ -163,6 +164,7 @@ impl Group {
         let state = StateMachineAdapter::new(machine, snapshots.clone(), owners.clone(), progress.clone());
         let network = Network::new(transport.clone(), log.state().clone(), &config);
         let commits = network.commits.clone();
+        let withholds_snapshot = network.withholds_snapshot.clone();
         let voted = log.has_voted();
         let raft_config = Arc::new(config.to_raft(!voted && config.catch_up_to.is_none())?);
         let log_state = log.state().clone();
@@ -191,6 +193,7 @@ impl Group {
             progress: progress.clone(),
             lease: lease.clone(),
             reads: Arc::default(),
+            withholds_snapshot,
             may_vote: may_vote.subscribe(),
             status: status_seen,
             stopping: watch::Sender::new(false),

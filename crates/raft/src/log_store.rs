@@ -122,6 +122,8 @@ pub enum DiskFault {
     Unwritable(String),
     /// This file is no longer where the next start will look for it.
     Moved(String),
+    /// The next start would fail on a file that cannot be written anew. The text names the file.
+    Damaged(String),
 }
 
 /// What reads have found damaged in the files of a group, and what is not replaced yet.
@@ -199,6 +201,11 @@ pub trait LogStore: Clone + Send + Sync + 'static {
     /// only a start reads.
     fn begin_verification(&self, group: GroupId) {
         let _ = group;
+    }
+
+    /// Verifies that the next start could open the index of all groups' logs. If not, [`Self::fault`] reports that.
+    fn verify_index(&self, done: Done) {
+        done(Ok(()));
     }
 
     /// Reads entries `from..to`, as many as fit in `max_bytes` but at least one. The read sees all changes that were

@@ -18,11 +18,11 @@ use std::time::{Duration, Instant};
 
 use raft::GroupId;
 
-pub(crate) use self::recovery::{Recovered, classify_error, is_in_sync, open_as_is, open_replacement};
+pub(crate) use self::recovery::{Recovered, classify_error, is_in_sync, open_as_is, open_copy, open_replacement};
 use self::spares::{Spares, UNPINNED_MIN};
 use crate::journal::{Journal, Pins, Record, Relocation};
 use crate::reserve::Reserve;
-use crate::sled_thread::{SledThread, UnappliedRecords};
+use crate::sled_thread::{CopyRequest, SledThread, UnappliedRecords};
 use crate::{Error, Options, files, keys};
 
 /// How many journal records, and how many bytes, may wait in `unapplied`. They go to sled as one batch, which amortizes
@@ -130,6 +130,11 @@ impl Disk {
             return Ok(());
         }
         self.append(record)
+    }
+
+    /// Has the thread `sled` copy its directory.
+    pub(crate) fn copy_sled(&self, request: CopyRequest) {
+        self.sled.copy(request);
     }
 
     /// Continues in another segment as soon as one is reusable. A replay ends at a damaged record, and so would miss all

@@ -107,7 +107,7 @@
 //! wait for it.
 //!
 //! The thread `watchdog` notices a disk that hangs and files that have moved (watchdog.rs). Damage that a read finds is
-//! recorded until `raft` has replaced the file (damage.rs).
+//! recorded until `raft` has replaced the file (damage.rs). A check also opens a copy of sled's file (trial.rs).
 //!
 //! # Costs and known limits
 //!
@@ -158,6 +158,7 @@ mod scan;
 mod sled_thread;
 mod snapshot;
 mod store;
+mod trial;
 mod watchdog;
 mod writer;
 

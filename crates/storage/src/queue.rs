@@ -8,6 +8,8 @@ use parking_lot::{Condvar, Mutex};
 use raft::{Done, GroupId, LogChange, LogId};
 use tokio::sync::oneshot;
 
+use crate::sled_thread::CopyRequest;
+
 /// The most bytes of entries that the log thread writes in one round (one journal record and one sync); a single larger
 /// change is still taken. The limit bounds how long a vote waits for its sync.
 const ROUND_BYTES_MAX: usize = 1 << 20;
@@ -24,6 +26,8 @@ pub(crate) enum Work {
     /// Writes the file `marks` anew, and continues the journal in another segment. Only a start reads them, so their
     /// damage would otherwise stay hidden.
     Refresh,
+    /// Passes the request on to the thread `sled`.
+    CopySled(CopyRequest),
     /// Completes when everything queued before it is visible to readers.
     Barrier(oneshot::Sender<io::Result<()>>),
 }

@@ -6,16 +6,18 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::SyncSender;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::journal::{self, Record};
-use crate::keys;
 use crate::reserve::Reserve;
+use crate::{keys, trial};
 
 /// The capacity of the sled thread's queue, measured in [`UnappliedRecords::cost_bytes`]. It absorbs the writes of a
 /// busy node during one sync.
@@ -181,9 +183,17 @@ impl Batch {
     }
 }
 
+/// Asks for a copy of sled's directory, for [`trial`].
+#[derive(Clone)]
+pub(crate) struct CopyRequest {
+    pub(crate) raft: PathBuf,
+    pub(crate) answer: SyncSender<io::Result<trial::Copied>>,
+}
+
 enum Job {
     Apply(UnappliedRecords),
     Sync,
+    Copy(CopyRequest),
 }
 
 #[derive(Default)]
@@ -265,6 +275,10 @@ impl SledThread {
         self.submit(&mut state, Job::Sync);
     }
 
+    pub(crate) fn copy(&self, request: CopyRequest) {
+        self.submit(&mut self.shared.state.lock(), Job::Copy(request));
+    }
+
     fn submit(&self, state: &mut JobQueue, job: Job) {
         state.jobs.push_back(job);
         if state.jobs.len() == 1 {
@@ -337,6 +351,7 @@ fn run(shared: &Shared, db: &sled::Db, file: &File, start: u64, reserve: &Reserv
             // The job stays in the queue until it is done.
             Some(Job::Apply(records)) => Job::Apply(std::mem::take(records)),
             Some(Job::Sync) => Job::Sync,
+            Some(Job::Copy(request)) => Job::Copy(request.clone()),
             None if is_closing => return,
             None => {
                 let pause = if idle_count < REFILLS_SOON { REFILL_SOON_AFTER } else { REFILL_AFTER };
@@ -353,6 +368,7 @@ fn run(shared: &Shared, db: &sled::Db, file: &File, start: u64, reserve: &Reserv
         let (cost_bytes, is_sync) = match &job {
             Job::Apply(records) => (records.cost_bytes(), false),
             Job::Sync => (0, true),
+            Job::Copy(_) => (0, false),
         };
         // After a failure no job is retried and no later job runs, because after a failed sync the kernel may have
         // dropped the pages and report success the next time.
@@ -381,6 +397,11 @@ fn work(job: Job, db: &sled::Db, file: &File, start: u64, reserve: &Reserve) -> 
             // not flush the drive's cache.
             file.sync_data()?;
             reserve.create_spare();
+            Ok(())
+        }
+        Job::Copy(request) => {
+            db.flush()?;
+            let _gone = request.answer.send(trial::copy(db, &request.raft));
             Ok(())
         }
     }

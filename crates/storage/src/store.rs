@@ -22,9 +22,10 @@ use crate::notes::Notes;
 use crate::opening::{DirectoryComponents, DirectoryLock};
 use crate::queue::{Queue, Work};
 use crate::reserve::{FreeSpace, Reserve};
+use crate::sled_thread::CopyRequest;
 use crate::watchdog::{self, DiskHealth, Watchdog};
-use crate::writer::{Shared, Writer};
-use crate::{Error, files, scan, snapshot};
+use crate::writer::{Shared, Writer, clone_result};
+use crate::{Error, disk, files, scan, snapshot, trial};
 
 /// How often a read is repeated because the log changed meanwhile. Each repetition needs another purge, truncation or
 /// relocation that hits the entries while they are read.
@@ -82,6 +83,8 @@ struct Inner {
     has_large: Arc<AtomicBool>,
     reserve: Arc<Reserve>,
     log_thread: Mutex<Option<JoinHandle<()>>>,
+    /// The callers that wait for the next trial of sled's file; `None` while no trial runs.
+    trial_waiters: Arc<Mutex<Option<Vec<Done>>>>,
 }
 
 impl Store {
@@ -121,6 +124,7 @@ impl Store {
             has_large,
             reserve,
             log_thread,
+            trial_waiters: Arc::default(),
         })))
     }
 
@@ -269,6 +273,24 @@ fn find_missing_snapshots(shared: &Shared, snapshots: &Path) {
     }
 }
 
+/// Runs a trial of sled's file, if the disk has space for a copy, and records its result.
+fn verify_sled(shared: &Shared, raft: &Path, reserve: &Reserve) -> io::Result<()> {
+    let path = raft.join("db");
+    let bytes = std::fs::metadata(&path)?.len();
+    if bytes > trial::FILE_BYTES_MAX || !reserve.may_journal_grow(bytes) {
+        return Ok(());
+    }
+    let make_copy = || {
+        let (answer, answered) = std::sync::mpsc::sync_channel(1);
+        shared.queue.push(Work::CopySled(CopyRequest { raft: raft.to_path_buf(), answer })).map_err(|_| stopping())?;
+        answered.recv().map_err(|_| stopping())?
+    };
+    let damage =
+        trial::run(raft, make_copy, disk::open_copy)?.map(|why| format!("{} is damaged: {why}", path.display()));
+    shared.health.sled_damage.lock().clone_from(&damage);
+    damage.map_or(Ok(()), |why| Err(io::Error::new(io::ErrorKind::InvalidData, why)))
+}
+
 fn stopping() -> io::Error {
     io::Error::other("the store is stopping")
 }
@@ -321,6 +343,30 @@ impl LogStore for Store {
         let snapshots = snapshot::folder(&self.0.snapshots, group);
         let folders = [snapshots, self.0.journal.clone(), self.0.raft.clone(), self.dir().to_path_buf()];
         self.0.files.run_later(move || folders.iter().for_each(|folder| files::evict_cache(folder)));
+    }
+
+    fn verify_index(&self, done: Done) {
+        let mut waiters = self.0.trial_waiters.lock();
+        if let Some(waiters) = &mut *waiters {
+            return waiters.push(done);
+        }
+        *waiters = Some(vec![done]);
+        drop(waiters);
+        // The thread must not keep the store open.
+        let (shared, waiters) = (Arc::clone(&self.0.shared), Arc::clone(&self.0.trial_waiters));
+        let (raft, reserve) = (self.0.raft.clone(), Arc::clone(&self.0.reserve));
+        let serve = move || loop {
+            let mut waiting = waiters.lock();
+            let Some(batch) = waiting.take().filter(|batch| !batch.is_empty()) else { return };
+            *waiting = Some(Vec::new());
+            drop(waiting);
+            let outcome = verify_sled(&shared, &raft, &reserve);
+            batch.into_iter().for_each(|done| done(clone_result(&outcome)));
+        };
+        if let Err(error) = spawn("trial", serve) {
+            let failed = Err(error);
+            self.0.trial_waiters.lock().take().into_iter().flatten().for_each(|done| done(clone_result(&failed)));
+        }
     }
 
     async fn read(&self, group: GroupId, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<StoredEntry>> {

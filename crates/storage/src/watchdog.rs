@@ -33,6 +33,8 @@ pub(crate) struct DiskHealth {
     check_began: Mutex<Option<Instant>>,
     round_began: Mutex<Option<Instant>>,
     found: Mutex<Option<DiskFault>>,
+    /// What the last trial of sled's file has found.
+    pub(crate) sled_damage: Mutex<Option<String>>,
 }
 
 impl DiskHealth {
@@ -46,7 +48,8 @@ impl DiskHealth {
         let exceeds = |began: &Mutex<Option<Instant>>, limit| began.lock().is_some_and(|at| now() - at >= limit);
         let is_stalled = exceeds(&self.check_began, CHECK_STALLED_AFTER)
             || !waits_for_space && exceeds(&self.round_began, ROUND_STALLED_AFTER);
-        self.found.lock().clone().or_else(|| is_stalled.then_some(DiskFault::Stalled))
+        let damage = || self.sled_damage.lock().clone().map(DiskFault::Damaged);
+        self.found.lock().clone().or_else(damage).or_else(|| is_stalled.then_some(DiskFault::Stalled))
     }
 
     /// The file that is no longer in its place, if there is one.

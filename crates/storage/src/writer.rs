@@ -203,6 +203,7 @@ impl Writer {
                 round.marks_first = true;
                 self.disk.request_turn();
             }
+            Work::CopySled(request) => self.disk.copy_sled(request),
             Work::Barrier(barrier) => round.barriers.push(barrier),
         }
     }
@@ -533,7 +534,7 @@ fn lower_mark(marks: &mut Marks, group: GroupId, state: &GroupState) -> bool {
     lowers
 }
 
-fn clone_result(result: &io::Result<()>) -> io::Result<()> {
+pub(crate) fn clone_result(result: &io::Result<()>) -> io::Result<()> {
     result.as_ref().copied().map_err(|error| io::Error::new(error.kind(), error.to_string()))
 }
 

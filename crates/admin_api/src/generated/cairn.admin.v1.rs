@@ -276,7 +276,7 @@ pub struct Replica {
     /// When the last check of the shard ended; 0 if there was none.
     #[prost(uint64, tag = "23")]
     pub checked_ms: u64,
-    /// On the leader: the ids of the nodes without which the shard would take no writes, although it kept its majority.
+    /// The ids of the nodes without which the shard would take no writes, because of the settings of this replica's node.
     #[prost(string, repeated, tag = "24")]
     pub needed_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use admin_api::{Problem, Warning, short_id};
 use raft::{DiskFault, Group, Member, NodeId};
@@ -14,6 +15,8 @@ use crate::service::Service;
 const CERTIFICATE_WARNING_SECONDS: u64 = 7 * 24 * 3600;
 /// With less headroom a shard refuses ordinary writes.
 const HEADROOM_BYTES_MIN: u64 = 64 << 10;
+/// A pause with less time left is over before an operator could react.
+const LONG_PAUSE: Duration = Duration::from_secs(10);
 
 /// Lists the node's problems. Each text continues a sentence that begins with the node's address, and `NODE` in the
 /// advice stands for that address.
@@ -34,6 +37,11 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
             allows_restart: true,
             ..problem("member", format!("cannot replicate from {source}"), &advice)
         });
+    }
+    if leads && node.pause.left(&node.clock).is_some_and(|(left, _)| left >= LONG_PAUSE) {
+        let paused =
+            problem("member", "holds back writes after CLIENT PAUSE".to_owned(), "wait, or send CLIENT UNPAUSE");
+        found.push(Problem { is_outage: true, allows_restart: true, ..paused });
     }
     if certificate_seconds(node) == Some(0) {
         let advice = "renew it: new TLS connections fail. `INFO tls` there shows which one";
@@ -110,6 +118,11 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
     let (text, advice) = match fault {
         DiskFault::Stalled => ("has a disk that does not answer".to_owned(), REPLACE),
         DiskFault::Unwritable(why) => (format!("cannot write to its data directory: {why}"), REPLACE),
+        DiskFault::Damaged(why) => (
+            format!("could not start again, because {why}"),
+            "start the node with an empty dir once others serve its shards; if there are none, first save its data \
+             with `cairn-admin backup`. Then check the disk",
+        ),
         DiskFault::Moved(path) => (
             format!("has lost {path}, which was moved, replaced or deleted"),
             "put it back. Otherwise start the node with an empty dir once others serve its shards; if there are none, \
@@ -119,11 +132,21 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
     Problem { is_outage: leads && !matches!(fault, DiskFault::Unwritable(_)), ..problem("disk", text, advice) }
 }
 
-/// On the leader: the nodes without which the shard would take no writes although it kept its majority, and why.
+/// The nodes without which the shard would take no writes although it kept its majority, and why, as far as the
+/// settings of this node decide that.
 pub(super) fn needed_nodes(node: &Service, replica: &Arc<Replica>) -> Option<(Vec<NodeId>, &'static str)> {
-    let (group, status) = (replica.group().filter(|_| replica.leads())?, replica.status());
+    let (group, status) = (replica.group()?, replica.status());
     let is_other = |member: &&Member| member.node != node.control.id() && node.control.is_shown(member);
     let required = node.config.current().replication.min_replicas();
+    if !replica.leads() {
+        let leader = status.leader.as_ref().filter(|leader| leader.node != node.control.id())?;
+        let may_lead =
+            status.voters.contains_key(&group.me().replica) && node.control.may_serve(group.id(), group.me());
+        let others = status.voters.values().chain(status.learners.values()).filter(is_other);
+        let left_count = others.filter(|member| member.node != leader.node).count();
+        let why = "min-replicas-to-write there needs more replicas than a failover leaves";
+        return required.filter(|required| may_lead && *required > left_count).map(|_| (vec![leader.node], why));
+    }
     if required.is_some_and(|required| node.good_replica_count(replica) == required) {
         let others = status.voters.values().chain(status.learners.values()).filter(is_other);
         let all = others.map(|member| member.node).chain([node.control.id()]);
@@ -144,7 +167,8 @@ fn of_leader(node: &Service, replica: &Arc<Replica>) -> Option<Problem> {
         Problem { is_outage: true, ..problem("leader", text, advice) }
     } else {
         let (_, why) = needed_nodes(node, replica).filter(|_| replica.shard.serves_any.load(Ordering::Relaxed))?;
-        let text = format!("leads shard {}, which one failure would stop: {why}", short_id(&id));
+        let role = if replica.leads() { "leads" } else { "has a replica of" };
+        let text = format!("{role} shard {}, which one failure would stop: {why}", short_id(&id));
         Problem { allows_restart: true, ..problem("member", text, "change that setting, or add a replica") }
     };
     Some(Problem { shard: id, ..found })

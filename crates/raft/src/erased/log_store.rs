@@ -73,6 +73,10 @@ impl LogStore for DynLogStore {
         self.0.begin_verification(group);
     }
 
+    fn verify_index(&self, done: Done) {
+        self.0.verify_index(done);
+    }
+
     fn read(
         &self,
         group: GroupId,
@@ -120,6 +124,7 @@ trait StoreObject: Send + Sync {
     fn fault(&self) -> Option<DiskFault>;
     fn damage(&self, group: GroupId) -> Option<Damage>;
     fn begin_verification(&self, group: GroupId);
+    fn verify_index(&self, done: Done);
     fn read(&self, group: GroupId, from: u64, to: u64, max_bytes: usize)
     -> BoxFuture<'_, io::Result<Vec<StoredEntry>>>;
     fn create_snapshot(&self, group: GroupId) -> BoxFuture<'_, io::Result<DynSnapshotWriter>>;
@@ -178,6 +183,10 @@ impl<L: LogStore> StoreObject for Erased<L> {
 
     fn begin_verification(&self, group: GroupId) {
         self.0.begin_verification(group);
+    }
+
+    fn verify_index(&self, done: Done) {
+        self.0.verify_index(done);
     }
 
     fn read(

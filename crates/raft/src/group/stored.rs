@@ -75,6 +75,16 @@ impl Group {
         snapshot
     }
 
+    /// Verifies that the next start could open the store's index. That takes some tens of MB of memory.
+    ///
+    /// # Errors
+    /// If it could not, or if that stays unknown.
+    pub async fn verify_index(&self) -> io::Result<()> {
+        let (sender, done) = tokio::sync::oneshot::channel();
+        self.inner.store.verify_index(Box::new(move |result| drop(sender.send(result))));
+        done.await.unwrap_or_else(|_| Err(io::Error::other("the log store stopped")))
+    }
+
     /// Opens the newest snapshot of this replica; `None` if there is none yet.
     ///
     /// # Errors

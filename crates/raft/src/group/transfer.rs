@@ -65,6 +65,11 @@ impl Group {
         self.inner.server.declines_leadership.store(declines, Ordering::Relaxed);
     }
 
+    /// Makes this replica send its log to the others, but not its snapshot, because its state is wrong.
+    pub fn withhold_snapshot(&self, withholds: bool) {
+        self.inner.withholds_snapshot.store(withholds, Ordering::Relaxed);
+    }
+
     /// How long a leader may retry a leader transfer that the voters refuse: three times the length of a lease. A voter
     /// that has just started refuses for 1.1 times that length.
     pub fn transfer_timeout(&self) -> Duration {

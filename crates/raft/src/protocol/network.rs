@@ -8,7 +8,7 @@
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -46,6 +46,7 @@ pub(crate) struct Network {
     transport: DynTransport,
     log: Arc<LogState>,
     pub(crate) commits: Arc<Commits>,
+    pub(crate) withholds_snapshot: Arc<AtomicBool>,
     group: GroupId,
     me: ReplicaId,
     /// The timeout of an answer to a snapshot chunk.
@@ -59,6 +60,7 @@ pub(crate) struct Client {
     transport: DynTransport,
     log: Arc<LogState>,
     commit: Arc<FollowerCommit>,
+    withholds_snapshot: Arc<AtomicBool>,
     to: PeerAddress,
     route: Route,
     append_class: Class,
@@ -85,7 +87,16 @@ impl Network {
     pub(crate) fn new(transport: DynTransport, log: Arc<LogState>, config: &GroupConfig) -> Self {
         let (timeout, disk_timeout) = (config.answer_timeout(), config.disk_timeout());
         let (group, me) = (config.group, config.me.replica);
-        Self { transport, log, commits: Arc::default(), group, me, timeout, disk_timeout }
+        Self {
+            transport,
+            log,
+            commits: Arc::default(),
+            withholds_snapshot: Arc::default(),
+            group,
+            me,
+            timeout,
+            disk_timeout,
+        }
     }
 
     fn client(&self, target: u64, member: &Member, append_class: Class) -> Client {
@@ -93,6 +104,7 @@ impl Network {
             transport: self.transport.clone(),
             log: self.log.clone(),
             commit: self.commits.follower(ReplicaId(target)),
+            withholds_snapshot: self.withholds_snapshot.clone(),
             to: member.address(),
             route: Route { group: self.group, to: ReplicaId(target), from: self.me },
             append_class,
@@ -284,6 +296,9 @@ impl Client {
         let SnapshotData::Stored(mut source, meta) = data else {
             return Err(unreachable("the snapshot is not in the store").into());
         };
+        if self.withholds_snapshot.load(Ordering::Relaxed) {
+            return Err(unreachable("this replica differs from the others, so its snapshot must not spread").into());
+        }
         let attempt = runtime::draw();
         self.ask_snapshot(message::encode_snapshot_start(&self.route, attempt, &meta)).await?;
         let mut offset = 0;

@@ -57,7 +57,11 @@ fn a_replica_that_is_far_behind_gets_a_snapshot() {
         }
         let taken = cluster.group(leader).take_snapshot().await.unwrap();
         cluster.wait_for("a purge", |cluster| cluster.status(leader).purged.is_some()).await;
+        cluster.group(leader).withhold_snapshot(true);
         cluster.heal();
+        time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(cluster.replicas[away].memory.lock().installs, 0);
+        cluster.group(leader).withhold_snapshot(false);
         let id = cluster.write().await;
         cluster.replicated(id).await;
         assert_eq!(cluster.replicas[away].memory.lock().installs, 1);

@@ -68,6 +68,9 @@ impl FaultHandler {
             (None, _) | (_, true) => (),
             (Some(DiskFault::Stalled), _) => tracing::error!("the disk of the data directory does not answer"),
             (Some(DiskFault::Unwritable(why)), _) => tracing::error!("the data directory cannot be written: {why}"),
+            (Some(DiskFault::Damaged(why)), _) => {
+                tracing::error!("{why}; do not stop this node before its data is safe elsewhere");
+            }
             (Some(DiskFault::Moved(path)), _) => {
                 tracing::error!(
                     "{path} was moved, replaced or deleted: do not stop this node before you have put it back or its data is safe elsewhere"
@@ -79,7 +82,11 @@ impl FaultHandler {
             (None, true) => tracing::info!(group = %group.id(), "a new snapshot has replaced the damaged files"),
             _ => (),
         }
-        replica.shard.disk.has_moved.store(matches!(fault, Some(DiskFault::Moved(_))), Ordering::Relaxed);
+        replica
+            .shard
+            .disk
+            .has_moved
+            .store(matches!(fault, Some(DiskFault::Moved(_) | DiskFault::Damaged(_))), Ordering::Relaxed);
         self.fault = fault;
         self.hand_over(node, replica, group);
     }
@@ -87,6 +94,7 @@ impl FaultHandler {
     fn hand_over<H: ReplicaHost>(&self, node: &Arc<H>, replica: &Arc<Replica>, group: &Group) {
         let has_handed_over = &replica.shard.health.has_handed_over;
         let is_fenced = replica.shard.checks.is_fenced();
+        group.withhold_snapshot(is_fenced);
         if replica.can_write() {
             has_handed_over.store(false, Ordering::Relaxed);
             return group.decline_leadership(is_fenced);

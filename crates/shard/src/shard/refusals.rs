@@ -57,7 +57,7 @@ impl WriteRefusal {
                 "MISCONF The disk that holds the data directory is full: nothing can be written until space is freed."
             }
             Self::DirectoryMoved => {
-                "MISCONF The files of the data directory were moved, replaced or deleted: a restart would lose new writes."
+                "MISCONF The files of the data directory were moved, replaced, deleted or damaged: a restart would lose new writes."
             }
             Self::TooLongForDisk => {
                 "MISCONF The disk that holds the data directory has too little free space for a command of this length."

@@ -130,6 +130,11 @@ pub(crate) fn classify_error(path: &Path, error: sled::Error) -> Error {
     }
 }
 
+/// Opens a copy of sled's directory as a start would, with the smallest cache.
+pub(crate) fn open_copy(path: &Path) -> Result<sled::Db, Error> {
+    open_or_repair(path, 1 << 20)
+}
+
 fn open_or_repair(path: &Path, cache_bytes: u64) -> Result<sled::Db, Error> {
     await_lock(&path.join("db"))?;
     remove_snapshots(path, ".generating")?;

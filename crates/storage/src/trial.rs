@@ -1,0 +1,108 @@
+//! Proves that sled's file would open at the next start, by opening a copy of it. Reads cannot prove that: sled answers
+//! them from its cache, and only a start follows the whole of its log.
+//!
+//! The thread `sled` makes the copy between two jobs, while the journal goes on. sled's own thread may move pages
+//! meanwhile, so a copy counts against the file only if the file has not changed while it was copied.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::{Error, attempt, files, keys, watchdog};
+
+/// A larger file is not copied, because sled would fall too far behind. Its reads come mostly from the disk.
+pub(crate) const FILE_BYTES_MAX: u64 = 256 << 20;
+/// The file is damaged once this many faithful copies have failed.
+const FAILURES_MAX: usize = 2;
+const ATTEMPTS_MAX: usize = 8;
+/// Longer than the resolution of modification times.
+const SETTLE: Duration = Duration::from_millis(20);
+
+/// A copy of sled's directory.
+pub(crate) struct Copied {
+    /// The value of [`keys::HELD_KEY`] that the copy must have.
+    held: Option<sled::IVec>,
+    /// The file has not changed while it was copied.
+    is_faithful: bool,
+}
+
+/// Where the copy is made. A start removes that folder.
+fn target(raft: &Path) -> PathBuf {
+    raft.with_extension("new")
+}
+
+/// Copies the directory of `db`, which must be flushed.
+pub(crate) fn copy(db: &sled::Db, raft: &Path) -> io::Result<Copied> {
+    let version = || fs::metadata(raft.join("db")).map(|file| (file.len(), file.mtime(), file.mtime_nsec()));
+    let (held, before) = (db.get(keys::HELD_KEY)?, version()?);
+    files::pause(SETTLE);
+    let mut is_complete = true;
+    for folder in ["", "blobs"] {
+        fs::create_dir_all(target(raft).join(folder))?;
+        for entry in fs::read_dir(raft.join(folder))? {
+            let entry = entry?;
+            if entry.file_name() != "blobs" {
+                match fs::copy(entry.path(), target(raft).join(folder).join(entry.file_name())) {
+                    Err(error) if error.kind() == io::ErrorKind::NotFound => is_complete = false,
+                    copied => drop(copied?),
+                }
+            }
+        }
+    }
+    Ok(Copied { held, is_faithful: is_complete && version()? == before })
+}
+
+/// Opens copies that `make_copy` gets from [`copy`], until one is good. `open` opens sled as a start does. Returns the
+/// damage, if there is any.
+///
+/// # Errors
+/// If the trial has no result.
+pub(crate) fn run(
+    raft: &Path,
+    make_copy: impl Fn() -> io::Result<Copied>,
+    open: fn(&Path) -> Result<sled::Db, Error>,
+) -> io::Result<Option<String>> {
+    // Load the file from the disk first, so that the copy is quick.
+    files::evict_cache(raft);
+    io::copy(&mut File::open(raft.join("db"))?, &mut io::sink())?;
+    let mut failure_count = 0;
+    for _ in 0..ATTEMPTS_MAX {
+        let outcome = make_copy().map(|copied| (copied.is_faithful, read_copy(target(raft), copied, open)));
+        let _left = fs::remove_dir_all(target(raft));
+        match outcome? {
+            (_, Ok(None)) => return Ok(None),
+            (false, _) => files::pause(10 * SETTLE),
+            (true, Ok(Some(why))) if failure_count + 1 == FAILURES_MAX => return Ok(Some(why)),
+            (true, Ok(Some(_))) => {
+                failure_count += 1;
+                // The watchdog repairs sled's file `conf` meanwhile, if that was the cause.
+                files::pause(2 * watchdog::CHECK_EVERY);
+            }
+            (true, Err(error)) => return Err(error.into()),
+        }
+    }
+    Err(io::Error::other(format!("{} was not verified, because it changed all the time", raft.display())))
+}
+
+/// Returns why a start would fail on the copy.
+fn read_copy(
+    path: PathBuf,
+    copied: Copied,
+    open: fn(&Path) -> Result<sled::Db, Error>,
+) -> Result<Option<String>, Error> {
+    let read = attempt::run(&path.clone(), move || {
+        let db = open(&path)?;
+        let mut held = None;
+        for item in &*db {
+            let (key, value) = item.map_err(|error| Error::damaged(&path, error.to_string()))?;
+            held = if key == keys::HELD_KEY { Some(value) } else { held };
+        }
+        Ok((held != copied.held).then(|| "a start would not find its newest records".to_owned()))
+    });
+    match read {
+        Err(Error::Damaged { why, .. }) => Ok(Some(why)),
+        read => read,
+    }
+}
