@@ -48,7 +48,8 @@ fn succeed(command: &mut Command) -> String {
 fn opens_whole(release: &str) {
     // The data contains the ports of the nodes, which may be taken on this machine. Their peer ports are in the
     // default range of source ports.
-    let namespace = Namespace::with_network("ip link set lo up\necho 40000 60999 > /proc/sys/net/ipv4/ip_local_port_range");
+    let namespace =
+        Namespace::with_network("ip link set lo up\necho 40000 60999 > /proc/sys/net/ipv4/ip_local_port_range");
     let directory = Directory::new();
     succeed(outside_program("tar").arg("xJf").arg(folder(release).join("data.tar.xz")).arg("-C").arg(directory.path()));
     let python = |script: &str, words: &[&str], ports: &[u16]| {

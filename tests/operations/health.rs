@@ -197,6 +197,22 @@ fn files_that_only_a_start_reads_are_renewed() {
 }
 
 #[test]
+fn a_server_that_could_not_open_sled_again_refuses_writes() {
+    let (server, admin) = alone("");
+    assert_eq!(server.client().call(&[b"SET", b"key", MARK]), Value::ok());
+    admin.says("check", 0, "keys: 1");
+    let path = data(&server).join("raft/db");
+    let bytes = fs::read(&path).unwrap();
+    let places = bytes.windows(MARK.len()).enumerate().filter(|(_, bytes)| *bytes == MARK);
+    places.for_each(|(at, _)| flip_bit(&path, at as u64));
+    admin.says("check", 5, "raft/db is damaged");
+    admin.await_status(6, "could not start again");
+    wait_for("a refusal", || server.client().run("SET other 1").is_error("MISCONF The files").then_some(()));
+    let backups = Directory::new();
+    admin.does(&format!("backup {}", backups.join("saved").display()));
+}
+
+#[test]
 fn a_follower_gets_a_snapshot_in_place_of_a_damaged_entry() {
     let (mut trio, admin) = trio();
     let leader = trio.leader();
@@ -255,6 +271,10 @@ fn refused_writes_and_a_refused_login_are_problems() {
     assert_eq!(server.client().run("DEL key"), Value::Integer(1));
     admin.await_well();
 
+    assert_eq!(server.client().run("CLIENT PAUSE 600000 WRITE"), Value::ok());
+    admin.await_status(6, "CLIENT UNPAUSE");
+    assert_eq!(server.client().run("CLIENT UNPAUSE"), Value::ok());
+
     let master = Server::start_with_password("secret", &[]);
     assert_eq!(server.client().run(&format!("REPLICAOF 127.0.0.1 {}", master.port)), Value::ok());
     admin.await_status(5, &format!("cannot replicate from {}", address(master.port)));
@@ -271,6 +291,11 @@ fn settings_that_need_every_node_forbid_a_stop() {
     assert!(!(0..3).any(may_stop));
     admin.does("set min-replicas-to-write 1");
     admin.await_well();
+    let mut follower = trio.nodes[trio.others(leader)[0]].client();
+    assert_eq!(follower.run("CONFIG SET min-replicas-to-write 2"), Value::ok());
+    admin.await_status(5, "more replicas than a failover leaves");
+    assert!(!may_stop(leader));
+    assert_eq!(follower.run("CONFIG SET min-replicas-to-write 1"), Value::ok());
     admin.does("set replica-priority 0");
     admin.await_status(5, "all of its replicas have priority 0");
     assert_eq!((0..3).filter(|node| may_stop(*node)).collect::<Vec<_>>(), trio.others(leader));

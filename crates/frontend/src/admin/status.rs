@@ -12,6 +12,8 @@ use super::{ANSWER_WITHIN, CallResult, ask};
 use crate::service::Service;
 
 pub(super) const NOT_READY: &str = "LOADING This node does not know its cluster yet";
+const WAITS_FOR_MEMBERS: &str = "LOADING This node does not know its cluster yet: it loads its data, or waits for the other \
+    servers. If they are lost for good, stop it and run `cairn-admin recover --dir`";
 const REMOVED: &str = "ERR This node was removed from its cluster: stop it, and ask another one";
 
 /// Asks all nodes for their reports, and merges them into the cluster status. The history records it.
@@ -37,7 +39,7 @@ pub(crate) async fn cluster_status(node: &Service) -> CallResult<Cluster> {
                 ..of_topology(&topology, adapter.view())
             }
         }
-        None => of_group(node).ok_or(NOT_READY)?,
+        None => of_group(node).ok_or(WAITS_FOR_MEMBERS)?,
     };
     cluster.nodes.sort_by(|one, other| one.address.cmp(&other.address));
     for shown in &mut cluster.nodes {
