@@ -87,6 +87,8 @@ async fn verify_files(node: &ControlPlane, replica: &Arc<Replica>, group: &Group
         }
         if node.resources.stats.memory.free_bytes() >= INDEX_TRIAL_BYTES {
             outcome = group.verify_index().await.and(outcome);
+        } else {
+            tracing::warn!("the check does not open a copy of raft/db: the node has too little free memory");
         }
         checks.record_files(id, outcome);
     }

@@ -278,6 +278,7 @@ fn verify_sled(shared: &Shared, raft: &Path, reserve: &Reserve) -> io::Result<()
     let path = raft.join("db");
     let bytes = std::fs::metadata(&path)?.len();
     if bytes > trial::FILE_BYTES_MAX || !reserve.may_journal_grow(bytes) {
+        tracing::warn!("the check does not open a copy of {}: it is too large, or the disk too full", path.display());
         return Ok(());
     }
     let make_copy = || {
