@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
 
 use super::admin_cli::{Admin, port_of};
 use super::limits::headroom::cap_tightly;
@@ -296,9 +296,30 @@ fn settings_that_need_every_node_forbid_a_stop() {
     admin.await_status(5, "more replicas than a failover leaves");
     assert!(!may_stop(leader));
     assert_eq!(follower.run("CONFIG SET min-replicas-to-write 1"), Value::ok());
+    assert_eq!(follower.run("CLIENT PAUSE 600000 WRITE"), Value::ok());
+    admin.await_status(5, "CLIENT PAUSE there");
+    assert!(!may_stop(leader));
+    assert_eq!(follower.run("CLIENT UNPAUSE"), Value::ok());
     admin.does("set replica-priority 0");
     admin.await_status(5, "all of its replicas have priority 0");
     assert_eq!((0..3).filter(|node| may_stop(*node)).collect::<Vec<_>>(), trio.others(leader));
+}
+
+#[test]
+fn a_master_that_takes_no_new_client_is_an_outage() {
+    let (mut trio, _) = trio();
+    let leader = trio.leader();
+    let admin = Admin::of([&trio.nodes[trio.others(leader)[0]]]);
+    let mut client = trio.nodes[leader].client();
+    assert_eq!(client.run("CONFIG SET maxclients 1"), Value::ok());
+    admin.await_status(6, "raise maxclients");
+    assert_eq!(client.run("CONFIG SET maxclients 100"), Value::ok());
+    admin.await_well();
+
+    let process = Pid::from_raw(trio.nodes[leader].process().id().cast_signed());
+    prlimit(process, Resource::Nofile, Rlimit { current: Some(3), maximum: Some(3) }).expect("it is a child");
+    let _waiting = trio.nodes[leader].client();
+    admin.await_status(6, "open files");
 }
 
 #[test]

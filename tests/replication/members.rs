@@ -57,6 +57,10 @@ fn replicaof_makes_the_named_member_the_master_or_fails() {
     let [next, other] = trio.others(leader)[..] else { panic!("three nodes") };
     let follow = format!("REPLICAOF 127.0.0.1 {}", trio.nodes[next].port);
     assert!(trio.nodes[other].client().run(&follow).text().contains("is not the master of this shard"));
+    for node in [leader, next] {
+        let by_name = trio.nodes[leader].client().run(&format!("REPLICAOF localhost {}", trio.nodes[node].port));
+        assert!(by_name.text().contains("a member of its shard"), "{by_name:?}");
+    }
     assert_eq!(trio.nodes[leader].client().run(&follow), Value::ok());
     assert_eq!(trio.leader(), next);
     assert_eq!(trio.nodes[other].client().run(&follow), Value::ok());

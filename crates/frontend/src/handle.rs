@@ -93,7 +93,7 @@ impl Setup {
         let subscriber_index = Arc::new(SubscriberIndex::new(io_threads));
         let tracking = Arc::new(Tracking::new(Arc::clone(&clients), Arc::clone(&subscriber_index)));
         stats.memory.measure().into_iter().for_each(|sample| tracking.limit_memory(sample.limit_bytes));
-        let notifier = Notifier::new(config, &subscriber_index, &tracking);
+        let notifier = Notifier::new(config, &subscriber_index, &tracking, &stats.memory);
         Self {
             config: config.clone(),
             inboxes: (0..io_threads).map(|_| Inbox::default()).collect(),
@@ -354,6 +354,11 @@ impl Frontend {
     /// Counts a connection that was closed before it was served.
     pub fn reject(&self) {
         self.service.clients.rejected.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Records that a connection could not be accepted, for lack of files or memory.
+    pub fn record_failed_accept(&self) {
+        self.service.clients.accept_failed_ms.store(self.service.clock.wall_ms(), Ordering::Relaxed);
     }
 
     /// Whether this node replicates its data from another server.

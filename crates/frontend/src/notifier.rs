@@ -41,12 +41,17 @@ pub(crate) fn only_misses() -> EventClasses {
 
 impl Notifier {
     /// Creates the notifier, which follows changes of the directives.
-    pub(crate) fn new(config: &Config, subscriber_index: &Arc<SubscriberIndex>, tracking: &Arc<Tracking>) -> Arc<Self> {
+    pub(crate) fn new(
+        config: &Config,
+        subscriber_index: &Arc<SubscriberIndex>,
+        tracking: &Arc<Tracking>,
+        memory: &Arc<shard::NodeMemory>,
+    ) -> Arc<Self> {
         let (subscriber_index, tracking) = (Arc::clone(subscriber_index), Arc::clone(tracking));
         let notifier = Arc::new(Self {
             subscriber_index,
             tracking,
-            monitors: Arc::default(),
+            monitors: Arc::new(Monitors::new(Arc::clone(memory))),
             classes: RwLock::default(),
             has_classes: AtomicBool::new(false),
             miss_stream: RwLock::default(),

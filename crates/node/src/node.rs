@@ -213,6 +213,11 @@ impl Node {
         self.frontend.reject();
     }
 
+    /// Records that a connection could not be accepted, for lack of files or memory.
+    pub fn record_failed_accept(&self) {
+        self.frontend.record_failed_accept();
+    }
+
     /// Waits until a client sends SHUTDOWN.
     pub async fn asked_to_stop(&self) {
         self.frontend.asked_to_stop().await;

@@ -295,6 +295,7 @@ async fn accept(acceptor: &mut Acceptor, tls: &Tls, admission: &Admission<'_>) {
             }
             Err(error) => {
                 let Some(pause) = Acceptor::pause_after(&error) else { continue };
+                admission.node.record_failed_accept();
                 // Log a shortage of files or memory once, and not for each attempt.
                 if !std::mem::replace(&mut short, true) {
                     tracing::warn!("cannot accept connections for now: {error}");

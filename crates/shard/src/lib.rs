@@ -79,6 +79,7 @@ pub use importer::{ImportStopped, Importer};
 pub use inbox::{Delivery, Inbox, Returned, Route};
 pub use limits::headroom::{Headroom, MemorySample, NodeMemory};
 pub use limits::memory::{Admission, MemoryGauge};
+pub use limits::transit::{Transit, TransitClaim};
 pub use log_items::{LogItem, LogItems};
 pub use pubsub::message::PubSubMessage;
 pub use pubsub::subscribers::NodeSubscribers;

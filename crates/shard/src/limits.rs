@@ -8,3 +8,4 @@ pub(crate) mod disk;
 pub(crate) mod evictor;
 pub(crate) mod headroom;
 pub(crate) mod memory;
+pub(crate) mod transit;

@@ -130,8 +130,8 @@ impl fmt::Display for Error {
             ),
             Self::Damaged { path, why } => write!(
                 f,
-                "{} is damaged: {why}; keep the directory for inspection. If the node runs, do not stop it: it writes \
-                 the file anew from memory. If it does not start and other voters serve its data, start it with an empty \
+                "{} is damaged: {why}; keep the directory for inspection. If the node runs, do not stop it, and see \
+                 `cairn-admin status`. If it does not start and other voters serve its data, start it with an empty \
                  `dir`; otherwise restore a backup. Never start on an older copy of it",
                 path.display()
             ),

@@ -109,3 +109,23 @@ fn a_transaction_that_meets_only_conflicts() {
     assert!(began.elapsed() >= Duration::from_secs(60));
     assert_eq!(writer.run("EXISTS a"), Value::Integer(0));
 }
+
+#[test]
+fn many_large_reads_across_shards_end_no_node() {
+    let mut cluster = capped_cluster(GIB);
+    let (port, keys) = (cluster.proxy_port(0), (0..300).map(|key| format!(" k{key}")).collect::<String>());
+    let mut client = Client::connect(port);
+    for key in keys.split_whitespace() {
+        assert_eq!(client.call(&[b"SET", key.as_bytes(), &vec![b'x'; 100_000]]), Value::ok());
+    }
+    cluster.list.iter_mut().for_each(|node| {
+        super::headroom::cap_tightly(node);
+    });
+    let mut readers: Vec<Client> = (0..30).map(|_| Client::connect(port)).collect();
+    readers.iter_mut().for_each(|reader| reader.send(format!("MGET{keys}\r\n").as_bytes()).expect("it is connected"));
+    for reply in readers.iter_mut().filter_map(|reader| reader.reply().ok()) {
+        assert!(reply.is_error("OOM") || reply.elements().len() == 300);
+    }
+    assert!(cluster.list.iter_mut().all(|node| node.process().ended().is_none()));
+    assert_eq!(client.run("MGET k1 k2 k3").elements().len(), 3);
+}

@@ -200,3 +200,14 @@ fn readers_that_wake_together_do_not_fill_a_node() {
     server.restart();
     assert_eq!(server.client().run("XLEN s"), Value::Integer(20_000));
 }
+
+#[test]
+fn monitors_that_do_not_read_do_not_fill_a_node() {
+    let server = Server::start_program(UNDER_SMALL_RLIMIT, &[]);
+    let mut monitors: Vec<Client> = (0..80).map(|_| server.client()).collect();
+    monitors.iter_mut().for_each(|monitor| assert_eq!(monitor.run("MONITOR"), Value::ok()));
+    let mut client = server.client();
+    for _ in 0..10 {
+        assert_eq!(client.call(&[b"SET", b"key", &vec![0; 1_000_000]]), Value::ok());
+    }
+}

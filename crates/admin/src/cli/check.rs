@@ -59,6 +59,13 @@ impl Operator {
                 _ if !is_current(cluster, &node.id) => Err(format!("{} copies its shards", node.address)),
                 _ => Ok(()),
             };
+            let is_equal = |cluster: &Cluster| match copies(cluster, &node.id).any(|copy| copy.differs) {
+                true => Err(format!("{} differs again: if the master is the wrong one, fail over", node.address)),
+                false => Ok(()),
+            };
+            self.announce_until(COPIED_WITHIN, is_copied).await?;
+            self.announce_until(OBSTACLE_MAX, is_equal).await?;
+            // The first wait may have seen the old copy.
             self.announce_until(COPIED_WITHIN, is_copied).await?;
         }
         self.conclude(&outcome);
@@ -68,8 +75,11 @@ impl Operator {
 
 /// Whether all replicas of a node are up to date, and none waits to be replaced.
 fn is_current(cluster: &Cluster, node: &str) -> bool {
-    let mut copies = cluster.shards.iter().flat_map(|shard| &shard.replicas).filter(|copy| copy.node == node);
-    copies.all(|copy| copy.is_up_to_date() && !copy.is_quarantined && !copy.differs)
+    copies(cluster, node).all(|copy| copy.is_up_to_date() && !copy.is_quarantined)
+}
+
+fn copies<'a>(cluster: &'a Cluster, node: &str) -> impl Iterator<Item = &'a admin_api::Replica> {
+    cluster.shards.iter().flat_map(|shard| &shard.replicas).filter(move |copy| copy.node == node)
 }
 
 fn has_passed(check: &ShardCheck) -> bool {

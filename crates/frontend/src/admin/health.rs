@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use admin_api::{Problem, Warning, short_id};
-use raft::{DiskFault, Group, Member, NodeId};
+use raft::{Clock as _, DiskFault, Group, Member, NodeId};
 use shard::{Replica, ReplicaHost as _};
 
 use crate::service::Service;
@@ -15,6 +15,8 @@ use crate::service::Service;
 const CERTIFICATE_WARNING_SECONDS: u64 = 7 * 24 * 3600;
 /// With less headroom a shard refuses ordinary writes.
 const HEADROOM_BYTES_MIN: u64 = 64 << 10;
+/// A node retries a failed accept(2) several times within this time.
+const ACCEPT_FAILURE_MS: u64 = 3000;
 /// A pause with less time left is over before an operator could react.
 const LONG_PAUSE: Duration = Duration::from_secs(10);
 
@@ -38,10 +40,14 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
             ..problem("member", format!("cannot replicate from {source}"), &advice)
         });
     }
-    if leads && node.pause.left(&node.clock).is_some_and(|(left, _)| left >= LONG_PAUSE) {
+    if leads && is_paused(node) {
         let paused =
             problem("member", "holds back writes after CLIENT PAUSE".to_owned(), "wait, or send CLIENT UNPAUSE");
         found.push(Problem { is_outage: true, allows_restart: true, ..paused });
+    }
+    if let Some(advice) = why_no_connections(node) {
+        let full = problem("member", "accepts no more connections".to_owned(), advice);
+        found.push(Problem { is_outage: leads, allows_restart: true, ..full });
     }
     if certificate_seconds(node) == Some(0) {
         let advice = "renew it: new TLS connections fail. `INFO tls` there shows which one";
@@ -49,6 +55,20 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         found.push(Problem { is_outage: true, allows_restart: true, ..expired });
     }
     found
+}
+
+fn is_paused(node: &Service) -> bool {
+    node.pause.left(&node.clock).is_some_and(|(left, _)| left >= LONG_PAUSE)
+}
+
+/// The advice for a node that refuses new clients.
+fn why_no_connections(node: &Service) -> Option<&'static str> {
+    if node.clients.len() >= node.config.current().maxclients as usize {
+        return Some("close idle clients, or raise maxclients");
+    }
+    let failed_ms = node.clients.accept_failed_ms.load(Ordering::Relaxed);
+    (node.clock.wall_ms().abs_diff(failed_ms) < ACCEPT_FAILURE_MS)
+        .then_some("raise its limit of open files; see its log")
 }
 
 /// Warns of a certificate that expires soon, and of a server that follows another one.
@@ -144,6 +164,9 @@ pub(super) fn needed_nodes(node: &Service, replica: &Arc<Replica>) -> Option<(Ve
             status.voters.contains_key(&group.me().replica) && node.control.may_serve(group.id(), group.me());
         let others = status.voters.values().chain(status.learners.values()).filter(is_other);
         let left_count = others.filter(|member| member.node != leader.node).count();
+        if may_lead && is_paused(node) {
+            return Some((vec![leader.node], "CLIENT PAUSE there would hold back writes after a failover"));
+        }
         let why = "min-replicas-to-write there needs more replicas than a failover leaves";
         return required.filter(|required| may_lead && *required > left_count).map(|_| (vec![leader.node], why));
     }

@@ -96,20 +96,11 @@ async fn add(node: &Service, cluster: &Cluster, address: &str, dry_run: bool) ->
 async fn send_replicaof(node: &Service, address: &str, master: &str, dry_run: bool) -> io::Result<()> {
     let mut link =
         SourceLink::open(node.process.connect, address.to_owned(), &Login::of(&node.config.current())).await?;
-    let length = link.ask(&[b"INFO", b"keyspace", b"raft"]).await?;
-    if !length.starts_with('$') {
-        return Err(io::Error::other(length));
+    let lines = link.info(&[b"INFO", b"keyspace", b"raft"]).await?;
+    if lines.iter().any(|line| line.starts_with("db")) {
+        return Err(io::Error::other("it has keys, which it would lose"));
     }
-    // The reply to PING ends the lines of INFO.
-    let (mut line, mut is_alone) = (link.ask(&[b"PING"]).await?, false);
-    while !line.starts_with(['+', '-']) {
-        if line.starts_with("db") {
-            return Err(io::Error::other("it has keys, which it would lose"));
-        }
-        is_alone |= line == "raft_voters:1";
-        line = link.line().await?;
-    }
-    if !is_alone {
+    if !lines.iter().any(|line| line == "raft_voters:1") {
         return Err(io::Error::other("it is no lone server of Cairn"));
     }
     if dry_run {

@@ -5,9 +5,10 @@
 //! +1339518083.107431 [0 lua] "get" "key"
 //! ```
 //! Without monitors, a command costs one read of a counter. Otherwise the line goes into each monitor's buffer, from
-//! which the monitor's connection takes it. A monitor whose buffer overflows is disconnected.
+//! which the monitor's connection takes it. A monitor whose buffer overflows is disconnected, and so are all monitors
+//! when the node has no memory for a line.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -15,17 +16,23 @@ use commands::{Flags, REDACTED, secrets};
 use config::is_secret;
 use parking_lot::Mutex;
 use resp::Arguments;
-use shard::CallLog;
+use shard::{CallLog, NodeMemory};
 use tokio::sync::Notify;
 
 use crate::client::registry::Client;
 
 /// The most bytes that may wait for the connection of a monitor.
 const WAITING_BYTES_MAX: usize = 32 << 20;
+/// The node's memory is measured whenever the monitors have got this much together.
+const MEASURE_EVERY_BYTES: usize = 2 << 20;
+/// How often a line is copied on its way to the socket.
+const COPIES: usize = 4;
 
 /// The MONITOR clients of this node.
 #[derive(Default)]
 pub(crate) struct Monitors {
+    memory: Arc<NodeMemory>,
+    unmeasured_bytes: AtomicUsize,
     count: AtomicUsize,
     list: Mutex<Vec<Arc<Monitor>>>,
 }
@@ -50,6 +57,10 @@ pub(crate) struct MonitorGuard {
 }
 
 impl Monitors {
+    pub(crate) fn new(memory: Arc<NodeMemory>) -> Self {
+        Self { memory, ..Self::default() }
+    }
+
     /// Whether there is any monitor.
     pub(crate) fn is_any(&self) -> bool {
         self.count.load(Ordering::Relaxed) > 0
@@ -69,16 +80,28 @@ impl Monitors {
         if line.is_empty() {
             return;
         }
-        for monitor in self.list.lock().iter() {
-            monitor.waiting.lock().add(line);
+        let list = self.list.lock();
+        let has_room = self.has_room(line.len().saturating_mul(list.len()));
+        for monitor in list.iter() {
+            monitor.waiting.lock().add(line, has_room);
             monitor.wakeup.notify_one();
         }
+    }
+
+    /// Called under the lock of `list`.
+    fn has_room(&self, bytes: usize) -> bool {
+        if self.unmeasured_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes < MEASURE_EVERY_BYTES {
+            return true;
+        }
+        let needed_bytes = self.unmeasured_bytes.swap(0, Ordering::Relaxed).saturating_mul(COPIES);
+        self.memory.measure();
+        self.memory.has_room_for_buffer(needed_bytes)
     }
 }
 
 impl Waiting {
-    fn add(&mut self, line: &[u8]) {
-        self.has_overflowed |= self.lines.len() + line.len() > WAITING_BYTES_MAX;
+    fn add(&mut self, line: &[u8], has_room: bool) {
+        self.has_overflowed |= !has_room || self.lines.len() + line.len() > WAITING_BYTES_MAX;
         if self.has_overflowed {
             self.lines = Vec::new();
         } else {
@@ -157,10 +180,14 @@ fn quote(bytes: &[u8], out: &mut String) {
             0x07 => out.push_str("\\a"),
             0x08 => out.push_str("\\b"),
             b' '..=b'~' => out.push(char::from(byte)),
-            _ => write!(out, "\\x{byte:02x}").expect("writing to a string does not fail"),
+            _ => out.extend(['\\', 'x', hex_digit(byte >> 4), hex_digit(byte & 15)]),
         }
     }
     out.push('"');
+}
+
+fn hex_digit(value: u8) -> char {
+    char::from(b"0123456789abcdef"[usize::from(value)])
 }
 
 #[cfg(test)]

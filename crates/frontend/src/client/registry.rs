@@ -39,6 +39,8 @@ pub(crate) struct Clients {
     pub(crate) accepted: AtomicU64,
     /// Connections refused because of `maxclients`.
     pub(crate) rejected: AtomicU64,
+    /// When accept(2) last failed for lack of files or memory, by the wall clock.
+    pub(crate) accept_failed_ms: AtomicU64,
     /// How many clients are blocked on a key, or in WAIT or WAITAOF.
     pub(crate) waiting: AtomicU64,
     /// Connections closed because of `client-query-buffer-limit`.

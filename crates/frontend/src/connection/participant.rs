@@ -10,7 +10,8 @@ use platform::tasks::{self, LocalFuture};
 use resp::{ArgumentRanges, Reply};
 use shard::{
     Admission, Claim, ClaimState, Data, KeyRefusal, KeySet, LOCKED, LogStep, MISCONF, Marker, MemoryReservation,
-    NODE_OOM, Part, PlaceInLine, Replica, RequestState, Shard, TRANSACTIONS_FORMAT, TransactionId, Workspace,
+    NODE_OOM, Part, PlaceInLine, Replica, RequestState, Shard, TRANSACTIONS_FORMAT, TransactionId, Transit,
+    TransitClaim, Workspace,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -39,6 +40,7 @@ pub(super) struct Participation {
     /// With a reservation of all keys: the time at which the log clock stands.
     stopped_clock_ms: Option<u64>,
     workspace: Option<Workspace>,
+    replies: Option<TransitClaim>,
     /// Dropping this gives up the place of a woken client in its line.
     first_in_line: Option<oneshot::Sender<()>>,
 }
@@ -142,6 +144,7 @@ impl Connection {
 
     async fn run_in_workspace(&mut self, attempt: AttemptId, run: &RunStep, shard: &Shard) -> Outcome {
         let (control, touches) = (Arc::clone(&self.io.node.control), !self.session.context.is_no_touch());
+        let mut claim = TransitClaim::new(&self.io.node.stats.memory, Transit::Outgoing);
         let (known, mut ranges) = (self.participation(attempt), ArgumentRanges::default());
         let data = shard.read_data_unless_script().await.ok_or(Failure::NotHere)?;
         if let Some(proposed_ms) = run.begin_ms {
@@ -173,17 +176,19 @@ impl Connection {
             {
                 return Err(Failure::Error(NODE_OOM));
             }
+            let before = replies.len();
             workspace.run(operation, (spec, arguments), &mut replies);
             if replies.len() > shard::COMMAND_BYTES_MAX {
                 return Err(Failure::Error(TOO_MANY_REPLY_BYTES));
             }
-            if replies.has_overflowed() {
+            if replies.has_overflowed() || !claim.grow(replies.len() - before) {
                 return Err(Failure::Error(NO_MEMORY_FOR_REPLIES));
             }
         }
         let (time_ms, needs_entry) = (workspace.time_ms(), workspace.needs_entry());
         let state =
             RunReply { time_ms, needs_entry, write_bytes: workspace.write_bytes(), slot_count: workspace.slot_count() };
+        claim.keep_larger(&mut known.replies);
         state.write(run.operations.len(), replies.as_bytes(), &mut self.exchange.reply);
         Ok(())
     }

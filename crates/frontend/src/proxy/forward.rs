@@ -18,7 +18,6 @@
 mod coordinate;
 mod query;
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -41,7 +40,7 @@ use super::message::{Run, decode_preconditions};
 use super::patience::Patience;
 use super::plan::{Destination, Part};
 use super::queue::{Effect, ForwardQueue, QueuedForward, error, null_array};
-use super::request::{End, Outcome, ShardCall, UnblockReceiver};
+use super::request::{End, Outcome, ReplyAllowance, ShardCall, UnblockReceiver};
 use super::request_ids::Dialect;
 use super::transaction::Work;
 use crate::client::registry::{Client, ClientContext};
@@ -198,11 +197,11 @@ impl Forwarder {
             self.client.flush_messages(node.control.broadcast()).await;
         }
         let bytes_left = self.reply_bytes_max.unwrap_or(usize::MAX).saturating_sub(self.forward_queue.reply_bytes());
-        let bytes_left = Cell::new(bytes_left);
+        let allowance = ReplyAllowance::new(&node, bytes_left);
         let mut running: Vec<LocalFuture<'_, (ShardParts, Outcome)>> = Vec::new();
         for parts in self.parts_by_shard(&mut round) {
             if let Some(call) = self.call(&node, &parts, patience) {
-                let call = ShardCall { reply_bytes_left: Some(&bytes_left), ..call };
+                let call = ShardCall { allowance: Some(&allowance), ..call };
                 running.push(Box::pin(async move { (parts, call.run().await) }));
             }
         }
@@ -210,7 +209,7 @@ impl Forwarder {
             let (parts, outcome) = tasks::next(&mut running).await;
             self.store_outcome(&parts, &outcome, &mut round);
         }
-        self.has_dropped_reply |= bytes_left.get() == 0;
+        self.has_dropped_reply |= allowance.is_used_up();
         round
     }
 
@@ -291,8 +290,8 @@ impl Forwarder {
         let (number, address) = (self.links.link(shard, leader).number, self.client.address.clone());
         let run = Run { number, client_context, must_exist, replies, wait_ms: 0, address, commands: commands.freeze() };
         let [_, writes, has_unstored_effect] = effects;
-        let (ending, reply_bytes_left) = (self.ending.clone(), None);
-        Some(ShardCall { node, leader, dialect, run, writes, has_unstored_effect, patience, ending, reply_bytes_left })
+        let (ending, allowance) = (self.ending.clone(), None);
+        Some(ShardCall { node, leader, dialect, run, writes, has_unstored_effect, patience, ending, allowance })
     }
 
     /// Stores the replies to a request.

@@ -1,14 +1,14 @@
 //! One request to the leader of a shard: sends the commands, and polls until all replies have arrived. If the outcome
 //! of a request with an id is unknown, recovers it from the shard's reply table.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use raft::TransportError;
 use resp::ReplyEnds;
-use shard::{Marker, RequestId, UnblockReason};
+use shard::{Marker, RequestId, Transit, TransitClaim, UnblockReason};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use topology::NodeId;
@@ -111,8 +111,31 @@ pub(crate) struct ShardCall<'a> {
     pub(crate) patience: &'a Patience,
     /// Set for a blocking command.
     pub(crate) ending: Option<UnblockReceiver>,
-    /// How many bytes this request and others may still receive together. At 0 they end with an unknown outcome.
-    pub(crate) reply_bytes_left: Option<&'a Cell<usize>>,
+    pub(crate) allowance: Option<&'a ReplyAllowance>,
+}
+
+/// What several requests may still receive together. When it is used up, they end with an unknown outcome.
+pub(crate) struct ReplyAllowance {
+    bytes_left: Cell<usize>,
+    pub(crate) claim: RefCell<TransitClaim>,
+}
+
+impl ReplyAllowance {
+    pub(crate) fn new(node: &Service, bytes: usize) -> Self {
+        Self {
+            bytes_left: Cell::new(bytes),
+            claim: RefCell::new(TransitClaim::new(&node.stats.memory, Transit::Incoming)),
+        }
+    }
+
+    pub(crate) fn is_used_up(&self) -> bool {
+        self.bytes_left.get() == 0
+    }
+
+    fn spend(&self, bytes: usize) {
+        let has_room = self.claim.borrow_mut().grow(bytes);
+        self.bytes_left.set(if has_room { self.bytes_left.get().saturating_sub(bytes) } else { 0 });
+    }
 }
 
 impl ShardCall<'_> {
@@ -168,9 +191,9 @@ impl ShardCall<'_> {
                 Err(TransportError::Unreachable(_)) if is_first => return Outcome::without_replies(End::NotRun("")),
                 answer => answer.ok().and_then(Progress::parse).unwrap_or((Progress::Closed, Bytes::new())),
             };
-            if let Some(left) = self.reply_bytes_left {
-                left.set(left.get().saturating_sub(content.len()));
-                if left.get() == 0 {
+            if let Some(allowance) = self.allowance {
+                allowance.spend(content.len());
+                if allowance.is_used_up() {
                     return Outcome::without_replies(End::Unknown);
                 }
             }

@@ -39,6 +39,8 @@ pub(crate) const TOO_MANY_BYTES: &str =
     "ERR a transaction across shards may write or move 512mb at most: nothing was changed";
 pub(crate) const NO_MEMORY_FOR_REPLIES: &str =
     "OOM a master has no memory for the replies of this transaction across shards: ask for fewer values at once";
+const NO_MEMORY_IN_PROXY: &str =
+    "OOM the proxy has no memory for the replies of this transaction across shards: ask for fewer values at once";
 pub(crate) const TOO_MANY_REPLY_BYTES: &str =
     "ERR a transaction across shards may reply with 600mb at most: nothing was changed";
 

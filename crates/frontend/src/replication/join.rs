@@ -22,6 +22,10 @@ use crate::shutdown::Restart;
 
 /// How long a member may take to report which shard it belongs to.
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
+/// REPLICAOF waits this long to learn whether an address belongs to the server's own shard.
+const IDENTIFIED_WITHIN: Duration = Duration::from_secs(1);
+/// The most lines that are read of a reply to INFO.
+const INFO_LINES_MAX: usize = 10_000;
 
 /// The reply to SHARDJOIN.
 pub(crate) struct Invitation {
@@ -32,6 +36,23 @@ pub(crate) struct Invitation {
 }
 
 impl SourceLink {
+    /// Sends INFO with these words, and returns the lines of its reply.
+    pub(crate) async fn info(&mut self, words: &[&[u8]]) -> io::Result<Vec<String>> {
+        let length = self.ask(words).await?;
+        if !length.starts_with('$') {
+            return Err(io::Error::other(length));
+        }
+        // The reply to PING ends the lines of INFO.
+        let (mut line, mut lines) = (self.ask(&[b"PING"]).await?, Vec::new());
+        while !line.starts_with(['+', '-']) {
+            if lines.len() == INFO_LINES_MAX {
+                return Err(io::Error::other("its reply to INFO does not end"));
+            }
+            lines.push(std::mem::replace(&mut line, self.line().await?));
+        }
+        Ok(lines)
+    }
+
     /// Sends SHARDJOIN, and returns the invitation; `None` if the other server is not a Cairn server.
     pub(crate) async fn invitation(&mut self) -> io::Result<Option<Invitation>> {
         let line = self.ask(&[b"SHARDJOIN"]).await?;
@@ -74,6 +95,27 @@ impl Service {
             }
             Err(why) => reply.error(error_line(why)),
         }
+    }
+
+    /// Whether a server of this shard answers at an address that the shard does not know, such as a host name.
+    pub(crate) async fn is_in_own_shard(&self, server: &Member) -> bool {
+        let home = self.control.home();
+        let (status, port) = (home.status(), format!(":{}", server.port));
+        let mut members = status.voters.values().chain(status.learners.values());
+        let has_port = members.any(|member| self.control.client_address(member).ends_with(&port));
+        let Some(own_id) = home.group().filter(|_| has_port).map(|group| format!("master_replid:{}", group.id()))
+        else {
+            return false;
+        };
+        let asking = async {
+            let mut link =
+                SourceLink::open(self.process.connect, server.to_string(), &Login::of(&self.config.current())).await?;
+            let lines = link.info(&[b"INFO", b"server", b"replication"]).await?;
+            let has_line = |start: &str| lines.iter().any(|line| line.starts_with(start));
+            io::Result::Ok(has_line("server_name:cairn") && has_line(&own_id))
+        };
+        // The link to the source reports a server that does not answer.
+        matches!(tokio::time::timeout(IDENTIFIED_WITHIN, asking).await, Ok(Ok(true)))
     }
 
     /// Handles REPLICAOF with a server that this shard lists as a member. That server may have left the shard since, by

@@ -79,6 +79,8 @@ pub struct NodeMemory {
     /// What the evaluations of all shards hold for their writes, and what their VMs may take.
     pub(crate) evaluation_bytes: AtomicU64,
     pub(crate) vm_bytes: AtomicU64,
+    /// The claims of `transit.rs`, by direction.
+    pub(super) transit_bytes: [AtomicU64; 2],
 }
 
 impl Default for NodeMemory {
@@ -94,6 +96,7 @@ impl Default for NodeMemory {
             reserved_bytes: AtomicU64::new(0),
             evaluation_bytes: AtomicU64::new(0),
             vm_bytes: AtomicU64::new(0),
+            transit_bytes: Default::default(),
         }
     }
 }
@@ -122,6 +125,11 @@ impl NodeMemory {
     #[inline]
     pub fn free_bytes(&self) -> u64 {
         remainder(self.capacity_bytes(), self.data_bytes.load(Relaxed))
+    }
+
+    #[inline]
+    pub(super) fn reply_bytes(&self) -> u64 {
+        self.free_bytes().max(self.limit_bytes.load(Relaxed) / MARGIN_SHARE)
     }
 
     /// Whether a client's buffers may grow by this much; see [`MemorySample::spare_bytes`].
@@ -189,7 +197,7 @@ impl Headroom {
     /// What replies may allocate on this node. They may use the safety margin, so that clients can drain a full node.
     #[inline]
     pub(crate) fn reply_bytes(&self) -> u64 {
-        self.local_free_bytes().max(self.node.limit_bytes.load(Relaxed) / MARGIN_SHARE)
+        self.node.reply_bytes()
     }
 
     /// What search indexes may still allocate on this node; see [`MemorySample::spare_bytes`].

@@ -29,7 +29,8 @@ impl Forwarder {
     /// Runs a command or a MULTI as a transaction across shards.
     pub(super) async fn coordinate(&mut self, mut work: Work<'_>) -> Coordinated {
         let (node, client_context, address) = (&*self.node, &self.client_context, &self.client.address);
-        let sender = StepSender { node, links: &mut self.links, client_context, address, timeout: self.timeout };
+        let sender =
+            StepSender { node, links: &mut self.links, client_context, address, timeout: self.timeout, replies: None };
         let mut coordinator = Coordinator::new(sender, self.client.id, self.caller.clone());
         (coordinator.tracks_reads, coordinator.has_waited) = (self.forward_queue.tracks_reads, self.has_waited);
         let result = match (&mut work, &self.ending) {

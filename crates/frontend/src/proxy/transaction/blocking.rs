@@ -47,7 +47,7 @@ pub(crate) async fn run(
         };
         let StepSender { client_context, address, timeout, .. } = coordinator.sender;
         let links = waiting.insert(coordinator.sender.links.sibling());
-        let mut sender = StepSender { node, links, client_context, address, timeout };
+        let mut sender = StepSender { node, links, client_context, address, timeout, replies: None };
         let time_is_up = async {
             match wait.timeout.and_then(|timeout| began.checked_add(timeout)) {
                 Some(until) => sleep_until(until).await,

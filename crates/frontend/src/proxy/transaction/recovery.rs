@@ -99,7 +99,7 @@ async fn recover(node: &Arc<Service>, unfinished: Unfinished, commit: Option<Com
     let client_context =
         &ClientContext { shard, user, database: 0, protocol: Protocol::Resp2, no_touch: true, request };
     let links = &mut BackendLinks::new(node, 0);
-    let mut sender = StepSender { node, links, client_context, address: "", timeout: STEP_TIMEOUT };
+    let mut sender = StepSender { node, links, client_context, address: "", timeout: STEP_TIMEOUT, replies: None };
     let result = match commit {
         None => resolve_lock(&mut sender, shard, id).await,
         Some(commit) => complete_commit(&mut sender, shard, id, commit).await,

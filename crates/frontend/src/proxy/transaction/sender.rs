@@ -1,22 +1,21 @@
 //! Sends the steps of a transaction to the leaders of their shards, and classifies the replies.
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
 use platform::tasks::{self, LocalFuture};
-use shard::Marker;
+use shard::{Marker, TransitClaim};
 use tokio::sync::watch;
 use topology::ShardId;
 
 use super::step::{Step, UNSUPPORTED};
-use super::{Stop, TOO_MANY_REPLY_BYTES};
+use super::{NO_MEMORY_IN_PROXY, Stop, TOO_MANY_REPLY_BYTES};
 use crate::client::registry::ClientContext;
 use crate::proxy::connections::BackendLinks;
 use crate::proxy::message::Run;
 use crate::proxy::patience::Patience;
 use crate::proxy::queue::error;
-use crate::proxy::request::{End, Outcome, ShardCall};
+use crate::proxy::request::{End, Outcome, ReplyAllowance, ShardCall};
 use crate::proxy::request_ids::{Dialect, Lease};
 use crate::routing::fan_out::line;
 use crate::service::Service;
@@ -36,6 +35,7 @@ pub(crate) struct StepSender<'a> {
     pub(crate) address: &'a str,
     /// How long a step waits for a leader that does not answer.
     pub(crate) timeout: Duration,
+    pub(crate) replies: Option<TransitClaim>,
 }
 
 impl<'a> StepSender<'a> {
@@ -54,11 +54,12 @@ impl<'a> StepSender<'a> {
     /// Like [`Self::send_all`], for any commands that may be repeated. If the replies are too large together, each
     /// answer is a refusal.
     pub(super) async fn send_commands(&mut self, commands: Vec<(ShardId, Bytes)>) -> Vec<(ShardId, Answer)> {
-        let (patience, bytes_left) = (Patience::new(self.timeout), Cell::new(shard::COMMAND_BYTES_MAX));
+        let patience = Patience::new(self.timeout);
+        let allowance = ReplyAllowance::new(self.node, shard::COMMAND_BYTES_MAX);
         let (mut answers, mut running) = (Vec::new(), Vec::<LocalFuture<'_, (usize, Outcome)>>::new());
         for (at, (shard, command)) in commands.into_iter().enumerate() {
             let call = self.call(shard, command, &patience);
-            let call = call.map(|call| ShardCall { reply_bytes_left: Some(&bytes_left), ..call });
+            let call = call.map(|call| ShardCall { allowance: Some(&allowance), ..call });
             answers.push((shard, call.map(|call| running.push(Box::pin(async move { (at, call.run().await) })))));
         }
         let mut answers: Vec<_> =
@@ -67,9 +68,12 @@ impl<'a> StepSender<'a> {
             let (at, outcome) = tasks::next(&mut running).await;
             answers[at].1 = self.answer(answers[at].0, &outcome, Stop::Unavailable(None));
         }
-        if bytes_left.get() == 0 {
-            answers.iter_mut().for_each(|(_, answer)| *answer = Err(Stop::refused(TOO_MANY_REPLY_BYTES)));
+        drop(running);
+        if allowance.is_used_up() {
+            let why = if allowance.claim.borrow().is_refused() { NO_MEMORY_IN_PROXY } else { TOO_MANY_REPLY_BYTES };
+            answers.iter_mut().for_each(|(_, answer)| *answer = Err(Stop::refused(why)));
         }
+        allowance.claim.into_inner().keep_larger(&mut self.replies);
         answers
     }
 
@@ -110,8 +114,8 @@ impl<'a> StepSender<'a> {
         let client_context = ClientContext { shard, ..self.client_context.clone() };
         let run = Run { number, client_context, must_exist: false, replies: 1, wait_ms: 0, address, commands };
         let (node, writes, has_unstored_effect) = (self.node, false, false);
-        let (ending, reply_bytes_left) = (None, None);
-        Ok(ShardCall { node, leader, dialect, run, writes, has_unstored_effect, patience, ending, reply_bytes_left })
+        let (ending, allowance) = (None, None);
+        Ok(ShardCall { node, leader, dialect, run, writes, has_unstored_effect, patience, ending, allowance })
     }
 
     /// Classifies the outcome of a request. `unknown` is the result if the step may or may not have run.

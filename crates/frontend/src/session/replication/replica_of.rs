@@ -60,6 +60,9 @@ pub(crate) async fn replica_of(
         Some(_) if !may_leave && has_others(replica) => {
             Err("ERR A shard of several servers follows another server only by REPLICAOF outside of MULTI".into())
         }
+        Some(source) if node.is_in_own_shard(&source).await => Err(ErrorLine::err(format!(
+            "{source} is this server or a member of its shard: use the address that ROLE shows"
+        ))),
         Some(source) => node.replicate(source).await,
         None => become_master(node, replica, may_leave).await.map(|()| true),
     };
