@@ -22,7 +22,8 @@ pub(crate) use self::recovery::{Recovered, classify_error, is_in_sync, open_as_i
 use self::spares::{Spares, UNPINNED_MIN};
 use crate::journal::{Journal, Pins, Record, Relocation};
 use crate::reserve::Reserve;
-use crate::sled_thread::{CopyRequest, SledThread, UnappliedRecords};
+use crate::sled_thread::{SledThread, UnappliedRecords};
+use crate::trial::CopyRequest;
 use crate::{Error, Options, files, keys};
 
 /// How many journal records, and how many bytes, may wait in `unapplied`. They go to sled as one batch, which amortizes

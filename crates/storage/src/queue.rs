@@ -8,7 +8,7 @@ use parking_lot::{Condvar, Mutex};
 use raft::{Done, GroupId, LogChange, LogId};
 use tokio::sync::oneshot;
 
-use crate::sled_thread::CopyRequest;
+use crate::trial::CopyRequest;
 
 /// The most bytes of entries that the log thread writes in one round (one journal record and one sync); a single larger
 /// change is still taken. The limit bounds how long a vote waits for its sync.

@@ -6,18 +6,17 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::SyncSender;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::journal::{self, Record};
+use crate::keys;
 use crate::reserve::Reserve;
-use crate::{keys, trial};
+use crate::trial::{self, CopyRequest};
 
 /// The capacity of the sled thread's queue, measured in [`UnappliedRecords::cost_bytes`]. It absorbs the writes of a
 /// busy node during one sync.
@@ -181,13 +180,6 @@ impl Batch {
         batch.insert(keys::HELD_KEY, keys::encode_held(last, start));
         db.apply_batch(batch)
     }
-}
-
-/// Asks for a copy of sled's directory, for [`trial`].
-#[derive(Clone)]
-pub(crate) struct CopyRequest {
-    pub(crate) raft: PathBuf,
-    pub(crate) answer: SyncSender<io::Result<trial::Copied>>,
 }
 
 enum Job {

@@ -22,10 +22,10 @@ use crate::notes::Notes;
 use crate::opening::{DirectoryComponents, DirectoryLock};
 use crate::queue::{Queue, Work};
 use crate::reserve::{FreeSpace, Reserve};
-use crate::sled_thread::CopyRequest;
+use crate::trial::{Copied, CopyRequest};
 use crate::watchdog::{self, DiskHealth, Watchdog};
 use crate::writer::{Shared, Writer, clone_result};
-use crate::{Error, disk, files, scan, snapshot, trial};
+use crate::{Error, attempt, disk, files, scan, snapshot, trial};
 
 /// How often a read is repeated because the log changed meanwhile. Each repetition needs another purge, truncation or
 /// relocation that hits the entries while they are read.
@@ -286,8 +286,10 @@ fn verify_sled(shared: &Shared, raft: &Path, reserve: &Reserve) -> io::Result<()
         shared.queue.push(Work::CopySled(CopyRequest { raft: raft.to_path_buf(), answer })).map_err(|_| stopping())?;
         answered.recv().map_err(|_| stopping())?
     };
-    let damage =
-        trial::run(raft, make_copy, disk::open_copy)?.map(|why| format!("{} is damaged: {why}", path.display()));
+    let read = |copy: PathBuf, copied: Copied| {
+        attempt::run(&copy.clone(), move || copied.verify(&disk::open_copy(&copy)?, &copy))
+    };
+    let damage = trial::run(raft, make_copy, read)?.map(|why| format!("{} is damaged: {why}", path.display()));
     shared.health.sled_damage.lock().clone_from(&damage);
     damage.map_or(Ok(()), |why| Err(io::Error::new(io::ErrorKind::InvalidData, why)))
 }

@@ -8,9 +8,10 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
-use crate::{Error, attempt, files, keys, watchdog};
+use crate::{Error, files, keys, watchdog};
 
 /// A larger file is not copied, because sled would fall too far behind. Its reads come mostly from the disk.
 pub(crate) const FILE_BYTES_MAX: u64 = 256 << 20;
@@ -19,6 +20,13 @@ const FAILURES_MAX: usize = 2;
 const ATTEMPTS_MAX: usize = 8;
 /// Longer than the resolution of modification times.
 const SETTLE: Duration = Duration::from_millis(20);
+
+/// Asks for a copy of sled's directory.
+#[derive(Clone)]
+pub(crate) struct CopyRequest {
+    pub(crate) raft: PathBuf,
+    pub(crate) answer: SyncSender<io::Result<Copied>>,
+}
 
 /// A copy of sled's directory.
 pub(crate) struct Copied {
@@ -54,28 +62,28 @@ pub(crate) fn copy(db: &sled::Db, raft: &Path) -> io::Result<Copied> {
     Ok(Copied { held, is_faithful: is_complete && version()? == before })
 }
 
-/// Opens copies that `make_copy` gets from [`copy`], until one is good. `open` opens sled as a start does. Returns the
-/// damage, if there is any.
+/// Opens copies that `make_copy` gets from [`copy`], until one is good. `read` opens one as a start does, and
+/// calls [`Copied::verify`]. Returns the damage, if there is any.
 ///
 /// # Errors
 /// If the trial has no result.
 pub(crate) fn run(
     raft: &Path,
     make_copy: impl Fn() -> io::Result<Copied>,
-    open: fn(&Path) -> Result<sled::Db, Error>,
+    read: impl Fn(PathBuf, Copied) -> Result<(), Error>,
 ) -> io::Result<Option<String>> {
     // Load the file from the disk first, so that the copy is quick.
     files::evict_cache(raft);
     io::copy(&mut File::open(raft.join("db"))?, &mut io::sink())?;
     let mut failure_count = 0;
     for _ in 0..ATTEMPTS_MAX {
-        let outcome = make_copy().map(|copied| (copied.is_faithful, read_copy(target(raft), copied, open)));
+        let outcome = make_copy().map(|copied| (copied.is_faithful, read(target(raft), copied)));
         let _left = fs::remove_dir_all(target(raft));
         match outcome? {
-            (_, Ok(None)) => return Ok(None),
+            (_, Ok(())) => return Ok(None),
             (false, _) => files::pause(10 * SETTLE),
-            (true, Ok(Some(why))) if failure_count + 1 == FAILURES_MAX => return Ok(Some(why)),
-            (true, Ok(Some(_))) => {
+            (true, Err(Error::Damaged { why, .. })) if failure_count + 1 == FAILURES_MAX => return Ok(Some(why)),
+            (true, Err(Error::Damaged { .. })) => {
                 failure_count += 1;
                 // The watchdog repairs sled's file `conf` meanwhile, if that was the cause.
                 files::pause(2 * watchdog::CHECK_EVERY);
@@ -86,23 +94,14 @@ pub(crate) fn run(
     Err(io::Error::other(format!("{} was not verified, because it changed all the time", raft.display())))
 }
 
-/// Returns why a start would fail on the copy.
-fn read_copy(
-    path: PathBuf,
-    copied: Copied,
-    open: fn(&Path) -> Result<sled::Db, Error>,
-) -> Result<Option<String>, Error> {
-    let read = attempt::run(&path.clone(), move || {
-        let db = open(&path)?;
+impl Copied {
+    /// Reads all of the copy, which is open as `db`.
+    pub(crate) fn verify(self, db: &sled::Db, path: &Path) -> Result<(), Error> {
         let mut held = None;
-        for item in &*db {
-            let (key, value) = item.map_err(|error| Error::damaged(&path, error.to_string()))?;
+        for item in &**db {
+            let (key, value) = item.map_err(|error| Error::damaged(path, error.to_string()))?;
             held = if key == keys::HELD_KEY { Some(value) } else { held };
         }
-        Ok((held != copied.held).then(|| "a start would not find its newest records".to_owned()))
-    });
-    match read {
-        Err(Error::Damaged { why, .. }) => Ok(Some(why)),
-        read => read,
+        if held == self.held { Ok(()) } else { Err(Error::damaged(path, "a start would not find its newest records")) }
     }
 }

@@ -118,9 +118,11 @@ fn many_large_reads_across_shards_end_no_node() {
     for key in keys.split_whitespace() {
         assert_eq!(client.call(&[b"SET", key.as_bytes(), &vec![b'x'; 100_000]]), Value::ok());
     }
-    cluster.list.iter_mut().for_each(|node| {
+    for node in &mut cluster.list {
         super::headroom::cap_tightly(node);
-    });
+        // INFO makes the node measure its memory.
+        node.client().run("INFO memory");
+    }
     let mut readers: Vec<Client> = (0..30).map(|_| Client::connect(port)).collect();
     readers.iter_mut().for_each(|reader| reader.send(format!("MGET{keys}\r\n").as_bytes()).expect("it is connected"));
     for reply in readers.iter_mut().filter_map(|reader| reader.reply().ok()) {
