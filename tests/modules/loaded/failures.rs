@@ -96,7 +96,8 @@ fn declarations_and_modules_are_limited() {
 fn modules_and_functions_share_a_limit() {
     let module = Built::of("bugs");
     let mut server = Server::start(&ENABLED);
-    server.cap_memory(CAP_BYTES);
+    // Compiling a library may take an eighth of the free memory.
+    server.cap_memory(6 << 30);
     let (client, load) = (&mut server.client(), format!("MODULE LOAD {}", module.path));
     let comment = "x".repeat((64 << 20) - 1000);
     let library = format!("#!lua name=large\nredis.register_function('f', function() end) --{comment}");
