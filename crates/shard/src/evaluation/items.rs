@@ -236,7 +236,8 @@ impl Evaluation<'_> {
     /// Whether a write names large keys so often that it would block its shard for minutes or days.
     fn repeats_too_much(&mut self, spec: &Spec, arguments: Arguments<'_>, database: u8) -> bool {
         const ARGUMENTS_UNCHECKED: usize = 32;
-        if arguments.len() <= ARGUMENTS_UNCHECKED {
+        // XREADGROUP reads only what it returns, and its reply has a limit.
+        if arguments.len() <= ARGUMENTS_UNCHECKED || spec.name == "XREADGROUP" {
             return false;
         }
         let mut context = Context::of_entry(usize::from(database), self.header.now_ms, 0);

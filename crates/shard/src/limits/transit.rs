@@ -10,6 +10,8 @@ use super::headroom::NodeMemory;
 const SMALL_BYTES: u64 = 256 << 10;
 /// The replies of one direction may take this fraction of the memory for replies.
 const SHARE: u64 = 6;
+/// The fraction for the only request of a proxy, which collects the replies of several masters.
+const LONE_INCOMING_SHARE: u64 = 4;
 /// A single request may always take this much, like the replies of any client.
 const LONE_BYTES_MIN: u64 = 4 << 20;
 
@@ -35,7 +37,8 @@ pub struct TransitClaim {
 impl TransitClaim {
     /// Creates an empty claim.
     pub fn new(node: &Arc<NodeMemory>, direction: Transit) -> Self {
-        let bytes_max = (node.reply_bytes() / SHARE).max(LONE_BYTES_MIN);
+        let share = if matches!(direction, Transit::Incoming) { LONE_INCOMING_SHARE } else { SHARE };
+        let bytes_max = (node.reply_bytes() / share).max(LONE_BYTES_MIN);
         Self { node: Arc::clone(node), direction, bytes: 0, bytes_max, is_refused: false }
     }
 
