@@ -22,7 +22,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(3600);
 const POLL_EVERY: Duration = Duration::from_secs(10);
 /// The pause after each piece of a file.
 const FILE_PAUSE: Duration = Duration::from_millis(5);
-/// A node with less free memory does not verify the index of its store.
+/// A node with less free memory does not open a copy of sled's file.
 const INDEX_TRIAL_BYTES: u64 = 128 << 20;
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 

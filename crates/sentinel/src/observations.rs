@@ -330,7 +330,7 @@ impl ObservedMaster {
             let is_of_shard = |server: &Server| {
                 server.fields.is_cairn && !server.is_alone() && server.fields.data_id != master.fields.data_id
             };
-            // A master that had the known replicas would still count them as members.
+            // A master that kept its directory would still list the known replicas as members.
             let is_new = master.is_alone() && !master.has_keys();
             let may_have_data = |server: &Server| is_new && server.last_info_ms == 0;
             return self

@@ -13,9 +13,9 @@ use shard::NodeMemory;
 const CURSORS_MAX: usize = 4096;
 /// The total size of the rows of all cursors.
 const BYTES_MAX: usize = 1 << 30;
-/// A lack of memory refuses no cursor while all have less than this.
+/// Up to this total size, cursors are opened without a check of the free memory.
 const BYTES_UNCHECKED: usize = 4 << 20;
-/// A query holds its rows about this often.
+/// About how many copies of its rows a query holds.
 const QUERY_COPIES: usize = 3;
 const EXPIRE_EVERY: Duration = Duration::from_secs(30);
 

@@ -35,7 +35,7 @@ const LARGE_BYTES: u64 = 1 << 20;
 /// The process is measured again before a buffer takes more than `headroom / BUFFER_SHARE`.
 const BUFFER_SHARE: u64 = 8;
 
-/// A snapshot holds the shard's metadata this often while it is saved or loaded.
+/// How many copies of the shard's metadata a node holds while it saves or loads a snapshot.
 const METADATA_COPIES: u64 = 3;
 /// So much metadata fits into the safety margin. A full node must still load the scripts that drain it.
 const METADATA_BYTES_UNCOUNTED: u64 = 2 << 20;

@@ -236,12 +236,12 @@ impl ScriptTable {
         }
     }
 
-    /// Whether no script was ever cached.
     /// The length of all scripts.
     pub(crate) const fn body_bytes(&self) -> usize {
         self.loaded_bytes + self.unloaded_bytes
     }
 
+    /// Whether no script was ever cached.
     pub(crate) fn is_empty(&self) -> bool {
         self.known.is_empty()
     }
