@@ -55,6 +55,8 @@ pub(crate) use subscriptions::Subscriptions;
 const DELIVERIES_PER_TURN: usize = 65_536;
 /// A publisher yields to the other connections when this many patterns were compared with channels.
 const PATTERNS_PER_TURN: usize = 16_384;
+/// A comparison with a longer channel counts several times.
+const CHANNEL_BYTES_USUAL: usize = 64;
 
 /// The name of a channel, or a pattern.
 type Name = Arc<[u8]>;
@@ -102,10 +104,7 @@ impl PubSub {
         let is_wanted_elsewhere = self.broadcast.outboxes.is_wanted();
         let matching = self.find_receivers(channel, is_sharded);
         let receiver_count = self.receivers.borrow().count;
-        let must_yield = self.compared_count.get() >= PATTERNS_PER_TURN;
-        if must_yield {
-            self.compared_count.set(0);
-        }
+        let must_yield = self.end_turn_if_due();
         if receiver_count == 0 && !is_wanted_elsewhere {
             return PublishOutcome { receiver_count, must_wait: must_yield };
         }
@@ -115,6 +114,15 @@ impl PubSub {
             self.broadcast.outboxes.send(self.io, pubsub_message);
         }
         PublishOutcome { receiver_count, must_wait }
+    }
+
+    /// Whether so many patterns were compared that the caller must yield. If so, the count begins anew.
+    fn end_turn_if_due(&self) -> bool {
+        let is_due = self.compared_count.get() >= PATTERNS_PER_TURN;
+        if is_due {
+            self.compared_count.set(0);
+        }
+        is_due
     }
 
     /// Fills `self.receivers` with the I/O threads that have subscribers of `channel`. Returns the patterns that match
@@ -129,7 +137,7 @@ impl PubSub {
         self.subscriber_index.find(Subscribed::Channel, channel, &mut receivers);
         let mut patterns = self.patterns.borrow_mut();
         self.subscriber_index.renew(&mut patterns);
-        self.compared_count.set(self.compared_count.get() + patterns.len());
+        self.compared_count.set(self.compared_count.get() + patterns.len() * (1 + channel.len() / CHANNEL_BYTES_USUAL));
         patterns.matching(channel, &mut receivers)
     }
 
@@ -167,8 +175,7 @@ impl PubSub {
                         for pubsub_message in messages {
                             let patterns = self.find_receivers(pubsub_message.channel(), pubsub_message.is_sharded);
                             self.enqueue(&Arc::new(pubsub_message), &patterns);
-                            if self.compared_count.get() >= PATTERNS_PER_TURN {
-                                self.compared_count.set(0);
+                            if self.end_turn_if_due() {
                                 tokio::task::yield_now().await;
                             }
                             delivery_count += 1;

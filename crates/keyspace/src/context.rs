@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use slot::Slot;
 
 use crate::error::DataError;
-use crate::text::glob::matches_glob_within;
+use crate::text::glob::{matches_glob, matches_glob_within};
 
 /// The number of databases of a keyspace (`SELECT 0` to `SELECT 15`).
 pub const DATABASE_COUNT: usize = 16;
@@ -164,6 +164,9 @@ impl Context {
 
     /// Like [`crate::matches_glob`], but cuts the command short when its searches exceed [`Self::steps_max`].
     pub fn matches_glob(&self, pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
+        if self.steps_max == usize::MAX {
+            return matches_glob(pattern, text, ignore_case);
+        }
         let bytes_max =
             self.steps_max.saturating_mul(SEARCHED_BYTES_PER_STEP).saturating_sub(self.searched_bytes.get());
         let mut bytes_left = bytes_max;
