@@ -51,6 +51,11 @@ fn the_slots_of_a_master_without_replicas_are_served_by_another_master() {
 fn stopped_beside_its_replica(nodes: &mut Nodes) {
     let master = nodes.master_of(0, "counted");
     let replica = nodes.replica_of(master);
+    // In a new cluster, the replica takes over the vote of another master only after a moment.
+    let raft = |node: usize| nodes.client(node).run("INFO raft").text();
+    wait_for("a replica that votes", || {
+        (raft(replica).contains("raft_role:follower") && raft(master).contains("raft_voters:3")).then_some(())
+    });
     // The key must exist even if the master stops before it has counted anything.
     assert_eq!(nodes.client(master).run("SET counted 0"), Value::ok());
     let asking = Asking::start(nodes.list[master].port);

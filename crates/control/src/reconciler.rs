@@ -61,7 +61,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platform::DynLogStore;
-use raft::Status;
+use raft::{Clock as _, Status};
 use tokio::sync::watch;
 use topology::Change;
 
@@ -94,6 +94,11 @@ struct Reconciler {
 impl Reconciler {
     fn cluster(&self) -> &Cluster {
         self.node.cluster.as_ref().expect("the node is one of a cluster")
+    }
+
+    /// The nodes that have announced that they are stopping.
+    fn stopping_nodes(&self) -> Vec<topology::NodeId> {
+        self.cluster().stopping(self.node.clock.monotonic_ns())
     }
 }
 

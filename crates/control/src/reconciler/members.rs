@@ -19,8 +19,13 @@ pub(super) enum CallerAction {
 }
 
 /// Takes the next step towards the membership that the topology specifies. Returns the step instead if the caller must
-/// carry it out.
-pub(super) async fn change_members(group: &Group, of: topology::Group, topology: &Topology) -> Option<CallerAction> {
+/// carry it out. `stopping` are the nodes that have announced that they are stopping.
+pub(super) async fn change_members(
+    group: &Group,
+    of: topology::Group,
+    topology: &Topology,
+    stopping: &[topology::NodeId],
+) -> Option<CallerAction> {
     let status = group.status().borrow().clone();
     // A leader from before a recovery must not add the new replicas to its group.
     if !status.leads() || !status.ready || generation_of(status.term) < topology.generation(of) {
@@ -28,7 +33,8 @@ pub(super) async fn change_members(group: &Group, of: topology::Group, topology:
     }
     if status.is_joint() {
         if !status.next_voters.contains(&group.me().replica) {
-            let successor = status.most_up_to_date(|member| status.next_voters.contains(&member.replica));
+            let successor = successor(&status, &status.next_voters, stopping)
+                .or_else(|| successor(&status, &status.next_voters, &[]));
             return successor.map(|to| CallerAction::TransferLeader { to, is_logged: true });
         }
         report("finishing a change of voters", within(group.finish_change(true)).await);
@@ -46,7 +52,7 @@ pub(super) async fn change_members(group: &Group, of: topology::Group, topology:
         }
         MemberStep::ChangeVoters(voters) => {
             let voters: BTreeSet<_> = voters.into_iter().map(|id| raft::ReplicaId(id.0)).collect();
-            let successor = change_voters(group, &status, voters).await;
+            let successor = change_voters(group, &status, voters, stopping).await;
             successor.map(|to| CallerAction::TransferLeader { to, is_logged: false })
         }
         MemberStep::RemoveLearners(mut learners) => {
@@ -81,21 +87,36 @@ fn is_counted_on(status: &Status, learner: ReplicaId, topology: &Topology) -> bo
 }
 
 /// Changes the voters to `voters`. If this leader is not among them, returns the replica to which it must first
-/// transfer leadership. If none of the new voters votes yet, this leader stays a voter for one more step.
+/// transfer leadership. If none of the new voters can take over yet, this leader stays a voter for one more step.
 async fn change_voters(
     group: &Group,
     status: &Status,
     mut voters: BTreeSet<raft::ReplicaId>,
+    stopping: &[topology::NodeId],
 ) -> Option<raft::ReplicaId> {
     let me = group.me().replica;
     if !voters.contains(&me) {
-        if let Some(successor) = status.most_up_to_date(|member| voters.contains(&member.replica)) {
+        if let Some(successor) = successor(status, &voters, stopping) {
             return Some(successor);
         }
         voters.insert(me);
+        if voters.iter().eq(status.voters.keys()) {
+            return None;
+        }
     }
     report("changing the voters", within(group.change_voters(voters, true)).await);
     None
+}
+
+/// The most up-to-date of these voters that is not stopping. A node that is stopping has already given up its shards, and
+/// would leave this one without a leader.
+fn successor(
+    status: &Status,
+    voters: &BTreeSet<raft::ReplicaId>,
+    stopping: &[topology::NodeId],
+) -> Option<raft::ReplicaId> {
+    let is_stopping = |member: &Member| stopping.contains(&topology::NodeId(member.node.0));
+    status.most_up_to_date(|member| voters.contains(&member.replica) && !is_stopping(member))
 }
 
 fn members(status: &Status) -> Members {
@@ -123,5 +144,28 @@ fn report(what: &str, done: Result<(), GroupError>) {
         Ok(()) => tracing::debug!("{what}: done"),
         Err(GroupError::NotLeader(_) | GroupError::InProgress) => (),
         Err(why) => tracing::info!(%why, "{what} did not succeed yet"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft::LogId;
+
+    use super::*;
+
+    #[test]
+    fn a_leader_that_loses_its_vote_does_not_hand_over_to_a_stopping_node() {
+        let mut status = Status::default();
+        for number in 1..=2_u8 {
+            let (replica, node) = (raft::ReplicaId(number.into()), NodeId([number; 20]));
+            let (peer_address, client_address) = (String::new(), String::new());
+            status.voters.insert(replica, Member { replica, node, peer_address, client_address });
+            status.matched.insert(replica, Some(LogId { term: 1, index: number.into() }));
+        }
+        let voters = status.voters.keys().copied().collect();
+        let [behind, ahead] = [1, 2].map(|number| topology::NodeId([number; 20]));
+        assert_eq!(successor(&status, &voters, &[]), Some(raft::ReplicaId(2)));
+        assert_eq!(successor(&status, &voters, &[ahead]), Some(raft::ReplicaId(1)));
+        assert_eq!(successor(&status, &voters, &[ahead, behind]), None);
     }
 }

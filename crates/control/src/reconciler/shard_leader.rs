@@ -39,7 +39,7 @@ pub(super) async fn reconcile_shard(reconciler: Reconciler, shard: ShardId, repl
         // migrations' outcomes.
         let proposes = topology.migrations_of(shard).next().is_none();
         fence(&reconciler.node, &replica, known, &mut changes, shard, proposes);
-        match change_members(&group, topology::Group::Shard(shard), &topology).await {
+        match change_members(&group, topology::Group::Shard(shard), &topology, &reconciler.stopping_nodes()).await {
             Some(CallerAction::Report(change)) => changes.push(change),
             // If this fails, the next check tries again.
             Some(CallerAction::TransferLeader { to, is_logged }) if is_logged || caught_up_term == status.term => {
@@ -63,7 +63,7 @@ pub(super) async fn reconcile_shard(reconciler: Reconciler, shard: ShardId, repl
 /// voter first.
 async fn change_members_as_interim(reconciler: &Reconciler, shard: ShardId, replica: &Replica, group: &Group) {
     let Some(topology) = reconciler.cluster().topology() else { return };
-    match change_members(group, topology::Group::Shard(shard), &topology).await {
+    match change_members(group, topology::Group::Shard(shard), &topology, &reconciler.stopping_nodes()).await {
         Some(CallerAction::Report(change)) => report_changes(&reconciler.node, vec![change]).await,
         Some(CallerAction::TransferLeader { to, .. }) => {
             let _ = replica.transfer_leadership(|member| member.replica == to).await;
