@@ -61,6 +61,8 @@ fn reads_that_are_pipelined() {
     let cluster = capped_cluster(8 * GIB);
     let client = &mut Client::connect(cluster.proxy_port(0));
     assert_eq!(send(client, "SET a «33554432 x»"), None);
+    // The first reply comes only when the proxy has collected gigabytes.
+    client.set_timeout(10 * crate::harness::TIMEOUT);
     client.send(&b"GET a\r\n".repeat(500)).expect("the server reads");
     let errors = (0..500).map(|_| client.reply().expect("a reply")).filter(|reply| reply.is_error(""));
     let errors: Vec<String> = errors.map(|error| error.text()).collect();
@@ -120,8 +122,6 @@ fn many_large_reads_across_shards_end_no_node() {
     }
     for node in &mut cluster.list {
         super::headroom::cap_tightly(node);
-        // INFO makes the node measure its memory.
-        node.client().run("INFO memory");
     }
     let mut readers: Vec<Client> = (0..30).map(|_| Client::connect(port)).collect();
     readers.iter_mut().for_each(|reader| reader.send(format!("MGET{keys}\r\n").as_bytes()).expect("it is connected"));

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use raft::TransportError;
 use resp::ReplyEnds;
 use shard::{Marker, RequestId, Transit, TransitClaim, UnblockReason};
@@ -179,7 +179,7 @@ impl ShardCall<'_> {
         let may_leave = !self.has_unstored_effect && (id.is_some() || !self.writes);
         let mut extra = ALLOWANCE_PER_MIB * u32::try_from(self.run.commands.len() >> 20).unwrap_or(u32::MAX);
         let mut answering = send(self.run.encode(), self.usual_wait() + NETWORK_ALLOWANCE + extra);
-        let (mut pieces, mut is_first, mut is_blocked) = (BytesMut::new(), true, false);
+        let (mut pieces, mut is_first, mut is_blocked) = (Vec::new(), true, false);
         loop {
             let answer = tokio::select! {
                 biased;
@@ -290,12 +290,13 @@ fn millis(time: Duration) -> u32 {
 }
 
 /// Appends the last piece of an answer to the earlier ones. Copies nothing if there are none.
-fn joined(mut pieces: BytesMut, last: Bytes) -> Bytes {
+fn joined(mut pieces: Vec<u8>, last: Bytes) -> Bytes {
     if pieces.is_empty() {
         return last;
     }
     pieces.extend_from_slice(&last);
-    pieces.freeze()
+    // The spare capacity would count against an rlimit for as long as the replies wait for the client.
+    Bytes::from(pieces.into_boxed_slice())
 }
 
 /// Waits for the reason of a CLIENT UNBLOCK, and then sends it to the backend repeatedly. Never returns.

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::headroom::NodeMemory;
 
-/// Replies up to this size are never refused.
+/// Replies up to this size are neither counted nor refused.
 const SMALL_BYTES: u64 = 256 << 10;
 /// The replies of one direction may take this fraction of the memory for replies.
 const SHARE: u64 = 6;
@@ -29,7 +29,7 @@ pub struct TransitClaim {
     node: Arc<NodeMemory>,
     direction: Transit,
     bytes: u64,
-    /// The limit of this request if it is the only one.
+    /// The limit of this request if it is the only one. It is set when the claim begins to count.
     bytes_max: u64,
     is_refused: bool,
 }
@@ -37,20 +37,34 @@ pub struct TransitClaim {
 impl TransitClaim {
     /// Creates an empty claim.
     pub fn new(node: &Arc<NodeMemory>, direction: Transit) -> Self {
-        let share = if matches!(direction, Transit::Incoming) { LONE_INCOMING_SHARE } else { SHARE };
-        let bytes_max = (node.reply_bytes() / share).max(LONE_BYTES_MIN);
-        Self { node: Arc::clone(node), direction, bytes: 0, bytes_max, is_refused: false }
+        Self { node: Arc::clone(node), direction, bytes: 0, bytes_max: 0, is_refused: false }
     }
 
     /// Adds replies. Returns false, now and later, if the node has no room for them.
     pub fn grow(&mut self, bytes: usize) -> bool {
-        let others_bytes =
-            self.node.transit_bytes[self.direction as usize].fetch_add(bytes as u64, Relaxed) - self.bytes;
+        let counted_before = self.counted_bytes();
         self.bytes += bytes as u64;
-        let is_crowded = self.bytes > SMALL_BYTES && others_bytes > SMALL_BYTES;
-        self.is_refused |= is_crowded && others_bytes + self.bytes > self.node.reply_bytes() / SHARE;
+        if self.counted_bytes() == 0 {
+            return true;
+        }
+        let all_bytes = &self.node.transit_bytes[self.direction as usize];
+        let others_bytes = all_bytes.fetch_add(self.counted_bytes() - counted_before, Relaxed) - counted_before;
+        // The node's limit may have fallen since the last measurement.
+        if others_bytes + counted_before <= LONE_BYTES_MIN && others_bytes + self.bytes > LONE_BYTES_MIN {
+            self.node.measure();
+        }
+        if counted_before == 0 {
+            let share = if matches!(self.direction, Transit::Incoming) { LONE_INCOMING_SHARE } else { SHARE };
+            self.bytes_max = (self.node.reply_bytes() / share).max(LONE_BYTES_MIN);
+        }
+        self.is_refused |= others_bytes > 0 && others_bytes + self.bytes > self.node.reply_bytes() / SHARE;
         self.is_refused |= self.bytes > self.bytes_max;
         !self.is_refused
+    }
+
+    /// This claim's part of the node's sum.
+    const fn counted_bytes(&self) -> u64 {
+        if self.bytes > SMALL_BYTES { self.bytes } else { 0 }
     }
 
     /// Whether [`Self::grow`] has failed.
@@ -68,6 +82,8 @@ impl TransitClaim {
 
 impl Drop for TransitClaim {
     fn drop(&mut self) {
-        self.node.transit_bytes[self.direction as usize].fetch_sub(self.bytes, Relaxed);
+        if self.counted_bytes() > 0 {
+            self.node.transit_bytes[self.direction as usize].fetch_sub(self.bytes, Relaxed);
+        }
     }
 }
