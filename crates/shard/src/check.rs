@@ -105,16 +105,14 @@ impl Checks {
 
     /// Whether the leader of the last check has found that this replica differs, but agreed with no follower.
     pub fn is_blamed(&self) -> bool {
-        let (record, local) = (self.record.lock(), self.local.get());
-        record.as_ref().zip(local).and_then(|(record, (group, replica))| record.is_fenced(*group, *replica))
-            == Some(false)
+        self.verdict(self.record.lock().as_ref()) == Some(false)
     }
 
     /// Whether the leader has found that this replica differs, or the replica itself has when it replayed its log.
     pub fn differs(&self) -> bool {
         let Some(record) = self.record() else { return false };
         let own = self.with_run(record.id, |run| run.digests.as_ref().map(Digests::total)).flatten();
-        self.local.get().is_some_and(|(group, replica)| record.is_fenced(*group, *replica).is_some())
+        self.verdict(Some(&record)).is_some()
             || own.is_some_and(|own| record.version == digest::VERSION && own != record.digest)
     }
 
@@ -163,9 +161,13 @@ impl Checks {
     }
 
     fn publish(&self, record: &Option<CheckRecord>) {
-        let found = record.as_ref().zip(self.local.get());
-        let is_fenced = found.and_then(|(record, (group, replica))| record.is_fenced(*group, *replica));
-        self.is_fenced.store(is_fenced == Some(true), Relaxed);
+        self.is_fenced.store(self.verdict(record.as_ref()) == Some(true), Relaxed);
+    }
+
+    /// If the check has found that this replica differs: whether it is fenced.
+    fn verdict(&self, record: Option<&CheckRecord>) -> Option<bool> {
+        let (group, replica) = self.local.get()?;
+        record?.is_fenced(*group, *replica)
     }
 
     /// Ends the work on any earlier check. The id 0 begins no new one.

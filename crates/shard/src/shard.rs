@@ -386,7 +386,7 @@ impl Shard {
             // Report a full disk if that is the only problem: the log of this leader, or of a single node, waits for
             // free space.
             ServingState::Leading | ServingState::Leaderless if self.disk.is_full() => Some(WriteRefusal::DiskFull),
-            ServingState::Leading if self.disk.has_moved() => Some(WriteRefusal::DirectoryMoved),
+            ServingState::Leading if self.disk.is_directory_moved() => Some(WriteRefusal::DirectoryMoved),
             ServingState::Leading if self.follows_source() => Some(WriteRefusal::ReadOnly),
             ServingState::Leading => None,
             ServingState::Following => Some(WriteRefusal::ReadOnly),

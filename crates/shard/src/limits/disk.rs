@@ -48,7 +48,7 @@ pub struct DiskGauge {
     longest_bytes: AtomicU64,
     is_full: AtomicBool,
     /// The files are no longer where the next start will look.
-    pub(crate) has_moved: AtomicBool,
+    pub(crate) is_directory_moved: AtomicBool,
     /// Whether the warning was already logged that the disk is nearly full.
     pub(crate) was_low: AtomicBool,
     /// The newest snapshot, its length, and the size of the data in memory when it was taken.
@@ -71,7 +71,7 @@ impl Default for DiskGauge {
             longest_bytes: AtomicU64::new(0),
             is_full: AtomicBool::new(false),
             was_low: AtomicBool::new(false),
-            has_moved: AtomicBool::new(false),
+            is_directory_moved: AtomicBool::new(false),
             snapshot: Mutex::default(),
             snapshot_bytes: AtomicU64::new(0),
             data_bytes_then: AtomicU64::new(0),
@@ -112,8 +112,8 @@ impl DiskGauge {
         self.is_full.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn has_moved(&self) -> bool {
-        self.has_moved.load(Ordering::Relaxed)
+    pub(crate) fn is_directory_moved(&self) -> bool {
+        self.is_directory_moved.load(Ordering::Relaxed)
     }
 
     /// An upper bound for the size of the next snapshot: the size of the last one, plus the growth of the data in

@@ -288,7 +288,7 @@ impl Headroom {
 
     /// Keeps memory free for the shard's largest value of a module's type. To save or load it, a node holds all its
     /// fields twice, and one field a third time. The same goes for the metadata: scripts, functions and users.
-    pub(crate) fn record_largest_value(&self, value_bytes: u64, metadata_bytes: u64) {
+    pub(crate) fn reserve_for_snapshots(&self, value_bytes: u64, metadata_bytes: u64) {
         self.metadata_bytes.store(metadata_bytes, Relaxed);
         let for_metadata = METADATA_COPIES * metadata_bytes.saturating_sub(METADATA_BYTES_UNCOUNTED);
         let bytes = 2 * value_bytes + value_bytes.min(FIELD_BYTES_MAX) + for_metadata;
@@ -330,7 +330,7 @@ impl Headroom {
 impl Drop for Headroom {
     fn drop(&mut self) {
         self.record(0);
-        self.record_largest_value(0, 0);
+        self.reserve_for_snapshots(0, 0);
     }
 }
 
@@ -370,11 +370,11 @@ mod tests {
     #[test]
     fn memory_stays_free_for_the_snapshots_of_all_shards() {
         let [shard, other] = shards();
-        shard.record_largest_value(100, 0);
-        other.record_largest_value(50, 0);
+        shard.reserve_for_snapshots(100, 0);
+        other.reserve_for_snapshots(50, 0);
         assert_eq!([shard.free_bytes(), shard.local_capacity_bytes()], [550; 2]);
         drop(other);
-        shard.record_largest_value(10, 0);
+        shard.reserve_for_snapshots(10, 0);
         assert_eq!(shard.free_bytes(), 970);
     }
 

@@ -85,7 +85,7 @@ impl FaultHandler {
         replica
             .shard
             .disk
-            .has_moved
+            .is_directory_moved
             .store(matches!(fault, Some(DiskFault::Moved(_) | DiskFault::Damaged(_))), Ordering::Relaxed);
         self.fault = fault;
         self.hand_over(node, replica, group);

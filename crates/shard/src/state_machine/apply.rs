@@ -347,7 +347,7 @@ impl Apply {
             self.shard.imported.is_importing.store(data.import.is_some(), Ordering::Relaxed);
             let deadline = data.next_expiry_ms().filter(|_| data.import.is_none());
             let metadata_bytes = data.scripts.stored_bytes() + self.settings.users.payload.len();
-            self.shard.headroom.record_largest_value(data.largest_module_value_bytes() as u64, metadata_bytes as u64);
+            self.shard.headroom.reserve_for_snapshots(data.largest_module_value_bytes() as u64, metadata_bytes as u64);
             (deadline, data.expires_actively(), data.allocated_bytes())
         };
         self.shard.data_bytes.store(bytes as u64, Ordering::Relaxed);
