@@ -108,6 +108,13 @@ fn a_shard_at_its_memory_limit_holds() {
     hold(Mode::Memory, 3);
 }
 
+/// A check reports no replica that is equal, and fences one that differs.
+#[test]
+#[ignore = "slow"]
+fn a_shard_with_checks_holds() {
+    hold(Mode::Checks, 4);
+}
+
 /// Keys keep their values and expiry times when their slots migrate, whichever leader dies.
 #[test]
 #[ignore = "slow"]

@@ -304,6 +304,12 @@ impl Node {
         self.control.home().probe()
     }
 
+    /// Whether a check has found that the home replica differs, and whether it has fenced the replica.
+    pub fn check_result(&self) -> (bool, bool) {
+        let home = self.control.home();
+        (home.shard.checks.differs(), home.shard.checks.is_fenced())
+    }
+
     /// The last log id that the home shard's voter on node `by` has acknowledged, as far as this node knows.
     pub fn knows_acknowledged(&self, by: NodeId) -> Option<LogId> {
         self.control.knows_acknowledged(by)

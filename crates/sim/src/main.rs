@@ -5,8 +5,8 @@
 //! cargo run -p sim -- [MODE] --seeds N [--from S]
 //! ```
 //!
-//! MODE is `--cluster`, `--moves`, `--relaxed`, `--waiting`, `--scripts`, `--memory`, `--proxy`, `--transactions`,
-//! `--recovery` or `--nodes N`.
+//! MODE is `--cluster`, `--moves`, `--relaxed`, `--waiting`, `--scripts`, `--memory`, `--checks`, `--proxy`,
+//! `--transactions`, `--recovery` or `--nodes N`.
 
 #![expect(clippy::print_stdout, reason = "a command line talks on standard output")]
 
@@ -37,6 +37,9 @@ struct Options {
     /// Mode: the memory limit
     #[arg(long, group = "mode")]
     memory: bool,
+    /// Mode: comparisons of replicas
+    #[arg(long, group = "mode")]
+    checks: bool,
     /// Mode: clients of the proxy port
     #[arg(long, group = "mode")]
     proxy: bool,
@@ -69,6 +72,7 @@ impl Options {
             (self.waiting, Mode::Waiting),
             (self.scripts, Mode::Scripts),
             (self.memory, Mode::Memory),
+            (self.checks, Mode::Checks),
             (self.proxy, Mode::Proxy),
             (self.transactions, Mode::Transactions),
             (self.recovery, Mode::Recovery),

@@ -23,6 +23,8 @@ pub enum Mode {
     Scripts,
     /// One shard of three voters at its memory limit, whose clients write more than fits.
     Memory,
+    /// One shard of three voters that are compared every second, and of which one differs in the end.
+    Checks,
     /// A cluster in which the slots of all keys migrate repeatedly.
     Moves,
     /// Clients of the proxy port, which never retry. Even seeds have three voters without a cluster, and odd seeds a
@@ -71,6 +73,7 @@ pub fn run(mode: Mode, seed: u64, show: Option<Show>) -> Report {
         Mode::Waiting => of_shard(shard::Plan::draw_waiting(root)),
         Mode::Scripts => of_shard(shard::Plan::draw_scripts(root, seed.is_multiple_of(2))),
         Mode::Memory => of_shard(shard::Plan::draw_memory(root)),
+        Mode::Checks => of_shard(shard::Plan::draw_checks(root)),
         Mode::Cluster => of_cluster(cluster::Plan::draw(root)),
         Mode::Moves => of_cluster(cluster::Plan::draw_migrations(root)),
         Mode::Proxy if seed.is_multiple_of(2) => of_shard(shard::Plan::draw_proxied(root)),

@@ -1,5 +1,6 @@
 //! Simulates one shard with one voter or three, formed by `initial-members`. Clients connect to any of them.
 
+mod divergence;
 mod lost_pop;
 mod module;
 mod plan;

@@ -14,13 +14,14 @@ use crate::stage::{Outcome, Stages, expect_success};
 use crate::tree::Tree;
 
 /// The flags that choose a mode.
-const MODES: [(&str, &str); 9] = [
+const MODES: [(&str, &str); 10] = [
     ("cluster", "Six nodes that form a cluster"),
     ("moves", "A cluster that migrates slots all the time"),
     ("relaxed", "A shard that acknowledges before it syncs (appendfsync everysec)"),
     ("waiting", "A shard whose clients block in BLPOP and similar commands"),
     ("scripts", "A shard whose clients send their commands in scripts"),
     ("memory", "A shard at its memory limit"),
+    ("checks", "A shard whose replicas are compared every second"),
     ("proxy", "Clients of proxy-port: three voters for even seeds, a cluster for odd seeds"),
     ("transactions", "A cluster whose proxy clients run transactions across shards"),
     ("recovery", "A cluster that loses a majority for good, and is recovered"),

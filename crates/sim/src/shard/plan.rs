@@ -65,6 +65,8 @@ pub(crate) struct Plan {
     pub(crate) logs_scripts: bool,
     /// The clients write more keys with a TTL than fit into the shard, so such keys are evicted.
     pub(crate) fills: bool,
+    /// The leader compares the replicas every second.
+    pub(crate) compares: bool,
     /// The clients use the proxy port (`proxy.rs`).
     pub(crate) proxied: bool,
     /// How many clients use the normal port.
@@ -151,6 +153,12 @@ impl Plan {
         Self { fills: true, ..plan }
     }
 
+    /// Draws the plan of a run with three voters that are compared all the time.
+    pub(crate) fn draw_checks(seed: Seed) -> Self {
+        let plan = Self::draw_for(3, SmallRng::seed_from_u64(seed.of("plan of a shard with checks", 0)));
+        Self { compares: true, ..plan }
+    }
+
     /// Adds faults in which the leader first stops receiving and later stops sending too. Its last entries are
     /// replicated, but it does not learn that. So it cannot know the outcome of those commands when another leader is
     /// elected.
@@ -181,6 +189,7 @@ impl Plan {
             scripts: false,
             logs_scripts: false,
             fills: false,
+            compares: false,
             proxied: false,
             clients: random.random_range(3..=6),
             length: Duration::from_millis(length_ms),

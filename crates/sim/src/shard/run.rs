@@ -10,6 +10,7 @@
 //! Some runs have further phases before the last one:
 //!
 //! - Data directories may be replaced by older copies. No acknowledged write may be lost (`stale_restore.rs`).
+//! - With `--checks`, a follower gets another value than the others, and must be fenced (`divergence.rs`).
 //! - With `--waiting`, leaders are cut off while they serve the pops of blocked clients (`lost_pop.rs`).
 //! - With `--relaxed`, all hosts lose power at once. A value that WAITAOF counted on two disks must survive.
 //! - With `--relaxed`, random hosts then lose power repeatedly. In the end all replicas must be voters and equal
@@ -118,6 +119,9 @@ impl Run {
             if let Some(probe) = probe {
                 hosts.compare(GROUP, number, probe)?;
             }
+        }
+        if let Some(host) = hosts.all.iter().position(|host| host.node().is_some_and(|node| node.check_result().0)) {
+            return Err(format!("a check has found that host {host} differs, although all replicas are equal"));
         }
         let leaderships = || hosts.all.iter().filter_map(|host| host.node()?.leadership());
         let newest = leaderships().map(|(term, _)| term).max().unwrap_or(0);
@@ -334,6 +338,9 @@ impl Scenario for Run {
         if self.restores_in_the_end() {
             time::timeout(LIVE_WITHIN, self.restore_older()).await.map_err(not_well)??;
         }
+        if self.plan.compares {
+            time::timeout(LIVE_WITHIN, self.diverge()).await.map_err(not_well)??;
+        }
         if self.plan.waiting {
             time::timeout(LIVE_WITHIN, self.lose_pops()).await.map_err(not_well)??;
         }
@@ -376,6 +383,9 @@ fn node_config(number: usize, plan: &Plan) -> NodeConfig {
     }
     if plan.logs_scripts {
         flags.extend(["--hold-formats", "0.3.0"].map(String::from));
+    }
+    if plan.compares {
+        flags.extend(["--replica-check-seconds", "1", "--enable-debug-command", "yes"].map(String::from));
     }
     if plan.fills {
         flags.extend(["--maxmemory", MEMORY_LIMIT, "--maxmemory-policy", "volatile-lru"].map(String::from));
