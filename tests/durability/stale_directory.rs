@@ -103,6 +103,54 @@ fn a_restored_voter_does_not_elect_a_leader_without_what_it_acknowledged() {
     check_all(&mut trio.nodes[restored].client());
 }
 
+/// Only the dead leader knows what the restored voter had acknowledged.
+#[test]
+fn a_restored_voter_waits_for_a_leader_that_alone_knows_its_writes() {
+    let mut trio = Trio::start(&[]);
+    let leader = trio.leader();
+    let (restored, third) = (trio.others(leader)[0], trio.others(leader)[1]);
+    copy(&mut trio.nodes[restored]);
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    trio.level();
+    trio.nodes[third].kill();
+    let (writer, _) = trio.write_somewhere(&[leader, restored], &[b"SET", b"k", b"v"]);
+    write_all(&mut trio.nodes[writer].client());
+    trio.nodes[leader].kill();
+    restore(&mut trio.nodes[restored]);
+    trio.nodes[third].relaunch();
+    trio.nodes[restored].relaunch();
+    wait_for("a node that waits", || {
+        trio.nodes[restored].process().output().contains("waiting for voters to answer").then_some(())
+    });
+    trio.nodes[leader].relaunch();
+    let (at, _) = trio.write_somewhere(&[0, 1, 2], &[b"SET", b"k", b"v"]);
+    check_all(&mut trio.nodes[at].client());
+}
+
+/// A directory that was moved by copying it is an original once all voters have answered.
+#[test]
+fn a_moved_directory_is_used_as_it_is() {
+    let mut trio = Trio::start(&[]);
+    let leader = trio.leader();
+    let (moved, third) = (trio.others(leader)[0], trio.others(leader)[1]);
+    write_all(&mut trio.nodes[leader].client());
+    trio.level();
+    trio.nodes[moved].process().stop();
+    let data = trio.nodes[moved].directory().join("data");
+    copy_tree(&data, &trio.nodes[moved].directory().join("older"));
+    restore(&mut trio.nodes[moved]);
+    let origin = || fs::read(data.join("origin")).expect("the node has written it");
+    let copied = origin();
+    trio.nodes[moved].relaunch();
+    wait_for("an original", || (origin() != copied).then_some(()));
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    trio.nodes[third].kill();
+    trio.nodes[moved].kill();
+    trio.nodes[moved].relaunch();
+    let (at, _) = trio.write_somewhere(&[leader, moved], &[b"SET", b"k", b"v"]);
+    check_all(&mut trio.nodes[at].client());
+}
+
 /// If a directory predates the replacement of its replica, the group expects a different replica than the directory
 /// contains.
 #[test]

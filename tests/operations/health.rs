@@ -306,6 +306,30 @@ fn settings_that_need_every_node_forbid_a_stop() {
 }
 
 #[test]
+fn a_check_says_which_file_it_has_not_verified() {
+    let (mut server, admin) = alone("");
+    admin.says("check", 0, "equal and readable");
+    cap_tightly(&mut server);
+    // INFO makes the node measure its memory.
+    server.client().run("INFO memory");
+    admin.says("check", 0, "not all files were verified");
+    admin.await_status(0, "has not verified that raft/db opens, because the node has too little free memory");
+}
+
+#[test]
+fn an_interim_leader_is_not_ready() {
+    let (mut trio, admin) = trio();
+    let leader = trio.leader();
+    admin.does("set replica-priority 0");
+    admin.await_status(5, "all of its replicas have priority 0");
+    trio.nodes[leader].kill();
+    let says = |node: usize| page(port_of(&trio.nodes[node], "http-port"), "/readyz").1;
+    wait_for("a refusal", || {
+        trio.others(leader).into_iter().find(|node| says(*node).contains("may not be the master"))
+    });
+}
+
+#[test]
 fn a_master_that_takes_no_new_client_is_an_outage() {
     let (mut trio, _) = trio();
     let leader = trio.leader();

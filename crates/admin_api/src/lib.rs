@@ -35,7 +35,7 @@ pub use growth::Growth;
 pub use history::History;
 pub use problems::{is_catching_up, missing_redundancy, needed_for_majority, problems};
 pub use recovery::Continuation;
-pub use warnings::warnings;
+pub use warnings::{CHECK_DIRECTIVE, warnings};
 
 /// How many digits of an id are shown to people. Operators may abbreviate an id to this length.
 const SHORT_ID_DIGITS: usize = 8;

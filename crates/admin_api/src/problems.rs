@@ -149,7 +149,7 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
             "cluster" if needs_recovery => "start it; if it is lost: replace it after `cairn-admin recover`".to_owned(),
             "cluster" => format!("start it; if it is lost: `cairn-admin replace {} NEW-HOST:PORT`", short_id(&node.id)),
             _ => format!(
-                "start it; if its disk is lost: first make sure that another server is the master, then start it with an empty dir (and with `--replicaof` that master, unless its initial-members lists it and the master), or run `cairn-admin replace {address} NEW-HOST:PORT`"
+                "start it; if its disk is lost, wait until another server is the master. Then run `cairn-admin replace {address} NEW-HOST:PORT`, or start it with an empty dir. A server that has joined later also needs `--replicaof` with that master"
             ),
         };
         let problem = warning("member", format!("{address} does not answer"), &advice);

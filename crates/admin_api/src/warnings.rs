@@ -2,6 +2,9 @@
 
 use crate::{Cluster, Warning};
 
+/// The directive of the warnings about what a check has left out.
+pub const CHECK_DIRECTIVE: &str = "replica-check-seconds";
+
 /// Collects each distinct warning, with the nodes that report it. Vote-only members are left out, because they serve no
 /// clients.
 pub fn warnings(cluster: &Cluster) -> Vec<Warning> {

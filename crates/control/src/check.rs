@@ -3,6 +3,7 @@
 
 mod comparison;
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,6 +48,11 @@ impl ControlPlane {
         Ok(report)
     }
 
+    /// Why the last check has not opened a copy of sled's file, if it has not.
+    pub fn skipped_trial(&self) -> Option<String> {
+        self.checks.skipped_trial.lock().clone()
+    }
+
     /// Answers a leader's question about a check.
     pub(crate) fn answer_check(&self, group: GroupId, id: u64, query: &CheckQuery) -> Answer {
         let replica = self.replica_of(group).filter(|replica| replica.group().is_some_and(|open| open.id() == group));
@@ -85,10 +91,15 @@ async fn verify_files(node: &ControlPlane, replica: &Arc<Replica>, group: &Group
         if let Some(meta) = meta.as_ref().and_then(|meta| meta.group()) {
             outcome = outcome.and(meta.verify_files(&pace).await);
         }
-        if node.resources.stats.memory.free_bytes() >= INDEX_TRIAL_BYTES {
-            outcome = group.verify_index().await.and(outcome);
-        } else {
-            tracing::warn!("the check does not open a copy of raft/db: the node has too little free memory");
+        let tried = match node.resources.stats.memory.free_bytes() >= INDEX_TRIAL_BYTES {
+            true => group.verify_index().await,
+            false => Err(io::Error::new(io::ErrorKind::Unsupported, "the node has too little free memory")),
+        };
+        let skipped = tried.as_ref().err().filter(|why| why.kind() == io::ErrorKind::Unsupported);
+        *node.checks.skipped_trial.lock() = skipped.map(ToString::to_string);
+        match skipped {
+            Some(why) => tracing::warn!("the check does not open a copy of raft/db: {why}"),
+            None => outcome = tried.and(outcome),
         }
         checks.record_files(id, outcome);
     }

@@ -47,11 +47,12 @@ pub enum Verdict {
     },
 }
 
-/// The checks that this node leads.
+/// The checks that this node leads, and what its last one has left out.
 #[derive(Default)]
 pub(crate) struct LedChecks {
     pub(crate) groups: Mutex<BTreeMap<GroupId, LedCheck>>,
     pub(crate) requested: Notify,
+    pub(crate) skipped_trial: Mutex<Option<String>>,
 }
 
 #[derive(Default)]

@@ -204,6 +204,7 @@ pub trait LogStore: Clone + Send + Sync + 'static {
     }
 
     /// Verifies that the next start could open the index of all groups' logs. If not, [`Self::fault`] reports that.
+    /// Fails with `Unsupported` if the store cannot try now.
     fn verify_index(&self, done: Done) {
         done(Ok(()));
     }

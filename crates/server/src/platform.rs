@@ -88,6 +88,14 @@ impl Notes for NodeNotes {
     fn save(&mut self, bytes: Vec<u8>) {
         self.0.write(bytes);
     }
+
+    fn is_copy(&self) -> bool {
+        self.0.is_copy()
+    }
+
+    fn mark_original(&mut self) {
+        self.0.mark_original();
+    }
 }
 
 /// Returns the options for the store in a data directory.

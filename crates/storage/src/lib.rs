@@ -17,6 +17,7 @@
 //!   notes                what this node knows about other nodes' logs      notes.rs
 //!   snap/<group>/*.snap  complete snapshots; the newest is the valid one   snapshot.rs
 //!   place                tells a copied directory from the original        copies.rs
+//!   origin               tells whether the directory may be an older copy  origin.rs
 //!   spare, claimed       disk space reserved for the next start            reserve.rs
 //!   applying             the item in which the process has died            the crate `server`
 //! ```
@@ -149,6 +150,7 @@ mod keys;
 mod marks;
 mod notes;
 mod opening;
+mod origin;
 mod priority;
 mod queue;
 mod relocation;
@@ -159,6 +161,7 @@ mod sled_thread;
 mod snapshot;
 mod store;
 mod trial;
+mod verifier;
 mod watchdog;
 mod writer;
 

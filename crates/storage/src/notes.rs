@@ -20,8 +20,8 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut};
 use parking_lot::Mutex;
 
-use crate::files;
 use crate::files_thread::FilesThread;
+use crate::{files, origin};
 
 const MAGIC: &[u8; 8] = b"CAIRNOTE";
 const FORMAT: u32 = 1;
@@ -37,6 +37,7 @@ const WRITES_PER_SYNC: u32 = 30;
 /// A handle of the file `notes`, in which this node records what other nodes have acknowledged. Cheap to clone.
 #[derive(Clone)]
 pub struct Notes {
+    dir: PathBuf,
     files: FilesThread,
     /// The bytes that the next write stores in the file.
     next: Arc<Mutex<Option<Vec<u8>>>>,
@@ -46,7 +47,23 @@ pub struct Notes {
 
 impl Notes {
     pub(crate) fn new(dir: &Path, files: FilesThread) -> Self {
-        Self { files, next: Arc::default(), slots: Arc::new(Mutex::new(Slots::new(dir.join("notes")))) }
+        let slots = Arc::new(Mutex::new(Slots::new(dir.join("notes"))));
+        Self { dir: dir.to_path_buf(), files, next: Arc::default(), slots }
+    }
+
+    /// Whether the directory was copied since the last [`Self::mark_original`]. Blocks, so call it only at the start.
+    pub fn is_copy(&self) -> bool {
+        origin::is_copy(&self.dir)
+    }
+
+    /// Schedules the record that the directory is an original, and returns without waiting.
+    pub fn mark_original(&self) {
+        let dir = self.dir.clone();
+        self.files.run_later(move || {
+            if let Err(why) = origin::renew(&dir) {
+                tracing::warn!(dir = %dir.display(), %why, "cannot write the file `origin`");
+            }
+        });
     }
 
     /// Reads the content of the file; empty if nothing can be read. After a power cut it may not be the newest version.

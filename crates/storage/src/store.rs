@@ -22,10 +22,10 @@ use crate::notes::Notes;
 use crate::opening::{DirectoryComponents, DirectoryLock};
 use crate::queue::{Queue, Work};
 use crate::reserve::{FreeSpace, Reserve};
-use crate::trial::{Copied, CopyRequest};
+use crate::verifier::SledVerifier;
 use crate::watchdog::{self, DiskHealth, Watchdog};
-use crate::writer::{Shared, Writer, clone_result};
-use crate::{Error, attempt, disk, files, scan, snapshot, trial};
+use crate::writer::{Shared, Writer};
+use crate::{Error, files, scan, snapshot};
 
 /// How often a read is repeated because the log changed meanwhile. Each repetition needs another purge, truncation or
 /// relocation that hits the entries while they are read.
@@ -83,8 +83,7 @@ struct Inner {
     has_large: Arc<AtomicBool>,
     reserve: Arc<Reserve>,
     log_thread: Mutex<Option<JoinHandle<()>>>,
-    /// The callers that wait for the next trial of sled's file; `None` while no trial runs.
-    trial_waiters: Arc<Mutex<Option<Vec<Done>>>>,
+    verifier: Arc<SledVerifier>,
 }
 
 impl Store {
@@ -113,6 +112,7 @@ impl Store {
             drop(lock);
         })?;
         let log_thread = Mutex::new(Some(log_thread));
+        let verifier = SledVerifier::new(Arc::clone(&shared), raft.clone(), Arc::clone(&reserve));
         Ok(Self(Arc::new(Inner {
             shared,
             identity,
@@ -124,7 +124,7 @@ impl Store {
             has_large,
             reserve,
             log_thread,
-            trial_waiters: Arc::default(),
+            verifier,
         })))
     }
 
@@ -273,28 +273,7 @@ fn find_missing_snapshots(shared: &Shared, snapshots: &Path) {
     }
 }
 
-/// Runs a trial of sled's file, if the disk has space for a copy, and records its result.
-fn verify_sled(shared: &Shared, raft: &Path, reserve: &Reserve) -> io::Result<()> {
-    let path = raft.join("db");
-    let bytes = std::fs::metadata(&path)?.len();
-    if bytes > trial::FILE_BYTES_MAX || !reserve.may_journal_grow(bytes) {
-        tracing::warn!("the check does not open a copy of {}: it is too large, or the disk too full", path.display());
-        return Ok(());
-    }
-    let make_copy = || {
-        let (answer, answered) = std::sync::mpsc::sync_channel(1);
-        shared.queue.push(Work::CopySled(CopyRequest { raft: raft.to_path_buf(), answer })).map_err(|_| stopping())?;
-        answered.recv().map_err(|_| stopping())?
-    };
-    let read = |copy: PathBuf, copied: Copied| {
-        attempt::run(&copy.clone(), move || copied.verify(&disk::open_copy(&copy)?, &copy))
-    };
-    let damage = trial::run(raft, make_copy, read)?.map(|why| format!("{} is damaged: {why}", path.display()));
-    shared.health.sled_damage.lock().clone_from(&damage);
-    damage.map_or(Ok(()), |why| Err(io::Error::new(io::ErrorKind::InvalidData, why)))
-}
-
-fn stopping() -> io::Error {
+pub(crate) fn stopping() -> io::Error {
     io::Error::other("the store is stopping")
 }
 
@@ -349,27 +328,7 @@ impl LogStore for Store {
     }
 
     fn verify_index(&self, done: Done) {
-        let mut waiters = self.0.trial_waiters.lock();
-        if let Some(waiters) = &mut *waiters {
-            return waiters.push(done);
-        }
-        *waiters = Some(vec![done]);
-        drop(waiters);
-        // The thread must not keep the store open.
-        let (shared, waiters) = (Arc::clone(&self.0.shared), Arc::clone(&self.0.trial_waiters));
-        let (raft, reserve) = (self.0.raft.clone(), Arc::clone(&self.0.reserve));
-        let serve = move || loop {
-            let mut waiting = waiters.lock();
-            let Some(batch) = waiting.take().filter(|batch| !batch.is_empty()) else { return };
-            *waiting = Some(Vec::new());
-            drop(waiting);
-            let outcome = verify_sled(&shared, &raft, &reserve);
-            batch.into_iter().for_each(|done| done(clone_result(&outcome)));
-        };
-        if let Err(error) = spawn("trial", serve) {
-            let failed = Err(error);
-            self.0.trial_waiters.lock().take().into_iter().flatten().for_each(|done| done(clone_result(&failed)));
-        }
+        self.0.verifier.request(done);
     }
 
     async fn read(&self, group: GroupId, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<StoredEntry>> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use admin_api::{CheckRequest, CheckResult, Cluster, NodeRequest, ShardCheck, short_id};
+use admin_api::{CheckRequest, CheckResult, Cluster, NodeRequest, ShardCheck, Warning, short_id};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -42,7 +42,9 @@ impl Operator {
             tokio::time::sleep(POLL_EVERY).await;
         }
         drop(meter);
-        self.print(&result, show);
+        let mut omissions = self.cluster().await?.warnings;
+        omissions.retain(|warning| warning.directive == admin_api::CHECK_DIRECTIVE);
+        self.print(&result, |result| show(result, &omissions));
         Ok(if result.shards.iter().all(has_passed) { 0 } else { AT_RISK })
     }
 
@@ -86,10 +88,11 @@ fn has_passed(check: &ShardCheck) -> bool {
     check.is_done && check.findings.is_empty()
 }
 
-fn show(result: &CheckResult) -> String {
+fn show(result: &CheckResult, omissions: &[Warning]) -> String {
     let failed = result.shards.iter().filter(|check| !has_passed(check)).count();
     let mut lines = vec![match failed {
-        0 => "OK: all copies are equal and readable".to_owned(),
+        0 if omissions.is_empty() => "OK: all copies are equal and readable".to_owned(),
+        0 => "OK: all copies are equal, but not all files were verified".to_owned(),
         _ => format!("FAILED: {failed} of {} shards; `cairn-admin status` says what to do", result.shards.len()),
     }];
     for check in &result.shards {
@@ -102,6 +105,9 @@ fn show(result: &CheckResult) -> String {
             lines.push(format!("- {} {}", finding.address, finding.text));
             lines.extend(finding.keys.iter().map(|key| format!("    {key}")));
         }
+    }
+    for Warning { nodes, text, .. } in omissions {
+        lines.push(format!("- {}: {text}", if nodes.is_empty() { "all nodes".to_owned() } else { nodes.join(", ") }));
     }
     lines.join("\n")
 }

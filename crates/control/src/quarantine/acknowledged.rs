@@ -14,7 +14,7 @@
 //! group   u128 | u16 count, voters as members | u16 count, replicas u64, each with a log id
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
 use raft::{GroupId, LogId, Member, ReplicaId, Status};
@@ -36,12 +36,20 @@ pub trait Notes: Send {
     fn load(&self) -> Vec<u8>;
     /// Replaces the saved bytes asynchronously, without waiting for the disk.
     fn save(&mut self, bytes: Vec<u8>);
+    /// Whether the data directory is known to be a copy that was made since the last [`Self::mark_original`].
+    fn is_copy(&self) -> bool {
+        false
+    }
+    /// Records asynchronously that the data directory is up to date.
+    fn mark_original(&mut self) {}
 }
 
 /// The voters of each group on this node, and the highest log id that each replica has acknowledged.
 pub(crate) struct Acknowledged {
     notes: Mutex<Box<dyn Notes>>,
     groups: Mutex<BTreeMap<GroupId, KnownGroup>>,
+    /// If the data directory is a copy: the groups that have not been opened since.
+    copied: Mutex<BTreeSet<GroupId>>,
     pub(crate) changed: Notify,
     /// Notified when the voters of a group have changed. Such a change is saved at once: a replica that wrongly
     /// believes it is the only voter would ask no other node at its next start.
@@ -73,13 +81,19 @@ impl KnownGroup {
 
 impl Acknowledged {
     /// Loads the saved state.
-    pub(crate) fn new(notes: Box<dyn Notes>) -> Self {
+    pub(crate) fn new(mut notes: Box<dyn Notes>) -> Self {
         let bytes = notes.load();
         let groups = decode(&bytes).unwrap_or_else(|| {
             tracing::warn!("what other replicas have acknowledged was written down by a newer version, or is damaged");
             BTreeMap::new()
         });
+        let copied: BTreeSet<GroupId> =
+            if notes.is_copy() { groups.keys().copied().collect() } else { BTreeSet::new() };
+        if copied.is_empty() {
+            notes.mark_original();
+        }
         Self {
+            copied: Mutex::new(copied),
             notes: Mutex::new(notes),
             groups: Mutex::new(groups),
             changed: Notify::new(),
@@ -98,6 +112,21 @@ impl Acknowledged {
         let known = groups.entry(group).or_default();
         if replicas.fold(false, |is_new, (replica, upto)| known.record(replica, upto) | is_new) {
             self.changed.notify_one();
+        }
+    }
+
+    /// Whether the group's log comes from a copy of the data directory, and has not been used since.
+    pub(crate) fn is_copied(&self, group: GroupId) -> bool {
+        self.copied.lock().contains(&group)
+    }
+
+    /// Takes groups off the list of the copied ones. Without any, the directory is an original again.
+    pub(crate) fn forget_copied(&self, is_forgotten: impl Fn(GroupId) -> bool) {
+        let mut copied = self.copied.lock();
+        let had_any = !copied.is_empty();
+        copied.retain(|group| !is_forgotten(*group));
+        if had_any && copied.is_empty() {
+            self.notes.lock().mark_original();
         }
     }
 
@@ -141,6 +170,7 @@ impl Acknowledged {
             encode(&groups)
         };
         self.notes.lock().save(bytes);
+        self.forget_copied(|group| !is_held(group));
     }
 }
 

@@ -154,11 +154,14 @@ pub(crate) async fn check(
         // Store the quarantine BEFORE anything else: at the next start, the nodes that know of the loss may be gone.
         store.submit_and_wait(group, LogChange::Quarantine).await?;
         let end = log.last.map_or_else(|| "is empty".to_owned(), |last| format!("ends at {last}"));
-        let why = match loss {
-            Loss::Entries(upto) => format!("it had acknowledged its group's log up to {upto}, and its own {end}"),
-            Loss::Membership => "the group has given this node another one since".to_owned(),
+        let what = match loss {
+            Loss::Entries(upto) => {
+                format!("an older copy: it had acknowledged its group's log up to {upto}, and its own {end}")
+            }
+            Loss::Membership => "an older copy: the group has given this node another one since".to_owned(),
+            Loss::Unknown => "a copy, and a voter that may know of later writes does not answer".to_owned(),
         };
-        tracing::error!(%group, %replica, "the data directory is an older copy: {why}. The replica is not used as it is");
+        tracing::error!(%group, %replica, "the data directory is {what}. The replica is not used as it is");
     }
     node.quarantine.begin(group, &log);
     Ok(true)

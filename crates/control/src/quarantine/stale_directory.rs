@@ -11,6 +11,8 @@
 //! - If the log ends earlier and the vote has no later term, the directory is an older copy. The replica is
 //!   quarantined.
 //! - If the group has replaced the replica, the directory is an older copy as well. The replica is quarantined.
+//! - If the directory is known to be a copy, and a voter does not answer, the replica is quarantined too: that voter may
+//!   be the only one that knows of later acknowledgements.
 //!
 //! The replica waits until a majority of the voters has answered, itself included. (Without a majority the group could
 //! not work anyway.) The replica then waits a moment longer for the other voters, because the leader has the newest
@@ -18,7 +20,7 @@
 //!
 //! The limits of the detection:
 //!
-//! - An older copy is detected if some answering node knows of an acknowledgement that is newer than the copy. The
+//! - A snapshot of a block device is not known to be a copy. It is detected if some answering node knows of an acknowledgement that is newer than the copy. The
 //!   leader informs the other voters once a second, and a power cut may destroy the last half minute of what a node has
 //!   saved about others. So a copy that is younger than that goes undetected if the leader does not answer. Any copy
 //!   goes undetected if the answering nodes have heard nothing from the leader since the copy was made, or if all of
@@ -43,6 +45,8 @@ use crate::peer::request::{ConcurrentRequests, ask};
 const ASK_EVERY: Duration = Duration::from_millis(50);
 /// How long to wait for further answers once enough nodes have answered.
 const HEAR_WITHIN: Duration = Duration::from_millis(300);
+/// Replaces [`HEAR_WITHIN`] for a copied directory, which is quarantined unless all voters answer.
+const HEAR_ALL_WITHIN: Duration = Duration::from_secs(1);
 /// After this time without enough answers, the node logs that it is waiting.
 const LOG_AFTER: Duration = Duration::from_secs(2);
 
@@ -53,6 +57,8 @@ pub(crate) enum Loss {
     Entries(LogId),
     /// The replica has lost its membership: the group has replaced it with another replica.
     Membership,
+    /// The directory is a copy, and a voter that may know of a loss does not answer.
+    Unknown,
 }
 
 /// The state of a replica's own log.
@@ -141,8 +147,12 @@ pub(crate) async fn detect_loss(
     let mut quorums = Quorums::default();
     let is_other = |voter: &&Member| voter.replica != local && voter.node != node.id();
     quorums.add(voters.iter().filter(is_other).map(address), voters.iter().any(|voter| voter.replica == local));
+    let other_voter_count = quorums.asked.len();
     quorums.add(others.iter().cloned(), true);
-    let said = ask_voters(transport, identity, &quorums, is_by_address && !is_empty).await;
+    let is_copied = node.quarantine.acknowledged.is_copied(group);
+    let hear_within = if is_copied { HEAR_ALL_WITHIN } else { HEAR_WITHIN };
+    let answers = ask_voters(transport, identity, &quorums, is_by_address && !is_empty, hear_within).await;
+    let said: Vec<&VoterAnswer> = answers.iter().flatten().collect();
     // Read the log AFTER the other nodes have answered: the group may be open by then, and its replica may have
     // acknowledged more.
     let log = store.load(group)?;
@@ -154,24 +164,28 @@ pub(crate) async fn detect_loss(
     if let Some(acknowledged) = known.filter(|acknowledged| !position.follows(*acknowledged)) {
         return Ok(Some(Loss::Entries(acknowledged)));
     }
-    Ok(said.iter().any(|said| said.is_no_member).then_some(Loss::Membership))
+    if said.iter().any(|said| said.is_no_member) {
+        return Ok(Some(Loss::Membership));
+    }
+    Ok((is_copied && answers[..other_voter_count].iter().any(Option::is_none)).then_some(Loss::Unknown))
 }
 
-/// Asks all nodes in `quorums` what the replica had acknowledged. Returns the answers so far, once enough nodes have
-/// answered.
+/// Asks all nodes in `quorums` what the replica had acknowledged. Returns the answers so far, in the order of
+/// `quorums.asked`, at most `hear_within` after enough nodes have answered.
 async fn ask_voters(
     transport: &PeerTransport,
     identity: &Identity,
     quorums: &Quorums,
     asks_membership: bool,
-) -> Vec<VoterAnswer> {
+    hear_within: Duration,
+) -> Vec<Option<VoterAnswer>> {
     let one = |(place, address)| async move { (place, ask_voter(transport, address, identity, asks_membership).await) };
     let mut answers = ConcurrentRequests::new(quorums.asked.iter().enumerate().map(one));
-    let (mut has_answered, mut heard) = (vec![false; quorums.asked.len()], Vec::new());
+    let (mut has_answered, mut heard) = (vec![false; quorums.asked.len()], vec![None; quorums.asked.len()]);
     let (mut until, mut is_said) = (Instant::now() + LOG_AFTER, false);
     let mut is_enough = quorums.is_enough(&has_answered);
     if is_enough {
-        until = Instant::now() + HEAR_WITHIN;
+        until = Instant::now() + hear_within;
     }
     loop {
         tokio::select! {
@@ -179,9 +193,9 @@ async fn ask_voters(
             answer = answers.next() => {
                 let Some((place, said)) = answer else { break };
                 has_answered[place] = true;
-                heard.push(said);
+                heard[place] = Some(said);
                 if !is_enough && quorums.is_enough(&has_answered) {
-                    (is_enough, until) = (true, Instant::now() + HEAR_WITHIN);
+                    (is_enough, until) = (true, Instant::now() + hear_within);
                 }
             }
             () = tokio::time::sleep_until(until), if is_enough || !is_said => {

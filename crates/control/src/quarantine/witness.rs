@@ -40,6 +40,7 @@ pub(crate) async fn save_loop(node: Arc<ControlPlane>) {
 /// the group stops.
 pub(crate) async fn track_acknowledgements(node: Arc<ControlPlane>, group: Group) {
     let (mut status, mut told, mut due) = (group.status(), Vec::new(), Instant::now());
+    node.quarantine.acknowledged.forget_copied(|copied| copied == group.id());
     loop {
         let now = status.borrow_and_update().clone();
         if now.stopped.is_some() {

@@ -32,7 +32,7 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         found.push(problem("damage", "has a damaged file".to_owned(), advice));
     }
     found.extend(replicas.iter().filter_map(of_replica));
-    found.extend(replicas.iter().filter_map(|replica| of_leader(node, replica)));
+    found.extend(replicas.iter().filter_map(|replica| of_availability(node, replica)));
     if let Some((source, why)) = source_failure(node) {
         let advice = format!("{why}; check masteruser, masterauth and the master, or send REPLICAOF NO ONE");
         found.push(Problem {
@@ -71,7 +71,7 @@ fn why_no_connections(node: &Service) -> Option<&'static str> {
         .then_some("raise its limit of open files; see its log")
 }
 
-/// Warns of a certificate that expires soon, and of a server that follows another one.
+/// Warns of a certificate that expires soon, of a server that follows another one, and of an incomplete check.
 pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
     let warning = |directive: &str, text: String, advice: &str| Warning {
         directive: directive.to_owned(),
@@ -91,7 +91,11 @@ pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
         let text = format!("the data is a copy of {}, and clients cannot write", source.address);
         warning("replicaof", text, "REPLICAOF NO ONE ends that")
     });
-    expiring.into_iter().chain(following)
+    let unverified = node.control.skipped_trial().map(|why| {
+        let text = format!("the last check has not verified that raft/db opens, because {why}");
+        warning(admin_api::CHECK_DIRECTIVE, text, "restart only one such node at a time")
+    });
+    expiring.into_iter().chain(following).chain(unverified)
 }
 
 /// Whether a replica could not take over now, or would not after a restart.
@@ -180,7 +184,7 @@ pub(super) fn needed_nodes(node: &Service, replica: &Arc<Replica>) -> Option<(Ve
     has_no_successor.then(|| (vec![node.control.id()], "all of its replicas have priority 0"))
 }
 
-fn of_leader(node: &Service, replica: &Arc<Replica>) -> Option<Problem> {
+fn of_availability(node: &Service, replica: &Arc<Replica>) -> Option<Problem> {
     let group = replica.group()?.id();
     let id = group.to_string();
     let found = if node.control.is_interim_leader(group) && replica.is_in_touch() {

@@ -50,6 +50,11 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
         _ if !node.control.is_loaded() && node.control.has_peers() => "loading data, or waiting for other nodes",
         _ if !node.is_serving() => "the data is being loaded",
         _ if home.shard.checks.is_fenced() && !home.leads() => "this replica differs from its master",
+        _ if node.control.cluster().is_none()
+            && home.group().is_some_and(|group| node.control.is_interim_leader(group.id())) =>
+        {
+            "this replica has won an election, but may not be the master"
+        }
         _ if home.is_building_indexes() => "the search indexes are being built",
         None if node.control.is_cut_off() => "no other node of the cluster answers",
         // Without `initial-members`, the operator forms the cluster from nodes that are ready.

@@ -1,0 +1,82 @@
+//! Runs the trials of sled's file (trial.rs) that checks ask for. All groups share that file, so the requests that
+//! arrive during a trial share the next one.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use raft::Done;
+
+use crate::queue::Work;
+use crate::reserve::Reserve;
+use crate::trial::{self, Copied, CopyRequest};
+use crate::writer::{Shared, clone_result};
+use crate::{attempt, disk, store};
+
+/// The queue of the trials. Its thread does not keep the store open.
+pub(crate) struct SledVerifier {
+    shared: Arc<Shared>,
+    raft: PathBuf,
+    reserve: Arc<Reserve>,
+    /// The callers that wait for the next trial; `None` while no trial runs.
+    waiters: Mutex<Option<Vec<Done>>>,
+}
+
+impl SledVerifier {
+    pub(crate) fn new(shared: Arc<Shared>, raft: PathBuf, reserve: Arc<Reserve>) -> Arc<Self> {
+        Arc::new(Self { shared, raft, reserve, waiters: Mutex::default() })
+    }
+
+    /// Calls `done` with the result of a trial that begins after this call.
+    pub(crate) fn request(self: &Arc<Self>, done: Done) {
+        let mut waiters = self.waiters.lock();
+        if let Some(waiters) = &mut *waiters {
+            return waiters.push(done);
+        }
+        *waiters = Some(vec![done]);
+        drop(waiters);
+        let verifier = Arc::clone(self);
+        if let Err(error) = store::spawn("trial", move || verifier.serve()) {
+            let failed = Err(error);
+            self.waiters.lock().take().into_iter().flatten().for_each(|done| done(clone_result(&failed)));
+        }
+    }
+
+    fn serve(&self) {
+        loop {
+            let mut waiters = self.waiters.lock();
+            let Some(batch) = waiters.take().filter(|batch| !batch.is_empty()) else { return };
+            *waiters = Some(Vec::new());
+            drop(waiters);
+            let outcome = self.verify();
+            batch.into_iter().for_each(|done| done(clone_result(&outcome)));
+        }
+    }
+
+    /// Runs a trial, and records its result.
+    fn verify(&self) -> io::Result<()> {
+        let path = self.raft.join("db");
+        let bytes = std::fs::metadata(&path)?.len();
+        if bytes > trial::FILE_BYTES_MAX {
+            let why = format!("the file has more than {} MB", trial::FILE_BYTES_MAX >> 20);
+            return Err(io::Error::new(io::ErrorKind::Unsupported, why));
+        }
+        if !self.reserve.may_journal_grow(bytes) {
+            return Err(io::Error::new(io::ErrorKind::Unsupported, "the disk has no space for a copy"));
+        }
+        let make_copy = || {
+            let (answer, answered) = std::sync::mpsc::sync_channel(1);
+            let request = CopyRequest { raft: self.raft.clone(), answer };
+            self.shared.queue.push(Work::CopySled(request)).map_err(|_| store::stopping())?;
+            answered.recv().map_err(|_| store::stopping())?
+        };
+        let read = |copy: PathBuf, copied: Copied| {
+            attempt::run(&copy.clone(), move || copied.verify(&disk::open_copy(&copy)?, &copy))
+        };
+        let damage =
+            trial::run(&self.raft, make_copy, read)?.map(|why| format!("{} is damaged: {why}", path.display()));
+        self.shared.health.sled_damage.lock().clone_from(&damage);
+        damage.map_or(Ok(()), |why| Err(io::Error::new(io::ErrorKind::InvalidData, why)))
+    }
+}
