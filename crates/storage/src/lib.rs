@@ -161,7 +161,6 @@ mod sled_thread;
 mod snapshot;
 mod store;
 mod trial;
-mod verifier;
 mod watchdog;
 mod writer;
 

@@ -1,5 +1,7 @@
 //! The store's handle, which implements [`raft::LogStore`] with the log thread and the files thread.
 
+mod verifier;
+
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -13,6 +15,7 @@ use raft::{
     Damage, DiskFault, Done, Durability, GroupId, GroupLog, LogChange, LogId, LogStore, SnapshotMeta, StoredEntry,
 };
 use tokio::sync::{oneshot, watch};
+use verifier::SledVerifier;
 
 use crate::damage::KnownDamage;
 use crate::files_thread::FilesThread;
@@ -22,7 +25,6 @@ use crate::notes::Notes;
 use crate::opening::{DirectoryComponents, DirectoryLock};
 use crate::queue::{Queue, Work};
 use crate::reserve::{FreeSpace, Reserve};
-use crate::verifier::SledVerifier;
 use crate::watchdog::{self, DiskHealth, Watchdog};
 use crate::writer::{Shared, Writer};
 use crate::{Error, files, scan, snapshot};
@@ -273,7 +275,7 @@ fn find_missing_snapshots(shared: &Shared, snapshots: &Path) {
     }
 }
 
-pub(crate) fn stopping() -> io::Error {
+fn stopping() -> io::Error {
     io::Error::other("the store is stopping")
 }
 

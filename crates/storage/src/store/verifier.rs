@@ -8,14 +8,15 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use raft::Done;
 
+use super::{spawn, stopping};
 use crate::queue::Work;
 use crate::reserve::Reserve;
 use crate::trial::{self, Copied, CopyRequest};
 use crate::writer::{Shared, clone_result};
-use crate::{attempt, disk, store};
+use crate::{attempt, disk};
 
 /// The queue of the trials. Its thread does not keep the store open.
-pub(crate) struct SledVerifier {
+pub(super) struct SledVerifier {
     shared: Arc<Shared>,
     raft: PathBuf,
     reserve: Arc<Reserve>,
@@ -24,12 +25,12 @@ pub(crate) struct SledVerifier {
 }
 
 impl SledVerifier {
-    pub(crate) fn new(shared: Arc<Shared>, raft: PathBuf, reserve: Arc<Reserve>) -> Arc<Self> {
+    pub(super) fn new(shared: Arc<Shared>, raft: PathBuf, reserve: Arc<Reserve>) -> Arc<Self> {
         Arc::new(Self { shared, raft, reserve, waiters: Mutex::default() })
     }
 
     /// Calls `done` with the result of a trial that begins after this call.
-    pub(crate) fn request(self: &Arc<Self>, done: Done) {
+    pub(super) fn request(self: &Arc<Self>, done: Done) {
         let mut waiters = self.waiters.lock();
         if let Some(waiters) = &mut *waiters {
             return waiters.push(done);
@@ -37,7 +38,7 @@ impl SledVerifier {
         *waiters = Some(vec![done]);
         drop(waiters);
         let verifier = Arc::clone(self);
-        if let Err(error) = store::spawn("trial", move || verifier.serve()) {
+        if let Err(error) = spawn("trial", move || verifier.serve()) {
             let failed = Err(error);
             self.waiters.lock().take().into_iter().flatten().for_each(|done| done(clone_result(&failed)));
         }
@@ -68,8 +69,8 @@ impl SledVerifier {
         let make_copy = || {
             let (answer, answered) = std::sync::mpsc::sync_channel(1);
             let request = CopyRequest { raft: self.raft.clone(), answer };
-            self.shared.queue.push(Work::CopySled(request)).map_err(|_| store::stopping())?;
-            answered.recv().map_err(|_| store::stopping())?
+            self.shared.queue.push(Work::CopySled(request)).map_err(|_| stopping())?;
+            answered.recv().map_err(|_| stopping())?
         };
         let read = |copy: PathBuf, copied: Copied| {
             attempt::run(&copy.clone(), move || copied.verify(&disk::open_copy(&copy)?, &copy))
