@@ -61,6 +61,7 @@ impl<'a> TopRows<'a> {
             return Ok(());
         }
         self.memory.add(bytes)?;
+        self.memory.check_node(budget)?;
         self.records.push(record);
         if self.records.len() >= end.saturating_add(end.max(SURPLUS_ROWS_MIN)) {
             budget.spend(4 * self.records.len())?;

@@ -122,6 +122,7 @@ impl Evaluation<'_> {
                 self.budget.spend(4 * values.len())?;
                 let result = compute(&values)?;
                 self.memory.add(result.size_bytes())?;
+                self.memory.check_node(self.budget)?;
                 Ok(result)
             }
         }

@@ -68,6 +68,7 @@ impl<'a> Groups<'a> {
                 spend_bytes(budget, [input(0), input(1)].into_iter().flatten().map(Value::size_bytes).sum())?;
                 reduction.add(input(0), input(1), &record.rank, memory)?;
             }
+            memory.check_node(budget)?;
         }
         Ok(())
     }
@@ -79,7 +80,7 @@ impl<'a> Groups<'a> {
             key.iter().for_each(|key| key.0.encode(out));
             reductions.iter().for_each(|reduction| reduction.encode(out));
             spend_bytes(budget, out.len() - start)?;
-            check_part(out)?;
+            check_part(out, budget)?;
         }
         Ok(())
     }
@@ -92,6 +93,7 @@ impl<'a> Groups<'a> {
             let key = intact(self.grouping.keys.iter().map(|_| Value::decode(input).map(Key)).collect())?;
             let (reductions, memory) = self.find(key, budget)?;
             reductions.iter_mut().try_for_each(|reduction| reduction.merge(input, memory, budget))?;
+            memory.check_node(budget)?;
         }
         Ok(())
     }

@@ -55,6 +55,11 @@ impl Memory {
         Ok(())
     }
 
+    /// Fails if the node has no room for what was counted.
+    pub(crate) fn check_node(&self, budget: &Budget<'_>) -> Outcome {
+        budget.check_memory(self.used_bytes)
+    }
+
     pub(crate) fn release(&mut self, bytes: usize) {
         self.used_bytes = self.used_bytes.saturating_sub(bytes);
     }
@@ -66,12 +71,12 @@ pub(crate) fn spend_bytes(budget: &Budget<'_>, bytes: usize) -> Outcome {
 }
 
 /// Fails if a part has grown too large.
-pub(crate) fn check_part(part: &[u8]) -> Outcome {
+pub(crate) fn check_part(part: &[u8], budget: &Budget<'_>) -> Outcome {
     if part.len() > PART_BYTES_MAX {
         let limit = PART_BYTES_MAX / MIB;
         return Err(Error::new(format!(
             "The result of one shard exceeds the limit of {limit} MiB: narrow the query, load less or add a LIMIT"
         )));
     }
-    Ok(())
+    budget.check_memory(part.len())
 }

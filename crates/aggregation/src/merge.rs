@@ -77,6 +77,7 @@ impl Table {
                 let bytes = record.size_bytes();
                 budget.spend(record.slots.len() + record.fields.len())?;
                 memory.add(bytes)?;
+                memory.check_node(budget)?;
                 kept.records.push(record);
             } else {
                 kept.total = kept.total.saturating_sub(1);
@@ -118,6 +119,7 @@ impl Table {
             budget.spend(columns.len())?;
             spend_bytes(budget, bytes)?;
             memory.add(bytes)?;
+            memory.check_node(budget)?;
             rows.push(row);
         }
         Ok(Rows { total: self.total, rows })

@@ -67,6 +67,7 @@ impl Record {
             budget.spend(4)?;
             spend_bytes(budget, bytes)?;
             memory.add(bytes)?;
+            memory.check_node(budget)?;
             self.set(load.slot, value);
         }
         Ok(())

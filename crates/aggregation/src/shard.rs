@@ -63,7 +63,7 @@ impl Scan<'_> {
             }
             spend_bytes(self.budget, record.size_bytes())?;
             record.encode(part);
-            check_part(part)?;
+            check_part(part, self.budget)?;
         }
         Ok(())
     }

@@ -25,8 +25,7 @@ pub fn growth(spec: &Spec, arguments: Arguments<'_>) -> Growth {
 /// read has a limit. So a read whose work depends on stored values counts like such a write.
 pub fn logged_growth(spec: &Spec, arguments: Arguments<'_>) -> Growth {
     match spec.handler {
-        // A query has a budget of its own.
-        Handler::Read(_) if !spec.flags.contains(Flags::FAST) && !spec.is_query() => Growth::OfValues,
+        Handler::Read(_) if !spec.flags.contains(Flags::FAST) || spec.is_query() => Growth::OfValues,
         _ => growth(spec, arguments),
     }
 }

@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use keyspace::{Context, Keyspace, matches_glob};
+use keyspace::{Context, DataError, Keyspace, matches_glob};
 use module_api::{Args, Outcome, Query, QueryHost, Record, Records, Scope};
 use resp::{Arguments, Reply, Value};
 use slot::SlotSet;
@@ -22,6 +22,9 @@ const KEYS: &[u8] = b"\0keys";
 
 /// About two seconds of work, during which the shard applies nothing else.
 const IN_PLACE_STEPS_MAX: u64 = 100_000_000;
+
+/// How many copies of its largest collection a query holds, without its reply.
+const COLLECTION_COPIES: usize = 3;
 
 const TOO_SLOW_IN_PLACE: &str = "ERR the query is too slow for MULTI or a script: send it on its own";
 const ONLY_A_PART: &str = "ERR Can not run multi sharded command inside a multi exec or lua";
@@ -66,9 +69,16 @@ impl PartHead {
 }
 
 /// Runs a query that cannot leave its thread, as in a transaction or a script.
-pub struct InPlace;
+pub struct InPlace {
+    /// See [`Context::working_bytes_max`].
+    pub working_bytes_max: usize,
+}
 
 impl QueryHost for InPlace {
+    fn check_memory(&self, bytes: usize) -> Outcome {
+        if bytes > self.working_bytes_max / COLLECTION_COPIES { Err(DataError::NoMemory.into()) } else { Ok(()) }
+    }
+
     fn check(&self, steps: u64, _timeout_ms: Option<u64>) -> Outcome {
         if steps > IN_PLACE_STEPS_MAX { Err(TOO_SLOW_IN_PLACE.into()) } else { Ok(()) }
     }
@@ -91,6 +101,7 @@ pub(crate) fn merge(
     if definitions.next().is_some_and(|first| definitions.any(|other| other != first)) {
         return Err("TRYAGAIN the definition of the index has just changed".into());
     }
+    host.check_memory(parts.iter().map(|part| part.as_ref().len()).sum())?;
     let parts = parts.iter().map(|part| records_of(part.as_ref())).collect::<Option<Vec<_>>>();
     let records = parts.ok_or("ERR a shard has sent an invalid part of the result")?.into_iter().flatten().collect();
     write(query, arguments, records, host, reply)

@@ -76,8 +76,10 @@ fn read(
         Reader::Module(read) => {
             read(keyspace, &mut module_api::Args::new(arguments, at), context, reply).map_err(CommandError::Module)
         }
-        Reader::Query(query) => crate::query::run(query, keyspace, arguments, context, &crate::query::InPlace, reply)
-            .map_err(CommandError::Module),
+        Reader::Query(query) => {
+            let host = crate::query::InPlace { working_bytes_max: context.working_bytes_max };
+            crate::query::run(query, keyspace, arguments, context, &host, reply).map_err(CommandError::Module)
+        }
     });
     if context.is_cut_short.get() {
         return Err(DataError::TooSlow.into());

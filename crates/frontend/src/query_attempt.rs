@@ -1,11 +1,11 @@
-//! Decides how long a query may run, and keeps its cursor.
+//! Decides how long a query may run and how much memory it may take, and keeps its cursor.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use commands::{Cursor, QueryHost, QueryOutcome, Spec};
 use raft::Clock;
-use shard::Shard;
+use shard::{Shard, Transit, TransitClaim};
 
 use crate::client::registry::Client;
 use crate::service::Service;
@@ -13,6 +13,7 @@ use crate::service::Service;
 /// The steps of its budget that a query may take under the shard's lock: about a millisecond.
 const BRIEF_STEPS_MAX: u64 = 50_000;
 
+const NO_MEMORY: &str = "OOM the node has no memory for the results of this query: narrow it, load less or add a LIMIT";
 const TIMED_OUT: &str =
     "SEARCH_TIMEOUT Timeout limit was reached: narrow the query, or raise its TIMEOUT or search-timeout";
 
@@ -36,6 +37,8 @@ pub(crate) struct Attempt<'a> {
     /// The shard and the query, if the attempt reads a shard.
     read: Option<(&'a Shard, &'static Spec)>,
     pub(crate) retry: Cell<Option<Retry>>,
+    /// Counts the query's largest collection.
+    claim: RefCell<TransitClaim>,
 }
 
 impl<'a> Attempt<'a> {
@@ -45,7 +48,8 @@ impl<'a> Attempt<'a> {
     }
 
     pub(crate) fn until_timeout(node: &'a Service, client: &'a Client, began_ns: u64) -> Self {
-        Self { node, client, began_ns, is_brief: false, read: None, retry: Cell::new(None) }
+        let claim = RefCell::new(TransitClaim::new(&node.stats.memory, Transit::Query));
+        Self { node, client, began_ns, is_brief: false, read: None, retry: Cell::new(None), claim }
     }
 
     pub(crate) fn on(self, shard: &'a Shard, query: &'static Spec) -> Self {
@@ -67,6 +71,10 @@ impl QueryHost for Attempt<'_> {
             false => (),
         }
         Err(TIMED_OUT.into())
+    }
+
+    fn check_memory(&self, bytes: usize) -> QueryOutcome {
+        if self.claim.borrow_mut().grow_to(bytes) { Ok(()) } else { Err(NO_MEMORY.into()) }
     }
 
     fn elapsed_ms(&self) -> f64 {

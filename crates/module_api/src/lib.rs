@@ -19,7 +19,7 @@ mod reply;
 use keyspace::{ModuleType, ModuleValue};
 
 pub use args::Args;
-pub use budget::{Budget, BudgetCheck};
+pub use budget::{Budget, BudgetCheck, MemoryCheck};
 pub use command::{Command, Handler, Keys, ReadFn, Rewrite, WriteFn};
 pub use error::{Error, NO_MEMORY, Outcome, TOO_SLOW};
 pub use fields::Fields;

@@ -40,6 +40,10 @@ pub trait QueryHost {
     /// own limit.
     fn check(&self, steps: u64, timeout_ms: Option<u64>) -> Outcome;
 
+    /// Fails if the node has no memory for a query whose largest collection, such as its rows or its encoded part, has
+    /// this size. The node allows for the copies that lie between a collection and the reply.
+    fn check_memory(&self, bytes: usize) -> Outcome;
+
     /// How long the query has run.
     fn elapsed_ms(&self) -> f64 {
         0.0
@@ -126,7 +130,8 @@ impl<'a> Records<'a> {
     pub fn push(&mut self, record: Record) -> Outcome {
         self.byte_count += record.key.len() + record.bytes.len();
         self.records.push(record);
-        Self::check_size(self.byte_count)
+        Self::check_size(self.byte_count)?;
+        self.host.check_memory(self.byte_count)
     }
 
     /// Fails if the records of one shard must not have this many bytes.

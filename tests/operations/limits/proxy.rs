@@ -113,6 +113,31 @@ fn a_transaction_that_meets_only_conflicts() {
 }
 
 #[test]
+fn a_small_command_with_a_huge_result_ends_no_proxy() {
+    let mut cluster = capped_cluster(GIB);
+    let client = &mut Client::connect(cluster.proxy_port(0));
+    for line in ["SET user:1 «50000 x»", "RPUSH list«20000  1»", "FT.CREATE i SCHEMA n NUMERIC"] {
+        assert_eq!(send(client, line), None);
+    }
+    (0..300).for_each(|key| assert_eq!(send(client, &format!("HSET d{key} n {key}")), None));
+    cluster.list.iter_mut().for_each(|node| _ = super::headroom::cap_tightly(node));
+    let wide: String = (0..20).map(|column| format!(" APPLY upper('«60000 x»') AS x{column}")).collect();
+    for line in [
+        "SORT list GET user:* STORE sorted",
+        "SORT_RO list GET user:*",
+        "SORT_RO list BY user:* ALPHA",
+        &format!("FT.AGGREGATE i * TIMEOUT 0{wide}"),
+        &format!("FT.AGGREGATE i * TIMEOUT 0 GROUPBY 1 @n{wide}"),
+    ] {
+        let words = super::stated::expand(line);
+        let reply = client.run(&words);
+        assert!(reply.is_error("OOM"), "{line:.40}: {:.200}", format!("{reply:?}"));
+    }
+    assert!(cluster.list.iter_mut().all(|node| node.process().ended().is_none()));
+    assert_eq!(client.run("SORT list LIMIT 0 10 GET user:* STORE sorted"), Value::Integer(10));
+}
+
+#[test]
 fn many_large_reads_across_shards_end_no_node() {
     let mut cluster = capped_cluster(GIB);
     let (port, keys) = (cluster.proxy_port(0), (0..300).map(|key| format!(" k{key}")).collect::<String>());

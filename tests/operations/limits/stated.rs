@@ -48,7 +48,7 @@ pub(super) fn capped_cluster(cap_bytes: u64) -> Nodes {
 }
 
 /// Expands the repetitions in a line, the inner ones first.
-fn expand(line: &str) -> String {
+pub(super) fn expand(line: &str) -> String {
     let Some((before, rest)) = line.rsplit_once('«') else { return line.to_owned() };
     let (repetition, after) = rest.split_once('»').expect("a repetition ends");
     let (count, text) = repetition.split_once(' ').expect("a repetition has a count");

@@ -33,6 +33,26 @@ fn a_removal_that_collects_too_much_is_refused() {
 }
 
 #[test]
+fn a_query_whose_result_does_not_fit_is_refused() {
+    let (_server, mut client) = loaded_by(
+        "for i = ARGV[1], 6000, 10 do redis.call('HSET', 'd' .. i, 'n', i, 't', string.rep('x', 20000) .. i) end",
+    );
+    assert_eq!(client.run("FT.CREATE i SCHEMA n NUMERIC"), Value::ok());
+    let upper = format!("APPLY upper('{}') AS x", "x".repeat(60_000));
+    let steps = [&upper, &format!("GROUPBY 1 @n {upper}"), "LOAD *", "LOAD 1 @t GROUPBY 1 @t REDUCE COUNT 0"];
+    let aggregations = steps.map(|steps| format!("FT.AGGREGATE i * TIMEOUT 0 {steps}"));
+    for line in aggregations.iter().map(String::as_str).chain(["FT.SEARCH i * TIMEOUT 0 LIMIT 0 10000"]) {
+        assert!(client.run(line).is_error("OOM"), "{line:.60}");
+        for queued in [&[line][..], &["INCR n", line]] {
+            assert_eq!(client.run("MULTI"), Value::ok());
+            queued.iter().for_each(|line| assert_eq!(client.run(line).text(), "QUEUED"));
+            assert!(client.run("EXEC").elements()[queued.len() - 1].is_error("OOM"), "{line:.60}");
+        }
+    }
+    assert_eq!(client.run("FT.SEARCH i * LIMIT 0 100").elements().len(), 201);
+}
+
+#[test]
 fn readers_that_never_acknowledge_are_refused() {
     let (_server, mut client) = loaded_by("for i = 1, 3000 do redis.call('XADD', 's', '*', 'f', 1) end");
     (0..100).for_each(|group| assert_eq!(client.run(&format!("XGROUP CREATE s {group} 0")), Value::ok()));

@@ -48,9 +48,9 @@ pub(crate) enum Merge {
 }
 
 impl Merge {
-    /// Writes the merged reply. `replies` has one element for each part of the command.
+    /// Writes the merged reply. `replies` has one element for each part of the command. Not for a query.
     pub(crate) fn write(&self, replies: &[Bytes], seed: u64, reply: &mut Reply) {
-        self.write_for(&InPlace, replies, seed, reply);
+        self.write_for(&InPlace { working_bytes_max: usize::MAX }, replies, seed, reply);
     }
 
     /// Like [`Self::write`]. `host` bounds the merge of a query, and keeps its cursor.

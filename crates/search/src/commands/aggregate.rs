@@ -111,7 +111,8 @@ fn collect(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, records:
 
 fn write(args: &mut Args<'_>, records: &[Record], host: &dyn QueryHost, reply: &mut Reply) -> Outcome {
     let (request, check) = (Request::parse(args)?, |steps, timeout_ms| host.check(steps, timeout_ms));
-    let budget = Budget::new(&check);
+    let check_memory = |bytes| host.check_memory(bytes);
+    let budget = Budget::new(&check).with_memory(&check_memory);
     budget.set_timeout_ms(request.options.timeout_ms);
     let Rows { total, rows } = match records.first().ok_or_else(invalid_part)?.key == NEAREST_ROWS {
         true => run_merged(&request.pipeline, nearest_rows(records)?, &budget)?,

@@ -134,7 +134,8 @@ fn write(args: &mut Args<'_>, records: &[Record], host: &dyn QueryHost, reply: &
     }
     merged.rows = fuse(&request, found, &merged);
     let check = |steps, timeout_ms| host.check(steps, timeout_ms);
-    let Rows { total, rows } = run_merged(&request.pipeline, merged, &Budget::new(&check))?;
+    let check_memory = |bytes| host.check_memory(bytes);
+    let Rows { total, rows } = run_merged(&request.pipeline, merged, &Budget::new(&check).with_memory(&check_memory))?;
     reply.map(4);
     reply.simple("total_results");
     reply.count(total);

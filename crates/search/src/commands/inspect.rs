@@ -49,7 +49,7 @@ fn collect_tags(keyspace: &Keyspace, args: &mut Args<'_>, context: &Context, rec
             searcher.budget.spend((2 + hidden_count) * DOCUMENT_STEPS)?;
             if (hidden_count as u64) < postings.len() {
                 part.text(tag);
-                part.check_size()?;
+                part.check_size(searcher.budget)?;
             }
         }
         Ok(part)

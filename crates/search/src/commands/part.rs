@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use aggregation::Value;
-use module_api::{Outcome, Record, Records};
+use module_api::{Budget, Outcome, Record, Records};
 
 use crate::error::invalid_part;
 
@@ -40,8 +40,9 @@ impl PartWriter {
         }
     }
 
-    pub(super) fn check_size(&self) -> Outcome {
-        Records::check_size(self.0.len())
+    pub(super) fn check_size(&self, budget: &Budget<'_>) -> Outcome {
+        Records::check_size(self.0.len())?;
+        budget.check_memory(self.0.len())
     }
 
     pub(super) fn into_record(self) -> Record {

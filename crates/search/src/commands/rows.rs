@@ -139,10 +139,10 @@ impl<'a> ShardRows<'a> {
         part.text(self.loader.rank(hit.id));
         for (_, property) in &self.columns {
             part.optional(self.loader.value(hit, property).as_ref());
-            part.check_size()?;
+            part.check_size(self.loader.searcher.budget)?;
         }
         part.fields(&if has_all_fields { self.loader.source(hit.id).all_fields(false) } else { Vec::new() });
-        part.check_size()
+        part.check_size(self.loader.searcher.budget)
     }
 }
 

@@ -88,7 +88,7 @@ fn search_shard(request: &Request<'_>, searcher: Searcher<'_>, context: &Context
         part.optional(place.sort_value.as_ref());
         part.fields(&if request.has_content { content.fields(hit)? } else { Vec::new() });
         searcher.budget.spend(LOAD_STEPS * (2 + content.named.len()))?;
-        part.check_size()?;
+        part.check_size(searcher.budget)?;
     }
     Ok(part)
 }
@@ -156,7 +156,8 @@ impl<'a> Content<'a> {
             fields.push((name.to_vec(), value));
             bytes += size;
             self.loader.searcher.budget.spend(LOAD_STEPS + size / if self.highlighter.is_some() { 1 } else { 32 })?;
-            Records::check_size(bytes)
+            Records::check_size(bytes)?;
+            self.loader.searcher.budget.check_memory(bytes)
         };
         for (name, path, property) in &self.named {
             let location = match property {

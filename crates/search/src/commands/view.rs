@@ -60,7 +60,8 @@ pub(super) fn with_searcher<T>(
         )));
     }
     let check = |steps, timeout_ms| records.host.check(steps, timeout_ms);
-    let (budget, now_ms) = (Budget::new(&check), context.wall_ms);
+    let check_memory = |bytes| records.host.check_memory(bytes);
+    let (budget, now_ms) = (Budget::new(&check).with_memory(&check_memory), context.wall_ms);
     budget.set_timeout_ms(options.timeout_ms);
     let current = without_expired_fields(&entry.index, now_ms, &budget)?;
     let index = current.as_ref().unwrap_or(&entry.index);

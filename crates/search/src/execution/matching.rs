@@ -103,7 +103,7 @@ impl<'a> Searcher<'a> {
     /// Fails if the query would hold too much memory with these further bytes.
     fn check_built(self, bytes: usize) -> Outcome {
         match self.built_bytes.get() + bytes {
-            ..=BUILT_BYTES_MAX => Ok(()),
+            total @ ..=BUILT_BYTES_MAX => self.budget.check_memory(total),
             _ => Err(over_limit("The clauses of the query need more than 512 MiB for their documents")),
         }
     }

@@ -80,7 +80,7 @@ pub struct NodeMemory {
     pub(crate) evaluation_bytes: AtomicU64,
     pub(crate) vm_bytes: AtomicU64,
     /// The claims of `transit.rs`, by direction.
-    pub(super) transit_bytes: [AtomicU64; 2],
+    pub(super) transit_bytes: [AtomicU64; 3],
 }
 
 impl Default for NodeMemory {

@@ -1,5 +1,5 @@
-//! Bounds the sum of the large replies that pass through a node for the proxy. Each reply has a limit of its own, but many
-//! are under way at once, and each is copied several times before a client's output buffer counts it.
+//! Bounds the sum of the large replies that pass through a node for the proxy, and of the results of its queries. Each
+//! has a limit of its own, but many are under way at once, and each is copied several times before a client's output buffer counts it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,13 +15,15 @@ const LONE_INCOMING_SHARE: u64 = 4;
 /// A single request may always take this much, like the replies of any client.
 const LONE_BYTES_MIN: u64 = 4 << 20;
 
-/// The two directions count apart, so that one request does not compete with itself.
+/// The directions count apart, so that one request does not compete with itself.
 #[derive(Clone, Copy)]
 pub enum Transit {
     /// From a master of this node to a proxy.
     Outgoing,
     /// From a master to the proxy of this node.
     Incoming,
+    /// From the data of this node into the result of a query.
+    Query,
 }
 
 /// The replies of one request, which count until this is dropped.
@@ -50,16 +52,26 @@ impl TransitClaim {
         let all_bytes = &self.node.transit_bytes[self.direction as usize];
         let others_bytes = all_bytes.fetch_add(self.counted_bytes() - counted_before, Relaxed) - counted_before;
         // The node's limit may have fallen since the last measurement.
-        if others_bytes + counted_before <= LONE_BYTES_MIN && others_bytes + self.bytes > LONE_BYTES_MIN {
+        let must_measure =
+            others_bytes + counted_before <= LONE_BYTES_MIN && others_bytes + self.bytes > LONE_BYTES_MIN;
+        if must_measure {
             self.node.measure();
         }
-        if counted_before == 0 {
+        if must_measure || counted_before == 0 {
             let share = if matches!(self.direction, Transit::Incoming) { LONE_INCOMING_SHARE } else { SHARE };
             self.bytes_max = (self.node.reply_bytes() / share).max(LONE_BYTES_MIN);
         }
         self.is_refused |= others_bytes > 0 && others_bytes + self.bytes > self.node.reply_bytes() / SHARE;
         self.is_refused |= self.bytes > self.bytes_max;
         !self.is_refused
+    }
+
+    /// As [`Self::grow`], up to this size. A claim never shrinks.
+    pub fn grow_to(&mut self, bytes: usize) -> bool {
+        match (bytes as u64).checked_sub(self.bytes) {
+            Some(more @ 1..) => self.grow(more as usize),
+            _ => !self.is_refused,
+        }
     }
 
     /// This claim's part of the node's sum.

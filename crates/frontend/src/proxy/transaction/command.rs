@@ -34,18 +34,17 @@ impl<'a> Command<'a> {
         Operation { raw: raw.into(), ..self.operation.clone() }
     }
 
-    /// Runs the command on a keyspace of this node.
-    pub(super) fn run_on(self, keyspace: &mut Keyspace, now_ms: u64) -> Bytes {
+    /// The context in which the command runs on a keyspace of this node.
+    pub(super) fn context(self, now_ms: u64) -> Context {
         let mut context = Context::of_entry(usize::from(self.operation.database), now_ms, 0);
         context.is_in_script = self.operation.is_in_script;
-        let mut reply = Reply::new(self.operation.protocol);
-        commands::run_write(self.spec, keyspace, self.arguments, &context, &mut reply);
-        reply.into_bytes().into()
+        context
     }
 
     /// The reply if no key exists. It is the error if the arguments are invalid.
     pub(super) fn reply_without_keys(self, attempt: &Attempt<'_, '_>) -> Bytes {
-        self.run_on(&mut scratch_keyspace(attempt), attempt.sender.node.control.time_ms())
+        let (mut keyspace, context) = (scratch_keyspace(attempt), self.context(attempt.sender.node.control.time_ms()));
+        encode(self.operation, |reply| commands::run_write(self.spec, &mut keyspace, self.arguments, &context, reply))
     }
 }
 

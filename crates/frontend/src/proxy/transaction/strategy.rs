@@ -127,7 +127,15 @@ async fn run_query(attempt: &mut Attempt<'_, '_>, command: Command<'_>) -> Resul
             reply.array(parts.len());
             parts.iter().for_each(|part| reply.raw(part));
         }
-        false => Merge::Query(command.arguments.raw().to_vec()).write(&parts, 0, reply),
+        false => {
+            let working_bytes_max = attempt.sender.node.control.home().shard.working_bytes_max();
+            Merge::Query(command.arguments.raw().to_vec()).write_for(
+                &commands::InPlace { working_bytes_max },
+                &parts,
+                0,
+                reply,
+            );
+        }
     }))
 }
 

@@ -8,23 +8,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use commands::KeySpecFlags;
 use keyspace::{Context, Effects, EventClasses, Keyspace, TouchedKey, Value};
-use resp::ArgumentRanges;
-use shard::{EventOverride, Operation};
+use resp::{ArgumentRanges, Reply};
+use shard::{EventOverride, Operation, REPLY_BYTES_MIN};
 
 use super::attempt::Attempt;
 use super::command::{Command, is_error, scratch_keyspace};
 use super::moves::bulks_of;
 use super::sender::{bulk_of, count_of};
-use super::{BYTES_MAX, KEYS_MAX, Stop, TOO_MANY_BYTES, TOO_MANY_KEYS};
+use super::{BYTES_MAX, KEYS_MAX, NO_MEMORY_IN_PROXY, Stop, TOO_MANY_BYTES, TOO_MANY_KEYS};
+use crate::service::Service;
 
 /// The copies run at time 0, so that nothing expires that has not expired on its own shard.
 const NOW_MS: u64 = 0;
+
+/// A reply may take this fraction of the memory for the command's work. A DUMP is copied on its way to its shard.
+const REPLY_SHARE: usize = 4;
+/// The node's memory is measured before a command that needs more than this.
+const UNMEASURED_BYTES: u64 = 1 << 20;
 
 /// The database and the name of a key.
 type Key = (u8, Vec<u8>);
 
 /// The proxy's copies of the keys of one command.
 struct Copies<'a> {
+    node: &'a Service,
     command: Command<'a>,
     keyspace: Keyspace,
     fetched_bytes: usize,
@@ -38,7 +45,8 @@ pub(super) async fn run_on_copies(attempt: &mut Attempt<'_, '_>, command: Comman
         let database = commands::target_database(spec, arguments).filter(|_| is_overwritten);
         *needs_value.entry((database.unwrap_or(operation.database), key.to_vec())).or_default() |= !is_overwritten;
     }
-    let mut copies = Copies { command, keyspace: scratch_keyspace(attempt), fetched_bytes: 0 };
+    let mut copies =
+        Copies { node: attempt.sender.node, command, keyspace: scratch_keyspace(attempt), fetched_bytes: 0 };
     copies.fetch(attempt, needs_value).await?;
     let of_patterns = copies.keys_of_patterns()?;
     copies.fetch(attempt, of_patterns.into_iter().map(|key| (key, true)).collect()).await?;
@@ -47,7 +55,7 @@ pub(super) async fn run_on_copies(attempt: &mut Attempt<'_, '_>, command: Comman
 
     copies.keyspace.track_changes(true);
     copies.keyspace.report_events(EventClasses::parse(b"AE").expect("these are letters of the directive"));
-    let reply = command.run_on(&mut copies.keyspace, NOW_MS);
+    let reply = copies.run(command)?;
     if spec.is_write() {
         copies.write_back(attempt).await?;
     }
@@ -60,10 +68,31 @@ impl Copies<'_> {
         Operation { database, ..self.command.derive(words) }
     }
 
-    fn run_here(&mut self, operation: &Operation) -> Bytes {
+    fn run_here(&mut self, operation: &Operation) -> Result<Bytes, Stop> {
         let mut ranges = ArgumentRanges::default();
         let (spec, arguments) = operation.parse(&mut ranges).expect("the proxy wrote the command");
-        Command { operation, spec, arguments }.run_on(&mut self.keyspace, NOW_MS)
+        self.run(Command { operation, spec, arguments })
+    }
+
+    /// Runs a command on the copies. Ends the transaction if this node has no memory for the command or its reply.
+    fn run(&mut self, command: Command<'_>) -> Result<Bytes, Stop> {
+        let (Command { operation, spec, arguments }, home) = (command, self.node.control.home());
+        let mut context = command.context(NOW_MS);
+        context.working_bytes_max = home.shard.working_bytes_max();
+        let needed_bytes = commands::allocation_estimate(spec, &self.keyspace, arguments, &context);
+        if needed_bytes > UNMEASURED_BYTES {
+            self.node.stats.memory.measure();
+        }
+        let (bytes_max, mut reply) = (home.shard.working_bytes_max(), Reply::new(operation.protocol));
+        if needed_bytes > bytes_max as u64 {
+            return Err(Stop::refused(NO_MEMORY_IN_PROXY));
+        }
+        reply.set_limit((bytes_max / REPLY_SHARE).max(REPLY_BYTES_MIN));
+        commands::run_write(spec, &mut self.keyspace, arguments, &context, &mut reply);
+        if reply.has_overflowed() || context.check_memory().is_err() {
+            return Err(Stop::refused(NO_MEMORY_IN_PROXY));
+        }
+        Ok(reply.into_bytes().into())
     }
 
     /// Copies keys from their shards. A key whose value is not needed gets an empty string.
@@ -84,7 +113,7 @@ impl Copies<'_> {
                 let expires_at_ms = count_of(expiry).unwrap_or_default().to_string();
                 let restore = self
                     .on(*database, [&b"RESTORE"[..], key, expires_at_ms.as_bytes(), &payload, b"ABSTTL", b"REPLACE"]);
-                check(self.run_here(&restore))?;
+                check(self.run_here(&restore)?)?;
             } else if count_of(value) == Some(1) {
                 let context = Context::of_entry(usize::from(*database), NOW_MS, 0);
                 self.keyspace.put(&context, key, Value::String(Vec::new(), false), None);
@@ -108,7 +137,7 @@ impl Copies<'_> {
         if patterns.is_empty() {
             return Ok(keys);
         }
-        for element in bulks_of(&self.run_here(&command.derive([b"SORT_RO", command.word(1), b"BY", b"nosort"]))) {
+        for element in bulks_of(&self.run_here(&command.derive([b"SORT_RO", command.word(1), b"BY", b"nosort"]))?) {
             let formed = patterns.iter().filter_map(|pattern| commands::key_of_pattern(pattern, &element));
             keys.extend(formed.map(|(key, _)| (command.operation.database, key)));
             if keys.len() > KEYS_MAX {
@@ -127,7 +156,7 @@ impl Copies<'_> {
             let expiry = self.keyspace.expires_at_ms(&Context::of_entry(*database, NOW_MS, 0), key);
             let expires_at_ms = expiry.flatten().unwrap_or_default().to_string();
             let database = u8::try_from(*database).expect("there are 16 databases");
-            let write = match bulk_of(&self.run_here(&self.on(database, [&b"DUMP"[..], key]))) {
+            let write = match bulk_of(&self.run_here(&self.on(database, [&b"DUMP"[..], key]))?) {
                 Some(payload) => {
                     self.on(database, [&b"RESTORE"[..], key, expires_at_ms.as_bytes(), &payload, b"ABSTTL", b"REPLACE"])
                 }
