@@ -12,6 +12,7 @@ use crate::harness::room::Room;
 use crate::harness::server::{CAIRN, FILE, answers, free_port};
 use crate::harness::tools::{python_script, redis_cli};
 use crate::harness::{Directory, Server, Value, wait_for};
+use crate::operations::admin_cli::Admin;
 
 const NAME: &str = "mymaster";
 
@@ -144,10 +145,14 @@ struct Classic {
 impl Classic {
     fn start() -> Self {
         let _room = Room::take_all();
-        let mut master = launch(free_port(), &[]);
+        let server = |flags: &[&str]| {
+            let admin_port = free_port().to_string();
+            launch(free_port(), &[&["--admin-port", &admin_port, "--enable-debug-command", "yes"], flags].concat())
+        };
+        let mut master = server(&[]);
         await_answer(&mut master);
         let port = master.port;
-        let mut replica = launch(free_port(), &["--replicaof", &format!("127.0.0.1 {port}")]);
+        let mut replica = server(&["--replicaof", &format!("127.0.0.1 {port}")]);
         await_answer(&mut replica);
         let sentinel = |_| {
             let directory = Directory::new();
@@ -192,6 +197,33 @@ impl Classic {
 #[ignore = "needs Python"]
 fn the_classic_set_up_survives_the_loss_of_its_master() {
     lose_master(&mut Classic::start());
+}
+
+#[test]
+fn the_status_and_ckquorum_see_a_failing_vote_and_a_fenced_replica() {
+    let mut all = Classic::start();
+    let (admin, voting) = (Admin::of(&all.servers), all.await_votes());
+    let sentinel = all.sentinels[(voting + 1) % 3].port;
+    let await_quorum = |is_ok: bool| {
+        let says = || crate::harness::Client::connect(sentinel).run(&format!("SENTINEL CKQUORUM {NAME}"));
+        wait_for("the reply to CKQUORUM", || (says().is_error("NOQUORUM") != is_ok).then_some(()));
+    };
+    admin.await_well();
+    await_quorum(true);
+    let home = all.sentinels[voting].directory().join(&format!("data/cairn-sentinel-{}", all.sentinels[voting].port));
+    let (marks, aside) = (home.join(NAME).join("marks"), home.join("aside"));
+    std::fs::rename(&marks, &aside).expect("the vote has that file");
+    admin.await_status(5, "which was moved, replaced or deleted");
+    await_quorum(false);
+    std::fs::rename(&aside, &marks).expect("it was moved");
+    admin.await_well();
+    await_quorum(true);
+
+    assert_eq!(all.servers[1].client().run("DEBUG SET-LOCAL key other"), Value::ok());
+    admin.says("check", 5, "differs");
+    await_quorum(false);
+    all.servers[0].kill();
+    admin.await_status(6, "has no master");
 }
 
 fn lose_master(all: &mut Classic) {

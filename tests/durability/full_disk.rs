@@ -14,6 +14,7 @@ use crate::harness::namespace::Namespace;
 use crate::harness::server::{CAIRN, Process, answers, command, free_port, info};
 use crate::harness::wire::encode;
 use crate::harness::{Client, Directory, Value, wait_for};
+use crate::operations::admin_cli::Admin;
 
 /// The size of each disk.
 const DISK_MIB: u64 = 160;
@@ -401,4 +402,25 @@ fn the_room_of_the_log_is_reserved_again_when_sled_has_shortened_its_file() {
     assert!(reserved_bytes() < 1 << 20);
     server.process.signal(Signal::CONT);
     wait_for("the reserve", || (reserved_bytes() > 16 << 20).then_some(()));
+}
+
+#[test]
+#[ignore = "needs namespaces"]
+fn a_disk_without_inodes_is_a_problem() {
+    if !Namespace::may_mount_or_skip() {
+        return;
+    }
+    let (directory, admin_port) = (Directory::new(), free_port());
+    let data = directory.join("data");
+    fs::create_dir(&data).expect("a directory");
+    let namespace = Namespace::with_mounts(&format!("mount -t tmpfs -o nr_inodes=100 tmpfs '{}'", data.display()));
+    let flags = ["--admin-port".to_owned(), admin_port.to_string()];
+    let _process = OnSmallDisk::launch(&namespace, &directory, free_port(), &flags);
+    let (admin, others) = (Admin::at(admin_port), namespace.path(&data).join("others"));
+    admin.await_well();
+    fs::create_dir(&others).expect("a directory");
+    assert!((0..100).any(|number| fs::write(others.join(number.to_string()), "").is_err()));
+    admin.await_status(5, "no free inodes");
+    fs::remove_dir_all(others).expect("they are ours");
+    admin.await_well();
 }

@@ -19,6 +19,10 @@ impl Admin {
         Self(format!("--host {}", hosts.join(",")))
     }
 
+    pub(crate) fn at(admin_port: u16) -> Self {
+        Self(format!("--host {}", address(admin_port)))
+    }
+
     /// For the commands that work on files.
     pub(crate) fn offline() -> Self {
         Self("--host 127.0.0.1:1".to_owned())

@@ -205,6 +205,8 @@ fn a_server_that_could_not_open_sled_again_refuses_writes() {
     let bytes = fs::read(&path).unwrap();
     let places = bytes.windows(MARK.len()).enumerate().filter(|(_, bytes)| *bytes == MARK);
     places.for_each(|(at, _)| flip_bit(&path, at as u64));
+    // This damage, which the node repairs, must not hide the other.
+    fs::write(data(&server).join("raft/conf"), "damaged").unwrap();
     admin.says("check", 5, "raft/db is damaged");
     admin.await_status(6, "could not start again");
     wait_for("a refusal", || server.client().run("SET other 1").is_error("MISCONF The files").then_some(()));

@@ -195,6 +195,14 @@ fn of_shard(cluster: &Cluster, shard: &Shard) -> Option<Problem> {
             "wait a second; then check the network between its nodes",
         ));
     }
+    if cluster.nodes.iter().any(|node| node.role == "voter" && node.address == shard.leader) {
+        let advice = "start the missing servers: no replica that answers may take over by itself";
+        return Some(outage(
+            "leader",
+            format!("{name} has no master, because only the vote of a Sentinel leads it"),
+            advice,
+        ));
+    }
     let ready = voters().filter(|voter| voter.is_up_to_date()).count();
     let desired = cluster.wanted_voters as usize;
     (ready < desired)

@@ -37,6 +37,14 @@ fn one_loss_is_a_warning_and_two_are_an_outage() {
 }
 
 #[test]
+fn a_shard_that_only_a_sentinel_leads_is_an_outage() {
+    let mut cluster = cluster(1);
+    cluster.nodes[1].role = "voter".to_owned();
+    let worst = &problems(&cluster)[0];
+    assert!(worst.is_outage && worst.text.contains("has no master"), "{worst:?}");
+}
+
+#[test]
 fn a_loading_node_is_an_outage_only_if_it_leads() {
     let mut cluster = cluster(0);
     cluster.nodes.iter_mut().for_each(|node| node.process = Some(Process { is_loading: true, ..Process::default() }));

@@ -95,9 +95,10 @@ async fn verify_files(node: &ControlPlane, replica: &Arc<Replica>, group: &Group
             true => group.verify_index().await,
             false => Err(io::Error::new(io::ErrorKind::Unsupported, "the node has too little free memory")),
         };
-        let skipped = tried.as_ref().err().filter(|why| why.kind() == io::ErrorKind::Unsupported);
-        *node.checks.skipped_trial.lock() = skipped.map(ToString::to_string);
-        match skipped {
+        // Damage is a fault of the disk, which the status reports as a problem.
+        let failure = tried.as_ref().err().filter(|why| why.kind() != io::ErrorKind::InvalidData);
+        *node.checks.skipped_trial.lock() = failure.map(ToString::to_string);
+        match failure.filter(|why| why.kind() == io::ErrorKind::Unsupported) {
             Some(why) => tracing::warn!("the check does not open a copy of raft/db: {why}"),
             None => outcome = tried.and(outcome),
         }

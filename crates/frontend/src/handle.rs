@@ -338,6 +338,11 @@ impl Frontend {
         agent::serve(Arc::clone(&self.service), launcher).await;
     }
 
+    /// Like [`Self::serve_admin_requests`], but answers only the requests for the node's report.
+    pub async fn serve_reports(&self) {
+        agent::serve_reports(&self.service).await;
+    }
+
     /// The masters that this node knows, for Sentinel clients.
     pub fn watched(&self) -> SentinelState {
         self.service.watched()

@@ -195,6 +195,11 @@ impl Node {
         self.frontend.serve_admin_requests(launcher).await;
     }
 
+    /// Like [`Self::serve_admin_requests`], but answers only the requests for the node's report.
+    pub async fn serve_reports(&self) {
+        self.frontend.serve_reports().await;
+    }
+
     /// The masters that this node knows, for Sentinel clients.
     pub fn watched(&self) -> SentinelState {
         self.frontend.watched()

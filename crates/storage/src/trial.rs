@@ -77,7 +77,7 @@ pub(crate) fn run(
     io::copy(&mut File::open(raft.join("db"))?, &mut io::sink())?;
     let mut failure_count = 0;
     for _ in 0..ATTEMPTS_MAX {
-        let outcome = make_copy().map(|copied| (copied.is_faithful, read(target(raft), copied)));
+        let outcome = make_copy().map(|copied| (copied.is_faithful, read(target(raft), copied).map_err(as_damage)));
         let _left = fs::remove_dir_all(target(raft));
         match outcome? {
             (_, Ok(())) => return Ok(None),
@@ -92,6 +92,16 @@ pub(crate) fn run(
         }
     }
     Err(io::Error::other(format!("{} was not verified, because it changed all the time", raft.display())))
+}
+
+/// sled takes a damaged file `conf` for one of another version. But this process has opened the original.
+fn as_damage(error: Error) -> Error {
+    match error {
+        Error::Io { path, source } if source.kind() == io::ErrorKind::Unsupported => {
+            Error::damaged(&path, source.to_string())
+        }
+        other => other,
+    }
 }
 
 impl Copied {

@@ -25,6 +25,8 @@ const ROUND_STALLED_AFTER: Duration = Duration::from_secs(30);
 const PINNED: [&str; 4] = ["raft/db", "marks", "journal", "snap"];
 /// The further files without which a start fails.
 const REQUIRED: [&str; 3] = ["node", "journal/0", "journal/1"];
+/// A start or a snapshot creates at most this many files.
+const INODES_NEEDED: u64 = 8;
 const SLED_SETTINGS: &str = "raft/conf";
 
 /// What the watchdog and the log thread have observed.
@@ -86,6 +88,7 @@ impl Watchdog {
             Some(path) => Some(DiskFault::Moved(path.display().to_string())),
             None => self
                 .write_probe()
+                .and_then(|()| self.check_inodes())
                 .and_then(|()| self.repair_small_files())
                 .err()
                 .map(|error| DiskFault::Unwritable(error.to_string())),
@@ -125,6 +128,23 @@ impl Watchdog {
         match repair() {
             Err(Error::Io { source, .. }) if files::lacks_descriptors(&source) => Ok(()),
             repaired => Ok(repaired?),
+        }
+    }
+
+    /// Fails if the file system cannot hold a few more files. Some file systems always report that none is free, so only
+    /// an attempt decides.
+    fn check_inodes(&self) -> io::Result<()> {
+        if !rustix::fs::statvfs(&self.dir).is_ok_and(|stat| stat.f_files > 0 && stat.f_favail < INODES_NEEDED) {
+            return Ok(());
+        }
+        let paths: Vec<PathBuf> = (0..INODES_NEEDED).map(|number| self.dir.join(format!("probe{number}"))).collect();
+        let created = paths.iter().try_for_each(|path| File::create(path).map(drop));
+        paths.iter().for_each(|path| drop(fs::remove_file(path)));
+        match created {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                Err(io::Error::other("its disk has no free inodes"))
+            }
+            _ => Ok(()),
         }
     }
 

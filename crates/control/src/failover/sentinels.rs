@@ -99,7 +99,12 @@ impl ControlPlane {
     /// their polls for the member's profile.
     fn answers(&self, member: &raft::Member) -> bool {
         let home = self.home();
-        if home.leads() { home.hears(member.replica) } else { self.has_answered(member.node) }
+        if home.leads() { self.can_acknowledge(&home, member) } else { self.has_answered(member.node) }
+    }
+
+    /// On the leader: whether a voter answers and, if it is the vote of a Sentinel, has a disk that takes writes.
+    pub fn can_acknowledge(&self, replica: &shard::Replica, voter: &raft::Member) -> bool {
+        replica.hears(voter.replica) && (self.is_shown(voter) || !replica.is_reported_unfit(voter.replica))
     }
 
     /// Makes another replica the leader of a shard: the visible replica with the best priority.

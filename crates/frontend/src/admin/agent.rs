@@ -51,6 +51,20 @@ pub(crate) async fn serve(node: Arc<Service>, launcher: Box<dyn Launcher>) {
     tokio::join!(reconciling, answering, history::poll(&node));
 }
 
+/// Answers only the question for the node's report, until the process exits. That is all that a Sentinel's vote does.
+pub(crate) async fn serve_reports(node: &Service) {
+    const VOTE_ONLY: &str = "ERR it only holds the vote of a Sentinel: stop that Sentinel, and another one takes over";
+    let mut questions = node.backend.questions(QUESTIONS_MAX);
+    while let Some((question, asker)) = questions.recv().await {
+        let answer = match serde_json::from_slice(&question) {
+            Ok(Question::Report) => encode_ok(report::report(node, false)),
+            _ => encode::<()>(Err(VOTE_ONLY.into())),
+        };
+        // The asking node may have timed out.
+        let _ = asker.send(answer.into());
+    }
+}
+
 async fn answer(node: &Arc<Service>, jobs: &Jobs, question: Question) -> Vec<u8> {
     let control = &node.control;
     match question {

@@ -13,7 +13,7 @@ use crate::service::Service;
 
 pub(super) const NOT_READY: &str = "LOADING This node does not know its cluster yet";
 const WAITS_FOR_MEMBERS: &str = "LOADING This node does not know its cluster yet: it loads its data, or waits for the other \
-    servers. If they are lost for good, stop it and run `cairn-admin recover --dir`";
+    servers. Ask another node. Only if all others are lost for good, stop it and run `cairn-admin recover --dir`";
 const REMOVED: &str = "ERR This node was removed from its cluster: stop it, and ask another one";
 
 /// Asks all nodes for their reports, and merges them into the cluster status. The history records it.

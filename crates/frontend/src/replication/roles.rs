@@ -13,7 +13,8 @@ use crate::service::Service;
 pub(crate) struct Replication {
     offset: u64,
     role: Role,
-    /// `replica-priority`; 0 if replication from another server has halted, so that no Sentinel promotes this server.
+    /// `replica-priority`; 0 if replication from another server has halted or a check has fenced the replica, so that
+    /// no Sentinel counts on this server.
     priority: u32,
     is_announced: bool,
 }
@@ -69,7 +70,7 @@ impl Replication {
     pub(crate) fn of(node: &Service) -> Self {
         let (home, status) = (node.control.home(), node.control.home().status());
         let (is_halted, settings) = (node.halt_reason().is_some(), node.config.current());
-        let priority = if is_halted { 0 } else { settings.replication.priority };
+        let priority = if is_halted || home.shard.checks.is_fenced() { 0 } else { settings.replication.priority };
         let is_announced = settings.replication.announced;
         if let Some(source) = node.replication.following.source() {
             let progress = source.progress();

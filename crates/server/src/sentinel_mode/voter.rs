@@ -45,6 +45,7 @@ pub(crate) fn run(call: VoterCommand, store_options: StoreOptions) -> anyhow::Re
                 ensure!(why == node::Failure::VoteReassigned, why);
                 why.to_string()
             }
+            () = node.serve_reports() => std::future::pending().await,
             () = tls.maintain() => std::future::pending().await,
         };
         node.stop().await;

@@ -96,7 +96,7 @@ pub(super) fn raft(node: &Service, lines: &mut Lines) {
     let hidden = status.voters.values().filter(|voter| !node.control.is_shown(voter));
     lines.add("raft_hidden_voters", hidden.map(|voter| voter.peer_address.as_str()).collect::<Vec<_>>().join(" "));
     if home.leads() {
-        let silent = status.voters.iter().filter(|(replica, _)| !home.hears(**replica));
+        let silent = status.voters.iter().filter(|(_, voter)| !node.control.can_acknowledge(&home, voter));
         let silent: Vec<String> = silent.map(|(_, voter)| node.control.client_address(voter)).collect();
         lines.add("raft_silent_voters", silent.join(" "));
     }
