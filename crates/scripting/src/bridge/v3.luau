@@ -151,7 +151,7 @@ end
 
 -- Long work in native code, cut into pieces between which the script can be killed -----------------------------------
 
-local MOVE_COUNT_MAX, NEEDLE_BYTES_MAX = 65536, 256
+local MOVE_COUNT_MAX, NEEDLE_BYTES_MAX, SORTED_BYTES_MAX = 65536, 256, 4096
 
 -- `table.move`. A list with holes can have 30 elements and a length of 2^30.
 function shared.move(list, first, last, to)
@@ -160,6 +160,21 @@ function shared.move(list, first, last, to)
 		local from = first + (if to > first then pieces - piece else piece) * MOVE_COUNT_MAX
 		table.move(list, from, math.min(from + MOVE_COUNT_MAX - 1, last), from + to - first)
 	end
+end
+
+local function charged_less(left, right)
+	charge(math.min(#left, #right) // 16)
+	return left < right
+end
+
+-- `table.sort`, for a list of only strings or only numbers. A short list can hold one long string many times.
+function shared.sort(list)
+	for index = 1, if type(list[1]) == "string" then rawlen(list) else 0 do
+		if #list[index] > SORTED_BYTES_MAX then
+			return table.sort(list, charged_less)
+		end
+	end
+	table.sort(list)
 end
 
 -- A plain `string.find`, whose time can be the product of the two lengths.

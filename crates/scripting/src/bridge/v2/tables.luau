@@ -8,8 +8,8 @@
 local natives, language, shared = ...
 local globals, tables, text_of, charge = language.globals, language.globals.table, language.text_of, language.charge
 local text_argument, int_argument, wrong_type = shared.text_argument, shared.int_argument, shared.wrong_type
--- Only dialect V3 has it.
-local long_move = shared.move
+-- Only dialect V3 has them.
+local long_move, long_sort = shared.move, shared.sort
 
 -- Lists with holes ---------------------------------------------------------------------------------------------------
 
@@ -331,7 +331,8 @@ function tables.sort(...)
 		error(wrong_type(2, "sort", "function", ...), 2)
 	elseif less == nil and count > 1 and has_one_order(list, count) then
 		charge(count * 4)
-		table.sort(list)
+		local sort = long_sort or table.sort
+		sort(list)
 	else
 		quicksort(list, 1, count, less or ascending)
 	end
