@@ -53,6 +53,17 @@ enum Value<'a> {
 }
 
 impl Filter<'_> {
+    /// An upper estimate of the memory that [`Self::accepts`] needs for large attributes; 0 for small ones.
+    pub(crate) fn working_bytes(attributes: &[u8]) -> usize {
+        const UNCOUNTED_BYTES: usize = 16 << 10;
+        if attributes.len() <= UNCOUNTED_BYTES {
+            return 0;
+        }
+        // A list doubles as it grows, and begins with room for four items.
+        let slots = attributes.iter().map(|byte| usize::from(*byte == b',') * 2 + usize::from(*byte == b'[') * 4);
+        attributes.len() + slots.sum::<usize>() * size_of::<Value<'_>>()
+    }
+
     pub(crate) fn accepts(&self, attributes: &[u8]) -> bool {
         let Some(attributes) = attributes::read(attributes, &self.names) else { return false };
         let mut stack: Vec<Cow<'_, Value<'_>>> = Vec::new();

@@ -1,5 +1,7 @@
 //! VSIM: finds the elements that are most similar to a vector.
 
+use std::cell::Cell;
+
 use hnsw::{Filtering, Link};
 use keyspace::{Context, Keyspace};
 use module_api::{Args, Outcome};
@@ -58,9 +60,17 @@ impl<'a> Options<'a> {
         if self.is_exact { set.len() } else { self.effort.max(self.count).max(filter_effort).min(set.len()) }
     }
 
-    fn search(&self, set: &VectorSet, query: &Vector) -> Vec<Link> {
-        let passes =
-            |filter: &Filter<'_>, slot| set.elements[slot].attributes.as_ref().is_some_and(|of| filter.accepts(of));
+    fn search(&self, set: &VectorSet, query: &Vector, context: &Context) -> Vec<Link> {
+        // The filter holds the attributes of one element at a time.
+        let largest_bytes = Cell::new(0);
+        let has_memory = |attributes: &[u8]| {
+            let more_bytes = Filter::working_bytes(attributes).saturating_sub(largest_bytes.get());
+            largest_bytes.update(|bytes| bytes + more_bytes);
+            context.allocate(more_bytes).is_ok()
+        };
+        let passes = |filter: &Filter<'_>, slot| {
+            set.elements[slot].attributes.as_ref().is_some_and(|of| has_memory(of) && filter.accepts(of))
+        };
         let accepts = &mut |slot| self.filter.as_ref().is_none_or(|filter| passes(filter, slot));
         if self.is_exact {
             return set.graph.scan(query, self.count, accepts);
@@ -80,7 +90,8 @@ pub(super) fn similar(keyspace: &Keyspace, args: &mut Args<'_>, context: &Contex
     context.check_steps(
         options.compared_count(set).saturating_mul(1 + set.graph.space.dimensions / DIMENSIONS_PER_STEP),
     )?;
-    let mut found = options.search(set, &query);
+    let mut found = options.search(set, &query, context);
+    context.check_memory()?;
     found.truncate(found.partition_point(|link| link.distance() / 2.0 <= options.epsilon).min(options.count));
     let extra_count = usize::from(options.with_scores) + usize::from(options.with_attributes);
     let is_map = extra_count > 0 && reply.protocol() == Protocol::Resp3;
