@@ -64,7 +64,9 @@ async fn poll_formats_and_users(node: Arc<ControlPlane>, log_store: DynLogStore)
     for round in 0..usize::MAX {
         let pause = negotiation::poll(&node, &log_store, round).await;
         users::recheck(&node).await;
-        tokio::time::sleep(node.until_next(pause)).await;
+        let next_round = tokio::time::Instant::now() + node.until_next(pause);
+        drop(tokio::time::timeout_at(next_round, negotiation::ask_silent(&node)).await);
+        tokio::time::sleep_until(next_round).await;
     }
 }
 

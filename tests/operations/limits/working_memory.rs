@@ -53,6 +53,30 @@ fn a_query_whose_result_does_not_fit_is_refused() {
 }
 
 #[test]
+fn a_filter_on_a_huge_attribute_is_refused() {
+    let (_server, mut client) = loaded_by(
+        "redis.call('VADD', 'v', 'VALUES', 2, 1, 1, 'a')
+        redis.call('VSETATTR', 'v', 'a', '{\"a\":[' .. string.rep('1,', ARGV[1] == '9' and 4000000 or 0) .. '1]}')",
+    );
+    assert!(client.call(&[b"VSIM", b"v", b"ELE", b"a", b"FILTER", b"2 in .a"]).is_error("OOM"));
+    assert_eq!(client.run("VSIM v ELE a").elements().len(), 1);
+}
+
+/// A leader admits such a transaction only if it knows that all members read the format of evaluated entries.
+#[test]
+fn a_new_leader_refuses_a_transaction_that_does_not_fit() {
+    let mut server = Server::start_program(UNDER_RLIMIT, &[]);
+    let mut client = server.client();
+    assert_eq!(client.run("SETRANGE z 4000000 x"), Value::Integer(4_000_001));
+    cap_tightly(&mut server);
+    // INFO makes the node measure its memory.
+    client.run("INFO memory");
+    assert_eq!(client.run("MULTI"), Value::ok());
+    (0..200).for_each(|key| assert_eq!(client.run(&format!("BITOP NOT b{key} z")).text(), "QUEUED"));
+    assert!(format!("{:?}", client.run("EXEC")).contains("OOM"));
+}
+
+#[test]
 fn readers_that_never_acknowledge_are_refused() {
     let (_server, mut client) = loaded_by("for i = 1, 3000 do redis.call('XADD', 's', '*', 'f', 1) end");
     (0..100).for_each(|group| assert_eq!(client.run(&format!("XGROUP CREATE s {group} 0")), Value::ok()));

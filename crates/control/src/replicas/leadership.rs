@@ -11,6 +11,7 @@ use shard::{Replica, ServingState};
 use crate::cluster::Cluster;
 use crate::control_plane::ControlPlane;
 use crate::peer::messages::Request;
+use crate::upgrade::negotiation;
 
 impl ControlPlane {
     /// Proposes the shard settings from the configuration file, after this replica has become the leader. Replicated
@@ -51,6 +52,8 @@ impl ControlPlane {
         let interim = self.decide_on_serving(replica, status).then(|| Status { ready: false, ..status.clone() });
         let begins = replica.observe(interim.as_ref().unwrap_or(status), is_shown, self.clock.wall_ms());
         if begins {
+            // Do this BEFORE the first batch is sealed: in an older format, the leader would log it without evaluation.
+            negotiation::agree(self, replica);
             self.propose_configured_settings(replica);
         }
         // Outside of a cluster, start to serve clients once a leader is known. A cluster node starts earlier, as soon

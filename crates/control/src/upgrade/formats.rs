@@ -142,7 +142,7 @@ impl FormatAgreement {
     }
 
     /// Whether another node has reported its formats since this process started.
-    fn has_answered(&self, node: NodeId) -> bool {
+    pub(crate) fn has_answered(&self, node: NodeId) -> bool {
         self.others.lock().contains_key(&node)
     }
 

@@ -24,6 +24,8 @@ const CAIRN_VERSION: &str = env!("CARGO_PKG_VERSION");
 const ASK_EVERY: Duration = Duration::from_secs(2);
 /// The pause between two rounds while some replica on this node is not open yet, or the topology is unknown.
 const ASK_WHILE_OPENING_EVERY: Duration = Duration::from_millis(100);
+/// The pause between two requests to a node that has never answered.
+const ASK_SILENT_EVERY: Duration = Duration::from_millis(200);
 
 /// How many nodes a round asks in turn, besides those that it must ask. So the cost of a node does not grow with the
 /// cluster. These requests also carry the samples for `clock/skew.rs`.
@@ -56,6 +58,23 @@ pub(crate) async fn poll(node: &ControlPlane, log_store: &DynLogStore, round: us
         log_store.allow_newest_format();
     }
     if is_open { ASK_EVERY } else { ASK_WHILE_OPENING_EVERY }
+}
+
+/// Between two rounds: keeps asking the nodes that have never answered, and returns once all have. If such a node died
+/// before the next round, this node could not use the newest formats as a leader, and so could not evaluate writes.
+pub(crate) async fn ask_silent(node: &ControlPlane) {
+    loop {
+        let mut silent = node.other_nodes();
+        // A replica that has just opened does not know its group's members yet.
+        let expects_members = silent.is_empty() && node.has_peers();
+        silent.retain(|other| !node.formats.has_answered(other.node));
+        if silent.is_empty() && !expects_members {
+            return;
+        }
+        ask_and_record(node, &silent).await;
+        node.replicas().iter().for_each(|replica| _ = agree(node, replica));
+        tokio::time::sleep(ASK_SILENT_EVERY).await;
+    }
 }
 
 /// The nodes that a round asks: those to which this node may send entries, those that are amid an upgrade, and a few others.
@@ -210,7 +229,7 @@ pub(crate) async fn forbids_joining(node: &ControlPlane, topology: &Topology, jo
 
 /// Lets a group write the formats that all members can read. On the leader, also stops sending to the members that
 /// cannot read the format already in use. Returns whether the group is open.
-fn agree(node: &ControlPlane, replica: &Replica) -> bool {
+pub(crate) fn agree(node: &ControlPlane, replica: &Replica) -> bool {
     let Some(group) = replica.group().map(raft::Group::id) else { return false };
     let others = other_members(node, &replica.status());
     let counted = others.iter().copied().filter(|other| !is_failed_and_being_removed(node, *other));
