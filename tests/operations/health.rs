@@ -308,6 +308,20 @@ fn settings_that_need_every_node_forbid_a_stop() {
 }
 
 #[test]
+fn a_check_right_after_a_deletion_reports_it_and_ends_no_node() {
+    for name in ["journal", "marks"] {
+        let (mut server, admin) = alone("");
+        assert_eq!(server.client().run("SET key 1"), Value::ok());
+        let path = data(&server).join(name);
+        let doomed = if path.is_dir() { files_in(path) } else { vec![path] };
+        doomed.iter().for_each(|file| fs::remove_file(file).expect("it exists"));
+        admin.says("check", 5, "was moved, replaced or deleted");
+        admin.await_status(6, "was moved, replaced or deleted");
+        assert!(server.process().ended().is_none());
+    }
+}
+
+#[test]
 fn a_check_says_which_file_it_has_not_verified() {
     let (mut server, admin) = alone("");
     admin.says("check", 0, "equal and readable");

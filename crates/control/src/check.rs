@@ -95,8 +95,9 @@ async fn verify_files(node: &ControlPlane, replica: &Arc<Replica>, group: &Group
             true => group.verify_index().await,
             false => Err(io::Error::new(io::ErrorKind::Unsupported, "the node has too little free memory")),
         };
-        // Damage is a fault of the disk, which the status reports as a problem.
-        let failure = tried.as_ref().err().filter(|why| why.kind() != io::ErrorKind::InvalidData);
+        // A damaged or missing file is a fault of the disk, which the status reports as a problem.
+        let is_fault = |why: &io::Error| matches!(why.kind(), io::ErrorKind::InvalidData | io::ErrorKind::NotFound);
+        let failure = tried.as_ref().err().filter(|why| !is_fault(why));
         *node.checks.skipped_trial.lock() = failure.map(ToString::to_string);
         match failure.filter(|why| why.kind() == io::ErrorKind::Unsupported) {
             Some(why) => tracing::warn!("the check does not open a copy of raft/db: {why}"),

@@ -98,6 +98,7 @@ impl Store {
             durability: Mutex::default(),
             may_upgrade: AtomicBool::new(false),
             health: DiskHealth::default(),
+            watchdog: std::sync::OnceLock::new(),
             damage: KnownDamage::default(),
             on_sync: std::sync::OnceLock::new(),
             invalidations: AtomicU64::new(0),
@@ -150,6 +151,7 @@ impl Store {
         let (is_open, shared) = (Arc::downgrade(&self.0), Arc::clone(&self.0.shared));
         let snapshots = self.0.snapshots.clone();
         let watch = move || {
+            let watchdog = shared.watchdog.get_or_init(|| watchdog);
             while is_open.strong_count() > 0 {
                 watchdog.check(&shared.health);
                 if shared.health.moved_file().is_none() {

@@ -103,7 +103,8 @@ impl Watchdog {
         }
     }
 
-    fn moved_file(&self) -> Option<PathBuf> {
+    /// Looks for a file that is no longer in its place.
+    pub(crate) fn moved_file(&self) -> Option<PathBuf> {
         let is_gone = |error: &io::Error| {
             use io::ErrorKind::{NotADirectory, NotFound, StaleNetworkFileHandle};
             matches!(error.kind(), NotFound | NotADirectory | StaleNetworkFileHandle)

@@ -29,7 +29,7 @@ use crate::keys::{self, KeyKind};
 use crate::marks::{GROUPS_MAX, Marks};
 use crate::queue::{Queue, ROUND_CHANGES_MAX, Work};
 use crate::scan::ScannedGroup;
-use crate::watchdog::DiskHealth;
+use crate::watchdog::{DiskHealth, Watchdog};
 use crate::{relocation, snapshot};
 
 /// The longest delay for updating the `marks` file after a sync, and for writing a commit index that no other record
@@ -58,6 +58,7 @@ pub(crate) struct Shared {
     /// read during which it stays the same has seen a stable log.
     pub(crate) invalidations: AtomicU64,
     pub(crate) health: DiskHealth,
+    pub(crate) watchdog: OnceLock<Watchdog>,
     pub(crate) damage: KnownDamage,
     /// Gets the duration of each round that syncs.
     pub(crate) on_sync: OnceLock<Box<dyn Fn(Duration) + Send + Sync>>,
@@ -199,6 +200,8 @@ impl Writer {
                     state.set_snapshot(group, last, &mut self.plan);
                 }
             }
+            // Opening a deleted file again would fail, and end the node.
+            Work::Refresh if self.shared.watchdog.get().and_then(Watchdog::moved_file).is_some() => (),
             Work::Refresh => {
                 round.marks_first = true;
                 self.disk.request_turn();

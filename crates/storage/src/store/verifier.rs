@@ -12,6 +12,7 @@ use super::{spawn, stopping};
 use crate::queue::Work;
 use crate::reserve::Reserve;
 use crate::trial::{self, Copied, CopyRequest};
+use crate::watchdog::Watchdog;
 use crate::writer::{Shared, clone_result};
 use crate::{attempt, disk};
 
@@ -57,6 +58,13 @@ impl SledVerifier {
 
     /// Runs a trial, and records its result.
     fn verify(&self) -> io::Result<()> {
+        // The watchdog's last result may be some seconds old.
+        if let Some(path) = self.shared.watchdog.get().and_then(Watchdog::moved_file) {
+            return Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                format!("{} was moved, replaced or deleted", path.display()),
+            ));
+        }
         let path = self.raft.join("db");
         let bytes = std::fs::metadata(&path)?.len();
         if bytes > trial::FILE_BYTES_MAX {
