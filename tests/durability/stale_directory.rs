@@ -127,6 +127,30 @@ fn a_restored_voter_waits_for_a_leader_that_alone_knows_its_writes() {
     check_all(&mut trio.nodes[at].client());
 }
 
+/// The original of a moved directory looks like no copy, and no client has written since the move.
+#[test]
+fn the_original_of_a_moved_directory_is_outdated() {
+    let mut trio = Trio::start(&[]);
+    let leader = trio.leader();
+    let (moved, third) = (trio.others(leader)[0], trio.others(leader)[1]);
+    await_told(&trio, leader, third);
+    trio.level();
+    let [data, original] = ["data", "older"].map(|name| trio.nodes[moved].directory().join(name));
+    let log_end = |node: &Server| node.info("raft_commit_index");
+    let before = log_end(&trio.nodes[leader]);
+    trio.nodes[moved].kill();
+    fs::rename(&data, &original).expect("the node's data");
+    copy_tree(&original, &data);
+    trio.nodes[moved].restart();
+    wait_for("an entry beyond the original", || {
+        let after = log_end(&trio.nodes[leader]);
+        (after != before && log_end(&trio.nodes[moved]) == after).then_some(())
+    });
+    restore(&mut trio.nodes[moved]);
+    trio.nodes[moved].relaunch();
+    wait_for("a fresh replica", || trio.nodes[moved].process().output().contains(OLDER).then_some(()));
+}
+
 /// A directory that was moved by copying it is an original once all voters have answered.
 #[test]
 fn a_moved_directory_is_used_as_it_is() {

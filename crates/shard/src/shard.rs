@@ -199,6 +199,8 @@ pub struct Shard {
     pub advanced: Notify,
     /// Wakes the sealer.
     pub(crate) due: Notify,
+    /// Set by [`Self::propose_tick`] until the sealer has seen it.
+    pub(crate) wants_tick: AtomicBool,
     /// Wakes connections that found the open batch full.
     pub capacity_freed: Notify,
     inboxes: Arc<[Inbox]>,
@@ -335,6 +337,7 @@ impl Shard {
             applied_index: AtomicU64::new(0),
             advanced: Notify::new(),
             due: Notify::new(),
+            wants_tick: AtomicBool::new(false),
             capacity_freed: Notify::new(),
             inboxes,
             took_effect: AtomicU64::new(0),

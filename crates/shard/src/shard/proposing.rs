@@ -2,6 +2,8 @@
 //!
 //! Function libraries and ACL users are replaced as a whole, and only by a newer version.
 
+use std::sync::atomic::Ordering;
+
 use super::Shard;
 use crate::batch::Batch;
 use crate::check::record::{BEGIN, CheckRecord};
@@ -12,6 +14,12 @@ impl Shard {
     /// Proposes settings of the shard.
     pub fn propose_settings(&self, pairs: &[(&'static str, String)], now_ns: u64) {
         self.hold(Batch::of_settings(pairs, now_ns));
+        self.due.notify_one();
+    }
+
+    /// Proposes an entry without commands, unless other entries are in flight.
+    pub fn propose_tick(&self) {
+        self.wants_tick.store(true, Ordering::Relaxed);
         self.due.notify_one();
     }
 
