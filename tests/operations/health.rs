@@ -231,6 +231,8 @@ fn a_follower_gets_a_snapshot_in_place_of_a_damaged_entry() {
         assert_eq!(client.call(&[b"SET", b"filler", &vec![1; 1 << 20]]), Value::ok());
     }
     damage_marked_entry(&trio.nodes[leader]);
+    // Until its next attempt, the leader may hold a message with the intact entry.
+    wait_for("the damage", || trio.nodes[leader].process().output().contains("is damaged").then_some(()));
     trio.nodes[away].restart();
     wait_for("a snapshot", || {
         trio.nodes[away].process().output().contains("loading the leader's snapshot").then_some(())
