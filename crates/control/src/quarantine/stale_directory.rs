@@ -20,11 +20,11 @@
 //!
 //! The limits of the detection:
 //!
-//! - A snapshot of a block device is not known to be a copy. It is detected if some answering node knows of an acknowledgement that is newer than the copy. The
-//!   leader informs the other voters once a second, and a power cut may destroy the last half minute of what a node has
-//!   saved about others. So a copy that is younger than that goes undetected if the leader does not answer. Any copy
-//!   goes undetected if the answering nodes have heard nothing from the leader since the copy was made, or if all of
-//!   them were restored too.
+//! - A snapshot of a block device is not known to be a copy. It is detected if some answering node knows of an
+//!   acknowledgement that is newer than the copy. The leader informs the other voters once a second, and a power cut may
+//!   destroy the last half minute of what a node has saved about others. So a copy that is younger than that goes
+//!   undetected if the leader does not answer. It also goes undetected if the answering nodes have heard nothing from
+//!   the leader since the copy was made, or if all of them were restored too.
 //! - If the group had a single voter when the copy was made, there is nobody to ask, and the replica continues with
 //!   what it has.
 //! - A lost vote for a candidate that was not elected is not detected, because no other node tracks it.

@@ -108,7 +108,7 @@ pub(crate) fn told(node: &ControlPlane, group: GroupId, voters: Vec<(ReplicaId, 
 }
 
 /// Answers a starting replica with the highest log id that it had acknowledged. The answer comes from memory, because
-/// the groups on this node may not be open either. A leader also includes its latest match index.
+/// the groups on this node may not be open either. A leader also includes its latest match index, and logs an entry.
 pub(crate) fn last_acknowledged(node: &ControlPlane, group: GroupId, replica: ReplicaId) -> Answer {
     let upto = |(of, upto): (ReplicaId, LogId)| (of == replica).then_some(upto);
     let now = match (node.meta_of(group), node.replica_of(group)) {

@@ -1,5 +1,6 @@
 //! Bounds the sum of the large replies that pass through a node for the proxy, and of the results of its queries. Each
-//! has a limit of its own, but many are under way at once, and each is copied several times before a client's output buffer counts it.
+//! has a limit of its own, but many are under way at once, and each is copied several times before a client's
+//! output buffer counts it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
