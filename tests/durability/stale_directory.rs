@@ -142,9 +142,11 @@ fn the_original_of_a_moved_directory_is_outdated() {
     fs::rename(&data, &original).expect("the node's data");
     copy_tree(&original, &data);
     trio.nodes[moved].restart();
-    wait_for("an entry beyond the original", || {
+    wait_for("an acknowledged entry beyond the original", || {
         let after = log_end(&trio.nodes[leader]);
-        (after != before && log_end(&trio.nodes[moved]) == after).then_some(())
+        let acknowledged = format!("port={},state=online,offset={after},", trio.nodes[moved].port);
+        let replicas = trio.nodes[leader].client().run("INFO replication").text();
+        (after != before && replicas.contains(&acknowledged)).then_some(())
     });
     restore(&mut trio.nodes[moved]);
     trio.nodes[moved].relaunch();
