@@ -343,7 +343,7 @@ fn an_interim_leader_is_not_ready() {
     trio.nodes[leader].kill();
     let says = |node: usize| page(port_of(&trio.nodes[node], "http-port"), "/readyz").1;
     wait_for("a refusal", || {
-        trio.others(leader).into_iter().find(|node| says(*node).contains("may not be the master"))
+        trio.others(leader).into_iter().find(|node| says(*node).contains("is not allowed to be the master"))
     });
 }
 

@@ -198,7 +198,7 @@ fn of_shard(cluster: &Cluster, shard: &Shard) -> Option<Problem> {
         ));
     }
     if cluster.nodes.iter().any(|node| node.role == "voter" && node.address == shard.leader) {
-        let advice = "start the missing servers: no replica that answers may take over by itself";
+        let advice = "start the missing servers: the running replicas differ or have priority 0";
         return Some(outage(
             "leader",
             format!("{name} has no master, because only the vote of a Sentinel leads it"),

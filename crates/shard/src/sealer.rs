@@ -74,7 +74,9 @@ pub async fn seal_batches<H: ReplicaHost>(node: Arc<H>, replica: Arc<Replica>, g
         disk::measure(&*node, &replica.shard, &group);
         let quiet = now_ns.saturating_sub(proposed_at_ns) >= TICK.as_nanos() as u64;
         let evicts = replica.leads() && replica.shard.memory.wants_eviction();
-        let wants_tick = replica.shard.wants_tick.swap(false, Ordering::Relaxed);
+        // This runs for every batch, and a load is cheaper than a swap.
+        let flag = &replica.shard.wants_tick;
+        let wants_tick = flag.load(Ordering::Relaxed) && flag.swap(false, Ordering::Relaxed);
         let needs_entry = evicts || wants_tick || tick && quiet && has_expired(&*node, &replica);
         if propose_due(&*node, &replica, &group, needs_entry, &mut evaluation) {
             proposed_at_ns = now_ns;

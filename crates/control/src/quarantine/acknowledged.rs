@@ -120,7 +120,7 @@ impl Acknowledged {
         self.copied.lock().contains(&group)
     }
 
-    /// Takes groups off the list of the copied ones. Without any, the directory is an original again.
+    /// Stops treating these groups as copied. When no copied group is left, marks the directory as an original.
     pub(crate) fn forget_copied(&self, is_forgotten: impl Fn(GroupId) -> bool) {
         let mut copied = self.copied.lock();
         let had_any = !copied.is_empty();

@@ -181,9 +181,11 @@ async fn ask_voters(
 ) -> Vec<Option<VoterAnswer>> {
     let one = |(place, address)| async move { (place, ask_voter(transport, address, identity, asks_membership).await) };
     let mut answers = ConcurrentRequests::new(quorums.asked.iter().enumerate().map(one));
-    let (mut has_answered, mut heard) = (vec![false; quorums.asked.len()], vec![None; quorums.asked.len()]);
+    let mut heard = vec![None; quorums.asked.len()];
+    let has_quorum =
+        |heard: &[Option<VoterAnswer>]| quorums.is_enough(&Vec::from_iter(heard.iter().map(Option::is_some)));
     let (mut until, mut is_said) = (Instant::now() + LOG_AFTER, false);
-    let mut is_enough = quorums.is_enough(&has_answered);
+    let mut is_enough = has_quorum(&heard);
     if is_enough {
         until = Instant::now() + hear_within;
     }
@@ -192,9 +194,8 @@ async fn ask_voters(
             biased;
             answer = answers.next() => {
                 let Some((place, said)) = answer else { break };
-                has_answered[place] = true;
                 heard[place] = Some(said);
-                if !is_enough && quorums.is_enough(&has_answered) {
+                if !is_enough && has_quorum(&heard) {
                     (is_enough, until) = (true, Instant::now() + hear_within);
                 }
             }

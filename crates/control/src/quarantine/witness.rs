@@ -114,8 +114,8 @@ pub(crate) fn last_acknowledged(node: &ControlPlane, group: GroupId, replica: Re
     let now = match (node.meta_of(group), node.replica_of(group)) {
         (Some(meta), _) => meta.group().and_then(|open| of_leader(open).find_map(upto)),
         (None, Some(of)) => {
-            // Once the replica has acknowledged a further entry, all voters can tell that its directory of before this
-            // start is outdated, even if no client writes.
+            // Give the replica an entry to acknowledge, even if no client writes. The other voters can then detect any
+            // copy of its directory that predates this start.
             if of.leads() {
                 of.shard.propose_tick();
             }

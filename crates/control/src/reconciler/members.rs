@@ -100,6 +100,7 @@ async fn change_voters(
             return Some(successor);
         }
         voters.insert(me);
+        // The voters would stay as they are, so wait until one of them can take over.
         if voters.iter().eq(status.voters.keys()) {
             return None;
         }

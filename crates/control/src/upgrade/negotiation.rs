@@ -60,8 +60,8 @@ pub(crate) async fn poll(node: &ControlPlane, log_store: &DynLogStore, round: us
     if is_open { ASK_EVERY } else { ASK_WHILE_OPENING_EVERY }
 }
 
-/// Between two rounds: keeps asking the nodes that have never answered, and returns once all have. If such a node died
-/// before the next round, this node could not use the newest formats as a leader, and so could not evaluate writes.
+/// Between two rounds: keeps asking the nodes that have never answered, and returns once all have. A leader evaluates
+/// writes only if every node has answered, and a node may die before the next round.
 pub(crate) async fn ask_silent(node: &ControlPlane) {
     loop {
         let mut silent = node.other_nodes();

@@ -53,7 +53,7 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
         _ if node.control.cluster().is_none()
             && home.group().is_some_and(|group| node.control.is_interim_leader(group.id())) =>
         {
-            "this replica has won an election, but may not be the master"
+            "this replica has won an election, but is not allowed to be the master"
         }
         _ if home.is_building_indexes() => "the search indexes are being built",
         None if node.control.is_cut_off() => "no other node of the cluster answers",

@@ -21,7 +21,7 @@ use crate::service::Service;
 /// The copies run at time 0, so that nothing expires that has not expired on its own shard.
 const NOW_MS: u64 = 0;
 
-/// A reply may take this fraction of the memory for the command's work. A DUMP is copied on its way to its shard.
+/// A reply may take a command's working memory divided by this number, because a DUMP is copied on its way to a shard.
 const REPLY_SHARE: usize = 4;
 /// The node's memory is measured before a command that needs more than this.
 const UNMEASURED_BYTES: u64 = 1 << 20;
