@@ -11,7 +11,8 @@ use crate::operations::admin_cli::Admin;
 
 /// These formats log the script itself, so every replica runs it.
 const OLD_FORMATS: [&str; 2] = ["--hold-formats", "0.3.0"];
-const ENDLESS: &str = "while redis.call('incr', KEYS[1]) do redis.call('keys', '*') end";
+/// Stands for a bug. The script passes the leader's dry run, because INFO fails only in the log.
+const ENDLESS: &str = "while redis.call('incr', KEYS[1]) and redis.pcall('info').err do redis.call('keys', '*') end";
 
 /// Runs `cairn-admin` on the directory of a stopped server. Returns its exit code and all that it has printed.
 fn offline(server: &Server, line: &str) -> (i32, String) {

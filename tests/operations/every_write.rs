@@ -128,8 +128,8 @@ fn await_equal_digests(trio: &mut Trio) {
 }
 
 /// Unless `is_thorough`, the ways share the extremes of a call among them.
-fn send_extremes(is_thorough: bool) {
-    let mut trio = Trio::start(&["--enable-debug-command", "yes", "--proxy-port", FREE_PORT]);
+fn send_extremes(is_thorough: bool, held: &str) {
+    let mut trio = Trio::start(&["--enable-debug-command", "yes", "--proxy-port", FREE_PORT, "--hold-formats", held]);
     trio.nodes.iter_mut().for_each(|node| node.cap_memory(CAP_BYTES));
     let leader = trio.leader();
     wait_for("a leader that knows its limit", || {
@@ -172,13 +172,19 @@ fn send_extremes(is_thorough: bool) {
 #[test]
 #[ignore = "slow"]
 fn no_write_takes_a_shard_down() {
-    send_extremes(false);
+    send_extremes(false, "no");
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_write_takes_a_shard_down_in_the_formats_of_0_3() {
+    send_extremes(false, "0.3.0");
 }
 
 #[test]
 #[ignore = "long"]
 fn long_no_write_takes_a_shard_down() {
-    send_extremes(true);
+    send_extremes(true, "no");
 }
 
 /// Whether two runs of a call differ by the clock or by chance.

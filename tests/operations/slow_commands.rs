@@ -10,20 +10,18 @@ use crate::operations::metrics::{metric, page};
 
 const STALLED: &str = "cairn_shard_stalled_seconds{";
 
-/// Creates one key, and sends a command on it that needs little memory and takes longer than any test. `start` has the
-/// words before the number of keys.
-fn begin_slow_command(client: &mut Client, start: &str) {
-    create_key(client);
-    send_slow_command(client, start);
-}
-
 fn create_key(client: &mut Client) {
     let members: Vec<String> = (0..50_000).map(|member| format!("1 {member}")).collect();
     assert_eq!(client.run(&format!("ZADD {{b}}secret {}", members.join(" "))), Value::Integer(50_000));
 }
 
+/// Sends a command that needs little memory and takes longer than any test. `start` has the words before the key count.
 fn send_slow_command(client: &mut Client, start: &str) {
-    let line = format!("{start} 100000{}", " {b}secret".repeat(100_000));
+    send_repeating(client, start, 100_000);
+}
+
+fn send_repeating(client: &mut Client, start: &str, count: usize) {
+    let line = format!("{start} {count}{}", " {b}secret".repeat(count));
     client.send(&wire::encode(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())).expect("a send");
 }
 
@@ -34,14 +32,16 @@ fn stalled_count(http_port: u16) -> usize {
 #[test]
 fn a_slow_write_delays_only_its_shard_and_is_named() {
     let [proxy, http, admin] = ["proxy", "http", "admin"].map(|name| format!("{name}-port {FREE_PORT}"));
-    // These formats have no evaluation, so the command holds the write lock on all three nodes.
-    let mut nodes = Nodes::create_with(3, 0, &[&proxy, &http, &admin, "io-threads 1", "hold-formats 0.3.0"]);
+    let mut nodes = Nodes::create_with(3, 0, &[&proxy, &http, &admin, "io-threads 1"]);
     let at = nodes.master_of(0, "{b}");
     let http_port = port_of(&nodes.list[at], "http-port");
     let mut slow = nodes.client(at);
     let Value::Integer(id) = slow.run("CLIENT ID") else { panic!("an id is a number") };
     let term = info(&mut slow, "raft_term");
-    begin_slow_command(&mut slow, "ZINTERSTORE {b}total");
+    create_key(&mut slow);
+    // The command stays just below the limit for repeated keys, and holds the write lock on all three nodes.
+    let Value::Integer(bytes) = slow.run("MEMORY USAGE {b}secret SAMPLES 0") else { panic!("a size is a number") };
+    send_repeating(&mut slow, "ZINTERSTORE {b}total", usize::try_from((15 << 30) / bytes).unwrap());
     wait_for("the stall", || (stalled_count(http_port) == 1).then_some(()));
 
     // These may wait, but must not block the only I/O thread.
@@ -66,7 +66,7 @@ fn a_slow_write_delays_only_its_shard_and_is_named() {
 #[test]
 fn a_write_behind_a_slow_read_is_a_stall() {
     let port = free_port();
-    // These formats have no evaluation, so a transaction holds the read lock on its I/O thread.
+    // With these formats, a transaction that only reads holds the read lock on its I/O thread.
     let server = Server::start(&["--http-port", &port.to_string(), "--hold-formats", "0.3.0"]);
     let mut slow = server.client();
     // The expiry of these keys needs entries while the read runs.

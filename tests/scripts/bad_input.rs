@@ -98,8 +98,11 @@ fn a_loop_runs_until_it_is_killed() {
 fn a_script_in_the_log_that_has_written_is_not_killed() {
     let valkey = Valkey::start(&THRESHOLD);
     let cairn = Server::start(&[THRESHOLD, ["--hold-formats", "0.3.0"]].concat());
-    let script = "redis.call('set', KEYS[1], 'written') for i = 1, 5e7 do end return redis.call('get', KEYS[1])";
-    for port in [valkey.port, cairn.port] {
+    // INFO fails only in the log. So the script is quick in the leader's dry run, where it could be killed.
+    for (port, count) in [(valkey.port, "5e7"), (cairn.port, "redis.pcall('info').err and 5e7 or 0")] {
+        let script = &format!(
+            "redis.call('set', KEYS[1], 'written') for i = 1, {count} do end return redis.call('get', KEYS[1])"
+        );
         let mut running = begin(port, script);
         let mut other = Client::connect(port);
         wait_for("a script that cannot be killed", || {
@@ -117,6 +120,14 @@ fn a_script_in_the_log_that_has_written_is_not_killed() {
         assert_eq!(running.reply().expect("it ends"), Value::bulk("written"));
         assert_at_ease(port, script);
     }
+}
+
+#[test]
+fn an_endless_script_is_killed_before_it_is_logged_in_the_formats_of_0_3() {
+    let cairn = Server::start(&[THRESHOLD, ["--hold-formats", "0.3.0"]].concat());
+    let script = "redis.call('set', KEYS[1], 'written') while true do end";
+    end(cairn.port, &mut begin(cairn.port, script), script, "SCRIPT KILL");
+    assert_ne!(cairn.client().run("GET k"), Value::bulk("written"));
 }
 
 /// Either the server ends the search, or SCRIPT KILL does.

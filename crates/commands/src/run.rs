@@ -78,7 +78,12 @@ fn read(
         }
         Reader::Query(query) => {
             let host = crate::query::InPlace { working_bytes_max: context.working_bytes_max };
-            crate::query::run(query, keyspace, arguments, context, &host, reply).map_err(CommandError::Module)
+            let result = crate::query::run(query, keyspace, arguments, context, &host, reply);
+            if result == Err(DataError::NoMemory.into()) {
+                // Callers learn of a lack of memory from the context.
+                _ = context.allocate(usize::MAX);
+            }
+            result.map_err(CommandError::Module)
         }
     });
     if context.is_cut_short.get() {

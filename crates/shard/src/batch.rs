@@ -381,6 +381,10 @@ impl Batch {
         }
     }
 
+    pub(crate) const fn needs_evaluation(&self) -> bool {
+        self.evaluated_run_count > 0
+    }
+
     /// The runs up to the last one with a script, or with a write of unknown growth.
     pub(crate) fn runs_to_evaluate(&self) -> &[Run] {
         &self.runs[..self.evaluated_run_count]
@@ -452,7 +456,7 @@ impl Batch {
         (staged.has_scripts, staged.has_users, staged.wants_v2) = (self.has_scripts, self.has_users, self.wants_v2);
         staged.is_tracked = run.is_tracked;
         staged.reply_bytes_max = Some(run.reply_bytes_max);
-        staged.needs_evaluation = self.evaluated_run_count > 0;
+        staged.needs_evaluation = self.needs_evaluation();
         staged
     }
 

@@ -64,6 +64,7 @@
 pub(crate) mod effects;
 pub(crate) mod item_id;
 pub(crate) mod keys;
+pub(crate) mod placeholder;
 
 use keyspace::{DATABASE_COUNT, Semantics, WatchMark};
 use resp::{ArgumentRanges, Arguments, Protocol};

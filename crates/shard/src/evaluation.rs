@@ -16,6 +16,9 @@
 //!   locks, watched keys and the requests of proxies. The runs behind the last one that needs evaluation stay as they are.
 //! - **Every result waits for the commit**, because it may depend on the batch's earlier writes.
 //! - **Readers go on.** Only the apply thread changes the data, so its read lock keeps nobody waiting.
+//!
+//! While the group cannot write effects, the evaluation is a *dry run*. The entry then holds the commands themselves, and
+//! apply computes their replies. A placeholder takes the place of each item that must not run (entry/placeholder.rs).
 
 mod budget;
 mod effect_log;
@@ -30,18 +33,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft::{Clock, DynClock};
-use resp::{ArgumentRanges, Protocol, Reply};
+use resp::{ArgumentRanges, ErrorLine, Protocol, Reply};
 
 use crate::batch::outcome::{Deferral, Notices, Outcome};
 use crate::batch::{Op, Run};
-use crate::entry::{self, Header, Reader};
+use crate::entry::{self, Header, Reader, placeholder};
 use crate::exactly_once::RequestTag;
 use crate::exactly_once::marker::Marker;
 use crate::exactly_once::table::{REQUEST_BYTES_MAX, ReplyTable};
 use crate::inbox::Route;
 use crate::scripts::ScriptTable;
 use crate::shard::reply_limit::SHORT_REPLY_BYTES;
-use crate::shard::{Evaluated, Sealed, Shard};
+use crate::shard::{Evaluated, EvaluationKind, Sealed, Shard};
 use crate::state::LastAccepted;
 use crate::state::data::Data;
 use budget::Budget;
@@ -56,6 +59,9 @@ use watch::ScriptWatch;
 const REPEATED_WRITES_MAX: u64 = 256;
 /// Why reading a batch cannot fail.
 const STAGED: &str = "this node has staged it";
+
+/// `Ok` holds the error if the item was refused as a whole.
+type ItemResult = Result<Option<ErrorLine>, Deferral>;
 
 /// Evaluates a sealed batch. Returns `None` if the batch cannot take effect any more. `was_applied` says whether the last
 /// evaluated batch has taken effect.
@@ -86,8 +92,10 @@ fn evaluate_in(
     let data = shard.data.read();
     engine.follow(&data.scripts.functions);
     let now_ms = header.now_ms.max(data.clock_ms());
+    let is_dry_run = sealed.evaluation == Some(EvaluationKind::DryRun);
     let mut evaluation = Evaluation {
         shard,
+        is_dry_run,
         clock,
         data: &data,
         staged: &sealed.payload,
@@ -101,7 +109,7 @@ fn evaluate_in(
         seed: header.seed,
         engine: Some(engine),
         watch: Rc::new(ScriptWatch::new(Arc::clone(shard), clock.clone())),
-        has_monitors: interest.script_calls,
+        has_monitors: interest.script_calls && !is_dry_run,
         client: Client::of_blocked(Route::NOBODY, Protocol::Resp2),
         notices: Notices::default(),
         reply_bytes: 0,
@@ -112,6 +120,11 @@ fn evaluate_in(
     let Evaluation { mut entry, outcomes, overlay, .. } = evaluation;
     entry.extend_from_slice(reader.rest());
     let removed_bytes = overlay.removed_bytes;
+    if is_dry_run {
+        entry::seal(&mut entry, header);
+        reader.trailer.into_iter().for_each(|trailer| entry::put_trailer(&mut entry, &[trailer]));
+        return Some(Evaluated { parts: Vec::new(), entry: entry.into(), outcomes, removed_bytes });
+    }
     let (parts, entry) = overlay.into_log().seal(header, entry);
     Some(Evaluated { parts, entry, outcomes, removed_bytes })
 }
@@ -119,6 +132,8 @@ fn evaluate_in(
 /// The shard as the items of a batch have left it so far, and the results of these items.
 struct Evaluation<'a> {
     shard: &'a Arc<Shard>,
+    /// Apply runs the items again, so this run counts and logs nothing, and keeps no variables.
+    is_dry_run: bool,
     clock: &'a DynClock,
     data: &'a Data,
     /// The batch as it was sealed.
@@ -236,11 +251,17 @@ impl Evaluation<'_> {
             Err(Deferral { locked: None })
         } else if tag.is_some_and(|tag| !self.admit_request(tag)) {
             Marker::NotRun(b"").write(&mut reply);
-            Ok(())
+            Ok(None)
         } else {
-            self.run_atomically(&item, &mut reply).inspect(|()| request = tag)
+            self.run_atomically(&item, &mut reply).inspect(|_| request = tag)
         };
-        let stored_reply = request.and_then(|tag| self.record_request(tag, &reply)).unwrap_or_default();
+        let recorded = request.and_then(|tag| Some((tag, self.record_request(tag, &reply)?)));
+        if self.is_dry_run {
+            self.reply_bytes += reply.len();
+            return self.log_after_dry_run(tag, item, result);
+        }
+        recorded.iter().for_each(|(tag, _)| entry::put_tag(&mut self.entry, *tag));
+        let stored_reply = recorded.map(|(_, reply)| reply).unwrap_or_default();
         entry::put_evaluated(&mut self.entry, self.overlay.log.end().effects - effects_before, stored_reply);
         if reply.has_overflowed() {
             reply = Reply::new(self.client.protocol);
@@ -249,8 +270,27 @@ impl Evaluation<'_> {
         self.reply_bytes += reply.len();
         let is_deferred = result.is_err();
         let notices = std::mem::take(&mut self.notices);
-        self.outcomes.push(Outcome { tag, item, result: result.map(|()| reply), notices });
+        self.outcomes.push(Outcome { tag, item, result: result.map(|_| reply), notices });
         is_deferred
+    }
+
+    /// Adds an item or its placeholder to the entry. Returns whether the item was deferred.
+    fn log_after_dry_run(&mut self, tag: Option<RequestTag>, item: Bytes, result: ItemResult) -> bool {
+        self.notices = Notices::default();
+        let refusal = match result {
+            Ok(refusal) => refusal,
+            Err(deferral) => {
+                placeholder::put_deferred(&mut self.entry);
+                self.outcomes.push(Outcome { tag, item, result: Err(deferral), notices: Notices::default() });
+                return true;
+            }
+        };
+        tag.into_iter().for_each(|tag| entry::put_tag(&mut self.entry, tag));
+        match refusal {
+            Some(error) => placeholder::put_refused(&mut self.entry, error.as_ref()),
+            None => self.entry.extend_from_slice(&item),
+        }
+        false
     }
 
     /// Whether the remaining items should wait for the next batch. Each item thus gets nearly the whole budget.
@@ -261,22 +301,27 @@ impl Evaluation<'_> {
     }
 
     /// Runs an item. If it stops, nothing of it remains.
-    fn run_atomically(&mut self, item: &[u8], reply: &mut Reply) -> Result<(), Deferral> {
+    fn run_atomically(&mut self, item: &[u8], reply: &mut Reply) -> ItemResult {
         let mark = self.overlay.mark();
         let noted_bytes = self.budget.noted_bytes;
         self.engine().begin_item();
-        let Err(stop) = self.run_item(item, reply) else { return Ok(()) };
+        let Err(stop) = self.run_item(item, reply) else { return Ok(None) };
         self.overlay.roll_back(mark);
         self.notices = Notices::default();
         self.budget.noted_bytes = noted_bytes;
         self.engine().undo_item();
         reply.clear();
         match stop {
-            Stop::Deferred(locked) => return Err(Deferral { locked }),
-            Stop::OtherShard => Marker::Coordinate.write(reply),
-            Stop::Refused(error) => reply.error(error),
+            Stop::Deferred(locked) => Err(Deferral { locked }),
+            Stop::OtherShard => {
+                Marker::Coordinate.write(reply);
+                Ok(None)
+            }
+            Stop::Refused(error) | Stop::Halted(error) => {
+                reply.error(&error);
+                Ok(Some(error))
+            }
         }
-        Ok(())
     }
 
     /// Whether the command of a proxy's request may run, as the reply table will say at apply.
@@ -285,8 +330,8 @@ impl Evaluation<'_> {
             && self.requests.admit(tag.id, tag.index, self.header.now_ms)
     }
 
-    /// Records that the command of a request has run, and gives the next item its tag. Returns the reply that every
-    /// replica stores.
+    /// Records that the command of a request has run. Returns the reply that every replica stores, which is empty if it
+    /// is too long. `None` if the reply table must not record the command.
     fn record_request<'r>(&mut self, tag: RequestTag, reply: &'r Reply) -> Option<&'r [u8]> {
         let reply = if reply.has_overflowed() { &[] } else { reply.as_bytes() };
         match reply {
@@ -295,8 +340,7 @@ impl Evaluation<'_> {
             nothing if tag.may_block && (commands::is_null(nothing) || nothing.starts_with(b"-")) => return None,
             _ => self.requests.record_without_reply(tag.id),
         }
-        entry::put_tag(&mut self.entry, tag);
-        Some(reply).filter(|reply| reply.len() <= REQUEST_BYTES_MAX)
+        Some(if reply.len() <= REQUEST_BYTES_MAX { reply } else { &[] })
     }
 
     fn next_seed(&mut self) -> u64 {

@@ -106,7 +106,7 @@ fn propose_due(
             is_expiry_behind: replica.shard.is_removal_behind(node.time_ms()),
         };
         let Some(sealed) = replica.shard.seal(context) else { return proposed };
-        if sealed.needs_evaluation {
+        if sealed.evaluation.is_some() {
             *evaluation = Some(Box::pin(replica.machine.clone().evaluate(sealed)));
             return true;
         }

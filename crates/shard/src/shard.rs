@@ -103,7 +103,7 @@ pub use importing::ImportStatus;
 pub use memory_limit::MemoryReservation;
 use open::PendingBatches;
 pub use progress::Stall;
-pub(crate) use sealing::{SealContext, Sealed};
+pub(crate) use sealing::{EvaluationKind, SealContext, Sealed};
 pub use slot_migration::{ClosingSlots, KeysImport};
 pub use summary::{KeyCounts, Summary, Usage};
 

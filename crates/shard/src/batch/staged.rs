@@ -177,7 +177,7 @@ impl Staged {
         self.write_with(CommandHead::of(database), raw);
     }
 
-    /// Has the leader evaluate the staged commands before it logs them, if the group writes [`crate::EFFECTS_FORMAT`].
+    /// Has the leader evaluate the staged commands before it logs them.
     pub const fn require_evaluation(&mut self) {
         self.needs_evaluation = true;
     }

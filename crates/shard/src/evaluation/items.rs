@@ -36,6 +36,8 @@ pub(super) enum Stop {
     OtherShard,
     /// Its client gets this error.
     Refused(ErrorLine),
+    /// Its script was killed or has outgrown a limit, and its client gets this error.
+    Halted(ErrorLine),
 }
 
 impl From<Obstacle> for Stop {
@@ -88,7 +90,7 @@ impl Evaluation<'_> {
                 let scripts = self.scripts.clone();
                 let result = self.run_transaction(&mut reader, &preconditions, commands, reply);
                 result.inspect_err(|_| self.scripts = scripts).map_err(|stop| match stop {
-                    Stop::Refused(why) => {
+                    Stop::Refused(why) | Stop::Halted(why) => {
                         Stop::Refused(ErrorLine::new(format!("EXECABORT Transaction discarded because of: {why}")))
                     }
                     other => other,
@@ -253,14 +255,16 @@ impl Evaluation<'_> {
     fn working_bytes_max(&self, spec: &Spec) -> usize {
         match spec.is_write() {
             true => self.budget.working_bytes_max(),
+            // Apply repeats the read on every voter, without a limit.
+            false if self.is_dry_run => self.budget.working_bytes_max().min(self.shard.working_bytes_max()),
             // The limit would fail the command here, and not in apply.
             false if self.overlay.is_logged(spec) => usize::MAX,
             false => self.shard.working_bytes_max(),
         }
     }
 
-    /// Runs a read or a write on the overlay. Fails if a write has run out of memory. That write would succeed in apply,
-    /// so the caller must roll the overlay back.
+    /// Runs a read or a write on the overlay. Fails if a command that apply repeats has run out of memory. Apply has no
+    /// such limit, so the caller must roll the overlay back.
     pub(super) fn run_on_data(
         &mut self,
         spec: &Spec,
@@ -271,11 +275,11 @@ impl Evaluation<'_> {
     ) -> Result<(), &'static str> {
         let command = LoggedCommand { arguments, database, seed: self.next_seed(), is_in_script };
         let mut context = command.context(self.header.now_ms);
-        context.no_touch = self.client.no_touch;
+        context.no_touch = self.client.no_touch || self.is_dry_run;
         // Apply runs any other command as the client has sent it, and must get the same result.
         if commands::logged_growth(spec, arguments) == Growth::OfValues {
             context.working_bytes_max = self.working_bytes_max(spec);
-            if spec.is_write() && self.repeats_too_much(spec, arguments, database) {
+            if (spec.is_write() || self.is_dry_run) && self.repeats_too_much(spec, arguments, database) {
                 return Err(TOO_MUCH_REPEATED);
             }
         }
@@ -301,8 +305,10 @@ impl Evaluation<'_> {
             let bytes = named_keys(spec, arguments).map(|key| search::indexing_bytes(self.data, written, key));
             self.budget.noted_bytes += bytes.sum::<usize>() as u64;
         }
-        self.shard.count_lookups(spec, &context);
-        if spec.is_write() && context.check_memory().is_err() { Err(NODE_OOM) } else { Ok(()) }
+        if !self.is_dry_run {
+            self.shard.count_lookups(spec, &context);
+        }
+        if (spec.is_write() || self.is_dry_run) && context.check_memory().is_err() { Err(NODE_OOM) } else { Ok(()) }
     }
 
     /// Whether a write may need much memory outside of the keyspace.
@@ -332,6 +338,9 @@ impl Evaluation<'_> {
         reply: &mut Reply,
         run: impl FnOnce(&mut Self, &mut Reply) -> Result<(), E>,
     ) -> Result<(), E> {
+        if self.is_dry_run {
+            return run(self, reply);
+        }
         let mark = reply.mark();
         let start_ns = self.shard.start_timing(spec, self.clock);
         run(self, reply)?;

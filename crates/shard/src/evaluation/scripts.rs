@@ -40,7 +40,7 @@ impl<'a> Evaluation<'a> {
         let client = self.client.route.client;
         let denied: scripts::DeniedCallback =
             Arc::new(move |user, reason, object| stats.denied(client, user, reason, object));
-        Ok((raw.into(), Some(Caller { user, denied: Some(denied) })))
+        Ok((raw.into(), Some(Caller { user, denied: (!self.is_dry_run).then_some(denied) })))
     }
 
     fn scope(&self) -> ScriptScope<'a> {
@@ -57,12 +57,15 @@ impl<'a> Evaluation<'a> {
         admission: Admission,
         reply: &mut Reply,
     ) -> Result<(), Stop> {
-        if admission == Admission::No && head.shortage == Shortage::None {
+        // After a dry run, apply follows the shortage that the connection has staged.
+        if admission == Admission::No && head.shortage == Shortage::None && !self.is_dry_run {
             head.shortage = Shortage::Memory;
         }
         let call = ScriptCall::parse(spec, arguments).map_err(|why| Stop::Refused(why.into()));
         match call.and_then(|call| self.find_and_run(run, call, head, caller, reply)) {
             Err(Stop::Refused(error)) => reply.error(error),
+            // After a dry run, only a whole item can be left out.
+            Err(Stop::Halted(error)) if !self.is_dry_run => reply.error(error),
             other => other?,
         }
         Ok(())
@@ -89,7 +92,7 @@ impl<'a> Evaluation<'a> {
             .of_caller(caller);
         // `allow-oom` overrides only a memory shortage.
         let refusal = head.shortage.refusal().filter(|why| *why != OOM || !found.flags.allow_oom);
-        if refusal == Some(OOM) && found.has_flags && !found.only_reads(run) {
+        if refusal == Some(OOM) && !self.is_dry_run && found.has_flags && !found.only_reads(run) {
             return Err(Stop::Refused(OOM.into()));
         }
         let refusal = refusal.map(|why| if why == OOM && self.admission() != Admission::No { NODE_OOM } else { why });
@@ -109,7 +112,7 @@ impl<'a> Evaluation<'a> {
             self.notices.calls.truncate(calls_before);
             self.budget.noted_bytes = noted_before;
         }
-        if matches!(result, Ok(()) | Err(Stop::Refused(_))) {
+        if result.is_ok() || !self.is_dry_run && matches!(result, Err(Stop::Halted(_))) {
             self.record_use(&found, call, is_writer);
         }
         result
@@ -187,7 +190,7 @@ impl ScriptHost<'_, '_> {
             reply.rollback(mark);
             self.evaluation.engine().undo_item();
             return Err(self.stop.take().unwrap_or_else(|| {
-                Stop::Refused(match halt {
+                Stop::Halted(match halt {
                     Halt::Killed => RunningScript::killed_error(run.by == ScriptName::Function),
                     Halt::ModuleFailed => self.rules.take_failure(),
                     Halt::OutOfMemory => scripts::OUT_OF_MEMORY.into(),
@@ -222,7 +225,7 @@ impl ScriptHost<'_, '_> {
             seed: self.seed,
             steps_max: u64::MAX,
             watch: Some(Rc::new(move || watch.poll())),
-            keeps_variables: true,
+            keeps_variables: !self.evaluation.is_dry_run,
             memory_bytes_max: self.evaluation.budget.take_vm_bytes(self.evaluation.shard),
         };
         let leader = self.evaluation.engine.take().expect("scripts do not run scripts");
@@ -260,7 +263,7 @@ impl ScriptHost<'_, '_> {
 
     fn halt_for(&mut self, refusal: Option<&'static str>) -> Result<(), Halt> {
         let Some(why) = refusal else { return Ok(()) };
-        self.stop = Some(Stop::Refused(why.into()));
+        self.stop = Some(Stop::Halted(why.into()));
         Err(Halt::OverBudget)
     }
 
@@ -330,6 +333,8 @@ impl Host for ScriptHost<'_, '_> {
     }
 
     fn log(&mut self, level: LogLevel, message: &[u8]) {
-        scripts::log(level, message);
+        if !self.evaluation.is_dry_run {
+            scripts::log(level, message);
+        }
     }
 }

@@ -1,3 +1,4 @@
+mod dry_runs;
 mod memory;
 mod skips;
 
@@ -90,7 +91,7 @@ impl Member {
 
     async fn propose(&mut self) -> Vec<Sealed> {
         let sealed = self.seal().expect("a batch is due");
-        if !sealed.needs_evaluation {
+        if sealed.evaluation.is_none() {
             return vec![sealed];
         }
         let (sealed, result) = beside(&mut self.apply_thread, self.machine.clone().evaluate(sealed)).await;

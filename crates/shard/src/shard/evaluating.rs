@@ -67,7 +67,7 @@ impl Shard {
         owner.restart(bytes);
         self.disk.record_batch(bytes);
         let mut proposals: Vec<_> = parts.into_iter().map(|part| self.seal_part(part, term)).collect();
-        proposals.push(Sealed { payload: entry, owner, term, needs_evaluation: false });
+        proposals.push(Sealed { payload: entry, owner, term, evaluation: None });
         proposals
     }
 
@@ -75,6 +75,6 @@ impl Shard {
     fn seal_part(self: &Arc<Self>, payload: Bytes, term: u64) -> Sealed {
         self.open.lock().count_entry();
         let ticket = OutstandingBatch { bytes: AtomicUsize::new(0), batch: Mutex::new(None), sealed_ns: 0, term };
-        Sealed { payload, owner: BatchOwner::new(Arc::clone(self), Arc::new(ticket)), term, needs_evaluation: false }
+        Sealed { payload, owner: BatchOwner::new(Arc::clone(self), Arc::new(ticket)), term, evaluation: None }
     }
 }

@@ -56,8 +56,6 @@ pub(super) struct PendingBatches {
     pub(super) is_alone: bool,
     /// Raft rejected a batch. Nothing is proposed until the serving state changes or the sealer's timer fires.
     pub(super) is_rejected: bool,
-    /// The group writes the effects of scripts.
-    pub(super) may_evaluate: bool,
     /// The last sealed batch is being evaluated. Its number of entries is not known yet.
     pub(super) is_evaluating: bool,
     /// How many entries without clients may still go ahead of an open batch that needs evaluation.
@@ -75,17 +73,13 @@ impl PendingBatches {
         if (self.evictions.is_some() || !self.steps.is_empty()) && self.in_flight < IN_FLIGHT_MAX {
             return true;
         }
-        if self.needs_evaluation(&self.batch) {
+        if self.batch.needs_evaluation() {
             return self.is_all_applied();
         }
         if self.batch.is_empty() && self.due_blocked.is_empty() {
             return false;
         }
         self.in_flight == 0 && self.unanswered == 0 || self.in_flight < IN_FLIGHT_MAX && self.is_batch_large()
-    }
-
-    pub(super) fn needs_evaluation(&self, batch: &Batch) -> bool {
-        self.may_evaluate && !batch.runs_to_evaluate().is_empty()
     }
 
     fn is_all_applied(&self) -> bool {
@@ -110,7 +104,7 @@ impl PendingBatches {
         if self.is_evaluating {
             return None;
         }
-        if self.held.is_empty() && self.needs_evaluation(&self.batch) {
+        if self.held.is_empty() && self.batch.needs_evaluation() {
             return self.next_before_evaluation(context);
         }
         if self.is_due() {

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use super::open::PendingBatches;
 use super::{BatchOwner, OutstandingBatch, ServingState, Shard};
+use crate::batch::Batch;
 use crate::entry::{EFFECTS_FORMAT, EVICTION_SEED, SEMANTICS_FORMAT, TRANSACTIONS_FORMAT};
 use crate::scripts::ScriptInputs;
 
@@ -16,8 +17,17 @@ pub(crate) struct Sealed {
     pub(crate) payload: Bytes,
     pub(crate) owner: BatchOwner,
     pub(crate) term: u64,
-    /// The payload must not be proposed. [`Shard::end_evaluation`] returns what is proposed instead.
-    pub(crate) needs_evaluation: bool,
+    /// If set, the payload must not be proposed. [`Shard::end_evaluation`] returns what is proposed instead.
+    pub(crate) evaluation: Option<EvaluationKind>,
+}
+
+/// What the leader makes of a batch before it proposes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EvaluationKind {
+    /// It logs the effects of the commands.
+    Effects,
+    /// It logs the commands that have passed, because the group cannot write effects.
+    DryRun,
 }
 
 /// The term, clock readings and random seed with which the sealer seals an entry.
@@ -55,7 +65,6 @@ impl Shard {
             // The clock stands still: see `Shard::stop_clock`.
             (context.wall_ms, context.is_expiry_behind) = (open.last_now_ms, self.is_removal_behind(open.last_now_ms));
         }
-        open.may_evaluate = self.formats.allows(EFFECTS_FORMAT);
         let mut batch = open.next_batch(context)?;
         if batch.is_fresh() && !batch.evicts() && !batch.has_no_clients {
             let due = std::mem::take(&mut open.due_blocked);
@@ -81,9 +90,9 @@ impl Shard {
         batch.allows_v2 = self.formats.allows(SEMANTICS_FORMAT);
         batch.allows_transactions = self.in_cluster && self.formats.allows(TRANSACTIONS_FORMAT);
         let seed = if batch.evicts() { EVICTION_SEED } else { context.seed };
-        let needs_evaluation = open.needs_evaluation(&batch);
-        let trailer =
-            (batch.needs_trailer() && !needs_evaluation).then(|| self.script_inputs(&mut open, context.wall_us));
+        let evaluation = self.evaluation_of(&batch);
+        let needs_trailer = batch.needs_trailer() && evaluation != Some(EvaluationKind::Effects);
+        let trailer = needs_trailer.then(|| self.script_inputs(&mut open, context.wall_us));
         let payload = batch.seal(open.last_now_ms, seed, open.next_sequence, trailer.as_deref());
         if batch.first_sealed_ns == 0 {
             batch.first_sealed_ns = context.now_ns;
@@ -94,7 +103,7 @@ impl Shard {
         }
         open.count_entry();
         open.unanswered += 1;
-        open.is_evaluating = needs_evaluation;
+        open.is_evaluating = evaluation.is_some();
         let commands = batch.commands() as u64;
         let ticket = Arc::new(OutstandingBatch {
             bytes: payload.len().into(),
@@ -105,11 +114,19 @@ impl Shard {
         open.tickets.push_back(Arc::clone(&ticket));
         drop(open);
         self.capacity_freed.notify_waiters();
-        self.disk.record_batch(if needs_evaluation { 0 } else { payload.len() });
+        self.disk.record_batch(if evaluation.is_some() { 0 } else { payload.len() });
         self.entries.fetch_add(1, Ordering::Relaxed);
         self.commands.fetch_add(commands, Ordering::Relaxed);
         let owner = BatchOwner::new(Arc::clone(self), ticket);
-        Some(Sealed { payload, owner, term: context.term, needs_evaluation })
+        Some(Sealed { payload, owner, term: context.term, evaluation })
+    }
+
+    fn evaluation_of(&self, batch: &Batch) -> Option<EvaluationKind> {
+        if self.formats.allows(EFFECTS_FORMAT) {
+            batch.needs_evaluation().then_some(EvaluationKind::Effects)
+        } else {
+            batch.needs_evaluation().then_some(EvaluationKind::DryRun)
+        }
     }
 
     /// Builds the trailer of the next entry with scripts: the time and the subscriber counts that the scripts will see.

@@ -415,7 +415,7 @@ fn a_blocked_command_whose_entry_is_rejected_keeps_its_position() {
 
 #[test]
 fn subscribers_are_sent_whole_unless_the_previous_entry_counts() {
-    let (shard, subscribers) = (leading_shard(), Arc::new(crate::NodeSubscribers::default()));
+    let (shard, subscribers) = (shard_with_history().0, Arc::new(crate::NodeSubscribers::default()));
     shard.count_subscribers(&subscribers);
     shard.formats.allow(crate::SEMANTICS_FORMAT);
     subscribers.add(commands::Subscribed::Channel, b"news");
@@ -432,13 +432,19 @@ fn subscribers_are_sent_whole_unless_the_previous_entry_counts() {
         inputs.apply(crate::entry::split_trailer(&sealed.payload).unwrap().1.unwrap()).unwrap();
         inputs.subscribers.receivers(b"news", false)
     };
-    add_scripts();
-    let first = shard.seal(context()).unwrap();
-    add_scripts();
-    let second = shard.seal(context()).unwrap();
-    assert_eq!([&first, &second].map(receivers), [1, 0]);
+    let seal_after_dry_run = || {
+        add_scripts();
+        let sealed = shard.seal(context()).unwrap();
+        shard.open.lock().is_evaluating = false;
+        sealed
+    };
+    let first = seal_after_dry_run();
+    assert_eq!(receivers(&first), 1);
     let bytes = first.payload.len();
-    [first, second].into_iter().for_each(|sealed| sealed.owner.rejected(Rejection::NoLease));
+    apply(&shard, first, &mut 0);
+    let second = seal_after_dry_run();
+    assert_eq!(receivers(&second), 0);
+    second.owner.rejected(Rejection::NoLease);
     shard.retry();
     let again = shard.seal(context()).unwrap();
     assert_eq!((receivers(&again), again.payload.len()), (1, bytes));

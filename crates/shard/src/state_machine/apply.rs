@@ -276,6 +276,8 @@ impl Apply {
         if header.kind == EntryKind::Evaluated {
             turn.effects = self.parts.complete(batch.as_mut().map(Batch::take_outcomes).unwrap_or_default());
             self.was_evaluation_applied = true;
+        } else if let Some(batch) = &mut batch {
+            turn.conflicts.deferred_by_dry_run = batch.take_outcomes().into();
         }
         turn.begin_entry(entry.id.index, &header);
         turn.begin_scripts(&header, reader.trailer).unwrap_or_else(|why| panic!("entry {}: {why}", entry.id));

@@ -6,11 +6,13 @@
 //! connection. It returns them to their connections, which submit them again in their order.
 
 use std::borrow::Cow;
+use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 
 use resp::ArgumentRanges;
 
 use super::Turn;
+use crate::batch::outcome::Outcome;
 use crate::entry::keys::visit_item_keys;
 use crate::entry::{EntryError, Item, Reader};
 use crate::exactly_once::RequestTag;
@@ -26,6 +28,8 @@ pub(super) struct Conflicts {
     /// Why a script of the running item was halted.
     pub(super) obstacle: Option<Obstacle>,
     pub(super) script_undo: ScriptUndo,
+    /// On the leader: the items for which the entry has only a placeholder.
+    pub(super) deferred_by_dry_run: VecDeque<Outcome>,
 }
 
 /// Who undoes a script that is halted.

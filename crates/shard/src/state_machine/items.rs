@@ -10,9 +10,11 @@ use super::conflicts::{DeferredItem, ScriptUndo};
 use super::item_hooks::SKIPPED;
 use super::turn::{EntryPosition, Turn};
 use super::{Applied, effects, requests, transactions, users};
+use crate::batch::outcome::{Deferral, Outcome};
 use crate::batch::{Batch, Op};
 use crate::entry::{
     CommandHead, EntryError, EntryKind, Item, PreconditionRef, REQUESTS_FORMAT, Reader, TRANSACTIONS_FORMAT,
+    placeholder,
 };
 use crate::exactly_once::marker::Marker;
 use crate::inbox::{Delivery, Returned};
@@ -132,6 +134,23 @@ pub(super) fn run_item<'a>(
     if position.header.kind == EntryKind::Evaluated && reader.is_at_evaluated() {
         return effects::apply_item(turn, reader, reply);
     }
+    let deferred = turn.conflicts.deferred_by_dry_run.pop_front_if(|_| placeholder::is_at_deferred(reader));
+    if let Some(Outcome { tag, item, result: Err(Deferral { locked }), .. }) = deferred {
+        // The placeholder takes a seed on the followers, so it runs here too.
+        let mut unread = turn.unread_reply();
+        run_logged_item(turn, reader, position, &mut unread)?;
+        return Ok(Some(DeferredItem { tag, item: Vec::from(item).into(), locked }));
+    }
+    run_logged_item(turn, reader, position, reply)
+}
+
+/// Like [`run_item`], for an item that the entry holds as its connection has staged it.
+fn run_logged_item<'a>(
+    turn: &mut Turn<'_>,
+    reader: &mut Reader<'a>,
+    position: &mut EntryPosition,
+    reply: &mut Reply,
+) -> Result<Option<DeferredItem<'a>>, EntryError> {
     turn.ahead.maybe_fetch(reader, &turn.data);
     let (tag, start) = (reader.tag()?, reader.rest());
     let mut deferral = if turn.may_defer() && !position.is_import { turn.must_defer(reader)? } else { None };
@@ -323,6 +342,7 @@ pub(super) fn run_command(
             turn.handle_effects();
             return turn.record_uses(spec, arguments, context);
         }
+        Err(_) if let Some(error) = placeholder::refusal(arguments) => reply.error(error),
         // The command belongs to a module that was unloaded, or a member of the group runs an older release.
         Err(error) => reply.error(error.to_string()),
     }

@@ -240,7 +240,7 @@ impl Turn<'_> {
         let (clock, recorded_ns) = (self.clock.clone(), Arc::clone(&self.shard.slow_script_since_ns));
         let since_ns = clock.monotonic_ns().max(1);
         Rc::new(move || {
-            if recorded_ns.load(Ordering::Relaxed) == 0 && clock.monotonic_ns() - since_ns > SLOW_NS {
+            if recorded_ns.load(Ordering::Relaxed) == 0 && clock.monotonic_ns() > since_ns + SLOW_NS {
                 recorded_ns.store(since_ns, Ordering::Relaxed);
             }
             None

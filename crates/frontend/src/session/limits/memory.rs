@@ -3,11 +3,9 @@
 //! The limits are `maxmemory` and the headroom of the voters. A command reserves its length. One that can add more
 //! reserves its bound too, if it has one that fits easily. Otherwise the leader evaluates it before it is logged.
 
-use std::sync::Arc;
-
 use commands::{FeedEncoder, Flags, Growth, Handler, ScriptCommand, Spec};
 use resp::{ArgumentRanges, Arguments};
-use shard::{Admission, EFFECTS_FORMAT, MemoryReservation, NODE_OOM, Replica, Shard, Shortage, Staged, WriteRefusal};
+use shard::{Admission, MemoryReservation, NODE_OOM, Replica, Shard, Shortage, Staged, WriteRefusal};
 
 use crate::client::registry::Client;
 use crate::service::Service;
@@ -18,8 +16,6 @@ use crate::session::{Exchange, Next, Session, command_kind};
 
 /// Without `maxmemory`, a connection reserves nothing for commands in flight of up to `headroom / UNRESERVED_SHARE`.
 const UNRESERVED_SHARE: u64 = 4096;
-/// With less headroom, a group that cannot evaluate commands runs those of unknown growth one at a time.
-const AMPLE_BYTES: u64 = 1 << 30;
 
 /// A lack of memory refuses no shorter request, unless it adds data.
 pub(crate) const REQUEST_BYTES_UNCHECKED: usize = 4 << 20;
@@ -143,34 +139,16 @@ impl MemoryLimit {
             Err(why) => return Err(Rejection::NotApplied(shard.not_applied_error(why, None, client.id)).into()),
         };
         self.is_short = admission == Admission::No;
-        self.admit_growth(shard, demand.growth, exchange)?;
+        self.needs_evaluation = match demand.growth {
+            Growth::Length => false,
+            Growth::AtMost(bytes) => !self.reserved.reserve_if_ample(shard, bytes),
+            Growth::OfValues => true,
+        };
         if demand.may_block {
             // A blocking command may wait for any time, so it must not keep its reservation.
             self.release();
         }
         Ok(())
-    }
-
-    /// Reserves what a command may add beyond its length, or leaves the decision to the leader's evaluation.
-    fn admit_growth(&mut self, shard: &Arc<Shard>, growth: Growth, exchange: &Exchange) -> Result<(), Stop> {
-        let bound = match growth {
-            Growth::Length => return Ok(()),
-            Growth::AtMost(bytes) if self.reserved.reserve_if_ample(shard, bytes) => return Ok(()),
-            Growth::AtMost(bytes) => Some(bytes),
-            Growth::OfValues => None,
-        };
-        self.needs_evaluation = true;
-        if shard.formats.allows(EFFECTS_FORMAT) {
-            return Ok(());
-        }
-        let free_bytes = shard.headroom.free_bytes();
-        if exchange.must_wait() && (bound.is_some() || shard.memory.is_limited() || free_bytes < AMPLE_BYTES) {
-            Err(Stop::Wait(Next::Replies))
-        } else if bound.is_some_and(|bytes| bytes > free_bytes) {
-            Err(Rejection::OutOfMemory(NODE_OOM).into())
-        } else {
-            Ok(())
-        }
     }
 
     /// Has the leader evaluate the command that was just staged, if its growth is not reserved.

@@ -7,7 +7,10 @@ use crate::state_machine::BlockingRead;
 
 /// A leader with 20 MB of data, and 5 MB of free memory.
 async fn nearly_full_leader() -> Member {
-    let mut leader = Member::new(EFFECTS_FORMAT);
+    nearly_full(Member::new(EFFECTS_FORMAT)).await
+}
+
+pub(super) async fn nearly_full(mut leader: Member) -> Member {
     leader.run("EVAL for~i=1,5000~do~redis.call('set','k'..i,('x'):rep(4000))end 0").await;
     let sample = |data_bytes: u64| {
         Some(MemorySample { source: "test", limit_bytes: 0, free_bytes: 26_000_000 - data_bytes.cast_signed() })
