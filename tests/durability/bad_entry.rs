@@ -160,3 +160,22 @@ fn a_cluster_uses_a_copy_with_skips_only_after_a_recovery() {
     let next = wait_for("the next master", || Some(nodes.master_of(left, "{a}")).filter(|at| *at != master));
     assert_only_the_script_is_missing(nodes.client(next));
 }
+
+#[test]
+fn a_panic_before_the_log_fails_only_its_command() {
+    const PANIC: &str = "DEBUG PANIC-IN-READ CONFIRM";
+    for held in ["no", "0.3.0"] {
+        let server = Server::start(&["--enable-debug-command", "yes", "--hold-formats", held]);
+        let mut client = server.client();
+        assert!(client.run(PANIC).is_error("ERR the command has met a bug"));
+        client
+            .send(format!("INCR n\r\n{PANIC}\r\nMULTI\r\nINCR n\r\n{PANIC}\r\nEXEC\r\nINCR n\r\n").as_bytes())
+            .unwrap();
+        let replies: Vec<Value> = (0..7).map(|_| client.reply().unwrap()).collect();
+        assert!(
+            replies[1].is_error("ERR the command has met a bug") && replies[5].is_error("EXECABORT"),
+            "{replies:?}"
+        );
+        assert_eq!(replies[6], Value::Integer(2));
+    }
+}

@@ -109,6 +109,10 @@ impl Drop for Process {
         }
         if std::thread::panicking() {
             eprintln!("--- {}\n{}", self.log.display(), self.output());
+        } else {
+            // A server survives the panic of a read, and the test may have taken its error for an expected one.
+            let log = self.output();
+            assert!(!log.contains("the node continues after a panic") || log.contains("DEBUG PANIC-IN-READ"), "{log}");
         }
     }
 }

@@ -77,6 +77,8 @@ pub enum CommandError {
     OutOfRange,
     /// The reply would exceed the limit of `reply_limit.rs`.
     ReplyTooLarge,
+    /// The command has panicked.
+    Panicked,
     /// The argument is an integer outside of these bounds.
     NotBetween {
         /// The minimum.
@@ -285,6 +287,7 @@ impl fmt::Display for CommandError {
             Self::ExpireGtAndLt => f.write_str("ERR GT and LT options at the same time are not compatible"),
             Self::UnsupportedOption(option) => write!(f, "ERR Unsupported option {option}"),
             Self::ReplyTooLarge => f.write_str("ERR the result is larger than 1gb: ask for fewer values at once"),
+            Self::Panicked => f.write_str(crate::panics::PANICKED),
             Self::InvalidCursor => f.write_str("ERR invalid cursor"),
             Self::DatabaseOutOfRange => f.write_str("ERR DB index is out of range"),
             Self::InvalidDatabaseIndex(which) => write!(f, "ERR invalid {which} DB index"),

@@ -68,6 +68,7 @@ mod growth_rules;
 mod key_scope;
 mod loaded;
 mod node;
+mod panics;
 mod query;
 mod reply_limit;
 mod run;
@@ -110,6 +111,7 @@ pub use node::scripting::{ScriptCall, ScriptCommand, ScriptName, ScriptRun, scri
 pub use node::server::{FeedCommand, NodeCommand};
 pub use node::session::SessionCommand;
 pub use node::shard_copy::ShardCopyCommand;
+pub use panics::{PANICKED, catch_panic, tolerate_panic};
 pub use query::{InPlace, PartHead, is_query_part, query_part, restrict_query};
 pub use run::{merge_parts, run_query, run_read, run_write, try_brief_read, try_read};
 pub use secrets::{REDACTED, secrets};

@@ -6,6 +6,7 @@ use resp::{Arguments, Reply};
 
 use crate::args::Args;
 use crate::error::{CommandError, CommandResult};
+use crate::panics::catch_panic;
 use crate::reply_limit::reply_bytes_max;
 use crate::spec::{Handler, Reader, Spec, Writer};
 
@@ -61,6 +62,7 @@ pub fn try_brief_read(
     is_done
 }
 
+/// Runs a read that is not in the log.
 #[inline]
 fn read(
     spec: &Spec,
@@ -69,9 +71,25 @@ fn read(
     context: &Context,
     reply: &mut Reply,
 ) -> CommandResult {
+    bounded(context, reply, |reply| unless_panicked(|| call_reader(spec, keyspace, arguments, context, reply)))
+}
+
+#[inline]
+fn unless_panicked(run: impl FnOnce() -> CommandResult) -> CommandResult {
+    catch_panic(run).unwrap_or(Err(CommandError::Panicked))
+}
+
+#[inline]
+fn call_reader(
+    spec: &Spec,
+    keyspace: &Keyspace,
+    arguments: Arguments<'_>,
+    context: &Context,
+    reply: &mut Reply,
+) -> CommandResult {
     let Handler::Read(read) = spec.handler else { unreachable!("{} does not read", spec.name) };
     let at = first_argument(spec, arguments);
-    let result = reply.bounded(reply_bytes_max(context), |reply| match read {
+    match read {
         Reader::Core(read) => read(keyspace, &mut Args::new(arguments, at), context, reply),
         Reader::Module(read) => {
             read(keyspace, &mut module_api::Args::new(arguments, at), context, reply).map_err(CommandError::Module)
@@ -85,7 +103,12 @@ fn read(
             }
             result.map_err(CommandError::Module)
         }
-    });
+    }
+}
+
+#[inline]
+fn bounded(context: &Context, reply: &mut Reply, read: impl FnOnce(&mut Reply) -> CommandResult) -> CommandResult {
+    let result = reply.bounded(reply_bytes_max(context), read);
     if context.is_cut_short.get() {
         return Err(DataError::TooSlow.into());
     }
@@ -105,19 +128,16 @@ pub fn run_write(spec: &Spec, keyspace: &mut Keyspace, arguments: Arguments<'_>,
     } else {
         spec.stores_result.map(Writer::Core)
     };
-    match write {
-        Some(write) => {
-            let mark = reply.mark();
-            let at = first_argument(spec, arguments);
-            let result = match write {
-                Writer::Core(write) => write(keyspace, &mut Args::new(arguments, at), context, reply),
-                Writer::Module(write) => write(keyspace, &mut module_api::Args::new(arguments, at), context, reply)
-                    .map_err(CommandError::Module),
-            };
-            finish(result, mark, reply);
+    let mark = reply.mark();
+    let at = first_argument(spec, arguments);
+    let result = match write {
+        Some(Writer::Core(write)) => write(keyspace, &mut Args::new(arguments, at), context, reply),
+        Some(Writer::Module(write)) => {
+            write(keyspace, &mut module_api::Args::new(arguments, at), context, reply).map_err(CommandError::Module)
         }
-        None => run_read(spec, keyspace, arguments, context, reply),
-    }
+        None => bounded(context, reply, |reply| call_reader(spec, keyspace, arguments, context, reply)),
+    };
+    finish(result, mark, reply);
     keyspace.end_command(context);
 }
 
@@ -144,8 +164,9 @@ pub fn run_query(
     reply: &mut Reply,
 ) {
     let mark = reply.mark();
-    let result = crate::query::run(query_of(spec), keyspace, arguments, context, host, reply);
-    finish(result.map_err(CommandError::Module), mark, reply);
+    let run =
+        || crate::query::run(query_of(spec), keyspace, arguments, context, host, reply).map_err(CommandError::Module);
+    finish(unless_panicked(run), mark, reply);
 }
 
 /// Writes the reply to a query from the parts of all shards.
@@ -157,8 +178,8 @@ pub fn merge_parts(
     reply: &mut Reply,
 ) {
     let mark = reply.mark();
-    let result = crate::query::merge(query_of(spec), arguments, parts, host, reply);
-    finish(result.map_err(CommandError::Module), mark, reply);
+    let merge = || crate::query::merge(query_of(spec), arguments, parts, host, reply).map_err(CommandError::Module);
+    finish(unless_panicked(merge), mark, reply);
 }
 
 fn query_of(spec: &Spec) -> &'static Query {

@@ -31,5 +31,5 @@ pub use platform::{
 pub use shard::{
     CrashMarker, FileServer, ImportStopped, ItemId, LogItem, LogItems, MemorySample, Probe, Replay, RequestId,
     SlotOwnership, TransactionEvent, TransactionHistory, TransactionId, TransactionStep, entry_time_ms,
-    snapshot_time_ms,
+    snapshot_time_ms, tolerate_panic,
 };

@@ -124,6 +124,9 @@ impl CrashMarkers {
     pub(crate) fn save_at_panic(self: &Arc<Self>) {
         let (markers, end) = (Arc::clone(self), std::panic::take_hook());
         std::panic::set_hook(Box::new(move |panic| {
+            if node::tolerate_panic() {
+                return end(panic);
+            }
             let replicas: Vec<_> = lock(&markers.replicas).iter().filter_map(Weak::upgrade).collect();
             replicas.iter().for_each(|position| position.record());
             markers.write();

@@ -354,12 +354,16 @@ pub(crate) fn protected_mode_refusal(settings: &Settings, needs_login: bool, cli
 }
 
 /// Makes a panic on any thread end the process, in every build: a node with a dead task is worse than a dead node.
+/// Only a command that has changed nothing gets an error instead.
 pub(crate) fn abort_on_panic() {
     let tell = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         tracing::error!("{panic}");
         tell(panic);
-        std::process::abort();
+        if !node::tolerate_panic() {
+            std::process::abort();
+        }
+        tracing::error!("the node continues after a panic: the command gets an error, and has changed nothing");
     }));
 }
 

@@ -237,7 +237,7 @@ impl Evaluation<'_> {
         self.client.has_request = tag.is_some();
         // A blocked client keeps its place, or a later command would take its element.
         let must_wait = follows_deferred || !self.client.may_block && self.is_full();
-        if is_last && !must_wait && self.may_stay_plain(&item) {
+        if is_last && !must_wait && commands::catch_panic(|| self.may_stay_plain(&item)) == Some(true) {
             tag.into_iter().for_each(|tag| entry::put_tag(&mut self.entry, tag));
             self.entry.extend_from_slice(&item);
             return false;

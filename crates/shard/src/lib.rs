@@ -61,7 +61,7 @@ pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, g
 pub use check::digest::{KEY_BUCKETS, KeyDigest, OTHER_BUCKETS, VERSION as DIGEST_VERSION};
 pub use check::record::CheckRecord;
 pub use check::{CheckProgress, CheckQuery, CheckReply, Checks};
-pub use commands::ModuleTable;
+pub use commands::{ModuleTable, tolerate_panic};
 pub use crash_marker::CrashMarker;
 pub use entry::item_id::ItemId;
 pub use entry::{

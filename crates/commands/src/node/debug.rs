@@ -29,6 +29,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("DEBUG|STRINGMATCH-LEN",            Exactly(4), Keys::None, string_match,      "Tells whether a pattern matches a text.").flags(FLAGS),
     Spec::read ("DEBUG|PROTOCOL",                   Exactly(3), Keys::None, protocol,          "Returns a reply of a type.").flags(FLAGS),
     Spec::read ("DEBUG|ERROR",                      Exactly(3), Keys::None, error,             "Returns an error.").flags(FLAGS),
+    Spec::read ("DEBUG|PANIC-IN-READ",              Exactly(3), Keys::None, panic_in_read,     "Panics as a read with a bug would. The node survives that.").flags(FLAGS),
     Spec::read ("DEBUG|HELP",                       Exactly(2), Keys::None, help,              "Lists the subcommands.").flags(FLAGS),
 ];
 
@@ -199,6 +200,14 @@ fn error(_: &Keyspace, args: &mut Args<'_>, _: &Context, reply: &mut Reply) -> C
     args.end()?;
     reply.error(text);
     Ok(())
+}
+
+fn panic_in_read(_: &Keyspace, args: &mut Args<'_>, _: &Context, reply: &mut Reply) -> CommandResult {
+    if !args.bytes()?.eq_ignore_ascii_case(b"CONFIRM") {
+        return Err(CommandError::Syntax);
+    }
+    reply.array(2);
+    panic!("DEBUG PANIC-IN-READ");
 }
 
 fn help(_: &Keyspace, args: &mut Args<'_>, _: &Context, reply: &mut Reply) -> CommandResult {

@@ -190,6 +190,7 @@ pub(super) const FACTS: &[(&str, &str, &str, &str)] = &[
     ("DEBUG|HELP",                         "1.0.0",             "",                   ""),
     ("DEBUG|LOADAOF",                      "1.0.0",             "",                   ""),
     ("DEBUG|OBJECT",                       "1.0.0",             "",                   "key [FAST]"),
+    ("DEBUG|PANIC-IN-READ",                "7.2.4",             "",                   "confirm"),
     ("DEBUG|PROTOCOL",                     "1.0.0",             "",                   "type"),
     ("DEBUG|QUICKLIST-PACKED-THRESHOLD",   "1.0.0",             "",                   "size"),
     ("DEBUG|RELOAD",                       "1.0.0",             "",                   "[MERGE] [NOFLUSH] [NOSAVE]"),

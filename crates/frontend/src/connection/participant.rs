@@ -177,7 +177,8 @@ impl Connection {
                 return Err(Failure::Error(NODE_OOM));
             }
             let before = replies.len();
-            workspace.run(operation, (spec, arguments), &mut replies);
+            commands::catch_panic(|| workspace.run(operation, (spec, arguments), &mut replies))
+                .ok_or(Failure::Error(commands::PANICKED))?;
             if replies.len() > shard::COMMAND_BYTES_MAX {
                 return Err(Failure::Error(TOO_MANY_REPLY_BYTES));
             }

@@ -183,7 +183,7 @@ impl Evaluation<'_> {
             }
         };
         self.shard.progress.record_command(spec.name, Some(self.client.route.client));
-        self.count(spec, arguments, reply, |this, reply| match spec.handler {
+        let run = |this: &mut Self, reply: &mut Reply| match spec.handler {
             Handler::Script(ScriptCommand::Run(run)) => {
                 this.watch.begin(spec, raw.clone(), this.client.route.client);
                 let result = this.run_script((spec, run), (head, arguments), caller, admission, reply);
@@ -198,6 +198,12 @@ impl Evaluation<'_> {
                 Ok(())
             }
             _ => this.run_within_budget(spec, arguments, head.database, reply),
+        };
+        commands::catch_panic(|| self.count(spec, arguments, reply, run)).unwrap_or_else(|| {
+            self.watch.end();
+            self.overlay.discard_copies();
+            *reply = Reply::new(self.client.protocol);
+            Err(Stop::Refused(commands::PANICKED.into()))
         })
     }
 

@@ -148,6 +148,11 @@ impl<'a> Overlay<'a> {
         self.grown_bytes = mark.grown_bytes;
     }
 
+    /// Drops the copies after a panic, which may have left them half changed.
+    pub(super) fn discard_copies(&mut self) {
+        self.copies = None;
+    }
+
     /// How many writes must run again before the next command, because of a rollback.
     pub(super) const fn writes_to_repeat(&self) -> u64 {
         if self.copies.is_none() { self.writes } else { 0 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use commands::{Flags, Handler, NodeCommand, ScriptCall, ScriptName, ScriptRun, Spec};
 use resp::{Arguments, ErrorLine, Reply};
-use scripting::{Dialect, Halt, Host, LogLevel, Run};
+use scripting::{Dialect, Engine, Halt, Host, LogLevel, Run};
 
 use super::Evaluation;
 use super::items::Stop;
@@ -104,7 +104,8 @@ impl<'a> Evaluation<'a> {
         let seed = self.next_seed();
         let mut host =
             ScriptHost { evaluation: self, rules, seed, refusal, stop: None, is_writer: false, has_read_time: false };
-        let result = host.run(&found, run, call, reply);
+        let result = commands::catch_panic(|| host.run(&found, run, call, reply));
+        let result = result.unwrap_or_else(|| Err(Stop::Refused(commands::PANICKED.into())));
         let is_writer = result.is_ok() && host.is_writer;
         if result.is_err() {
             self.overlay.roll_back(mark);
@@ -232,7 +233,11 @@ impl ScriptHost<'_, '_> {
         if found.script.is_none() {
             libraries.function(call.name).into_iter().for_each(|(library, _)| leader.record_call(library));
         }
-        let result = leader.engine.run(&run, self, reply);
+        let result = commands::catch_panic(|| leader.engine.run(&run, self, reply)).unwrap_or_else(|| {
+            leader.engine = Engine::new(scripts::MEMORY_BYTES_MAX);
+            // The callers learn of the panic too, and replace this result.
+            Err(Halt::Killed)
+        });
         crate::stats::record_vm_bytes(leader.engine.used_bytes());
         self.evaluation.engine = Some(leader);
         result

@@ -109,9 +109,16 @@ pub fn run_as_read(asked: &ReadCall<'_>, shown: ScriptView<'_>, reply: &mut Repl
     };
     let mut host =
         ReadHost { asked, shown, rules, calls: 0, was_last_call_slow: false, log: CallLog::default(), obstacle: None };
-    let outcome = match asked.found.module_command {
+    let mark = reply.mark();
+    let outcome = commands::catch_panic(|| match asked.found.module_command {
         Some(spec) => run_module_command(&mut host, spec, asked.call.arguments, reply),
         None => run_lua(&mut host, reply),
+    });
+    let Some(outcome) = outcome else {
+        super::engine::renew_engine();
+        reply.rollback(mark);
+        reply.error(commands::PANICKED);
+        return Ok(ReadOutcome::default());
     };
     if outcome == Err(Halt::ModuleFailed) {
         reply.error(host.rules.take_failure());
