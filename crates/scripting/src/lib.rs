@@ -31,6 +31,7 @@ mod header;
 mod json;
 mod libraries;
 mod library_cache;
+mod manifest;
 mod meter;
 mod msgpack;
 mod natives;
@@ -51,6 +52,7 @@ pub use coroutine::{Coroutine, Requester, Suspension};
 pub use engine::Engine;
 pub use header::{Header, ScriptFlags};
 pub use libraries::{Function, Libraries, Library, RestorePolicy};
+pub use manifest::Manifests;
 pub use run::{Code, Dialect, Halt, Host, LogLevel, Run};
 
 #[cfg(test)]

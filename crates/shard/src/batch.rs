@@ -381,6 +381,10 @@ impl Batch {
         }
     }
 
+    pub(crate) fn replaces_functions(&self) -> bool {
+        self.kind == EntryKind::Functions
+    }
+
     pub(crate) const fn needs_evaluation(&self) -> bool {
         self.evaluated_run_count > 0
     }

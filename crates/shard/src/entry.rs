@@ -34,7 +34,8 @@
 //!         adds 16 if the ACL rules of a restricted user follow the arguments (scripts/callers.rs)
 //! settings (kind 1): each item is an RESP array of a name and a value
 //! fence (kind 2): each item is an RESP array, a change of the slots that the shard serves (state/fence.rs)
-//! functions (kind 3): one RESP array with a version and all libraries of functions (scripts.rs)
+//! functions (kind 3): one RESP array with a version and all libraries of functions (scripts.rs); in version >= 7 also
+//!         with their manifests (evaluation/libraries.rs)
 //! users (kind 4): one RESP array with a version and all ACL users (state/users.rs)
 //! slot migration (kind 5): one step of a slot migration (slot_migration.rs)
 //! import (kind 13): an RESP array with the state of the import (import.rs), then commands as in kind 0, which are the items

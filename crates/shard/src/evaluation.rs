@@ -24,6 +24,7 @@ mod budget;
 mod effect_log;
 mod items;
 mod leader_engine;
+mod libraries;
 mod overlay;
 mod scripts;
 mod watch;
@@ -73,6 +74,10 @@ pub(crate) fn evaluate(
     sealed: &Sealed,
 ) -> Option<Evaluated> {
     LeaderEngine::with(shard, sealed.term, was_applied, |engine| {
+        if sealed.evaluation == Some(EvaluationKind::Manifests) {
+            let entry = libraries::with_manifests(&sealed.payload, &shard.data.read().scripts.functions);
+            return Some(Evaluated { entry: entry.unwrap_or_else(|| sealed.payload.clone()), ..Evaluated::default() });
+        }
         evaluate_in(shard, clock, engine, last_accepted, sealed)
     })
 }

@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use commands::{ModuleTable, ScriptCommand, StoredModule};
 use resp::{Arguments, ErrorLine, Reply};
-use scripting::{Dialect, Libraries, Library};
+use scripting::{Dialect, Libraries, Library, Manifests};
 use search::Catalog;
 use wasm_modules::Modules;
 
@@ -203,17 +203,33 @@ impl Functions {
     /// # Errors
     /// If the payload is invalid, or a library or a module does not load.
     pub fn load(version: u64, payload: Bytes, known: &Self) -> Result<Self, ErrorLine> {
+        Self::load_with(version, payload, &Manifests::default(), known)
+    }
+
+    /// Like [`Self::load`], but runs no library that has a manifest.
+    pub(crate) fn load_with(
+        version: u64,
+        payload: Bytes,
+        manifests: &Manifests,
+        known: &Self,
+    ) -> Result<Self, ErrorLine> {
         let definitions =
             rdb::Definitions::restore(&payload).map_err(|_| ErrorLine::err("the functions are damaged"))?;
-        let by_code: BTreeMap<_, _> = known.libraries.iter().map(|library| (&library.code[..], library)).collect();
-        let load = |code: &Vec<u8>| {
-            by_code.get(&code[..]).map_or_else(|| restore_library(code), |library| Ok(Library::clone(library)))
-        };
-        let libraries = definitions.libraries.iter().map(load).collect::<Result<_, _>>()?;
+        let libraries = known.reload_libraries(&definitions.libraries, manifests)?;
         let indexes = known.indexes.reload(&definitions.indexes).map_err(ErrorLine::err)?;
         let modules = Modules::decode(&definitions.modules, &known.modules).map_err(ErrorLine::err)?;
-        let libraries = Libraries::default().restored(libraries, scripting::RestorePolicy::Append)?;
         Ok(Self { version, payload, libraries, indexes, modules, ..Self::default() })
+    }
+
+    /// Builds the libraries with these sources. Runs those that are new and have no manifest.
+    pub(crate) fn reload_libraries(&self, codes: &[Vec<u8>], manifests: &Manifests) -> Result<Libraries, ErrorLine> {
+        let by_code: BTreeMap<_, _> = self.libraries.iter().map(|library| (&library.code[..], library)).collect();
+        let load = |code: &Vec<u8>| {
+            let known = manifests.library(code).or_else(|| by_code.get(&code[..]).copied().cloned());
+            known.map_or_else(|| restore_library(code), Ok)
+        };
+        let libraries = codes.iter().map(load).collect::<Result<_, _>>()?;
+        Libraries::default().restored(libraries, scripting::RestorePolicy::Append)
     }
 }
 
@@ -238,16 +254,12 @@ impl Scripts {
         self.table.body_bytes() + self.functions.payload.len()
     }
 
-    /// Reads what [`Self::encode`] wrote.
+    /// Reads what [`Self::encode`] wrote. The caller must still load the payload of the functions.
     pub(crate) fn decode(rest: &mut &[u8]) -> Option<Self> {
         let table = ScriptTable::decode(rest)?;
         let version = u64::from_le_bytes(*rest.split_off(..8)?.first_chunk()?);
         let length = u32::from_le_bytes(*rest.split_off(..4)?.first_chunk()?);
         let payload = Bytes::copy_from_slice(rest.split_off(..usize::try_from(length).ok()?)?);
-        Some(Self {
-            table,
-            functions: Functions::load(version, payload, &Functions::default()).ok()?,
-            ..Self::default()
-        })
+        Some(Self { table, functions: Functions { version, payload, ..Functions::default() }, ..Self::default() })
     }
 }

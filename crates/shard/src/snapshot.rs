@@ -17,6 +17,7 @@
 //!                13 (format >= 8) the transaction table (transaction/table.rs)
 //!                20 the RESP array of the change feed (feed.rs)
 //!                21 (format >= 9) the RESP array with the result of the last check (check/record.rs)
+//!                22 (format >= 9) the manifests of the function libraries (manifest.rs in `scripting`)
 //! ```
 //!
 //! The apply thread freezes the state, which copies nothing. Encoding can take seconds, so another thread does it, one
@@ -34,6 +35,7 @@ use keyspace::Keyspace;
 use raft::SnapshotReader;
 use rdb::SnapshotWriter;
 use resp::ArgumentRanges;
+use scripting::Manifests;
 use slot::{Slot, SlotRange, SlotSet};
 use tokio::sync::mpsc;
 
@@ -42,7 +44,7 @@ use crate::entry::{FIRST_ENTRY_FORMAT, NEWEST_ENTRY_FORMAT, REQUESTS_FORMAT, SEM
 use crate::exactly_once::table::ReplyTable;
 use crate::feed::Feed;
 use crate::import::Import;
-use crate::scripts::{ScriptTable, Scripts};
+use crate::scripts::{Functions, ScriptTable, Scripts};
 use crate::slot_migration::SlotMigrations;
 use crate::state::fence::{Fence, FencedSlots};
 use crate::state::settings::ShardSettings;
@@ -62,7 +64,7 @@ const WITH_SECTIONS: u32 = 5;
 const WITH_SEMANTICS: u32 = 6;
 /// The snapshot format that adds the `REPLY_TABLE` section.
 const WITH_REQUESTS: u32 = 7;
-/// The snapshot format that adds the `TRANSACTIONS` section. The next format adds `CHECK`, and tells
+/// The snapshot format that adds the `TRANSACTIONS` section. The next format adds `CHECK` and `MANIFESTS`, and tells
 /// version 0.3.0 that the group writes entries which that version cannot read.
 const WITH_TRANSACTIONS: u32 = 8;
 const USERS: u8 = 1;
@@ -75,6 +77,7 @@ const REPLY_TABLE: u8 = 12;
 const TRANSACTIONS: u8 = 13;
 const FEED: u8 = 20;
 const CHECK: u8 = 21;
+const MANIFESTS: u8 = 22;
 
 /// The size of one encoded chunk of a snapshot. Encoding one takes a few ms.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -251,6 +254,10 @@ impl ShardMetadata<'_> {
             resp::write_command(&mut words, check.to_words());
             sections.push((CHECK, words));
         }
+        let libraries = &self.scripts.functions.libraries;
+        if self.entry_format > TRANSACTIONS_FORMAT && libraries.functions_count() > 0 {
+            sections.push((MANIFESTS, Manifests::encode(libraries)));
+        }
         sections
     }
 }
@@ -319,13 +326,16 @@ fn decode_metadata(rest: &mut &[u8], keyspace: Keyspace) -> Option<ShardState> {
         last_accepted,
         entry_format,
     };
+    let mut manifests = Manifests::default();
     while !rest.is_empty() {
-        decode_section(rest, &mut state)?;
+        decode_section(rest, &mut state, &mut manifests)?;
     }
+    let Functions { version, payload, .. } = state.scripts.functions;
+    state.scripts.functions = Functions::load_with(version, payload, &manifests, &Functions::default()).ok()?;
     Some(state)
 }
 
-fn decode_section(rest: &mut &[u8], state: &mut ShardState) -> Option<()> {
+fn decode_section(rest: &mut &[u8], state: &mut ShardState, manifests: &mut Manifests) -> Option<()> {
     let ([tag], length) = (take(rest)?, u32::from_le_bytes(take(rest)?));
     let mut content = rest.split_off(..usize::try_from(length).ok()?)?;
     match tag {
@@ -353,6 +363,7 @@ fn decode_section(rest: &mut &[u8], state: &mut ShardState) -> Option<()> {
             let mut ranges = ArgumentRanges::default();
             state.feed = Some(Feed::parse(resp::parse_stored(content, &mut ranges).ok()?)?);
         }
+        MANIFESTS => *manifests = Manifests::decode(content)?,
         CHECK => {
             let mut ranges = ArgumentRanges::default();
             state.check = Some(CheckRecord::parse(resp::parse_stored(content, &mut ranges).ok()?)?);

@@ -322,3 +322,23 @@ async fn every_replica_stores_the_reply_to_a_proxy_and_a_request_runs_once() {
     follower.follow(&entries).await;
     assert_eq!(follower.shard.reply_table.lock().state(id, 0), RequestState::Closed(b":1\r\n:2\r\n:3\r\n".to_vec()));
 }
+
+#[tokio::test]
+async fn neither_the_log_nor_a_snapshot_runs_the_code_of_a_library() {
+    struct OneChunk(Option<Bytes>);
+    impl raft::SnapshotReader for OneChunk {
+        async fn read(&mut self) -> std::io::Result<Option<Bytes>> {
+            Ok(self.0.take())
+        }
+    }
+    let [mut leader, mut follower] = [EFFECTS_FORMAT; 2].map(Member::new);
+    let code = b"#!lua name=lib\nredis.register_function('one', function() return 1 end)";
+    let libraries = scripting::Libraries::default().with(load_library(code, u64::MAX).unwrap(), false).unwrap();
+    leader.shard.propose_functions(1, &Functions::default().changed(libraries.clone()).payload, 0);
+    let (entries, _) = leader.commit().await;
+    assert!(crate::scripts::renew_engine(), "the leader has used the VM of this thread");
+    follower.follow(&entries).await;
+    let restored = crate::snapshot::decode(OneChunk(Some(follower.snapshot().await))).await.unwrap();
+    assert!(!crate::scripts::renew_engine(), "Lua has run");
+    assert_eq!(restored.scripts.functions.libraries, libraries);
+}

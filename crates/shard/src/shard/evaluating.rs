@@ -20,6 +20,7 @@ pub(super) struct EvaluatedScript {
 }
 
 /// The result of evaluating a batch.
+#[derive(Default)]
 pub(crate) struct Evaluated {
     /// The entries that go before `entry`, with the first parts of its effects.
     pub(crate) parts: Vec<Bytes>,

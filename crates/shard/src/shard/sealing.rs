@@ -28,6 +28,8 @@ pub(crate) enum EvaluationKind {
     Effects,
     /// It logs the commands that have passed, because the group cannot write effects.
     DryRun,
+    /// It adds the manifests to the function libraries.
+    Manifests,
 }
 
 /// The term, clock readings and random seed with which the sealer seals an entry.
@@ -122,10 +124,10 @@ impl Shard {
     }
 
     fn evaluation_of(&self, batch: &Batch) -> Option<EvaluationKind> {
-        if self.formats.allows(EFFECTS_FORMAT) {
-            batch.needs_evaluation().then_some(EvaluationKind::Effects)
-        } else {
-            batch.needs_evaluation().then_some(EvaluationKind::DryRun)
+        match self.formats.allows(EFFECTS_FORMAT) {
+            true if batch.replaces_functions() => Some(EvaluationKind::Manifests),
+            true => batch.needs_evaluation().then_some(EvaluationKind::Effects),
+            false => batch.needs_evaluation().then_some(EvaluationKind::DryRun),
         }
     }
 

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use keyspace::Keyspace;
 use resp::Reply;
+use scripting::Manifests;
 
 use super::Applied;
 use super::turn::Turn;
@@ -54,7 +55,10 @@ pub(super) fn replace_functions(turn: &mut Turn<'_>, reader: &mut Reader<'_>) ->
     if version <= turn.data.functions_version() {
         return Ok(false);
     }
-    let loaded = Functions::load(version, Bytes::copy_from_slice(payload), &turn.data.scripts.functions);
+    let manifests = Manifests::decode(words.get(2).unwrap_or_default());
+    let manifests = manifests.ok_or(EntryError::Malformed("manifests of libraries that cannot be read"))?;
+    let loaded =
+        Functions::load_with(version, Bytes::copy_from_slice(payload), &manifests, &turn.data.scripts.functions);
     let loaded = loaded.map_err(|_| EntryError::Malformed("functions that do not load"))?;
     let earlier = turn.set_functions(loaded.after(&turn.data.scripts.functions));
     turn.propagate_functions(&earlier);
