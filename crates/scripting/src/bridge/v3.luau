@@ -163,18 +163,30 @@ function shared.move(list, first, last, to)
 end
 
 local function charged_less(left, right)
+	local is_less = left < right
 	charge(math.min(#left, #right) // 16)
-	return left < right
+	return is_less
 end
 
--- `table.sort`, for a list of only strings or only numbers. A short list can hold one long string many times.
+-- `table.sort`, without a function. A short list can hold one long string many times.
 function shared.sort(list)
 	for index = 1, if type(list[1]) == "string" then rawlen(list) else 0 do
-		if #list[index] > SORTED_BYTES_MAX then
+		if type(list[index]) == "string" and #list[index] > SORTED_BYTES_MAX then
 			return table.sort(list, charged_less)
 		end
 	end
 	table.sort(list)
+end
+
+local replayed_sort = globals.table.sort
+
+-- For sources in Luau's syntax; `v2/tables.luau` replaces it.
+function globals.table.sort(list, ...)
+	if type(list) == "table" and type(rawget(list, 1)) == "string" and ... == nil then
+		charge(rawlen(list) * 4)
+		return shared.sort(list)
+	end
+	return replayed_sort(list, ...)
 end
 
 -- A plain `string.find`, whose time can be the product of the two lengths.

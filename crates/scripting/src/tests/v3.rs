@@ -147,8 +147,10 @@ fn a_sort_of_long_strings_can_be_halted() {
     let mut engine = Engine::new(MEMORY_BYTES_MAX);
     let sort = "local s, t = ('a'):rep(1e5), {} local both = {s .. 'c', s .. 'b'} \
                 for i = 1, 300 do t[i] = both[i % 2 + 1] end table.sort(t) return t[150]:sub(-1) .. t[151]:sub(-1)";
-    assert_eq!(outcome(&mut engine, &v3(sort)).as_deref(), Ok(r"$2\r\nbc\r\n"));
-    assert!(outcome(&mut engine, &Run { steps_max: 1_000_000, ..v3(sort) }).is_err());
+    for sort in [sort, &format!("local luau = 0 luau += 1 {sort}")] {
+        assert_eq!(outcome(&mut engine, &v3(sort)).as_deref(), Ok(r"$2\r\nbc\r\n"));
+        assert!(outcome(&mut engine, &Run { steps_max: 1_000_000, ..v3(sort) }).is_err());
+    }
 }
 
 #[test]
