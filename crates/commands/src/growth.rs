@@ -59,6 +59,13 @@ pub fn stores_optionally(spec: &Spec) -> bool {
     matches!(spec.name, "SORT" | "GEORADIUS" | "GEORADIUSBYMEMBER")
 }
 
+/// Whether a call may remove several elements that only its reply holds afterwards.
+pub fn pops_several(spec: &Spec, arguments: Arguments<'_>) -> bool {
+    let takes_count =
+        matches!(spec.name, "LPOP" | "RPOP" | "LMPOP" | "BLMPOP" | "SPOP" | "ZPOPMIN" | "ZPOPMAX" | "ZMPOP" | "BZMPOP");
+    takes_count && crate::growth_rules::requested_count(arguments) > 1
+}
+
 /// Adds the headers of the chunks or pages in which a large value is stored.
 fn with_overhead(bytes: usize) -> usize {
     bytes.saturating_add(bytes / 100)

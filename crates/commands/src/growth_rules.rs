@@ -49,7 +49,7 @@ const FEW_ELEMENTS_MAX: usize = 1000;
 
 /// The count after the key, or else the highest after COUNT or EXACTLY.
 #[inline]
-fn requested_count(arguments: Arguments<'_>) -> usize {
+pub(crate) fn requested_count(arguments: Arguments<'_>) -> usize {
     let number = |word| parse_integer(word).and_then(|number| usize::try_from(number).ok());
     if arguments.len() <= 3 {
         return arguments.get(2).and_then(number).unwrap_or(1);

@@ -94,7 +94,7 @@ pub use error::{
     StringError, TimeoutError,
 };
 pub use feed::{Change, FeedEncoder, FeedMark, StreamState, without_stream_state};
-pub use growth::{allocation_estimate, growth, logged_growth, stores_optionally};
+pub use growth::{allocation_estimate, growth, logged_growth, pops_several, stores_optionally};
 pub use key_scope::{sort_patterns, uses_all_keys, uses_unnamed_keys};
 pub use keyspace::Context;
 pub use loaded::manifest::{ModuleManifest, StoredModule};

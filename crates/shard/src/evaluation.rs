@@ -214,6 +214,7 @@ impl Evaluation<'_> {
         for (number, run) in runs.iter().enumerate() {
             // The commands of a connection keep their order, so none runs behind a deferred one.
             let mut is_deferred = false;
+            let mut room = run.reply_bytes_max;
             for left in (0..run.ops).rev() {
                 while let Some(Op::Blocked(id)) = ops.next_if(|op| matches!(op, Op::Blocked(_))) {
                     // The command is gone only if the batch has timed out.
@@ -224,8 +225,10 @@ impl Evaluation<'_> {
                 }
                 let op = ops.next().expect("a run has as many ops as it says");
                 if let Op::Item | Op::MayBlock = op {
-                    self.client = Client::of_run(run, op);
+                    self.client = Client { reply_bytes_max: room, ..Client::of_run(run, op) };
+                    let bytes_before = self.reply_bytes;
                     is_deferred = self.evaluate_item(reader, is_deferred, left == 0 && number + 1 == runs.len());
+                    room = room.saturating_sub(self.reply_bytes - bytes_before);
                 }
                 (!self.watch.is_cancelled()).then_some(())?;
             }

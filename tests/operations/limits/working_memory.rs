@@ -33,6 +33,16 @@ fn a_removal_that_collects_too_much_is_refused() {
 }
 
 #[test]
+fn a_pop_whose_reply_does_not_fit_loses_no_element() {
+    let (_server, mut client) = loaded_by("for i = 1, 60 do redis.call('RPUSH', 'list', string.rep('x', 100000)) end");
+    for line in ["LPOP list 600", "LMPOP 1 list RIGHT COUNT 600", "BLMPOP 1 1 list LEFT COUNT 600"] {
+        assert!(client.run(line).is_error("OOM the reply"), "{line}");
+    }
+    assert_eq!(client.run("LPOP list 10").elements().len(), 10);
+    assert_eq!(client.run("LLEN list"), Value::Integer(590));
+}
+
+#[test]
 fn a_query_whose_result_does_not_fit_is_refused() {
     let (_server, mut client) = loaded_by(
         "for i = ARGV[1], 6000, 10 do redis.call('HSET', 'd' .. i, 'n', i, 't', string.rep('x', 20000) .. i) end",

@@ -25,6 +25,9 @@ const REPEATED_BYTES_MAX: usize = 16 << 30;
 const TOO_MUCH_REPEATED: &str =
     "ERR The command names the same keys so often that it would read more than 16 GiB again";
 
+const POP_TOO_LARGE: &str =
+    "OOM the reply would exceed the memory for this client, so nothing was popped: lower the count";
+
 /// A write is logged without a trial if this many times its estimated memory is free.
 const ESTIMATE_MARGIN: u64 = 4;
 
@@ -63,6 +66,7 @@ impl Evaluation<'_> {
                 self.admission() == Admission::Yes
                     && !self.has_further_cost(spec, arguments)
                     && !commands::stores_optionally(spec)
+                    && !self.shard.may_lose_popped(spec, arguments)
                     && !self.repeats_too_much(spec, arguments, head.database)
                     && {
                         let bytes =
@@ -221,6 +225,9 @@ impl Evaluation<'_> {
         }
         let grown_before = self.overlay.grown_bytes();
         self.run_on_data(spec, arguments, database, false, reply).map_err(|why| Stop::Refused(why.into()))?;
+        if reply.has_overflowed() && self.shard.may_lose_popped(spec, arguments) {
+            return Err(Stop::Refused(POP_TOO_LARGE.into()));
+        }
         let fits =
             || self.budget.fits(&self.overlay, 0) && self.budget.growth_refusal(&self.overlay, grown_before).is_none();
         if grows && !fits() { Err(Stop::Refused(NODE_OOM.into())) } else { Ok(()) }

@@ -3,7 +3,8 @@
 //! A command whose reply is too large runs to its end. A placeholder takes the place of the reply, and the connection
 //! closes. Limits differ between replicas, so nothing that is replicated may depend on them.
 
-use resp::{Mark, Reply};
+use commands::{Flags, Spec};
+use resp::{Arguments, Mark, Reply};
 
 use crate::exactly_once::marker::Marker;
 use crate::inbox::Route;
@@ -26,6 +27,18 @@ impl Shard {
     pub fn reply_bytes_max(&self) -> usize {
         let bytes = self.headroom.reply_bytes() / FREE_MEMORY_DIVISOR;
         usize::try_from(bytes).unwrap_or(usize::MAX).max(REPLY_BYTES_MIN)
+    }
+
+    /// Whether a call pops elements for whose reply the node may lack the memory. The leader evaluates such a call, and
+    /// refuses it rather than drop the elements.
+    #[inline]
+    pub fn may_lose_popped(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
+        /// A reply may be twice as long as the stored elements, and the proxy gets half of the limit.
+        const FACTOR: u64 = 4;
+        spec.is_write()
+            && !spec.flags.contains(Flags::DENYOOM)
+            && commands::pops_several(spec, arguments)
+            && self.used_bytes().saturating_mul(FACTOR) > self.reply_bytes_max() as u64
     }
 
     /// How much memory the node's free memory allows one command for its work, such as sorting.

@@ -205,14 +205,20 @@ impl Session {
             None => (),
         }
         let shard = &self.replica.shard;
-        if shard.limits_replies_for_feed() {
-            let mut ranges = ArgumentRanges::default();
-            let is_long = |(spec, raw)| FeedEncoder::needs_long_reply(spec, stored(raw, &mut ranges));
-            let has_long_reply = match self.multi.queued() {
-                Some(transaction) => command_kind::is_exec(spec) && transaction.proposed().any(is_long),
-                None => FeedEncoder::needs_long_reply(spec, arguments),
-            };
-            demand.growth = if has_long_reply { Growth::OfValues } else { demand.growth };
+        let limits_for_feed = shard.limits_replies_for_feed();
+        let is_reply_at_risk = |spec: &Spec, arguments: Arguments<'_>| {
+            shard.may_lose_popped(spec, arguments) || limits_for_feed && FeedEncoder::needs_long_reply(spec, arguments)
+        };
+        let has_reply_at_risk = match self.multi.queued() {
+            Some(transaction) if command_kind::is_exec(spec) => {
+                let mut ranges = ArgumentRanges::default();
+                transaction.proposed().any(|(spec, raw)| is_reply_at_risk(spec, stored(raw, &mut ranges)))
+            }
+            Some(_) => false,
+            None => is_reply_at_risk(spec, arguments),
+        };
+        if has_reply_at_risk {
+            demand.growth = Growth::OfValues;
         }
         let is_queued = self.multi.queued().is_some() && !command_kind::is_exec(spec);
         if demand.adds_data && !is_queued && shard.headroom.may_lack_index_memory(demand.bytes) {
