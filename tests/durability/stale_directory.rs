@@ -4,9 +4,10 @@
 use std::fs;
 use std::path::Path;
 
-use crate::harness::nodes::Nodes;
+use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::trio::Trio;
 use crate::harness::{Client, Server, TIMEOUT, Value, wait_for, wire};
+use crate::operations::admin_cli::Admin;
 
 /// How many writes are acknowledged after the copy was made.
 const WRITES: usize = 200;
@@ -125,6 +126,32 @@ fn a_restored_voter_waits_for_a_leader_that_alone_knows_its_writes() {
     trio.nodes[leader].relaunch();
     let (at, _) = trio.write_somewhere(&[0, 1, 2], &[b"SET", b"k", b"v"]);
     check_all(&mut trio.nodes[at].client());
+}
+
+/// Nothing tells the snapshot of a volume from a directory whose node was only off.
+#[test]
+fn a_voter_keeps_and_reports_the_writes_that_the_snapshot_of_a_volume_has_undone() {
+    let mut trio = Trio::start(&["--admin-port", FREE_PORT]);
+    let leader = trio.leader();
+    let (restored, third) = (trio.others(leader)[0], trio.others(leader)[1]);
+    trio.level();
+    trio.nodes[third].kill();
+    trio.nodes[restored].process().stop();
+    let older = trio.nodes[restored].directory().join("older");
+    copy_tree(&trio.nodes[restored].directory().join("data"), &older);
+    drop(fs::remove_file(older.join("origin")));
+    trio.nodes[restored].process().signal(rustix::process::Signal::CONT);
+    let (writer, _) = trio.write_somewhere(&[leader, restored], &[b"SET", b"k", b"v"]);
+    write_all(&mut trio.nodes[writer].client());
+    trio.nodes[leader].kill();
+    restore(&mut trio.nodes[restored]);
+    trio.nodes[third].relaunch();
+    trio.nodes[restored].relaunch();
+    for _ in 0..2 * WRITES {
+        trio.write_somewhere(&[restored, third], &[b"INCR", b"later"]);
+    }
+    trio.nodes[leader].relaunch();
+    Admin::of([&trio.nodes[third]]).await_status(5, "has writes that its master has lost");
 }
 
 /// The original of a moved directory looks like no copy, and no client has written since the move.

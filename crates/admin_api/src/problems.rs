@@ -27,7 +27,6 @@ pub fn problems(cluster: &Cluster) -> Vec<Problem> {
     found.extend(cluster.nodes.iter().filter_map(|node| of_links(cluster, node)));
     let of_shard = |shard: &Shard| Some(Problem { shard: shard.id.clone(), ..of_shard(cluster, shard)? });
     found.extend(cluster.shards.iter().filter_map(of_shard));
-    found.extend(cluster.shards.iter().filter_map(of_lost_entries));
     found.extend(cluster.shards.iter().filter_map(of_stall));
     found.extend(of_voter_count(cluster));
     found.sort_by_key(|problem| !problem.is_outage);
@@ -209,22 +208,6 @@ fn of_shard(cluster: &Cluster, shard: &Shard) -> Option<Problem> {
     let desired = cluster.wanted_voters as usize;
     (ready < desired)
         .then(|| warning("member", format!("{name} has {ready} of {desired} voters up to date"), STOP_NO_NODE))
-}
-
-/// Names a replica that has applied entries which the leader of a later term lacks. That happens only if most voters
-/// have lost a part of their logs.
-fn of_lost_entries(shard: &Shard) -> Option<Problem> {
-    let leader = shard.replicas.iter().find(|replica| replica.address == shard.leader && replica.has_copy)?;
-    let is_ahead = |replica: &&Replica| {
-        replica.is_in_touch && replica.last_term < leader.last_term && replica.applied_index > leader.last_index
-    };
-    let text = format!(
-        "{} has writes that the master of {} has lost",
-        shard.replicas.iter().find(is_ahead)?.address,
-        shard.name()
-    );
-    let advice = "stop that node, and save its copy with `cairn-admin recover --dir DIR --output BACKUP`. Then start it with an empty dir";
-    Some(Problem { shard: shard.id.clone(), ..warning("damage", text, advice) })
 }
 
 /// Names a replica that makes no progress. It prefers the leader, which knows the client.

@@ -45,21 +45,6 @@ fn a_shard_that_only_a_sentinel_leads_is_an_outage() {
 }
 
 #[test]
-fn a_replica_with_writes_that_the_leader_lacks_is_named() {
-    let mut cluster = cluster(0);
-    let mut is_named = |logs: [(u64, u64); 3]| {
-        for (replica, (term, index)) in cluster.shards[0].replicas.iter_mut().zip(logs) {
-            (replica.has_copy, replica.last_term, replica.last_index, replica.applied_index) =
-                (true, term, index, index);
-        }
-        problems(&cluster).iter().any(|problem| problem.text.starts_with("host:2 has writes"))
-    };
-    assert!(is_named([(2, 50), (2, 50), (1, 150)]));
-    assert!(!is_named([(2, 50), (2, 50), (2, 51)]), "it has reported later than the leader");
-    assert!(!is_named([(2, 50), (2, 50), (1, 49)]));
-}
-
-#[test]
 fn a_loading_node_is_an_outage_only_if_it_leads() {
     let mut cluster = cluster(0);
     cluster.nodes.iter_mut().for_each(|node| node.process = Some(Process { is_loading: true, ..Process::default() }));

@@ -179,6 +179,7 @@ impl Group {
                 snapshots,
                 may_vote: may_vote.subscribe(),
                 declines_leadership: AtomicBool::new(false),
+                holds_lost_writes: AtomicBool::new(false),
                 log: log_state.clone(),
                 heartbeat_disk_wait: config.heartbeat_disk_wait(),
                 receiving: Mutex::new(None),
@@ -201,8 +202,7 @@ impl Group {
             config,
         };
         let group = Self { inner: Arc::new(inner) };
-        let reporting = log_state.clone();
-        group.spawn(async move { reporting.report().await });
+        group.spawn(async move { log_state.report().await });
         group.spawn(group.inner.reads.clone().run(raft.clone(), group.inner.config.answer_timeout()));
         group.spawn(group.clone().send_commit_queries());
         raft.run();
@@ -213,7 +213,7 @@ impl Group {
             clock,
             lease,
             progress,
-            log: log_state,
+            log: group.inner.log.clone(),
             store: group.inner.store.clone(),
             status,
             clocks: ClockPair::new(),

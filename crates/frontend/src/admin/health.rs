@@ -31,6 +31,10 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
             "do not stop it: it writes the file anew from memory, and its log names the file. Then check the disk";
         found.push(problem("damage", "has a damaged file".to_owned(), advice));
     }
+    if node.control.groups().iter().any(Group::holds_lost_writes) {
+        let advice = "stop that node, and save its copy with `cairn-admin recover --dir DIR --output BACKUP`. Then start it with an empty dir";
+        found.push(problem("damage", "has writes that its master has lost".to_owned(), advice));
+    }
     found.extend(replicas.iter().filter_map(of_replica));
     found.extend(replicas.iter().filter_map(|replica| of_availability(node, replica)));
     if let Some((source, why)) = source_failure(node) {

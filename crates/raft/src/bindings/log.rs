@@ -127,6 +127,17 @@ impl LogState {
         self.inner.lock().committed
     }
 
+    /// Whether a leader with these entries lacks one that is committed here. Its terms never fall, so an entry of a later
+    /// term at or before the commit index proves that.
+    pub(crate) fn is_contradicted(&self, leader: &RaftVote, ids: impl Iterator<Item = LogId>) -> bool {
+        let inner = self.inner.lock();
+        // RAFT: a deposed leader may have such an entry (figure 8 of the paper).
+        let is_current = inner.vote.as_ref().is_none_or(|vote| vote.leader_id.term <= leader.leader_id.term);
+        inner.committed.filter(|_| is_current).is_some_and(|committed| {
+            ids.take_while(|id| id.index <= committed.index).any(|id| id.term > committed.term)
+        })
+    }
+
     /// Whether the store has made this vote durable.
     pub(crate) fn has_saved(&self, vote: &RaftVote) -> bool {
         self.inner.lock().vote.as_ref() == Some(vote)

@@ -1,6 +1,7 @@
 //! Reads the stored snapshot and log of a replica, for a backup and to find damage.
 
 use std::io;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
@@ -83,6 +84,12 @@ impl Group {
         let (sender, done) = tokio::sync::oneshot::channel();
         self.inner.store.verify_index(Box::new(move |result| drop(sender.send(result))));
         done.await.unwrap_or_else(|_| Err(io::Error::other("the log store stopped")))
+    }
+
+    /// Whether this replica holds committed entries that the leader has lost. It then refuses all messages of its
+    /// group, so that an operator can save those writes.
+    pub fn holds_lost_writes(&self) -> bool {
+        self.inner.server.holds_lost_writes.load(Ordering::Relaxed)
     }
 
     /// Opens the newest snapshot of this replica; `None` if there is none yet.

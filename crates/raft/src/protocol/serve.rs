@@ -35,7 +35,7 @@ use crate::bindings::log::LogState;
 use crate::bindings::runtime::SeededRuntime;
 use crate::bindings::snapshot::{Sink, SnapshotData, Snapshots};
 use crate::bindings::state::StateMachineAdapter;
-use crate::bindings::types::{RaftSnapshotMeta, RaftVote, Types, raft_log_id};
+use crate::bindings::types::{RaftSnapshotMeta, RaftVote, Types, log_id, raft_log_id};
 use crate::group::timers::LeaderContact;
 use crate::ids::{GroupId, ReplicaId};
 use crate::log_store::SnapshotMeta;
@@ -57,6 +57,8 @@ pub(crate) struct Server {
     pub(crate) may_vote: watch::Receiver<bool>,
     /// True while this replica refuses to be the target of a leader transfer.
     pub(crate) declines_leadership: AtomicBool,
+    /// See [`crate::Group::holds_lost_writes`].
+    pub(crate) holds_lost_writes: AtomicBool,
     pub(crate) log: Arc<LogState>,
     /// How long the answer to a heartbeat may wait for the disk.
     pub(crate) heartbeat_disk_wait: Duration,
@@ -90,6 +92,7 @@ impl Server {
             return answer(Status::Gone);
         }
         match kind {
+            _ if self.holds_lost_writes.load(Ordering::Relaxed) => answer(Status::Retry),
             MessageKind::Append => self.append(class, body),
             MessageKind::Vote | MessageKind::PreVote => self.vote(kind, body),
             MessageKind::Transfer => self.transfer(body),
@@ -108,6 +111,17 @@ impl Server {
 
     fn append(self: &Arc<Self>, class: Class, body: Reader) -> Answer {
         let Some(request) = message::read_append(body) else { return answer(Status::Gone) };
+        let ids = request.prev_log_id.iter().chain(request.entries.iter().map(|entry| &entry.id));
+        // openraft takes every committed entry for equal to the leader's, so the replicas would differ in silence.
+        if self.log.is_contradicted(&request.vote, ids.map(log_id)) {
+            self.holds_lost_writes.store(true, Ordering::Relaxed);
+            tracing::error!(
+                group = %self.group,
+                "the master has LOST writes that are committed here, because most voters run on older copies of their \
+                 directories. This replica keeps them, and follows no master: see `cairn-admin status`"
+            );
+            return answer(Status::Retry);
+        }
         self.record_leader_contact(&request.vote);
         // An append without entries in `Class::Control` is a heartbeat; leaders send no other appends in that class.
         let leader = (class == Class::Control && request.entries.is_empty()).then_some(request.vote);
