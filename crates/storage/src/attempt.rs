@@ -3,20 +3,30 @@
 //! sled asserts where it should return an error, so a damaged file can make it panic. The server's panic hook exits the
 //! process on every panic, so this module installs a hook that runs first. For a panic on one of this module's threads,
 //! that hook sends the message to the caller and never returns, so the server's hook does not run. The thread stays
-//! parked and keeps its resources, because the caller soon reports the error and exits the process.
+//! parked and keeps its resources, because a node with a damaged file must soon be replaced.
 
 use std::cell::RefCell;
 use std::panic::{self, PanicHookInfo};
 use std::path::Path;
-use std::sync::Once;
 use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Once, Weak};
+
+use parking_lot::Mutex;
 
 use crate::Error;
 
+/// The start of the names of sled's own threads. In this crate's tests, that pool serves the stores of all tests.
+const POOL: &str = if cfg!(test) { "test-pool" } else { "sled-io" };
+
+/// Sends the message of a panic to the caller of [`run`].
+type PanicSender = Arc<SyncSender<String>>;
+
 thread_local! {
-    /// Sends the panic message to the caller of [`run`] if this thread panics.
-    static PANIC_SENDER: RefCell<Option<SyncSender<String>>> = const { RefCell::new(None) };
+    static PANIC_SENDER: RefCell<Option<PanicSender>> = const { RefCell::new(None) };
 }
+
+/// Gets the panics of sled's pool while the work of [`run_beside_pool`] lasts.
+static POOL_SENDER: Mutex<Weak<SyncSender<String>>> = Mutex::new(Weak::new());
 
 /// Runs `work` and returns its result. If it panics, `path` is reported as damaged.
 pub(crate) fn run<T: Send + 'static>(
@@ -31,7 +41,7 @@ pub(crate) fn run<T: Send + 'static>(
     let (panic_sender, panics) = sync_channel(1);
     let (done, result) = sync_channel(1);
     let thread = crate::store::spawn("open", move || {
-        PANIC_SENDER.set(Some(panic_sender));
+        PANIC_SENDER.set(Some(Arc::new(panic_sender)));
         let outcome = work();
         // Send the result BEFORE `PANIC_SENDER` is cleared. Clearing it closes the channel of panics, and the caller
         // then takes the result.
@@ -45,12 +55,25 @@ pub(crate) fn run<T: Send + 'static>(
     }
 }
 
-/// On a thread of [`run`], sends the panic message to the caller and parks the thread. Returns `None` on any other
-/// thread.
+/// Like [`run`], but a panic in sled's thread pool counts too. One such call runs at a time.
+pub(crate) fn run_beside_pool<T: Send + 'static>(
+    path: &Path,
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    run(path, || {
+        PANIC_SENDER
+            .with_borrow(|sender| *POOL_SENDER.lock() = sender.as_ref().map(Arc::downgrade).unwrap_or_default());
+        work()
+    })
+}
+
+/// Sends the panic message to the caller of [`run`], and parks the thread. Returns `None` if no such work has panicked.
 fn divert(panic: &PanicHookInfo<'_>) -> Option<()> {
-    let panic_sender = PANIC_SENDER.try_with(|panic_sender| panic_sender.try_borrow_mut().ok()?.take()).ok()??;
-    let message = panic.payload_as_str().unwrap_or("no reason given").to_owned();
-    let _gone = panic_sender.send(message);
+    let panic_sender = match std::thread::current().name() {
+        Some(name) if name.starts_with(POOL) => POOL_SENDER.lock().upgrade()?,
+        _ => PANIC_SENDER.try_with(|panic_sender| panic_sender.try_borrow_mut().ok()?.take()).ok()??,
+    };
+    let _gone = panic_sender.try_send(panic.payload_as_str().unwrap_or("no reason given").to_owned());
     // This crate's own tests let the thread end, so that the next panic of the test process is reported as usual.
     while !cfg!(test) {
         std::thread::park();
@@ -61,6 +84,15 @@ fn divert(panic: &PanicHookInfo<'_>) -> Option<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_panic_of_the_pool_is_damage_too() {
+        let in_pool = || {
+            let _panicked = crate::store::spawn(POOL, || panic!("a segment is torn")).unwrap().join();
+            Ok(())
+        };
+        assert!(run_beside_pool(Path::new("x"), in_pool).unwrap_err().to_string().contains("a segment is torn"));
+    }
 
     #[test]
     fn a_panic_becomes_an_error_with_its_text_and_a_result_is_passed_on() {

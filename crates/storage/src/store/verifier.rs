@@ -81,7 +81,7 @@ impl SledVerifier {
             answered.recv().map_err(|_| stopping())?
         };
         let read = |copy: PathBuf, copied: Copied| {
-            attempt::run(&copy.clone(), move || copied.verify(&disk::open_copy(&copy)?, &copy))
+            attempt::run_beside_pool(&copy.clone(), move || copied.verify(&disk::open_copy(&copy)?, &copy))
         };
         let damage =
             trial::run(&self.raft, make_copy, read)?.map(|why| format!("{} is damaged: {why}", path.display()));
