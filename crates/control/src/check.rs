@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{Clock, Group, GroupId};
+use raft::{Clock, Group, GroupId, IndexVerdict};
 use shard::{CHECK_FORMAT, CheckQuery, CheckRecord, Replica};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -91,17 +91,18 @@ async fn verify_files(node: &ControlPlane, replica: &Arc<Replica>, group: &Group
         if let Some(meta) = meta.as_ref().and_then(|meta| meta.group()) {
             outcome = outcome.and(meta.verify_files(&pace).await);
         }
-        let tried = match node.resources.stats.memory.free_bytes() >= INDEX_TRIAL_BYTES {
+        let verdict = match node.resources.stats.memory.free_bytes() >= INDEX_TRIAL_BYTES {
             true => group.verify_index().await,
-            false => Err(io::Error::new(io::ErrorKind::Unsupported, "the node has too little free memory")),
+            false => IndexVerdict::Skipped("the node has too little free memory".to_owned()),
         };
-        // A damaged or missing file is a fault of the disk, which the status reports as a problem.
-        let is_fault = |why: &io::Error| matches!(why.kind(), io::ErrorKind::InvalidData | io::ErrorKind::NotFound);
-        let failure = tried.as_ref().err().filter(|why| !is_fault(why));
-        *node.checks.skipped_trial.lock() = failure.map(ToString::to_string);
-        match failure.filter(|why| why.kind() == io::ErrorKind::Unsupported) {
-            Some(why) => tracing::warn!("the check does not open a copy of raft/db: {why}"),
-            None => outcome = tried.and(outcome),
+        *node.checks.skipped_trial.lock() = match &verdict {
+            IndexVerdict::Skipped(why) | IndexVerdict::Failed(why) => Some(why.clone()),
+            IndexVerdict::Opens | IndexVerdict::Damaged(_) => None,
+        };
+        match verdict {
+            IndexVerdict::Opens => (),
+            IndexVerdict::Skipped(why) => tracing::warn!("the check does not open a copy of raft/db: {why}"),
+            IndexVerdict::Damaged(why) | IndexVerdict::Failed(why) => outcome = Err(io::Error::other(why)),
         }
         checks.record_files(id, outcome);
     }

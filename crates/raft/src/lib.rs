@@ -43,8 +43,8 @@ pub use group::{Group, GroupError, StoredSnapshot};
 pub use ids::{GroupId, LogId, NodeId, ReplicaId};
 pub use lease::Lease;
 pub use log_store::{
-    Damage, DiskFault, Done, Durability, GroupLog, LogChange, LogStore, SnapshotMeta, SnapshotReader, SnapshotWriter,
-    StoredEntry,
+    Damage, DiskFault, Done, Durability, GroupLog, IndexVerdict, LogChange, LogStore, OnIndexVerdict, SnapshotMeta,
+    SnapshotReader, SnapshotWriter, StoredEntry,
 };
 pub use member::Member;
 pub use protocol::message::{gone, group_of};

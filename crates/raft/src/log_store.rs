@@ -73,6 +73,22 @@ pub enum Durability {
 /// be retried.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
+/// The result of [`LogStore::verify_index`]. The texts are for the operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum IndexVerdict {
+    /// The next start could open the index.
+    Opens,
+    /// The index is damaged, or a file is missing.
+    Damaged(String),
+    /// The store cannot try now.
+    Skipped(String),
+    /// The trial has ended without a result.
+    Failed(String),
+}
+
+/// Gets the result of [`LogStore::verify_index`].
+pub type OnIndexVerdict = Box<dyn FnOnce(IndexVerdict) + Send>;
+
 /// The stored state of a group's log, as it is loaded when a replica starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupLog {
@@ -204,9 +220,8 @@ pub trait LogStore: Clone + Send + Sync + 'static {
     }
 
     /// Verifies that the next start could open the index of all groups' logs. If not, [`Self::fault`] reports that.
-    /// Fails with `Unsupported` if the store cannot try now.
-    fn verify_index(&self, done: Done) {
-        done(Ok(()));
+    fn verify_index(&self, done: OnIndexVerdict) {
+        done(IndexVerdict::Opens);
     }
 
     /// Reads entries `from..to`, as many as fit in `max_bytes` but at least one. The read sees all changes that were

@@ -46,7 +46,7 @@ pub(crate) struct CopiedDirectory {
 
 /// Whether the directory was copied or moved since it was last used: the inode of sled's file differs from the one
 /// recorded in `place`.
-pub(crate) fn is_copy(dir: &Path) -> bool {
+pub(crate) fn has_other_inode(dir: &Path) -> bool {
     let recorded = fs::read_to_string(dir.join("place")).ok().and_then(|text| {
         let inode = text.strip_prefix(HEAD)?.trim().strip_prefix("inode ")?;
         inode.parse::<u64>().ok()

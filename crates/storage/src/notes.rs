@@ -53,7 +53,7 @@ impl Notes {
 
     /// Whether the directory was copied since the last [`Self::mark_original`]. Blocks, so call it only at the start.
     pub fn is_copy(&self) -> bool {
-        origin::is_copy(&self.dir)
+        origin::was_copied(&self.dir)
     }
 
     /// Schedules the record that the directory is an original, and returns without waiting.

@@ -32,7 +32,7 @@ pub fn open(options: &Options) -> Result<Opened, Error> {
     files::create_dir(dir)?;
     let lock = DirectoryLock::take(dir)?;
     copies::tidy(dir)?;
-    let is_copy = copies::is_copy(dir);
+    let is_copy = copies::has_other_inode(dir);
     let own = options.clone();
     let opened = attempt::run(&dir.join("raft"), move || open_parts(&own, is_copy));
     let (identity, parts, is_new) = opened.map_err(|error| if is_copy { error.of_copy(dir) } else { error })?;

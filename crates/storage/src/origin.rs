@@ -17,7 +17,7 @@ use std::time::UNIX_EPOCH;
 const HEAD: &str = "cairn-origin 1\nborn ";
 
 /// Whether the directory was copied since the last [`renew`].
-pub(crate) fn is_copy(dir: &Path) -> bool {
+pub(crate) fn was_copied(dir: &Path) -> bool {
     let path = dir.join("origin");
     let recorded = fs::read_to_string(&path).ok().and_then(|text| text.strip_prefix(HEAD)?.trim().parse::<u128>().ok());
     let found = fs::metadata(&path).ok().as_ref().and_then(birth_ns);

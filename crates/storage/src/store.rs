@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use raft::{
-    Damage, DiskFault, Done, Durability, GroupId, GroupLog, LogChange, LogId, LogStore, SnapshotMeta, StoredEntry,
+    Damage, DiskFault, Done, Durability, GroupId, GroupLog, LogChange, LogId, LogStore, OnIndexVerdict, SnapshotMeta,
+    StoredEntry,
 };
 use tokio::sync::{oneshot, watch};
 use verifier::SledVerifier;
@@ -331,7 +332,7 @@ impl LogStore for Store {
         self.0.files.run_later(move || folders.iter().for_each(|folder| files::evict_cache(folder)));
     }
 
-    fn verify_index(&self, done: Done) {
+    fn verify_index(&self, done: OnIndexVerdict) {
         self.0.verifier.request(done);
     }
 

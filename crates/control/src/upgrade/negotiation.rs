@@ -60,19 +60,21 @@ pub(crate) async fn poll(node: &ControlPlane, log_store: &DynLogStore, round: us
     if is_open { ASK_EVERY } else { ASK_WHILE_OPENING_EVERY }
 }
 
-/// Between two rounds: keeps asking the nodes that have never answered, and returns once all have. A leader evaluates
-/// writes only if every node has answered, and a node may die before the next round.
+/// Between two rounds: keeps asking the nodes that have never answered, and returns once all have. A leader logs
+/// effects only if every node has answered, and a node may die before the next round.
 pub(crate) async fn ask_silent(node: &ControlPlane) {
     loop {
         let mut silent = node.other_nodes();
-        // A replica that has just opened does not know its group's members yet.
-        let expects_members = silent.is_empty() && node.has_peers();
+        // A replicated server that has just opened its group does not know the members yet.
+        let expects_members = node.cluster.is_none() && node.has_peers() && node.home().status().voters.is_empty();
         silent.retain(|other| !node.formats.has_answered(other.node));
         if silent.is_empty() && !expects_members {
             return;
         }
         ask_and_record(node, &silent).await;
-        node.replicas().iter().for_each(|replica| _ = agree(node, replica));
+        if silent.iter().any(|other| node.formats.has_answered(other.node)) {
+            node.replicas().iter().for_each(|replica| _ = agree(node, replica));
+        }
         tokio::time::sleep(ASK_SILENT_EVERY).await;
     }
 }

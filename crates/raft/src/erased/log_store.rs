@@ -8,8 +8,8 @@ use futures_util::future::BoxFuture;
 
 use crate::ids::{GroupId, LogId};
 use crate::log_store::{
-    Damage, DiskFault, Done, Durability, GroupLog, LogChange, LogStore, SnapshotMeta, SnapshotReader, SnapshotWriter,
-    StoredEntry,
+    Damage, DiskFault, Done, Durability, GroupLog, LogChange, LogStore, OnIndexVerdict, SnapshotMeta, SnapshotReader,
+    SnapshotWriter, StoredEntry,
 };
 
 /// Any [`LogStore`]. Cheap to clone.
@@ -73,7 +73,7 @@ impl LogStore for DynLogStore {
         self.0.begin_verification(group);
     }
 
-    fn verify_index(&self, done: Done) {
+    fn verify_index(&self, done: OnIndexVerdict) {
         self.0.verify_index(done);
     }
 
@@ -124,7 +124,7 @@ trait StoreObject: Send + Sync {
     fn fault(&self) -> Option<DiskFault>;
     fn damage(&self, group: GroupId) -> Option<Damage>;
     fn begin_verification(&self, group: GroupId);
-    fn verify_index(&self, done: Done);
+    fn verify_index(&self, done: OnIndexVerdict);
     fn read(&self, group: GroupId, from: u64, to: u64, max_bytes: usize)
     -> BoxFuture<'_, io::Result<Vec<StoredEntry>>>;
     fn create_snapshot(&self, group: GroupId) -> BoxFuture<'_, io::Result<DynSnapshotWriter>>;
@@ -185,7 +185,7 @@ impl<L: LogStore> StoreObject for Erased<L> {
         self.0.begin_verification(group);
     }
 
-    fn verify_index(&self, done: Done) {
+    fn verify_index(&self, done: OnIndexVerdict) {
         self.0.verify_index(done);
     }
 

@@ -9,7 +9,7 @@ use super::Group;
 use crate::bindings::entry::Entry;
 use crate::erased::DynSnapshotReader;
 use crate::ids::LogId;
-use crate::log_store::{Damage, DiskFault, LogStore as _, SnapshotReader as _, StoredEntry};
+use crate::log_store::{Damage, DiskFault, IndexVerdict, LogStore as _, SnapshotReader as _, StoredEntry};
 
 /// How much of the log a verification reads at a time.
 const VERIFY_BYTES: usize = 256 << 10;
@@ -77,13 +77,10 @@ impl Group {
     }
 
     /// Verifies that the next start could open the store's index. That takes some tens of MB of memory.
-    ///
-    /// # Errors
-    /// If it could not, or if that stays unknown.
-    pub async fn verify_index(&self) -> io::Result<()> {
+    pub async fn verify_index(&self) -> IndexVerdict {
         let (sender, done) = tokio::sync::oneshot::channel();
         self.inner.store.verify_index(Box::new(move |result| drop(sender.send(result))));
-        done.await.unwrap_or_else(|_| Err(io::Error::other("the log store stopped")))
+        done.await.unwrap_or_else(|_| IndexVerdict::Failed("the log store stopped".to_owned()))
     }
 
     /// Whether this replica holds committed entries that the leader has lost. It then refuses all messages of its

@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use raft::Done;
+use raft::{IndexVerdict, OnIndexVerdict};
 
 use super::{spawn, stopping};
 use crate::queue::Work;
 use crate::reserve::Reserve;
 use crate::trial::{self, Copied, CopyRequest};
 use crate::watchdog::Watchdog;
-use crate::writer::{Shared, clone_result};
+use crate::writer::Shared;
 use crate::{attempt, disk};
 
 /// The queue of the trials. Its thread does not keep the store open.
@@ -22,7 +22,7 @@ pub(super) struct SledVerifier {
     raft: PathBuf,
     reserve: Arc<Reserve>,
     /// The callers that wait for the next trial; `None` while no trial runs.
-    waiters: Mutex<Option<Vec<Done>>>,
+    waiters: Mutex<Option<Vec<OnIndexVerdict>>>,
 }
 
 impl SledVerifier {
@@ -31,7 +31,7 @@ impl SledVerifier {
     }
 
     /// Calls `done` with the result of a trial that begins after this call.
-    pub(super) fn request(self: &Arc<Self>, done: Done) {
+    pub(super) fn request(self: &Arc<Self>, done: OnIndexVerdict) {
         let mut waiters = self.waiters.lock();
         if let Some(waiters) = &mut *waiters {
             return waiters.push(done);
@@ -40,8 +40,12 @@ impl SledVerifier {
         drop(waiters);
         let verifier = Arc::clone(self);
         if let Err(error) = spawn("trial", move || verifier.serve()) {
-            let failed = Err(error);
-            self.waiters.lock().take().into_iter().flatten().for_each(|done| done(clone_result(&failed)));
+            self.waiters
+                .lock()
+                .take()
+                .into_iter()
+                .flatten()
+                .for_each(|done| done(IndexVerdict::Failed(error.to_string())));
         }
     }
 
@@ -51,28 +55,25 @@ impl SledVerifier {
             let Some(batch) = waiters.take().filter(|batch| !batch.is_empty()) else { return };
             *waiters = Some(Vec::new());
             drop(waiters);
-            let outcome = self.verify();
-            batch.into_iter().for_each(|done| done(clone_result(&outcome)));
+            let verdict = self.verify().unwrap_or_else(|error| IndexVerdict::Failed(error.to_string()));
+            batch.into_iter().for_each(|done| done(verdict.clone()));
         }
     }
 
     /// Runs a trial, and records its result.
-    fn verify(&self) -> io::Result<()> {
+    fn verify(&self) -> io::Result<IndexVerdict> {
         // The watchdog's last result may be some seconds old.
         if let Some(path) = self.shared.watchdog.get().and_then(Watchdog::moved_file) {
-            return Err(io::Error::new(
-                io::ErrorKind::NotFound,
-                format!("{} was moved, replaced or deleted", path.display()),
-            ));
+            return Ok(IndexVerdict::Damaged(format!("{} was moved, replaced or deleted", path.display())));
         }
         let path = self.raft.join("db");
         let bytes = std::fs::metadata(&path)?.len();
         if bytes > trial::FILE_BYTES_MAX {
             let why = format!("the file has more than {} MB", trial::FILE_BYTES_MAX >> 20);
-            return Err(io::Error::new(io::ErrorKind::Unsupported, why));
+            return Ok(IndexVerdict::Skipped(why));
         }
         if !self.reserve.may_journal_grow(bytes) {
-            return Err(io::Error::new(io::ErrorKind::Unsupported, "the disk has no space for a copy"));
+            return Ok(IndexVerdict::Skipped("the disk has no space for a copy".to_owned()));
         }
         let make_copy = || {
             let (answer, answered) = std::sync::mpsc::sync_channel(1);
@@ -86,6 +87,6 @@ impl SledVerifier {
         let damage =
             trial::run(&self.raft, make_copy, read)?.map(|why| format!("{} is damaged: {why}", path.display()));
         self.shared.health.sled_damage.lock().clone_from(&damage);
-        damage.map_or(Ok(()), |why| Err(io::Error::new(io::ErrorKind::InvalidData, why)))
+        Ok(damage.map_or(IndexVerdict::Opens, IndexVerdict::Damaged))
     }
 }

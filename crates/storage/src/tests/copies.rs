@@ -36,7 +36,7 @@ fn a_copy_of_a_directory_at_rest_is_opened() {
             assert_eq!(store.load(GROUP).unwrap().vote, Some(bytes("vote")));
             write(&store, GROUP, append(1, 50 + round..51 + round, 10));
         }
-        assert!(!crate::copies::is_copy(&copy.data()), "it is an original by now");
+        assert!(!crate::copies::has_other_inode(&copy.data()), "it is an original by now");
     }
 }
 
