@@ -141,7 +141,7 @@ fn a_replicated_server_continues_from_the_voter_that_has_skipped() {
 fn a_cluster_uses_a_copy_with_skips_only_after_a_recovery() {
     let mut nodes = Nodes::create_with(3, 0, &["admin-port FREE-PORT", "hold-formats 0.3.0"]);
     let admin = Admin::of(&nodes.list);
-    admin.await_well();
+    admin.await_status(0, "no check compares the copies");
     let _blocked = block(nodes.client(nodes.master_of(0, "{a}")));
     let stops: Vec<_> = nodes.list.iter_mut().map(kill_in_item).collect();
     for (node, (shard, item)) in nodes.list.iter_mut().zip(stops) {
@@ -152,7 +152,7 @@ fn a_cluster_uses_a_copy_with_skips_only_after_a_recovery() {
     }
     admin.await_status(6, "`cairn-admin recover` continues it");
     wait_for("a recovery", || (admin.run("recover --force").0 == 0).then_some(()));
-    admin.await_well();
+    admin.await_status(0, "no check compares the copies");
     let master = nodes.master_of(0, "{a}");
     assert_only_the_script_is_missing(nodes.client(master));
     nodes.list[master].kill();

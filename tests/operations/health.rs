@@ -84,6 +84,9 @@ fn a_follower_that_differs_is_named_fenced_and_replaced() {
     assert!(trio.nodes[odd].client().run("BGREWRITEAOF").text().contains("started"));
     snapshot(&trio.nodes[odd]);
     trio.nodes[odd].kill();
+    let (_, _, warnings) =
+        Admin::offline().run(&format!("recover --dry-run --dir {}", data(&trio.nodes[odd]).display()));
+    assert!(warnings.contains("DIFFERS from its master"), "{warnings}");
     trio.nodes[odd].restart();
     wait_for("a refusal", || trio.nodes[odd].client().run("GET order").is_error(DIFFERS).then_some(()));
 
@@ -331,7 +334,14 @@ fn a_check_says_which_file_it_has_not_verified() {
     // INFO makes the node measure its memory.
     server.client().run("INFO memory");
     admin.says("check", 0, "not all files were verified");
+    assert_eq!(admin.json("check")["omissions"].as_array().map(Vec::len), Some(1));
     admin.await_status(0, "has not verified that raft/db opens, because the node has too little free memory");
+}
+
+#[test]
+fn held_formats_are_a_warning() {
+    let (_server, admin) = alone("--hold-formats 0.3.0");
+    admin.says("status", 0, "no check compares");
 }
 
 #[test]

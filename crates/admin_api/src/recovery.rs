@@ -47,7 +47,8 @@ impl Cluster {
         // RAFT: the log with the latest last entry has every committed entry that any of the others has.
         let copies = group.replicas.iter().filter(|replica| replica.has_copy);
         // The last index of a withdrawn replica stands for its skips, and for no entry.
-        let copy = copies.max_by_key(|copy| (copy.last_term, copy.last_index, !copy.is_withdrawn, !copy.is_hidden));
+        let copy = copies
+            .max_by_key(|copy| (copy.last_term, copy.last_index, !copy.is_withdrawn, !copy.differs, !copy.is_hidden));
         Some(Continuation { group, copy })
     }
 
@@ -95,6 +96,9 @@ impl Continuation<'_> {
             end += ", without the skipped items";
         } else if self.group.has_withdrawn_replica() {
             end += ", WITH the items that another node has skipped";
+        }
+        if copy.differs {
+            end += ", and a check has found that it DIFFERS from its master";
         }
         if copy.last_write_ms > 0 {
             end += &format!(", written {} s ago", now_ms.saturating_sub(copy.last_write_ms) / 1000);

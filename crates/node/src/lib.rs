@@ -29,7 +29,7 @@ pub use platform::{
     Opening, Random, Socket, Stream, ThreadMain, Threads,
 };
 pub use shard::{
-    CrashMarker, FileServer, ImportStopped, ItemId, LogItem, LogItems, MemorySample, Probe, Replay, RequestId,
-    SlotOwnership, TransactionEvent, TransactionHistory, TransactionId, TransactionStep, entry_time_ms,
-    snapshot_time_ms, tolerate_panic,
+    CheckRecord, CrashMarker, FileServer, ImportStopped, ItemId, LogItem, LogItems, MemorySample, Probe, Replay,
+    RequestId, SlotOwnership, TransactionEvent, TransactionHistory, TransactionId, TransactionStep, entry_time_ms,
+    snapshot_check, snapshot_time_ms, tolerate_panic,
 };

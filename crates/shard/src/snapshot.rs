@@ -166,6 +166,22 @@ pub(crate) async fn decode<R: SnapshotReader>(mut chunks: R) -> io::Result<Shard
     decoded.ok_or_else(|| unreadable("its shard metadata cannot be read"))
 }
 
+/// Reads the result of the last check from the head of a snapshot.
+///
+/// # Errors
+/// If the head cannot be read.
+pub async fn snapshot_check(mut chunks: impl SnapshotReader) -> io::Result<Option<CheckRecord>> {
+    let mut reader = rdb::SnapshotReader::new();
+    while reader.owner().is_none()
+        && let Some(chunk) = chunks.read().await?
+    {
+        reader.push(&chunk).map_err(unreadable)?;
+    }
+    let without_keys = Keyspace::new(keyspace::Settings::new([0; 2]));
+    let state = reader.owner().and_then(|mut metadata| decode_metadata(&mut metadata, without_keys));
+    Ok(state.ok_or_else(|| unreadable("its shard metadata cannot be read"))?.check)
+}
+
 /// Reads the log clock from the first chunk of a snapshot, in ms since 1970. `None` if the chunk does not have it.
 pub fn snapshot_time_ms(first_chunk: &[u8]) -> Option<u64> {
     let mut reader = rdb::SnapshotReader::new();

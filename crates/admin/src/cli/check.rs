@@ -42,9 +42,9 @@ impl Operator {
             tokio::time::sleep(POLL_EVERY).await;
         }
         drop(meter);
-        let mut omissions = self.cluster().await?.warnings;
-        omissions.retain(|warning| warning.directive == admin_api::CHECK_DIRECTIVE);
-        self.print(&result, |result| show(result, &omissions));
+        result.omissions = self.cluster().await?.warnings;
+        result.omissions.retain(|warning| warning.directive == admin_api::CHECK_DIRECTIVE);
+        self.print(&result, show);
         Ok(if result.shards.iter().all(has_passed) { 0 } else { AT_RISK })
     }
 
@@ -88,10 +88,10 @@ fn has_passed(check: &ShardCheck) -> bool {
     check.is_done && check.findings.is_empty()
 }
 
-fn show(result: &CheckResult, omissions: &[Warning]) -> String {
+fn show(result: &CheckResult) -> String {
     let failed = result.shards.iter().filter(|check| !has_passed(check)).count();
     let mut lines = vec![match failed {
-        0 if omissions.is_empty() => "OK: all copies are equal and readable".to_owned(),
+        0 if result.omissions.is_empty() => "OK: all copies are equal and readable".to_owned(),
         0 => "OK: all copies are equal, but not all files were verified".to_owned(),
         _ => format!("FAILED: {failed} of {} shards; `cairn-admin status` says what to do", result.shards.len()),
     }];
@@ -106,7 +106,7 @@ fn show(result: &CheckResult, omissions: &[Warning]) -> String {
             lines.extend(finding.keys.iter().map(|key| format!("    {key}")));
         }
     }
-    for Warning { nodes, text, .. } in omissions {
+    for Warning { nodes, text, .. } in &result.omissions {
         lines.push(format!("- {}: {text}", if nodes.is_empty() { "all nodes".to_owned() } else { nodes.join(", ") }));
     }
     lines.join("\n")

@@ -652,6 +652,9 @@ pub struct CheckResult {
     /// In the order of the shards in the status.
     #[prost(message, repeated, tag = "1")]
     pub shards: ::prost::alloc::vec::Vec<ShardCheck>,
+    /// The files that the nodes have not verified. `cairn-admin` fills this in from the status.
+    #[prost(message, repeated, tag = "2")]
+    pub omissions: ::prost::alloc::vec::Vec<Warning>,
 }
 /// The check of one shard.
 #[derive(serde::Serialize, serde::Deserialize)]

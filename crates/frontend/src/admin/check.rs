@@ -31,7 +31,7 @@ pub(crate) async fn check(node: &Service, request: CheckRequest) -> CallResult<C
         };
         reported.iter().find(|check| check.shard == shard.id).cloned().unwrap_or_else(unanswered)
     };
-    Ok(CheckResult { shards: cluster?.shards.iter().map(of_shard).collect() })
+    Ok(CheckResult { shards: cluster?.shards.iter().map(of_shard).collect(), omissions: Vec::new() })
 }
 
 fn requested_after(request: &CheckRequest, shard: &str) -> Option<u64> {
@@ -70,7 +70,7 @@ pub(super) fn of_led_shards(node: &Service, request: &CheckRequest) -> CheckResu
         }
         Some(check)
     };
-    CheckResult { shards: node.control.replicas().iter().filter_map(of_replica).collect() }
+    CheckResult { shards: node.control.replicas().iter().filter_map(of_replica).collect(), omissions: Vec::new() }
 }
 
 fn finding(node: &Service, control::Finding { member, verdict }: control::Finding) -> Finding {

@@ -75,7 +75,7 @@ fn why_no_connections(node: &Service) -> Option<&'static str> {
         .then_some("raise its limit of open files; see its log")
 }
 
-/// Warns of a certificate that expires soon, of a server that follows another one, and of an incomplete check.
+/// Warns of a certificate that expires soon, of a server that follows another one, and of incomplete or missing checks.
 pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
     let warning = |directive: &str, text: String, advice: &str| Warning {
         directive: directive.to_owned(),
@@ -99,7 +99,13 @@ pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
         let text = format!("the last check has not verified that raft/db opens, because {why}");
         warning(admin_api::CHECK_DIRECTIVE, text, "restart only one such node at a time")
     });
-    expiring.into_iter().chain(following).chain(unverified)
+    let lacks_checks = |replica: &Arc<Replica>| !replica.shard.formats.allows(shard::CHECK_FORMAT);
+    let holds = node.config.current().hold_formats != config::HoldFormats::No;
+    let unchecked = (holds && node.control.replicas().iter().any(lacks_checks)).then(|| {
+        let text = "no check compares the copies or reads the files".to_owned();
+        warning("hold-formats", text, "set hold-formats to no once the upgrade is final")
+    });
+    expiring.into_iter().chain(following).chain(unverified).chain(unchecked)
 }
 
 /// Whether a replica could not take over now, or would not after a restart.

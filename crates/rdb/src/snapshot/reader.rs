@@ -84,6 +84,11 @@ impl SnapshotReader {
         self.restored.as_ref().map(|restored| restored.keyspace.clock_ms())
     }
 
+    /// The caller's section. `None` until it was read from the header.
+    pub fn owner(&self) -> Option<&[u8]> {
+        self.restored.as_ref().map(|restored| &restored.owner[..])
+    }
+
     /// Returns the restored keyspace. Call it after the last chunk.
     ///
     /// # Errors

@@ -17,7 +17,7 @@ use raft::{LogId, LogStore as _, StoredMembers};
 use storage::{Opened, Store};
 
 use super::bootstrap::NewGroup;
-use super::stopped_node::{StoppedNode, StoredLog, confirm, newest_time};
+use super::stopped_node::{StoppedNode, StoredLog, confirm, newest_time, warning_if_differs};
 use super::{rescue, runtime};
 use crate::tools::terminal::Terminal;
 
@@ -70,6 +70,9 @@ fn make_only_voter(
         last.term,
         lost.join(" ")
     ));
+    runtime
+        .block_on(warning_if_differs(store, &replica, last.index))?
+        .inspect(|warning| terminal.print_status(warning));
     if terminal.is_dry_run {
         return Ok(vec![format!("this node can go on alone: term {}, index {}, up to {until}", last.term, last.index)]);
     }

@@ -13,7 +13,7 @@ use node::{LocalReplica, LocalReplicas, StoredCluster};
 use raft::{Clock as _, LogId, LogStore as _, SnapshotReader as _, StoredEntry};
 use storage::Store;
 
-use super::stopped_node::{StoredLog, newest_time};
+use super::stopped_node::{StoredLog, newest_time, warning_if_differs};
 use super::{short_id, show_coverage};
 use crate::process::clock::SystemClock;
 use crate::tools::terminal::Terminal;
@@ -48,6 +48,9 @@ pub(super) async fn rescue(
         format!("shard {}: slots {slots}, log up to index {} of term {}", short_id(&id), last.index, last.term)
     };
     let mut lines: Vec<String> = shards.iter().map(line).collect();
+    for (replica, _, last) in &shards {
+        warning_if_differs(store, replica, last.index).await?.inspect(|warning| terminal.print_status(warning));
+    }
     if terminal.is_dry_run {
         return Ok(lines);
     }

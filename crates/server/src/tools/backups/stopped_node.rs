@@ -6,8 +6,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, anyhow, bail};
 use import::Environment as _;
-use node::LocalReplicas;
 use node::config::Settings;
+use node::{CheckRecord, LocalReplica, LocalReplicas};
 use raft::{GroupId, LogStore as _, StoredEntry};
 use storage::{Opened, Store};
 
@@ -86,6 +86,28 @@ pub(super) async fn newest_time(store: &Store, group: GroupId, last_index: u64) 
         newest = entries.iter().rev().find_map(|entry| node::entry_time_ms(&entry.bytes)).or(newest);
     }
     Ok(newest)
+}
+
+/// A warning for the operator if the last check has found that this replica differs from its master.
+pub(super) async fn warning_if_differs(
+    store: &Store,
+    replica: &LocalReplica,
+    last_index: u64,
+) -> anyhow::Result<Option<String>> {
+    let (mut record, first_index) = match store.newest_snapshot(replica.group)? {
+        Some((meta, chunks)) => (node::snapshot_check(chunks).await?, meta.last.index + 1),
+        None => (None, 0),
+    };
+    let mut log = StoredLog::new(store, replica.group, first_index..last_index + 1);
+    while let Some(entries) = log.read().await? {
+        record = entries.iter().rev().find_map(|entry| CheckRecord::of_entry(&entry.bytes)).or(record);
+    }
+    Ok(record.and_then(|record| record.is_fenced(replica.group, replica.replica)).map(|_| {
+        format!(
+            "WARNING: the last check has found that this copy of shard {} DIFFERS from its master. Prefer another copy, or a backup",
+            super::short_id(&replica.group.to_string())
+        )
+    }))
 }
 
 /// Asks the operator, and fails unless the answer is yes.
