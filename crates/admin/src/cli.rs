@@ -38,8 +38,8 @@ use tonic::{Code, Status};
 use arguments::{Arguments, Change, Options, Query, Task};
 use connection::Client;
 pub use jobs::{
-    Access, BackupArguments, ExistingKeys, ImportArguments, Job, JobContext, RecoverArguments, RestoreArguments,
-    VerifyArguments,
+    Access, BackupArguments, ExistingKeys, ImportArguments, Job, JobContext, ListArguments, RecoverArguments,
+    RestoreArguments, VerifyArguments,
 };
 pub use log::{LogCommand, LogShowArguments, LogSkipArguments, StoppedNodeArguments};
 pub use meter::Meter;

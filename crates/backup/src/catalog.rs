@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use crate::{Error, LogReader, Manifest, ShardCopy, format_timestamp, parse_timestamp};
+use crate::{Error, KeyCounts, LogReader, Manifest, ShardCopy, format_timestamp, parse_timestamp};
 
 /// The name of the manifest in the folder of a backup.
 pub(crate) const MANIFEST: &str = "manifest";
@@ -95,27 +95,51 @@ impl Catalog {
         }
     }
 
-    /// Chooses the backup from which the time `to_ms` can be restored with the least work. If `to_ms` is `None`,
-    /// chooses the backup with the latest data.
+    /// Chooses the backup that has what clients had been told at `to_ms`. If `to_ms` is `None`, chooses the backup with
+    /// the latest data. If the time lies in a gap of every backup around it, returns one of those: see [`crate::Fork`].
     ///
     /// # Errors
-    /// If no backup covers that time; the error says which times can be restored. If `to_ms` is `None`, a later backup
-    /// that cannot be read is an error too.
+    /// If no backup has that time, or backups of two servers have it; the error lists them. If `to_ms` is `None`, a
+    /// later backup that cannot be read is an error too.
     pub fn choose(&self, to_ms: Option<u64>) -> Result<&Backup, Error> {
-        let has = |backup: &&Backup| {
-            to_ms.is_none_or(|ms| (backup.manifest.earliest_ms()..=backup.manifest.reaches_ms).contains(&ms))
-        };
-        let suitable = self.backups.iter().filter(has);
-        let found = match to_ms {
-            Some(_) => suitable.max_by_key(|backup| backup.manifest.earliest_ms()),
-            None => suitable.max_by_key(|backup| backup.manifest.reaches_ms),
-        };
-        let found = found.ok_or_else(|| Error::Missing(self.describe(to_ms)))?;
+        to_ms.map_or_else(|| self.newest(), |to_ms| self.at(to_ms))
+    }
+
+    /// The backups of running servers, in the order in which they end.
+    pub fn live(&self) -> Vec<&Backup> {
+        let mut live: Vec<&Backup> = self.backups.iter().filter(|backup| !backup.is_rescued()).collect();
+        live.sort_by_key(|backup| backup.manifest.reaches_ms);
+        live
+    }
+
+    fn at(&self, to_ms: u64) -> Result<&Backup, Error> {
+        let spans = |backup: &&Backup| (backup.manifest.earliest_ms()..=backup.manifest.reaches_ms).contains(&to_ms);
+        let has_gap = |backup: &Backup| backup.manifest.forks().any(|fork| fork.hides(to_ms));
+        // The backup that ends first has seen the fewest later recoveries, rollbacks and removed shards.
+        let rank = |backup: &&Backup| (has_gap(backup), backup.is_rescued(), backup.manifest.reaches_ms);
+        let found = self.backups.iter().filter(spans).min_by_key(rank);
+        let found = found.ok_or_else(|| Error::Missing(self.describe(Some(to_ms))))?;
+        let mut others = self.live().into_iter().filter(spans).filter(|other| !has_gap(other));
+        match others.find(|other| found.manifest.rivals(&other.manifest, to_ms)) {
+            None => Ok(found),
+            Some(rival) => Err(Error::Missing(format!(
+                "two servers or clusters ran at {}, and both have backups here: choose --backup {} or --backup {}. \
+                 `cairn-admin backups` describes them",
+                format_timestamp(to_ms),
+                found.name(),
+                rival.name()
+            ))),
+        }
+    }
+
+    fn newest(&self) -> Result<&Backup, Error> {
+        let found = self.backups.iter().max_by_key(|backup| backup.manifest.reaches_ms);
+        let found = found.ok_or_else(|| Error::Missing(self.describe(None)))?;
         let is_later = |why: &&Error| {
             let folder = why.path().and_then(|manifest| manifest.parent()?.file_name()?.to_str());
             folder.and_then(begun_of).is_none_or(|begun_ms| begun_ms > found.manifest.begun_ms)
         };
-        match self.damaged.iter().find(is_later).filter(|_| to_ms.is_none()) {
+        match self.damaged.iter().find(is_later) {
             None => Ok(found),
             Some(why) => Err(Error::Missing(format!(
                 "the newest backup cannot be used: {why}. To restore the one before it, add --at {}",
@@ -134,19 +158,32 @@ impl Catalog {
                 None => "there is no backup".to_owned(),
             };
         };
-        let range = |backup: &Backup| {
-            format!(
-                "{} to {}",
-                format_timestamp(backup.manifest.earliest_ms()),
-                format_timestamp(backup.manifest.reaches_ms)
-            )
-        };
-        let ranges = self.backups.iter().map(range);
-        format!("no backup has {}; there are: {}", format_timestamp(to_ms), ranges.collect::<Vec<_>>().join(", "))
+        let periods: Vec<String> = self.backups.iter().map(Backup::show_periods).collect();
+        let unread = self.damaged.first().map_or_else(String::new, |why| format!(". Another cannot be used: {why}"));
+        format!("no backup has {}; there are: {}{unread}", format_timestamp(to_ms), periods.join(", "))
     }
 }
 
 impl Backup {
+    /// The name of the backup's folder.
+    pub fn name(&self) -> String {
+        folder_name(self.manifest.begun_ms)
+    }
+
+    /// Formats the periods that can be restored.
+    pub fn show_periods(&self) -> String {
+        let show = |(from_ms, to_ms)| format!("{} to {}", format_timestamp(from_ms), format_timestamp(to_ms));
+        self.manifest.periods().into_iter().map(show).collect::<Vec<_>>().join(" and ")
+    }
+
+    /// Whether the backup was taken from a stopped node. Such a backup records the id of its cluster, or its start time
+    /// is later than its last entry. A running server whose clock is behind gives such times too, but it counts its keys.
+    pub fn is_rescued(&self) -> bool {
+        let manifest = &self.manifest;
+        let has_counts = manifest.shards.iter().any(|shard| manifest.file(&KeyCounts::file_name(&shard.id)).is_some());
+        self.cluster_id().is_some() || manifest.begun_ms > manifest.reaches_ms && !has_counts
+    }
+
     /// Opens the log file of a shard for reading.
     ///
     /// # Errors

@@ -15,7 +15,10 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use crate::{Backup, Error, ShardCopy};
+use crate::{Backup, Error, ShardCopy, Store};
+
+/// How long after the start of a backup its counts are taken as current.
+const VALID_MS: u64 = 10_000;
 
 /// The content of `<shard>/keys`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,14 +49,35 @@ impl KeyCounts {
         Some(Self { after, keys: lines.map(count).collect::<Option<_>>()? })
     }
 
-    /// Reads the key counts of a shard; `None` if the backup has none.
+    /// Sums the keys of all shards of a backup by database; `None` unless every shard has a count.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn sum(backup: &Backup, store: Option<&Store>) -> Result<Option<BTreeMap<u8, u64>>, Error> {
+        let mut sums: BTreeMap<u8, u64> = BTreeMap::new();
+        for shard in &backup.manifest.shards {
+            let Some(counts) = Self::read(backup, shard, store)? else { return Ok(None) };
+            counts.keys.into_iter().for_each(|(database, count)| *sums.entry(database).or_default() += count);
+        }
+        Ok(Some(sums))
+    }
+
+    /// Whether a backup has followed the log for so long that its counts may be outdated.
+    pub fn are_outdated(backup: &Backup) -> bool {
+        backup.manifest.reaches_ms > backup.manifest.begun_ms + VALID_MS
+    }
+
+    /// Reads the key counts of a shard, from the store if one is given; `None` if the backup has none.
     ///
     /// # Errors
     /// If the file cannot be read.
-    pub fn read(backup: &Backup, shard: &ShardCopy) -> Result<Option<Self>, Error> {
+    pub fn read(backup: &Backup, shard: &ShardCopy, store: Option<&Store>) -> Result<Option<Self>, Error> {
         let Some(file) = backup.manifest.file(&Self::file_name(&shard.id)) else { return Ok(None) };
         let path = backup.path.join(&file.path);
-        let text = fs::read_to_string(&path).map_err(Error::io(&path))?;
+        let text = match store {
+            Some(store) => store.read_text(backup, file)?,
+            None => fs::read_to_string(&path).map_err(Error::io(&path))?,
+        };
         Self::decode(&text).map(Some).ok_or_else(|| Error::damaged(&path, "it has no key counts"))
     }
 }

@@ -19,7 +19,7 @@
 //!
 //! - `writer` writes a backup, and `verify` reads and checks a whole backup.
 //! - `catalog` lists the backups of a directory, and `retention` decides which of them are deleted.
-//! - `selection` chooses which copy of each shard is restored.
+//! - `selection` chooses which copy of each shard is restored, and `history` knows which moments a copy lacks.
 //! - `store` keeps copies of backups in S3, and `objects` makes the calls to S3.
 //! - `timestamp` parses and formats points in time, and `error` defines the errors.
 //!
@@ -28,6 +28,7 @@
 mod catalog;
 mod counts;
 mod error;
+mod history;
 mod log;
 mod manifest;
 mod objects;
@@ -41,6 +42,7 @@ mod writer;
 pub use catalog::{Backup, Catalog, cluster_file, users_file};
 pub use counts::KeyCounts;
 pub use error::Error;
+pub use history::{Fork, TermChange};
 pub use log::{LogReader, Record};
 pub use manifest::{FileChecksum, Manifest, ShardCopy, SnapshotPosition};
 pub use retention::RetentionPolicy;

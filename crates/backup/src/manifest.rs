@@ -1,12 +1,13 @@
 //! The manifest of a backup: readable text that lists the contents of the backup and the valid length of each file.
 //!
 //! ```text
-//! cairn-backup 1                      the format version
+//! cairn-backup 2                      the format version; 1 if there is no `fork` line
 //! server 0.1.0                        the version of the server that was backed up
 //! begun 2026-12-19T10:00:00.000Z      when the backup began
 //! reaches 2026-12-19T10:00:07.250Z    the backup has every write that was acknowledged before this time
 //! kind cluster                        `cluster`, or `server` for a standalone server
 //! shard ID slots 0-5460 key A B since MS snapshot TERM INDEX log NEXT
+//! fork TERM left MS began MS          a fork in the log of the shard above: see history.rs
 //! file LENGTH SHA256 ID/log           the checksum of the file's first LENGTH bytes
 //! end SHA256                          the checksum of all lines above
 //! ```
@@ -21,10 +22,12 @@ use std::path::Path;
 use sha2::{Digest as _, Sha256};
 use slot::SlotSet;
 
-use crate::{Error, Record, format_timestamp, parse_timestamp};
+use crate::{Error, Fork, Record, format_timestamp, parse_timestamp};
 
-/// The format that this version writes, and the newest that it reads.
-const FORMAT: u32 = 1;
+/// The format that all versions read.
+const FIRST_FORMAT: u32 = 1;
+/// The format with forks, which is the newest.
+const FORMAT: u32 = 2;
 const HEAD: &str = "cairn-backup ";
 
 /// The parsed manifest of a backup: its times, its shards, and the checksums of its files.
@@ -61,6 +64,8 @@ pub struct ShardCopy {
     pub snapshot: Option<SnapshotPosition>,
     /// The index after the last entry.
     pub next: u64,
+    /// The forks in the log, the oldest first. Manifests of Cairn 0.3.0 and earlier list none.
+    pub forks: Vec<Fork>,
 }
 
 /// The position of a snapshot in the log.
@@ -114,7 +119,9 @@ impl Manifest {
         let first = self.shards.iter().map(|shard| shard.since_ms).filter(|since_ms| *since_ms > 0).min();
         // A shard without a snapshot was empty before its first entry.
         let with_snapshot = self.shards.iter().filter(|shard| shard.snapshot.is_some());
-        with_snapshot.map(|shard| shard.since_ms).chain(first).max().unwrap_or(0)
+        // A running server without any write may have been made a moment ago.
+        let without_writes = if self.begun_ms <= self.reaches_ms { self.begun_ms } else { 0 };
+        with_snapshot.map(|shard| shard.since_ms).chain(first).max().unwrap_or(without_writes)
     }
 
     /// The total size of the backup's files.
@@ -129,17 +136,21 @@ impl Manifest {
     pub(crate) fn encode(&self) -> String {
         let (begun, reaches) = (format_timestamp(self.begun_ms), format_timestamp(self.reaches_ms));
         let kind = if self.is_cluster { "cluster" } else { "server" };
+        let format = if self.forks().next().is_some() { FORMAT } else { FIRST_FORMAT };
         let mut text = format!(
-            "{HEAD}{FORMAT}\nserver {}\nbegun {begun}\nreaches {reaches}\nkind {kind}\n",
+            "{HEAD}{format}\nserver {}\nbegun {begun}\nreaches {reaches}\nkind {kind}\n",
             self.server.replace(char::is_whitespace, "_")
         );
-        for ShardCopy { id, slots, hash_key: [one, other], since_ms, snapshot, next } in &self.shards {
+        for ShardCopy { id, slots, hash_key: [one, other], since_ms, snapshot, next, forks } in &self.shards {
             let slots = if slots.is_empty() { "none" } else { slots };
             let _ = write!(text, "shard {id} slots {slots} key {one} {other} since {since_ms} ");
             if let Some(SnapshotPosition { term, index }) = snapshot {
                 let _ = write!(text, "snapshot {term} {index} ");
             }
             let _ = writeln!(text, "log {next}");
+            for Fork { term, left_ms, began_ms } in forks {
+                let _ = writeln!(text, "fork {term} left {left_ms} began {began_ms}");
+            }
         }
         for FileChecksum { path, length_bytes, sha256 } in &self.files {
             let _ = writeln!(text, "file {length_bytes} {sha256} {path}");
@@ -151,7 +162,7 @@ impl Manifest {
     pub(crate) fn decode(path: &Path, text: &str) -> Result<Self, Error> {
         let format = text.lines().next().and_then(|line| line.strip_prefix(HEAD)?.parse::<u32>().ok());
         match format {
-            Some(FORMAT) => (),
+            Some(FIRST_FORMAT..=FORMAT) => (),
             Some(found) if found > FORMAT => return Err(Error::Newer { path: path.to_path_buf(), found }),
             _ => return Err(Error::damaged(path, "its first line does not name a format")),
         }
@@ -184,7 +195,12 @@ impl Manifest {
                 let hash_key = [one.parse().ok()?, other.parse().ok()?];
                 let (id, slots) = (id.to_owned(), slots.to_owned());
                 let (since_ms, next) = (since.parse().ok()?, next.parse().ok()?);
-                self.shards.push(ShardCopy { id, slots, hash_key, since_ms, snapshot, next });
+                self.shards.push(ShardCopy { id, slots, hash_key, since_ms, snapshot, next, forks: Vec::new() });
+            }
+            ["fork", term, "left", left, "began", began] => {
+                let fork =
+                    Fork { term: term.parse().ok()?, left_ms: left.parse().ok()?, began_ms: began.parse().ok()? };
+                self.shards.last_mut()?.forks.push(fork);
             }
             ["file", length, sha256, path] => {
                 let (path, sha256) = (path.to_owned(), sha256.to_owned());
@@ -215,12 +231,13 @@ mod tests {
             ..Default::default()
         };
         let snapshot = Some(SnapshotPosition { term: 2, index: 7 });
+        let forks = vec![Fork { term: 3, left_ms: 1_766_311_200_200, began_ms: 1_766_311_200_300 }];
         Manifest {
             server: "0.1.0".into(),
             begun_ms: 1_766_311_200_000,
             reaches_ms: 1_766_311_201_000,
             is_cluster: true,
-            shards: vec![shard.clone(), ShardCopy { id: "cd".into(), snapshot, ..shard }],
+            shards: vec![shard.clone(), ShardCopy { id: "cd".into(), snapshot, forks, ..shard }],
             files: vec![FileChecksum { path: "ab/log".into(), length_bytes: 12, sha256: "00ff".into() }],
         }
     }
@@ -237,7 +254,15 @@ mod tests {
             changed[at] ^= 1;
             assert!(Manifest::decode(path, &String::from_utf8(changed).unwrap()).is_err(), "changed at {at}");
         }
-        let newer = text.replace("cairn-backup 1", "cairn-backup 2");
-        assert!(matches!(Manifest::decode(path, &newer), Err(Error::Newer { found: 2, .. })));
+        let newer = text.replace("cairn-backup 2", "cairn-backup 3");
+        assert!(matches!(Manifest::decode(path, &newer), Err(Error::Newer { found: 3, .. })));
+    }
+
+    #[test]
+    fn a_manifest_without_forks_has_the_format_that_earlier_versions_read() {
+        let mut manifest = manifest();
+        manifest.shards[1].forks.clear();
+        assert!(manifest.encode().starts_with("cairn-backup 1\n"));
+        assert_eq!(Manifest::decode(Path::new("manifest"), &manifest.encode()).unwrap(), manifest);
     }
 }

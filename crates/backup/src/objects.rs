@@ -146,7 +146,13 @@ fn build(url: &str, builder: AmazonS3Builder) -> Result<AmazonS3, Error> {
 fn failed(url: &str, error: &object_store::Error) -> Error {
     let text = with_causes(error);
     // `object_store` has no error variant for a denied listing, so detect it from the message.
-    let kind = if text.contains("403 Forbidden") { io::ErrorKind::PermissionDenied } else { io::ErrorKind::Other };
+    let kind = if text.contains("403 Forbidden") {
+        io::ErrorKind::PermissionDenied
+    } else if text.contains("timed out") {
+        io::ErrorKind::TimedOut
+    } else {
+        io::ErrorKind::Other
+    };
     Error::Io { path: url.into(), source: io::Error::new(kind, text) }
 }
 

@@ -1,16 +1,18 @@
 //! The retention policy for backups: `7d,8w` keeps all backups of the last 7 days, and beyond that one a week for 8
-//! weeks.
+//! weeks. The last backups from before a loss of data stay whatever their age.
 
 use std::fs;
 use std::path::Path;
 
-use crate::{Backup, Catalog, Error};
+use crate::{Backup, Catalog, Error, KeyCounts, Store};
 
 const HOUR_MS: u64 = 3_600_000;
 /// The letters for units of time.
 const UNITS: [(char, u64); 4] = [('h', HOUR_MS), ('d', 24 * HOUR_MS), ('w', 168 * HOUR_MS), ('m', 720 * HOUR_MS)];
 /// An unfinished backup that is older than this is treated as abandoned.
 const UNFINISHED_MS: u64 = 24 * HOUR_MS;
+/// For how many ended histories the last backup stays.
+const HISTORIES_MAX: usize = 3;
 
 /// A parsed retention policy, which says which old backups are deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,19 +62,52 @@ impl RetentionPolicy {
     /// # Errors
     /// If a backup cannot be removed.
     pub fn apply(&self, catalog: &Catalog, now_ms: u64) -> Result<usize, Error> {
-        let (old, abandoned) = self.surplus(catalog, now_ms);
+        let (old, abandoned) = self.surplus(catalog, None, now_ms);
         old.iter().try_for_each(|backup| backup.remove())?;
         abandoned.iter().try_for_each(|path| fs::remove_dir_all(path).map_err(Error::io(path)))?;
         Ok(old.len() + abandoned.len())
     }
 
     /// Returns what the policy deletes: the backups that are not retained, and the folders of abandoned backups.
-    pub(crate) fn surplus<'a>(&self, catalog: &'a Catalog, now_ms: u64) -> (Vec<&'a Backup>, Vec<&'a Path>) {
+    pub(crate) fn surplus<'a>(
+        &self,
+        catalog: &'a Catalog,
+        store: Option<&Store>,
+        now_ms: u64,
+    ) -> (Vec<&'a Backup>, Vec<&'a Path>) {
         let reach_ms: Vec<u64> = catalog.backups.iter().map(|backup| backup.manifest.reaches_ms).collect();
         let old = catalog.backups.iter().zip(self.retained(&reach_ms, now_ms)).filter(|(_, is_retained)| !is_retained);
         let abandoned = catalog.unfinished.iter().filter(|(_, begun_ms)| begun_ms + UNFINISHED_MS < now_ms);
-        (old.map(|(backup, _)| backup).collect(), abandoned.map(|(path, _)| &**path).collect())
+        let mut old: Vec<&Backup> = old.map(|(backup, _)| backup).collect();
+        if !old.is_empty() {
+            let protected = before_losses(catalog, store);
+            old.retain(|backup| protected.iter().all(|kept| kept.path != backup.path));
+        }
+        (old, abandoned.map(|(path, _)| &**path).collect())
     }
+}
+
+/// The last backup of each of the latest histories that have ended, and the last with over twice the keys of the newest.
+fn before_losses<'a>(catalog: &'a Catalog, store: Option<&Store>) -> Vec<&'a Backup> {
+    let live = catalog.live();
+    let Some((newest, earlier)) = live.split_last() else { return Vec::new() };
+    let count = |backup: &Backup| KeyCounts::sum(backup, store).map(|keys| Some(keys?.values().sum::<u64>()));
+    let may_have_keys = |backup: &&Backup| !matches!(count(backup), Ok(Some(0))) || KeyCounts::are_outdated(backup);
+    let ended = live.windows(2).rev().filter(|pair| pair[0].manifest.ends_before(&pair[1].manifest));
+    let mut protected: Vec<&Backup> = ended.map(|pair| pair[0]).filter(may_have_keys).take(HISTORIES_MAX).collect();
+    // A count that cannot be read must not cost a backup.
+    let Some(keys_now) = count(newest).unwrap_or(Some(0)) else { return protected };
+    for backup in earlier.iter().rev() {
+        match count(backup) {
+            Ok(Some(keys)) if keys > 2 * keys_now => return [protected, vec![backup]].concat(),
+            Ok(_) => (),
+            Err(_) => protected.push(backup),
+        }
+    }
+    // A continuous backup that began with an empty server has counted none of its keys.
+    let uncounted = earlier.iter().copied().filter(|backup| keys_now == 0 && may_have_keys(backup));
+    protected.extend(uncounted.max_by_key(|backup| backup.manifest.size_bytes()));
+    protected
 }
 
 #[cfg(test)]

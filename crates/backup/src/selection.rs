@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use slot::SlotSet;
 
-use crate::{Backup, Catalog, Error, KeyCounts, ShardCopy};
+use crate::{Backup, Catalog, Error, ShardCopy};
 
 /// A shard, and the backup that it is taken from.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ impl<'a> Selection<'a> {
     /// If there is no backup, or the log of a copy that may be the best cannot be read.
     pub fn merged(catalog: &'a Catalog, to_ms: Option<u64>) -> Result<Self, Error> {
         let mut selection = Self::of(catalog.choose(to_ms)?);
-        if to_ms.is_some() && !is_rescued(selection.newest) {
+        if to_ms.is_some() && !selection.newest.is_rescued() {
             return Ok(selection);
         }
         let mut others = of_same_cluster(selection.newest, catalog);
@@ -85,8 +85,9 @@ impl<'a> Selection<'a> {
         let is_taken = |shard: &ShardCopy| self.shards.iter().any(|taken| taken.shard.id == shard.id);
         if let Some(other) = catalog.backups.iter().rev().find(|backup| !backup.manifest.shards.iter().any(is_taken)) {
             lines.push(format!(
-                "{} is of another server or cluster, or from before a restore: name that folder to take it",
-                other.path.display()
+                "{} is of another server or cluster, or from before a restore: --backup {} takes it",
+                other.path.display(),
+                other.name()
             ));
         }
         lines
@@ -110,7 +111,8 @@ impl Selected<'_> {
     /// Whether the copy has the state at this time. The log of a stopped node ends with the shard's last write.
     fn covers(&self, time_ms: u64) -> bool {
         (self.shard.snapshot.is_none() || self.shard.since_ms <= time_ms)
-            && (is_rescued(self.backup) || time_ms <= self.backup.manifest.reaches_ms)
+            && !self.shard.forks.iter().any(|fork| fork.hides(time_ms))
+            && (self.backup.is_rescued() || time_ms <= self.backup.manifest.reaches_ms)
     }
 
     fn is_ahead_of(&self, other: &Self) -> Result<bool, Error> {
@@ -118,7 +120,7 @@ impl Selected<'_> {
             return Ok(false);
         }
         // Of two backups of a running server, the later one wins. Its log may be shorter, if a disk was rolled back.
-        if !is_rescued(self.backup) && !is_rescued(other.backup) {
+        if !self.backup.is_rescued() && !other.backup.is_rescued() {
             let end = |copy: &Self| (copy.backup.manifest.reaches_ms, copy.shard.next);
             return Ok(end(self) > end(other));
         }
@@ -135,14 +137,6 @@ impl Selected<'_> {
     }
 }
 
-/// Whether a backup was taken from a stopped node. Such a backup records the id of its cluster, or its start time is
-/// later than its last entry. A running server whose clock is behind gives such times too, but it counts its keys.
-fn is_rescued(backup: &Backup) -> bool {
-    let manifest = &backup.manifest;
-    let has_counts = manifest.shards.iter().any(|shard| manifest.file(&KeyCounts::file_name(&shard.id)).is_some());
-    backup.cluster_id().is_some() || manifest.begun_ms > manifest.reaches_ms && !has_counts
-}
-
 /// Returns the backups that come from the same cluster or server as `newest`.
 fn of_same_cluster<'a>(newest: &Backup, catalog: &'a Catalog) -> Vec<&'a Backup> {
     let is_same_kind = |other: &&Backup| other.manifest.is_cluster == newest.manifest.is_cluster;
@@ -150,7 +144,7 @@ fn of_same_cluster<'a>(newest: &Backup, catalog: &'a Catalog) -> Vec<&'a Backup>
         .backups
         .iter()
         .filter(is_same_kind)
-        .partition(|other| is_rescued(other) && other.cluster_id() == newest.cluster_id());
+        .partition(|other| other.is_rescued() && other.cluster_id() == newest.cluster_id());
     // A backup of a running cluster records no cluster id, so match it by its shard ids. It has all shards, and shard
     // ids are unique across clusters.
     let known: BTreeSet<&str> = rescued

@@ -94,10 +94,10 @@ impl Store {
     }
 
     /// Lists the backups in the store. Each gets the path that it would have if it were downloaded into `directory`.
-    /// Manifests that cannot be decoded are in [`Catalog::damaged`].
+    /// Manifests that cannot be fetched or decoded are in [`Catalog::damaged`].
     ///
     /// # Errors
-    /// If the store does not answer, or refuses a request.
+    /// If the store does not answer, or refuses the listing.
     pub fn catalog(&self, directory: &Path) -> Result<Catalog, Error> {
         let mut catalog = Catalog::default();
         for (prefix, name) in self.folders()? {
@@ -130,11 +130,20 @@ impl Store {
         let Some(begun_ms) = begun_of(name) else { return Ok(()) };
         let path = directory.join(name);
         let key = key(prefix, &path, MANIFEST);
-        let Some(bytes) = self.objects.get(&key)? else {
-            catalog.unfinished.push((path, begun_ms));
-            return Ok(());
-        };
         let shown = PathBuf::from(format!("{key} in the store"));
+        let bytes = match self.objects.get(&key) {
+            Ok(Some(bytes)) => bytes,
+            Ok(None) => {
+                catalog.unfinished.push((path, begun_ms));
+                return Ok(());
+            }
+            // The error concerns this object only, as after a lifecycle rule has archived it.
+            Err(Error::Io { source, .. }) if source.kind() != io::ErrorKind::TimedOut && self.folders().is_ok() => {
+                catalog.damaged.push(Error::Io { path: shown, source });
+                return Ok(());
+            }
+            Err(why) => return Err(why),
+        };
         let text = String::from_utf8(bytes).map_err(|_| Error::damaged(&shown, "it is not text"));
         match text.and_then(|text| Manifest::decode(&shown, &text)) {
             Ok(manifest) => catalog.backups.push(Backup { path, manifest }),
@@ -149,6 +158,13 @@ impl Store {
         let name = folder.file_name().unwrap_or_default();
         let is_plain = self.objects.folders(&self.prefix)?.iter().any(|found| name == found.as_str());
         Ok(if is_plain { &self.prefix } else { encoded })
+    }
+
+    /// Reads a short file of a backup from [`Self::catalog`].
+    pub(crate) fn read_text(&self, backup: &Backup, file: &FileChecksum) -> Result<String, Error> {
+        let bytes = self.objects.get(&piece(self.prefix_of(&backup.path)?, &backup.path, file, 0))?;
+        let bytes = bytes.ok_or_else(|| Error::damaged(&backup.path.join(&file.path), "the store lacks it"))?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
     /// Downloads a backup from [`Self::catalog`] into the local folder `backup.path`.
@@ -190,13 +206,13 @@ impl Store {
     }
 
     /// Removes the backups that the policy does not retain.
+    /// A backup whose manifest cannot be read stays. Returns the errors of those.
     ///
     /// # Errors
-    /// If the store fails to remove a backup, or a manifest cannot be read. A backup with an unreadable manifest stays,
-    /// and that error is returned after the others were removed.
-    pub fn keep(&self, keep: &RetentionPolicy, now_ms: u64) -> Result<(), Error> {
+    /// If the store fails to remove a backup.
+    pub fn keep(&self, keep: &RetentionPolicy, now_ms: u64) -> Result<Vec<Error>, Error> {
         let catalog = self.catalog(Path::new(""))?;
-        let (old, abandoned) = keep.surplus(&catalog, now_ms);
+        let (old, abandoned) = keep.surplus(&catalog, Some(self), now_ms);
         for backup in old {
             let prefix = self.prefix_of(&backup.path)?;
             // Remove the manifest BEFORE the files, so that a backup with missing files never seems complete.
@@ -206,7 +222,7 @@ impl Store {
         for folder in abandoned {
             self.objects.remove_all(&key(self.prefix_of(folder)?, folder, ""))?;
         }
-        catalog.damaged.into_iter().next().map_or(Ok(()), Err)
+        Ok(catalog.damaged)
     }
 }
 

@@ -69,14 +69,14 @@ fn what_was_saved_is_read_and_an_unfinished_backup_never_counts() {
 }
 
 #[test]
-fn a_moment_comes_from_the_backup_that_begins_last_before_it() {
+fn a_moment_comes_from_the_backup_that_ends_first_after_it() {
     let directory = Directory::new();
     for begun_ms in [1000, 1060, 5000] {
         write(&directory.0, begun_ms, true);
     }
     let catalog = Catalog::open(&directory.0).unwrap();
     let begun = |to_ms| catalog.choose(to_ms).map(|backup| backup.manifest.begun_ms).map_err(|why| why.to_string());
-    assert_eq!([begun(Some(960)), begun(Some(1080)), begun(None)], [Ok(1000), Ok(1060), Ok(5000)]);
+    assert_eq!([begun(Some(1080)), begun(Some(1101)), begun(None)], [Ok(1000), Ok(1060), Ok(5000)]);
     let why = begun(Some(3000)).unwrap_err();
     assert!(why.contains("no backup has 1970-01-01T00:00:03.000Z; there are: 1970-01-01T00:00:00.950Z to"), "{why}");
     assert_eq!(RetentionPolicy::parse("1h").unwrap().apply(&catalog, 3_605_000).unwrap(), 2);
@@ -232,4 +232,67 @@ fn an_earlier_moment_comes_from_all_rescued_nodes() {
     write_cluster(&directory.0, (1000, 1100), None, &[("bb", "0-199", &[1]), ("cc", "200-16383", &[1])]);
     let catalog = Catalog::open(&directory.0).unwrap();
     assert_eq!(Selection::merged(&catalog, Some(5000)).unwrap().missing_slots().to_string(), "200-16383");
+}
+
+/// Writes a backup of one shard with `keys` keys. Each entry has a term and a time, and a marker has the term 9.
+fn write_history(directory: &Path, reaches_ms: u64, (id, hash_key): (&str, u64), keys: u64, entries: &[(u64, u64)]) {
+    let mut writer = Writer::begin(directory, reaches_ms).unwrap();
+    let record = |&(term, time_ms): &(u64, u64)| Record { term, time_ms, payload: vec![u8::from(term == 9)] };
+    let records: Vec<Record> = entries.iter().map(record).collect();
+    let [log, counts] = ["log", "keys"].map(|name| format!("{id}/{name}"));
+    writer.create(&log).and_then(|()| writer.append_records(&log, &records)).unwrap();
+    writer.create(&counts).and_then(|()| writer.append(&counts, format!("after 0\n0 {keys}\n").as_bytes())).unwrap();
+    let mut shard = ShardCopy { id: id.into(), hash_key: [hash_key; 2], ..ShardCopy::default() };
+    shard.add_records(&records);
+    let changes = TermChange::find_all(writer.log(&log).unwrap(), &shard, reaches_ms, |payload| payload == [1]);
+    shard.forks = changes.unwrap().iter().filter(|change| change.is_fork).map(|change| change.fork).collect();
+    let manifest = Manifest { server: "0".into(), begun_ms: reaches_ms, reaches_ms, ..Manifest::default() };
+    writer.save(&mut Manifest { shards: vec![shard], ..manifest }).unwrap();
+}
+
+#[test]
+fn a_backup_lacks_the_moments_between_the_last_write_of_a_survivor_and_its_recovery() {
+    let recovered = topology::first_term(1);
+    for (entries, periods) in [
+        (&[(1, 100), (2, 0), (2, 500)][..], &[(100, 900)][..]),
+        (&[(1, 100), (1, 200), (recovered, 0), (recovered + 1, 500)], &[(100, 200), (500, 900)]),
+        (&[(1, 100), (9, 500), (10, 700)], &[(100, 100), (500, 900)]),
+        (&[(1, 100), (recovered, 0)], &[(100, 100), (900, 900)]),
+        (&[(recovered, 0), (recovered, 500)], &[(500, 900)]),
+    ] {
+        let directory = Directory::new();
+        write_history(&directory.0, 900, ("aa", 1), 1, entries);
+        assert_eq!(Catalog::open(&directory.0).unwrap().backups[0].manifest.periods(), periods, "{entries:?}");
+    }
+}
+
+#[test]
+fn a_moment_at_which_a_server_and_its_restored_copy_both_ran_needs_a_choice() {
+    let directory = Directory::new();
+    write_history(&directory.0, 900, ("aa", 1), 1, &[(1, 100), (1, 200), (1, 300)]);
+    write_history(&directory.0, 800, ("bb", 1), 1, &[(1, 100), (1, 200), (9, 500)]);
+    let catalog = Catalog::open(&directory.0).unwrap();
+    let chosen = |to_ms| catalog.choose(Some(to_ms)).map(|backup| &*backup.manifest.shards[0].id);
+    assert_eq!([150, 400, 850].map(|to_ms| chosen(to_ms).unwrap()), ["bb", "aa", "aa"]);
+    let why = chosen(600).unwrap_err().to_string();
+    assert!(why.contains("--backup 1970-01-01T00-00-00.800Z or --backup 1970-01-01T00-00-00.900Z"), "{why}");
+}
+
+#[test]
+fn the_last_backups_before_a_loss_outlive_the_policy() {
+    let directory = Directory::new();
+    let add_and_prune = |reaches_ms, shard, keys| {
+        write_history(&directory.0, reaches_ms, shard, keys, &[(1, 1)]);
+        RetentionPolicy::parse("1h").unwrap().apply(&Catalog::open(&directory.0).unwrap(), 1 << 40).unwrap();
+        Catalog::open(&directory.0).unwrap().backups.iter().map(|kept| kept.manifest.reaches_ms).collect::<Vec<_>>()
+    };
+    add_and_prune(1, ("aa", 1), 100);
+    assert_eq!(add_and_prune(2, ("aa", 1), 90), [2]);
+    assert_eq!(add_and_prune(3, ("aa", 1), 0), [2, 3], "FLUSHALL");
+    assert_eq!(add_and_prune(4, ("aa", 1), 5), [2, 4]);
+    assert_eq!(add_and_prune(5, ("aa", 1), 80), [5], "the keys are back");
+    for restart in 6..12 {
+        assert_eq!(add_and_prune(restart, ("aa", restart), 0), [5, restart], "the shard restarts empty");
+    }
+    assert_eq!(add_and_prune(12, ("aa", 11), 500), [5, 12]);
 }

@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::catalog::{MANIFEST, folder_name};
 use crate::manifest::{FileChecksum, hex};
-use crate::{Error, Manifest, Record};
+use crate::{Error, LogReader, Manifest, Record};
 
 /// Appends to the files of one backup, and commits them by replacing the manifest.
 pub struct Writer {
@@ -107,6 +107,15 @@ impl Writer {
         let appended = if bytes.is_empty() { Ok(()) } else { self.append(name, &bytes) };
         self.scratch = bytes;
         appended
+    }
+
+    /// Opens the log of a shard for reading, with all that was written to it.
+    ///
+    /// # Errors
+    /// If the file cannot be opened.
+    pub fn log(&self, name: &str) -> Result<LogReader, Error> {
+        let growing = &self.files[name];
+        LogReader::open(&growing.path, growing.length_bytes)
     }
 
     /// Syncs everything that was written, and then replaces the manifest. That commits the new data to the backup.

@@ -31,5 +31,5 @@ pub use platform::{
 pub use shard::{
     CheckRecord, CrashMarker, FileServer, ImportStopped, ItemId, LogItem, LogItems, MemorySample, Probe, Replay,
     RequestId, SlotOwnership, TransactionEvent, TransactionHistory, TransactionId, TransactionStep, entry_time_ms,
-    snapshot_check, snapshot_time_ms, tolerate_panic,
+    fork_entry, is_fork_entry, snapshot_check, snapshot_time_ms, tolerate_panic,
 };

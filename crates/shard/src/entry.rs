@@ -60,6 +60,9 @@
 //! [`EVICTION_SEED`] marks such an entry. Each item is a transaction of one DEL, with the key's revision as the
 //! precondition. So Cairn 0.1.0 can read these entries too.
 //!
+//! An entry without items and with [`FORK_SEED`] begins a server's new history, after a recovery or a restore. Only
+//! backups read it.
+//!
 //! A replica that cannot read an entry stops ([`EntryError`]); it never guesses.
 
 pub(crate) mod effects;
@@ -107,6 +110,8 @@ pub(crate) const ALL_DATABASES: u8 = DATABASE_COUNT as u8;
 
 /// The random seed that marks an entry of evictions. Any other entry draws this seed with a chance of one in 2^64.
 pub(crate) const EVICTION_SEED: u64 = 0xe71c_7104_5eed_0001;
+/// The random seed that marks the first entry of a new history.
+const FORK_SEED: u64 = 0xf02c_7104_5eed_0002;
 
 /// The offset of the header byte that says whether there is a trailer.
 const HAS_TRAILER_AT: usize = 3;
@@ -618,6 +623,28 @@ fn read_header(bytes: &[u8]) -> Result<Header, EntryError> {
 pub fn entry_time_ms(payload: &[u8]) -> Option<u64> {
     payload.first().filter(|version| **version < u8::MAX)?;
     Some(u64::from_le_bytes(*payload.get(4..HEADER_BYTES)?.first_chunk()?))
+}
+
+/// Builds the entry with which a new history begins. It must be the first entry of its term.
+pub fn fork_entry(now_ms: u64) -> Vec<u8> {
+    let mut payload = Vec::new();
+    begin(&mut payload);
+    let header = Header {
+        version: FIRST_ENTRY_FORMAT,
+        kind: EntryKind::Commands,
+        now_ms,
+        seed: FORK_SEED,
+        sequence: 0,
+        items: 0,
+        databases: ALL_DATABASES,
+    };
+    seal(&mut payload, header);
+    payload
+}
+
+/// Whether [`fork_entry`] has built this entry.
+pub fn is_fork_entry(payload: &[u8]) -> bool {
+    entry_time_ms(payload).is_some_and(|time_ms| payload == fork_entry(time_ms))
 }
 
 #[cfg(test)]

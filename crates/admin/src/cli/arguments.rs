@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use admin_api::KeysRequest;
 use clap::{Args, Parser, Subcommand};
 
-use super::jobs::{self, BackupArguments, ImportArguments, RecoverArguments, RestoreArguments, VerifyArguments};
+use super::jobs::{
+    self, BackupArguments, ImportArguments, ListArguments, RecoverArguments, RestoreArguments, VerifyArguments,
+};
 use super::{LogCommand, ModuleCommand, TlsFiles};
 
 const AFTER_HELP: &str = "\
@@ -179,6 +181,8 @@ pub(super) enum Change {
     /// Write a backup of a running server or cluster
     #[command(after_help = jobs::BACKUP_EXAMPLES)]
     Backup(BackupArguments),
+    /// List the points in time that the backups can restore, with their key counts
+    Backups(ListArguments),
     /// Read every backup completely, and report which points in time, slots and keys each covers
     #[command(after_help = jobs::VERIFY_EXAMPLES)]
     Verify(VerifyArguments),

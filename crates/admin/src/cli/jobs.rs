@@ -46,6 +46,8 @@ Examples:
 pub enum Job {
     /// `backup DIR`
     Backup(BackupArguments),
+    /// `backups`
+    List(ListArguments),
     /// `verify`
     Verify(VerifyArguments),
     /// `restore`
@@ -108,6 +110,17 @@ pub struct BackupArguments {
     pub further: Vec<String>,
 }
 
+/// The arguments of `backups`.
+#[derive(Args, Clone)]
+pub struct ListArguments {
+    /// The backup directory
+    #[arg(required_unless_present = "store", conflicts_with = "store")]
+    pub directory: Option<PathBuf>,
+    /// List the backups of s3://BUCKET/PREFIX or file:///DIRECTORY
+    #[arg(long, value_name = "URL")]
+    pub store: Option<String>,
+}
+
 /// The arguments of `verify`.
 #[derive(Args, Clone, Default)]
 pub struct VerifyArguments {
@@ -135,6 +148,9 @@ pub struct RestoreArguments {
     /// Restore the state at this time, such as 2026-12-19T10:00:00Z. Default: the newest state
     #[arg(long, value_name = "MOMENT")]
     pub at: Option<String>,
+    /// Use only the backup with this name, as `backups` lists it
+    #[arg(long, value_name = "NAME")]
+    pub backup: Option<String>,
     /// Write to the running server or cluster with this client port. If no destination is given, the node of --host
     /// supplies one
     #[arg(long, value_name = "URL", conflicts_with_all = ["dir", "config", "files"])]
@@ -168,7 +184,7 @@ pub struct RestoreArguments {
     pub allow_partial: bool,
     /// Flags for `cairn-server --restore`
     #[arg(last = true, hide = true)]
-    #[arg(conflicts_with_all = ["store", "at", "into", "slots", "dir", "config", "shard", "files", "replace", "keep_existing", "skip_users", "allow_partial"])]
+    #[arg(conflicts_with_all = ["store", "at", "backup", "into", "slots", "dir", "config", "shard", "files", "replace", "keep_existing", "skip_users", "allow_partial"])]
     pub further: Vec<String>,
 }
 

@@ -21,6 +21,7 @@ impl Job {
             }
             Change::Module(command) => Some(Self::Module(command.clone())),
             Change::Log(command) => Some(Self::Log(command.clone())),
+            Change::Backups(list) => Some(Self::List(list.clone())),
             Change::Verify(verify) => Some(Self::Verify(verify.clone())),
             Change::Restore(restore) if restore.further.is_empty() => Some(Self::Restore(restore.clone())),
             Change::Import(import) if import.further.is_empty() && (is_dry_run || !import.runs_on_node()) => {
@@ -43,7 +44,7 @@ impl Operator {
             Job::Restore(restore) if restore.is_into_running() => Some(&restore.into),
             Job::Import(import) => Some(&import.into),
             Job::Module(ModuleCommand::Load { into, .. }) => Some(into),
-            Job::Module(_) | Job::Restore(_) | Job::Verify(_) | Job::Recover(_) | Job::Log(_) => None,
+            Job::Module(_) | Job::Restore(_) | Job::List(_) | Job::Verify(_) | Job::Recover(_) | Job::Log(_) => None,
         };
         let url = match named {
             Some(Some(url)) => Some(url.clone()),

@@ -1,12 +1,13 @@
-//! The backup and disaster recovery jobs: `backup`, `verify`, `restore`, `recover` and `log`.
+//! The backup and disaster recovery jobs: `backup`, `backups`, `verify`, `restore`, `recover` and `log`.
 //!
 //! Each job has a main module and some helpers:
 //!
 //! - `take` runs the `backup` job, including `--follow`. `source` sends requests to the leader of each shard, `write`
 //!   writes one backup, and `upload` sends it to the object store and applies `--keep`.
-//! - `verify` reads and checks backups.
+//! - `list` lists backups, and `verify` reads and checks them.
 //! - `restore` chooses and checks a backup. `rebuild` replays each shard's log and writes an RDB file. `fill` fills a
 //!   data directory whose shards differ from those of the backup, and `staging` makes filling a directory atomic.
+//!   `histories` refuses a moment that a recovery has made uncertain.
 //! - `recover` makes a node the only voter of its shard, and `rescue` writes a node's data as a backup.
 //! - `log_show` lists the items of a node's log, and `log_skip` continues a shard without some of them.
 //! - `stopped_node` opens a node's directory for these jobs, and `bootstrap` writes the directory of a single voter.
@@ -22,6 +23,8 @@
 mod bootstrap;
 mod consistent_cut;
 mod fill;
+mod histories;
+mod list;
 mod log_items;
 mod log_show;
 mod log_skip;
@@ -44,6 +47,7 @@ use backup::Store;
 use slot::{SLOT_COUNT, SlotSet};
 use tokio::runtime::Runtime;
 
+pub(crate) use list::list;
 pub(crate) use log_show::show_log;
 pub(crate) use log_skip::skip_items;
 pub(crate) use recover::{continue_alone, recover};

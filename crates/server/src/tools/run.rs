@@ -41,6 +41,7 @@ fn run(job: Job, JobContext { cairn, is_forced, .. }: JobContext, terminal: &Ter
     let cairn = |timeout| connector::endpoint(cairn.as_ref().expect("this job has a running Cairn"), timeout);
     match job {
         Job::Backup(arguments) => backups::take(&arguments, cairn(connector::BACKUP_TIMEOUT)?, terminal),
+        Job::List(arguments) => backups::list(&arguments),
         Job::Verify(arguments) => backups::verify(&arguments, terminal),
         Job::Restore(arguments) => {
             let keeps_or_replaces = arguments.existing.replace || arguments.existing.keep_existing;

@@ -9,12 +9,14 @@ use node::LocalReplica;
 use node::Random as _;
 use node::config::{PEER_PORT_OFFSET, Settings};
 use raft::{
-    GroupId, LogChange, LogId, LogStore as _, Member, NodeId, RebuiltLog, ReplicaId, StoredEntry, StoredMembers,
+    Clock as _, GroupId, LogChange, LogId, LogStore as _, Member, NodeId, RebuiltLog, ReplicaId, StoredEntry,
+    StoredMembers,
 };
 use storage::{Identity, Store};
 
 use crate::initial_members;
 use crate::platform::SystemRandom;
+use crate::process::clock::SystemClock;
 
 /// How many bytes of log entries are written at once.
 const BATCH_BYTES: usize = 1 << 20;
@@ -25,6 +27,9 @@ pub(super) struct NewGroup {
     log: RebuiltLog<Store>,
     entries: Vec<StoredEntry>,
     bytes: usize,
+    /// The end of the log so far, and the time of its last write.
+    last: Option<LogId>,
+    clock_ms: u64,
     /// The group supersedes the one that the node had.
     is_final: bool,
 }
@@ -40,7 +45,7 @@ impl NewGroup {
     fn with_id(store: &Store, group: GroupId, me: Member, hash_key: [u64; 2]) -> Self {
         let held = LocalReplica { group, replica: ReplicaId(SystemRandom.next_u64()), hash_key };
         let log = RebuiltLog::new(store.clone(), group, Member { replica: held.replica, ..me });
-        Self { held, log, entries: Vec::new(), bytes: 0, is_final: false }
+        Self { held, log, entries: Vec::new(), bytes: 0, last: None, clock_ms: 0, is_final: false }
     }
 
     /// Begins the group that will take the place of `former`, with that replica's addresses and hash seed. If
@@ -64,11 +69,14 @@ impl NewGroup {
 
     /// Writes the snapshot with which the log begins.
     pub(super) async fn snapshot<R: raft::SnapshotReader>(&mut self, last: LogId, chunks: R) -> io::Result<()> {
+        self.last = Some(last);
         self.log.snapshot(last, chunks).await
     }
 
     /// Adds the next entry.
     pub(super) async fn push(&mut self, id: LogId, payload: Bytes) -> io::Result<()> {
+        self.last = Some(id);
+        self.clock_ms = node::entry_time_ms(&payload).unwrap_or(self.clock_ms);
         self.bytes += payload.len();
         self.entries.push(StoredEntry { id, bytes: payload });
         if self.bytes >= BATCH_BYTES { self.write().await } else { Ok(()) }
@@ -82,9 +90,13 @@ impl NewGroup {
         }
     }
 
-    /// Finishes the log, and makes the new Raft group the only one in the node's replica manifest. Until then the
-    /// manifest is unchanged.
+    /// Marks the fork for backups, and makes the new Raft group the only one in the node's replica manifest. Until then
+    /// the manifest is unchanged.
     pub(super) async fn finish(mut self, identity: &Identity) -> anyhow::Result<()> {
+        if let Some(last) = self.last {
+            let fork = node::fork_entry(SystemClock.wall_ms().max(self.clock_ms));
+            self.push(LogId { term: last.term + 1, index: last.index + 1 }, fork.into()).await?;
+        }
         self.write().await?;
         self.log.finish().await?;
         let record = if self.is_final { self.held.record_after(&identity.record()) } else { self.held.record() };

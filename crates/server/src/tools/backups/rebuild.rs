@@ -59,13 +59,15 @@ pub(super) struct Rebuilt {
     pub(super) end_of_import: Option<Bytes>,
     /// How many steps of transactions across shards are restored without the step before them.
     incomplete_steps: usize,
+    /// What the operator should know about the choice of these shards.
+    pub(super) warnings: Vec<String>,
 }
 
 /// One rebuilt shard.
 pub(super) struct RebuiltShard {
     /// The shard's RDB file, and the number of keys in the file.
     pub(super) file: Option<(PathBuf, u64)>,
-    keys: BTreeMap<u8, u64>,
+    pub(super) keys: BTreeMap<u8, u64>,
     owned: SlotOwnership,
     history: TransactionHistory,
     /// The log ends while a transaction across shards is prepared.
@@ -96,7 +98,13 @@ impl Rebuilt {
                 "up to {count} transactions across shards are restored ONLY IN PART: some copies are older than others"
             )
         });
-        self.shards.iter().map(line).chain(incomplete).chain([show_coverage(&self.missing)]).collect()
+        self.shards
+            .iter()
+            .map(line)
+            .chain(incomplete)
+            .chain(self.warnings.clone())
+            .chain([show_coverage(&self.missing)])
+            .collect()
     }
 }
 
@@ -218,7 +226,7 @@ impl Rebuild<'_> {
         stage: &str,
     ) -> anyhow::Result<String> {
         let Selected { backup, shard } = selected;
-        let (counted, mut is_confirmed) = (KeyCounts::read(backup, shard)?, false);
+        let (counted, mut is_confirmed) = (KeyCounts::read(backup, shard, None)?, false);
         let is_due = |next: u64| counted.as_ref().is_some_and(|counted| next > counted.after);
         let agrees = |replay: &Replay| {
             counted.as_ref().is_some_and(|counted| replay.with_data(|data| data.key_counts()) == counted.keys)

@@ -8,11 +8,13 @@ use backup::{
     Backup, Catalog, Manifest, Record, Selection, ShardCopy, SnapshotPosition, Writer, cluster_file, format_timestamp,
     users_file,
 };
+use import::Environment as _;
 use node::config::Users;
 use node::{LocalReplica, LocalReplicas, StoredCluster};
 use raft::{Clock as _, LogId, LogStore as _, SnapshotReader as _, StoredEntry};
 use storage::Store;
 
+use super::histories::record_forks;
 use super::stopped_node::{StoredLog, newest_time, warning_if_differs};
 use super::{short_id, show_coverage};
 use crate::process::clock::SystemClock;
@@ -73,6 +75,7 @@ pub(super) async fn rescue(
     if let Some(group) = held.cluster {
         writer.create(&cluster_file(&group.to_string()))?;
     }
+    record_forks(&writer, &mut manifest)?;
     writer.save(&mut manifest)?;
     let (written, all) = (Backup { path: writer.folder().to_owned(), manifest }, Catalog::open(output)?);
     let coverage = show_coverage(&Selection::of(&written).missing_slots());

@@ -24,6 +24,7 @@ use storage::Opened;
 
 use super::bootstrap::{NewGroup, own_member};
 use super::fill::TemporaryServer;
+use super::histories::Histories;
 use super::rebuild::{Entries, Rebuild, Rebuilt, snapshot_of};
 use super::staging::Staging;
 use super::verify::read_all;
@@ -57,13 +58,18 @@ pub(crate) fn restore(
     let slots = arguments.slots.as_deref().map(parse_slots).transpose()?.unwrap_or_else(SlotSet::all);
     arguments.directories.iter().try_for_each(|directory| refuse_url(directory))?;
     let (store, downloads) = (open_store(arguments.store.as_deref())?, Scratch::temporary());
-    let catalog = find_backups(&arguments.directories, store.as_ref(), downloads.path())?;
+    let mut catalog = find_backups(&arguments.directories, store.as_ref(), downloads.path())?;
+    if let Some(name) = &arguments.backup {
+        catalog = only_backup(catalog, name)?;
+    }
     let selection = match &store {
         None => Selection::merged(&catalog, to_ms)?,
         Some(_) => Selection::of(catalog.choose(to_ms)?),
     };
     selection.unused_backups(&catalog).iter().for_each(|line| terminal.print_status(line));
-    let restore = Restore { arguments, selection: &selection, to_ms, slots, terminal };
+    let allows_partial = arguments.allow_partial;
+    let histories = Histories { catalog: &catalog, store: store.as_ref(), selection: &selection, allows_partial };
+    let restore = Restore { arguments, selection: &selection, histories, to_ms, slots, terminal };
     if to_ms.is_none() {
         restore.refuse_missing(&selection.missing_slots())?;
     }
@@ -108,6 +114,17 @@ fn find_backups(directories: &[PathBuf], store: Option<&Store>, downloads: &Path
     }
 }
 
+/// Reduces the catalog to the backup with this name.
+fn only_backup(catalog: Catalog, name: &str) -> anyhow::Result<Catalog> {
+    if let Some(named) = catalog.backups.into_iter().find(|backup| backup.name() == name) {
+        return Ok(Catalog { backups: vec![named], ..Catalog::default() });
+    }
+    match catalog.damaged.into_iter().find(|why| why.to_string().contains(name)) {
+        Some(why) => Err(why.into()),
+        None => bail!("there is no backup '{name}': `cairn-admin backups` lists the names"),
+    }
+}
+
 /// Downloads a backup, unless an earlier run has already downloaded it.
 fn fetch(store: &Store, backup: &Backup, terminal: &Terminal) -> anyhow::Result<()> {
     if Catalog::open(&backup.path).is_ok_and(|here| here.backups.iter().any(|here| here.manifest == backup.manifest)) {
@@ -128,6 +145,7 @@ fn stored_definitions(rebuilt: &Rebuilt) -> anyhow::Result<Definitions> {
 struct Restore<'a> {
     arguments: &'a RestoreArguments,
     selection: &'a Selection<'a>,
+    histories: Histories<'a>,
     to_ms: Option<u64>,
     /// The slots whose keys go to a running destination.
     slots: SlotSet,
@@ -168,7 +186,8 @@ impl Restore<'_> {
 
     fn rebuild(&self, folder: Option<&Path>) -> anyhow::Result<Rebuilt> {
         let Self { selection, to_ms, terminal, .. } = *self;
-        let rebuilt = Rebuild {
+        let of_moment = to_ms.map(|to_ms| self.histories.check_moment(to_ms)).transpose()?;
+        let mut rebuilt = Rebuild {
             selection,
             to_ms,
             folder,
@@ -181,6 +200,8 @@ impl Restore<'_> {
         }
         .run()?;
         self.refuse_missing(&rebuilt.missing)?;
+        let named_slots = self.arguments.slots.as_ref().map(|_| &self.slots);
+        rebuilt.warnings = of_moment.map_or_else(|| self.histories.check_newest(&rebuilt, named_slots), Ok)?;
         Ok(rebuilt)
     }
 

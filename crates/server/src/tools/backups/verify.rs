@@ -1,19 +1,14 @@
 //! `verify`: reads every backup completely. Backups in a store are downloaded temporarily, one at a time.
 
-use std::collections::BTreeMap;
-
 use admin::cli::VerifyArguments;
 use anyhow::bail;
-use backup::{Backup, Catalog, KeyCounts, Selection, format_timestamp};
+use backup::{Backup, Catalog, KeyCounts, Selection, Store};
 use import::{Environment as _, Report};
 
 use super::rebuild::Rebuild;
 use super::{open_store, refuse_url, show_coverage};
 use crate::tools::scratch::Scratch;
 use crate::tools::terminal::Terminal;
-
-/// If a backup extends further than this past its start, its key counts may be outdated.
-const COUNT_HOLDS_MS: u64 = 10_000;
 
 /// Returns a line for each backup. Fails if one is damaged, or if there is none.
 pub(crate) fn verify(arguments: &VerifyArguments, terminal: &Terminal) -> anyhow::Result<Vec<String>> {
@@ -60,31 +55,21 @@ pub(super) fn read_all(backup: &Backup, terminal: &Terminal) -> anyhow::Result<(
 
 fn check(backup: &Backup, replays: bool, terminal: &Terminal) -> anyhow::Result<String> {
     read_all(backup, terminal)?;
-    let (selection, manifest) = (Selection::of(backup), &backup.manifest);
+    let selection = Selection::of(backup);
     let (missing, keys) = if replays {
         let rebuilt =
             Rebuild { selection: &selection, to_ms: None, folder: None, server: None, allows_partial: false, terminal }
                 .run()?;
         (rebuilt.missing.clone(), format!("; keys after a replay: {}", Report::show_keys(rebuilt.key_counts())))
     } else {
-        (selection.missing_slots(), counted_keys(backup)?.map_or_else(String::new, |keys| format!("; {keys}")))
+        (selection.missing_slots(), counted_keys(backup, None)?.map_or_else(String::new, |keys| format!("; {keys}")))
     };
     let state = if missing.is_empty() { "whole" } else { "undamaged, but PARTIAL" };
-    let (from, to) = (format_timestamp(manifest.earliest_ms()), format_timestamp(manifest.reaches_ms));
-    Ok(format!("{state}, {from} to {to}; {}{keys}", show_coverage(&missing)))
+    Ok(format!("{state}, {}; {}{keys}", backup.show_periods(), show_coverage(&missing)))
 }
 
 /// Formats the key counts that the servers reported for the backup. `None` unless every shard has a count.
-pub(super) fn counted_keys(backup: &Backup) -> anyhow::Result<Option<String>> {
-    let mut sums: BTreeMap<u8, u64> = BTreeMap::new();
-    for shard in &backup.manifest.shards {
-        let Some(counts) = KeyCounts::read(backup, shard)? else { return Ok(None) };
-        counts.keys.into_iter().for_each(|(database, count)| *sums.entry(database).or_default() += count);
-    }
-    let has_followed = backup.manifest.reaches_ms > backup.manifest.begun_ms + COUNT_HOLDS_MS;
-    Ok(Some(format!(
-        "keys{}: {}",
-        if has_followed { " when its first copy ended" } else { "" },
-        Report::show_keys(sums)
-    )))
+pub(super) fn counted_keys(backup: &Backup, store: Option<&Store>) -> anyhow::Result<Option<String>> {
+    let when = if KeyCounts::are_outdated(backup) { " when its first copy ended" } else { "" };
+    Ok(KeyCounts::sum(backup, store)?.map(|sums| format!("keys{when}: {}", Report::show_keys(sums))))
 }

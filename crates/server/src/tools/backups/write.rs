@@ -13,6 +13,7 @@ use import::Environment as _;
 use raft::Clock as _;
 use slot::SLOT_COUNT;
 
+use super::histories::record_forks;
 use super::source::{CopyError, Shard, ShardListing, Source};
 use super::verify::counted_keys;
 use super::{short_id, show_coverage};
@@ -129,7 +130,8 @@ impl OpenBackup {
         let place = open.place.map(|[_, term, index]| SnapshotPosition { term, index });
         let since_ms = open.place.map_or(0, |[clock_ms, ..]| clock_ms);
         let (id, slots) = (shard.id.clone(), shard.slots.clone());
-        let mut copy = ShardCopy { id, slots, hash_key: open.hash_key, since_ms, snapshot: place, next: 0 };
+        let mut copy =
+            ShardCopy { id, slots, hash_key: open.hash_key, since_ms, snapshot: place, ..ShardCopy::default() };
         copy.next = copy.first();
         self.writer.create(&log).map_err(failed)?;
         if place.is_none() {
@@ -160,6 +162,10 @@ impl OpenBackup {
         copy: &mut ShardCopy,
     ) -> Result<(u64, u64), CopyError> {
         let piece = source.log(shard, copy.next)?;
+        // This backup knows the moments up to the loss. With the fork in it, they would lie in the gap.
+        if self.is_committed() && !piece.records.iter().all(|record| copy.is_continued_by(record.term)) {
+            return Err(CopyError::Outdated(format!("shard {} was recovered", short_id(&shard.id))));
+        }
         self.writer.append_records(&log_of(shard), &piece.records).map_err(failed)?;
         copy.add_records(&piece.records);
         Ok((piece.end, piece.covered_ms))
@@ -188,6 +194,9 @@ impl OpenBackup {
             self.users = listed.users;
         }
         self.manifest.reaches_ms = reaches_ms.max(self.manifest.reaches_ms);
+        if !self.is_committed() {
+            record_forks(&self.writer, &mut self.manifest).map_err(failed)?;
+        }
         self.writer.save(&mut self.manifest).map_err(failed)?;
         self.saved.manifest = self.manifest.clone();
         Ok(())
@@ -215,6 +224,11 @@ impl OpenBackup {
             reaches_ms = reaches_ms.min(if copy.next >= end { covered_ms } else { self.manifest.reaches_ms });
         }
         Ok(reaches_ms)
+    }
+
+    /// Whether the backup has a manifest on disk.
+    fn is_committed(&self) -> bool {
+        !self.saved.manifest.shards.is_empty()
     }
 
     /// The reason to begin a new backup in place of this one, if there is any.
@@ -245,7 +259,7 @@ impl OpenBackup {
         let (count, megabytes) = (manifest.shards.len(), manifest.size_bytes().div_ceil(1_000_000));
         let shards = if count == 1 { "1 shard".to_owned() } else { format!("{count} shards") };
         let coverage = show_coverage(&Selection::of(&self.saved).missing_slots());
-        let keys = counted_keys(&self.saved)?.unwrap_or_else(|| "keys: not counted by this server".to_owned());
+        let keys = counted_keys(&self.saved, None)?.unwrap_or_else(|| "keys: not counted by this server".to_owned());
         let last = format!(
             "{}: {shards}, {megabytes} MB, up to {}; {coverage}; {keys}",
             path.display(),
