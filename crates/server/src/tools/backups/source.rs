@@ -1,6 +1,6 @@
 //! The source of a backup: a server or a cluster. Requests go to the current leader of each shard.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::anyhow;
@@ -55,6 +55,10 @@ pub(super) struct Source<'a> {
     tails: BTreeMap<String, Tail>,
     /// The address of each shard's last known leader.
     leaders: BTreeMap<String, String>,
+    /// The shards in the last listing.
+    listed: Vec<Shard>,
+    /// The ids of the shards whose leader has timed out. Requests do not wait for these again.
+    leaderless: BTreeSet<String>,
 }
 
 /// The last copied position in a shard's log. A node that was started on an older copy of its directory has other
@@ -137,16 +141,23 @@ impl<'a> Source<'a> {
             opened_count: 0,
             tails: BTreeMap::new(),
             leaders: BTreeMap::new(),
+            listed: Vec::new(),
+            leaderless: BTreeSet::new(),
         }
     }
 
-    /// Lists the shards. Asks the known leaders first, and then the node that the operator named.
+    /// Lists the shards. Asks the known leaders first, then the node that the operator named, and then all others.
     pub(super) fn list(&mut self) -> Result<ShardListing, CopyError> {
-        let known: Vec<String> = self.leaders.values().cloned().collect();
+        let others = self.listed.iter().flat_map(|shard| &shard.addresses);
         let mut lost = String::new();
-        for address in known.into_iter().chain([self.endpoint.address.clone()]) {
+        for address in distinct(self.leaders.values().chain([&self.endpoint.address]).chain(others)) {
             match self.call(&address, &[b"SHARDCOPY", b"LIST"]) {
-                Ok(listed) => return read_listed(&listed).ok_or_else(|| unknown_reply(&address)),
+                Ok(listed) => {
+                    let listed = read_listed(&listed).ok_or_else(|| unknown_reply(&address))?;
+                    self.listed.clone_from(&listed.shards);
+                    self.leaders.retain(|id, _| listed.shards.iter().any(|shard| shard.id == *id));
+                    return Ok(listed);
+                }
                 Err(Failure::Refused(why)) if Refusal::of(&why) == Refusal::UnknownCommand => {
                     return Err(CopyError::Failed(anyhow!("{address} is no Cairn server of this version: {why}")));
                 }
@@ -254,16 +265,16 @@ impl<'a> Source<'a> {
 
     /// Asks the nodes of a shard until the leader answers. Returns the leader's address and its reply.
     fn ask_leader(&mut self, shard: &Shard, words: &[&[u8]]) -> Result<(String, import::Value), CopyError> {
-        let (begun_ns, mut has_reported) = (SystemClock.monotonic_ns(), false);
+        let begun_ns = SystemClock.monotonic_ns();
+        let has_timed_out = self.leaderless.remove(&shard.id);
+        let mut has_reported = has_timed_out;
         let mut reasons = BTreeMap::new();
         loop {
             // The addresses that the nodes announce may be unreachable from this machine, so try the configured address
             // too.
-            let mut asked: Vec<String> = self.leaders.get(&shard.id).cloned().into_iter().collect();
-            for address in std::iter::once(&self.endpoint.address).chain(&shard.addresses) {
-                asked.extend((!asked.contains(address)).then(|| address.clone()));
-            }
-            for address in asked {
+            let current = self.listed.iter().find(|listed| listed.id == shard.id).unwrap_or(shard);
+            let likely = self.leaders.get(&shard.id).into_iter().chain([&self.endpoint.address]);
+            for address in distinct(likely.chain(&current.addresses)) {
                 let reason = match self.call(&address, words) {
                     Ok(value) => {
                         self.leaders.insert(shard.id.clone(), address.clone());
@@ -290,7 +301,13 @@ impl<'a> Source<'a> {
             }
             self.leaders.remove(&shard.id);
             self.terminal.check_interrupt().map_err(|why| CopyError::Failed(anyhow!(why)))?;
-            if SystemClock.monotonic_ns() - begun_ns >= u64::from(self.timeout_seconds) * 1_000_000_000 {
+            // A recovery moves a shard to other nodes, or gives it another id.
+            if has_reported && self.list().is_ok() && self.listed.iter().all(|listed| listed.id != shard.id) {
+                return Err(CopyError::Outdated(format!("shard {} is gone or has a new id", short_id(&shard.id))));
+            }
+            if has_timed_out || SystemClock.monotonic_ns() - begun_ns >= u64::from(self.timeout_seconds) * 1_000_000_000
+            {
+                self.leaderless.insert(shard.id.clone());
                 return Err(CopyError::NoLeader(format!(
                     "no leader answers for {}. Either the shard has no majority (see cairn-admin status), or this machine cannot \
                      reach the addresses that the nodes announce: then name the port of a listener, or run the backup beside a node",
@@ -321,6 +338,12 @@ impl<'a> Source<'a> {
         }
         called
     }
+}
+
+/// Keeps the first of equal addresses.
+fn distinct<'a>(addresses: impl Iterator<Item = &'a String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    addresses.filter(|address| seen.insert(*address)).cloned().collect()
 }
 
 /// Formats a shard and the answer of each of its nodes, for a message.

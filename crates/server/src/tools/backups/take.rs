@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use admin::cli::BackupArguments;
 use anyhow::{Context as _, bail};
-use backup::{RetentionPolicy, format_timestamp};
+use backup::{Backup, Catalog, RetentionPolicy, format_timestamp};
 use import::{Endpoint, Environment as _};
 use rustix::fs::Mode;
 
 use super::source::{CopyError, Source};
 use super::staging::check_writable;
-use super::upload::Retention;
+use super::upload::Uploads;
 use super::write::OpenBackup;
 use super::{open_store, refuse_url, short_id};
 use crate::tools::terminal::Terminal;
@@ -38,11 +38,11 @@ pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Termi
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let parse = |text| RetentionPolicy::parse(text).context("--keep takes numbers with h, d, w or m, as 7d,8w");
     let keep = arguments.keep.as_deref().map(parse).transpose()?;
-    let mut retention = Retention::new(directory, open_store(arguments.store.as_deref())?, keep);
+    let store = open_store(arguments.store.as_deref())?;
     let mut source = Source::new(from, arguments.timeout.unwrap_or(TIMEOUT_SECONDS), terminal);
     if terminal.is_dry_run {
         check_writable(&std::path::absolute(directory)?)?;
-        retention.check()?;
+        store.iter().try_for_each(|store| store.catalog(directory).map(drop))?;
         return check(&mut source, directory);
     }
     // Lower the priority: the server may run on the same machine, and its clients come first. If this fails, the backup
@@ -50,64 +50,114 @@ pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Termi
     let _lowered = rustix::process::nice(NICENESS);
     let mut running = OpenBackup::begin_with_retries(&mut source, directory)
         .map_err(|why| why.into_error().context("the backup was not finished"))?;
-    let mut errors = ErrorReporter { terminal, last: String::new() };
+    let uploads = store.map(|store| Uploads::new(store, keep.clone(), terminal));
+    let mut job =
+        BackupJob { source, uploads, of_source: ErrorReporter::default(), of_store: ErrorReporter::default() };
     loop {
-        retention.prune(terminal.now_ms())?;
+        if let Some(keep) = &keep {
+            keep.apply(&Catalog::open(directory)?, terminal.now_ms())?;
+        }
         if !arguments.follow {
             break;
         }
         running.describe()?.iter().for_each(|line| terminal.print_status(line));
-        let Some(why) = follow(&mut running, &mut source, &mut retention, &mut errors)? else { break };
-        errors.record(retention.upload(&running.saved, terminal.now_ms()).map_err(|why| why.to_string()));
-        terminal.print_status(&format!("{why}: another backup begins"));
-        running = begin_again(&mut source, directory, &mut errors)?;
-    }
-    if arguments.store.is_some() {
-        terminal.print_status(&format!("{} is complete: sending it to the store", running.saved.path.display()));
-    }
-    let uploaded = retention.upload(&running.saved, terminal.now_ms());
-    uploaded.with_context(|| {
-        format!("the backup is complete in {}, but the store is not up to date", running.saved.path.display())
-    })?;
-    source.report_complete(running.saved.manifest.reaches_ms);
-    running.describe()
-}
-
-/// Keeps copying until another backup should begin, and returns the reason; `None` after Ctrl-C.
-fn follow(
-    running: &mut OpenBackup,
-    source: &mut Source<'_>,
-    retention: &mut Retention<'_>,
-    of_store: &mut ErrorReporter<'_>,
-) -> anyhow::Result<Option<String>> {
-    let terminal = source.terminal;
-    let mut of_source = ErrorReporter { terminal, last: String::new() };
-    for round in 0_u32.. {
-        if round % UPLOAD_EVERY_ROUNDS == 0 {
-            let uploaded = retention.upload(&running.saved, terminal.now_ms());
-            if uploaded.is_ok() {
-                source.report_complete(running.saved.manifest.reaches_ms);
-            }
-            of_store.record(uploaded.map_err(|why| why.to_string()));
-        }
-        terminal.pause(FOLLOW_EVERY);
-        let is_last = terminal.is_interrupted();
-        match running.catch_up(source) {
-            Ok(()) => of_source.record(Ok(())),
-            Err(CopyError::Lost(why) | CopyError::NoLeader(why)) => of_source.record(Err(why)),
-            Err(CopyError::Outdated(why)) => return Ok(Some(why)),
-            Err(CopyError::Failed(why)) => {
+        match job.follow(&mut running, directory) {
+            Ok(Some(next)) => running = next,
+            Ok(None) => break,
+            Err(why) => {
+                // The store should get the last seconds too, but the first error is the one to report.
+                if let Err(unsent) = job.finish(&running.saved) {
+                    terminal.print_status(&format!("{unsent:#}"));
+                }
                 bail!("{why:#}. The backup reaches up to {}", format_timestamp(running.saved.manifest.reaches_ms))
             }
         }
-        if is_last {
-            return Ok(None);
-        }
-        if let Some(why) = running.is_old() {
-            return Ok(Some(why.to_owned()));
+    }
+    job.finish(&running.saved)?;
+    running.describe()
+}
+
+/// A `backup` job that has committed its first backup.
+struct BackupJob<'a> {
+    source: Source<'a>,
+    uploads: Option<Uploads<'a>>,
+    of_source: ErrorReporter,
+    of_store: ErrorReporter,
+}
+
+impl BackupJob<'_> {
+    /// Keeps copying until another backup has to begin, and returns that one; `None` after Ctrl-C.
+    fn follow(&mut self, running: &mut OpenBackup, directory: &Path) -> anyhow::Result<Option<OpenBackup>> {
+        let terminal = self.source.terminal;
+        let mut round = 0;
+        let reason = loop {
+            self.check_upload();
+            if round == 0 {
+                self.publish(&running.saved);
+            }
+            round = (round + 1) % UPLOAD_EVERY_ROUNDS;
+            terminal.pause(FOLLOW_EVERY);
+            let is_last = terminal.is_interrupted();
+            match running.catch_up(&mut self.source) {
+                Ok(()) => self.of_source.record(None, terminal),
+                Err(CopyError::Outdated(why)) => break why,
+                Err(why) => self.retry_after(why)?,
+            }
+            if is_last {
+                return Ok(None);
+            }
+            if let Some(why) = running.is_old() {
+                break why.to_owned();
+            }
+        };
+        terminal.print_status(&format!("{reason}: another backup begins"));
+        loop {
+            self.check_upload();
+            self.publish(&running.saved);
+            terminal.check_interrupt().map_err(anyhow::Error::msg)?;
+            match OpenBackup::begin_with_retries(&mut self.source, directory) {
+                Ok(next) => return Ok(Some(next)),
+                Err(why) => self.retry_after(why)?,
+            }
+            terminal.pause(BEGIN_AGAIN_AFTER);
         }
     }
-    unreachable!("a process does not run for seventy years")
+
+    /// Reports an error of the source. Fails if the error is permanent.
+    fn retry_after(&mut self, error: CopyError) -> anyhow::Result<()> {
+        if let CopyError::Failed(why) = error {
+            return Err(why);
+        }
+        self.of_source.record(Some(format!("{}: trying again", error.into_error())), self.source.terminal);
+        Ok(())
+    }
+
+    /// Begins an upload. Without a store the backup is complete already.
+    fn publish(&mut self, saved: &Backup) {
+        match &mut self.uploads {
+            Some(uploads) => uploads.send(saved),
+            None => self.source.report_complete(saved.manifest.reaches_ms),
+        }
+    }
+
+    fn check_upload(&mut self) {
+        let Some(uploaded) = self.uploads.as_mut().and_then(Uploads::poll) else { return };
+        if let Ok(reaches_ms) = uploaded {
+            self.source.report_complete(reaches_ms);
+        }
+        self.of_store.record(uploaded.err(), self.source.terminal);
+    }
+
+    fn finish(&mut self, saved: &Backup) -> anyhow::Result<()> {
+        if let Some(uploads) = &mut self.uploads {
+            let folder = saved.path.display();
+            self.source.terminal.print_status(&format!("{folder} is complete: sending it to the store"));
+            let uploaded = uploads.finish(saved);
+            uploaded.with_context(|| format!("the backup is complete in {folder}, but the store is not up to date"))?;
+        }
+        self.source.report_complete(saved.manifest.reaches_ms);
+        Ok(())
+    }
 }
 
 /// Performs a dry run: asks the leader of each shard for its key counts.
@@ -126,37 +176,17 @@ fn check(source: &mut Source<'_>, directory: &Path) -> anyhow::Result<Vec<String
     Ok(lines)
 }
 
-/// Begins another backup, as soon as the source can be copied.
-fn begin_again(
-    source: &mut Source<'_>,
-    directory: &Path,
-    errors: &mut ErrorReporter<'_>,
-) -> anyhow::Result<OpenBackup> {
-    loop {
-        match OpenBackup::begin_with_retries(source, directory) {
-            Ok(running) => return Ok(running),
-            Err(CopyError::Failed(why)) => return Err(why),
-            Err(stopped) => errors.record(Err(stopped.into_error().to_string())),
-        }
-        source.terminal.pause(BEGIN_AGAIN_AFTER);
-    }
-}
-
 /// Reports errors to the operator, without repeating the same error.
-struct ErrorReporter<'a> {
-    terminal: &'a Terminal,
-    last: String,
+#[derive(Default)]
+struct ErrorReporter {
+    last: Option<String>,
 }
 
-impl ErrorReporter<'_> {
-    fn record(&mut self, outcome: Result<(), String>) {
-        match outcome {
-            Err(why) if why != self.last => {
-                self.terminal.print_status(&format!("{why}: trying again"));
-                self.last = why;
-            }
-            Ok(()) if !std::mem::take(&mut self.last).is_empty() => self.terminal.print_status("it works again"),
-            _ => (),
+impl ErrorReporter {
+    fn record(&mut self, error: Option<String>, terminal: &Terminal) {
+        if error != self.last {
+            terminal.print_status(error.as_deref().unwrap_or("it works again"));
+            self.last = error;
         }
     }
 }

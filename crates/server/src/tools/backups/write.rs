@@ -173,10 +173,13 @@ impl OpenBackup {
 
     /// Copies the new entries of all logs, and commits them by saving the manifest. Can be called again after an error.
     pub(super) fn catch_up(&mut self, source: &mut Source<'_>) -> Result<(), CopyError> {
-        let mut copies = std::mem::take(&mut self.manifest.shards);
-        let reached = self.copy_logs(source, &mut copies);
-        self.manifest.shards = copies;
-        let reaches_ms = reached?;
+        let reached = self.copy_logs(source);
+        let reaches_ms = match reached {
+            Ok(reaches_ms) => reaches_ms,
+            // Commit the entries of the other shards.
+            Err(CopyError::NoLeader(_)) if self.is_committed() && self.shards.len() > 1 => 0,
+            Err(why) => return Err(why),
+        };
         // List the shards AFTER copying the logs: a new shard may have taken slots from the copied ones.
         let listed = source.list()?;
         if !listed.shards.iter().map(|shard| &shard.id).eq(self.shards.iter().map(|shard| &shard.id)) {
@@ -199,31 +202,44 @@ impl OpenBackup {
         }
         self.writer.save(&mut self.manifest).map_err(failed)?;
         self.saved.manifest = self.manifest.clone();
-        Ok(())
+        reached.map(drop)
     }
 
     /// Copies the logs. Returns the time up to which all of them are complete.
-    fn copy_logs(&mut self, source: &mut Source<'_>, copies: &mut [ShardCopy]) -> Result<u64, CopyError> {
-        let (mut reaches_ms, counts) = (SystemClock.wall_ms(), self.manifest.reaches_ms > 0);
-        for (shard, copy) in self.shards.clone().iter().zip(copies) {
-            // Fix the goal at the current end of the log, so that a busy shard cannot keep the copy running forever.
-            let ((end, covered_ms), mut pieces) = (self.copy_log_batch(source, shard, copy)?, 1);
-            // Before its first commit the backup has no earlier state to fall back on, so ignore the batch limit and
-            // copy to the end.
-            while copy.next < end && (pieces < LOG_BATCHES_MAX || !counts) {
-                self.copy_log_batch(source, shard, copy)?;
-                pieces += 1;
-                if !counts {
-                    let stage = format!("copying the log of shard {}", short_id(&shard.id));
-                    source
-                        .terminal
-                        .step(&stage, copy.next - copy.first(), end - copy.first())
-                        .map_err(CopyError::Failed)?;
-                }
-            }
-            reaches_ms = reaches_ms.min(if copy.next >= end { covered_ms } else { self.manifest.reaches_ms });
+    fn copy_logs(&mut self, source: &mut Source<'_>) -> Result<u64, CopyError> {
+        let mut reached = Ok(SystemClock.wall_ms());
+        for (number, shard) in self.shards.clone().iter().enumerate() {
+            let mut copy = self.manifest.shards[number].clone();
+            let copied = self.copy_log(source, shard, &mut copy);
+            self.manifest.shards[number] = copy;
+            reached = match copied {
+                Ok(covered_ms) => reached.map(|reaches_ms| reaches_ms.min(covered_ms)),
+                Err(why @ CopyError::NoLeader(_)) if self.is_committed() => Err(why),
+                Err(why) => return Err(why),
+            };
         }
-        Ok(reaches_ms)
+        reached
+    }
+
+    /// Copies the log of one shard. Returns the time up to which it is complete.
+    fn copy_log(&mut self, source: &mut Source<'_>, shard: &Shard, copy: &mut ShardCopy) -> Result<u64, CopyError> {
+        // Fix the goal at the current end of the log, so that a busy shard cannot keep the copy running forever.
+        let (end, covered_ms) = self.copy_log_batch(source, shard, copy)?;
+        let mut batches = 1;
+        // Before its first commit the backup has no earlier state to fall back on, so ignore the batch limit and copy to
+        // the end.
+        while copy.next < end && (batches < LOG_BATCHES_MAX || !self.is_committed()) {
+            self.copy_log_batch(source, shard, copy)?;
+            batches += 1;
+            if !self.is_committed() {
+                let stage = format!("copying the log of shard {}", short_id(&shard.id));
+                source
+                    .terminal
+                    .step(&stage, copy.next - copy.first(), end - copy.first())
+                    .map_err(CopyError::Failed)?;
+            }
+        }
+        Ok(if copy.next >= end { covered_ms } else { self.manifest.reaches_ms })
     }
 
     /// Whether the backup has a manifest on disk.
