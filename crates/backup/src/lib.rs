@@ -10,6 +10,7 @@
 //!   <shard>/snapshot                the state of the shard at one entry of its log
 //!   <shard>/log                     the entries after the snapshot                   log.rs
 //!   <shard>/keys                    how many keys the server counted; optional       counts.rs
+//!   <shard>/digest                  the server's digest of the data; optional        digest.rs
 //! ```
 //! A backup is valid once its manifest exists. After that the files only grow, and the manifest records the valid
 //! length of each. So a continuous backup, which keeps appending new log entries, is complete at every moment, even
@@ -27,6 +28,7 @@
 
 mod catalog;
 mod counts;
+mod digest;
 mod error;
 mod history;
 mod log;
@@ -41,6 +43,7 @@ mod writer;
 
 pub use catalog::{Backup, Catalog, cluster_file, users_file};
 pub use counts::KeyCounts;
+pub use digest::ShardDigest;
 pub use error::Error;
 pub use history::{Fork, TermChange};
 pub use log::{LogReader, Record};

@@ -58,7 +58,7 @@ pub use blocked::{CheckPermissions, DEMOTED, Revoked, UNBLOCKED, UnblockReason, 
 pub use changes::packed::{Notification, unpack_keys};
 pub use changes::stream::{StreamBatch, StreamCursor, StreamKind};
 pub use changes::{ChangeObserver, Gate, Gatekeeper, Interest, KeyStep, Report, gate, missed_events};
-pub use check::digest::{KEY_BUCKETS, KeyDigest, OTHER_BUCKETS, VERSION as DIGEST_VERSION};
+pub use check::digest::{KEY_BUCKETS, KeyDigest, OTHER_BUCKETS, PendingDigest, StateDigest, VERSION as DIGEST_VERSION};
 pub use check::record::CheckRecord;
 pub use check::{CheckProgress, CheckQuery, CheckReply, Checks};
 pub use commands::{ModuleTable, tolerate_panic};

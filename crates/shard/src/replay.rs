@@ -118,6 +118,15 @@ impl Replay {
         self.replica.machine.freeze().await
     }
 
+    /// Computes the digest that a check would compute for the current state.
+    ///
+    /// # Errors
+    /// If the replay has stopped.
+    pub async fn digest(&self) -> io::Result<u64> {
+        let digested = self.replica.machine.begin_digest().await.await.map_err(io::Error::other)?;
+        digested.map(|state| state.digest).map_err(io::Error::other)
+    }
+
     /// Loads the state from a snapshot.
     ///
     /// # Errors

@@ -40,7 +40,7 @@ use parking_lot::Mutex;
 use raft::{Clock, CommittedEntry, DynClock, LogId, SnapshotReader};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::check::digest::Digester;
+use crate::check::digest::{DigestSender, Digester};
 use crate::crash_marker::{CrashMarker, SAVE_EVERY};
 use crate::entry::EntryError;
 use crate::entry::item_id::ItemId;
@@ -68,6 +68,7 @@ enum Job {
     Evaluate(Sealed, oneshot::Sender<(Sealed, Option<Evaluated>)>),
     Freeze(oneshot::Sender<FrozenState>),
     Install(u64, Pin<Box<dyn Future<Output = io::Result<ShardState>> + Send>>, oneshot::Sender<io::Result<()>>),
+    Digest(DigestSender),
     Sleep(Duration, oneshot::Sender<()>),
     WriteLocally(LocalWrite, oneshot::Sender<()>),
     Read(Box<BlockingRead>),

@@ -130,7 +130,7 @@ pub struct VerifyArguments {
     /// Read the backups of s3://BUCKET/PREFIX or file:///DIRECTORY
     #[arg(long, value_name = "URL")]
     pub store: Option<String>,
-    /// Also rebuild each shard in memory, and compare its key count with the one that the server reported
+    /// Also rebuild each shard in memory, and compare its digest and key count with those that the server reported
     #[arg(long)]
     pub replay: bool,
 }

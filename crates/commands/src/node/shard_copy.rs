@@ -19,6 +19,8 @@ pub enum ShardCopyCommand {
     Log,
     /// `SHARDCOPY COUNT shard`
     Count,
+    /// `SHARDCOPY DIGEST shard`
+    Digest,
     /// `SHARDCOPY SCRIPTS`
     Scripts,
     /// `SHARDCOPY INDEXES`
@@ -41,6 +43,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     row("SHARDCOPY|CHUNK", Exactly(2), Chunk, "Returns the next piece of the open snapshot.").flags(COPYING),
     row("SHARDCOPY|LOG", Exactly(4), Log, "Returns committed entries of a shard's log.").flags(COPYING),
     row("SHARDCOPY|COUNT", Exactly(3), Count, "Counts the keys of a shard in each database.").flags(COPYING),
+    row("SHARDCOPY|DIGEST", Exactly(3), Digest, "Computes the digest of a shard's data.").flags(COPYING),
     row("SHARDCOPY|SCRIPTS", Exactly(2), Scripts, "Returns the scripts that SCRIPT LOAD has loaded.").flags(COPYING),
     row("SHARDCOPY|INDEXES", Exactly(2), Indexes, "Returns the definitions of the search indexes.").flags(COPYING),
     row("SHARDCOPY|MODULES", Exactly(2), Modules, "Returns the loaded modules with their code.").flags(COPYING),

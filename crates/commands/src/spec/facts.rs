@@ -435,6 +435,7 @@ pub(super) const FACTS: &[(&str, &str, &str, &str)] = &[
     ("SHARDCOPY",                          "7.2.4",             "",                  ""),
     ("SHARDCOPY|CHUNK",                    "7.2.4",             "O(N)",              ""),
     ("SHARDCOPY|COUNT",                    "7.2.4",             "O(1)",              "shard"),
+    ("SHARDCOPY|DIGEST",                   "7.2.4",             "O(N)",              "shard"),
     ("SHARDCOPY|DONE",                     "7.2.4",             "O(1)",              "unix-time-milliseconds:integer"),
     ("SHARDCOPY|HELP",                     "7.2.4",             "O(1)",              ""),
     ("SHARDCOPY|INDEXES",                  "7.2.4",             "O(N)",              ""),

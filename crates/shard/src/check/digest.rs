@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keyspace::{Digest, Frozen, FrozenKey};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
 use super::Checks;
@@ -70,8 +70,24 @@ pub(crate) struct FrozenCheck {
     pub(crate) others: [bytes::Bytes; 2],
 }
 
+/// The digest of one replica's data, as a check would compute it at this log index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StateDigest {
+    /// The last entry that was applied.
+    pub index: u64,
+    /// The digest, in [`VERSION`].
+    pub digest: u64,
+}
+
+/// Receives a digest, or the reason why there is none. Dropping it ends the work.
+pub type PendingDigest = oneshot::Receiver<Result<StateDigest, &'static str>>;
+pub(crate) type DigestSender = oneshot::Sender<Result<StateDigest, &'static str>>;
+
 /// Passes frozen states to the digest task.
-pub(crate) struct Digester(mpsc::Sender<FrozenCheck>);
+pub(crate) struct Digester {
+    checks: mpsc::Sender<FrozenCheck>,
+    backups: mpsc::Sender<(FrozenCheck, DigestSender)>,
+}
 
 impl Digester {
     /// Creates the handle, and the task.
@@ -81,27 +97,41 @@ impl Digester {
     ) -> (Self, impl Future<Output = ()>) {
         // A new check cancels the one before, which ends within a pause.
         let (sender, mut queue) = mpsc::channel::<FrozenCheck>(4);
+        let (backups, mut backup_queue) = mpsc::channel::<(FrozenCheck, DigestSender)>(2);
         let work = async move {
-            while let Some(frozen) = queue.recv().await {
-                let mut task = Task {
-                    checks: &checks,
-                    measure_memory: &measure_memory,
-                    frozen: &frozen,
-                    queue: &queue,
-                    measure_at: Instant::now(),
-                };
-                let why = task.run().await.err().unwrap_or(IS_OVER);
-                checks.with_run(frozen.id, |run| run.abandoned = Some(why));
-            }
+            let for_checks = async {
+                while let Some(frozen) = queue.recv().await {
+                    let ended = Task::new(&checks, &measure_memory, &frozen, &|| queue.is_closed()).run().await;
+                    checks.with_run(frozen.id, |run| run.abandoned = Some(ended.err().unwrap_or(IS_OVER)));
+                }
+            };
+            let for_backups = async {
+                while let Some((frozen, done)) = backup_queue.recv().await {
+                    // The replica's own check may run at the same time.
+                    let private = Checks::default();
+                    private.begin(frozen.id);
+                    let is_cancelled = || done.is_closed() || backup_queue.is_closed();
+                    let digests = Task::new(&private, &measure_memory, &frozen, &is_cancelled).digest().await;
+                    let _ = done.send(digests.map(|digests| StateDigest { index: frozen.id, digest: digests.total() }));
+                }
+            };
+            tokio::join!(for_checks, for_backups);
         };
-        (Self(sender), work)
+        (Self { checks: sender, backups }, work)
+    }
+
+    /// Digests a state outside of a check.
+    pub(crate) fn digest(&self, frozen: FrozenCheck, done: DigestSender) {
+        if let Err(refused) = self.backups.try_send((frozen, done)) {
+            let _ = refused.into_inner().1.send(Err("it is busy with other backups"));
+        }
     }
 
     /// Begins a check.
     pub(crate) fn begin(&self, checks: &Checks, frozen: FrozenCheck) {
         let id = frozen.id;
         checks.begin(id);
-        if self.0.try_send(frozen).is_err() {
+        if self.checks.try_send(frozen).is_err() {
             checks.with_run(id, |run| run.abandoned = Some("it is busy with earlier checks"));
         }
     }
@@ -112,14 +142,24 @@ struct Task<'a> {
     checks: &'a Checks,
     measure_memory: &'a (dyn Fn() -> Option<MemorySample> + Sync),
     frozen: &'a FrozenCheck,
-    queue: &'a mpsc::Receiver<FrozenCheck>,
+    is_cancelled: &'a (dyn Fn() -> bool + Sync),
     measure_at: Instant,
 }
 
-impl Task<'_> {
+impl<'a> Task<'a> {
+    fn new(
+        checks: &'a Checks,
+        measure_memory: &'a (dyn Fn() -> Option<MemorySample> + Sync),
+        frozen: &'a FrozenCheck,
+        is_cancelled: &'a (dyn Fn() -> bool + Sync),
+    ) -> Self {
+        Self { checks, measure_memory, frozen, is_cancelled, measure_at: Instant::now() }
+    }
+
     async fn run(&mut self) -> Result<(), &'static str> {
         let (checks, id) = (self.checks, self.frozen.id);
-        self.digest().await?;
+        let digests = self.digest().await?;
+        checks.with_run(id, |run| run.digests = Some(digests));
         let mut asked = Instant::now();
         while asked.elapsed() < ASKED_WITHIN && checks.record().is_none_or(|record| record.id < id) {
             self.pause(POLL_EVERY).await?;
@@ -134,7 +174,7 @@ impl Task<'_> {
         Ok(())
     }
 
-    async fn digest(&mut self) -> Result<(), &'static str> {
+    async fn digest(&mut self) -> Result<Digests, &'static str> {
         let mut buckets = vec![0_u64; KEY_BUCKETS];
         self.each_key(|bucket, key| buckets[bucket] = buckets[bucket].wrapping_add(key.content_digest())).await?;
         for (number, content) in self.frozen.others.iter().enumerate() {
@@ -143,8 +183,7 @@ impl Task<'_> {
             digest.bytes(content);
             buckets.push(digest.finish());
         }
-        self.checks.with_run(self.frozen.id, |run| run.digests = Some(Digests(buckets.into())));
-        Ok(())
+        Ok(Digests(buckets.into()))
     }
 
     async fn list(&mut self, buckets: &[u16]) -> Result<Vec<KeyDigest>, &'static str> {
@@ -187,7 +226,7 @@ impl Task<'_> {
 
     async fn pause(&mut self, time: Duration) -> Result<(), &'static str> {
         sleep(time).await;
-        if self.checks.newest_id() != self.frozen.id || self.queue.is_closed() {
+        if self.checks.newest_id() != self.frozen.id || (self.is_cancelled)() {
             return Err(IS_OVER);
         }
         if Instant::now() >= self.measure_at {

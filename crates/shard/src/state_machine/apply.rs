@@ -28,7 +28,7 @@ use super::rules::{self, acknowledge};
 use super::turn::{EntryPosition, Turn};
 use super::{Job, OnSettings, check, eviction, import, items, slot_migration, users};
 use crate::batch::Batch;
-use crate::check::digest::Digester;
+use crate::check::digest::{DigestSender, Digester};
 use crate::entry::{EntryKind, IMPORT_FORMAT, Reader, SCRIPTS_FORMAT, SLOT_MIGRATION_FORMAT, USERS_FORMAT};
 use crate::evaluation::evaluate;
 use crate::inbox::Delivery;
@@ -98,6 +98,10 @@ impl Apply {
         }
     }
 
+    fn digest(&self, done: DigestSender) {
+        self.digester.digest(check::freeze(&self.shard.data.read(), &self.settings, self.applied_index), done);
+    }
+
     pub(super) async fn run(&mut self, job: Job) {
         match job {
             Job::Apply(entries, done) => {
@@ -152,6 +156,7 @@ impl Apply {
                 let installed = decoding.await.map(|state| self.replace(last, state));
                 let _ = done.send(installed);
             }
+            Job::Digest(done) => self.digest(done),
             Job::Sleep(time, done) => {
                 tokio::time::sleep(time).await;
                 let _ = done.send(());
@@ -316,14 +321,8 @@ impl Apply {
                 eviction::evict(turn, &mut reader, &mut position, own.is_some())
             }
             (EntryKind::Commands | EntryKind::Evaluated, Some(batch)) if !batch.has_no_clients => {
-                items::run_with_replies(
-                    turn,
-                    &mut reader,
-                    &mut position,
-                    batch,
-                    &mut self.read_ranges,
-                    &mut self.deliveries,
-                )
+                let Self { read_ranges, deliveries, .. } = self;
+                items::run_with_replies(turn, &mut reader, &mut position, batch, read_ranges, deliveries)
             }
             (EntryKind::Commands | EntryKind::Evaluated | EntryKind::EffectsPart, _) => {
                 items::run_without_replies(turn, &mut reader, &mut position)

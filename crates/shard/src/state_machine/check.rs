@@ -5,10 +5,11 @@ use tokio::sync::oneshot;
 
 use super::turn::Turn;
 use super::{Applied, Job, StateMachine};
-use crate::check::digest::{Digester, FrozenCheck};
+use crate::check::digest::{Digester, FrozenCheck, PendingDigest};
 use crate::check::record::{BEGIN, CheckRecord};
 use crate::entry::{EntryError, Reader};
 use crate::shard::Shard;
+use crate::state::data::Data;
 use crate::state::settings::ShardSettings;
 
 /// A string that only one replica stores.
@@ -36,6 +37,21 @@ impl StateMachine {
         let (done, written) = oneshot::channel();
         self.ask(Job::WriteLocally(write, done), written).await;
     }
+
+    /// Begins to digest the current data of this replica alone, for a backup.
+    pub async fn begin_digest(&self) -> PendingDigest {
+        let (done, digested) = oneshot::channel();
+        // If the apply thread is gone, the receiver reports that.
+        drop(self.jobs.send(Job::Digest(done)).await);
+        digested
+    }
+}
+
+/// Freezes what a digest covers. `index` is the last entry that was applied.
+pub(super) fn freeze(data: &Data, settings: &ShardSettings, index: u64) -> FrozenCheck {
+    let key_count = (0..DATABASE_COUNT).map(|database| data.key_count(database)).sum();
+    let others = [data.scripts.functions.payload.clone(), settings.users.payload.clone()];
+    FrozenCheck { id: index, keys: data.freeze_all(), key_count, others }
 }
 
 pub(super) fn apply_check_entry(
@@ -47,9 +63,7 @@ pub(super) fn apply_check_entry(
     let Turn { shard, data, index, .. } = turn;
     let words = reader.array()?;
     if words.name() == BEGIN.as_bytes() {
-        let key_count = (0..DATABASE_COUNT).map(|database| data.key_count(database)).sum();
-        let others = [data.scripts.functions.payload.clone(), settings.users.payload.clone()];
-        digester.begin(&shard.checks, FrozenCheck { id: *index, keys: data.freeze_all(), key_count, others });
+        digester.begin(&shard.checks, freeze(data, settings, *index));
     } else {
         let record =
             CheckRecord::parse(words).ok_or(EntryError::Malformed("a check that this version does not know"))?;

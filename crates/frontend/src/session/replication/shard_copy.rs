@@ -11,6 +11,8 @@
 //!   Each entry has a term, a time in ms and a payload. If the reply has all entries before `end`, ask for `end` next.
 //! - `COUNT shard` replies with a log index, the number of open slots, and pairs of a database and its key count. The
 //!   keys were counted at that index or at a later one.
+//! - `DIGEST shard` replies with a log index, the version of the digest, and the digest of the data at that index, all
+//!   as strings. If the digest takes longer than a second, the reply is null: ask again.
 //! - `SCRIPTS` replies with the scripts that SCRIPT LOAD has loaded.
 //! - `INDEXES` replies with the commands that create the search indexes, each encoded as a RESP array.
 //! - `MODULES` replies with the loaded modules, each as `StoredModule` encodes it.
@@ -23,11 +25,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use commands::ShardCopyCommand;
 use raft::{Clock, StoredSnapshot};
 use resp::{Arguments, ErrorLine, Reply};
-use shard::{Replica, entry_time_ms, snapshot_time_ms};
+use shard::{DIGEST_VERSION, PendingDigest, Replica, entry_time_ms, snapshot_time_ms};
 use slot::SlotSet;
 
 use crate::client::registry::Client;
@@ -37,6 +40,8 @@ use crate::session::{Deferred, Next};
 
 /// The most bytes of entries in a reply. A single longer entry is still returned.
 const LOG_BYTES_MAX: usize = 1 << 20;
+/// How long DIGEST waits for the result.
+const DIGEST_WAIT: Duration = Duration::from_secs(1);
 
 const NOT_LEADING: &str = "NOTLEADING this node does not lead that shard";
 const NO_SNAPSHOT: &str = "ERR no snapshot is open: SHARDCOPY SNAPSHOT opens one";
@@ -45,6 +50,8 @@ const NO_SNAPSHOT: &str = "ERR no snapshot is open: SHARDCOPY SNAPSHOT opens one
 #[derive(Default)]
 pub(crate) struct ShardCopy {
     snapshot: Option<Box<OpenSnapshot>>,
+    /// The digest that the client waits for, with the id of its shard.
+    digest: Option<Box<(Vec<u8>, PendingDigest)>>,
 }
 
 /// A snapshot that a client copies.
@@ -88,6 +95,7 @@ impl ShardCopy {
             ShardCopyCommand::Chunk => self.next_chunk(reply).await,
             ShardCopyCommand::Log => copy_log(node, words, reply).await,
             ShardCopyCommand::Count => count_keys(node, words, reply).await,
+            ShardCopyCommand::Digest => self.digest(node, &words[0], reply).await,
             ShardCopyCommand::Scripts => {
                 list_scripts(node, reply).await;
                 Ok(())
@@ -122,6 +130,22 @@ impl ShardCopy {
             reply.integer(i64::try_from(number).unwrap_or(i64::MAX));
         }
         self.snapshot = Some(Box::new(OpenSnapshot { snapshot, first: first.map(|first| first.to_vec()) }));
+        Ok(())
+    }
+
+    async fn digest(&mut self, node: &Service, shard: &[u8], reply: &mut Reply) -> Result<(), ErrorLine> {
+        let mut pending = match self.digest.take().filter(|pending| pending.0 == shard) {
+            Some(pending) => pending,
+            None => Box::new((shard.to_vec(), led_replica(node, shard)?.machine.begin_digest().await)),
+        };
+        let Ok(ended) = tokio::time::timeout(DIGEST_WAIT, &mut pending.1).await else {
+            self.digest = Some(pending);
+            reply.null();
+            return Ok(());
+        };
+        let state = ended.map_err(|_| NOT_LEADING)?.map_err(ErrorLine::err)?;
+        reply.array(3);
+        [state.index, DIGEST_VERSION.into(), state.digest].iter().for_each(|number| reply.bulk(number.to_string()));
         Ok(())
     }
 

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
-use backup::{KeyCounts, Record, Selected, Selection, format_timestamp};
+use backup::{KeyCounts, Record, Selected, Selection, ShardDigest, format_timestamp};
 use bytes::Bytes;
 use import::Report;
 use node::{FileServer, OsThreads, Replay, SlotOwnership, Threads, TransactionHistory};
@@ -40,6 +40,8 @@ pub(super) struct Rebuild<'a> {
     pub(super) server: Option<FileServer>,
     /// Whether key counts that differ from the server's are only reported instead of refused.
     pub(super) allows_partial: bool,
+    /// Whether the data must have the digests that the servers reported.
+    pub(super) compares_digests: bool,
     pub(super) terminal: &'a Terminal,
 }
 
@@ -231,9 +233,12 @@ impl Rebuild<'_> {
         let agrees = |replay: &Replay| {
             counted.as_ref().is_some_and(|counted| replay.with_data(|data| data.key_counts()) == counted.keys)
         };
+        let digest = comparable_digest(selected)?.filter(|_| self.compares_digests);
+        let digest_at = |index: u64| digest.filter(|digest| digest.index == index);
         self.terminal.step(stage, 0, 1)?;
         if let Some((last, chunks)) = snapshot_of(selected)? {
             replay.install(last, chunks).await?;
+            compare_digest(replay, digest_at(last.index)).await?;
             is_confirmed = is_due(last.index + 1) && agrees(replay);
         }
         let (mut entries, mut batch, mut bytes, mut next) =
@@ -242,9 +247,10 @@ impl Rebuild<'_> {
             (bytes, next) = (bytes + payload.len(), id.index + 1);
             batch.push((id, payload));
             let compares = !is_confirmed && is_due(next);
-            if bytes >= BATCH_BYTES || compares {
+            if bytes >= BATCH_BYTES || compares || digest_at(id.index).is_some() {
                 bytes = 0;
                 replay.apply(std::mem::take(&mut batch)).await?;
+                compare_digest(replay, digest_at(id.index)).await?;
                 is_confirmed |= compares && agrees(replay);
                 self.terminal.step(stage, next - shard.first(), shard.next - shard.first())?;
             }
@@ -264,6 +270,25 @@ impl Rebuild<'_> {
             _ => Ok(String::new()),
         }
     }
+}
+
+/// The server's digest of a shard, if the backup has one that a replay by this version can compare.
+pub(super) fn comparable_digest(Selected { backup, shard }: Selected<'_>) -> anyhow::Result<Option<ShardDigest>> {
+    let replayed = shard.first().saturating_sub(1)..shard.next;
+    let digest = ShardDigest::read(backup, shard)?;
+    Ok(digest.filter(|digest| digest.version == u64::from(node::DIGEST_VERSION) && replayed.contains(&digest.index)))
+}
+
+async fn compare_digest(replay: &Replay, expected: Option<ShardDigest>) -> anyhow::Result<()> {
+    let Some(ShardDigest { index, digest, .. }) = expected else { return Ok(()) };
+    let replayed = replay.digest().await?;
+    if replayed != digest {
+        bail!(
+            "its data DIFFERS from what the master had in memory at index {index}: the digest is {replayed:016x} instead \
+             of {digest:016x}. Run `cairn-admin check`, and take another backup"
+        );
+    }
+    Ok(())
 }
 
 /// The id by which transactions name a shard.

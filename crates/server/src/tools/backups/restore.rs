@@ -196,6 +196,7 @@ impl Restore<'_> {
                 _ => node::FileServer::Valkey,
             }),
             allows_partial: self.arguments.allow_partial,
+            compares_digests: false,
             terminal,
         }
         .run()?;

@@ -1,10 +1,11 @@
 //! The source of a backup: a server or a cluster. Requests go to the current leader of each shard.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use backup::KeyCounts;
+use backup::{KeyCounts, ShardDigest};
 use import::{Endpoint, Environment as _, Failure, Link};
 use raft::Clock as _;
 
@@ -189,6 +190,23 @@ impl<'a> Source<'a> {
             Some((KeyCounts { after: *after, keys: keys.collect::<Option<_>>()? }, *slots))
         });
         counts.map(Some).ok_or_else(|| unknown_reply(&at))
+    }
+
+    /// Asks the leader of a shard for the digest of its data. `None` if the leader refuses, as earlier versions do.
+    pub(super) fn digest(&mut self, shard: &Shard) -> Result<Poll<Option<ShardDigest>>, CopyError> {
+        let (at, value) = match self.ask_leader(shard, &[b"SHARDCOPY", b"DIGEST", shard.id.as_bytes()]) {
+            Err(CopyError::Failed(why)) if !self.terminal.is_interrupted() => {
+                self.terminal.print_status(&format!("shard {} is copied without a digest: {why}", short_id(&shard.id)));
+                return Ok(Poll::Ready(None));
+            }
+            answered => answered?,
+        };
+        let Some(items) = value.as_array() else { return Ok(Poll::Pending) };
+        let number = |item: &import::Value| std::str::from_utf8(item.as_bytes()?).ok()?.parse().ok();
+        match items.iter().map(number).collect::<Option<Vec<u64>>>().as_deref() {
+            Some(&[index, version, digest]) => Ok(Poll::Ready(Some(ShardDigest { index, version, digest }))),
+            _ => Err(unknown_reply(&at)),
+        }
     }
 
     /// Asks the leader of a shard to open its newest snapshot.

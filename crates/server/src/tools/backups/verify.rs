@@ -5,7 +5,7 @@ use anyhow::bail;
 use backup::{Backup, Catalog, KeyCounts, Selection, Store};
 use import::{Environment as _, Report};
 
-use super::rebuild::Rebuild;
+use super::rebuild::{Rebuild, comparable_digest};
 use super::{open_store, refuse_url, show_coverage};
 use crate::tools::scratch::Scratch;
 use crate::tools::terminal::Terminal;
@@ -57,10 +57,24 @@ fn check(backup: &Backup, replays: bool, terminal: &Terminal) -> anyhow::Result<
     read_all(backup, terminal)?;
     let selection = Selection::of(backup);
     let (missing, keys) = if replays {
-        let rebuilt =
-            Rebuild { selection: &selection, to_ms: None, folder: None, server: None, allows_partial: false, terminal }
-                .run()?;
-        (rebuilt.missing.clone(), format!("; keys after a replay: {}", Report::show_keys(rebuilt.key_counts())))
+        let rebuilt = Rebuild {
+            selection: &selection,
+            to_ms: None,
+            folder: None,
+            server: None,
+            allows_partial: false,
+            compares_digests: true,
+            terminal,
+        }
+        .run()?;
+        let digests = selection.shards.iter().map(|shard| comparable_digest(*shard));
+        let agreeing = digests.collect::<anyhow::Result<Vec<_>>>()?.iter().flatten().count();
+        let digests = match selection.shards.len() - agreeing {
+            0 => "the digests agree".to_owned(),
+            without => format!("shards without a digest to compare: {without}"),
+        };
+        let keys = Report::show_keys(rebuilt.key_counts());
+        (rebuilt.missing, format!("; keys after a replay: {keys}; {digests}"))
     } else {
         (selection.missing_slots(), counted_keys(backup, None)?.map_or_else(String::new, |keys| format!("; {keys}")))
     };

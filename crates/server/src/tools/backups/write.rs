@@ -1,14 +1,17 @@
 //! Writes one backup of a running server or cluster.
 //!
-//! A backup copies the newest snapshot of each shard, records each shard's key count, and copies each log up to its
+//! A backup copies the newest snapshot of each shard, records its digest and key count, and copies each log up to its
 //! current end. If the cluster still has the same shards, the backup then saves the manifest, which commits it. The
 //! backup reuses the snapshots that the server has already taken, so it costs the server little more than sending them.
 
 use std::path::Path;
+use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use backup::{Backup, KeyCounts, Manifest, Selection, ShardCopy, SnapshotPosition, Writer, format_timestamp};
+use backup::{
+    Backup, KeyCounts, Manifest, Selection, ShardCopy, ShardDigest, SnapshotPosition, Writer, format_timestamp,
+};
 use import::Environment as _;
 use raft::Clock as _;
 use slot::SLOT_COUNT;
@@ -85,10 +88,29 @@ impl OpenBackup {
             let copy = self.copy_again(source, shard)?;
             self.manifest.shards.push(copy);
         }
+        self.digest_shards(source)?;
         // Count BEFORE copying the rest of the logs, so that the logs include the entry at which the keys were counted.
         self.count_keys(source)?;
         self.catch_up(source)?;
         self.base_bytes = self.manifest.size_bytes();
+        Ok(())
+    }
+
+    fn digest_shards(&mut self, source: &mut Source<'_>) -> Result<(), CopyError> {
+        let shards = self.shards.clone();
+        for (done, shard) in (0..).zip(&shards) {
+            let digest = loop {
+                if let Poll::Ready(digest) = source.digest(shard)? {
+                    break digest;
+                }
+                source.terminal.step("computing digests", done, shards.len() as u64).map_err(CopyError::Failed)?;
+                // Otherwise the servers might purge these entries meanwhile.
+                self.copy_logs(source)?;
+            };
+            if let Some(digest) = digest {
+                self.write_file(&ShardDigest::file_name(&shard.id), digest.encode().as_bytes())?;
+            }
+        }
         Ok(())
     }
 
