@@ -78,6 +78,17 @@ pub enum Question {
     KeepImport(String, ImportRequest),
     /// Cancel the job with this id.
     CancelJob(String),
+    /// Accept this login for a short time.
+    AdmitJob(JobLogin),
+}
+
+/// The temporary login of a backup that a node writes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobLogin {
+    /// A random user name.
+    pub user: String,
+    /// A random password.
+    pub password: String,
 }
 
 /// The abbreviated form of an id.

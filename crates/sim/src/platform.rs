@@ -129,6 +129,10 @@ impl ManifestStore for SimManifestStore {
 pub(crate) struct NoProcesses;
 
 impl node::Launcher for NoProcesses {
+    fn can_log_in(&self) -> bool {
+        true
+    }
+
     fn start(&self, _: &node::JobSpec, _: Option<String>) -> io::Result<Box<dyn node::Job>> {
         Err(io::ErrorKind::Unsupported.into())
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use admin_api::{Cluster, Question, SetRequest};
 use platform::tasks;
+use raft::Clock as _;
 use resp::ErrorLine;
 use serde::Serialize;
 
@@ -94,6 +95,9 @@ async fn answer(node: &Arc<Service>, jobs: &Jobs, question: Question) -> Vec<u8>
         Question::KeepImport(id, request) => {
             jobs.store_import(id, request);
             encode_ok(())
+        }
+        Question::AdmitJob(login) => {
+            encode(node.auth.job_logins.admit(&login, node.clock.monotonic_ns()).map_err(ErrorLine::from))
         }
         Question::CancelJob(id) => encode(jobs.cancel(&id)),
     }

@@ -8,13 +8,13 @@
 use std::cell::RefCell;
 use std::io;
 
-use admin_api::ImportRequest;
+use admin_api::{ImportRequest, JobLogin, Question};
 use config::{ImportFrom, ServerUrl, Settings};
 use raft::Clock;
 use resp::ErrorLine;
 use topology::{Change, Mark, MigrationId, NodeId, Operation, OperationKind, OperationState, Topology};
 
-use super::{CallResult, OVER, changes, refused};
+use super::{ANSWER_WITHIN, CallResult, OVER, ask, changes, refused};
 use crate::replication::roles::master_address;
 use crate::service::Service;
 
@@ -25,6 +25,8 @@ const JOBS_MAX: usize = 32;
 pub trait Launcher {
     /// Starts a job. `master`: the address of the server that takes writes, if that is not this server.
     fn start(&self, spec: &JobSpec, master: Option<String>) -> io::Result<Box<dyn Job>>;
+    /// Whether the configuration has a login that this node accepts, or none is needed.
+    fn can_log_in(&self) -> bool;
     /// Whether another server binary has been installed since the start.
     fn is_replaced(&self) -> bool;
     /// Checks that the installed binary runs on this machine, and accepts the configuration.
@@ -39,8 +41,8 @@ pub trait Job {
 
 /// What a job has to do.
 pub enum JobSpec {
-    /// Write a backup to `backup-dir`.
-    Backup,
+    /// Write a backup to `backup-dir`; with this login, if that of the configuration does not work.
+    Backup(Option<JobLogin>),
     /// Copy the keys of another server.
     Import {
         /// The source server's address and credentials.
@@ -57,7 +59,7 @@ impl JobSpec {
             None if settings.backup_dir.is_empty() => {
                 Err("ERR This node has no backup-dir: set that, or name a directory on your machine".into())
             }
-            None => Ok(Self::Backup),
+            None => Ok(Self::Backup(None)),
             Some((Ok(ImportFrom::Server(source)), replaces)) => Ok(Self::Import { source, replaces }),
             Some((Err(why), _)) => Err(ErrorLine::err(why)),
             Some(_) => Err("ERR The source is written as redis://USER:PASSWORD@HOST:PORT".into()),
@@ -70,6 +72,8 @@ struct LocalJob {
     record: Operation,
     /// `None` before the job has started, and when it is over.
     process: Option<Box<dyn Job>>,
+    /// The temporary login that all nodes must accept while the process runs.
+    login: Option<JobLogin>,
 }
 
 /// The backups and imports of this node, both running and recently finished.
@@ -87,7 +91,7 @@ impl Jobs {
 
     /// Begins a job, and returns its id.
     pub(super) async fn begin(&self, node: &Service, spec: JobSpec) -> CallResult<String> {
-        let kind = if matches!(spec, JobSpec::Backup) { OperationKind::Backup } else { OperationKind::Import };
+        let kind = if matches!(spec, JobSpec::Backup(_)) { OperationKind::Backup } else { OperationKind::Import };
         if let Some(other) = self.all.borrow().iter().find(|job| job.record.kind == kind && !job.record.is_over()) {
             return Err(refused(topology::Refusal::OperationRuns(other.record.id)));
         }
@@ -102,7 +106,7 @@ impl Jobs {
                     .await;
             begun.inspect_err(|_| self.all.borrow_mut().retain(|job| job.record.id != id))?;
         }
-        self.start(node, id, Ok(spec));
+        self.start(node, id, Ok(spec)).await;
         Ok(id.to_string())
     }
 
@@ -119,12 +123,19 @@ impl Jobs {
         if let Some(oldest) = all.iter().position(|job| job.record.is_over()).filter(|_| all.len() >= JOBS_MAX) {
             all.remove(oldest);
         }
-        all.push(LocalJob { record, process: None });
+        all.push(LocalJob { record, process: None, login: None });
     }
 
-    fn start(&self, node: &Service, id: MigrationId, spec: CallResult<JobSpec>) {
+    async fn start(&self, node: &Service, id: MigrationId, mut spec: CallResult<JobSpec>) {
+        let needs_login = matches!(spec, Ok(JobSpec::Backup(_))) && !self.launcher.can_log_in();
+        let login = needs_login.then(|| draw_login(node));
+        if let Some(login) = &login {
+            admit(node, login.clone()).await;
+            spec = Ok(JobSpec::Backup(Some(login.clone())));
+        }
         let master = master_address(node).filter(|_| node.control.cluster().is_none());
-        if let Some(job) = self.all.borrow_mut().iter_mut().find(|job| job.record.id == id) {
+        if let Some(job) = self.all.borrow_mut().iter_mut().find(|job| job.record.id == id && !job.record.is_over()) {
+            job.login = login;
             match spec.and_then(|spec| self.launcher.start(&spec, master).map_err(ErrorLine::err)) {
                 Ok(process) => job.process = Some(process),
                 Err(why) => (job.record.state, job.record.note) = (OperationState::Failed, why.message().to_owned()),
@@ -162,9 +173,13 @@ impl Jobs {
                 job.process = None;
             }
         }
+        let login = self.all.borrow().iter().filter(|job| job.process.is_some()).find_map(|job| job.login.clone());
+        if let Some(login) = login {
+            admit(node, login).await;
+        }
         let Some(topology) = node.control.cluster().and_then(|cluster| cluster.topology()) else { return };
         for known in topology.operations().iter().filter(|known| known.kind.is_job()) {
-            if let Some(change) = self.follow(node, &topology, known) {
+            if let Some(change) = self.follow(node, &topology, known).await {
                 // Ignore a failure: the next call of `reconcile` retries.
                 let _ = node.control.change_topology(vec![change]).await;
             }
@@ -173,7 +188,7 @@ impl Jobs {
 
     /// Starts, stops or takes over a job, as its record in the topology requires. Returns the change to propose for
     /// that record.
-    fn follow(&self, node: &Service, topology: &Topology, known: &Operation) -> Option<Change> {
+    async fn follow(&self, node: &Service, topology: &Topology, known: &Operation) -> Option<Change> {
         let (me, now_ms) = (NodeId(node.control.id().0), node.clock.wall_ms());
         if known.is_over() {
             self.imports.borrow_mut().retain(|(id, _)| *id != known.id.to_string());
@@ -200,11 +215,21 @@ impl Jobs {
                 (_, Some((_, request))) => JobSpec::of(Some(&request), &node.config.current()),
                 (_, None) => Err("ERR the node that was copying has stopped: begin again with --replace".into()),
             };
-            self.start(node, known.id, spec);
+            self.start(node, known.id, spec).await;
         }
         let all = self.all.borrow();
         let local = &all.iter().find(|job| job.record.id == known.id)?.record;
         Some(known.update(local.state, &local.note, now_ms))
             .filter(|update| *update != known.update(known.state, &known.note, now_ms))
     }
+}
+
+fn draw_login(node: &Service) -> JobLogin {
+    let word = || format!("{:016x}", node.control.random.next_u64());
+    JobLogin { user: format!("backup-{}", word()), password: [word(), word(), word(), word()].concat() }
+}
+
+/// Sends a backup's login to all nodes. If a node misses it, the backup reports that node's refusal.
+async fn admit(node: &Service, login: JobLogin) {
+    ask::<()>(node, |_| true, &Question::AdmitJob(login), ANSWER_WITHIN).await;
 }

@@ -107,7 +107,7 @@ pub(crate) async fn recover(node: &Service, request: NodeRequest) -> CallResult 
 pub(crate) async fn job(node: &Service, import: Option<ImportRequest>, dry_run: bool) -> CallResult {
     let (settings, cluster) = (node.config.current(), cluster_status(node).await?);
     let mut outcome = step(match JobSpec::of(import.as_ref(), &settings)? {
-        JobSpec::Backup => format!("write a backup to {} on {}", settings.backup_dir, cluster.answered_by),
+        JobSpec::Backup(_) => format!("write a backup to {} on {}", settings.backup_dir, cluster.answered_by),
         JobSpec::Import { source, .. } => format!("copy the keys of {}, until nothing changes there", source.address),
     });
     if !dry_run {

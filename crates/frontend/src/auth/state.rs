@@ -11,6 +11,7 @@ use shard::ReplicaHost;
 use crate::acknowledged_changes::UserChanges;
 use crate::auth::acl_log::AclRefusals;
 use crate::auth::audit::AuditTrail;
+use crate::auth::job_logins::JobLogins;
 use crate::auth::login_throttle::LoginThrottle;
 use crate::auth::unauthenticated::UnauthenticatedConnections;
 
@@ -26,6 +27,7 @@ pub(crate) struct AuthState {
     pub(crate) unauthenticated: UnauthenticatedConnections,
     /// Delays the replies to failed logins.
     pub(crate) login_throttle: LoginThrottle,
+    pub(crate) job_logins: JobLogins,
     /// ACL LOG.
     pub(crate) acl_log: Arc<AclRefusals>,
     pub(crate) audit: Arc<AuditTrail>,
@@ -42,6 +44,7 @@ impl AuthState {
             renames: config.current().renames.clone(),
             unauthenticated: UnauthenticatedConnections::default(),
             login_throttle: LoginThrottle::default(),
+            job_logins: JobLogins::default(),
             acl_log,
             audit,
             cut_off_since_ns: AtomicU64::new(0),

@@ -20,6 +20,14 @@ const OUTPUT_BYTES_MAX: usize = 64 << 10;
 pub(crate) struct InstalledBinary(pub(crate) Config, pub(crate) Node);
 
 impl InstalledBinary {
+    /// The user and the password of the configuration; `None` if a job needs no login.
+    fn login(&self, settings: &Settings) -> Option<(String, Vec<u8>)> {
+        let (user, password) = connector::login(settings);
+        let required =
+            param("requirepass").map(|row| row.value(settings)).filter(|word| user.is_empty() && !word.is_empty());
+        (!user.is_empty() || self.1.needs_login()).then(|| (user, required.unwrap_or(password)))
+    }
+
     /// Passes the login and the TLS settings to a job. Environment variables, unlike arguments, are hidden from other
     /// users.
     fn pass_login(&self, command: &mut Command, settings: &Settings) {
@@ -31,12 +39,9 @@ impl InstalledBinary {
                 command.env(format!("CAIRN_{}", name.to_ascii_uppercase().replace('-', "_")), OsStr::from_bytes(value));
             }
         };
-        let (user, password) = connector::login(settings);
-        if !user.is_empty() || self.1.needs_login() {
-            let required =
-                param("requirepass").map(|row| row.value(settings)).filter(|word| user.is_empty() && !word.is_empty());
+        if let Some((user, password)) = self.login(settings) {
             pass("masteruser", user.as_bytes());
-            pass("masterauth", &required.unwrap_or(password));
+            pass("masterauth", &password);
         }
         if uses_tls(settings) {
             pass("tls-replication", b"yes");
@@ -68,7 +73,10 @@ impl Launcher for InstalledBinary {
         let mut command = Command::new(restart::RUNNING);
         self.pass_login(&mut command, &settings);
         match order {
-            JobSpec::Backup => {
+            JobSpec::Backup(login) => {
+                if let Some(login) = login {
+                    command.env("CAIRN_MASTERUSER", &login.user).env("CAIRN_MASTERAUTH", &login.password);
+                }
                 command.args(["--backup", &settings.backup_dir, "--from", &server]);
                 if !settings.backup_store.is_empty() {
                     command.args(["--store", &settings.backup_store]);
@@ -86,6 +94,13 @@ impl Launcher for InstalledBinary {
         rustix::io::ioctl_fionbio(&output, true)?;
         let child = command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
         Ok(Box::new(JobProcess { child, output, captured: Vec::new() }))
+    }
+
+    fn can_log_in(&self) -> bool {
+        self.login(&self.0.current()).is_none_or(|(user, password)| {
+            let user = if user.is_empty() { "default" } else { &user };
+            self.0.users().log_in(user.as_bytes(), &password).is_some()
+        })
     }
 
     fn is_replaced(&self) -> bool {

@@ -70,7 +70,10 @@ impl Login {
     #[cold]
     fn look_up_user(&mut self, node: &Service, subscriptions: &Subscriptions) -> bool {
         let (version, users) = users_now(node);
-        let Some(user) = users.find(self.identity.user.name()) else { return false };
+        let name = self.identity.user.name();
+        let Some(user) = users.find(name) else {
+            return node.auth.job_logins.find(name, node.clock.monotonic_ns()).is_some();
+        };
         if !subscriptions.all(|to, name| user.may_subscribe(to, name)) {
             return false;
         }

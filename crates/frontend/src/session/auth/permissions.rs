@@ -23,8 +23,9 @@ impl Session {
     /// Logs the client in, if name and password are right. `command` is the name of the command, as it was sent.
     pub(crate) fn log_in(&mut self, user: &[u8], password: &[u8], command: &[u8]) -> bool {
         let (version, users) = users_now(&self.node);
-        let found = users.log_in(user, password);
-        match found {
+        let of_job = || self.node.auth.job_logins.find(user, self.node.clock.monotonic_ns());
+        let found = users.log_in(user, password).cloned().or_else(|| of_job().filter(|job| job.accepts(password)));
+        match &found {
             Some(user) => self.login.become_user(&self.client, user, version),
             None => self.record_acl_refusal(user, LogReason::Login, command, asker_of(&self.multi)),
         }
