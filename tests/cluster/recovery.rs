@@ -38,20 +38,6 @@ fn first_shard(nodes: &Nodes, admin: &Admin) -> (String, Vec<usize>) {
     (shards[0]["slots"].as_str().expect("a text").replace(' ', ","), places)
 }
 
-/// Waits until no shard with most of its replicas on these nodes has a leader. `recover` leaves out a shard whose leader
-/// has not noticed the loss yet.
-fn await_leaderless(nodes: &Nodes, admin: &Admin, lost: &[usize]) {
-    let is_lost =
-        |replica: &&serde_json::Value| lost.iter().any(|at| replica["address"] == address(nodes.list[*at].port));
-    let has_stale_leader = |shard: &serde_json::Value| {
-        let replicas = shard["replicas"].as_array().expect("a list");
-        shard["leader"] != "" && 2 * replicas.iter().filter(is_lost).count() > replicas.len()
-    };
-    wait_for("shards without leaders", || {
-        (!admin.json("shards").as_array()?.iter().any(has_stale_leader)).then_some(())
-    });
-}
-
 #[test]
 #[ignore = "slow"]
 fn one_survivor_of_three_continues_and_the_others_return_empty() {
@@ -102,8 +88,7 @@ fn a_shard_without_a_copy_comes_from_a_backup() {
     let left: Vec<usize> = all.into_iter().filter(|at| !lost.contains(at)).collect();
     let returned = Admin::of([&nodes.list[lost[0]]]);
     lost.iter().for_each(|at| nodes.list[*at].kill());
-    admin.await_status(6, "has lost its majority");
-    await_leaderless(&nodes, &admin, &lost);
+    // The masters that have lost their majority have not noticed that yet.
     admin.says("recover --force", 1, "--allow-empty");
     admin.says("recover --force --allow-empty", 0, &format!("--slots {slots}"));
     let kept = count(&nodes, &left, "later");

@@ -72,6 +72,11 @@ pub enum Question {
     Recover,
     /// The receiver continues the metadata group alone. The answer is the new generation of that group.
     RecoverMetadata,
+    /// The answer has the [`ReplicaSlots`] of each shard that the receiver has loaded.
+    Slots,
+    /// The receiver compares its topology with these replicas, and keeps them for `RecoverMetadata`. The answer has the
+    /// slots that each shard has gained, and the slots that no replica has.
+    CompareSlots(Vec<ReplicaSlots>),
     /// Begin the given import, or a backup if `None`. The answer is the job's id.
     BeginJob(Option<ImportRequest>),
     /// Store the import with this id, in case the node that runs it fails.
@@ -80,6 +85,19 @@ pub enum Question {
     CancelJob(String),
     /// Accept this login for a short time.
     AdmitJob(JobLogin),
+}
+
+/// The slots of a shard according to the log of one replica, each as a list of ranges.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaSlots {
+    /// The id of the shard.
+    pub shard: String,
+    /// The topology version of the replica's fence.
+    pub version: u64,
+    /// The slots whose keys the replica has.
+    pub held: String,
+    /// The slots that it has imported, and does not serve yet.
+    pub arrived: String,
 }
 
 /// The temporary login of a backup that a node writes.

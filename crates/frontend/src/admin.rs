@@ -35,6 +35,7 @@ pub(crate) mod readiness;
 mod recovery;
 mod report;
 mod servers;
+mod slot_owners;
 pub(crate) mod status;
 
 use std::collections::BTreeMap;
@@ -55,6 +56,8 @@ const DONE_WITHIN: Duration = Duration::from_secs(10);
 
 /// The error for cancelling an operation that has ended.
 const OVER: &str = "ERR That operation is over";
+/// The error for a node that does not know a `Question`.
+const TOO_OLD: &str = "ERR its version is too old for that";
 
 /// The result of a call. The code of an error decides the status that gRPC reports.
 pub(crate) type CallResult<T = Outcome> = Result<T, ErrorLine>;
@@ -67,7 +70,7 @@ fn encode<T: Serialize>(answer: CallResult<T>) -> Vec<u8> {
 /// Decodes an answer from [`encode`]. A node that does not know the question sends an empty answer, which becomes an
 /// error.
 fn decode<T: DeserializeOwned>(answer: &[u8]) -> CallResult<T> {
-    let answer: Result<T, _> = serde_json::from_slice(answer).map_err(|_| "ERR its version is too old for that")?;
+    let answer: Result<T, _> = serde_json::from_slice(answer).map_err(|_| TOO_OLD)?;
     answer.map_err(ErrorLine::new)
 }
 

@@ -51,6 +51,16 @@ pub struct SlotOwnership {
 }
 
 impl SlotOwnership {
+    /// Reads the slots of a replica.
+    pub fn of(data: &Data) -> Self {
+        let mut owned = Self { open: data.open_slots(), ..Self::default() };
+        data.migrations.closed.values().for_each(|slots| owned.closed.union_with(slots));
+        let whole =
+            data.migrations.importing.values().filter(|importing| importing.is_complete && !importing.is_broken);
+        whole.for_each(|importing| owned.arrived.union_with(&importing.slots));
+        owned
+    }
+
     /// Computes the slots whose keys are restored from this shard, given the slots of the other shards. A served slot
     /// wins over a closed one, and a closed slot over an imported one.
     pub fn resolve(&self, others: &[Self]) -> SlotSet {
@@ -212,13 +222,7 @@ impl Replay {
 
     /// The shard's slots, grouped by their migration state.
     pub fn owned(&self) -> SlotOwnership {
-        let data = self.replica.shard.data.read();
-        let mut owned = SlotOwnership { open: data.open_slots(), ..SlotOwnership::default() };
-        data.migrations.closed.values().for_each(|slots| owned.closed.union_with(slots));
-        let whole =
-            data.migrations.importing.values().filter(|importing| importing.is_complete && !importing.is_broken);
-        whole.for_each(|importing| owned.arrived.union_with(&importing.slots));
-        owned
+        self.with_data(SlotOwnership::of)
     }
 
     /// Retains only the keys of these slots, including importing keys that were not visible yet.

@@ -69,7 +69,7 @@ pub use placement::{LIVE_WITHIN_MS, Liveness, QUIET_MS, plan, promote, release};
 pub use refusal::Refusal;
 pub use shard::{Closing, Fence, Leader, Shard};
 pub use topology::{
-    FUNCTIONS_BYTES_MAX, Functions, InitialNode, Meeting, NODES_MAX, Phase, Recovery, Topology, USERS_BYTES_MAX, Users,
-    first_term, generation_of,
+    FUNCTIONS_BYTES_MAX, Functions, InitialNode, LoggedSlots, Meeting, MissedMoves, NODES_MAX, Phase, Recovery,
+    Topology, USERS_BYTES_MAX, Users, first_term, generation_of,
 };
 pub use view::{Coverage, Mark, Overlay, Role, Route, ShardLeader, View, ViewNode};

@@ -1,6 +1,7 @@
 //! [`Topology`]: the replicated state that all nodes of a cluster have agreed on.
 
 mod apply;
+mod fences;
 mod functions;
 mod join;
 mod members;
@@ -17,6 +18,7 @@ mod snapshot;
 mod tests;
 mod users;
 
+pub use fences::{LoggedSlots, MissedMoves};
 pub use functions::{FUNCTIONS_BYTES_MAX, Functions};
 pub use join::Meeting;
 pub use recovery::{Recovery, first_term, generation_of};

@@ -126,7 +126,13 @@ async fn maybe_record_recovery(reconciler: &Reconciler, meta: &Meta, topology: &
     if is_due {
         let replica = ReplicaId(meta.identity.replica.0);
         let change = Change::Recover { group: topology::Group::Meta, generation, node: cluster.me(), replica };
-        report_changes(&reconciler.node, vec![change]).await;
+        // Correct the owners in the SAME entry, because the recovery makes every shard take the topology's fence.
+        let missed = topology.missed_moves(&cluster.recovery.logged_slots.lock());
+        match topology.reassign(&missed.gained, reconciler.node.clock.wall_ms()) {
+            // If this fails, the next check tries again.
+            Ok(moves) => drop(reconciler.node.change_topology([moves, vec![change]].concat()).await),
+            Err(why) => reconciler.node.warn_once(format!("the recovery cannot give slots to their owners: {why}")),
+        }
     }
     is_due
 }

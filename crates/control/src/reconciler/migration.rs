@@ -91,12 +91,14 @@ pub(super) async fn reconcile_migrations(reconciler: Reconciler, shard: ShardId,
             return;
         }
         let Some(topology) = cluster.topology().filter(|_| replica.leads()) else { continue };
-        if topology.migrations_of(shard).next().is_none() {
+        let Some(lost) = lost_outcomes(&replica, &topology, shard) else { continue };
+        if topology.migrations_of(shard).next().is_none() && lost.is_empty() {
             continue;
         }
         let term = replica.leading_term.load(Ordering::Acquire);
         // The shard may have left the topology while the other shard of a migration still has to apply the outcome.
-        let Some(desired) = slots_of(&topology, shard) else { continue };
+        let Some(mut desired) = slots_of(&topology, shard) else { continue };
+        desired.migrations.extend(lost);
         // Wait for the routes, which redirect clients and lag slightly behind the topology.
         let is_shown = cluster.routes().view().is_some_and(|view| view.version() >= desired.version);
         let is_due = proposed != (term, desired.version) || Instant::now() >= again_at;
@@ -164,6 +166,34 @@ pub(super) fn slots_of(topology: &Topology, shard: ShardId) -> Option<SlotAssign
     };
     let migrations = topology.migrations_of(shard).filter_map(outcome).collect();
     Some(SlotAssignment { version: fence.version, slots: fence.slots, migrations })
+}
+
+/// The outcomes of the migrations that a recovered metadata group has lost, if the shard has yet to take that group's
+/// first fence. `None` while the data is locked.
+pub(super) fn lost_outcomes(
+    replica: &Replica,
+    topology: &Topology,
+    shard: ShardId,
+) -> Option<Vec<(u64, MigrationOutcome)>> {
+    let recovery = topology
+        .recoveries()
+        .find(|(group, recovery)| *group == topology::Group::Meta && is_behind(replica, recovery.version));
+    let Some((_, recovery)) = recovery else { return Some(Vec::new()) };
+    let mut outcomes = forgotten_outcomes(&*replica.shard.try_read_data()?, topology, shard);
+    outcomes.retain(|(number, _)| *number < recovery.version);
+    Some(outcomes)
+}
+
+/// The outcomes of the migrations that the copy takes part in, and that the topology no longer lists.
+pub(super) fn forgotten_outcomes(
+    data: &shard::Data,
+    topology: &Topology,
+    shard: ShardId,
+) -> Vec<(u64, MigrationOutcome)> {
+    let owned = topology.shard(shard).map(|known| known.slots.clone()).unwrap_or_default();
+    let mut outcomes = data.migrations.outcomes_by_owner(&owned);
+    outcomes.retain(|(number, _)| topology.migrations_of(shard).all(|known| known.number != *number));
+    outcomes
 }
 
 fn is_behind(replica: &Replica, version: u64) -> bool {

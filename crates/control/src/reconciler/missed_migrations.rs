@@ -6,12 +6,12 @@
 use std::time::Duration;
 
 use raft::Clock;
-use shard::{Data, MigrationOutcome, Replica};
+use shard::{Data, Replica};
 use slot::SlotSet;
 use topology::{Group, ShardId, Topology};
 
 use super::Reconciler;
-use super::migration::{may_write, slots_of};
+use super::migration::{forgotten_outcomes, may_write, slots_of};
 
 /// The pause between two checks, in which a proposal is applied.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
@@ -62,12 +62,4 @@ fn departed_slots(data: &Data, topology: &Topology, shard: ShardId) -> SlotSet {
         departed.subtract(&known.kept);
     }
     departed
-}
-
-/// The outcomes of the migrations that the copy takes part in, and that the topology no longer lists.
-fn forgotten_outcomes(data: &Data, topology: &Topology, shard: ShardId) -> Vec<(u64, MigrationOutcome)> {
-    let owned = topology.shard(shard).map(|known| known.slots.clone()).unwrap_or_default();
-    let mut outcomes = data.migrations.outcomes_by_owner(&owned);
-    outcomes.retain(|(number, _)| topology.migrations_of(shard).all(|known| known.number != *number));
-    outcomes
 }

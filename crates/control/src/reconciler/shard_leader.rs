@@ -7,6 +7,7 @@ use shard::{FencedSlots, Replica};
 use topology::{Change, ShardId};
 
 use super::members::{CallerAction, change_members};
+use super::migration::lost_outcomes;
 use super::{CheckSchedule, Reconciler, report_changes};
 use crate::control_plane::ControlPlane;
 use crate::propagation::functions::FunctionsProposer;
@@ -37,7 +38,8 @@ pub(super) async fn reconcile_shard(reconciler: Reconciler, shard: ShardId, repl
         functions.maybe_propose(&reconciler.node, &replica, topology.functions()).await;
         // While the shard has migrations, `reconcile_migrations` proposes the fences, because they carry the
         // migrations' outcomes.
-        let proposes = topology.migrations_of(shard).next().is_none();
+        let proposes = topology.migrations_of(shard).next().is_none()
+            && lost_outcomes(&replica, &topology, shard).is_some_and(|lost| lost.is_empty());
         fence(&reconciler.node, &replica, known, &mut changes, shard, proposes);
         match change_members(&group, topology::Group::Shard(shard), &topology, &reconciler.stopping_nodes()).await {
             Some(CallerAction::Report(change)) => changes.push(change),

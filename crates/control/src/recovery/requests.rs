@@ -2,6 +2,7 @@
 
 use raft::{GroupId, GroupLog, LogId, LogStore, NodeId};
 use tokio::sync::oneshot;
+use topology::{LoggedSlots, MissedMoves};
 
 use crate::control_plane::ControlPlane;
 use crate::not_done::NotDone;
@@ -43,6 +44,21 @@ impl ControlPlane {
                 }
             })
             .collect()
+    }
+
+    /// Finds the migrations that this node's topology has missed. [`Self::recover_metadata`] then makes up for them.
+    ///
+    /// # Errors
+    /// If this node cannot give the slots to their owners.
+    pub fn compare_slots(&self, replicas: Vec<LoggedSlots>) -> Result<MissedMoves, NotDone> {
+        let cluster = self.cluster().ok_or("The node is none of a cluster")?;
+        let topology = cluster.topology().ok_or("The node does not know its cluster yet")?;
+        let missed = topology.missed_moves(&replicas);
+        topology.reassign(&missed.gained, 0).map_err(|why| {
+            format!("Its copy of the metadata is too old for the shards ({why}): use `recover --output` and `restore`")
+        })?;
+        *cluster.recovery.logged_slots.lock() = replicas;
+        Ok(missed)
     }
 
     /// Makes this node's replica the only voter of the metadata group. Returns the group's new generation, which the

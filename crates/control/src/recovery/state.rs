@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use raft::{GroupId, ReplicaId};
 use tokio::sync::{Notify, mpsc, oneshot};
-use topology::{Group, NodeId, Topology};
+use topology::{Group, LoggedSlots, NodeId, Topology};
 
 use crate::not_done::NotDone;
 
@@ -21,6 +21,8 @@ pub(crate) struct RecoveryState {
     pub(crate) last_topology: Mutex<Option<Arc<Topology>>>,
     /// Notified when another node has started, which may know of a recovery.
     pub(crate) node_started: Notify,
+    /// The slots of the surviving replicas, for a recovery of the metadata group on this node.
+    pub(crate) logged_slots: Mutex<Vec<LoggedSlots>>,
     pub(crate) meta_requests: mpsc::Sender<MetaRequest>,
     pub(crate) waiting_meta_requests: Mutex<Option<mpsc::Receiver<MetaRequest>>>,
 }
@@ -32,6 +34,7 @@ impl RecoveryState {
             superseded: Mutex::default(),
             last_topology: Mutex::default(),
             node_started: Notify::new(),
+            logged_slots: Mutex::default(),
             meta_requests,
             waiting_meta_requests: Mutex::new(Some(waiting)),
         }

@@ -11,7 +11,7 @@ use resp::ErrorLine;
 use serde::Serialize;
 
 use super::jobs::{JobSpec, Jobs, Launcher};
-use super::{CallResult, check, encode, history, keys, report};
+use super::{CallResult, check, encode, history, keys, report, slot_owners};
 use crate::not_done::error_line;
 use crate::service::Service;
 use crate::shutdown::Restart;
@@ -89,6 +89,8 @@ async fn answer(node: &Arc<Service>, jobs: &Jobs, question: Question) -> Vec<u8>
         Question::CheckRestart => encode(check_restart(jobs)),
         Question::Recover => encode(restart(node, jobs, Restart::Recovered)),
         Question::RecoverMetadata => encode(control.recover_metadata().await.map_err(error_line)),
+        Question::Slots => encode_ok(slot_owners::report(node).await),
+        Question::CompareSlots(replicas) => encode(slot_owners::compare(node, &replicas)),
         Question::BeginJob(import) => {
             encode(async { jobs.begin(node, JobSpec::of(import.as_ref(), &node.config.current())?).await }.await)
         }

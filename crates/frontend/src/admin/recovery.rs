@@ -9,16 +9,19 @@ use tokio::time::Instant;
 use topology::{Change, Group, NodeId, ReplicaId, ShardId, WITH_RECOVERIES};
 
 use super::status::cluster_status;
-use super::{CallResult, changes, request_node};
+use super::{CallResult, changes, request_node, slot_owners};
 use crate::service::Service;
 
 /// How long a recovered group may take to get its leader. A survivor that has restarted loads its data in this time.
 const LED_WITHIN: Duration = Duration::from_secs(120);
+/// How long a leader may take to notice that it has lost its majority.
+const STEPS_DOWN_WITHIN: Duration = Duration::from_secs(10);
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
 pub(super) const NOTHING_LOST: &str = "ERR Every shard has a majority: there is nothing to recover";
 
 pub(super) async fn recover(node: &Service, cluster: Cluster, request: NodeRequest) -> CallResult {
+    let cluster = settle(node, cluster).await?;
     let metadata = cluster.metadata.as_ref().and_then(|group| cluster.continuation(group));
     metadata.iter().try_for_each(Continuation::check_logs).map_err(ErrorLine::err)?;
     let all = metadata.into_iter().chain(lost_shards(&cluster, &request)?);
@@ -27,6 +30,11 @@ pub(super) async fn recover(node: &Service, cluster: Cluster, request: NodeReque
         return Err(NOTHING_LOST.into());
     }
     check_versions(&cluster)?;
+    let mut moves = Vec::new();
+    if let Some(metadata) = metadata {
+        moves = slot_owners::plan(node, &cluster, survivor_of(&cluster, metadata)?, request.allow_empty).await?;
+        steps.splice(1..1, moves.clone());
+    }
     if !request.dry_run && !request.force {
         return Err(ErrorLine::err(format!("This would {}. Confirm that with --force", steps.join("; and "))));
     }
@@ -35,13 +43,39 @@ pub(super) async fn recover(node: &Service, cluster: Cluster, request: NodeReque
         None => steps = recover_shards(node, &cluster, &request).await?,
         Some(metadata) => {
             // Plan the shards again, because the recovered topology may be newer than this node's was.
-            let now = recover_metadata(node, &cluster, metadata).await?;
+            let now = settle(node, recover_metadata(node, &cluster, metadata).await?).await?;
             let in_part = |why: ErrorLine| why.reworded(|why| format!("{why}. The metadata group is recovered"));
-            steps.truncate(1);
+            steps.truncate(1 + moves.len());
             steps.extend(recover_shards(node, &now, &request).await.map_err(in_part)?);
         }
     }
+    if !request.dry_run && request.node.is_empty() {
+        let now = settle(node, cluster_status(node).await?).await?;
+        if let Some(left) = now.shards.iter().find(|shard| now.continuation(shard).is_some()) {
+            let (name, done) = (left.name(), steps.join("; and "));
+            return Err(ErrorLine::err(format!("{name} has no majority: run the command again. It did this: {done}")));
+        }
+    }
     Ok(Outcome { steps, ..Outcome::default() })
+}
+
+/// Waits until the leaders that have just lost their majority have noticed that. A leader that stays has voters that
+/// this node does not know or reach.
+async fn settle(node: &Service, mut cluster: Cluster) -> CallResult<Cluster> {
+    let end = Instant::now() + STEPS_DOWN_WITHIN;
+    let has_stale_leader = |now: &Cluster| {
+        now.shards.iter().chain(&now.metadata).any(|group| !group.leader.is_empty() && now.has_lost_majority(group))
+    };
+    while has_stale_leader(&cluster) && Instant::now() < end {
+        tokio::time::sleep(POLL_EVERY).await;
+        cluster = cluster_status(node).await?;
+    }
+    Ok(cluster)
+}
+
+fn survivor_of<'a>(cluster: &'a Cluster, metadata: Continuation<'_>) -> CallResult<&'a Node> {
+    let copy = metadata.copy.ok_or("ERR No node that answers has a copy of the metadata group")?;
+    cluster.node(&copy.node).map_err(ErrorLine::err)
 }
 
 /// The shards to recover: all without a majority, or the one that the request names.
@@ -74,8 +108,7 @@ fn check_versions(cluster: &Cluster) -> CallResult<()> {
 
 /// Returns the status once this node has the recovered topology.
 async fn recover_metadata(node: &Service, cluster: &Cluster, metadata: Continuation<'_>) -> CallResult<Cluster> {
-    let copy = metadata.copy.ok_or("ERR No node that answers has a copy of the metadata group")?;
-    let survivor = cluster.node(&copy.node).map_err(ErrorLine::err)?;
+    let survivor = survivor_of(cluster, metadata)?;
     let generation: u64 = request_node(node, survivor, &Question::RecoverMetadata).await?;
     let is_recovered = || changes::topology(node).is_ok_and(|known| known.generation(Group::Meta) >= generation);
     // A node that is still on the former group could not take part in a shard's recovery.
