@@ -12,13 +12,10 @@ use resp::ArgumentRanges;
 
 use crate::batch::Batch;
 use crate::files::log::LogCommands;
-use crate::files::reader::{ReadStatus, Reader, ReaderOptions};
+use crate::full_sync::{Transfer, check_harmless};
 use crate::indexes::Indexes;
 use crate::remote::link::{Failure, Link};
 use crate::report::Report;
-
-/// At most this many bytes of commands are handled at once.
-const BATCH_BYTES: usize = 1 << 20;
 
 const DELETIONS: [&[u8]; 3] = [b"DEL", b"UNLINK", b"HDEL"];
 
@@ -76,6 +73,7 @@ pub(crate) struct ReplicationStream {
 impl ReplicationStream {
     /// Requests a full resynchronization with PSYNC. If the server refuses, the error contains its reply.
     pub(crate) fn open(mut link: Link) -> Result<Self, String> {
+        check_harmless(&mut link)?;
         introduce(&mut link)?;
         link.send_command(&[b"PSYNC", b"?", b"-1"])?;
         let line = link.line()?;
@@ -87,6 +85,11 @@ impl ReplicationStream {
         Ok(Self { link, id, offset, unread: Vec::new(), commands: LogCommands::default(), report: Report::default() })
     }
 
+    /// The server's address.
+    pub(crate) fn address(&self) -> &str {
+        self.link.address()
+    }
+
     /// The server's search indexes, as far as the stream was read.
     pub(crate) fn indexes(&self) -> &Indexes {
         &self.report.indexes
@@ -94,62 +97,38 @@ impl ReplicationStream {
 
     /// Reads the search indexes, which precede the keys in the RDB file, and closes the connection.
     pub(crate) fn read_only_indexes(mut self) -> Result<Indexes, String> {
-        let (mut left, address) = (self.file_bytes()?, self.link.address().to_owned());
+        let mut transfer = Transfer::begin(&mut self.link)?;
+        let address = self.link.address().to_owned();
         let (mut reader, mut indexes) = (FileReader::new(), Indexes::default());
         loop {
             match reader.next_item().map_err(|why| format!("the data of {address}, {why}"))? {
                 Some(FileItem::Indexes(commands)) => indexes.apply_stored(commands)?,
                 Some(FileItem::Key(_) | FileItem::End) => return Ok(indexes),
                 Some(_) => (),
-                None if left == 0 => reader.close(),
-                None => {
-                    let bytes = self.link.bytes(left)?;
-                    left -= bytes.len() as u64;
-                    reader.push(&bytes);
-                }
+                None => match transfer.read(&mut self.link)? {
+                    Some(bytes) => reader.push(&bytes),
+                    None => reader.close(),
+                },
             }
         }
     }
 
-    /// Reads the length that precedes the RDB file.
-    fn file_bytes(&mut self) -> Result<u64, String> {
-        let line = self.link.line()?;
-        let length = line.strip_prefix('$').and_then(|length| length.parse().ok());
-        length.ok_or_else(|| format!("{} sends no data: {line}", self.link.address()))
+    /// Passes the RDB file of the full resynchronization to `take`.
+    pub(crate) fn read_file(&mut self, mut take: impl FnMut(&[u8]) -> Result<(), String>) -> Result<(), String> {
+        let mut transfer = Transfer::begin(&mut self.link)?;
+        while let Some(bytes) = transfer.read(&mut self.link)? {
+            take(&bytes)?;
+        }
+        Ok(())
     }
 
-    /// Reads the RDB file of the full resynchronization, and passes its keys to `take` as commands.
-    pub(crate) fn read_copy(
-        &mut self,
-        options: ReaderOptions,
-        report: &mut Report,
-        mut take: impl FnMut(&Batch) -> Result<(), String>,
-    ) -> Result<(), String> {
-        let (mut left, address) = (self.file_bytes()?, self.link.address().to_owned());
-        let (mut reader, mut batch) = (Reader::new(options), Batch::default());
-        loop {
-            let wants = reader.read(&mut batch, BATCH_BYTES, report);
-            match wants.map_err(|(offset, why)| format!("the data of {address}, at byte {offset}: {why}"))? {
-                ReadStatus::Nothing => {
-                    // The stream from a replica continues in the database that the replica's master has selected.
-                    let database = report.stream_database.take().and_then(|database| u8::try_from(database).ok());
-                    self.commands = LogCommands::new(database.unwrap_or(0));
-                    self.report.indexes = std::mem::take(&mut report.indexes);
-                    self.report.indexes.take_change();
-                    return take(&batch);
-                }
-                ReadStatus::BatchFull => {
-                    take(&batch)?;
-                    batch.clear();
-                }
-                ReadStatus::Bytes if left == 0 => reader.close(),
-                ReadStatus::Bytes => {
-                    let bytes = self.link.bytes(left)?;
-                    left -= bytes.len() as u64;
-                    reader.push(&bytes);
-                }
-            }
-        }
+    /// Takes over what the RDB file says before its first key. Call it before [`Self::read_until`].
+    pub(crate) fn continue_after(&mut self, file: &mut Report) {
+        // The stream from a replica continues in the database that the replica's master has selected.
+        let database = file.stream_database.take().and_then(|database| u8::try_from(database).ok());
+        self.commands = LogCommands::new(database.unwrap_or(0));
+        self.report.indexes = std::mem::take(&mut file.indexes);
+        self.report.indexes.take_change();
     }
 
     /// Resumes the stream over a new connection. Fails if the server's backlog no longer has the missing part.
@@ -164,10 +143,10 @@ impl ReplicationStream {
         Ok(())
     }
 
-    /// Sends an empty line to keep the replication connection open. Unlike REPLCONF ACK it acknowledges nothing, so
-    /// WAIT on the source does not count this copy as a replica.
+    /// Keeps the replication connection open. After a diskless transfer this also starts the stream. The offset 0
+    /// acknowledges nothing, so WAIT on the source does not count this copy as a replica.
     pub(crate) fn keep_alive(&mut self) -> Result<(), String> {
-        self.link.send(b"\n")
+        self.link.send_command(&[b"REPLCONF", b"ACK", b"0"])
     }
 
     /// Reads the stream up to an offset that the server has reached.
@@ -194,9 +173,9 @@ impl ReplicationStream {
 
 /// Sends the REPLCONF handshake. `REPLCONF version` announces support for hash field TTLs. Valkey and Cairn need that
 /// announcement; Redis refuses the option and sends the TTLs anyway. `REPLCONF capa cairn` makes Cairn send the IDMP
-/// state of streams. Other servers ignore it.
+/// state of streams. Other servers ignore it. `REPLCONF capa eof` allows a diskless transfer.
 fn introduce(link: &mut Link) -> Result<(), String> {
-    for (option, value) in [("version", "9.1.0"), ("capa", "cairn")] {
+    for (option, value) in [("version", "9.1.0"), ("capa", "cairn"), ("capa", "eof")] {
         if let Err(Failure::Lost(why)) = link.call(&[b"REPLCONF", option.as_bytes(), value.as_bytes()]) {
             return Err(why);
         }

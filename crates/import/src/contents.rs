@@ -2,9 +2,6 @@
 //!
 //! An RDB file is read from disk in each pass. An append-only file is replayed once in this process
 //! (`files/replay.rs`), and each pass iterates over the resulting keys.
-//!
-//! A large value takes several commands. The target builds it under a temporary staging key, which the last command
-//! renames. So a failed import never leaves a partial value under its real name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,14 +17,13 @@ use crate::files::source::{Source, SourceOptions};
 use crate::key_command::{Effect, KeyName, created, effect, show_key};
 use crate::modules::LoadedModules;
 use crate::report::{Report, uncount};
+use crate::staging::Stager;
 
 /// How many bytes of commands a pass handles at once.
 const BATCH_BYTES: usize = 1 << 20;
 /// The threshold for the warning about a missing file. A slot range without keys is suspicious if, with keys spread
 /// evenly, more than this many of its slots would have keys. The chance of a false alarm is about 1 in 10^10.
 const USED_SLOTS_EXPECTED: usize = 32;
-/// The text between a staging key's hash tag and the real key name.
-const STAGED: &[u8] = b"}cairn-import:";
 
 /// Files that were read to the end and found intact.
 pub(crate) struct Contents<'a> {
@@ -250,37 +246,9 @@ impl<'a> Contents<'a> {
         if self.large.is_empty() {
             return self.pass(stage, take);
         }
-        let (mut open, mut staged) = (None::<KeyName>, Batch::default());
-        self.pass(stage, &mut |batch| {
-            for command in batch.iter() {
-                command.with_arguments(|arguments| {
-                    let mut words: Vec<&[u8]> = arguments.iter().collect();
-                    if let Effect::Creates(key) = effect(arguments) {
-                        self.publish(open.take(), &mut staged);
-                        open = self.large.get(&(command.database, key.to_vec())).cloned();
-                        // Add REPLACE, because an earlier import may have left the staging key behind.
-                        words.extend(
-                            (open.is_some() && !self.options.replaces && words[0] == b"RESTORE")
-                                .then_some(&b"REPLACE"[..]),
-                        );
-                    }
-                    let staging_key = open.as_ref().map(|(_, key)| staging_key(key));
-                    words[1] = staging_key.as_deref().unwrap_or(words[1]);
-                    staged.push(command.database, command.offset, words);
-                });
-            }
-            take(&std::mem::take(&mut staged))
-        })?;
-        self.publish(open, &mut staged);
-        take(&staged)
-    }
-
-    /// Appends the commands that rename a large value from its staging key to its real name.
-    fn publish(&self, name: Option<KeyName>, batch: &mut Batch) {
-        let Some((database, key)) = name else { return };
-        let staged = staging_key(&key);
-        batch.push(database, 0, [if self.options.replaces { &b"RENAME"[..] } else { b"RENAMENX" }, &staged, &key]);
-        batch.push(database, 0, [b"DEL", &staged[..]]);
+        let mut stager = Stager::new(self.options.replaces);
+        self.pass(stage, &mut |batch| take(&stager.stage(batch, |name, _| self.large.contains(name))))?;
+        take(&stager.finish())
     }
 }
 
@@ -295,16 +263,6 @@ pub(crate) fn push_restore(
     let expiry = expiry_ms.map_or(0, |ms| ms.max(1)).to_string();
     let words: [&[u8]; 6] = [b"RESTORE", key, expiry.as_bytes(), payload, b"ABSTTL", b"REPLACE"];
     batch.push(database, 0, &words[..if replaces { 6 } else { 5 }]);
-}
-
-/// Builds the temporary name under which a large value is assembled. It hashes to the same slot as `key`.
-fn staging_key(key: &[u8]) -> Vec<u8> {
-    [b"{", Slot::of_key(key).tag().as_bytes(), STAGED, key].concat()
-}
-
-/// Whether this is a staging key, under which a large value is assembled.
-pub(crate) fn is_staged(key: &[u8]) -> bool {
-    key.starts_with(b"{") && key.iter().position(|byte| *byte == b'}').is_some_and(|end| key[end..].starts_with(STAGED))
 }
 
 fn database_number(database: usize) -> u8 {

@@ -3,7 +3,7 @@
 //! 1. Check that the source shows all its data, and that the target can take the data (`copy/checks.rs`).
 //! 2. Copy the keys, and use the replication stream to learn which keys change (`copy/streamed.rs`). If the source does
 //!    not allow PSYNC, repeat passes of SCAN and DUMP instead, and send what differs (`copy/keys.rs`).
-//! 3. When nothing changes any more, compare the slots, the databases and the name of every key (`copy/checks.rs`).
+//! 3. When nothing changes any more, compare the slots, the databases, and every key with its value (`copy/checks.rs`).
 //!
 //! The SCAN passes need none of the commands that managed services deny to their users: no PSYNC, no CONFIG, no
 //! MIGRATE.
@@ -163,7 +163,6 @@ impl LiveCopy<'_> {
         self.keys.check_interrupt()?;
         if self.environment.now_ms().abs_diff(self.checked_ms) >= CHECK_SOURCE_EVERY_MS {
             self.origin.check_whole()?;
-            // This request also keeps the target from closing idle connections.
             self.keys.writer.target.key_count(0)?;
             self.checked_ms = self.environment.now_ms();
         }
@@ -204,14 +203,16 @@ impl LiveCopy<'_> {
 
     fn read_definitions(&mut self) -> Result<Definitions, String> {
         let mut definitions =
-            Definitions::read(&mut self.origin.masters, &self.keys.files.scripts, self.options.users)?;
+            Definitions::read(self.origin.revive_all()?, &self.keys.files.scripts, self.options.users)?;
         self.keys.files.modules = module_transfer::combine(self.keys.writer.target.any_link()?, &definitions.modules)?;
         definitions.plan_users(&mut self.keys.writer.target, false, self.options.users)?;
         match &self.streams {
             Some(streams) => streams.indexes().try_for_each(|indexes| definitions.add_indexes(indexes))?,
             None => {
-                for link in &mut self.origin.masters {
-                    let indexes = index_transfer::read(link, self.origin.endpoint, &mut definitions.left_out)?;
+                let endpoint = self.origin.endpoint;
+                for master in 0..self.origin.masters.len() {
+                    let indexes =
+                        index_transfer::read(self.origin.revive(master)?, endpoint, &mut definitions.left_out)?;
                     definitions.add_indexes(&indexes)?;
                 }
             }
@@ -268,6 +269,7 @@ impl LiveCopy<'_> {
             warnings: surplus(&databases)
                 .filter(|_| !self.options.deletes_others && !self.options.is_dry_run)
                 .into_iter()
+                .chain(self.keys.uncompared.clone())
                 .collect(),
             databases,
         }

@@ -1,5 +1,7 @@
-//! What a copy needs from its caller: a clock, and output to the operator.
+//! What a copy needs from its caller: a clock, temporary files, and output to the operator.
 
+use std::fs::File;
+use std::io;
 use std::time::Duration;
 
 /// The process that runs a copy.
@@ -14,6 +16,11 @@ pub trait Environment {
     fn print_status(&self, line: &str);
     /// Whether the operator has pressed Ctrl-C.
     fn is_interrupted(&self) -> bool;
+    /// Creates a private file without a name.
+    ///
+    /// # Errors
+    /// If there is no place for temporary files.
+    fn temporary_file(&self) -> io::Result<File>;
 
     /// Like [`Self::progress`], but also checks for Ctrl-C.
     ///

@@ -39,6 +39,7 @@ mod definitions;
 mod environment;
 mod error;
 mod files;
+mod full_sync;
 mod index_transfer;
 mod indexes;
 mod key_command;
@@ -47,8 +48,10 @@ mod modules;
 mod remote;
 mod report;
 mod send;
+mod staging;
 mod summary;
 mod users;
+mod values;
 
 pub use batch::{Batch, Command};
 pub use copy::{CopyOptions, copy};

@@ -4,7 +4,7 @@
 //! 2. Check that the target accepts writes, has the databases, and can take the users with their permissions. Unless
 //!    existing keys are replaced or kept, the target must have none of the keys, and no other definition of an index.
 //! 3. Write the modules, the functions, the scripts, the search indexes and the keys.
-//! 4. Check that the target has every key, and then create the users.
+//! 4. Check that the target has every key with its value, and then create the users.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +22,7 @@ use crate::remote::target::Target;
 use crate::remote::writer::{Conflicts, ExistingKeyPolicy, Writer, unchanged};
 use crate::summary::{DatabaseCounts, Summary};
 use crate::users::UserCopy;
+use crate::values::{ValueCheck, ValueDigest};
 use crate::{index_transfer, module_transfer};
 
 /// How files are copied.
@@ -39,6 +40,8 @@ pub struct SendOptions {
     pub skips_unsupported: bool,
     /// Whether to warn about a wide range of empty slots, which suggests that a master's file is missing.
     pub warns_of_empty_slots: bool,
+    /// Whether the values are read back. That fails if applications change them meanwhile.
+    pub compares_values: bool,
     /// Whether to stop before the first write.
     pub is_dry_run: bool,
 }
@@ -68,6 +71,7 @@ pub fn send(
     // Connect again AFTER reading the files, because the server might close a connection that is idle during the long read.
     let mut writer =
         Writer::new(Target::open(endpoint, options.is_direct, environment).map_err(|why| unchanged(&why))?, existing);
+    let mut uncompared = None;
     let sent =
         check(&contents, &mut definitions, &mut writer, first_slot, options.is_dry_run).and_then(|mut databases| {
             let catalogs = (definitions.indexes.catalog(), &Catalog::default());
@@ -83,6 +87,9 @@ pub fn send(
                 module_transfer::write(&mut writer.target, &modules)?;
                 write(&contents, &definitions, &indexes, &mut writer)?;
                 compare(&contents, &mut writer, &mut databases, environment)?;
+                if options.compares_values {
+                    uncompared = compare_values(&contents, &mut writer)?;
+                }
                 definitions.write_users(&mut writer.target)?;
             }
             Ok(databases)
@@ -98,6 +105,7 @@ pub fn send(
             .filter(|_| options.warns_of_empty_slots)
             .into_iter()
             .chain(definitions.default_user_warning())
+            .chain(uncompared)
             .collect(),
         report: contents.report,
         left_out: definitions.not_copied(),
@@ -162,7 +170,7 @@ fn compare(
     for (database, compared) in databases.iter_mut() {
         let was_empty = compared.target == 0;
         compared.target = writer.target.key_count(*database)?;
-        compared.existing = writer.kept.get(database).copied().unwrap_or(0);
+        compared.existing = writer.kept.iter().filter(|name| name.0 == *database).count() as u64;
         is_proven &=
             was_empty && compared.target == compared.source && writer.written.get(database) == Some(&compared.source);
     }
@@ -195,6 +203,31 @@ fn compare(
     })?;
     convict(suspect);
     first.map_or(Ok(()), |(database, key)| Err(lacks(&writer.target, missing, &show_key(database, &key))))
+}
+
+/// Fails if a key that was written has another value than in the files. Returns a warning if some could not be read.
+fn compare_values(
+    contents: &Contents<'_>,
+    Writer { target, kept, .. }: &mut Writer<'_>,
+) -> Result<Option<String>, String> {
+    let mut check = ValueCheck::default();
+    // A value is complete when the next key begins.
+    let mut open = None::<(KeyName, ValueDigest)>;
+    contents.pass("comparing values", &mut |batch| {
+        batch.iter().try_for_each(|command| {
+            command.with_arguments(|arguments| {
+                if let Effect::Creates(key) = effect(arguments) {
+                    open.take().map(|(name, value)| check.add(target, name, value)).transpose()?;
+                    let name = (command.database, key.to_vec());
+                    open = (!kept.contains(&name)).then(|| (name, ValueDigest::default()));
+                }
+                open.iter_mut().for_each(|(_, value)| value.add_command(arguments));
+                Ok(())
+            })
+        })
+    })?;
+    open.map(|(name, value)| check.add(target, name, value)).transpose()?;
+    check.finish(target)
 }
 
 /// Builds the error for keys that the target has acknowledged but no longer has.

@@ -13,6 +13,7 @@ use crate::remote::target::Target;
 use crate::remote::writer::{Conflicts, ExistingKeyPolicy};
 use crate::send::lacks;
 use crate::summary::DatabaseCounts;
+use crate::values::ValueCheck;
 
 /// The number of keys that are looked up in the target per batch.
 const KEYS_AT_ONCE: usize = 10_000;
@@ -87,7 +88,7 @@ pub(super) fn preflight(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dr
 fn refuse_same(origin: &mut Origin<'_>, target: &mut Target<'_>) -> Result<(), String> {
     let ours = target.info()?;
     let mut is_same = origin.layout.masters.iter().any(|master| target.layout.masters.contains(master));
-    for link in &mut origin.masters {
+    for link in origin.revive_all()? {
         let theirs = InfoFields::ask(link, "default")?;
         let agree = |name: &&str| {
             theirs.field(name).is_some_and(|id| ours.as_ref().and_then(|ours| ours.field(name)) == Some(id))
@@ -109,8 +110,8 @@ pub(super) fn delete_others(keys: &mut KeyCopier<'_>, tick: &mut dyn FnMut()) ->
     })
 }
 
-/// Checks that the target has every key that was copied, and that the source has no further keys. Calls `tick` often,
-/// so that the caller can keep connections alive.
+/// Checks that the target has every key and value that was copied, and that the source has no further keys. Calls `tick`
+/// often, so that the caller can keep connections alive.
 pub(super) fn compare(
     origin: &mut Origin<'_>,
     keys: &mut KeyCopier<'_>,
@@ -118,12 +119,14 @@ pub(super) fn compare(
 ) -> Result<Comparison, String> {
     origin.check_whole()?;
     let (mut counts, mut missing, mut first) = (Counts::new(), 0, None);
+    let mut values = ValueCheck::default();
     let names: Vec<&KeyName> = keys.copied.keys().collect();
     for (number, names) in names.chunks(KEYS_AT_ONCE).enumerate() {
         for (&name, exists) in names.iter().zip(keys.writer.target.has_keys(names.iter().copied())?) {
             let compared = counts.entry(name.0).or_default();
             compared.source += 1;
             if exists {
+                values.add(&mut keys.writer.target, name.clone(), keys.copied[name].value)?;
                 continue;
             }
             let now_ms = keys.environment.now_ms();
@@ -140,6 +143,7 @@ pub(super) fn compare(
     if let Some(example) = first {
         return Err(lacks(&keys.writer.target, missing, &example));
     }
+    keys.uncompared = values.finish(&mut keys.writer.target)?;
     // Include the databases in which only the target has keys.
     for database in keys.writer.target.info()?.map(|info| info.databases()).transpose()?.unwrap_or_default().into_keys()
     {
@@ -164,6 +168,7 @@ pub(super) fn compare(
 /// Whether a key is gone from the source, or is about to expire there.
 fn has_expired(origin: &mut Origin<'_>, (database, key): &KeyName, now_ms: u64) -> Result<bool, String> {
     let master = origin.layout.owner(Slot::of_key(key));
+    origin.revive(master)?;
     let dumped = origin.dump(master, *database, std::slice::from_ref(key), now_ms)?.remove(0);
     Ok(dumped.is_none_or(|dumped| may_have_expired(dumped.expiry_ms, Some(&dumped.payload), now_ms)))
 }

@@ -13,6 +13,8 @@ use crate::environment::Environment;
 use crate::key_command::{CLOCK_SKEW_MS, Effect, KeyName, effect, expiry_ms};
 use crate::remote::writer::{ExistingKeyPolicy, Writer};
 use crate::report::{Report, SkippedKey};
+use crate::staging::Stager;
+use crate::values::ValueDigest;
 
 /// This many bytes of values are collected before they are sent.
 const BATCH_BYTES: usize = 1 << 20;
@@ -35,6 +37,7 @@ pub(super) enum Depth {
 pub(super) struct CopiedKey {
     /// The checksum of the DUMP payload; `None` if the key came in an RDB file.
     checksum: Option<u64>,
+    pub(super) value: ValueDigest,
     pub(super) expiry_ms: Option<u64>,
     /// The number of the last SCAN pass that saw the key.
     pass: u64,
@@ -56,6 +59,9 @@ pub(super) struct KeyCopier<'a> {
     /// Whether Ctrl-C ends the copy at once.
     pub(super) ends_at_interrupt: bool,
     pub(super) environment: &'a dyn Environment,
+    /// The warning about values that the last comparison could not read.
+    pub(super) uncompared: Option<String>,
+    stager: Stager,
     pass: u64,
     /// How many keys were sent or deleted. Deletions of expired keys are not counted.
     changed: u64,
@@ -65,6 +71,8 @@ impl<'a> KeyCopier<'a> {
     pub(super) fn new(writer: Writer<'a>, skips_unsupported: bool, environment: &'a dyn Environment) -> Self {
         let (copied, skipped, files) = Default::default();
         Self {
+            stager: Stager::new(writer.existing == ExistingKeyPolicy::Replace),
+            uncompared: None,
             writer,
             copied,
             skipped,
@@ -88,15 +96,18 @@ impl<'a> KeyCopier<'a> {
     }
 
     /// Sends the key-writing commands of a batch that was read from an RDB file, and records the keys as copied.
-    pub(super) fn send_commands(&mut self, batch: &Batch) -> Result<(), String> {
+    pub(super) fn send_commands(&mut self, batch: &Batch, is_last: bool) -> Result<(), String> {
         let mut keyed = Batch::default();
         for command in batch.iter() {
             command.with_arguments(|arguments| {
                 match effect(arguments) {
-                    Effect::Creates(key) | Effect::Extends(key) => {
+                    effect @ (Effect::Creates(key) | Effect::Extends(key)) => {
+                        let name = (command.database, key.to_vec());
+                        let extended = self.copied.get(&name).filter(|_| matches!(effect, Effect::Extends(_)));
+                        let mut value = extended.map(|copied| copied.value).unwrap_or_default();
+                        value.add_command(arguments);
                         let payload = arguments.get(3).filter(|_| arguments.name() == b"RESTORE").unwrap_or_default();
-                        let copied = CopiedKey { checksum: None, ..self.record_of(payload, expiry_ms(arguments)) };
-                        self.copied.insert((command.database, key.to_vec()), copied);
+                        self.copied.insert(name, self.record_of(payload, value, expiry_ms(arguments)));
                     }
                     Effect::Drops(key) => drop(self.copied.remove(&(command.database, key.to_vec()))),
                     Effect::Library(_) => return,
@@ -104,7 +115,11 @@ impl<'a> KeyCopier<'a> {
                 keyed.push_raw(command.database, command.offset, command.raw);
             });
         }
-        self.writer.write(&keyed)?;
+        let mut staged = self.stager.stage(&keyed, |_, arguments| may_be_first_chunk(arguments));
+        if is_last {
+            staged.append(&mut self.stager.finish());
+        }
+        self.writer.write(&staged)?;
         self.advance("copying keys", self.copied.len() as u64)
     }
 
@@ -221,13 +236,14 @@ impl<'a> KeyCopier<'a> {
     fn send(&mut self, name: KeyName, DumpedValue { payload, expiry_ms }: &DumpedValue, batch: &mut Batch) {
         let replaces = self.writer.existing == ExistingKeyPolicy::Replace || self.copied.contains_key(&name);
         push_restore(batch, (name.0, &name.1), *expiry_ms, payload, replaces);
-        self.copied.insert(name, self.record_of(payload, *expiry_ms));
+        let copied = self.record_of(payload, ValueDigest::of(payload), *expiry_ms);
+        self.copied.insert(name, CopiedKey { checksum: Some(checksum(payload)), ..copied });
         self.changed += 1;
     }
 
-    fn record_of(&self, payload: &[u8], expiry_ms: Option<u64>) -> CopiedKey {
+    fn record_of(&self, payload: &[u8], value: ValueDigest, expiry_ms: Option<u64>) -> CopiedKey {
         let has_unreplicated_writes = gaps::of(payload).has_unreplicated_writes;
-        CopiedKey { checksum: Some(checksum(payload)), expiry_ms, pass: self.pass, has_unreplicated_writes }
+        CopiedKey { checksum: None, value, expiry_ms, pass: self.pass, has_unreplicated_writes }
     }
 
     /// Deletes a key from the target, if this copy has written it.
@@ -275,7 +291,13 @@ pub(super) fn unsupported_type(name: &str, loaded_types: &[String]) -> Option<St
     (!is_known).then(|| format!("Cairn does not have its type, {name}"))
 }
 
-/// Extracts the checksum from the end of a DUMP payload.
+/// Whether further commands may extend the value that this command creates.
+fn may_be_first_chunk(arguments: resp::Arguments<'_>) -> bool {
+    let payload = arguments.get(3).filter(|_| arguments.name() == b"RESTORE");
+    payload.is_some_and(|payload| payload.len() >= BATCH_BYTES && rdb::module_type_name(payload).is_none())
+}
+
+/// Hashes a DUMP payload. Its own checksum may be 0, which stands for none.
 fn checksum(payload: &[u8]) -> u64 {
-    payload.last_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
+    keyspace::murmur64(payload, 0)
 }

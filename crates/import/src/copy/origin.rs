@@ -8,7 +8,7 @@ use resp::Value;
 use crate::key_command::show_key;
 use crate::remote::info::{DatabaseSize, InfoFields};
 use crate::remote::layout::{Endpoint, Layout};
-use crate::remote::link::Link;
+use crate::remote::link::{Failure, Link};
 
 /// The COUNT argument of SCAN.
 const SCAN_COUNT: &[u8] = b"500";
@@ -19,6 +19,8 @@ pub(super) struct Origin<'a> {
     pub(super) layout: Layout,
     /// One connection per master, in the order of `layout.masters`.
     pub(super) masters: Vec<Link>,
+    /// The `run_id` of each master, which changes at a restart.
+    run_ids: Vec<Option<String>>,
     /// Whether the source supports PEXPIRETIME, which came with Redis 7. PTTL gives the expiry time only approximately.
     pub(super) has_exact_expiry: bool,
 }
@@ -38,17 +40,28 @@ impl<'o> Origin<'o> {
     /// Connects to the server, or to all masters of its cluster.
     pub(super) fn open(endpoint: &'o Endpoint) -> Result<Self, String> {
         let layout = endpoint.layout()?;
-        let open = |address: &String| {
-            let mut link = endpoint.open(address).map_err(|why| why.to_string())?;
-            if layout.is_cluster {
-                link.open_proxy_databases()?;
-            }
-            Ok(link)
-        };
-        let masters = layout.masters.iter().map(open).collect::<Result<_, String>>()?;
-        let mut origin = Self { endpoint, layout, masters, has_exact_expiry: true };
+        let open = |address: &String| connect(endpoint, address, layout.is_cluster);
+        let (masters, run_ids) = layout.masters.iter().map(open).collect::<Result<_, String>>()?;
+        let mut origin = Self { endpoint, layout, masters, run_ids, has_exact_expiry: true };
         origin.check_whole()?;
         Ok(origin)
+    }
+
+    /// Returns the connection to a master. Opens it again if the master's `timeout` has closed it.
+    pub(super) fn revive(&mut self, master: usize) -> Result<&mut Link, String> {
+        if let Err(Failure::Lost(why)) = self.masters[master].call(&[b"INFO", b"server"]) {
+            // A server that has restarted may have lost its keys, and the copy would then delete them in the target.
+            let reopened = connect(self.endpoint, &self.layout.masters[master], self.layout.is_cluster).ok();
+            let same = reopened.filter(|(_, run_id)| run_id.is_some() && *run_id == self.run_ids[master]);
+            self.masters[master] = same.ok_or(why)?.0;
+        }
+        Ok(&mut self.masters[master])
+    }
+
+    /// Calls [`Self::revive`] for each master.
+    pub(super) fn revive_all(&mut self) -> Result<&mut [Link], String> {
+        (0..self.masters.len()).try_for_each(|master| self.revive(master).map(drop))?;
+        Ok(&mut self.masters)
     }
 
     /// Fails unless the connected masters still hold all of the source's data. That is no longer so after a failover,
@@ -58,6 +71,7 @@ impl<'o> Origin<'o> {
         if self.endpoint.layout()? != self.layout {
             return Err(format!("the cluster of {seed} has had a failover or a resharding during the copy"));
         }
+        self.revive_all()?;
         for link in &mut self.masters {
             let (info, address) = (InfoFields::ask(link, "default")?, link.address().to_owned());
             if info.field("master_link_status") == Some("down") {
@@ -85,7 +99,7 @@ impl<'o> Origin<'o> {
     /// Returns the key counts of each database, summed over all masters.
     pub(super) fn sizes(&mut self) -> Result<BTreeMap<u8, DatabaseSize>, String> {
         let mut sizes: BTreeMap<u8, DatabaseSize> = BTreeMap::new();
-        for link in &mut self.masters {
+        for link in self.revive_all()? {
             for (database, size) in InfoFields::ask(link, "keyspace")?.databases()? {
                 let sum = sizes.entry(database).or_default();
                 (sum.keys, sum.volatile) = (sum.keys + size.keys, sum.volatile + size.volatile);
@@ -98,7 +112,7 @@ impl<'o> Origin<'o> {
     pub(super) fn scan(&mut self, on_page: &mut OnPage<'_, 'o>) -> Result<(), String> {
         for master in 0..self.masters.len() {
             // Always scan database 0, because a proxy may count only the keys of its own node.
-            let listed = InfoFields::ask(&mut self.masters[master], "keyspace")?.databases()?;
+            let listed = InfoFields::ask(self.revive(master)?, "keyspace")?.databases()?;
             for database in [0].into_iter().chain(listed.into_keys().filter(|database| *database > 0)) {
                 let mut cursor = b"0".to_vec();
                 loop {
@@ -165,6 +179,20 @@ impl<'o> Origin<'o> {
         let name = |reply| if let Value::Simple(name) = reply { Some(name.escape_ascii().to_string()) } else { None };
         Ok(link.ask_for_each(b"TYPE", keys)?.into_iter().map(name).collect())
     }
+}
+
+/// Connects to a master. Also returns its `run_id`.
+fn connect(endpoint: &Endpoint, address: &str, is_cluster: bool) -> Result<(Link, Option<String>), String> {
+    let mut link = endpoint.open(address).map_err(|why| why.to_string())?;
+    if is_cluster {
+        link.open_proxy_databases()?;
+    }
+    // Reading every key must not change what the source evicts. Servers before Redis 7.2 refuse this.
+    if let Err(Failure::Lost(why)) = link.call(&[b"CLIENT", b"NO-TOUCH", b"ON"]) {
+        return Err(why);
+    }
+    let run_id = InfoFields::ask(&mut link, "default")?.field("run_id").map(str::to_owned);
+    Ok((link, run_id))
 }
 
 /// Parses a reply to SCAN into the cursor and the keys.

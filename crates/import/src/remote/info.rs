@@ -42,6 +42,11 @@ impl InfoFields {
         self.text.lines().filter_map(|line| line.strip_prefix("module:name=")?.split(',').next())
     }
 
+    /// Whether one of the server's replicas has this state.
+    pub(crate) fn has_replica_in(&self, state: &str) -> bool {
+        self.text.split(',').any(|pair| pair.strip_prefix("state=") == Some(state))
+    }
+
     pub(crate) fn number(&self, name: &str) -> Option<u64> {
         self.field(name)?.parse().ok()
     }

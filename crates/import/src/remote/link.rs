@@ -212,6 +212,11 @@ impl Link {
         self.waiting.push_back(Some(number));
     }
 
+    /// Whether no queued command waits for its reply.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
     /// How many bytes wait to be sent.
     pub(crate) fn waiting_bytes(&self) -> usize {
         self.out.len()

@@ -25,6 +25,8 @@ const TRIES_MAX: usize = 100;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// The codes of errors which say that a command has not run, and may run a moment later.
 const TRANSIENT: [&str; 4] = ["TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN"];
+/// After a pause of this length, the target's `timeout` may have closed a connection.
+const TIMEOUT_MS_MIN: u64 = 900;
 /// The commands with which a copy checks what it has written.
 const CHECK_COMMANDS: [&str; 5] = ["exists", "llen", "scard", "zcard", "hlen"];
 
@@ -34,10 +36,12 @@ pub(crate) type OnReply<'a> = dyn FnMut(&Command<'_>, Value) -> Result<(), Strin
 /// The connections to the masters of the target.
 pub(crate) struct Target<'a> {
     pub(crate) endpoint: &'a Endpoint,
-    pub(super) environment: &'a dyn Environment,
+    pub(crate) environment: &'a dyn Environment,
     pub(crate) layout: Layout,
     /// The open connections, by the master's index in `layout`.
     links: BTreeMap<usize, Link>,
+    /// When each connection was last used.
+    used_ms: BTreeMap<usize, u64>,
     /// The target is a cluster with a proxy port, whose clients reach more databases than those of the normal port.
     has_proxy_port: bool,
 }
@@ -56,10 +60,17 @@ impl<'a> Target<'a> {
         };
         let has_proxy_port =
             layout.is_cluster && endpoint.open(&endpoint.address).map_err(|why| why.to_string())?.has_proxy_port()?;
-        Ok(Self { endpoint, environment, layout, links: BTreeMap::new(), has_proxy_port })
+        Ok(Self { endpoint, environment, layout, links: BTreeMap::new(), used_ms: BTreeMap::new(), has_proxy_port })
     }
 
     fn link(&mut self, master: usize) -> Result<&mut Link, String> {
+        let now_ms = self.environment.now_ms();
+        let has_paused =
+            self.used_ms.insert(master, now_ms).is_some_and(|used_ms| now_ms.abs_diff(used_ms) >= TIMEOUT_MS_MIN);
+        let paused = self.links.get_mut(&master).filter(|link| has_paused && link.is_idle());
+        if paused.is_some_and(|link| matches!(link.call(&[b"DBSIZE"]), Err(Failure::Lost(_)))) {
+            self.links.remove(&master);
+        }
         if !self.links.contains_key(&master) {
             let mut link = self.endpoint.open(&self.layout.masters[master]).map_err(|why| why.to_string())?;
             if self.has_proxy_port {
@@ -68,6 +79,11 @@ impl<'a> Target<'a> {
             self.links.insert(master, link);
         }
         Ok(self.links.get_mut(&master).expect("just opened"))
+    }
+
+    /// Closes all connections. They reopen on use.
+    pub(crate) fn disconnect(&mut self) {
+        self.links.clear();
     }
 
     /// The connection to one of the masters.
@@ -275,7 +291,7 @@ enum Ordering {
 impl Ordering {
     fn of(name: &[u8]) -> Self {
         match name {
-            b"SET" | b"RESTORE" | b"DEL" | b"EXISTS" => Self::Any,
+            b"SET" | b"RESTORE" | b"DEL" | b"EXISTS" | b"DUMP" => Self::Any,
             b"HPEXPIREAT" => Self::FieldExpiry,
             _ => Self::Strict,
         }

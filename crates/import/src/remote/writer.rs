@@ -3,15 +3,15 @@
 //! A large value takes several commands. If the target evicts it in between, the next command creates it again with
 //! only its own elements. So the writer asks for the length after each further chunk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use resp::Value;
 
 use crate::Report;
 use crate::batch::Batch;
-use crate::contents::is_staged;
-use crate::key_command::{KeyName, may_have_expired, show_key};
+use crate::key_command::{KeyName, created, may_have_expired, show_key};
 use crate::remote::target::Target;
+use crate::staging::is_staged;
 
 /// How many conflicting keys the error message names.
 const NAMED_MAX: usize = 3;
@@ -36,8 +36,10 @@ pub(crate) struct Writer<'a> {
     pub(crate) existing: ExistingKeyPolicy,
     /// The writes of keys that the target has acknowledged, by database.
     pub(crate) written: BTreeMap<u8, u64>,
-    /// How many existing keys of the target were left unchanged, by database.
-    pub(crate) kept: BTreeMap<u8, u64>,
+    /// The existing keys of the target that were left unchanged.
+    pub(crate) kept: BTreeSet<KeyName>,
+    /// The staging keys that the target may have.
+    staged: BTreeSet<KeyName>,
     /// Whether the target may have changed.
     pub(crate) has_begun: bool,
     /// The payload that the newest key began with, if it is a hash with TTLs of fields.
@@ -50,7 +52,8 @@ impl<'a> Writer<'a> {
             target,
             existing,
             written: BTreeMap::new(),
-            kept: BTreeMap::new(),
+            kept: BTreeSet::new(),
+            staged: BTreeSet::new(),
             has_begun: false,
             expiring_hash: None,
         }
@@ -58,9 +61,10 @@ impl<'a> Writer<'a> {
 
     /// Sends commands that create, extend, rename or delete keys.
     pub(crate) fn write(&mut self, batch: &Batch) -> Result<(), String> {
-        let Self { target, existing, written, kept, has_begun, expiring_hash } = self;
+        let Self { target, existing, written, kept, staged, has_begun, expiring_hash } = self;
         *has_begun |= !batch.is_empty();
         let (address, environment) = (target.endpoint.address.clone(), target.environment);
+        staged.extend(created(batch).into_iter().filter(|(_, key)| is_staged(key)));
         let mut not_replaced = Batch::default();
         target.run(&with_length_checks(batch), &mut |command, reply| {
             command.with_arguments(|arguments| {
@@ -70,7 +74,7 @@ impl<'a> Writer<'a> {
                 match Outcome::of(arguments.name(), key, command.offset, &reply) {
                     Outcome::Written => *written.entry(command.database).or_default() += 1,
                     Outcome::Exists if *existing == ExistingKeyPolicy::Keep => {
-                        *kept.entry(command.database).or_default() += 1;
+                        kept.insert((command.database, key.to_vec()));
                     }
                     Outcome::Exists => {
                         return Err(format!("another client has created the key {} on {address}", shown()));
@@ -84,6 +88,9 @@ impl<'a> Writer<'a> {
                             shown(),
                             String::from_utf8_lossy(line)
                         ));
+                    }
+                    Outcome::Other if arguments.name() == b"DEL" => {
+                        drop(staged.remove(&(command.database, key.to_vec())))
                     }
                     Outcome::Other => (),
                 }
@@ -104,16 +111,24 @@ impl<'a> Writer<'a> {
         });
     }
 
-    /// Builds the error message of a failed copy, which says what was changed. `again` holds the advice on flags for
-    /// the next attempt.
-    pub(crate) fn failure(&self, why: &str, again: &str) -> String {
+    /// Deletes the staging keys of a failed copy, and builds its error message, which says what was changed. `again`
+    /// holds the advice on flags for the next attempt.
+    pub(crate) fn failure(&mut self, why: &str, again: &str) -> String {
         if !self.has_begun {
             return unchanged(why);
         }
         let why = why.trim_end_matches('.');
         let keys = Report::show_keys(self.written.clone());
+        let mut deletions = Batch::default();
+        self.staged.iter().for_each(|(database, key)| deletions.push(*database, 0, [b"DEL", &key[..]]));
+        self.target.disconnect();
+        // If this fails, the message names the keys.
+        drop(self.write(&deletions));
+        let left =
+            |(database, key): &KeyName| format!(" A part of a value may be left in {}.", show_key(*database, key));
+        let left: String = self.staged.iter().map(left).collect();
         format!(
-            "the copy is INCOMPLETE: {why}. Keys written so far: {keys}. Remove the cause, and run the command again {again}"
+            "the copy is INCOMPLETE: {why}. Keys written so far: {keys}.{left} Remove the cause, and run the command again {again}"
         )
     }
 }

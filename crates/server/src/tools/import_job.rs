@@ -85,6 +85,7 @@ pub(crate) fn import(
                 may_be_truncated,
                 skips_unsupported,
                 warns_of_empty_slots: true,
+                compares_values: true,
                 is_dry_run,
             };
             let names: Vec<String> = files.iter().map(|found| found.name.display().to_string()).collect();

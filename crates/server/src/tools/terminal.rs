@@ -3,7 +3,9 @@
 //! The first Ctrl-C or SIGTERM asks the job to end, so that the job can clean up and report what it has written. The
 //! second signal ends the process.
 
+use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,6 +17,7 @@ use raft::Clock as _;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::process::clock::SystemClock;
+use crate::tools::scratch::Scratch;
 
 /// The exit code of a process that SIGINT has ended.
 const INTERRUPTED: i32 = 130;
@@ -78,6 +81,12 @@ impl Environment for Terminal {
 
     fn print_status(&self, line: &str) {
         self.meter.print_status(line);
+    }
+
+    fn temporary_file(&self) -> io::Result<File> {
+        let scratch = Scratch::temporary();
+        let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(scratch.path())?;
+        fs::remove_file(scratch.path()).map(|()| file)
     }
 
     fn is_interrupted(&self) -> bool {

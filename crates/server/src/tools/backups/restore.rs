@@ -271,6 +271,8 @@ impl Restore<'_> {
             may_be_truncated: false,
             skips_unsupported: false,
             warns_of_empty_slots: false,
+            // A shard that has restarted empty already serves applications.
+            compares_values: false,
             is_dry_run,
         };
         let summary =

@@ -1,0 +1,168 @@
+//! Compares the values in the target with those that were read from the source.
+//!
+//! Two servers encode one value in different ways, and a large value is sent in chunks. So the digest of a collection is
+//! the sum over its elements.
+
+use keyspace::{Collection, Digest, Settings, StringRef, Value, format_double, parse_integer};
+use resp::Arguments;
+
+use crate::batch::Batch;
+use crate::key_command::{CLOCK_SKEW_MS, KeyName, show_key};
+use crate::remote::target::Target;
+
+/// The target is asked for about this many bytes at once.
+const BATCH_BYTES: usize = 1 << 20;
+/// DUMP of a larger value would block the target for seconds.
+const VALUE_BYTES_MAX: usize = 256 << 20;
+
+/// The digest of a value, which does not depend on its encoding.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ValueDigest {
+    sum: u64,
+    list_length: u64,
+    /// The size of the commands that were sent.
+    sent_bytes: usize,
+    /// When the first field of a hash expires.
+    changes_at_ms: Option<u64>,
+}
+
+impl ValueDigest {
+    /// The digest of a DUMP payload. An invalid payload has the digest of no value.
+    pub(crate) fn of(payload: &[u8]) -> Self {
+        let mut digest = Self { sent_bytes: payload.len(), ..Self::default() };
+        if let Ok(Some(value)) = rdb::restore(payload, &Settings::new([0; 2]), 0) {
+            digest.add_value(&value);
+        }
+        digest
+    }
+
+    /// Accounts for a command that creates or extends the value: see `key_command.rs`.
+    pub(crate) fn add_command(&mut self, arguments: Arguments<'_>) {
+        let words: Vec<&[u8]> = arguments.iter().skip(2).collect();
+        self.sent_bytes += words.iter().map(|word| word.len()).sum::<usize>();
+        match arguments.name() {
+            b"RESTORE" => *self = Self::of(words[1]),
+            b"SET" => self.add(b"SET", &words[..1]),
+            b"RPUSH" => words.iter().for_each(|element| self.push(element)),
+            b"SADD" => words.chunks(1).for_each(|member| self.add(b"SADD", member)),
+            b"ZADD" => words.chunks(2).for_each(|pair| self.add_scored(pair[0], pair[1])),
+            b"HSET" => words.chunks(2).for_each(|pair| self.add(b"HSET", pair)),
+            b"HPEXPIREAT" => self.expire(words[3], parse_integer(words[0]).unwrap_or(0).unsigned_abs()),
+            _ => (),
+        }
+    }
+
+    fn add_value(&mut self, value: &Value) {
+        match value {
+            Value::String(text, _) => self.add(b"SET", &[text]),
+            Value::Collection(Collection::String(text)) => self.add(b"SET", &[&StringRef::Big(text).to_bytes()]),
+            Value::Collection(Collection::List(list)) => list.elements().for_each(|element| self.push(element)),
+            Value::Collection(Collection::Set(set)) => set.iter().for_each(|member| self.add(b"SADD", &[&member])),
+            Value::Collection(Collection::SortedSet(set)) => {
+                set.range(0..set.len())
+                    .for_each(|(member, score)| self.add_scored(format_double(score).as_bytes(), member));
+            }
+            Value::Collection(Collection::Hash(hash)) => {
+                for found in hash.fields() {
+                    self.add(b"HSET", &[found.field, found.value]);
+                    found.expires_at_ms.into_iter().for_each(|at_ms| self.expire(found.field, at_ms));
+                }
+            }
+            Value::Collection(Collection::Stream(_) | Collection::Module(_)) => {
+                self.add(b"RESTORE", &[&rdb::dump(value)])
+            }
+        }
+    }
+
+    fn push(&mut self, element: &[u8]) {
+        self.add(b"RPUSH", &[&self.list_length.to_le_bytes(), element]);
+        self.list_length += 1;
+    }
+
+    fn add_scored(&mut self, score: &[u8], member: &[u8]) {
+        // A listpack drops the sign of zero.
+        self.add(b"ZADD", &[if score == b"-0" { b"0" } else { score }, member]);
+    }
+
+    fn expire(&mut self, field: &[u8], at_ms: u64) {
+        self.add(b"HPEXPIREAT", &[field, &at_ms.to_le_bytes()]);
+        self.changes_at_ms = Some(self.changes_at_ms.map_or(at_ms, |first_ms| first_ms.min(at_ms)));
+    }
+
+    fn add(&mut self, kind: &[u8], parts: &[&[u8]]) {
+        let mut digest = Digest::new();
+        digest.bytes(kind);
+        parts.iter().for_each(|part| digest.bytes(part));
+        self.sum = self.sum.wrapping_add(digest.finish());
+    }
+}
+
+/// Reads values back from the target. It ignores missing keys, because the caller knows which may have expired.
+#[derive(Default)]
+pub(crate) struct ValueCheck {
+    pending: Vec<(KeyName, ValueDigest)>,
+    pending_bytes: usize,
+    different: Tally,
+    unread: Tally,
+}
+
+/// A number of keys, and the description of the first.
+#[derive(Default)]
+struct Tally(u64, Option<String>);
+
+impl Tally {
+    fn add(&mut self, (database, key): &KeyName, detail: &str) {
+        self.0 += 1;
+        self.1.get_or_insert_with(|| show_key(*database, key) + detail);
+    }
+}
+
+impl ValueCheck {
+    pub(crate) fn add(&mut self, target: &mut Target<'_>, name: KeyName, sent: ValueDigest) -> Result<(), String> {
+        if sent.sent_bytes > VALUE_BYTES_MAX {
+            self.unread.add(&name, ", which is too large");
+            return Ok(());
+        }
+        self.pending_bytes += name.1.len() + sent.sent_bytes;
+        self.pending.push((name, sent));
+        if self.pending_bytes < BATCH_BYTES { Ok(()) } else { self.compare(target) }
+    }
+
+    /// Fails if a value differs. Returns a warning if some could not be read.
+    pub(crate) fn finish(mut self, target: &mut Target<'_>) -> Result<Option<String>, String> {
+        self.compare(target)?;
+        if let Tally(count, Some(first)) = self.different {
+            let address = &target.endpoint.address;
+            return Err(format!(
+                "{address} has other values than were sent in {count} keys, such as {first}: a client may have changed them"
+            ));
+        }
+        let Tally(count, first) = self.unread;
+        Ok(first.map(|first| format!("the values of {count} keys were not compared, such as {first}")))
+    }
+
+    fn compare(&mut self, target: &mut Target<'_>) -> Result<(), String> {
+        let pending = std::mem::take(&mut self.pending);
+        self.pending_bytes = 0;
+        let mut batch = Batch::default();
+        (0..)
+            .zip(&pending)
+            .for_each(|(number, ((database, key), _))| batch.push(*database, number, [b"DUMP", &key[..]]));
+        let environment = target.environment;
+        target.run(&batch, &mut |command, reply| {
+            let (name, sent) = &pending[usize::try_from(command.offset).expect("it was an index")];
+            match reply {
+                resp::Value::Bulk(payload) if ValueDigest::of(&payload).sum != sent.sum => {
+                    if sent.changes_at_ms.is_some_and(|at_ms| at_ms <= environment.now_ms() + CLOCK_SKEW_MS) {
+                        self.unread.add(name, ", in which fields have expired");
+                    } else {
+                        self.different.add(name, "");
+                    }
+                }
+                resp::Value::Error(why) => self.unread.add(name, &format!(": {}", String::from_utf8_lossy(&why))),
+                _ => (),
+            }
+            Ok(())
+        })
+    }
+}
