@@ -319,6 +319,12 @@ impl FeedEncoder {
             .for_each(|key| self.propagate_value(keyspace, context, key));
     }
 
+    /// Propagates the whole value of a key, as an atomic unit of its own.
+    pub fn correct(&mut self, keyspace: &Keyspace, context: &Context, key: &TouchedKey) {
+        self.propagate_value(keyspace, context, key);
+        self.end();
+    }
+
     fn propagate_expired(&mut self, mut expired: &[Expired]) {
         while let Some(first) = expired.first() {
             // Consecutive keys of the same database, or fields of the same hash, share one command.

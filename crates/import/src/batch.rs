@@ -58,7 +58,7 @@ impl Batch {
     }
 
     /// The commands, in order.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = Command<'_>> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = Command<'_>> + DoubleEndedIterator {
         self.list.iter().enumerate().map(|(at, placed)| {
             let start = at.checked_sub(1).map_or(0, |before| self.list[before].end);
             let CommandPosition { database, offset, end } = *placed;

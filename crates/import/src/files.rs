@@ -2,6 +2,7 @@
 
 pub(crate) mod absolute;
 pub(crate) mod discovery;
+mod inexact;
 pub(crate) mod key;
 pub(crate) mod log;
 pub(crate) mod manifest;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use commands::{ModuleManifest, ModuleTable, StoredModule};
+use commands::{ModuleManifest, ModuleTable, RedisGaps, StoredModule};
 
 /// The modules of a source, and those that its target has already.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,4 +51,11 @@ impl LoadedModules {
 /// Decodes a module from a file, a backup or a server.
 pub(crate) fn decode(encoded: &[u8]) -> Result<StoredModule, String> {
     StoredModule::decode(encoded).ok_or_else(|| "a stored module is damaged".to_owned())
+}
+
+/// The gaps of the module whose value a payload has.
+pub(crate) fn gaps_of(payload: &[u8]) -> RedisGaps {
+    let Some(name) = rdb::module_type_name(payload) else { return RedisGaps::NONE };
+    let module = commands::MODULES.iter().find(|module| module.types.iter().any(|of| of.module_type.name == name));
+    module.map_or(RedisGaps::NONE, |module| module.redis_gaps)
 }

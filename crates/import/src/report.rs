@@ -72,6 +72,10 @@ pub struct Report {
     pub commands: u64,
     /// How many of them add a sample to a time series without its time.
     pub untimed_samples: u64,
+    /// The first keys that may have other values than on Redis, each with its database and the reason.
+    pub inexact: BTreeMap<(u8, Vec<u8>), &'static str>,
+    /// The directives with which the source gives new keys other options than Cairn does. The caller sets them.
+    pub other_defaults: Vec<&'static str>,
     /// The RDB field `repl-stream-db`, if present: the database that is selected at the start of the replication stream
     /// that follows.
     pub stream_database: Option<i64>,
@@ -90,6 +94,12 @@ impl Report {
         *self.skipped.entry(key.database).or_default() += 1;
         if self.skipped_keys.len() < LISTED_MAX {
             self.skipped_keys.push(key);
+        }
+    }
+
+    pub(crate) fn add_inexact(&mut self, database: u8, key: &[u8], reason: &'static str) {
+        if self.inexact.len() < LISTED_MAX {
+            self.inexact.insert((database, key.to_vec()), reason);
         }
     }
 
@@ -128,6 +138,9 @@ impl Report {
                 "the times of {} samples of TS.INCRBY or TS.DECRBY: the file lacks them, so they have the time of the load",
                 self.untimed_samples
             ));
+        }
+        for ((database, key), reason) in &self.inexact {
+            lines.push(format!("perhaps the exact value of {}", SkippedKey::new(*database, key, (*reason).to_owned())));
         }
         lines.extend(self.cut_off.iter().cloned());
         lines

@@ -16,6 +16,7 @@
 mod builder;
 mod cbor;
 mod commands;
+mod differences;
 mod document;
 mod indexing;
 mod limits;
@@ -43,5 +44,9 @@ pub static MODULE: Module = Module {
         read: "JSON.GET KEY",
     }],
     families: &[Family { title: "JSON", category: "@json", commands: commands::COMMANDS }],
-    redis_gaps: RedisGaps::NONE,
+    redis_gaps: RedisGaps {
+        differs_from_redis: differences::from_redis,
+        differs_on_redis: differences::on_redis,
+        ..RedisGaps::NONE
+    },
 };

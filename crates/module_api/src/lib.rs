@@ -41,18 +41,35 @@ pub struct Module {
     pub redis_gaps: RedisGaps,
 }
 
-/// What Redis's DUMP and replication stream do not carry.
+/// Where Redis's DUMP and replication do not give an exact copy.
 #[derive(Clone, Copy)]
 pub struct RedisGaps {
     /// Set if values link to other keys, and DUMP omits the links.
     pub omitted_links: Option<OmittedLinks>,
     /// Whether a value can change without a command in the replication stream.
     pub has_unreplicated_writes: bool,
+    /// Finds the writes of Redis that may give another value when Cairn repeats them.
+    pub differs_from_redis: Difference,
+    /// Finds the writes of Cairn that may give another value when Redis repeats them. The bytes of the change feed
+    /// depend on it.
+    pub differs_on_redis: Difference,
+    /// Redis's directives for the options of new keys, each with the value that Cairn assumes. A directive `bf-*`
+    /// concerns the commands `BF.*`.
+    pub defaults: &'static [(&'static str, &'static str)],
 }
+
+/// Takes the name and the arguments of a write, and returns why its key may differ.
+pub type Difference = fn(&str, resp::Arguments<'_>) -> Option<&'static str>;
 
 impl RedisGaps {
     /// DUMP and the stream are complete.
-    pub const NONE: Self = Self { omitted_links: None, has_unreplicated_writes: false };
+    pub const NONE: Self = Self {
+        omitted_links: None,
+        has_unreplicated_writes: false,
+        differs_from_redis: |_, _| None,
+        differs_on_redis: |_, _| None,
+        defaults: &[],
+    };
 }
 
 /// How an import completes a value that it has read with DUMP.

@@ -64,8 +64,28 @@ pub static MODULE: Module = Module {
         Family { title: "Top-k", category: "@topk", commands: top_k::commands::COMMANDS },
         Family { title: "t-digests", category: "@tdigest", commands: t_digest::commands::COMMANDS },
     ],
-    redis_gaps: RedisGaps::NONE,
+    redis_gaps: RedisGaps {
+        differs_from_redis: |name, _| match name {
+            "CF.LOADCHUNK" => Some("Redis replicates only the first chunk of CF.LOADCHUNK"),
+            _ => random_counts(name),
+        },
+        differs_on_redis: |name, _| random_counts(name),
+        defaults: &[
+            ("bf-error-rate", "0.01"),
+            ("bf-initial-size", "100"),
+            ("bf-expansion-factor", "2"),
+            ("cf-bucket-size", "2"),
+            ("cf-initial-size", "1024"),
+            ("cf-max-iterations", "20"),
+            ("cf-expansion-factor", "1"),
+        ],
+        ..RedisGaps::NONE
+    },
 };
+
+fn random_counts(command: &str) -> Option<&'static str> {
+    matches!(command, "TOPK.ADD" | "TOPK.INCRBY").then_some("each server draws its own random numbers for a top-k")
+}
 
 /// The number of elements of a table with these dimensions; `None` if the table would exceed [`VALUE_BYTES_MAX`].
 fn table_len<T>(rows: u64, columns: u64) -> Option<usize> {

@@ -179,6 +179,8 @@ pub(crate) struct Batch {
     pub(crate) allows_transactions: bool,
     /// Whether the Raft group may write entries in [`SEMANTICS_FORMAT`]. Set when the batch is sealed.
     pub(crate) allows_v2: bool,
+    /// The same for [`entry::CORRECTIONS_FORMAT`].
+    pub(crate) allows_corrections: bool,
     /// How many databases the batch's scripts may use. Set at sealing.
     pub(crate) databases: u8,
     /// The commands belong to no run, so apply runs them as on a follower.
@@ -438,6 +440,9 @@ impl Batch {
     /// The oldest entry format that can express everything in this batch.
     pub(crate) const fn format(&self) -> u8 {
         match self.kind {
+            EntryKind::Commands if self.wants_v2 && self.allows_corrections && !self.has_scripts => {
+                entry::CORRECTIONS_FORMAT
+            }
             _ if self.has_steps || self.has_requests && self.has_scripts && self.allows_transactions => {
                 TRANSACTIONS_FORMAT
             }

@@ -55,6 +55,7 @@
 //! databases, and are undone if they need another shard.
 //!
 //! Version 7 has no scripts, but their effects (`evaluation.rs`). Evaluated items come before the other items.
+//! Its change feed corrects values (`state_machine/corrections.rs`), so it also takes the commands of version 4.
 //!
 //! The deletions of evicted keys form an entry of their own. Deletions need no randomness, so the seed
 //! [`EVICTION_SEED`] marks such an entry. Each item is a transaction of one DEL, with the key's revision as the
@@ -104,6 +105,8 @@ pub const TRANSACTIONS_FORMAT: u8 = 6;
 pub const EFFECTS_FORMAT: u8 = 7;
 /// The first entry format with checks.
 pub const CHECK_FORMAT: u8 = 7;
+/// The first entry format whose change feed corrects the values that Redis computes differently.
+pub(crate) const CORRECTIONS_FORMAT: u8 = 7;
 
 /// The number of databases of a keyspace.
 pub(crate) const ALL_DATABASES: u8 = DATABASE_COUNT as u8;

@@ -9,6 +9,7 @@ mod apply;
 mod blocked;
 mod check;
 mod conflicts;
+mod corrections;
 mod effects;
 mod eviction;
 mod feed;

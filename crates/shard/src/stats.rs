@@ -9,6 +9,7 @@ mod command_log;
 mod errors;
 mod histogram;
 mod hot_keys;
+mod inexact_keys;
 mod latency;
 mod tally;
 mod vm_memory;
@@ -48,6 +49,8 @@ pub struct Stats {
     /// Errors that clients got as replies.
     pub error_count: AtomicU64,
     errors: Mutex<ErrorCounts>,
+    /// The keys that replication with Redis may not have copied exactly.
+    pub inexact_keys: inexact_keys::InexactKeys,
     tallies: Mutex<Vec<Arc<Tally>>>,
     /// The per-command totals at the last CONFIG RESETSTAT, which are subtracted from the current ones. The counters
     /// cannot simply be set to 0, because only their own threads may write them.

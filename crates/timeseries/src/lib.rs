@@ -37,6 +37,15 @@ pub static MODULE: Module = Module {
     families: &[Family { title: "Time series", category: "@timeseries", commands: commands::COMMANDS }],
     redis_gaps: RedisGaps {
         omitted_links: Some(OmittedLinks { command: "TS.INFO", restore: relink::with_rules }),
+        defaults: &[
+            ("ts-compaction-policy", ""),
+            ("ts-duplicate-policy", "block"),
+            ("ts-retention-policy", "0"),
+            ("ts-encoding", "compressed"),
+            ("ts-chunk-size-bytes", "4096"),
+            ("ts-ignore-max-time-diff", "0"),
+            ("ts-ignore-max-val-diff", "0"),
+        ],
         ..RedisGaps::NONE
     },
 };

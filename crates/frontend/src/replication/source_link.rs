@@ -92,6 +92,33 @@ impl SourceLink {
         Err(io::Error::other("its reply to HELLO has no end"))
     }
 
+    /// The directives with which the source gives new keys other options than Cairn does. Empty if it refuses CONFIG.
+    pub(crate) async fn other_defaults(&mut self) -> io::Result<Vec<&'static str>> {
+        let mut others = Vec::new();
+        for (name, ours) in commands::MODULES.iter().flat_map(|module| module.redis_gaps.defaults) {
+            match &*self.ask(&[b"CONFIG", b"GET", name.as_bytes()]).await? {
+                "*2" => drop(self.bulk().await?),
+                "*0" => continue,
+                refusal => {
+                    tracing::info!("the master's defaults for filters and time series are unknown: {refusal}");
+                    break;
+                }
+            }
+            let theirs = self.bulk().await?;
+            let is_same_number = theirs.parse::<f64>().is_ok_and(|number| Ok(number) == ours.parse());
+            if !theirs.eq_ignore_ascii_case(ours) && !is_same_number {
+                tracing::warn!("the master has {name} '{theirs}', but new keys get '{ours}' here");
+                others.push(*name);
+            }
+        }
+        Ok(others)
+    }
+
+    /// Reads a bulk string of one line.
+    async fn bulk(&mut self) -> io::Result<String> {
+        if matches!(&*self.line().await?, "$0" | "$-1") { Ok(String::new()) } else { self.line().await }
+    }
+
     /// Sends the REPLCONF handshake: announces this replica's client address and its capabilities.
     pub(crate) async fn introduce(&mut self, settings: &Settings) -> io::Result<()> {
         let announced = &settings.replication;

@@ -78,6 +78,9 @@ impl Service {
             return Err(SyncError::Halted(reason));
         }
         let mut link = self.connect_to(source).await?;
+        // The directives came with Redis 8.
+        let has_modules = source.progress().major_version >= Some(8);
+        let other_defaults = if has_modules { link.other_defaults().await? } else { Vec::new() };
         let known = self.position_in(&source.address).await;
         let (position, new_id) = match link.synchronize(known.as_ref()).await? {
             PsyncReply::Full { id, offset } => {
@@ -101,7 +104,7 @@ impl Service {
             loader.applied().await?;
         }
         source.update_progress(|progress| (progress.is_up, progress.copying, progress.offset) = (true, None, offset));
-        let ended = self.stream(&mut link, loader, source, &id, (offset, database)).await;
+        let ended = self.stream(&mut link, loader, source, &id, (offset, database), other_defaults).await;
         if let Err(SyncError::Halted(reason)) = &ended {
             drop(link);
             // A failure to store the halt is harmless: either apply has already stored it, or the next link fails on
@@ -207,6 +210,7 @@ impl Service {
         link.end_transfer(&transfer, reader.behind()).await?;
         loader.applied().await?;
         loader.set_indexes(report.indexes.catalog()).map_err(|why| SyncError::of_copy(end, why))?;
+        self.record_inexact_keys(&mut report);
         report.left_out().iter().for_each(|line| tracing::warn!("not copied: {line}"));
         Ok(report)
     }
@@ -237,12 +241,14 @@ impl Service {
         source: &Source,
         id: &str,
         (mut offset, database): (u64, u8),
+        other_defaults: Vec<&'static str>,
     ) -> Result<(), SyncError> {
         let mut commands = LogCommands::new(database).stopping_at_index_changes();
         let (mut batch, mut report) = (Batch::default(), Report::default());
         let (mut unread, mut heard_ns) = (Vec::new(), self.clock.monotonic_ns());
         let mut messages = SourceMessages::default();
         report.modules = LoadedModules::new(self.control.modules());
+        report.other_defaults = other_defaults;
         report.indexes = Indexes::new(loader.indexes().clone());
         loop {
             link.acknowledge(source.progress().offset).await?;
@@ -264,6 +270,7 @@ impl Service {
                     return Err(SyncError::Halted(format!("its stream has {name}, which this server does not know")));
                 }
                 let has_new_indexes = self.pass_indexes(&mut report.indexes, &mut loader)?;
+                self.record_inexact_keys(&mut report);
                 messages.read(&unread[..taken]);
                 unread.drain(..taken);
                 offset += taken as u64;
@@ -281,6 +288,12 @@ impl Service {
                 }
             }
             heard_ns = self.clock.monotonic_ns();
+        }
+    }
+
+    fn record_inexact_keys(&self, report: &mut Report) {
+        for ((database, key), reason) in std::mem::take(&mut report.inexact) {
+            self.stats.inexact_keys.record(database.into(), &key, "the master", reason);
         }
     }
 

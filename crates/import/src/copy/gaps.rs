@@ -1,21 +1,14 @@
 //! Makes up for what Redis's DUMP and replication stream omit of the values of modules.
 
-use commands::RedisGaps;
 use keyspace::{Collection, Settings, Value};
 
 use crate::key_command::{KeyName, show_key};
+use crate::modules::gaps_of;
 use crate::remote::link::Link;
-
-/// The gaps of the module whose value a payload has.
-pub(super) fn of(payload: &[u8]) -> RedisGaps {
-    let Some(name) = rdb::module_type_name(payload) else { return RedisGaps::NONE };
-    let module = commands::MODULES.iter().find(|module| module.types.iter().any(|of| of.module_type.name == name));
-    module.map_or(RedisGaps::NONE, |module| module.redis_gaps)
-}
 
 /// Adds the missing links to a key's payload, and returns the linked keys. `source` has selected the key's database.
 pub(super) fn add_links(source: &mut Link, name: &KeyName, payload: &mut Vec<u8>) -> Result<Vec<Vec<u8>>, String> {
-    let Some(omitted) = of(payload).omitted_links else { return Ok(Vec::new()) };
+    let Some(omitted) = gaps_of(payload).omitted_links else { return Ok(Vec::new()) };
     // The caller reports a payload that is invalid.
     let Ok(Some(Value::Collection(Collection::Module(dumped)))) = rdb::restore(payload, &Settings::new([0; 2]), 0)
     else {

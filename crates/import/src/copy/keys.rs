@@ -11,6 +11,7 @@ use crate::batch::Batch;
 use crate::contents::push_restore;
 use crate::environment::Environment;
 use crate::key_command::{CLOCK_SKEW_MS, Effect, KeyName, effect, expiry_ms};
+use crate::modules::gaps_of;
 use crate::remote::writer::{ExistingKeyPolicy, Writer};
 use crate::report::{Report, SkippedKey};
 use crate::staging::Stager;
@@ -242,7 +243,7 @@ impl<'a> KeyCopier<'a> {
     }
 
     fn record_of(&self, payload: &[u8], value: ValueDigest, expiry_ms: Option<u64>) -> CopiedKey {
-        let has_unreplicated_writes = gaps::of(payload).has_unreplicated_writes;
+        let has_unreplicated_writes = gaps_of(payload).has_unreplicated_writes;
         CopiedKey { checksum: None, value, expiry_ms, pass: self.pass, has_unreplicated_writes }
     }
 

@@ -9,6 +9,7 @@ use resp::{ArgumentRanges, Arguments, Decoded, Limits, RequestDecoder};
 
 use crate::batch::Batch;
 use crate::files::absolute::absolute;
+use crate::files::inexact;
 use crate::files::normal::normal;
 use crate::files::unsupported::{LoggedCommand, Unsupported};
 use crate::indexes::Indexes;
@@ -171,7 +172,7 @@ impl LogCommands {
         if !self.unsupported.map_or(Ok(true), |unsupported| unsupported.admits(spec, &mut logged))? {
             return Ok(());
         }
-        report.untimed_samples += u64::from(is_untimed_sample(spec.name, arguments));
+        inexact::check_command(spec, arguments, self.database, report);
         match absolute(arguments, now_ms) {
             Some(words) => batch.push(self.database, offset, words),
             None => batch.push_raw(self.database, offset, arguments.raw()),
@@ -186,13 +187,6 @@ impl LogCommands {
             None => &mut report.indexes,
         }
     }
-}
-
-/// Whether a command adds a sample at the time at which it runs. Redis logs these two commands without that time.
-fn is_untimed_sample(name: &str, arguments: Arguments<'_>) -> bool {
-    let options = arguments.iter().skip(3).take_while(|word| !word.eq_ignore_ascii_case(b"labels"));
-    matches!(name, "TS.INCRBY" | "TS.DECRBY")
-        && options.skip_while(|word| !word.eq_ignore_ascii_case(b"timestamp")).nth(1).is_none_or(|time| time == b"*")
 }
 
 fn database(word: &[u8]) -> Option<u8> {

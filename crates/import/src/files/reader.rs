@@ -5,6 +5,7 @@ use rdb::{FileItem, FileKey, FileReader};
 
 use crate::batch::Batch;
 use crate::error::SKIP_HINT;
+use crate::files::inexact;
 use crate::files::key::push_key;
 use crate::files::log::LogCommands;
 use crate::files::unsupported::Unsupported;
@@ -254,7 +255,12 @@ fn push(
     if *leaves_out {
         return Ok(());
     }
-    let Err(damage) = push_key(batch, database, key, options.replaces) else { return Ok(()) };
+    let Err(damage) = push_key(batch, database, key, options.replaces) else {
+        if let Some(pushed) = batch.iter().next_back().filter(|_| options.is_log || options.keeps_expired) {
+            pushed.with_arguments(|arguments| inexact::check_restore(arguments, database, report));
+        }
+        return Ok(());
+    };
     options.skip((database, key.key), damage.to_string(), report).map_err(|why| (key.offset, why))?;
     uncount(&mut report.keys, database);
     *leaves_out = true;

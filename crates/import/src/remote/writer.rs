@@ -90,7 +90,7 @@ impl<'a> Writer<'a> {
                         ));
                     }
                     Outcome::Other if arguments.name() == b"DEL" => {
-                        drop(staged.remove(&(command.database, key.to_vec())))
+                        staged.remove(&(command.database, key.to_vec()));
                     }
                     Outcome::Other => (),
                 }
@@ -103,7 +103,7 @@ impl<'a> Writer<'a> {
 
     /// Updates `expiring_hash`. The first chunk of a large value fills its batch, so it is the last command.
     fn note_first_chunk(&mut self, batch: &Batch) {
-        let Some(last) = batch.iter().last() else { return };
+        let Some(last) = batch.iter().next_back() else { return };
         last.with_arguments(|arguments| {
             if arguments.name() == b"RESTORE" {
                 self.expiring_hash = arguments.get(3).filter(|payload| rdb::is_expiring_hash(payload)).map(Vec::from);

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::open::PendingBatches;
 use super::{BatchOwner, OutstandingBatch, ServingState, Shard};
 use crate::batch::Batch;
-use crate::entry::{EFFECTS_FORMAT, EVICTION_SEED, SEMANTICS_FORMAT, TRANSACTIONS_FORMAT};
+use crate::entry::{CORRECTIONS_FORMAT, EFFECTS_FORMAT, EVICTION_SEED, SEMANTICS_FORMAT, TRANSACTIONS_FORMAT};
 use crate::scripts::ScriptInputs;
 
 /// A sealed batch, ready to be proposed.
@@ -90,6 +90,7 @@ impl Shard {
         open.last_now_ms = open.last_now_ms.max(context.wall_ms);
         batch.databases = self.open_databases.load(Ordering::Relaxed);
         batch.allows_v2 = self.formats.allows(SEMANTICS_FORMAT);
+        batch.allows_corrections = self.formats.allows(CORRECTIONS_FORMAT);
         batch.allows_transactions = self.in_cluster && self.formats.allows(TRANSACTIONS_FORMAT);
         let seed = if batch.evicts() { EVICTION_SEED } else { context.seed };
         let evaluation = self.evaluation_of(&batch);

@@ -8,6 +8,7 @@ use rdb::FileContents;
 use resp::{Arguments, Protocol, Reply};
 use tokio::sync::oneshot;
 
+use super::corrections::Corrections;
 use super::{Applied, Job, StateMachine, Turn};
 use crate::entry::{EntryError, Reader};
 use crate::feed::Feed;
@@ -25,6 +26,7 @@ pub(super) struct Propagation {
     expired: Vec<Expired>,
     /// Whether the current command or transaction has flushed a database.
     has_flushed: bool,
+    corrections: Corrections,
 }
 
 impl Propagation {
@@ -60,10 +62,11 @@ impl Turn<'_> {
         let mark = reply.mark();
         commands::run_write(spec, &mut self.data.keyspace, arguments, context, reply);
         self.handle_effects();
-        let Propagation { told, touched, expired, has_flushed } = &mut self.propagation;
+        let Propagation { told, touched, expired, has_flushed, corrections } = &mut self.propagation;
         *has_flushed |= matches!(spec.name, "FLUSHALL" | "FLUSHDB") && !reply.since(mark).starts_with(b"-");
         let change = Change { spec, arguments, context, reply: reply.since(mark), touched, expired };
         told.propagate(&self.data.keyspace, &change);
+        corrections.record(&change);
         self.propagation.forget();
     }
 
@@ -99,7 +102,7 @@ impl Turn<'_> {
         if self.data.feed.is_none() {
             return;
         }
-        let Propagation { told, touched, expired, has_flushed } = &mut self.propagation;
+        let Propagation { told, touched, expired, has_flushed, .. } = &mut self.propagation;
         if !touched.is_empty() {
             let mut context = Context::of_entry(0, self.data.clock_ms(), 0);
             // Removed keys are propagated in the same way under all semantics. V1 guarantees the same bytes as older
@@ -113,6 +116,16 @@ impl Turn<'_> {
             propagate_indexes(told, &self.data.scripts.functions.indexes.commands());
         }
         self.propagation.forget();
+    }
+
+    /// Completes the feed output of an entry with this format.
+    pub(super) fn end_feed_entry(&mut self, format: u8) {
+        let Propagation { told, corrections, .. } = &mut self.propagation;
+        corrections.send(
+            &self.data.keyspace,
+            (format >= crate::entry::CORRECTIONS_FORMAT).then_some(told),
+            &self.shard.stats,
+        );
     }
 
     /// Ends the feed, because the data no longer matches what its consumers have.

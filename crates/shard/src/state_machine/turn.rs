@@ -145,6 +145,7 @@ impl<'a> Turn<'a> {
             self.end_feed_item();
             self.serve_blocked_reads();
         }
+        self.end_feed_entry(header.version);
     }
 
     fn remove_expired(&mut self, header: &Header, count_max: usize) {

@@ -39,6 +39,7 @@ pub(super) fn replication(node: &Service, lines: &mut Lines) {
     lines.add("cairn_replication_halted", u8::from(halt.is_some()));
     // The reason quotes the source's commands. Replace `=`, because clients parse a value with `=` as a list of fields.
     lines.add("cairn_replication_error", halt.unwrap_or_default().replace('=', "_"));
+    lines.add("cairn_inexact_keys", node.stats.inexact_keys.count());
     let backlog = home.shard.backlog.state();
     lines.add("repl_backlog_active", u8::from(backlog.id.is_some()));
     lines.add("repl_backlog_size", backlog.retained_bytes);

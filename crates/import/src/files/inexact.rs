@@ -1,0 +1,44 @@
+//! Finds the keys whose values an append-only file or a replication stream of Redis does not determine.
+
+use commands::Spec;
+use resp::Arguments;
+
+use crate::report::Report;
+
+const UNREPLICATED: &str = "Redis does not replicate every write to its type";
+
+/// Records the key of a command that may give another value here than on Redis.
+pub(super) fn check_command(spec: &Spec, arguments: Arguments<'_>, database: u8, report: &mut Report) {
+    let Some(origin) = spec.origin else { return check_restore(arguments, database, report) };
+    let gaps = origin.module.redis_gaps;
+    let has_other_default =
+        |directive: &&str| directive[..2].eq_ignore_ascii_case(spec.name.split('.').next().unwrap_or_default());
+    let reason = if is_untimed_sample(spec.name, arguments) {
+        report.untimed_samples += 1;
+        Some("Redis omits the time of TS.INCRBY and TS.DECRBY")
+    } else if gaps.has_unreplicated_writes {
+        Some(UNREPLICATED)
+    } else if report.other_defaults.iter().any(has_other_default) {
+        Some("the master has other defaults for new keys of its type")
+    } else {
+        (gaps.differs_from_redis)(spec.name, arguments)
+    };
+    if let Some((key, reason)) = arguments.get(1).zip(reason) {
+        report.add_inexact(database, key, reason);
+    }
+}
+
+/// Records the key of a RESTORE whose value may later change without a command.
+pub(super) fn check_restore(arguments: Arguments<'_>, database: u8, report: &mut Report) {
+    let payload = arguments.get(3).filter(|_| arguments.name().eq_ignore_ascii_case(b"RESTORE"));
+    if payload.is_some_and(|payload| crate::modules::gaps_of(payload).has_unreplicated_writes) {
+        report.add_inexact(database, arguments.get(1).unwrap_or_default(), UNREPLICATED);
+    }
+}
+
+/// Whether a command adds a sample at the time at which it runs. Redis logs these two commands without that time.
+fn is_untimed_sample(name: &str, arguments: Arguments<'_>) -> bool {
+    let options = arguments.iter().skip(3).take_while(|word| !word.eq_ignore_ascii_case(b"labels"));
+    matches!(name, "TS.INCRBY" | "TS.DECRBY")
+        && options.skip_while(|word| !word.eq_ignore_ascii_case(b"timestamp")).nth(1).is_none_or(|time| time == b"*")
+}
