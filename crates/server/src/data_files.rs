@@ -189,6 +189,8 @@ pub(crate) fn creator(directory: &str, store: &Store) -> Arc<CreateFile> {
         let unfinished = directory.join(format!("temp-{}.rdb", std::process::id()));
         let file = File::create(&unfinished)?;
         let (path, store) = (directory.join(name), store.clone());
+        // Another user may collect the file, so it keeps the permissions of the one that it replaces.
+        let _kept = path.metadata().and_then(|former| file.set_permissions(former.permissions()));
         Ok(Box::new(TempFile { file, unfinished, path, store, written_bytes: 0, synced_bytes: 0, is_renamed: false }))
     })
 }

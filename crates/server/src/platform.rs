@@ -103,6 +103,7 @@ pub type StoreOptions = fn(String) -> storage::Options;
 
 /// Opens a data directory.
 pub(crate) fn open(dir: &str, store_options: StoreOptions) -> anyhow::Result<Opened> {
+    crate::process::umask::restrict();
     storage::open(&store_options(dir.to_owned())).map_err(|error| match error {
         storage::Error::NotWritable { .. } => anyhow!(crate::process::systemd::BadConfiguration(error.to_string())),
         _ => anyhow!(error.to_string()),

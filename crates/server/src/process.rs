@@ -12,3 +12,4 @@ pub(crate) mod memory_limit;
 pub(crate) mod restart;
 pub(crate) mod signals;
 pub(crate) mod systemd;
+pub(crate) mod umask;

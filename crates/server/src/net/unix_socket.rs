@@ -48,7 +48,7 @@ fn remove_stale_socket(path: &Path) -> anyhow::Result<()> {
 fn listen_at(path: &Path, permissions: u32, backlog: u32) -> io::Result<UnixListener> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
-    bind(&socket, &SocketAddrUnix::new(path)?)?;
+    crate::process::umask::create_shared(path, 0o777, || Ok(bind(&socket, &SocketAddrUnix::new(path)?)?))?;
     // Set the permissions BEFORE any client can connect.
     if permissions != 0 {
         fs::set_permissions(path, Permissions::from_mode(permissions))?;

@@ -53,7 +53,8 @@ impl PidFile {
             return Self { path: None };
         }
         let path = Path::new(path).to_owned();
-        if let Err(error) = fs::write(&path, format!("{}\n", std::process::id())) {
+        let write = || fs::write(&path, format!("{}\n", std::process::id()));
+        if let Err(error) = super::umask::create_shared(&path, 0o666, write) {
             tracing::warn!("there is no pidfile: {} cannot be written: {error}", path.display());
             return Self { path: None };
         }

@@ -110,7 +110,8 @@ impl OpenFile {
     /// Opens the file for appending, so that it can be copied and truncated while it is written (logrotate's
     /// copytruncate).
     fn open(path: &Path) -> io::Result<Self> {
-        let file = OpenOptions::new().create(true).append(true).open(path)?;
+        let file =
+            super::umask::create_shared(path, 0o666, || OpenOptions::new().create(true).append(true).open(path))?;
         let identity = identity(&file.metadata()?);
         Ok(Self { file, identity })
     }

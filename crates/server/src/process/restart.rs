@@ -57,6 +57,7 @@ fn output_of(command: &mut Command) -> io::Result<String> {
 pub(crate) fn start() -> anyhow::Error {
     let mut arguments = env::args_os();
     let name = arguments.next().unwrap_or_else(|| "cairn-server".into());
+    super::umask::restore();
     let why = check().err().unwrap_or_else(|| Command::new(installed()).arg0(name).args(arguments).exec());
     anyhow!("the server cannot restart: {why}")
 }

@@ -10,7 +10,6 @@ use admin::cli::BackupArguments;
 use anyhow::{Context as _, bail};
 use backup::{Backup, Catalog, RetentionPolicy, format_timestamp};
 use import::{Endpoint, Environment as _};
-use rustix::fs::Mode;
 
 use super::source::{CopyError, Source};
 use super::staging::check_writable;
@@ -35,7 +34,7 @@ pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Termi
     let directory = arguments.directory.as_deref().expect("a backup on this machine has a directory");
     refuse_url(directory)?;
     // Set the umask so that only this user may read the files, including those of a `file://` store.
-    rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    crate::process::umask::restrict();
     let parse = |text| RetentionPolicy::parse(text).context("--keep takes numbers with h, d, w or m, as 7d,8w");
     let keep = arguments.keep.as_deref().map(parse).transpose()?;
     let store = open_store(arguments.store.as_deref())?;
