@@ -97,6 +97,7 @@ impl CopiedDirectory {
     /// Returns an error if the copy lacks something that was acknowledged.
     pub(crate) fn check(&self, snapshots: &Path, groups: &BTreeMap<GroupId, ScannedGroup>) -> Result<(), Error> {
         let lacks = |group: GroupId, why: String| Err(Error::damaged(snapshots, format!("group {group}: {why}")));
+        let shown = |index: Option<u64>| index.map_or_else(|| "no entry".to_owned(), |index| format!("entry {index}"));
         for (group, scanned) in groups {
             let log = match scanned {
                 Ok(state) => state.log(),
@@ -104,15 +105,13 @@ impl CopiedDirectory {
             };
             let (last, tail) = (log.last.map(|id| id.index), self.tails.get(group).copied());
             if last < tail {
-                return lacks(*group, format!("its log ends at {last:?}, the journal names {tail:?}"));
+                return lacks(*group, format!("its log ends at {}, the journal names {}", shown(last), shown(tail)));
             }
             let expected = scanned.as_ref().ok().and_then(|state| state.snapshot);
             let newest = snapshot::verify(snapshots, *group, expected)?;
             if log.purged > newest {
-                return lacks(
-                    *group,
-                    format!("its log begins behind {:?}, and its snapshot ends at {newest:?}", log.purged),
-                );
+                let [purged, newest] = [log.purged, newest].map(|id| shown(id.map(|id| id.index)));
+                return lacks(*group, format!("its log begins behind {purged}, and its snapshot ends at {newest}"));
             }
         }
         match self.tails.keys().find(|group| !groups.contains_key(group)) {

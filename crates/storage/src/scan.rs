@@ -44,7 +44,7 @@ fn scan_group_values(
     for item in disk.db.scan_prefix([kind.byte()]) {
         let (key, value) = item.map_err(|error| disk::classify_error(&disk.path, error))?;
         let Some(group) = keys::group_of(&key) else {
-            return Err(Error::damaged(&disk.path, format!("it holds an unknown key: {key:?}")));
+            return Err(Error::damaged(&disk.path, format!("it holds an unknown key: {}", key.escape_ascii())));
         };
         let scanned = groups.entry(group).or_insert_with(|| Ok(GroupState::default()));
         if let Ok(state) = scanned {
@@ -63,7 +63,7 @@ fn scan_entries(disk: &Recovered, groups: &mut BTreeMap<GroupId, ScannedGroup>) 
     for item in disk.db.scan_prefix([KeyKind::Entry.byte()]) {
         let (key, value) = item.map_err(|error| disk::classify_error(&disk.path, error))?;
         let (Some(group), Some((index, part))) = (keys::group_of(&key), keys::index_and_part(&key)) else {
-            return Err(Error::damaged(&disk.path, format!("it holds an unknown key: {key:?}")));
+            return Err(Error::damaged(&disk.path, format!("it holds an unknown key: {}", key.escape_ascii())));
         };
         if let Some((unfinished, parts)) = open.take_if(|(at, parts)| *at != group || parts.index != index) {
             let why = format!("entry {} ends after part {}", parts.index, parts.next);
@@ -127,7 +127,7 @@ pub(crate) fn read(
     for item in tree.range(keys::entry_key(group, from, 0)..keys::entry_key(group, to, 0)) {
         let (key, value) = item?;
         let Some((index, part)) = keys::index_and_part(&key) else {
-            return Err(damaged(format!("it holds an unknown key: {key:?}")));
+            return Err(damaged(format!("it holds an unknown key: {}", key.escape_ascii())));
         };
         if index != next {
             return Err(damaged(format!("entry {next} is not there")));

@@ -52,7 +52,8 @@ impl Voters {
                 match child.try_wait() {
                     Ok(None) => continue,
                     ended => {
-                        let status = ended.map_or_else(|why| why.to_string(), |status| format!("{status:?}"));
+                        let status =
+                            ended.map_or_else(|why| why.to_string(), |status| status.unwrap_or_default().to_string());
                         tracing::info!(
                             "the process that votes for {} has ended, and is started again: {status}",
                             master.name

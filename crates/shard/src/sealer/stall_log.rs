@@ -15,7 +15,7 @@ impl StallLog {
     pub(super) fn record(&mut self, shard: GroupId, stall: Option<Stall>) {
         match stall {
             Some(Stall { seconds, command, client }) if seconds >= 2 * self.logged_seconds => {
-                tracing::warn!(%shard, seconds, %command, ?client, "the shard makes no progress");
+                tracing::warn!(%shard, seconds, %command, client, "the shard makes no progress");
                 self.logged_seconds = seconds;
             }
             None if self.logged_seconds > 0 => {

@@ -255,7 +255,7 @@ fn begin_or_abort(node: &Arc<Service>, call: FailoverArgs) -> Result<(), ErrorLi
     };
     let number = failover.begin().ok_or("ERR FAILOVER already in progress.")?;
     let to = to.map_or_else(|| "any replica".to_owned(), |(host, port)| hostport::join(&host, port));
-    tracing::info!(to, ?timeout, is_forced, "FAILOVER was requested");
+    tracing::info!(to, timeout_ms = timeout.map(|timeout| timeout.as_millis()), is_forced, "FAILOVER was requested");
     let begun = RunningFailover { node: Arc::clone(node), home, number, target, timeout, is_forced };
     drop(tasks::spawn(begun.run()));
     Ok(())
