@@ -78,6 +78,8 @@ podSecurityContext:
   fsGroup: 1001
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+# An existing service account for the nodes and jobs, such as one with a cloud role for the backup store.
+serviceAccountName: ""
 priorityClassName: ""
 nodeSelector: {}
 tolerations: []

@@ -64,6 +64,9 @@ app.kubernetes.io/component: node
 {{- /* Service links would add variables that begin with CAIRN_, which the server reads as directives. */ -}}
 enableServiceLinks: false
 automountServiceAccountToken: false
+{{- with .Values.serviceAccountName }}
+serviceAccountName: {{ . | quote }}
+{{- end }}
 securityContext: {{ toJson .Values.podSecurityContext }}
 imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
