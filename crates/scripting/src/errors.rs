@@ -128,6 +128,16 @@ pub(crate) fn is_out_of_memory(error: &Error) -> bool {
     }
 }
 
+/// Whether the stack could not grow because the VM has only `free_bytes` left. mlua reports that as too many arguments.
+pub(crate) fn lacks_stack_memory(error: &Error, free_bytes: usize) -> bool {
+    const STACK_BYTES: usize = 1 << 20;
+    match error {
+        Error::StackError => free_bytes < STACK_BYTES,
+        Error::CallbackError { cause, .. } => lacks_stack_memory(cause, free_bytes),
+        _ => false,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,7 +3,7 @@
 
 use crate::compile::compile;
 use crate::cost::Work;
-use crate::errors::{NO_MEMORY, describe, halted, is_out_of_memory, reword};
+use crate::errors::{NO_MEMORY, describe, halted, is_out_of_memory, lacks_stack_memory, reword};
 use crate::random::{Random, address};
 use crate::run::{Dialect, Halt, LogLevel};
 use crate::state::{Request, RunState};
@@ -100,7 +100,11 @@ fn explain(lua: &Lua, state: &RunState, (error, own): (Value, Option<LuaString>)
             let is_own = position.is_some_and(|position| position.is_empty() || position.ends_with(b": "));
             if is_own { text.to_vec() } else { reword(&text) }
         }
-        Value::Error(error) if is_out_of_memory(error) => {
+        Value::Error(error)
+            if is_out_of_memory(error)
+                || state.dialect == Dialect::V3
+                    && lacks_stack_memory(error, state.meter.memory_bytes_max().saturating_sub(lua.used_memory())) =>
+        {
             return Err(halted(state.meter.halt(Halt::OutOfMemory)));
         }
         Value::Error(error) => reword(describe(error).as_bytes()),

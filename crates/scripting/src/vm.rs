@@ -2,7 +2,7 @@
 
 use crate::calls::{Buffers, Calls};
 use crate::compile::compile;
-use crate::errors::{NO_MEMORY, describe, is_out_of_memory};
+use crate::errors::{NO_MEMORY, describe, is_out_of_memory, lacks_stack_memory};
 use crate::header::{NAME_RULE, ScriptFlags, is_name, library_name};
 use crate::json;
 use crate::libraries::{Function, Library};
@@ -123,7 +123,10 @@ impl Vm {
                 meter.halt(Halt::OutOfMemory);
             }
             Ok((false, text, location)) => reply.error(error_line(&text, location.as_ref())),
-            Err(error) if is_out_of_memory(&error) => {
+            Err(error)
+                if is_out_of_memory(&error)
+                    || is_v3 && lacks_stack_memory(&error, memory_bytes_max.saturating_sub(self.used_bytes())) =>
+            {
                 meter.halt(Halt::OutOfMemory);
             }
             Err(error) => reply.error(error_of(&error)),
