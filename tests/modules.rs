@@ -2,6 +2,7 @@
 
 mod arrays_and_vectors;
 mod every_type;
+mod inexact;
 mod json;
 mod loaded;
 mod probabilistic;

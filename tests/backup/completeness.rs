@@ -7,6 +7,7 @@ use std::process::Command;
 use rustix::process::Signal;
 
 use crate::backup::recipes::keys;
+use crate::backup::tool::Tool;
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::s3::{S3, point_at};
 use crate::harness::server::{CAIRN, Process, free_port};
@@ -15,44 +16,6 @@ use crate::harness::trio::Trio;
 use crate::harness::{Directory, Server, Value, wait_for};
 use crate::replication::replicaof::{DEBUG, SOURCE, fill};
 use crate::security::tls::Authority;
-
-/// `cairn-admin` in a working directory of its own.
-struct Tool(Directory);
-
-impl Tool {
-    fn new() -> Self {
-        Self(Directory::new())
-    }
-
-    fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_cairn-admin"));
-        command.args(line.split(' ')).current_dir(self.0.path());
-        command
-    }
-
-    #[track_caller]
-    fn check(command: &mut Command, succeeds: bool, texts: &[&str]) -> String {
-        let output = command.output().expect("it starts");
-        let said = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
-        assert!(
-            output.status.success() == succeeds && texts.iter().all(|text| said.contains(text)),
-            "{command:?}\n{said}"
-        );
-        said
-    }
-
-    /// Runs a command that must succeed, and print these texts.
-    #[track_caller]
-    fn does(&self, line: &str, texts: &[&str]) -> String {
-        Self::check(&mut self.command(line), true, texts)
-    }
-
-    /// Runs a command that must fail, and print these texts.
-    #[track_caller]
-    fn fails(&self, line: &str, texts: &[&str]) -> String {
-        Self::check(&mut self.command(line), false, texts)
-    }
-}
 
 fn size(server: &Server) -> Value {
     server.client().run("DBSIZE")

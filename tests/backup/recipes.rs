@@ -252,6 +252,7 @@ fn back_up_and_restore_aside(manual: &mut Manual, expected: &Keys) {
     following.await_line("slots: all");
     following.interrupt().finish();
     manual.run((TAKE, 2));
+    assert!(manual.run(("List backups", 0)).contains("slots: all 16384; keys"));
     let said = manual.run(("Verify backups", 0));
     assert_eq!(said.matches(&format!("keys after a replay: {count} in database 0")).count(), 3, "{said}");
     manual.run(("Keep them in S3", 0));

@@ -93,7 +93,14 @@ fn a_shard_without_a_copy_comes_from_a_backup() {
     admin.says("recover --force --allow-empty", 0, &format!("--slots {slots}"));
     let kept = count(&nodes, &left, "later");
     assert!((1..KEYS).contains(&kept), "{kept}");
-    admin.does(&format!("restore {} --slots {slots} --skip-users", backups.path().display()));
+    let restore = format!("restore {} --slots {slots} --skip-users", backups.path().display());
+    admin.says(&format!("{restore} --dry-run"), 0, "can restore");
+    // A backup of the empty shard must not take the place of the one before the loss.
+    admin.does(&format!("backup {}", backups.path().display()));
+    admin.says(&restore, 1, "restarted EMPTY");
+    let refusal = admin.run(&restore).2;
+    let before = refusal.split("--at ").nth(1).and_then(|rest| rest.split(' ').next()).expect("it names a time");
+    admin.does(&format!("{restore} --at {before}"));
     assert_eq!([count(&nodes, &left, "later"), count(&nodes, &left, "saved")], [kept, KEYS - kept]);
 
     // A node that was replaced reports no outage when it returns.
@@ -107,4 +114,32 @@ fn a_shard_without_a_copy_comes_from_a_backup() {
         let has_exited = nodes.list[lost[0]].process().output().contains("has removed it since");
         (has_exited || returned.run("status").2.contains("removed from its cluster")).then_some(())
     });
+}
+
+#[test]
+#[ignore = "slow"]
+fn metadata_that_has_missed_a_migration_takes_the_owners_from_the_shards() {
+    let mut nodes = Nodes::create_with(5, 0, &DIRECTIVES);
+    let (all, admin) = ([0, 1, 2, 3, 4], Admin::of(&nodes.list));
+    admin.await_well();
+    set_all(&nodes, &all, "moved");
+    let (slots, voters) = first_shard(&nodes, &admin);
+    let master = nodes.known(0).into_iter().find(|node| node.slots.join(",") == slots).expect("its master").port;
+    let stale = *voters.iter().find(|at| **at != nodes.place(master)).expect("three voters");
+    nodes.list[stale].kill();
+    let running: Vec<usize> = all.into_iter().filter(|at| *at != stale).collect();
+    wait_for("a migration", || (admin.run(&format!("move 0-16383 {}", address(master))).0 == 0).then_some(()));
+
+    // With `current`, the stale node is a majority of the shard, but not of the metadata group.
+    let meta_leader = wait_for("a leader", || nodes.meta_leader(&running));
+    let current = *voters.iter().find(|at| ![stale, meta_leader].contains(at)).expect("three voters");
+    running.iter().filter(|at| **at != current).for_each(|at| nodes.list[*at].kill());
+    nodes.list[stale].relaunch();
+    let own: slot::SlotSet = slots.parse().expect("a range");
+    let write = format!("SET {{{}}} 1", own.iter().next().expect("a slot").tag());
+    // The second write tells the follower that the first one is committed.
+    (0..2).for_each(|_| assert_eq!(run(&nodes, &[current, stale], &write), Value::ok()));
+    nodes.list[current].kill();
+    admin.says("recover --force --allow-empty", 0, "has missed their migration");
+    assert_eq!(count(&nodes, &[stale], "moved"), KEYS);
 }
