@@ -143,3 +143,18 @@ fn metadata_that_has_missed_a_migration_takes_the_owners_from_the_shards() {
     admin.says("recover --force --allow-empty", 0, "has missed their migration");
     assert_eq!(count(&nodes, &[stale], "moved"), KEYS);
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_joins_just_after_the_loss_becomes_a_member_of_the_recovered_cluster() {
+    let mut nodes = Nodes::create_with(3, 0, &DIRECTIVES);
+    nodes.add();
+    nodes.await_answers();
+    let survivor = wait_for("a leader", || nodes.meta_leader(&[0, 1, 2]));
+    let admin = Admin::of([&nodes.list[survivor]]);
+    (0..3).filter(|at| *at != survivor).for_each(|at| nodes.list[at].kill());
+    // The leader still logs the join, and the recovery commits it. That gives the new node's replica another id.
+    assert_eq!(nodes.client(3).run(&format!("CLUSTER MEET 127.0.0.1 {}", nodes.list[survivor].port)), Value::ok());
+    admin.does("recover --force");
+    wait_for("a new member", || nodes.ask(3, "CLUSTER NODES").filter(|shown| shown.text().lines().count() == 4));
+}

@@ -78,7 +78,7 @@ pub(super) async fn run(reconciler: Reconciler) {
     }
 }
 
-fn peer_address(member: &Member) -> String {
+pub(super) fn peer_address(member: &Member) -> String {
     hostport::join(&member.host, member.port.saturating_add(PEER_PORT_OFFSET))
 }
 

@@ -290,6 +290,7 @@ async fn switch_cluster(reconciler: &Reconciler, joining: &Joining) {
     if !is_in_progress(reconciler, joining) {
         return;
     }
+    *cluster.recovery.admitted_by.lock() = Some(joining.address.clone());
     let (old, own_functions) = (cluster.meta(), reconciler.node.functions().unwrap_or_default());
     let local_users = reconciler.node.config.users();
     let identity =
@@ -383,8 +384,18 @@ async fn admit(node: &ControlPlane, meta: &Meta, payload: &[u8]) -> Answer {
             return Answer::Refused(why);
         }
     }
-    match node.change_topology_of(meta, &[changes]).await.and_then(|mut decisions| decisions.pop().ok_or(Undecided)) {
+    // A recovery renumbers the replicas, so the topology takes a repeated request for another one.
+    let is_repeated_after_recovery = || match (changes.as_slice(), meta.topology()) {
+        ([Change::Join(joiner)], Some(topology)) => {
+            topology.generation(topology::Group::Meta) > 0
+                && topology.node(joiner.node).is_some_and(|known| known.joined_from == joiner.cluster)
+        }
+        _ => false,
+    };
+    let decisions = node.change_topology_of(meta, std::slice::from_ref(&changes)).await;
+    match decisions.and_then(|mut decisions| decisions.pop().ok_or(Undecided)) {
         Ok(Ok(_)) => Answer::Accepted(None),
+        Ok(Err(Refusal::AlreadyMember)) if is_repeated_after_recovery() => Answer::Accepted(None),
         // These refusals are temporary, so the joining node retries. `Retired` means that this node is switching to
         // another cluster; afterwards it answers with that cluster's id.
         Ok(Err(Refusal::Joining | Refusal::Retired | Refusal::ReplicaLeaving)) | Err(_) => Answer::NotNow,

@@ -11,8 +11,10 @@ use raft::{LogChange, LogStore};
 use topology::{ShardId, generation_of};
 
 use super::Reconciler;
+use super::bootstrap::peer_address;
 use super::groups::start_meta;
 use crate::cluster::Meta;
+use crate::peer::addresses::any_node_at;
 use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::ask_each;
 use crate::recovery::state::Recoveries;
@@ -32,7 +34,9 @@ pub(super) async fn watch(reconciler: Reconciler) {
         let started =
             tokio::time::timeout(node.until_next(CHECK_EVERY), cluster.recovery.node_started.notified()).await;
         // A replica that is still being opened at the start cannot be replaced.
-        let is_due = cluster.meta().is_some() && (started.is_ok() || node.is_cut_off() || cluster.has_failed_nodes());
+        let is_due = cluster.meta().is_some_and(|meta| {
+            started.is_ok() || meta.topology().is_none() || node.is_cut_off() || cluster.has_failed_nodes()
+        });
         if is_due && let Err(why) = check(&reconciler).await {
             return node.fail(why.to_string());
         }
@@ -45,6 +49,11 @@ pub(super) async fn check(reconciler: &Reconciler) -> io::Result<()> {
     let Some(meta) = node.local.manifest().meta else { return Ok(()) };
     let mut others = cluster.addresses.all();
     others.retain(|other| other.node != node.id());
+    if cluster.meta().is_some_and(|meta| meta.topology().is_none()) {
+        // A node that has joined just before a recovery has received no topology, and so knows no other node.
+        let listed: Vec<String> = node.config.current().initial_members.iter().map(peer_address).collect();
+        others.extend(listed.iter().chain(&*cluster.recovery.admitted_by.lock()).map(|address| any_node_at(address)));
+    }
     let request = Request::Recoveries(meta.group, node.id());
     let answers = ask_each(&reconciler.transport, &others, &request, ANSWER_WITHIN).await;
     let recoveries = |answer| if let Some(Answer::Recoveries(known)) = answer { Some(known) } else { None };

@@ -19,6 +19,8 @@ pub(crate) struct RecoveryState {
     superseded: Mutex<BTreeSet<ReplicaId>>,
     /// The last topology that the node had, for the time in which its metadata group is not open.
     pub(crate) last_topology: Mutex<Option<Arc<Topology>>>,
+    /// The peer address of the node that has admitted this one to its cluster, since this node has started.
+    pub(crate) admitted_by: Mutex<Option<String>>,
     /// Notified when another node has started, which may know of a recovery.
     pub(crate) node_started: Notify,
     /// The slots of the surviving replicas, for a recovery of the metadata group on this node.
@@ -33,6 +35,7 @@ impl RecoveryState {
         Self {
             superseded: Mutex::default(),
             last_topology: Mutex::default(),
+            admitted_by: Mutex::default(),
             node_started: Notify::new(),
             logged_slots: Mutex::default(),
             meta_requests,
