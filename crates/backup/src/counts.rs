@@ -17,9 +17,6 @@ use std::fs;
 
 use crate::{Backup, Error, ShardCopy, Store};
 
-/// How long after the start of a backup its counts are taken as current.
-const VALID_MS: u64 = 10_000;
-
 /// The content of `<shard>/keys`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyCounts {
@@ -62,9 +59,10 @@ impl KeyCounts {
         Ok(Some(sums))
     }
 
-    /// Whether a backup has followed the log for so long that its counts may be outdated.
-    pub fn are_outdated(backup: &Backup) -> bool {
-        backup.manifest.reaches_ms > backup.manifest.begun_ms + VALID_MS
+    /// Whether the logs of a backup have entries after its counts. True if that cannot be read.
+    pub fn are_outdated(backup: &Backup, store: Option<&Store>) -> bool {
+        let is_current = |shard: &ShardCopy| matches!(Self::read(backup, shard, store), Ok(Some(counts)) if shard.next <= counts.after + 1);
+        !backup.manifest.shards.iter().all(is_current)
     }
 
     /// Reads the key counts of a shard, from the store if one is given; `None` if the backup has none.

@@ -92,7 +92,8 @@ fn before_losses<'a>(catalog: &'a Catalog, store: Option<&Store>) -> Vec<&'a Bac
     let live = catalog.live();
     let Some((newest, earlier)) = live.split_last() else { return Vec::new() };
     let count = |backup: &Backup| KeyCounts::sum(backup, store).map(|keys| Some(keys?.values().sum::<u64>()));
-    let may_have_keys = |backup: &&Backup| !matches!(count(backup), Ok(Some(0))) || KeyCounts::are_outdated(backup);
+    let may_have_keys =
+        |backup: &&Backup| !matches!(count(backup), Ok(Some(0))) || KeyCounts::are_outdated(backup, store);
     let ended = live.windows(2).rev().filter(|pair| pair[0].manifest.ends_before(&pair[1].manifest));
     let mut protected: Vec<&Backup> = ended.map(|pair| pair[0]).filter(may_have_keys).take(HISTORIES_MAX).collect();
     // A count that cannot be read must not cost a backup.

@@ -296,3 +296,14 @@ fn the_last_backups_before_a_loss_outlive_the_policy() {
     }
     assert_eq!(add_and_prune(12, ("aa", 11), 500), [5, 12]);
 }
+
+#[test]
+fn a_continuous_backup_that_began_without_keys_outlives_an_empty_one() {
+    for (shard, entries) in [(("bb", 2), &[(1, 9)][..]), (("aa", 1), &[(1, 1), (1, 2), (1, 9)])] {
+        let directory = Directory::new();
+        write_history(&directory.0, 5, ("aa", 1), 0, &[(1, 1), (1, 2)]);
+        write_history(&directory.0, 10, shard, 0, entries);
+        let catalog = Catalog::open(&directory.0).unwrap();
+        assert_eq!(RetentionPolicy::parse("1h").unwrap().apply(&catalog, 1 << 40).unwrap(), 0);
+    }
+}

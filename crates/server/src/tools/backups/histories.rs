@@ -123,7 +123,10 @@ impl Histories<'_> {
                 is_named: slots.is_some(),
             }));
         }
-        losses.retain(|loss| loss.keys_before != Some(0) || KeyCounts::are_outdated(earlier));
+        // A continuous backup may have begun before the first key.
+        losses.retain_mut(|loss| {
+            loss.keys_before.take_if(|keys| *keys == 0).is_none() || KeyCounts::are_outdated(earlier, self.store)
+        });
         losses
     }
 

@@ -84,6 +84,6 @@ fn check(backup: &Backup, replays: bool, terminal: &Terminal) -> anyhow::Result<
 
 /// Formats the key counts that the servers reported for the backup. `None` unless every shard has a count.
 pub(super) fn counted_keys(backup: &Backup, store: Option<&Store>) -> anyhow::Result<Option<String>> {
-    let when = if KeyCounts::are_outdated(backup) { " when its first copy ended" } else { "" };
-    Ok(KeyCounts::sum(backup, store)?.map(|sums| format!("keys{when}: {}", Report::show_keys(sums))))
+    let when = if KeyCounts::are_outdated(backup, store) { " when its first copy ended" } else { "" };
+    Ok(KeyCounts::sum(backup, store)?.map(|sums| format!("keys: {}{when}", Report::show_keys(sums))))
 }
