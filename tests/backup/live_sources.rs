@@ -19,7 +19,9 @@ fn import(source: u16, target: &Server) -> String {
 #[test]
 #[ignore = "needs Redis 8"]
 fn a_source_without_a_disk_and_with_a_timeout_is_copied_and_keeps_taking_writes() {
-    for (diskless, method) in [("yes", "changes follow"), ("no", "SCAN and DUMP")] {
+    for (diskless, rule, method) in
+        [("yes", "+config", "changes follow"), ("no", "+config", "SCAN"), ("no", "-config", "SCAN")]
+    {
         let (gone, target) = (Directory::new(), Server::start(&[&DEBUG[..], &["--timeout", "2"]].concat()));
         let source = Valkey::start_redis_8(
             &[&DEBUG[..], &["--enable-protected-configs", "yes", "--rdbchecksum", "no"]].concat(),
@@ -27,6 +29,7 @@ fn a_source_without_a_disk_and_with_a_timeout_is_copied_and_keeps_taking_writes(
         let settings = format!("CONFIG SET dir {} repl-diskless-sync {diskless} timeout 2", gone.path().display());
         fill(&mut source.client(), &[&settings, "SET a 1"]);
         assert_eq!(source.client().call(&[b"CONFIG", b"SET", b"save", b"3600 1"]), Value::ok());
+        fill(&mut source.client(), &[&format!("ACL SETUSER default {rule}")]);
         fs::remove_dir(gone.path()).expect("it is empty");
         Tool::new().does(&import(source.port, &target), &[method]);
         assert_eq!(keys(target.port), keys(source.port));

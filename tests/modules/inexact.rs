@@ -70,10 +70,16 @@ fn a_follower_names_the_keys_of_inexact_commands_and_of_other_defaults() {
     }
     let full_sync = [format!("+FULLRESYNC {:040} 0\r\n$18\r\nREDIS0009", 1).as_bytes(), &[0xff], &[0; 8]].concat();
     let exact = ["CF.ADD exact:1 a", "TS.ADD exact:2 1 1", "JSON.SET exact:3 $ 1", "TOPK.RESERVE top 5"];
-    let inexact =
-        ["TOPK.ADD top a", "TOPK.ADD top b", "BF.ADD bloom a", "TS.INCRBY series 1", "JSON.SET half $ [0.5] FPHA FP16"];
+    let inexact = [
+        "TOPK.ADD top a",
+        "TOPK.ADD top b",
+        "SORT s BY w* ALPHA STORE sorted",
+        "BF.ADD bloom a",
+        "TS.INCRBY series 1",
+        "JSON.SET half $ [0.5] FPHA FP16",
+    ];
     replica.send(&[full_sync, exact.map(line).concat(), inexact.map(line).concat()].concat()).expect("it reads");
-    assert_names(&mut server, &["top", "bloom", "series", "half"]);
+    assert_names(&mut server, &["top", "sorted", "bloom", "series", "half"]);
 }
 
 #[test]

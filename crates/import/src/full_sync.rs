@@ -58,13 +58,13 @@ pub(crate) fn check_harmless(link: &mut Link) -> Result<(), String> {
         Err(Failure::Refused(_)) => Ok(None),
         Err(Failure::Lost(why)) => Err(why),
     };
-    let is_harmless = setting("repl-diskless-sync")?.map_or_else(|| !info.is_before(7), |value| value == b"yes")
+    let is_harmless = setting("repl-diskless-sync")?.is_some_and(|value| value == b"yes")
         || setting("save")?.is_some_and(|value| value.is_empty())
         || setting("stop-writes-on-bgsave-error")?.is_some_and(|value| value == b"no");
     is_harmless.then_some(()).ok_or_else(|| {
         format!(
-            "{} would refuse writes if it could not save a dump.rdb for PSYNC: set repl-diskless-sync yes there, or \
-             let a BGSAVE succeed",
+            "{} might refuse writes if it could not save a dump.rdb for PSYNC: let a BGSAVE succeed there, or set \
+             repl-diskless-sync yes and allow CONFIG GET",
             link.address()
         )
     })

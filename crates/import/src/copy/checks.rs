@@ -168,7 +168,6 @@ pub(super) fn compare(
 /// Whether a key is gone from the source, or is about to expire there.
 fn has_expired(origin: &mut Origin<'_>, (database, key): &KeyName, now_ms: u64) -> Result<bool, String> {
     let master = origin.layout.owner(Slot::of_key(key));
-    origin.revive(master)?;
     let dumped = origin.dump(master, *database, std::slice::from_ref(key), now_ms)?.remove(0);
     Ok(dumped.is_none_or(|dumped| may_have_expired(dumped.expiry_ms, Some(&dumped.payload), now_ms)))
 }

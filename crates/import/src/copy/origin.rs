@@ -58,6 +58,17 @@ impl<'o> Origin<'o> {
         Ok(&mut self.masters[master])
     }
 
+    /// Reads from a database of a master. Tries once more, in case the connection was closed while the target was slow.
+    fn read<T>(
+        &mut self,
+        master: usize,
+        database: u8,
+        ask: impl Fn(&mut Link) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let attempt = |link: &mut Link| link.select(database).and_then(|()| ask(link));
+        attempt(&mut self.masters[master]).or_else(|_| attempt(self.revive(master)?))
+    }
+
     /// Calls [`Self::revive`] for each master.
     pub(super) fn revive_all(&mut self) -> Result<&mut [Link], String> {
         (0..self.masters.len()).try_for_each(|master| self.revive(master).map(drop))?;
@@ -116,9 +127,10 @@ impl<'o> Origin<'o> {
             for database in [0].into_iter().chain(listed.into_keys().filter(|database| *database > 0)) {
                 let mut cursor = b"0".to_vec();
                 loop {
-                    let link = &mut self.masters[master];
-                    link.select(database)?;
-                    let page = page_of(&link.ask(&[b"SCAN", &cursor, b"COUNT", SCAN_COUNT])?);
+                    let page = page_of(
+                        &self.read(master, database, |link| link.ask(&[b"SCAN", &cursor, b"COUNT", SCAN_COUNT]))?,
+                    );
+                    let link = &self.masters[master];
                     let (next, keys) =
                         page.ok_or_else(|| format!("{}: the reply to SCAN cannot be read", link.address()))?;
                     on_page(self, master, database, &keys)?;
@@ -140,19 +152,18 @@ impl<'o> Origin<'o> {
         keys: &[Vec<u8>],
         now_ms: u64,
     ) -> Result<Vec<Option<DumpedValue>>, String> {
-        let link = &mut self.masters[master];
-        link.select(database)?;
         let mut expiries = Vec::new();
         if self.has_exact_expiry {
-            expiries = link.ask_for_each(b"PEXPIRETIME", keys)?;
+            expiries = self.read(master, database, |link| link.ask_for_each(b"PEXPIRETIME", keys))?;
             self.has_exact_expiry = expiries.iter().all(|reply| reply.as_integer().is_some());
         }
         if !self.has_exact_expiry {
-            expiries = link.ask_for_each(b"PTTL", keys)?;
+            expiries = self.read(master, database, |link| link.ask_for_each(b"PTTL", keys))?;
         }
         // Read the values AFTER the expiry times, so that a key that is overwritten in between is detected as changed
         // later.
-        let values = link.ask_for_each(b"DUMP", keys)?;
+        let values = self.read(master, database, |link| link.ask_for_each(b"DUMP", keys))?;
+        let link = &self.masters[master];
         let since_ms = if self.has_exact_expiry { 0 } else { now_ms };
         let dumped = |(key, replies): (&Vec<u8>, (Value, Value))| match replies {
             (Value::Integer(ms), Value::Bulk(payload)) => {
@@ -174,10 +185,8 @@ impl<'o> Origin<'o> {
         database: u8,
         keys: &[Vec<u8>],
     ) -> Result<Vec<Option<String>>, String> {
-        let link = &mut self.masters[master];
-        link.select(database)?;
         let name = |reply| if let Value::Simple(name) = reply { Some(name.escape_ascii().to_string()) } else { None };
-        Ok(link.ask_for_each(b"TYPE", keys)?.into_iter().map(name).collect())
+        Ok(self.read(master, database, |link| link.ask_for_each(b"TYPE", keys))?.into_iter().map(name).collect())
     }
 }
 

@@ -9,6 +9,9 @@ const UNREPLICATED: &str = "Redis does not replicate every write to its type";
 
 /// Records the key of a command that may give another value here than on Redis.
 pub(super) fn check_command(spec: &Spec, arguments: Arguments<'_>, database: u8, report: &mut Report) {
+    if spec.name == "SORT" {
+        return check_sort(arguments, database, report);
+    }
     let Some(origin) = spec.origin else { return check_restore(arguments, database, report) };
     let gaps = origin.module.redis_gaps;
     let has_other_default =
@@ -25,6 +28,19 @@ pub(super) fn check_command(spec: &Spec, arguments: Arguments<'_>, database: u8,
     };
     if let Some((key, reason)) = arguments.get(1).zip(reason) {
         report.add_inexact(database, key, reason);
+    }
+}
+
+fn check_sort(arguments: Arguments<'_>, database: u8, report: &mut Report) {
+    let from =
+        |option: &'static [u8]| arguments.iter().skip(2).skip_while(move |word| !word.eq_ignore_ascii_case(option));
+    let may_tie = from(b"ALPHA").next().is_some() && from(b"BY").nth(1).is_some_and(|pattern| pattern.contains(&b'*'));
+    if let Some(destination) = from(b"STORE").nth(1).filter(|_| may_tie) {
+        report.add_inexact(
+            database,
+            destination,
+            "SORT with BY and ALPHA has no fixed order for equal weights in Redis",
+        );
     }
 }
 
