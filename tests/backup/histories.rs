@@ -41,6 +41,7 @@ fn a_moment_comes_from_the_history_that_served_then() {
     let unsaved = set(&server, "unsaved");
     tool.does(&format!("restore backups --at {first} --dir {}", wipe(&mut server)), &[]);
     server.restart();
+    assert_eq!(server.client().run("SHARDCOPY LIST").elements()[3].elements()[2].text(), address(server.port));
     let (restored, third) = (moment(), set(&server, "third"));
     tool.does(&backup, &[]);
     tool.does("backups backups", &["another history", "Z and 2", "keys: 1 in database 0"]);

@@ -87,6 +87,19 @@ fn what_cannot_be_read_is_reported_and_never_taken_for_no_backup() {
 }
 
 #[test]
+fn a_mistyped_setting_is_named() {
+    let s3 = S3::start();
+    for (name, value) in [
+        ("AWS_ENDPOINT", address(s3.port)),
+        ("AWS_ENDPOINT", format!("http://{} ", address(s3.port))),
+        ("AWS_ACCESS_KEY_ID", "dummy\r".to_owned()),
+        ("AWS_ALLOW_HTTP", "false".to_owned()),
+    ] {
+        assert_says(run(call("--verify", &Directory::new(), "http", s3.port).env(name, value)), false, name);
+    }
+}
+
+#[test]
 fn missing_ca_certificates_are_named() {
     let unused = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = unused.local_addr().expect("an address").port();

@@ -41,6 +41,7 @@ impl Objects {
     pub(crate) fn of_bucket(url: &str, bucket: &str) -> Result<Self, Error> {
         let retry = RetryConfig { retry_timeout: RETRY_WITHIN, ..RetryConfig::default() };
         let builder = AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retry);
+        check_settings(&builder).map_err(|why| Error::Missing(format!("{url}: {why}")))?;
         Self::new(url, Box::new(build(url, builder)?), None)
     }
 
@@ -125,6 +126,41 @@ impl Drop for Objects {
     }
 }
 
+/// Refuses the settings that no HTTP request can carry, because `object_store` panics at them.
+fn check_settings(builder: &AmazonS3Builder) -> Result<(), String> {
+    use AmazonS3ConfigKey::{AccessKeyId, Bucket, Client, Endpoint, Region, S3Endpoint, Token};
+    let is_name = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte));
+    let is_url = |text: &str| {
+        let has_scheme = ["http://", "https://"].iter().any(|scheme| text.to_ascii_lowercase().starts_with(scheme));
+        has_scheme && reqwest::Url::parse(text).is_ok() && !text.contains(['"', '<', '>', '`', '{', '}', '\\'])
+    };
+    let refuses_http =
+        builder.get_config_value(&Client(ClientConfigKey::AllowHttp)).is_none_or(|value| value == "false");
+    for (key, name) in [
+        (Bucket, "the bucket's name"),
+        (Endpoint, "AWS_ENDPOINT"),
+        (S3Endpoint, "AWS_ENDPOINT_URL_S3"),
+        (Region, "AWS_REGION"),
+        (AccessKeyId, "AWS_ACCESS_KEY_ID"),
+        (Token, "AWS_SESSION_TOKEN"),
+    ] {
+        let Some(value) = builder.get_config_value(&key) else { continue };
+        let fault = match key {
+            _ if !value.bytes().all(|byte| byte.is_ascii_graphic()) => {
+                "has a space, a line break or a character outside of ASCII"
+            }
+            Bucket | Region if !is_name(&value) => "has a character that S3 does not allow there",
+            Endpoint | S3Endpoint if !is_url(&value) => "is no URL: write it as https://HOST:PORT",
+            Endpoint | S3Endpoint if value.starts_with("http:") && refuses_http => {
+                "has no TLS, so it needs AWS_ALLOW_HTTP=true"
+            }
+            _ => continue,
+        };
+        return Err(format!("{name} {fault}"));
+    }
+    Ok(())
+}
+
 /// Builds the S3 client. An endpoint without TLS needs no CA certificates.
 fn build(url: &str, builder: AmazonS3Builder) -> Result<AmazonS3, Error> {
     let endpoint = [AmazonS3ConfigKey::S3Endpoint, AmazonS3ConfigKey::Endpoint];
@@ -144,7 +180,8 @@ fn build(url: &str, builder: AmazonS3Builder) -> Result<AmazonS3, Error> {
 }
 
 fn failed(url: &str, error: &object_store::Error) -> Error {
-    let text = with_causes(error);
+    let text =
+        with_causes(error).replace("received corrupt message of type InvalidContentType", "it does not speak TLS");
     // `object_store` has no error variant for a denied listing, so detect it from the message.
     let kind = if text.contains("403 Forbidden") {
         io::ErrorKind::PermissionDenied

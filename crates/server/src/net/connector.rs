@@ -105,6 +105,9 @@ fn handshake(tls: &Arc<ClientConfig>, address: &str, name: &str) -> io::Result<(
     let mut socket = Socket::connect(address, CONNECT_TIMEOUT)?;
     while connection.is_handshaking() {
         connection.complete_io(&mut socket).map_err(|error| match error.kind() {
+            ErrorKind::InvalidData if matches!(tls_error(&error), Some(rustls::Error::InvalidMessage(_))) => {
+                io::Error::other("this port does not speak TLS")
+            }
             ErrorKind::InvalidData => error,
             kind => io::Error::new(kind, format!("no TLS handshake ({error}): does this port have TLS?")),
         })?;
@@ -112,9 +115,12 @@ fn handshake(tls: &Arc<ClientConfig>, address: &str, name: &str) -> io::Result<(
     Ok((connection, socket))
 }
 
+fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
+    error.get_ref()?.downcast_ref()
+}
+
 fn is_wrong_name(error: &io::Error) -> bool {
-    let cause = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    let Some(rustls::Error::InvalidCertificate(why)) = cause else { return false };
+    let Some(rustls::Error::InvalidCertificate(why)) = tls_error(error) else { return false };
     matches!(why, CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. })
 }
 

@@ -194,7 +194,14 @@ fn copied_shards(service: &Service, client: &Client) -> Option<Vec<(u128, String
         let home = control.home();
         let group = home.group()?;
         let voters = home.status().voters;
-        let addresses = voters.values().map(|voter| control.client_address(voter)).collect();
+        // The only voter may have had another port when it was recorded, as after `restore --dir`.
+        let address = |voter| match control.client_address(voter) {
+            recorded if voters.len() == 1 && home.leads() => {
+                hostport::with_port(&recorded, service.config.current().client_port())
+            }
+            recorded => recorded,
+        };
+        let addresses = voters.values().map(address).collect();
         return Some(vec![(group.id().0, shown(&SlotSet::all()), addresses)]);
     };
     let topology = cluster.topology()?;

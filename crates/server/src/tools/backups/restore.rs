@@ -54,6 +54,7 @@ pub(crate) fn restore(
     let parse = |text| {
         parse_timestamp(text).with_context(|| format!("'{text}' is no moment: write it as 2026-12-19T10:00:00Z"))
     };
+    crate::process::umask::restrict();
     let to_ms = arguments.at.as_deref().map(parse).transpose()?;
     let slots = arguments.slots.as_deref().map(parse_slots).transpose()?.unwrap_or_else(SlotSet::all);
     arguments.directories.iter().try_for_each(|directory| refuse_url(directory))?;
