@@ -1,5 +1,5 @@
-//! Takes a cluster through a seeded sequence of writes, backups and disasters. A restore of any moment must then give what
-//! clients had been told, or refuse. It may refuse only if the backup that followed that moment is missing.
+//! Takes a cluster through a seeded sequence of writes, backups and disasters. A restore of any moment must then give
+//! what clients had been told, or refuse. It may refuse only if the backup that followed that moment is missing.
 //!
 //! `SEQUENCE_SEED` chooses another sequence, and `SEQUENCE_STORE` an S3 prefix in place of a directory.
 

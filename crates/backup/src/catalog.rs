@@ -177,7 +177,8 @@ impl Backup {
     }
 
     /// Whether the backup was taken from a stopped node. Such a backup records the id of its cluster, or its start time
-    /// is later than its last entry. A running server whose clock is behind gives such times too, but it counts its keys.
+    /// is later than its last entry. A running server whose clock is behind gives such times too, but it counts its
+    /// keys.
     pub fn is_rescued(&self) -> bool {
         let manifest = &self.manifest;
         let has_counts = manifest.shards.iter().any(|shard| manifest.file(&KeyCounts::file_name(&shard.id)).is_some());

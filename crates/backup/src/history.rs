@@ -1,6 +1,7 @@
 //! The histories of a shard, which are like PostgreSQL's timelines.
 //!
-//! A history is one unbroken log. A recovery or a restore begins another at a *fork*, from a prefix of its parent's log:
+//! A history is one unbroken log. A recovery or a restore begins another at a *fork*, from a prefix of its parent's
+//! log:
 //!
 //! ```text
 //! parent  --a--b--c--d--x              clients were told of c and d
@@ -11,8 +12,8 @@
 //!
 //! Before the gap both logs agree, and after it the child serves. Only a backup of the parent knows a moment within it.
 //!
-//! In a cluster a shard keeps its id, and the term shows a fork: see `topology/recovery.rs`. A server gets a new shard id,
-//! and an entry marks the fork. Either way the hash key stays, unless the shard restarts without data.
+//! In a cluster a shard keeps its id, and the term shows a fork: see `topology/recovery.rs`. A server gets a new shard
+//! id, and an entry marks the fork. Either way the hash key stays, unless the shard restarts without data.
 
 use topology::generation_of;
 

@@ -87,7 +87,8 @@ impl RetentionPolicy {
     }
 }
 
-/// The last backup of each of the latest histories that have ended, and the last with over twice the keys of the newest.
+/// The last backup of each of the latest histories that have ended, and the last with over twice the keys of the
+/// newest.
 fn before_losses<'a>(catalog: &'a Catalog, store: Option<&Store>) -> Vec<&'a Backup> {
     let live = catalog.live();
     let Some((newest, earlier)) = live.split_last() else { return Vec::new() };

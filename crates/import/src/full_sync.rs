@@ -44,8 +44,8 @@ impl Transfer {
     }
 }
 
-/// Fails if a full sync could make the source refuse its clients' writes. Without `repl-diskless-sync` the source writes
-/// a `dump.rdb` first, and answers `-MISCONF` if that fails.
+/// Fails if a full sync could make the source refuse its clients' writes. Without `repl-diskless-sync` the source
+/// writes a `dump.rdb` first, and answers `-MISCONF` if that fails.
 pub(crate) fn check_harmless(link: &mut Link) -> Result<(), String> {
     let info = InfoFields::ask(link, "default")?;
     let has_saved =

@@ -1,7 +1,7 @@
 //! Compares the values in the target with those that were read from the source.
 //!
-//! Two servers encode one value in different ways, and a large value is sent in chunks. So the digest of a collection is
-//! the sum over its elements.
+//! Two servers encode one value in different ways, and a large value is sent in chunks. So the digest of a collection
+//! is the sum over its elements.
 
 use keyspace::{Collection, Digest, Settings, StringRef, Value, format_double, parse_integer};
 use resp::Arguments;

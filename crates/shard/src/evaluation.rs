@@ -17,8 +17,9 @@
 //! - **Every result waits for the commit**, because it may depend on the batch's earlier writes.
 //! - **Readers go on.** Only the apply thread changes the data, so its read lock keeps nobody waiting.
 //!
-//! While the group cannot write effects, the evaluation is a *dry run*. The entry then holds the commands themselves, and
-//! apply computes their replies. A placeholder takes the place of each item that must not run (entry/placeholder.rs).
+//! While the group cannot write effects, the evaluation is a *dry run*. The entry then holds the commands themselves,
+//! and apply computes their replies. A placeholder takes the place of each item that must not run
+//! (entry/placeholder.rs).
 
 mod budget;
 mod effect_log;

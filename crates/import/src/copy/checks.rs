@@ -110,8 +110,8 @@ pub(super) fn delete_others(keys: &mut KeyCopier<'_>, tick: &mut dyn FnMut()) ->
     })
 }
 
-/// Checks that the target has every key and value that was copied, and that the source has no further keys. Calls `tick`
-/// often, so that the caller can keep connections alive.
+/// Checks that the target has every key and value that was copied, and that the source has no further keys. Calls
+/// `tick` often, so that the caller can keep connections alive.
 pub(super) fn compare(
     origin: &mut Origin<'_>,
     keys: &mut KeyCopier<'_>,

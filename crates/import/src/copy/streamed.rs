@@ -41,8 +41,8 @@ pub(super) struct Streams {
 }
 
 impl Streams {
-    /// Starts PSYNC with each master, and copies its RDB file. `None` if a master refuses or its transfer fails; then SCAN
-    /// passes copy the rest.
+    /// Starts PSYNC with each master, and copies its RDB file. `None` if a master refuses or its transfer fails; then
+    /// SCAN passes copy the rest.
     pub(super) fn start(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>) -> Result<Option<Self>, String> {
         let mut streams = Self::default();
         for master in 0..origin.masters.len() {

@@ -1,6 +1,7 @@
 //! The items that a dry run (`evaluation.rs`) logs in place of those that must not run.
 //!
-//! A placeholder is a command that no release knows. So it needs no new entry format, and changes nothing on any replica.
+//! A placeholder is a command that no release knows. So it needs no new entry format, and changes nothing on any
+//! replica.
 
 use resp::Arguments;
 

@@ -1,7 +1,7 @@
 //! Corrects the values that a consumer of the change feed may have computed differently.
 //!
-//! The feed carries a command such as TOPK.ADD as it is, and the value of its key at the end of the entry. So a script or
-//! a pipeline sends each value once. A large value would flood the consumer, so its key is only counted and logged.
+//! The feed carries a command such as TOPK.ADD as it is, and the value of its key at the end of the entry. So a script
+//! or a pipeline sends each value once. A large value would flood the consumer, so its key is only counted and logged.
 
 use std::collections::BTreeMap;
 

@@ -35,8 +35,8 @@ impl<'a> Uploads<'a> {
         Self { terminal, idle: Some(uploader), running: None, changed: BTreeMap::new() }
     }
 
-    /// Begins to upload whatever the store lacks of `saved` and of earlier backups, unless an upload is running. `saved`
-    /// must match its manifest on disk.
+    /// Begins to upload whatever the store lacks of `saved` and of earlier backups, unless an upload is running.
+    /// `saved` must match its manifest on disk.
     #[expect(clippy::disallowed_methods, reason = "the calls to the store block; `wait` joins the thread")]
     pub(super) fn send(&mut self, saved: &Backup) {
         self.changed.insert(saved.path.clone(), saved.manifest.clone());

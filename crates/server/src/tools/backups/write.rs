@@ -248,8 +248,8 @@ impl OpenBackup {
         // Fix the goal at the current end of the log, so that a busy shard cannot keep the copy running forever.
         let (end, covered_ms) = self.copy_log_batch(source, shard, copy)?;
         let mut batches = 1;
-        // Before its first commit the backup has no earlier state to fall back on, so ignore the batch limit and copy to
-        // the end.
+        // Before its first commit the backup has no earlier state to fall back on, so ignore the batch limit and copy
+        // to the end.
         while copy.next < end && (batches < LOG_BATCHES_MAX || !self.is_committed()) {
             self.copy_log_batch(source, shard, copy)?;
             batches += 1;
