@@ -28,6 +28,8 @@ pub(crate) const CAIRN: &str = env!("CARGO_BIN_EXE_cairn-server");
 /// this mode.
 pub(crate) const POWER_CUT: &str = "cairn-server that loses its power";
 
+/// The normal server under `ulimit -v` of 768 MiB.
+pub(crate) const UNDER_ADDRESS_LIMIT: &str = "cairn-server under an address limit";
 /// The normal server under `ulimit -d` of 1 GiB. Its allocator then unmaps what it frees, so a later cap is exact.
 pub(crate) const UNDER_RLIMIT: &str = "cairn-server under an rlimit";
 /// The same with 256 MiB.
@@ -279,15 +281,18 @@ pub(crate) const FILE: &str = "cairn.conf";
 
 /// The command that starts this binary as a server.
 pub(crate) fn command(program: &str, port: u16, directory: &Directory, arguments: &[String]) -> Command {
+    let under = |limit: &str| {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!(r#"ulimit {limit} && exec "$0" "$@""#), CAIRN]);
+        shell
+    };
     let mut command = match program {
         CAIRN | POWER_CUT => Command::new(CAIRN),
-        UNDER_RLIMIT | UNDER_SMALL_RLIMIT => Command::new("sh"),
+        UNDER_RLIMIT => under("-d 1048576"),
+        UNDER_SMALL_RLIMIT => under("-d 262144"),
+        UNDER_ADDRESS_LIMIT => under("-v 786432"),
         _ => outside_program(program),
     };
-    if let UNDER_RLIMIT | UNDER_SMALL_RLIMIT = program {
-        let kib = if program == UNDER_RLIMIT { 1 << 20 } else { 256 << 10 };
-        command.args(["-c", &format!(r#"ulimit -d {kib} && exec "$0" "$@""#), CAIRN]);
-    }
     if program == POWER_CUT {
         const { assert!(cfg!(debug_assertions), "only a build with debug assertions can lose what was not synced") };
         command.env("CAIRN_TEST_POWER_CUT", "1");

@@ -232,3 +232,10 @@ fn the_voter_with_the_least_memory_limits_the_shard() {
     trio.nodes[small].kill();
     wait_for("the dead follower's limit to end", || (!is_limited(&trio)).then_some(()));
 }
+
+#[test]
+fn a_server_takes_writes_under_a_limit_of_its_address_space() {
+    let server = Server::start_program(crate::harness::server::UNDER_ADDRESS_LIMIT, &["--io-threads", "4"]);
+    wait_for("the limit", || (server.info("cairn_node_memory_limit_source") == "rlimit-as").then_some(()));
+    assert_eq!(server.client().run("SETRANGE key 9999999 x"), Value::Integer(10_000_000));
+}

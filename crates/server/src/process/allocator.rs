@@ -65,6 +65,10 @@ pub(crate) fn set_allocator() -> io::Result<()> {
     if let Some(name) = arguments.next() {
         command.arg0(name);
     }
+    if getrlimit(Resource::As).current.is_some() {
+        // The C library would reserve 64 MB of address space for each thread that calls its own allocator.
+        command.env("MALLOC_ARENA_MAX", env::var_os("MALLOC_ARENA_MAX").unwrap_or_else(|| "1".into()));
+    }
     Err(command.args(arguments).env(ALLOCATOR_VARIABLE, settings).exec())
 }
 
