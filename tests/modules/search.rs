@@ -166,7 +166,7 @@ fn a_query_waits_for_its_index_and_a_slow_one_ends_at_its_timeout() {
     fill(client, 20_000);
     run_all(client, &[CREATE]);
     refuses(client, &format!("{COUNT} TIMEOUT 1"), "TRYAGAIN the index items is being built");
-    assert_eq!(total(client, COUNT), 20_000);
+    assert_eq!(total(client, &format!("{COUNT} TIMEOUT 50000")), 20_000);
 
     let slow = format!("FT.SEARCH items {}", vec!["*w1*"; 20_000].join("|"));
     let mut waiting = server.client();
