@@ -81,6 +81,7 @@ fn a_follower_that_differs_is_named_fenced_and_replaced() {
     admin.await_status(5, &format!("`cairn-admin resync {name}`"));
     admin.says(&format!("ok-to-stop {}", address(trio.nodes[healthy].port)), 5, "NO");
     assert!(page(port_of(&trio.nodes[odd], "http-port"), "/readyz").1.contains("differs"));
+    assert_eq!([odd, healthy].map(|at| trio.nodes[at].info("replica_announced")), ["0", "1"], "for Sentinels");
     assert!(trio.nodes[odd].client().run("BGREWRITEAOF").text().contains("started"));
     snapshot(&trio.nodes[odd]);
     trio.nodes[odd].kill();

@@ -92,7 +92,11 @@ fn reported_by(node: &Node) -> impl Iterator<Item = Problem> {
     let named = |text: &str| text.replace("NODE", &node.address);
     reported.map(move |problem| Problem {
         text: format!("{} {}", node.address, problem.text),
-        advice: named(&problem.advice),
+        advice: match node.role == "voter" && problem.advice.contains("resync NODE") {
+            true => "stop the Sentinel that runs this voter, so that another takes over the vote, and empty its dir"
+                .to_owned(),
+            false => named(&problem.advice),
+        },
         ..problem.clone()
     })
 }

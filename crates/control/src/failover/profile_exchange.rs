@@ -79,7 +79,7 @@ impl ControlPlane {
         };
         Profile {
             priority: self.priority(node),
-            is_announced: announced.announced,
+            is_announced: announced.announced && !home.shard.checks.is_fenced(),
             host: host.to_owned(),
             port,
             serving_term: if home.leads() { home.leading_term.load(std::sync::atomic::Ordering::Acquire) } else { 0 },

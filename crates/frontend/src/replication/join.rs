@@ -22,6 +22,7 @@ use crate::shutdown::Restart;
 
 /// How long a member may take to report which shard it belongs to.
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
+const PROBE_EVERY: Duration = Duration::from_millis(100);
 /// REPLICAOF waits this long to learn whether an address belongs to the server's own shard.
 const IDENTIFIED_WITHIN: Duration = Duration::from_secs(1);
 /// The most lines that are read of a reply to INFO.
@@ -128,7 +129,13 @@ impl Service {
             let mut link =
                 SourceLink::open(self.process.connect, member.to_string(), &Login::of(&self.config.current())).await?;
             let invitation = link.invitation().await?.ok_or_else(|| io::Error::other("it is no server of Cairn"))?;
-            let has_left = self.control.has_other_shard(&invitation.peer).await;
+            // The invitation may only just have opened that port, while the link to it still backs off.
+            let until = tokio::time::Instant::now() + ANSWER_WITHIN / 2;
+            let mut has_left = self.control.has_other_shard(&invitation.peer).await;
+            while has_left.is_none() && tokio::time::Instant::now() < until {
+                tokio::time::sleep(PROBE_EVERY).await;
+                has_left = self.control.has_other_shard(&invitation.peer).await;
+            }
             let has_left = has_left.ok_or_else(|| io::Error::other("its port for other servers does not answer"))?;
             io::Result::Ok(has_left.then_some(invitation))
         };

@@ -71,7 +71,7 @@ impl Replication {
         let (home, status) = (node.control.home(), node.control.home().status());
         let (is_halted, settings) = (node.halt_reason().is_some(), node.config.current());
         let priority = if is_halted || home.shard.checks.is_fenced() { 0 } else { settings.replication.priority };
-        let is_announced = settings.replication.announced;
+        let is_announced = node.control.profile(node.control.id()).is_announced;
         if let Some(source) = node.replication.following.source() {
             let progress = source.progress();
             let silent_seconds = Some(node.clock.wall_ms().saturating_sub(progress.changed_ms) / 1000);
