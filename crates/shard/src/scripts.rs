@@ -45,6 +45,10 @@ pub(crate) use rules::{NOT_LOCAL, ScriptRules, code_of};
 pub use scope::ScriptScope;
 pub use table::{ScriptHash, ScriptTable};
 
+/// How many VM steps a script may take in a log entry: more than half a minute's work.
+pub(crate) const LOGGED_STEPS_MAX: u64 = 3_000_000_000;
+pub(crate) const OVER_BUDGET: &str = "ERR the script was undone: it took more steps than a script may";
+
 /// A shard's script cache and function libraries, and the other state that scripts in entries need.
 #[derive(Clone, Default)]
 pub struct Scripts {

@@ -14,7 +14,7 @@ use scripting::{Dialect, Engine, Halt, Host, LogLevel, Run};
 use super::Evaluation;
 use super::items::Stop;
 use crate::entry::effects::Effect;
-use crate::entry::{ALL_DATABASES, CommandHead, Shortage};
+use crate::entry::{ALL_DATABASES, CommandHead, SEMANTICS_FORMAT, Shortage};
 use crate::limits::memory::Admission;
 use crate::scripts::call_log::LoggedCall;
 use crate::scripts::running::RunningScript;
@@ -195,6 +195,7 @@ impl ScriptHost<'_, '_> {
                     Halt::Killed => RunningScript::killed_error(run.by == ScriptName::Function),
                     Halt::ModuleFailed => self.rules.take_failure(),
                     Halt::OutOfMemory => scripts::OUT_OF_MEMORY.into(),
+                    Halt::OverBudget => scripts::OVER_BUDGET.into(),
                     other => ErrorLine::err(other),
                 })
             }));
@@ -224,7 +225,11 @@ impl ScriptHost<'_, '_> {
             now_ms: self.evaluation.header.now_ms,
             dialect: Dialect::V3,
             seed: self.seed,
-            steps_max: u64::MAX,
+            // Entries before version 4 count fewer steps for the same work.
+            steps_max: match self.evaluation.is_dry_run && self.evaluation.header.version >= SEMANTICS_FORMAT {
+                true => scripts::LOGGED_STEPS_MAX,
+                false => u64::MAX,
+            },
             watch: Some(Rc::new(move || watch.poll())),
             keeps_variables: !self.evaluation.is_dry_run,
             memory_bytes_max: self.evaluation.budget.take_vm_bytes(self.evaluation.shard),

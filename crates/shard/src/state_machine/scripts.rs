@@ -20,9 +20,6 @@ use crate::entry::{ALL_DATABASES, CommandHead, EntryError, Header, Shortage};
 use crate::scripts::{self, ResolvedScript, RuledHost, ScriptRules, ScriptScope, run_module_command};
 use crate::transaction::{LOCKED, Obstacle};
 
-/// How many VM steps a script may take in a log entry: more than half a minute's work.
-const STEPS_MAX: u64 = 3_000_000_000;
-
 /// After this time a script is marked as slow, and other threads stop waiting for the data lock that it holds.
 const SLOW_NS: u64 = 2_000_000;
 
@@ -35,7 +32,6 @@ const WRITE_AFTER_LOCAL_READ: &str = "ERR a script cannot write after MEMORY USA
 const FAILED_AFTER_LOCAL_READ: &str = "ERR the command of a module has failed, and the script keeps its earlier writes";
 const LOCAL_READ_IN_MODULE: &str = "ERR a module that writes cannot call MEMORY USAGE, OBJECT IDLETIME, OBJECT FREQ or a search, because \
     their replies differ between replicas";
-const OVER_BUDGET: &str = "ERR the script was undone: it took more steps than a script may";
 
 impl Turn<'_> {
     /// Prepares for the scripts of an entry. Sets how many databases they may use, and applies the time and the
@@ -282,7 +278,7 @@ impl ApplyHost<'_, '_> {
                 Semantics::V2 => Dialect::V2,
             },
             seed: self.context.seed,
-            steps_max: STEPS_MAX,
+            steps_max: scripts::LOGGED_STEPS_MAX,
             watch: Some(Rc::clone(&self.watch)),
             keeps_variables: false,
             memory_bytes_max: usize::MAX,
@@ -297,7 +293,7 @@ impl ApplyHost<'_, '_> {
             Halt::ModuleFailed => self.rules.take_failure(),
             _ if self.has_read_locally => ErrorLine::err(halt),
             Halt::OutOfMemory => scripts::OUT_OF_MEMORY.into(),
-            _ => OVER_BUDGET.into(),
+            _ => scripts::OVER_BUDGET.into(),
         }
     }
 
