@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::process::Command;
+use std::os::unix::fs::MetadataExt as _;
 use std::time::SystemTime;
 
 use crate::backup::tool::Tool;
@@ -118,9 +118,16 @@ fn a_node_writes_backups_after_the_password_has_changed() {
 fn data_files_are_private_and_the_files_for_other_programs_are_not() {
     let server = Server::start(&["--pidfile", "pid"]);
     fill(&mut server.client(), &["SET a 1", "SAVE"]);
-    let mut find = Command::new("find");
-    find.arg(server.directory().join("data")).args(["-perm", "/077", "-not", "-name", "pid"]);
-    assert_eq!(String::from_utf8_lossy(&find.output().expect("find is there").stdout), "");
+    let mut unvisited = vec![server.directory().join("data")];
+    while let Some(path) = unvisited.pop() {
+        // A temporary file may be gone by now.
+        let Ok(metadata) = path.metadata() else { continue };
+        let others_bits = metadata.mode() & 0o077;
+        assert!(others_bits == 0 || path.ends_with("pid"), "{}", path.display());
+        if metadata.is_dir() {
+            unvisited.extend(fs::read_dir(path).expect("it is the test's").map(|entry| entry.expect("a name").path()));
+        }
+    }
     let pidfile = server.client().run("CONFIG GET pidfile").elements()[1].text();
     let permissions = |name: &str| server.directory().join(name).metadata().expect("it exists").permissions();
     assert_eq!(permissions(&pidfile), permissions("log"));

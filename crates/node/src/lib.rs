@@ -29,7 +29,7 @@ pub use platform::{
     Opening, Random, Socket, Stream, ThreadMain, Threads,
 };
 pub use shard::{
-    CheckRecord, CrashMarker, DIGEST_VERSION, FileServer, ImportStopped, ItemId, LogItem, LogItems, MemorySample,
-    Probe, Replay, RequestId, SlotOwnership, TransactionEvent, TransactionHistory, TransactionId, TransactionStep,
+    CrashMarker, DIGEST_VERSION, FileServer, ImportStopped, ItemId, LogItem, LogItems, MemorySample, Probe, Replay,
+    RequestId, SlotOwnership, TransactionEvent, TransactionHistory, TransactionId, TransactionStep, entry_check,
     entry_time_ms, fork_entry, is_fork_entry, snapshot_check, snapshot_time_ms, tolerate_panic,
 };

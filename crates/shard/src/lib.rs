@@ -117,7 +117,7 @@ pub use state::data::Data;
 pub use state::fence::{Fence, FencedSlots};
 pub use state::settings::{EvictionPolicy, Fsync, ShardSettings};
 pub use state::users::{SharedUsers, USERS_CHANGED};
-pub use state_machine::{BlockingRead, FeedCopy, LocalWrite, OnSettings, StateMachine};
+pub use state_machine::{BlockingRead, FeedCopy, LocalWrite, OnSettings, StateMachine, entry_check};
 pub use stats::{
     CommandLog, Distribution, ExecutedCommand, Histogram, HotKeysOptions, HotKeysReport, IoCounters, ScriptDeniedHook,
     Stats, StatsHooks, Tally, Totals, vm_bytes,

@@ -51,7 +51,7 @@ use crate::state::ShardState;
 use crate::state::settings::ShardSettings;
 use apply::Apply;
 pub use blocked::BlockingRead;
-pub use check::LocalWrite;
+pub use check::{LocalWrite, entry_check};
 pub use feed::FeedCopy;
 use inline::IdleApply;
 use item_hooks::ItemHooks;

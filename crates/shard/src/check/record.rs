@@ -7,9 +7,7 @@
 //! A snapshot stores the last `END`.
 
 use raft::{GroupId, ReplicaId};
-use resp::{ArgumentRanges, Arguments};
-
-use crate::entry::{EntryKind, Reader};
+use resp::Arguments;
 
 /// The first word of the entry that begins a check.
 pub(crate) const BEGIN: &str = "BEGIN";
@@ -41,14 +39,6 @@ impl CheckRecord {
     pub fn is_fenced(&self, group: GroupId, replica: ReplicaId) -> Option<bool> {
         let found = self.differing.iter().find(|(differing, _)| group == self.group && *differing == replica);
         found.map(|(_, is_fenced)| *is_fenced)
-    }
-
-    /// The record in a log entry, if that entry ends a check.
-    pub fn of_entry(payload: &[u8]) -> Option<Self> {
-        let mut ranges = ArgumentRanges::default();
-        let (_, mut reader) =
-            Reader::open(payload, &mut ranges).ok().filter(|(header, _)| header.kind == EntryKind::Check)?;
-        Self::parse(reader.array().ok()?)
     }
 
     pub(crate) fn to_words(&self) -> Vec<String> {
@@ -93,7 +83,7 @@ mod tests {
     fn parse(words: &[String]) -> Option<CheckRecord> {
         let mut bytes = Vec::new();
         resp::write_command(&mut bytes, words);
-        CheckRecord::parse(resp::parse_stored(&bytes, &mut ArgumentRanges::default()).unwrap())
+        CheckRecord::parse(resp::parse_stored(&bytes, &mut resp::ArgumentRanges::default()).unwrap())
     }
 
     #[test]

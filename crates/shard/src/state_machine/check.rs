@@ -7,7 +7,7 @@ use super::turn::Turn;
 use super::{Applied, Job, StateMachine};
 use crate::check::digest::{Digester, FrozenCheck, PendingDigest};
 use crate::check::record::{BEGIN, CheckRecord};
-use crate::entry::{EntryError, Reader};
+use crate::entry::{EntryError, EntryKind, Reader};
 use crate::shard::Shard;
 use crate::state::data::Data;
 use crate::state::settings::ShardSettings;
@@ -70,4 +70,12 @@ pub(super) fn apply_check_entry(
         shard.checks.set_record(Some(record));
     }
     Ok(())
+}
+
+/// The record in a log entry, if that entry ends a check.
+pub fn entry_check(payload: &[u8]) -> Option<CheckRecord> {
+    let mut ranges = resp::ArgumentRanges::default();
+    let (_, mut reader) =
+        Reader::open(payload, &mut ranges).ok().filter(|(header, _)| header.kind == EntryKind::Check)?;
+    CheckRecord::parse(reader.array().ok()?)
 }

@@ -128,13 +128,6 @@ const ROWS: &[Row] = &[
         libraries: &[],
         pure: false,
     },
-    Row {
-        name: "backup",
-        uses: &["slot"],
-        tests_use: &[],
-        libraries: &["chrono", "sha2", "object_store", "reqwest", "futures-util", "tokio"],
-        pure: false,
-    },
     Row { name: "scripting", uses: &["resp"], tests_use: &[], libraries: &["mlua", "corosensei", "sha1"], pure: false },
     Row {
         name: "wasm_modules",
@@ -144,6 +137,13 @@ const ROWS: &[Row] = &[
         pure: false,
     },
     Row { name: "topology", uses: &["slot"], tests_use: &[], libraries: &[], pure: true },
+    Row {
+        name: "backup",
+        uses: &["slot", "topology"],
+        tests_use: &[],
+        libraries: &["chrono", "sha2", "object_store", "reqwest", "futures-util", "tokio"],
+        pure: false,
+    },
     Row {
         name: "adapters",
         uses: &["hostport", "commands", "resp", "slot", "topology"],

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow, bail};
 use import::Environment as _;
 use node::config::Settings;
-use node::{CheckRecord, LocalReplica, LocalReplicas};
+use node::{LocalReplica, LocalReplicas};
 use raft::{GroupId, LogStore as _, StoredEntry};
 use storage::{Opened, Store};
 
@@ -100,7 +100,7 @@ pub(super) async fn warning_if_differs(
     };
     let mut log = StoredLog::new(store, replica.group, first_index..last_index + 1);
     while let Some(entries) = log.read().await? {
-        record = entries.iter().rev().find_map(|entry| CheckRecord::of_entry(&entry.bytes)).or(record);
+        record = entries.iter().rev().find_map(|entry| node::entry_check(&entry.bytes)).or(record);
     }
     Ok(record.and_then(|record| record.is_fenced(replica.group, replica.replica)).map(|_| {
         format!(
