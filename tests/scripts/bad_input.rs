@@ -106,14 +106,20 @@ fn a_script_in_the_log_that_has_written_is_not_killed() {
         let mut running = begin(port, script);
         let mut other = Client::connect(port);
         wait_for("a script that cannot be killed", || {
+            // A kill before the script blocks reads would end its dry run.
+            if other.run("GET k") == Value::Null {
+                return None;
+            }
             let reply = other.run("SCRIPT KILL");
-            if reply == Value::ok() {
-                // The script had not reached its write yet.
+            if reply == Value::ok() || reply.is_error("NOTBUSY ") {
+                // The script had not reached its write yet, or has ended.
+                running.reply().expect("it ends");
+                assert!(!other.run("DEL k").is_error(""));
                 running = begin(port, script);
                 return None;
             }
-            assert!(reply.is_error("NOTBUSY ") || reply.is_error("UNKILLABLE "), "{reply:?}");
-            reply.is_error("UNKILLABLE ").then_some(())
+            assert!(reply.is_error("UNKILLABLE "), "{reply:?}");
+            Some(())
         });
         let reply = other.run("GET k");
         assert!(reply.is_error("BUSY ") || reply == Value::bulk("written"), "{reply:?}");
