@@ -126,9 +126,15 @@ fn metadata_that_has_missed_a_migration_takes_the_owners_from_the_shards() {
     let (slots, voters) = first_shard(&nodes, &admin);
     let master = nodes.known(0).into_iter().find(|node| node.slots.join(",") == slots).expect("its master").port;
     let stale = *voters.iter().find(|at| **at != nodes.place(master)).expect("three voters");
+    // The first migration of each shard needs the formats of all its nodes.
+    admin.does(&format!("move 0,4000,8000,12000,16000 {}", address(master)));
     nodes.list[stale].kill();
     let running: Vec<usize> = all.into_iter().filter(|at| *at != stale).collect();
-    wait_for("a migration", || (admin.run(&format!("move 0-16383 {}", address(master))).0 == 0).then_some(()));
+    wait_for("a migration", || {
+        let (code, _, errors) = admin.run(&format!("move 0-16383 {}", address(master)));
+        eprint!("{errors}");
+        (code == 0).then_some(())
+    });
 
     // With `current`, the stale node is a majority of the shard, but not of the metadata group.
     let meta_leader = wait_for("a leader", || nodes.meta_leader(&running));
