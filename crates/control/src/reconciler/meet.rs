@@ -384,7 +384,7 @@ async fn admit(node: &ControlPlane, meta: &Meta, payload: &[u8]) -> Answer {
             return Answer::Refused(why);
         }
     }
-    // A recovery renumbers the replicas, so the topology takes a repeated request for another one.
+    // A recovery renumbers the replicas, so the topology does not recognise a repeated request.
     let is_repeated_after_recovery = || match (changes.as_slice(), meta.topology()) {
         ([Change::Join(joiner)], Some(topology)) => {
             topology.generation(topology::Group::Meta) > 0
