@@ -138,6 +138,7 @@ fn run_of(code: Code<'_>, dialect: Dialect) -> Run<'_> {
         steps_max: u64::MAX,
         memory_bytes_max: usize::MAX,
         keeps_variables: false,
+        is_dry_run: false,
         watch: None,
     }
 }

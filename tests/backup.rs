@@ -8,4 +8,5 @@ mod rdb_and_aof;
 pub(crate) mod recipes;
 mod sequences;
 pub(crate) mod server_flags;
-mod tool;
+pub(crate) mod tool;
+mod users;

@@ -31,6 +31,7 @@ mod drain;
 mod duplicate_address;
 mod failover;
 mod failure_reports;
+mod initial_members;
 mod interim_leader;
 mod meet_and_forget;
 mod operation_status;

@@ -1,6 +1,6 @@
 //! Acknowledged writes survive kills, power cuts, full disks and copied data directories.
 
-mod bad_entry;
+pub(crate) mod bad_entry;
 mod fsync_order;
 mod full_disk;
 mod large_values;

@@ -6,6 +6,7 @@ pub(crate) mod manual;
 pub(crate) mod namespace;
 pub(crate) mod nodes;
 mod outside;
+pub(crate) mod relay;
 pub(crate) mod room;
 pub(crate) mod s3;
 pub(crate) mod server;

@@ -1,6 +1,7 @@
-//! ACL users, TLS, protected mode and the audit log.
+//! ACL users, TLS, `masterauth`, protected mode and the audit log.
 
 mod acl;
 mod audit;
+mod masterauth;
 mod protected_mode;
 pub(crate) mod tls;

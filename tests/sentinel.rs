@@ -1,6 +1,7 @@
 //! Sentinel's protocol: on `sentinel-port` of servers, and of processes with `--sentinel` and the usual files.
 
 mod promotion;
+mod second_master;
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStdout, Stdio};
@@ -108,6 +109,19 @@ fn clients_find_the_leader_of_a_replicated_server() {
         let reply = crate::harness::Client::connect(other).run("SENTINEL FAILOVER mymaster");
         (reply == Value::ok()).then_some(())
     });
+}
+
+#[test]
+fn a_sentinel_announces_the_address_that_it_connects_from() {
+    let master = Server::start(&[]);
+    let mut listener = master.client();
+    listener.run("SUBSCRIBE __sentinel__:hello");
+    let directory = Directory::new();
+    let text = format!("bind-source-addr 127.0.0.7\nsentinel monitor {NAME} 127.0.0.1 {} 1\n", master.port);
+    std::fs::write(directory.join(FILE), text).expect("the test's directory is writable");
+    let sentinel = Server::launch(CAIRN, free_port(), directory, vec!["--sentinel".to_owned()]);
+    let hello = listener.reply().expect("a message").elements()[2].text();
+    assert!(hello.starts_with(&format!("127.0.0.7,{},", sentinel.port)), "{hello}");
 }
 
 /// redis-rs finds the master and a replica.

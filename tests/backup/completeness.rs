@@ -93,8 +93,11 @@ fn keys_that_only_the_target_has_are_reported_or_deleted() {
     tool.does(&import, &["WARNING: the target has 2 keys that the source lacks"]);
     assert!(there.run("HLEN h") > Value::Integer(1), "the import has waited for the last field");
     fill(&mut there, &["DEL h", "SET a 1"]);
-    assert!(!tool.does(&format!("{import} --mirror"), &[]).contains("WARNING"));
+    assert!(!tool.does(&format!("{import} --mirror"), &["deletes only keys"]).contains("WARNING"));
     assert_eq!(keys(target.port), keys(source.port));
+    fill(&mut there, &["FLUSHALL"]);
+    tool.fails(&format!("{import} --mirror"), &["the source has no keys", "Nothing was changed"]);
+    assert_ne!(size(&target), Value::Integer(0));
 }
 
 #[test]
@@ -195,6 +198,23 @@ fn a_target_without_enough_memory_is_no_success() {
 }
 
 #[test]
+fn the_advice_after_a_failed_restore_names_its_backup() {
+    let (tool, server) = (Tool::new(), Server::start(&[]));
+    let at = address(server.port);
+    let populate = b"for i = 1, 2000 do redis.call('SET', i, string.rep('x', 2000)) end";
+    assert!(!server.client().call(&[b"EVAL", populate, b"0"]).is_error(""));
+    tool.does(&format!("backup backups --from {at}"), &[]);
+    fill(&mut server.client(), &["FLUSHALL", "CONFIG SET maxmemory 1mb"]);
+    let restore = format!("restore backups --into {at}");
+    let said = tool.fails(&restore, &["INCOMPLETE"]);
+    let advice = said.split_once("again with ").and_then(|(_, rest)| rest.lines().next()).expect("an advice");
+    fill(&mut server.client(), &["CONFIG SET maxmemory 0"]);
+    tool.does(&format!("backup backups --from {at}"), &[]);
+    tool.does(&format!("{restore} {advice}"), &[]);
+    assert_eq!(server.client().run("DBSIZE"), Value::Integer(2000));
+}
+
+#[test]
 #[ignore = "needs Valkey"]
 fn a_large_value_that_is_evicted_between_its_chunks_is_no_success() {
     let (tool, source, target) = (Tool::new(), Valkey::start(&SOURCE), Server::start(&DEBUG));
@@ -264,8 +284,8 @@ fn a_damaged_newest_backup_is_not_passed_over() {
     let [_, newest] = ["a", "b"].map(take);
     fs::write(tool.0.join(&newest).join("manifest"), "").expect("it is writable");
     let said = tool.fails("restore backups --files files", &["the newest backup cannot be used", &newest]);
-    let moment = said.split("--at ").nth(1).expect("a way out").trim();
-    tool.does(&format!("restore backups --files files --at {moment}"), &["1 keys: "]);
+    let name = said.split("--backup ").nth(1).expect("a way out").trim();
+    tool.does(&format!("restore backups --files files --backup {name}"), &["1 keys: "]);
 }
 
 #[test]
@@ -450,7 +470,10 @@ fn each_side_has_its_own_login_and_tls_and_no_password_is_printed() {
     let import = |url: &str, authority| format!("import {url}:{} {} {into}", source.1, files("source-", authority));
     let said = [
         tool.fails(&import("rediss://:their-secret@127.0.0.1", &theirs), &["not valid for name"]),
-        tool.fails(&import("rediss://:their-secret@localhost", &ours), &["invalid peer certificate"]),
+        tool.fails(
+            &import("rediss://:their-secret@localhost", &ours),
+            &["invalid peer certificate: a signature is wrong"],
+        ),
         tool.fails(&import("rediss://:wrong-secret@localhost", &theirs), &["WRONGPASS"]),
         tool.fails(&import("redis://:their-secret@localhost", &theirs), &["write rediss://"]),
         tool.fails(&import("rediss:/:their-secret@localhost", &theirs), &["is written as"]),

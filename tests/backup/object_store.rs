@@ -78,7 +78,7 @@ fn what_cannot_be_read_is_reported_and_never_taken_for_no_backup() {
     assert_says(take(&s3, &server), true, "");
     for denied in ["list-type", "manifest"] {
         s3.bucket().denies = Some(denied);
-        assert_says(verify(&s3), false, "403");
+        assert_says(verify(&s3), false, "the store answers 403 Forbidden: AccessDenied\n");
     }
     s3.bucket().denies = None;
     s3.bucket().objects.insert(format!("{PREFIX}/2020-01-01T00-00-00.000Z/manifest"), vec![0xff]);

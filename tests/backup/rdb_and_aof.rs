@@ -266,6 +266,73 @@ fn nothing_is_loaded_by_half() {
 }
 
 #[test]
+fn a_file_that_another_server_has_written_is_named_and_kept() {
+    let other = Server::start(&[]);
+    fill(&mut other.client(), &["SET a first", "SAVE"]);
+    let mut server = start_with(&other.directory().join("data"), &["dump.rdb"], &[]);
+    let data = server.directory().join("data");
+    let kept = || {
+        let paths = fs::read_dir(&data).expect("it is there").map(|entry| entry.expect("it is there").path());
+        let kept = paths.filter(|path| path.to_string_lossy().contains("dump.rdb.kept-"));
+        kept.map(|path| fs::read(path).expect("it is there")).collect::<Vec<_>>()
+    };
+    // Neither the loaded file nor a saved one is worth a warning or a copy.
+    await_start(&mut server);
+    for _ in 0..2 {
+        server.kill();
+        server.restart();
+        fill(&mut server.client(), &["SET a own", "SAVE"]);
+    }
+    assert!(kept().is_empty() && !server.process().output().contains("NOT loaded"));
+
+    server.kill();
+    fill(&mut other.client(), &["SET a second", "SAVE"]);
+    let newer = fs::read(other.directory().join("data/dump.rdb")).expect("it was saved");
+    fs::write(data.join("dump.rdb"), &newer).expect("the test's directory is writable");
+    server.restart();
+    let warning = "dump.rdb was NOT loaded, because this server has data of its own";
+    wait_for("the warning", || server.process().output().contains(warning).then_some(()));
+    fill(&mut server.client(), &["SAVE", "SAVE"]);
+    assert_eq!(kept(), [newer]);
+
+    // The server's own last file is put back, as a user of Redis would do after a FLUSHALL.
+    let own = fs::read(data.join("dump.rdb")).expect("it was saved");
+    fs::rename(data.join("dump.rdb"), data.join("aside")).expect("the test's directory is writable");
+    fill(&mut server.client(), &["DEL a"]);
+    server.kill();
+    server.restart();
+    server.kill();
+    fs::rename(data.join("aside"), data.join("dump.rdb")).expect("the test's directory is writable");
+    server.restart();
+    fill(&mut server.client(), &["SAVE"]);
+    assert!(kept().contains(&own));
+}
+
+#[test]
+fn files_on_a_missing_volume_stop_the_first_start() {
+    let start = |name: &str, make: &dyn Fn(&Path) -> std::io::Result<()>| {
+        let directory = Directory::new();
+        fs::create_dir(directory.join("data")).expect("the test's directory is writable");
+        make(&directory.join("data").join(name)).expect("the test's directory is writable");
+        await_refusal(&mut Server::launch(CAIRN, free_port(), directory, Vec::new()))
+    };
+    for name in ["dump.rdb", "appendonlydir", "appendonly.aof"] {
+        let said = start(name, &|path| std::os::unix::fs::symlink("volume/files", path));
+        assert!(said.contains(&format!("{name}: it links to volume/files, which is not there")), "{said}");
+    }
+    let said = start("dump.rdb", &|path| fs::create_dir(path));
+    assert!(said.contains("dump.rdb: it is a directory"), "{said}");
+}
+
+#[test]
+fn a_start_with_the_default_dir_names_the_files_in_the_working_directory() {
+    let directory = Directory::new();
+    fs::write(directory.join("dump.rdb"), "REDIS0011").expect("the test's directory is writable");
+    let mut server = Server::launch(CAIRN, free_port(), directory, Vec::new());
+    wait_for("the warning", || server.process().output().contains("./dump.rdb was NOT loaded").then_some(()));
+}
+
+#[test]
 fn files_are_written_when_they_are_wanted() {
     let mut server = Server::start(&[]);
     let mut client = server.client();
@@ -310,6 +377,27 @@ fn files_are_written_when_they_are_wanted() {
     fs::remove_file(&file).expect("it is there");
     server.process().signal(Signal::TERM);
     assert!(server.process().end().success() && file.exists());
+}
+
+#[test]
+fn a_save_replaces_no_file_of_the_server() {
+    let server = Server::start(&["--enable-protected-configs", "yes"]);
+    fill(&mut server.client(), &["CONFIG SET dbfilename marks"]);
+    let refusal = server.client().run("SAVE");
+    assert!(refusal.is_error("") && refusal.text().contains("choose another dbfilename"), "{refusal:?}");
+}
+
+#[test]
+fn a_save_point_covers_the_writes_from_before_a_restart() {
+    let mut server = Server::start(&["--save", "3600 1"]);
+    fill(&mut server.client(), &["SET a 1", "SAVE", "SET b 1"]);
+    server.kill();
+    server.restart();
+    server.process().signal(Signal::TERM);
+    assert!(server.process().end().success());
+    let mut other = start_with(&server.directory().join("data"), &["dump.rdb"], &[]);
+    assert_eq!(await_start(&mut other).run("DBSIZE"), Value::Integer(2));
+    assert_eq!(other.info("rdb_changes_since_last_save"), "0");
 }
 
 fn import(file: &Path, port: u16, further: &[&str]) -> Output {

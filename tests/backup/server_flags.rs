@@ -339,7 +339,8 @@ fn a_backup_of_moving_slots_comes_back_from_a_store_with_other_shards() {
 
     let masters = ["1/2", "2/2"].map(|shard| {
         let home = Directory::new();
-        succeed(&[&"--restore", &fetched, &"--shard", &shard, &"--dir", &home.join("data")]);
+        let said = succeed(&[&"--restore", &fetched, &"--shard", &shard, &"--dir", &home.join("data")]);
+        assert!(said.contains("check that all masters show the time"), "{said}");
         start_on(home, &["--cluster-enabled", "yes"])
     });
     assert_eq!(masters[0].client().run(&format!("CLUSTER MEET 127.0.0.1 {}", masters[1].port)), Value::ok());

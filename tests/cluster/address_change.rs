@@ -1,7 +1,7 @@
 //! Nodes that return at another address, or without their data.
 
 use crate::harness::nodes::{Nodes, address, parse, redis_cli_cluster};
-use crate::harness::server::{FILE, free_port};
+use crate::harness::server::{FILE, Server, free_port};
 use crate::harness::wait_for;
 use crate::harness::wire::Value;
 use rustix::process::Signal;
@@ -17,6 +17,31 @@ fn nodes_come_back_elsewhere_or_empty() {
     wiped(&mut nodes);
     all_at_other_addresses(&mut nodes);
     announced_elsewhere(&nodes);
+}
+
+#[test]
+fn nodes_that_get_each_others_addresses_find_each_other() {
+    let mut nodes = Nodes::create(3, 0);
+    assert_eq!(nodes.client(nodes.master_of(0, "foo")).run("SET foo bar"), Value::ok());
+    for order in [[1, 0, 2], [1, 2, 0]] {
+        let ports = order.map(|at| nodes.list[at].port);
+        nodes.list.iter_mut().for_each(Server::kill);
+        for (node, port) in nodes.list.iter_mut().zip(ports) {
+            node.port = port;
+            node.relaunch();
+        }
+        nodes.await_answers();
+        wait_for("the new addresses on all nodes", || {
+            let shows = |at: usize| {
+                let known = parse(&nodes.ask(at, "CLUSTER NODES")?)?;
+                let is_there = |id: &str, port| nodes.ask(nodes.place(port), "CLUSTER MYID") == Some(Value::bulk(id));
+                known.iter().all(|node| is_there(&node.id, node.port)).then_some(())
+            };
+            (0..3).try_for_each(shows)
+        });
+        nodes.await_whole();
+        assert_data(&nodes);
+    }
 }
 
 fn assert_data(nodes: &Nodes) {

@@ -130,7 +130,13 @@ fn a_dead_master_is_replaced() {
     nodes.list[dead].kill();
     admin.await_status(5, "`cairn-admin replace");
     admin.says("upgrade --all", 1, "No node is restarted");
-    admin.does(&format!("replace {} {new}", address(nodes.list[dead].port)));
+    // A node that dies in the first seconds may not have told its version. The command is then refused until
+    // `cluster-node-timeout` has passed.
+    wait_for("the replacement", || {
+        let (code, out, error) = admin.run(&format!("replace {} {new}", address(nodes.list[dead].port)));
+        assert!(code == 0 || error.contains("its version is unknown"), "{out}{error}");
+        (code == 0).then_some(())
+    });
     admin.await_status(0, "6 of 6 nodes answer; shards: 3");
     assert!(load.finish().contains(" twice 0 "));
 }

@@ -13,17 +13,26 @@ use crate::operations::metrics::page;
 
 /// Starts a proxy for the nodes with these client ports, and waits until it accepts connections.
 fn launch(seeds: &[u16], further: &[&str]) -> Server {
+    launch_program(CAIRN, seeds, further)
+}
+
+fn launch_program(program: &'static str, seeds: &[u16], further: &[&str]) -> Server {
     let mut arguments: Vec<String> = further.iter().map(ToString::to_string).collect();
     arguments.push("--proxy-for".to_owned());
     arguments.extend(seeds.iter().map(|port| address(*port)));
-    let proxy = Server::launch(CAIRN, free_port(), Directory::new(), arguments);
+    let proxy = Server::launch(program, free_port(), Directory::new(), arguments);
     wait_for("a proxy that listens", || Client::try_connect(wire::local(proxy.port), Duration::from_secs(1)).ok());
     proxy
 }
 
 /// As [`launch`], and waits until the proxy knows its cluster.
 pub(crate) fn start(seeds: &[u16], further: &[&str]) -> Server {
-    let proxy = launch(seeds, further);
+    start_program(CAIRN, seeds, further)
+}
+
+/// As [`start`], with another program.
+pub(crate) fn start_program(program: &'static str, seeds: &[u16], further: &[&str]) -> Server {
+    let proxy = launch_program(program, seeds, further);
     wait_for("a proxy that serves", || (!proxy.client().run("PING").is_error("LOADING")).then_some(()));
     proxy
 }

@@ -1,7 +1,8 @@
 //! `cairn-admin recover` in a running cluster. The simulator's mode `--recovery` adds faults during the recovery.
 
+use crate::backup::tool::Tool;
 use crate::harness::nodes::{Nodes, address};
-use crate::harness::server::answers;
+use crate::harness::server::{Process, answers};
 use crate::harness::{Directory, Server, Value, wait_for};
 use crate::operations::admin_cli::{Admin, port_of};
 use crate::operations::metrics::{metric, page};
@@ -99,8 +100,8 @@ fn a_shard_without_a_copy_comes_from_a_backup() {
     admin.does(&format!("backup {}", backups.path().display()));
     admin.says(&restore, 1, "restarted EMPTY");
     let refusal = admin.run(&restore).2;
-    let before = refusal.split("--at ").nth(1).and_then(|rest| rest.split(' ').next()).expect("it names a time");
-    admin.does(&format!("{restore} --at {before}"));
+    let before = refusal.split("--backup ").nth(1).and_then(|rest| rest.split(' ').next()).expect("it names a backup");
+    admin.does(&format!("{restore} --backup {before}"));
     assert_eq!([count(&nodes, &left, "later"), count(&nodes, &left, "saved")], [kept, KEYS - kept]);
 
     // A node that was replaced reports no outage when it returns.
@@ -146,7 +147,21 @@ fn metadata_that_has_missed_a_migration_takes_the_owners_from_the_shards() {
     // The second write tells the follower that the first one is committed.
     (0..2).for_each(|_| assert_eq!(run(&nodes, &[current, stale], &write), Value::ok()));
     nodes.list[current].kill();
-    admin.says("recover --force --allow-empty", 0, "has missed their migration");
+    admin.says("recover --dry-run --allow-empty", 0, "has missed their migration");
+
+    // The survivor crashes when it has forced its log, and usually before its topology has the owners.
+    let (tool, survivor) = (Tool::new(), &mut nodes.list[stale]);
+    let line = format!("--host {} recover --force --allow-empty", address(port_of(survivor, "admin-port")));
+    let mut recovering = Process::start(tool.command(&line), &tool.0.join("log"));
+    let mut is_forced = || survivor.process().output().contains("recovered the metadata group on this node");
+    wait_for("the recovery", || (0..10_000).any(|_| is_forced()).then_some(()));
+    survivor.kill();
+    recovering.end();
+    survivor.relaunch();
+    wait_for("the rest of the recovery", || {
+        let (code, _, errors) = admin.run("recover --force --allow-empty");
+        (code == 0 || errors.contains("nothing to recover")).then_some(())
+    });
     assert_eq!(count(&nodes, &[stale], "moved"), KEYS);
 }
 

@@ -1,6 +1,7 @@
 //! `CONFIG SET` of a shard's directives on the normal port, where every node also holds hidden replicas of other shards.
 
 use crate::harness::nodes::Nodes;
+use crate::harness::server::FILE;
 use crate::harness::{Value, wait_for};
 
 #[test]
@@ -23,7 +24,42 @@ fn each_shard_has_its_own_settings_and_keeps_them_after_a_failover() {
 
     let replica = nodes.replica_of(nodes.master_of(0, "a"));
     assert_eq!(nodes.client(replica).run("CLUSTER FAILOVER"), Value::ok());
-    // A new master proposes the settings of its file before its first write.
     wait_for("the new master", || (nodes.client(replica).run("PERSIST a") == Value::Integer(0)).then_some(()));
     assert_eq!(limit_of(replica), "1");
+}
+
+#[test]
+fn a_stored_value_stays_until_a_command_or_a_file_changes_it() {
+    let mut nodes = Nodes::create_with(3, 0, &["maxmemory 1000000", "maxmemory-policy allkeys-lru"]);
+    let at = nodes.master_of(0, "a");
+    let run = |nodes: &Nodes, line: &str| nodes.client(at).run(line);
+    let settings = |nodes: &Nodes| {
+        ["maxmemory", "maxmemory-policy"].map(|name| run(nodes, &format!("CONFIG GET {name}")).elements()[1].text())
+    };
+    let restart = |nodes: &mut Nodes| {
+        nodes.list[at].kill();
+        nodes.list[at].restart();
+        // A new master proposes settings before its first write.
+        wait_for("the master", || (run(nodes, "SET a 1") == Value::ok()).then_some(()));
+    };
+    wait_for("the master", || (run(&nodes, "SET a 1") == Value::ok()).then_some(()));
+    assert_eq!(settings(&nodes), ["1000000", "allkeys-lru"]);
+    assert_eq!(run(&nodes, "CONFIG SET maxmemory 0 maxmemory-policy noeviction"), Value::ok());
+    restart(&mut nodes);
+    assert_eq!(settings(&nodes), ["0", "noeviction"]);
+    wait_for("a warning", || nodes.list[at].process().output().contains("the shard keeps maxmemory 0").then_some(()));
+
+    let file = nodes.list[at].directory().join(FILE);
+    let text = std::fs::read_to_string(&file).expect("it is the test's");
+    std::fs::write(&file, text.replace("maxmemory 1000000", "maxmemory 2000000")).expect("it is the test's");
+    restart(&mut nodes);
+    wait_for("the edit", || (settings(&nodes) == ["2000000", "noeviction"]).then_some(()));
+    let record = nodes.list[at].directory().join("data/configured-settings");
+    wait_for("its record", || std::fs::read_to_string(&record).ok()?.contains("2000000").then_some(()));
+
+    for line in ["CONFIG SET maxmemory 3000000", "CONFIG REWRITE", "CONFIG SET maxmemory 4000000"] {
+        assert_eq!(run(&nodes, line), Value::ok());
+    }
+    restart(&mut nodes);
+    wait_for("a warning", || nodes.list[at].process().output().contains("keeps maxmemory 4000000").then_some(()));
 }

@@ -73,6 +73,10 @@ fn the_chart_writes_values_as_directives_and_refuses_wrong_ones() {
         assert!(rendered.lines().any(|found| found.trim() == line), "{line}");
     }
     assert!(rendered.contains(&format!("app.kubernetes.io/version: \"{}\"", env!("CARGO_PKG_VERSION"))));
+    assert!(!rendered.contains("serviceAccountName"));
+    let rendered = helm_template("--set serviceAccountName=role,backup.schedule=@daily,backup.store=s3://a").unwrap();
+    let pod_count = rendered.matches("containers:").count();
+    assert!(pod_count >= 3 && rendered.matches("serviceAccountName: \"role\"").count() == pod_count, "{rendered}");
     for (values, why) in [
         ("shards=1", "at least 3"),
         ("shard=4", "'shard' not allowed"),

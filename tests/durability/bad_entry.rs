@@ -11,8 +11,12 @@ use crate::operations::admin_cli::Admin;
 
 /// These formats log the script itself, so every replica runs it.
 const OLD_FORMATS: [&str; 2] = ["--hold-formats", "0.3.0"];
-/// Stands for a bug. The script passes the leader's dry run, because INFO fails only in the log.
-const ENDLESS: &str = "while redis.call('incr', KEYS[1]) and redis.pcall('info').err do redis.call('keys', '*') end";
+/// Lua that creates `KEYS[1]`, and sets `is_logged` unless this is the leader's dry run, which counts no access of a
+/// key.
+pub(crate) const DETECT_LOG: &str = "redis.call('set', KEYS[1], 'written') \
+    redis.call('restore', KEYS[1], 0, redis.call('dump', KEYS[1]), 'replace', 'idletime', 1000) \
+    redis.call('get', KEYS[1]) \
+    local is_logged = redis.call('object', 'idletime', KEYS[1]) < 500";
 
 /// Runs `cairn-admin` on the directory of a stopped server. Returns its exit code and all that it has printed.
 fn offline(server: &Server, line: &str) -> (i32, String) {
@@ -25,7 +29,9 @@ fn offline(server: &Server, line: &str) -> (i32, String) {
 fn block(mut client: Client) -> Client {
     assert_eq!(client.run("SET {a}order paid"), Value::ok());
     assert_eq!(client.run("EVAL return(redis.call('incr',KEYS[1])) 1 {a}scripts"), Value::Integer(1));
-    let load = client.call(&[b"SCRIPT", b"LOAD", ENDLESS.as_bytes()]).text();
+    // Stands for a bug that the dry run does not meet.
+    let endless = format!("{DETECT_LOG} while is_logged do redis.call('keys', '*') end");
+    let load = client.call(&[b"SCRIPT", b"LOAD", endless.as_bytes()]).text();
     let commands = format!("MULTI\r\nINCR {{a}}scripts\r\nEVALSHA {load} 1 {{a}}loops\r\nEXEC\r\n");
     client.send(&[wire::encode(&[b"SET", b"{a}before", b"1"]), commands.into_bytes()].concat()).expect("a send");
     client

@@ -7,13 +7,14 @@ use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use rustix::process::Signal;
 
 use crate::harness::namespace::Namespace;
 use crate::harness::server::{CAIRN, Process, answers, command, free_port, info};
 use crate::harness::wire::encode;
-use crate::harness::{Client, Directory, Value, wait_for};
+use crate::harness::{Client, Directory, Value, outside_program, wait_for};
 use crate::operations::admin_cli::Admin;
 
 /// The size of each disk.
@@ -25,6 +26,8 @@ const SMALLER_DISK_MIB: u64 = 100;
 struct OnSmallDisk {
     port: u16,
     flags: Vec<String>,
+    /// The server sees plenty of free space, as under a user's quota.
+    has_quota: bool,
     process: Process,
     /// The path under which the test sees the disk.
     disk: PathBuf,
@@ -43,6 +46,10 @@ impl OnSmallDisk {
     }
 
     fn start_as_or_skip(disk_mib: u64, flags: &[&str]) -> Option<Self> {
+        Self::mount_or_skip(disk_mib, flags, false)
+    }
+
+    fn mount_or_skip(disk_mib: u64, flags: &[&str], has_quota: bool) -> Option<Self> {
         let flags: Vec<String> = flags.iter().map(|&flag| flag.to_owned()).collect();
         if !Namespace::may_mount_or_skip() {
             return None;
@@ -53,12 +60,13 @@ impl OnSmallDisk {
         let namespace =
             Namespace::with_mounts(&format!("mount -t tmpfs -o size={disk_mib}m tmpfs '{}'", data.display()));
         let port = free_port();
-        let process = Self::launch(&namespace, &directory, port, &flags);
-        Some(Self { port, flags, process, disk: namespace.path(&data), namespace, directory })
+        let process = Self::launch(&namespace, &directory, port, &flags, has_quota);
+        Some(Self { port, flags, has_quota, process, disk: namespace.path(&data), namespace, directory })
     }
 
-    fn launch(namespace: &Namespace, directory: &Directory, port: u16, flags: &[String]) -> Process {
-        let call = namespace.call(&command(CAIRN, port, directory, flags));
+    fn launch(namespace: &Namespace, directory: &Directory, port: u16, flags: &[String], has_quota: bool) -> Process {
+        let server = command(CAIRN, port, directory, flags);
+        let call = namespace.call(&if has_quota { with_plenty_of_space(&server) } else { server });
         let mut process = Process::start(call, &directory.join("log"));
         wait_for("a server on a small disk", || {
             assert!(process.ended().is_none(), "it ended:\n{}", process.output());
@@ -71,7 +79,7 @@ impl OnSmallDisk {
     fn restart(&mut self) {
         self.process.signal(Signal::KILL);
         self.process.end();
-        self.process = Self::launch(&self.namespace, &self.directory, self.port, &self.flags);
+        self.process = Self::launch(&self.namespace, &self.directory, self.port, &self.flags, self.has_quota);
     }
 
     fn client(&self) -> Client {
@@ -109,6 +117,17 @@ impl OnSmallDisk {
     fn assert_runs(&mut self) {
         assert!(self.process.ended().is_none(), "it ended:\n{}", self.process.output());
     }
+}
+
+/// Wraps a command so that `statfs` reports 512 GiB as free. The process keeps its id.
+fn with_plenty_of_space(server: &Command) -> Command {
+    // The type, the block size, and the blocks in all, free and available.
+    let fields = [0xEF53_u64, 4096, 1 << 28, 1 << 27, 1 << 27].map(|field| format!("{:016x}", field.swap_bytes()));
+    let mut traced = outside_program("strace");
+    traced.args(["-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", "-e", "trace=statfs,fstatfs", "-e"]);
+    traced.arg(format!("inject=statfs,fstatfs:poke_exit=@arg2={}", fields.concat()));
+    traced.arg(server.get_program()).args(server.get_args());
+    traced
 }
 
 fn key(number: usize) -> String {
@@ -211,6 +230,46 @@ fn a_disk_that_fills_up_quickly_keeps_room_for_all_else() {
 #[ignore = "needs namespaces"]
 fn a_disk_that_fills_up_with_large_values_keeps_room_for_all_else() {
     fills_up_with(DISK_MIB, 3_000_000, 1);
+}
+
+#[test]
+#[ignore = "needs namespaces and strace"]
+fn a_quota_stops_writes_and_ends_no_server() {
+    let Some(mut server) = OnSmallDisk::mount_or_skip(DISK_MIB, &[], true) else { return };
+    let mut client = server.client();
+    // Once the journal keeps large entries itself, sled claims no space for them.
+    wait_for("a third segment", || {
+        assert_eq!(client.call(&[b"SET", b"filler", &[1; 2000]]), Value::ok());
+        server.disk.join("journal/2").exists().then_some(())
+    });
+    server.fill(1 << 20);
+    // The entry is longer than a segment.
+    client.send(&encode(&[b"SET", b"long", &vec![b'v'; 20_000_000]])).expect("it is connected");
+    wait_for("a full disk", || {
+        server.assert_runs();
+        server.process.output().contains("all writes wait for free space").then_some(())
+    });
+    server.empty();
+    assert_eq!(client.reply().expect("a reply"), Value::ok());
+
+    let set = set_until_refused(&mut client, &vec![b'v'; 100_000], 1);
+    server.process.signal(Signal::STOP);
+    server.fill(0);
+    server.process.signal(Signal::KILL);
+    server.process.end();
+    let call = server.namespace.call(&with_plenty_of_space(&command(CAIRN, server.port, &server.directory, &[])));
+    server.process = Process::start(call, &server.directory.join("second-log"));
+    // Whether the log still has room for an election depends on where the quota has stopped it.
+    wait_for("a start", || {
+        server.assert_runs();
+        let log = server.process.output();
+        (log.contains("Ready to accept") || log.contains("all writes wait for free space")).then_some(())
+    });
+    let mut raise = outside_program("mount");
+    raise.args(["-o", "remount,size=400m"]).arg(server.directory.join("data"));
+    assert!(server.namespace.call(&raise).status().expect("it starts").success());
+    wait_for("a write", || (server.client().run("SET filler 1") == Value::ok()).then_some(()));
+    assert!(matches!(server.client().run("DBSIZE"), Value::Integer(count) if count as usize >= set.len() + 2));
 }
 
 #[test]
@@ -415,7 +474,7 @@ fn a_disk_without_inodes_is_a_problem() {
     fs::create_dir(&data).expect("a directory");
     let namespace = Namespace::with_mounts(&format!("mount -t tmpfs -o nr_inodes=100 tmpfs '{}'", data.display()));
     let flags = ["--admin-port".to_owned(), admin_port.to_string()];
-    let _process = OnSmallDisk::launch(&namespace, &directory, free_port(), &flags);
+    let _process = OnSmallDisk::launch(&namespace, &directory, free_port(), &flags, false);
     let (admin, others) = (Admin::at(admin_port), namespace.path(&data).join("others"));
     admin.await_well();
     fs::create_dir(&others).expect("a directory");

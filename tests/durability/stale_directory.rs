@@ -67,6 +67,23 @@ fn await_told(trio: &Trio, leader: usize, follower: usize) {
 }
 
 #[test]
+fn the_status_is_ok_only_once_a_restored_node_votes_again() {
+    let mut trio = Trio::start(&["--admin-port", FREE_PORT]);
+    Admin::of(&trio.nodes).await_well();
+    let leader = trio.leader();
+    let (restored, third) = (trio.others(leader)[0], trio.others(leader)[1]);
+    let admin = Admin::of([&trio.nodes[third]]);
+    copy(&mut trio.nodes[restored]);
+    admin.await_well();
+    await_told(&trio, leader, third);
+    restore(&mut trio.nodes[restored]);
+    trio.nodes[restored].relaunch();
+    admin.await_well();
+    trio.nodes[leader].kill();
+    trio.write_somewhere(&[restored, third], &[b"SET", b"key", b"1"]);
+}
+
+#[test]
 fn a_restored_voter_does_not_elect_a_leader_without_what_it_acknowledged() {
     let mut trio = Trio::start(&[]);
     let leader = trio.leader();

@@ -58,10 +58,14 @@ impl Nodes {
 
     /// As [`Self::launch`], with further directives.
     pub(crate) fn launch_with(count: usize, directives: &[&str]) -> Self {
+        Self::launch_program(CAIRN, count, directives)
+    }
+
+    fn launch_program(program: &'static str, count: usize, directives: &[&str]) -> Self {
         let factor = directives.iter().find_map(|line| line.strip_prefix("cluster-replication-factor "));
         let voters = factor.map_or(VOTERS, |factor| factor.parse().expect("a number"));
         let directives = directives.iter().map(|line| format!("{line}\n")).collect();
-        Self { list: Vec::new(), directives, voters, program: CAIRN, _room: Room::take(count) }.launched(count)
+        Self { list: Vec::new(), directives, voters, program, _room: Room::take(count) }.launched(count)
     }
 
     fn launched(mut self, count: usize) -> Self {
@@ -86,6 +90,11 @@ impl Nodes {
         let (directives, _room) = (String::new(), Room::take(count));
         let nodes = Self { list: Vec::new(), directives, voters: VOTERS, program, _room };
         nodes.launched(count).formed(replicas)
+    }
+
+    /// As [`Self::create_with`], with another program and without replicas.
+    pub(crate) fn create_masters_of(program: &'static str, count: usize, directives: &[&str]) -> Self {
+        Self::launch_program(program, count, directives).formed(0)
     }
 
     fn formed(self, replicas: usize) -> Self {

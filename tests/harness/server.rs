@@ -258,7 +258,9 @@ impl Server {
 
     /// The value of a field of INFO.
     pub(crate) fn info(&self, field: &str) -> String {
-        info(&mut self.client(), field)
+        // A master that steps down disconnects its clients once.
+        let reply = self.client().try_call(&[b"INFO"]).unwrap_or_else(|_| self.client().run("INFO"));
+        field_of(&reply.text(), field)
     }
 }
 
@@ -271,7 +273,10 @@ pub(crate) fn answers(port: u16) -> bool {
 
 /// The value of a field of INFO.
 pub(crate) fn info(client: &mut Client, field: &str) -> String {
-    let text = client.run("INFO").text();
+    field_of(&client.run("INFO").text(), field)
+}
+
+fn field_of(text: &str, field: &str) -> String {
     let found = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':').map(str::to_owned));
     found.unwrap_or_else(|| panic!("INFO has no {field}:\n{text}"))
 }

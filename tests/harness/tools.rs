@@ -129,7 +129,13 @@ pub(crate) fn redis_cli(port: u16, arguments: &[&str], script: &str) -> String {
     child.stdin.take().expect("it is piped").write_all(script.as_bytes()).expect("redis-cli reads its script");
     let output = child.wait_with_output().expect("redis-cli ends when its script does");
     assert!(output.stderr.is_empty(), "redis-cli: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    // redis-cli adds a line such as `(1.04s)` after a command that has taken half a second.
+    let is_duration = |line: &&str| {
+        line.strip_prefix('(')
+            .and_then(|line| line.strip_suffix("s)\n"))
+            .is_some_and(|time| time.parse::<f64>().is_ok())
+    };
+    String::from_utf8_lossy(&output.stdout).split_inclusive('\n').filter(|line| !is_duration(line)).collect()
 }
 
 /// The command that runs a script of `tests/python`.

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{refuses, run_all, run_redis_py};
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
-use crate::harness::server::Process;
+use crate::harness::server::{Process, free_port};
 use crate::harness::{Client, Directory, Server, Value, wait_for};
 use crate::operations::admin_cli::Admin;
 
@@ -175,4 +175,34 @@ fn input_past_the_limits_is_refused() {
     );
     refuses(client, &format!("TS.CREATE new LABELS{}", " name value".repeat(1025)), "1024 labels");
     assert_eq!(client.run("DBSIZE"), Value::Integer(1));
+}
+
+#[test]
+fn a_query_in_a_transaction_reads_what_its_user_may_read_at_exec() {
+    let server = Server::start(&["--proxy-port", &free_port().to_string()]);
+    let mut operator = server.client();
+    for line in ["SELECT 1", "TS.ADD public 1 1 LABELS kind pay", "TS.ADD private 1 2 LABELS kind pay"] {
+        assert!(!operator.run(line).is_error(""), "{line}");
+    }
+    let mut set_rules = |rules: &[&str]| {
+        let words = ["ACL", "SETUSER", "ann", "reset", "on", "nopass"].iter().chain(rules);
+        assert_eq!(operator.call(&words.map(|word| word.as_bytes()).collect::<Vec<_>>()), Value::ok());
+    };
+    let (everywhere, only_in_0) = (["+@all", "~*"], ["+@all", "~*", "db=0", "(+@all ~public db=1)"]);
+    let only_in_1 = ["+@all", "db=0", "(+@all ~* db=1)"];
+    let cases: [(&[&str], &[&str], bool); 3] =
+        [(&everywhere, &["+@all", "~public"], false), (&only_in_0, &only_in_0, false), (&only_in_1, &only_in_1, true)];
+    for port in [server.port, server.proxy_port()] {
+        for (at_multi, at_exec, is_allowed) in cases {
+            set_rules(at_multi);
+            let mut ann = Client::connect(port);
+            for line in ["AUTH ann x", "MULTI", "SELECT 1", "TS.MGET FILTER kind=pay"] {
+                assert!(!ann.run(line).is_error(""), "{line}");
+            }
+            set_rules(at_exec);
+            let reply = &ann.run("EXEC").elements()[1];
+            let is_right = if is_allowed { reply.elements().len() == 2 } else { reply.is_error("NOPERM") };
+            assert!(is_right, "{at_exec:?}: {reply:?}");
+        }
+    }
 }

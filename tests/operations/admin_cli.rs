@@ -63,7 +63,8 @@ impl Admin {
         let mut last = String::new();
         wait_for(text, || {
             let (ended, out, _) = self.run("status");
-            assert!(out.lines().count() <= 10, "{out}");
+            // Warnings have two lines each, and do not count.
+            assert!(out.lines().count() <= 10 + 2 * out.matches("\n- warning").count(), "{out}");
             if out != last {
                 eprint!("{out}");
             }
@@ -296,6 +297,6 @@ fn the_console_shows_a_failover_and_an_outage() {
     }
     assert_eq!(servers[0].client().run("SET <b>bold</b> 1"), Value::ok());
     admin.does("set-user viewer on >look +admin|status");
-    admin.does("set requirepass sesame");
+    admin.does("set requirepass sesame --save");
     assert!(console.status().expect("a Python that starts").success());
 }

@@ -11,6 +11,7 @@ use std::os::unix::net::{UnixDatagram, UnixStream};
 
 use rustix::process::Signal;
 
+use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::server::{CAIRN, FILE, Process, answers, command, free_port};
 use crate::harness::tools::{Valkey, redis_cli};
 use crate::harness::{Client, Directory, Server, Value, wait_for, wire};
@@ -102,6 +103,42 @@ fn a_renamed_command_has_its_new_name_alone() {
     fs::write(server.directory().join(FILE), "").expect("the test's directory is writable");
     server.restart();
     assert_eq!(server.client().run("GET a").text(), "3");
+}
+
+const RENAMES: [&str; 2] = ["rename-command FLUSHALL \"\"", "rename-command INCR BUMP"];
+
+/// Runs a script that returns the result of `calls`.
+fn eval(client: &mut Client, calls: &str) -> Value {
+    client.call(&[b"EVAL", format!("return {calls}").as_bytes(), b"0"])
+}
+
+#[test]
+fn scripts_use_the_same_names_as_clients() {
+    let nodes = Nodes::create_with(3, 0, &[RENAMES[0], RENAMES[1], &format!("proxy-port {FREE_PORT}")]);
+    let mut direct = nodes.client(nodes.master_of(0, "a"));
+    let mut proxy = Client::connect(nodes.proxy_port(0));
+    // The script is tried as a read, then evaluated by the master, and then run across shards.
+    for (count, first) in [(1, "true"), (3, "redis.call('bump','a')"), (5, "redis.call('bump','b')")] {
+        let client = if count < 5 { &mut direct } else { &mut proxy };
+        for call in ["redis.call('flushall')", "redis.call('incr','a')"] {
+            let reply = eval(client, &format!("{first} and redis.call('exists','a') and {call}"));
+            assert!(reply.is_error("ERR Unknown command called from script"), "{first}, {call}: {reply:?}");
+        }
+        assert!(
+            matches!(eval(client, &format!("{first} and redis.call('bump','a')")), Value::Integer(n) if n >= count)
+        );
+    }
+}
+
+#[test]
+fn a_script_in_the_log_calls_no_renamed_command() {
+    let server = start_with(&format!("{}\nhold-formats 0.3.0\n", RENAMES.join("\n")));
+    let mut client = server.client();
+    assert_eq!(eval(&mut client, "redis.call('set','a',1)"), Value::ok());
+    assert!(
+        eval(&mut client, "redis.call('set','a',2) and redis.pcall('flushall')").is_error("ERR the script was undone")
+    );
+    assert_eq!(client.run("GET a").text(), "1");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use super::metrics::{metric, page};
 use crate::harness::namespace::Namespace;
 use crate::harness::nodes::{FREE_PORT, Nodes, address};
 use crate::harness::room::Room;
-use crate::harness::server::{CAIRN, free_port};
+use crate::harness::server::{CAIRN, FILE, free_port};
 use crate::harness::tools::python_script;
 use crate::harness::trio::Trio;
 use crate::harness::{Directory, Server, Value, wait_for};
@@ -123,6 +123,29 @@ fn nobody_is_fenced_if_no_follower_agrees_with_the_leader() {
     let healthy = followers.into_iter().find(|node| *node != trio.leader()).expect("two followers");
     trio.nodes[healthy].kill();
     admin.says("check", 5, "was not compared: it does not answer");
+}
+
+#[test]
+fn a_master_that_differed_from_all_does_not_lead_again_after_a_restart() {
+    let mut nodes = Nodes::create_with(3, 0, &["admin-port FREE-PORT", "enable-debug-command yes"]);
+    let admin = Admin::of(&nodes.list);
+    admin.await_well();
+    let odd = nodes.master_of(0, "order");
+    let other = (odd + 1) % 3;
+    for line in ["SET order paid", "DEBUG SET-LOCAL order open", "BGREWRITEAOF"] {
+        assert!(!nodes.client(odd).run(line).is_error(""), "{line}");
+    }
+    snapshot(&nodes.list[odd]);
+    admin.says("check", 5, "order");
+    nodes.list[odd].kill();
+    let read = |nodes: &Nodes| (0..3).find_map(|at| nodes.ask(at, "GET order").filter(|reply| !reply.is_error("")));
+    assert_eq!(wait_for("a new master", || read(&nodes)).text(), "paid");
+    nodes.list[odd].restart();
+    admin.await_status(5, "differs from its master, and serves nothing");
+    let master = nodes.master_of(other, "order");
+    assert_ne!(master, odd);
+    admin.says("check", 5, "order");
+    assert_eq!(nodes.client(master).run("GET order").text(), "paid");
 }
 
 #[test]
@@ -286,7 +309,61 @@ fn refused_writes_and_a_refused_login_are_problems() {
     let master = Server::start_with_password("secret", &[]);
     assert_eq!(server.client().run(&format!("REPLICAOF 127.0.0.1 {}", master.port)), Value::ok());
     admin.await_status(5, &format!("cannot replicate from {}", address(master.port)));
-    admin.says("status", 5, "clients cannot write");
+}
+
+#[test]
+fn an_aclfile_that_would_stop_the_next_start_is_a_problem() {
+    let files = Directory::new();
+    let path = files.join("users.acl");
+    fs::write(&path, "user ann on +get\n").unwrap();
+    let (server, admin) = alone(&format!("--aclfile {}", path.display()));
+    admin.says("status", 0, "OK");
+    fs::write(&path, "user ann on +nosuch\n").unwrap();
+    admin.says("status", 5, "its aclfile does not load");
+    assert_eq!(server.client().run("ACL SAVE"), Value::ok());
+    admin.says("status", 0, "OK");
+}
+
+#[test]
+fn a_missing_directory_that_would_stop_the_next_start_is_a_problem() {
+    let logs = Directory::new();
+    let (_server, admin) = alone(&format!("--logfile {}", logs.join("cairn.log").display()));
+    admin.says("status", 0, "OK");
+    fs::remove_dir_all(logs.path()).unwrap();
+    admin.says("status", 5, "the directory of its logfile is missing");
+    fs::create_dir(logs.path()).unwrap();
+    admin.says("status", 0, "OK");
+}
+
+#[test]
+fn a_requirepass_that_differs_between_nodes_is_a_problem() {
+    let (trio, _) = trio();
+    let admin = Admin::of([&trio.nodes[0]]);
+    let mut client = trio.nodes[1].client();
+    assert_eq!(client.run("CONFIG SET requirepass other"), Value::ok());
+    admin.await_status(5, "differ in requirepass");
+    admin.says("status", 5, "requirepass was changed only at run time");
+    assert_eq!(client.run("AUTH other"), Value::ok());
+    assert_eq!(client.call(&[b"CONFIG", b"SET", b"requirepass", b""]), Value::ok());
+    admin.await_well();
+}
+
+#[test]
+fn files_that_would_fail_clients_after_a_failover_are_problems() {
+    let (mut trio, _) = trio();
+    let admin = Admin::of([&trio.nodes[0]]);
+    let file = trio.nodes[1].directory().join(FILE);
+    let announce = format!("replica-announce-ip 127.0.0.1\nreplica-announce-port {}", trio.nodes[2].port);
+    fs::write(&file, format!("databases 1\nrename-command KEYS \"\"\n{announce}\n")).unwrap();
+    trio.nodes[1].kill();
+    trio.nodes[1].restart();
+    for text in ["differ in databases", "differ in rename-command", "several nodes announce the address"] {
+        admin.await_status(5, text);
+    }
+    fs::write(&file, "").unwrap();
+    trio.nodes[1].kill();
+    trio.nodes[1].restart();
+    admin.await_well();
 }
 
 #[test]
@@ -363,9 +440,11 @@ fn a_master_that_takes_no_new_client_is_an_outage() {
     let (mut trio, _) = trio();
     let leader = trio.leader();
     let admin = Admin::of([&trio.nodes[trio.others(leader)[0]]]);
+    let http_port = port_of(&trio.nodes[leader], "http-port");
     let mut client = trio.nodes[leader].client();
     assert_eq!(client.run("CONFIG SET maxclients 1"), Value::ok());
     admin.await_status(6, "raise maxclients");
+    assert!(page(http_port, "/readyz").1.contains("accepts no more connections"));
     assert_eq!(client.run("CONFIG SET maxclients 100"), Value::ok());
     admin.await_well();
 

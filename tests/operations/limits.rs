@@ -1,10 +1,12 @@
 //! Bad input, limits and refusals: each gets an error, and no other client is affected.
 
 mod buffers;
+mod frozen_views;
 pub(super) mod headroom;
 mod proxy;
 mod pubsub;
 mod scripts;
+mod slow_writes;
 mod stated;
 mod working_memory;
 

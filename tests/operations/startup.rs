@@ -1,6 +1,9 @@
 //! A standalone server: what it logs when it starts, and what it replies about itself.
 
-use crate::harness::{Server, Value, wait_for};
+use std::process::Command;
+
+use crate::harness::server::{CAIRN, Process, free_port};
+use crate::harness::{Directory, Server, Value, wait_for};
 
 #[test]
 fn a_server_says_hello_and_when_it_is_ready() {
@@ -61,4 +64,83 @@ fn the_applied_index_counts_a_write_as_soon_as_it_is_answered() {
         assert!(applied > before, "{applied} after {before}");
         before = applied;
     }
+}
+
+#[test]
+fn a_limit_on_the_size_of_files_is_named() {
+    let directory = Directory::new();
+    let mut command = Command::new("sh");
+    command.args(["-c", "ulimit -f 64; exec \"$@\"", "sh", CAIRN, "--port", &free_port().to_string()]);
+    command.current_dir(directory.path());
+    let mut process = Process::start(command, &directory.join("log"));
+    let (status, said) = (process.end(), process.output());
+    assert!(status.code() == Some(1) && said.contains("ulimit -f"), "{status}: {said}");
+}
+
+#[test]
+fn a_refused_second_start_leaves_the_pidfile() {
+    let pids = Directory::new();
+    let pidfile = pids.join("pid").display().to_string();
+    let mut server = Server::start(&["--pidfile", &pidfile]);
+    let mut second = Command::new(CAIRN);
+    second.args(["--port", &free_port().to_string(), "--pidfile", &pidfile]).current_dir(server.directory().path());
+    assert!(!Process::start(second, &pids.join("log")).end().success());
+    assert_eq!(std::fs::read_to_string(&pidfile).expect("it stays").trim(), server.process().id().to_string());
+}
+
+#[test]
+fn a_start_names_the_data_that_it_does_not_serve() {
+    let mut server = Server::start(&["--databases", "16"]);
+    crate::replication::replicaof::fill(&mut server.client(), &["SELECT 9", "SET a 1"]);
+    server.kill();
+    server.replace_argument("16", "4");
+    server.restart();
+    let has_said = |server: &mut Server, text| server.process().output().contains(text).then_some(());
+    wait_for("a warning", || has_said(&mut server, "databases 4 hides keys from clients: 1 in database 9"));
+
+    server.kill();
+    let data = server.directory().join("data");
+    for file in std::fs::read_dir(&data).expect("it is there").map(|entry| entry.expect("it is there")) {
+        std::fs::rename(file.path(), server.directory().path().join(file.file_name())).expect("it is the test's");
+    }
+    server.restart();
+    wait_for("a warning", || has_said(&mut server, "the working directory has Cairn's data"));
+}
+
+#[test]
+fn damage_among_the_last_writes_before_a_kill_is_not_taken_for_a_torn_write() {
+    let mut server = Server::start(&[]);
+    crate::replication::replicaof::fill(&mut server.client(), &["SET a 1", "SET b damaged", "SET c 1", "SET d 1"]);
+    server.kill();
+    let path = server.directory().join("data/journal/0");
+    let mut journal = std::fs::read(&path).expect("it is there");
+    let at = crate::harness::relay::find(&journal, "damaged").expect("the write is in the first segment");
+    journal[at] ^= 1;
+    std::fs::write(&path, journal).expect("it is the test's");
+    // A refused start must not make the next one forget the damage.
+    for _ in 0..2 {
+        server.relaunch();
+        let has_refused = wait_for("a decision", || match server.process().ended() {
+            Some(_) => Some(true),
+            None => crate::harness::server::answers(server.port).then_some(false),
+        });
+        if !has_refused {
+            // sled had the writes already.
+            return assert_eq!(server.client().run("DBSIZE"), Value::Integer(4));
+        }
+        assert!(server.process().output().contains("is damaged"), "{}", server.process().output());
+    }
+}
+
+#[test]
+fn a_snapshot_does_not_go_to_the_old_path_of_a_moved_directory() {
+    let mut server = Server::start(&[]);
+    let (data, moved) = (server.directory().join("data"), server.directory().join("moved"));
+    assert_eq!(server.client().run("SET a 1"), Value::ok());
+    std::fs::rename(&data, &moved).expect("it is the test's");
+    assert!(server.client().run("SAVE").is_error(""));
+    server.kill();
+    std::fs::rename(&moved, &data).expect("nothing has taken its place");
+    server.restart();
+    assert_eq!(server.client().run("GET a"), Value::bulk("1"));
 }

@@ -210,3 +210,15 @@ fn a_script_whose_key_is_denied_on_its_way_to_the_master_does_not_begin() {
         check(master, &["EXISTS {a}1 {a}2 => 0"]);
     }
 }
+
+#[test]
+fn no_read_of_all_keys_answers_for_a_part_of_the_slots() {
+    let nodes = Nodes::launch_with(1, &["proxy-port FREE-PORT"]);
+    let mut client = Client::connect(nodes.proxy_port(0));
+    assert_eq!(nodes.client(0).run("CLUSTER ADDSLOTSRANGE 0 8191"), Value::ok());
+    for line in ["DBSIZE", "KEYS *", "SCAN 0"] {
+        assert!(client.run(line).is_error("CLUSTERDOWN"), "{line}");
+    }
+    assert_eq!(nodes.client(0).run("CLUSTER ADDSLOTSRANGE 8192 16383"), Value::ok());
+    assert_eq!(client.run("DBSIZE"), Value::Integer(0));
+}

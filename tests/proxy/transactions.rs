@@ -3,6 +3,7 @@
 mod bank;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::{PATIENT_MS, check, counter, proxied, receive, send};
 use crate::harness::nodes::{FREE_PORT, Nodes};
@@ -45,6 +46,29 @@ fn a_transaction_stays_atomic_if_its_script_does_not_fit_in_a_used_vm() {
     // The proxy's own VM may lack the memory too.
     let expected = if reply.starts_with("-ERR the script was undone") { "[0 0]" } else { "[1 1]" };
     check(client, &[format!("MGET {{a}} {{b}} => {expected}")]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_commands_delay_no_other_client_and_are_discarded() {
+    let nodes = Nodes::create_with(3, 0, &[&format!("proxy-port {FREE_PORT}"), "io-threads 1"]);
+    let master = nodes.master_of(0, "{a}");
+    let client = &mut proxied(&nodes.list[(master + 1) % 3]);
+    let push = (0..1000).fold("RPUSH {a}".to_owned(), |line, element| line + &format!(" {element}"));
+    (0..500).for_each(|_| assert!(!client.run(&push).is_error("")));
+    let mut other = nodes.client(master);
+    // The transaction would keep an I/O thread for longer.
+    other.set_timeout(Duration::from_secs(20));
+    let lines = [&["INCR {b}"][..], &vec!["LREM {a} 0 missing"; 50_000]].concat();
+    let reply = std::thread::scope(|scope| {
+        let transaction = scope.spawn(|| exec(client, &lines));
+        while !transaction.is_finished() {
+            assert_eq!(other.run("LLEN {a}"), Value::Integer(500_000));
+        }
+        transaction.join().expect("EXEC has a reply")
+    });
+    assert!(reply.contains("may run for 30 seconds at most"), "{reply:.200}");
+    check(client, &["INCR {b} => 1"]);
 }
 
 /// Waits until no node holds a prepared transaction.

@@ -1,8 +1,10 @@
 //! Replicated servers get other members, at any address.
 
 use crate::harness::nodes::{FREE_PORT, address};
+use crate::harness::room::Room;
+use crate::harness::server::{CAIRN, FILE, free_port};
 use crate::harness::trio::Trio;
-use crate::harness::{Server, Value, wait_for};
+use crate::harness::{Directory, Server, Value, wait_for};
 use crate::operations::admin_cli::Admin;
 
 fn trio() -> (Trio, Admin) {
@@ -11,6 +13,32 @@ fn trio() -> (Trio, Admin) {
     admin.await_well();
     assert_eq!(trio.nodes[trio.leader()].client().run("SET key 1"), Value::ok());
     (trio, admin)
+}
+
+#[test]
+fn a_single_server_becomes_one_of_the_initial_members() {
+    let _room = Room::take(3);
+    let mut first = Server::start(&["--admin-port", &free_port().to_string()]);
+    assert_eq!(first.client().run("SET key 1"), Value::ok());
+    first.kill();
+    let ports = [free_port(), free_port()];
+    let members = format!("initial-members {} {} {}\n", address(ports[0]), address(first.port), address(ports[1]));
+    let others = ports.map(|port| {
+        let directory = Directory::new();
+        std::fs::write(directory.join(FILE), &members).expect("it is the test's");
+        Server::launch(CAIRN, port, directory, Vec::new())
+    });
+    std::fs::write(first.directory().join(FILE), &members).expect("it is the test's");
+    first.restart();
+    let admin = Admin::of([&first]);
+    wait_for("three voters", || (first.info("raft_voters") == "3").then_some(()));
+    admin.await_well();
+    first.kill();
+    let increments = |server: &Server| server.client().run("INCR key") == Value::Integer(2);
+    wait_for("a new master", || others.iter().any(increments).then_some(()));
+    first.restart();
+    admin.await_well();
+    wait_for("the new value", || (first.client().run("GET key") == Value::bulk("2")).then_some(()));
 }
 
 #[test]
@@ -28,10 +56,20 @@ fn a_lost_server_is_replaced_at_another_address() {
     admin.does(&replace);
     admin.await_well();
 
+    // The replaced server returns while a server that it does not know is the master.
+    assert_eq!(successor.client().run("REPLICAOF NO ONE"), Value::ok());
+    assert_eq!(successor.client().run("SET key 2"), Value::ok());
+    trio.nodes[lost].restart();
+    wait_for("the new value", || (trio.nodes[lost].client().run("GET key") == Value::bulk("2")).then_some(()));
+    trio.nodes[lost].kill();
+    wait_for("a removal", || (admin.run(&format!("remove {}", address(trio.nodes[lost].port))).0 == 0).then_some(()));
+    assert_eq!(trio.nodes[leader].client().run("REPLICAOF NO ONE"), Value::ok());
+    admin.await_well();
+
     trio.nodes[lost] = successor;
     trio.nodes[leader].kill();
     let (next, _) = trio.write_somewhere(&trio.others(leader), &[b"SET", b"late", b"1"]);
-    assert_eq!(trio.nodes[next].client().run("GET key").text(), "1");
+    assert_eq!(trio.nodes[next].client().run("GET key").text(), "2");
     trio.nodes[leader].restart();
     admin.await_well();
 }
@@ -64,4 +102,24 @@ fn replicaof_makes_the_named_member_the_master_or_fails() {
     assert_eq!(trio.nodes[leader].client().run(&follow), Value::ok());
     assert_eq!(trio.leader(), next);
     assert_eq!(trio.nodes[other].client().run(&follow), Value::ok());
+}
+
+#[test]
+fn two_survivors_that_were_both_recovered_report_each_other() {
+    let (mut trio, _) = trio();
+    trio.level();
+    trio.nodes.iter_mut().for_each(Server::kill);
+    for server in &mut trio.nodes[..2] {
+        Admin::offline().does(&format!("recover --dir {} --force", server.directory().join("data").display()));
+        server.restart();
+    }
+    for server in &trio.nodes[..2] {
+        Admin::of([server]).await_status(5, "are both masters");
+    }
+    trio.nodes[1].kill();
+    for server in &mut trio.nodes[1..] {
+        std::fs::remove_dir_all(server.directory().join("data")).expect("the server has created it");
+        server.restart();
+    }
+    Admin::of(&trio.nodes).await_status(0, "3 of 3 nodes answer");
 }

@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::harness::nodes::{Nodes, address};
-use crate::harness::server::{CAIRN, Process, Server, free_port, info};
+use crate::harness::server::{CAIRN, FILE, Process, Server, free_port, info};
 use crate::harness::tools::Valkey;
 use crate::harness::trio::Trio;
 use crate::harness::{Client, Directory, TIMEOUT, Value, wait_for, wire};
+use crate::operations::admin_cli::Admin;
 use crate::security::tls::Authority;
 
 pub(crate) const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
@@ -49,11 +50,13 @@ pub(crate) fn await_equal(here: &mut Client, there: &mut Client) {
 #[test]
 #[ignore = "needs Valkey"]
 fn a_server_that_is_restored_from_the_backup_of_a_replica_is_its_own_master() {
-    let (source, replica, home) = (Valkey::start(&SOURCE), Server::start(&DEBUG), Directory::new());
+    let replica = Server::start(&[&DEBUG[..], &["--admin-port", &free_port().to_string()]].concat());
+    let (source, home) = (Valkey::start(&SOURCE), Directory::new());
     let (mut there, mut here) = (source.client(), replica.client());
     fill(&mut there, &["SET a 1"]);
     fill(&mut here, &[&format!("REPLICAOF 127.0.0.1 {}", source.port)]);
     await_equal(&mut here, &mut there);
+    Admin::of([&replica]).await_status(5, "so clients cannot write");
     for line in [&format!("backup backups --from {}", address(replica.port)), "restore backups --dir data"] {
         let mut admin = Command::new(env!("CARGO_BIN_EXE_cairn-admin"));
         let output = admin.args(line.split(' ')).current_dir(home.path()).output().expect("it starts");
@@ -292,10 +295,51 @@ fn a_replica_whose_master_is_gone_goes_on_alone() {
     wait_for("a master", || ask(replica.port, &[b"SET", b"b", b"2"]).filter(|reply| *reply == Value::ok()));
     let until = replica.info("cairn_master_data_until");
     assert!(until.ends_with('Z') && replica.process().output().contains(&until), "{until}");
+    master.relaunch();
+    wait_for("a superseded master", || ask(master.port, &[b"GET", b"a"]).filter(|reply| reply.is_error("MASTERDOWN")));
     // The flag that names the old master no longer applies.
-    master.restart();
     replica.kill();
     replica.restart();
     assert_eq!(replica.client().run("INCRBY b 1"), Value::Integer(3));
     assert_eq!(replica.client().run("GET a"), Value::bulk("1"));
+}
+
+#[test]
+#[ignore = "needs Redis 8"]
+fn replication_ends_with_its_line_in_the_configuration() {
+    let source = Valkey::start_redis_8(&SOURCE);
+    fill(&mut source.client(), &["SET a 1"]);
+    let line = format!("replicaof 127.0.0.1 {}", source.port);
+    let mut server = Server::start(&[]);
+    let file = server.directory().join(FILE);
+    let restart_with = |server: &mut Server, text: &str| {
+        server.kill();
+        std::fs::write(&file, text).expect("the test's directory is writable");
+        server.restart();
+    };
+    let await_link = |server: &Server| {
+        wait_for("the link", || server.client().run("INFO").text().contains("master_link_status:up").then_some(()));
+    };
+    let await_write = |server: &Server| {
+        wait_for("a write", || (server.client().run("INCR a") == Value::Integer(2)).then_some(()));
+    };
+    restart_with(&mut server, &line);
+    await_link(&server);
+    restart_with(&mut server, "");
+    await_write(&server);
+
+    fill(&mut server.client(), &[&line]);
+    await_link(&server);
+    restart_with(&mut server, "");
+    await_link(&server);
+    restart_with(&mut server, "replicaof no one");
+    await_write(&server);
+
+    restart_with(&mut server, &line);
+    await_link(&server);
+    fill(&mut server.client(), &["REPLICAOF NO ONE", "CONFIG REWRITE"]);
+    let rewritten = std::fs::read_to_string(&file).expect("it was written");
+    assert!(!rewritten.contains(&line), "{rewritten}");
+    restart_with(&mut server, &rewritten);
+    await_write(&server);
 }

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use crate::durability::bad_entry::DETECT_LOG;
 use crate::harness::tools::Valkey;
 use crate::harness::trio::Trio;
 use crate::harness::{Client, Server, Value, wait_for, wire};
@@ -98,11 +99,9 @@ fn a_loop_runs_until_it_is_killed() {
 fn a_script_in_the_log_that_has_written_is_not_killed() {
     let valkey = Valkey::start(&THRESHOLD);
     let cairn = Server::start(&[THRESHOLD, ["--hold-formats", "0.3.0"]].concat());
-    // INFO fails only in the log. So the script is quick in the leader's dry run, where it could be killed.
-    for (port, count) in [(valkey.port, "5e7"), (cairn.port, "redis.pcall('info').err and 5e7 or 0")] {
-        let script = &format!(
-            "redis.call('set', KEYS[1], 'written') for i = 1, {count} do end return redis.call('get', KEYS[1])"
-        );
+    // The script is quick in the leader's dry run, where it could be killed.
+    for (port, count) in [(valkey.port, "5e7"), (cairn.port, "is_logged and 5e7 or 0")] {
+        let script = &format!("{DETECT_LOG} for i = 1, {count} do end return redis.call('get', KEYS[1])");
         let mut running = begin(port, script);
         let mut other = Client::connect(port);
         wait_for("a script that cannot be killed", || {

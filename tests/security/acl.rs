@@ -1,13 +1,14 @@
 //! Users and their rules: the same commands for a real valkey-server and for Cairn, and users that all nodes share.
 
 mod blocked;
+mod edited_files;
 mod redis_files;
 
 use std::collections::BTreeMap;
 use std::fs;
 
 use crate::harness::nodes::{FREE_PORT, Nodes};
-use crate::harness::server::{CAIRN, FILE, free_port};
+use crate::harness::server::{CAIRN, FILE, free_port, info};
 use crate::harness::tools::Valkey;
 use crate::harness::trio::Trio;
 use crate::harness::{Client, Dice, Directory, Server, TIMEOUT, Value, wait_for, wire};
@@ -273,7 +274,7 @@ fn names(client: &mut Client) -> String {
 }
 
 #[test]
-fn users_of_files_count_until_a_command_changes_them() {
+fn users_of_files_count_until_a_command_or_an_edit_changes_them() {
     let directory = Directory::new();
     let file = directory.join(FILE);
     fs::write(&file, "requirepass own\nuser ann on >pw ~a* +@all\nuser bob on nopass +@all\n").expect("it is writable");
@@ -293,8 +294,9 @@ fn users_of_files_count_until_a_command_changes_them() {
     assert_eq!(own.run("CONFIG REWRITE"), Value::ok());
     let text = fs::read_to_string(&file).expect("it is there");
     assert!(text.contains("user ann on #") && !text.contains("user bob") && !text.contains("user default"), "{text}");
-    // From now on the stored users apply, whatever the file says.
+    // Without the record of its previous file, as after an upgrade, the stored users apply.
     fs::write(&file, "requirepass own\nuser carl on nopass +@all\n").expect("it is writable");
+    fs::remove_file(server.directory().join("data/configured-users")).expect("it is there");
     server.kill();
     server.relaunch();
     let mut own = wait_for("a login", || {
@@ -308,6 +310,66 @@ fn users_of_files_count_until_a_command_changes_them() {
     assert_eq!(own.run("ACL SETUSER default >new"), Value::ok());
     assert!(login("AUTH new").is_some());
     assert!(own.run("CONFIG SET requirepass other").is_error("ERR CONFIG SET failed"));
+}
+
+#[test]
+fn a_start_names_the_users_that_commands_have_made_different_from_the_file() {
+    let files = Directory::new();
+    let path = files.join("users.acl");
+    fs::write(&path, "user default on >secret +@all").expect("it is the test's");
+    let mut server = Server::start_with_password("secret", &["--aclfile", &path.display().to_string()]);
+    let mut client = server.client();
+    for line in ["AUTH secret", "ACL SETUSER bob on >secret +get", "ACL SETUSER default nopass"] {
+        assert_eq!(client.run(line), Value::ok());
+    }
+    server.kill();
+    server.relaunch();
+    for warning in ["CAN STILL LOG IN", "default needs NO PASSWORD"] {
+        wait_for(warning, || server.process().output().contains(warning).then_some(()));
+    }
+}
+
+#[test]
+fn a_change_of_the_users_is_saved_for_the_next_start_before_its_reply() {
+    let server = Server::start(&[]);
+    let (mut client, path) = (server.client(), server.directory().join("data/saved-users"));
+    wait_for("the first copy", || path.exists().then_some(()));
+    for number in 0..200 {
+        assert_eq!(client.run(&format!("ACL SETUSER bob{number} on")), Value::ok());
+        assert!(fs::read_to_string(&path).expect("it is there").contains(&format!("user bob{number} ")));
+    }
+}
+
+#[test]
+fn a_change_of_the_users_is_saved_on_the_followers_before_its_reply() {
+    let trio = Trio::start(&[]);
+    let mut client = trio.nodes[trio.leader()].client();
+    wait_for("a first change", || (client.run("ACL SETUSER ann on") == Value::ok()).then_some(()));
+    for number in 0..100 {
+        assert_eq!(client.run(&format!("ACL SETUSER bob{number} on")), Value::ok());
+        let behind = info(&mut client, "cairn_acl_behind");
+        for node in trio.nodes.iter().filter(|_| behind.is_empty()) {
+            let saved = fs::read_to_string(node.directory().join("data/saved-users")).expect("it is there");
+            assert!(saved.contains(&format!("user bob{number} ")));
+        }
+    }
+}
+
+#[test]
+fn a_user_who_may_neither_sync_nor_read_all_keys_copies_a_shard_only_by_name() {
+    let server = Server::start(&[]);
+    for (rules, is_allowed) in [
+        ("~app:* +@all -sync -psync", false),
+        ("~app:* +@all -sync -psync +shardcopy", true),
+        ("~app:* +@all", true),
+        ("~* +@all -sync -psync", true),
+        ("+shardcopy", true),
+    ] {
+        let mut client = server.client();
+        assert_eq!(client.run(&format!("ACL SETUSER app reset on nopass {rules}")), Value::ok());
+        assert_eq!(client.run("AUTH app any"), Value::ok());
+        assert_eq!(client.run("SHARDCOPY LIST").is_error("NOPERM"), !is_allowed, "{rules}");
+    }
 }
 
 #[test]
@@ -396,6 +458,34 @@ fn scripts_of_restricted_users(nodes: &Nodes) {
         assert!(refused.text().contains("ACL failure in script"), "{refused:?}");
         assert_eq!(client.run("GET a1").text(), value);
     }
+}
+
+#[test]
+fn a_node_that_waits_for_the_others_requires_the_login() {
+    let mut trio = Trio::start(&[]);
+    assert_eq!(trio.nodes[trio.leader()].client().run("ACL SETUSER default >secret"), Value::ok());
+    let saved = trio.nodes[0].directory().join("data/saved-users");
+    wait_for("the saved users", || fs::read_to_string(&saved).ok().filter(|saved| saved.contains("user default")));
+    trio.nodes.iter_mut().for_each(Server::kill);
+    // An earlier release has written no such file.
+    for file in ["intact", "missing", "damaged"] {
+        let is_damaged = file == "damaged";
+        match file {
+            "missing" => fs::remove_file(&saved).expect("it exists"),
+            "damaged" => fs::write(&saved, "").expect("it is writable"),
+            _ => (),
+        }
+        trio.nodes[0].relaunch();
+        let connect = || Client::try_connect(wire::local(trio.nodes[0].port), TIMEOUT).ok();
+        let mut client = wait_for("a connection", connect);
+        assert!(client.run("CONFIG GET masterauth").is_error("NOAUTH"));
+        assert_eq!(client.run("AUTH secret") == Value::ok(), !is_damaged);
+        trio.nodes[0].kill();
+    }
+    trio.nodes.iter_mut().for_each(Server::relaunch);
+    let logs_in =
+        || Client::try_connect(wire::local(trio.nodes[0].port), TIMEOUT).ok().map(|mut new| new.run("AUTH secret"));
+    wait_for("a login", || logs_in().filter(|reply| *reply == Value::ok()));
 }
 
 #[test]

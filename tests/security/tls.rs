@@ -1,6 +1,7 @@
 //! TLS: real clients, certificates that are replaced or have faults, and a cluster that switches to it while it works.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, also in its helpers")]
 
+mod authorities;
 mod defaults;
 
 use std::fs;
@@ -10,10 +11,11 @@ use redis::{ClientTlsConfig, Commands, Connection, TlsCertificates};
 use rustix::process::Signal;
 
 use crate::harness::load::Load;
-use crate::harness::nodes::Nodes;
-use crate::harness::server::{CAIRN, free_port};
+use crate::harness::nodes::{Nodes, address};
+use crate::harness::server::{CAIRN, answers, free_port};
 use crate::harness::tools::{redis_cli, run_python};
 use crate::harness::{Client, Directory, Server, Value, outside_program, wait_for};
+use crate::operations::admin_cli::Admin;
 
 /// A certificate authority and the certificates that it has signed. openssl creates the files.
 pub(crate) struct Authority(Directory, &'static str);
@@ -209,6 +211,10 @@ fn new_certificates(authority: &Authority, mut server: Server, mut earlier: Conn
     );
     wait_for("the fault in the log", || server.process().output().contains(&told).then_some(()));
     assert_eq!(serial(&mut plain), last);
+    let mut has_status = |status| plain.run("INFO tls").text().contains(&format!("cairn_tls_files_status:{status}"));
+    assert!(has_status("err"));
+    fs::write(&path, whole).unwrap();
+    wait_for("the repair", || has_status("ok").then_some(()));
 }
 
 #[test]
@@ -259,6 +265,34 @@ fn certificates_with_faults_are_refused() {
     assert!(!refused.process().end().success());
     let said = refused.process().output();
     assert!(said.contains("tls-cert-file") && said.contains("no.crt, line 3: '?' is no character"), "{said}");
+}
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn the_status_reports_a_reload_with_the_wrong_authority() {
+    let (authority, other) = (Authority::new(), Authority::new());
+    let ports = [(); 3].map(|()| free_port());
+    let [certificate, key, ca] = ["server.crt", "server.key", "ca.crt"].map(|file| authority.path(file));
+    let servers = ports.map(|port| {
+        let flags = format!(
+            "--tls-cert-file {certificate} --tls-key-file {key} --tls-ca-cert-file {ca} --tls-cluster yes \
+             --admin-port {} --initial-members {}",
+            free_port(),
+            ports.map(address).join(" ")
+        );
+        Server::launch(CAIRN, port, Directory::new(), flags.split(' ').map(str::to_owned).collect())
+    });
+    ports.iter().for_each(|port| wait_for("a server that answers", || answers(*port).then_some(())));
+    let admin = Admin::of(&servers);
+    admin.await_well();
+    let trust = |authority: &Authority| {
+        let reply = servers[0].client().run(&format!("CONFIG SET tls-ca-cert-file {}", authority.path("ca.crt")));
+        assert_eq!(reply, Value::ok());
+    };
+    trust(&other);
+    admin.await_status(5, "none of its CAs has signed its certificate");
+    trust(&authority);
+    admin.await_well();
 }
 
 /// Nodes of a running cluster get certificates, then TLS among themselves, then new certificates, and one of them dies.

@@ -1,14 +1,17 @@
 //! Which server becomes the master: by command, by priority, and with the users that Redis's documentation describes.
 
+use rustix::process::Signal;
+
 use super::{NAME, await_answer, told_master};
-use crate::harness::nodes::Nodes;
+use crate::harness::nodes::{FREE_PORT, Nodes};
 use crate::harness::room::Room;
 use crate::harness::server::{CAIRN, FILE, free_port};
 use crate::harness::trio::Trio;
 use crate::harness::{Client, Directory, Server, TIMEOUT, Value, wait_for, wire};
+use crate::operations::admin_cli::Admin;
 
 /// The users for replicas and Sentinels, with the rights that Redis's documentation lists.
-const USERS: &str = "\
+pub(super) const USERS: &str = "\
 user default on nopass ~* &* +@all
 user copier on >first-secret +psync +replconf +ping
 user watcher on >second-secret allchannels +multi +slaveof +ping +exec +subscribe +config|rewrite +role +publish +info \
@@ -17,7 +20,7 @@ masteruser copier
 masterauth first-secret
 ";
 
-fn start(file: &str, arguments: &[&str]) -> Server {
+pub(super) fn start(file: &str, arguments: &[&str]) -> Server {
     let directory = Directory::new();
     std::fs::write(directory.join(FILE), file).expect("the test's directory is writable");
     let mut server = Server::launch(CAIRN, free_port(), directory, arguments.iter().map(ToString::to_string).collect());
@@ -26,13 +29,13 @@ fn start(file: &str, arguments: &[&str]) -> Server {
 }
 
 /// The reply; `None` if the server restarts or disconnects its clients at this moment.
-fn ask(port: u16, line: &str) -> Option<Value> {
+pub(super) fn ask(port: u16, line: &str) -> Option<Value> {
     let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
     Client::try_connect(wire::local(port), TIMEOUT).ok()?.try_call(&words).ok()
 }
 
 /// Waits until the reply to a command contains a text.
-fn await_reply(port: u16, line: &str, part: &str) {
+pub(super) fn await_reply(port: u16, line: &str, part: &str) {
     let has = |reply: &Value| match reply {
         Value::Array(elements) => elements.iter().any(|one| matches!(one, Value::Bulk(_)) && one.text() == part),
         other => other.text().contains(part),
@@ -41,7 +44,7 @@ fn await_reply(port: u16, line: &str, part: &str) {
 }
 
 /// Waits until a server takes a write, and returns the new value of the key.
-fn await_increment(port: u16) -> i64 {
+pub(super) fn await_increment(port: u16) -> i64 {
     wait_for("a write", || if let Value::Integer(value) = ask(port, "INCR key")? { Some(value) } else { None })
 }
 
@@ -86,22 +89,285 @@ fn the_replica_of_a_pair_is_promoted_by_command() {
 #[test]
 fn the_old_master_follows_the_replica_that_went_on_alone() {
     let _room = Room::take(2);
-    let (mut first, mut second) = pair("");
+    let (mut first, mut second) = pair("maxmemory 1000000000\n");
     let follow = format!("REPLICAOF 127.0.0.1 {}", second.port);
     assert_eq!(await_increment(first.port), 1);
     await_reply(second.port, "GET key", "1");
     first.kill();
     assert_eq!(second.client().run("REPLICAOF NO ONE"), Value::ok());
     assert_eq!(await_increment(second.port), 2);
+    // A lone server follows its own file.
+    await_reply(second.port, "CONFIG GET maxmemory", "1000000000");
 
     second.kill();
     first.restart();
     await_reply(first.port, &follow, "ERR This server stays the master");
     second.restart();
     assert_eq!(await_increment(second.port), 3);
+    await_reply(first.port, "GET key", &superseded_by(second.port));
+
+    // The old master remembers that without the new one.
+    second.kill();
+    first.kill();
+    first.relaunch();
+    await_reply(first.port, "GET key", "MASTERDOWN another server is the master");
+    await_reply(first.port, &follow, "ERR This server keeps its data");
+    second.restart();
+    assert_eq!(await_increment(second.port), 4);
     assert_eq!(first.client().run(&follow), Value::ok());
-    await_reply(first.port, "GET key", "3");
+    await_value(first.port, "4");
     assert!(first.client().run("INCR key").is_error("READONLY"));
+}
+
+fn superseded_by(port: u16) -> String {
+    format!("MASTERDOWN 127.0.0.1:{port} is the master")
+}
+
+pub(super) fn await_value(port: u16, value: &str) {
+    wait_for("the value", || ask(port, "GET key").filter(|reply| *reply == Value::bulk(value)));
+}
+
+/// Waits until a master has asked its members for their group, which it does every two seconds.
+fn await_round(master: &Server) {
+    let uptime = || master.info("uptime_in_seconds").parse::<u64>().expect("a number");
+    let before = uptime();
+    wait_for("a round", || (uptime() > before + 3).then_some(()));
+}
+
+pub(super) fn wipe(server: &mut Server) {
+    server.kill();
+    std::fs::remove_dir_all(server.directory().join("data")).expect("the server has created it");
+}
+
+#[test]
+fn the_replica_of_a_pair_stops_a_master_that_has_returned_empty() {
+    let _room = Room::take(2);
+    let admin_port = || format!("admin-port {}\n", free_port());
+    let mut first = start(&format!("{USERS}{}", admin_port()), &[]);
+    let second = start(&format!("{USERS}{}replicaof 127.0.0.1 {}\n", admin_port(), first.port), &[]);
+    assert_eq!(await_increment(first.port), 1);
+    await_value(second.port, "1");
+    // The replica may get the data before the entry that makes it a member.
+    wait_for("two members", || Admin::of([&second]).run("status").1.contains("2 of 2 nodes").then_some(()));
+    wipe(&mut first);
+    first.relaunch();
+    await_reply(first.port, "GET key", &format!("MASTERDOWN the replica 127.0.0.1:{} has the data", second.port));
+    Admin::of([&first]).await_status(6, "serves no data");
+    Admin::of([&second]).await_status(6, "has returned without the data");
+    assert_eq!(second.client().run("REPLICAOF NO ONE"), Value::ok());
+    assert_eq!(await_increment(second.port), 2);
+    assert_eq!(first.client().run(&format!("REPLICAOF 127.0.0.1 {}", second.port)), Value::ok());
+    await_value(first.port, "2");
+}
+
+#[test]
+fn the_status_reports_servers_that_differ_in_their_users_or_their_master_name() {
+    let _room = Room::take(2);
+    let ports = || format!("{USERS}admin-port {}\nsentinel-port {}\n", free_port(), free_port());
+    let first = start(&format!("{}user app on >pw\nsentinel-master-name orders\n", ports()), &[]);
+    let _second = start(&format!("{}replicaof 127.0.0.1 {}\n", ports(), first.port), &[]);
+    for text in ["differ in users", "differ in sentinel-master-name"] {
+        Admin::of([&first]).await_status(5, text);
+    }
+}
+
+#[test]
+fn the_status_reports_the_last_sentinel() {
+    let _room = Room::take(4);
+    let first = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);
+    let _second = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
+    let (voter, admin) = (start(&lines, &["--sentinel"]), Admin::of([&first]));
+    await_reply(voter.port, &format!("SENTINEL CKQUORUM {NAME}"), "OK ");
+    admin.await_status(5, "has only one Sentinel");
+    let stop = format!("ok-to-stop {}", first.info("raft_hidden_voters"));
+    admin.says(&stop, 5, "NO");
+    let other = start(&lines, &["--sentinel"]);
+    admin.await_well();
+    assert_eq!(admin.run(&stop).0, 0);
+    drop((voter, other));
+    admin.await_status(5, "has no Sentinel left");
+}
+
+#[test]
+fn the_next_master_reports_lost_sentinels_too() {
+    let trio = Trio::start(&["--admin-port", FREE_PORT]);
+    let (leader, admin) = (trio.leader(), Admin::of(&trio.nodes));
+    let next = &trio.nodes[trio.others(leader)[0]];
+    let sentinel =
+        start(&format!("sentinel monitor {NAME} 127.0.0.1 {} 1\n", trio.nodes[leader].port), &["--sentinel"]);
+    wait_for("the Sentinel", || next.client().run("CLIENT LIST").text().contains("name=sentinel-").then_some(()));
+    drop(sentinel);
+    wait_for("the failover", || (next.client().run("REPLICAOF NO ONE") == Value::ok()).then_some(()));
+    admin.await_status(5, &format!("{} has no Sentinel left", next.port));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_status_reports_connections_that_could_not_be_opened_again() {
+    let _room = Room::take(4);
+    let first = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);
+    let second = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
+    let sentinels = [(); 2].map(|()| start(&lines, &["--sentinel"]));
+    let admin = Admin::of([&first]);
+    // The replica restarts when it joins, and until then the master is a healthy single server.
+    sentinels.iter().for_each(|sentinel| await_reply(sentinel.port, &format!("SENTINEL CKQUORUM {NAME}"), "OK "));
+    admin.await_well();
+    let mut client = second.client();
+    assert_eq!(client.run("CONFIG SET requirepass new"), Value::ok());
+    admin.await_status(5, &format!("cannot reach the replica 127.0.0.1:{}", second.port));
+}
+
+#[test]
+fn the_status_reports_a_sentinel_that_would_restart_with_another_secret() {
+    let _room = Room::take(4);
+    let users = USERS.replace(">second-secret", ">first-secret >second-secret");
+    let first = start(&format!("{users}admin-port {}\n", free_port()), &[]);
+    let _second = start(&format!("{users}replicaof 127.0.0.1 {}\n", first.port), &[]);
+    let login = format!("sentinel auth-user {NAME} watcher\nsentinel auth-pass {NAME} first-secret\n");
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\n{login}", first.port);
+    let sentinels = [(); 2].map(|()| start(&lines, &["--sentinel"]));
+    let admin = Admin::of([&first]);
+    await_reply(sentinels[0].port, &format!("SENTINEL CKQUORUM {NAME}"), "OK ");
+    admin.await_well();
+    assert_eq!(sentinels[0].client().run(&format!("SENTINEL SET {NAME} auth-pass second-secret")), Value::ok());
+    admin.await_status(5, "auth-pass has changed");
+}
+
+#[test]
+fn the_status_reports_sentinels_that_cannot_reach_the_replica() {
+    let _room = Room::take(4);
+    let first = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);
+    let closed = free_port();
+    let second = start(&format!("{USERS}replicaof 127.0.0.1 {}\nreplica-announce-port {closed}\n", first.port), &[]);
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
+    let _sentinels = [(); 2].map(|()| start(&lines, &["--sentinel"]));
+    let admin = Admin::of([&first]);
+    admin.await_status(5, &format!("cannot reach the replica 127.0.0.1:{closed}"));
+    assert_eq!(second.client().run("CONFIG SET replica-announce-port 0"), Value::ok());
+    admin.await_well();
+}
+
+#[test]
+fn the_status_reports_a_sentinel_that_watches_another_server_under_the_same_name() {
+    let _room = Room::take(4);
+    let [master, other] = [(); 2].map(|()| start(&format!("admin-port {}\n", free_port()), &[]));
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\n", master.port);
+    let [first, second] = [(); 2].map(|()| start(&lines, &["--sentinel"]));
+    let (admin, peers) = (Admin::of([&master]), format!("SENTINEL SENTINELS {NAME}"));
+    wait_for("the other Sentinel", || (ask(first.port, &peers)?.elements().len() == 1).then_some(()));
+    let watch = |server: &Server| {
+        assert_eq!(second.client().run(&format!("SENTINEL REMOVE {NAME}")), Value::ok());
+        assert_eq!(second.client().run(&format!("SENTINEL MONITOR {NAME} 127.0.0.1 {} 1", server.port)), Value::ok());
+    };
+    watch(&other);
+    admin.await_status(5, &format!("is not watched by the Sentinel 127.0.0.1:{}", second.port));
+    watch(&master);
+    admin.await_status(0, "OK");
+}
+
+#[test]
+fn a_sentinel_keeps_the_last_copy() {
+    let _room = Room::take(4);
+    let (mut first, mut second) = pair("");
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
+    let (mut sentinel, check) = (start(&lines, &["--sentinel"]), format!("SENTINEL CKQUORUM {NAME}"));
+    await_reply(sentinel.port, &check, "OK ");
+    // With the replica gone, the write needs the Sentinel's copy.
+    wipe(&mut second);
+    assert_eq!(await_increment(first.port), 1);
+    wipe(&mut first);
+    first.relaunch();
+    // A shard of three servers needs no vote.
+    let _replicas = [(); 2].map(|()| start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]));
+    let command = wait_for("the advice", || {
+        Some(sentinel.process().output().split_once("`cairn-admin recover ")?.1.split_once(" --output")?.0.to_owned())
+    });
+    let backup = sentinel.directory().join("backup");
+    Admin::offline().does(&format!("recover {command} --output {}", backup.display()));
+    Admin::offline().says(&format!("verify {} --replay", backup.display()), 0, "1 in database 0");
+}
+
+#[test]
+fn the_vote_of_a_sentinel_does_not_bring_back_a_replaced_master() {
+    let _room = Room::take(4);
+    let (mut first, second) = pair("");
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret first-secret\n", first.port);
+    let (mut sentinel, check) = (start(&lines, &["--sentinel"]), format!("SENTINEL CKQUORUM {NAME}"));
+    await_reply(sentinel.port, &check, "OK ");
+    assert_eq!(await_increment(first.port), 1);
+    await_value(second.port, "1");
+    let known = format!("known-replica {NAME} 127.0.0.1 {}", second.port);
+    wait_for("a rewritten file", || {
+        std::fs::read_to_string(sentinel.directory().join(FILE)).ok().filter(|file| file.contains(&known))
+    });
+    sentinel.kill();
+    first.kill();
+    assert_eq!(second.client().run("REPLICAOF NO ONE"), Value::ok());
+    assert_eq!(await_increment(second.port), 2);
+
+    sentinel.relaunch();
+    first.relaunch();
+    let reply = wait_for("a decision", || ask(first.port, "INCR key").filter(|reply| !reply.is_error("LOADING")));
+    assert!(reply.is_error(&superseded_by(second.port)), "{reply:?}");
+    await_answer(&mut sentinel);
+    wait_for("the new master", || (told_master(sentinel.port) == Some(second.port)).then_some(()));
+    assert_eq!(first.client().run(&format!("REPLICAOF 127.0.0.1 {}", second.port)), Value::ok());
+    await_value(first.port, "2");
+    // The Sentinel votes in the new shard.
+    await_reply(sentinel.port, &check, "OK ");
+}
+
+#[test]
+fn a_master_that_was_paused_yields_to_a_promotion_until_an_operator_decides() {
+    let _room = Room::take(2);
+    let (mut first, second) = pair("");
+    assert_eq!(await_increment(first.port), 1);
+    await_value(second.port, "1");
+    let shard = first.client().run("SHARDCOPY LIST").elements()[3].elements()[0].text();
+    let mut waiting =
+        ["INCR key", "GET key", &format!("SHARDCOPY LOG {shard} 0")].map(|line| (line.to_owned(), first.client()));
+    await_round(&first);
+    first.process().stop();
+    await_reply(second.port, "INFO replication", "master_link_status:down");
+    assert_eq!(second.client().run("REPLICAOF NO ONE"), Value::ok());
+    assert_eq!(await_increment(second.port), 2);
+    for (line, client) in &mut waiting {
+        client.send(format!("{line}\r\n").as_bytes()).expect("the socket has room");
+    }
+    first.process().signal(Signal::CONT);
+    for (line, client) in &mut waiting {
+        let reply = client.reply().ok();
+        assert!(reply.as_ref().is_none_or(|reply| reply.is_error("")), "the old master has served {line}: {reply:?}");
+    }
+    await_reply(first.port, "GET key", &superseded_by(second.port));
+    assert_eq!(first.client().run("REPLICAOF NO ONE"), Value::ok());
+    assert_eq!(await_increment(first.port), 2);
+    assert_eq!(await_increment(second.port), 3);
+}
+
+#[test]
+fn a_promotion_does_not_stop_a_master_that_has_kept_running() {
+    let _room = Room::take(2);
+    let admin_port = || format!("admin-port {}\n", free_port());
+    let mut first = start(&format!("{USERS}{}", admin_port()), &[]);
+    let mut second = start(&format!("{USERS}{}replicaof 127.0.0.1 {}\n", admin_port(), first.port), &[]);
+    assert_eq!(await_increment(first.port), 1);
+    await_value(second.port, "1");
+    await_round(&first);
+    second.kill();
+    // REPLICAOF NO ONE leaves this file on a replica that is cut off.
+    std::fs::write(second.directory().join("data/left-shard"), "").expect("the directory is writable");
+    second.restart();
+    for server in [&first, &second] {
+        Admin::of([server]).await_status(5, "are both masters");
+        assert_eq!(await_increment(server.port), 2);
+    }
+    first.kill();
+    first.restart();
+    assert_eq!(await_increment(first.port), 3);
+    Admin::of([&second]).await_status(5, "are both masters");
 }
 
 #[test]
@@ -123,12 +389,20 @@ fn a_replaced_replica_can_take_over_and_a_second_master_is_reported() {
 
     first.kill();
     assert_eq!(await_increment(third.port), 2);
-    let mut empty = Server::launch(CAIRN, first.port, Directory::new(), Vec::new());
-    await_answer(&mut empty);
+    // A write arrives before the master has found the server.
+    let mut empty = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);
     await_increment(empty.port);
+    empty.kill();
+    empty.port = first.port;
+    empty.relaunch();
+    await_reply(empty.port, "GET key", &superseded_by(third.port));
+    Admin::of([&empty]).await_status(6, "serves no data");
+    let wrong_way = third.client().run(&format!("REPLICAOF 127.0.0.1 {}", empty.port));
+    assert!(wrong_way.is_error("ERR This server stays the master"), "{wrong_way:?}");
     wait_for("a warning", || sentinel.process().output().contains("is a SECOND MASTER").then_some(()));
     assert_eq!(told_master(sentinel.port), Some(third.port));
-    await_reply(empty.port, "DBSIZE", "1");
+    await_reply(empty.port, "REPLICAOF NO ONE", "OK");
+    await_value(empty.port, "1");
 }
 
 #[test]

@@ -4,8 +4,8 @@
 //! denies anything. Any other unknown name is refused, because it may be a typo in a rule that was meant to deny a
 //! command.
 //!
-//! SENTINEL is deliberately not listed. Cairn's Sentinel port has that command but checks no ACL rules, so a rule such
-//! as `-sentinel|failover` must fail to load.
+//! SENTINEL is deliberately not listed. Cairn's Sentinel port has that command, but other permissions cover it, so a rule
+//! such as `-sentinel|failover` must fail to load.
 
 #[rustfmt::skip]
 const COMMANDS: &[&str] = &[

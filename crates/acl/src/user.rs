@@ -7,11 +7,11 @@
 
 use std::fmt;
 
-use commands::{Spec, Subscribed};
+use commands::{Handler, NodeCommand, Spec, Subscribed};
 use resp::{Arguments, Reply};
 
 use crate::catalog::catalog;
-use crate::check::Refusal;
+use crate::check::{Reason, Refusal};
 use crate::command_rules::UnknownNames;
 use crate::error::{Fault, RuleError};
 use crate::password::PasswordHash;
@@ -218,12 +218,37 @@ impl User {
         let mut refusal = None;
         for selector in &self.selectors {
             match selector.check(&row, arguments, database) {
+                Ok(()) if self.bypasses_key_patterns(spec, arguments) => {
+                    return Err(Refusal { reason: Reason::Command, position: 0 });
+                }
                 Ok(()) => return Ok(()),
                 // If several selectors refuse, report the reason that comes last in the order of the checks.
                 Err(other) => refusal = refusal.max(Some(other)),
             }
         }
         refusal.map_or(Ok(()), Err)
+    }
+
+    /// Whether the call is a SHARDCOPY that only a category allows, for a user who has no other way to all keys. The
+    /// rules of a Redis user cannot name that command, so `+@all -sync -psync` must exclude it.
+    fn bypasses_key_patterns(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
+        let is_named = || self.has_rule(|rule| rule.starts_with(b"+shardcopy"));
+        matches!(spec.handler, Handler::Node(NodeCommand::ShardCopy(_)))
+            && !(self.may_call_any(&["SYNC", "PSYNC"], arguments)
+                || self.may_read_all_keys(spec, arguments, 0)
+                || is_named())
+    }
+
+    /// Whether the user may call one of the named commands, which take no keys. Callers use that as the permission for
+    /// a command that no ACL rule of Redis can name. `arguments` are those of that command.
+    pub fn may_call_any(&self, names: &[&str], arguments: Arguments<'_>) -> bool {
+        let mut specs = names.iter().filter_map(|name| commands::lookup(name.as_bytes()));
+        specs.any(|spec| self.check(spec, arguments, 0).is_ok())
+    }
+
+    /// Whether one of the user's rules, in any selector, satisfies `is_wanted`.
+    pub fn has_rule(&self, is_wanted: impl Fn(&[u8]) -> bool) -> bool {
+        self.line().split(|byte| b" ()".contains(byte)).any(is_wanted)
     }
 
     /// Whether the user may call the command and also read every key. SORT needs this for BY and GET, whose keys are

@@ -2,7 +2,7 @@
 //!
 //! Until a rule gives `default` a password, each node uses its own `requirepass` directive as that password.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -164,6 +164,28 @@ impl Users {
             return Err(CannotRemoveDefaultUser);
         }
         Ok(names.filter(|name| self.all.remove(*name).is_some()).count())
+    }
+
+    /// The sorted names of the users that differ in the two lists, or that only one of them has.
+    pub fn differing_names(&self, other: &Self) -> Vec<Vec<u8>> {
+        let names: BTreeSet<_> = self.all.keys().chain(other.all.keys()).collect();
+        names.into_iter().filter(|name| self.find(name) != other.find(name)).cloned().collect()
+    }
+
+    /// Returns this list with the named users as they are in `other`. Those that `other` lacks are removed.
+    #[must_use]
+    pub fn with_users_of(&self, other: &Self, names: &[Vec<u8>]) -> Self {
+        let mut users = self.clone();
+        for name in names {
+            match other.find(name) {
+                Some(user) => users.all.insert(name.clone(), Arc::clone(user)),
+                None => users.all.remove(name),
+            };
+            if name == DEFAULT {
+                users.uses_requirepass = other.uses_requirepass;
+            }
+        }
+        users
     }
 
     /// All users, sorted by name.

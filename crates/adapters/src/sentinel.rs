@@ -21,6 +21,22 @@ pub use events::{Event, events};
 pub use info::{Process, write_info};
 pub use quorum::Votes;
 
+/// The first word of the message `unreached,HOST:PORT,SENTINEL_ID` on the hello channel: that Sentinel cannot reach that
+/// replica. Other Sentinels ignore the message, because a hello message has eight words.
+pub const UNREACHED: &str = "unreached";
+/// The first word of the message `changed-secret,,SENTINEL_ID`: the voter of that Sentinel would restart with another secret.
+pub const CHANGED_SECRET: &str = "changed-secret";
+/// The first word of the message `stray,HOST:PORT,SENTINEL_ID`: the Sentinel at that address publishes no hello messages
+/// on this master any more, but still answers clients.
+pub const STRAY: &str = "stray";
+/// The first word of the message `second-master,HOST:PORT,SENTINEL_ID`: the server there is a master too, with other data.
+pub const SECOND_MASTER: &str = "second-master";
+/// The first word of the message `other-data,,SENTINEL_ID`: the receiver is a master, but lacks the data set that this
+/// Sentinel knows.
+pub const OTHER_DATA: &str = "other-data";
+/// The first words of all reports of faults.
+pub const REPORTS: [&str; 5] = [UNREACHED, CHANGED_SECRET, STRAY, SECOND_MASTER, OTHER_DATA];
+
 /// The last known state of a server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Instance {

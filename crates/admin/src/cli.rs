@@ -88,8 +88,9 @@ pub fn run(run_job: RunJob) -> ExitCode {
         Ok(0)
     });
     ExitCode::from(done.unwrap_or_else(|why| {
+        let message = pki::in_plain_words(why.message());
         if is_json {
-            print_lines(&serde_json::json!({ "error": why.message() }).to_string());
+            print_lines(&serde_json::json!({ "error": message }).to_string());
         }
         let hint = match why.code() {
             Code::Unauthenticated => "\nLog in with --user and CAIRNADMIN_PASSWORD.",
@@ -103,7 +104,7 @@ pub fn run(run_job: RunJob) -> ExitCode {
             Code::Unavailable if is_recovery => "\nStop the node, and recover it with --config or --dir.",
             _ => "",
         };
-        let _ = writeln!(io::stderr(), "cairn-admin: {}{hint}", why.message());
+        let _ = writeln!(io::stderr(), "cairn-admin: {message}{hint}");
         match why.code() {
             _ if why.source().is_some() => NO_ANSWER,
             Code::Unavailable | Code::Unknown | Code::Cancelled | Code::DeadlineExceeded => NO_ANSWER,

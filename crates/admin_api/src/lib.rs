@@ -72,10 +72,12 @@ pub enum Question {
     Recover,
     /// The receiver continues the metadata group alone. The answer is the new generation of that group.
     RecoverMetadata,
+    /// As `RecoverMetadata`, and the slots go to their owners according to these replicas.
+    RecoverMetadataWith(Vec<ReplicaSlots>),
     /// The answer has the [`ReplicaSlots`] of each shard that the receiver has loaded.
     Slots,
-    /// The receiver compares its topology with these replicas, and keeps them for `RecoverMetadata`. The answer has the
-    /// slots that each shard has gained, and the slots that no replica has.
+    /// The receiver compares its topology with these replicas. The answer has the slots that each shard has gained,
+    /// and the slots that no replica has.
     CompareSlots(Vec<ReplicaSlots>),
     /// Begin the given import, or a backup if `None`. The answer is the job's id.
     BeginJob(Option<ImportRequest>),

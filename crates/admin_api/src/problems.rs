@@ -1,5 +1,7 @@
 //! What is wrong with a cluster, and what to do about it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use crate::{Cluster, Node, Problem, Replica, Shard, short_id};
 
 /// A replica that lags by more entries is reported as catching up. A smaller lag may come from writes made while the
@@ -16,7 +18,9 @@ pub fn problems(cluster: &Cluster) -> Vec<Problem> {
             [] if cluster.shards.is_empty() && cluster.has_initial_members => {
                 "wait: the cluster is being formed".to_owned()
             }
-            [] => "assign them with `redis-cli --cluster create` or `fix`".to_owned(),
+            [] => {
+                "assign them with `redis-cli --cluster create` or `fix`; after a restore, send CLUSTER MEET".to_owned()
+            }
             missing => format!("start {}: the cluster forms when all initial-members answer", missing.join(" and ")),
         };
         found.push(outage("move", format!("{} slots have no master", cluster.unassigned_slots), &advice));
@@ -29,6 +33,8 @@ pub fn problems(cluster: &Cluster) -> Vec<Problem> {
     found.extend(cluster.shards.iter().filter_map(of_shard));
     found.extend(cluster.shards.iter().filter_map(of_stall));
     found.extend(of_voter_count(cluster));
+    found.extend(of_client_settings(cluster));
+    found.extend(of_shared_address(cluster));
     found.sort_by_key(|problem| !problem.is_outage);
     found
 }
@@ -45,7 +51,11 @@ pub fn missing_redundancy(cluster: &Cluster) -> Option<Problem> {
         (!is_safe || all < cluster.wanted_voters.min(3) as usize).then(|| warning("member", text, STOP_NO_NODE))
     };
     let of_shards = || cluster.shards.iter().find_map(|shard| of_shard(cluster, shard));
-    of_metadata(cluster).or_else(of_shards).or_else(of_metadata_voters)
+    let of_cuts = || {
+        let cut = cluster.nodes.iter().find_map(|node| of_links(cluster, node))?;
+        cluster.nodes.iter().any(|node| !needed_for_majority(cluster, node).is_empty()).then_some(cut)
+    };
+    of_metadata(cluster).or_else(of_shards).or_else(of_metadata_voters).or_else(of_cuts)
 }
 
 /// Whether waiting would add redundancy: a replica on a node that answers is behind, in a group that has a leader.
@@ -69,6 +79,9 @@ pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
         let missing: Vec<&str> =
             others.iter().filter(|other| !other.is_up_to_date()).map(|other| &*other.address).collect();
         let is_needed = node.answers && !own.is_empty() && 2 * (others.len() - missing.len()) <= voters().count();
+        if !is_needed && node.answers && !own.is_empty() && !can_elect(cluster, &others, voters().count()) {
+            return Some(format!("the other voters of {} do not reach each other", group.name()));
+        }
         (is_needed && !cluster.has_lost_majority(group)).then(|| match &missing[..] {
             [] => format!("{} has too few other voters", group.name()),
             _ => format!("{} would lose its majority, because it lacks {}", group.name(), missing.join(" and ")),
@@ -80,6 +93,16 @@ pub fn needed_for_majority(cluster: &Cluster, node: &Node) -> Vec<String> {
     cluster.shards.iter().chain(&cluster.metadata).filter_map(reason).chain(by_setting).collect()
 }
 
+/// Whether one of these voters reaches enough of them to be elected by a group of `voter_count`.
+fn can_elect(cluster: &Cluster, voters: &[&Replica], voter_count: usize) -> bool {
+    let reaches = |one: &Replica, other: &Replica| {
+        let process = cluster.node(&one.node).ok().and_then(|node| node.process.as_ref());
+        process.is_none_or(|process| !process.unreached_nodes.contains(&other.node))
+    };
+    let ready = || voters.iter().filter(|voter| voter.is_up_to_date());
+    ready().any(|candidate| 2 * ready().filter(|other| reaches(candidate, other)).count() > voter_count)
+}
+
 impl Replica {
     /// Whether the replica could take over now.
     pub const fn is_up_to_date(&self) -> bool {
@@ -88,13 +111,13 @@ impl Replica {
 }
 
 fn reported_by(node: &Node) -> impl Iterator<Item = Problem> {
+    const RESYNC_SENTINEL: &str = "stop the Sentinel that runs this voter, and empty its dir";
     let reported = node.process.iter().flat_map(|process| &process.problems);
     let named = |text: &str| text.replace("NODE", &node.address);
     reported.map(move |problem| Problem {
         text: format!("{} {}", node.address, problem.text),
-        advice: match node.role == "voter" && problem.advice.contains("resync NODE") {
-            true => "stop the Sentinel that runs this voter, so that another takes over the vote, and empty its dir"
-                .to_owned(),
+        advice: match node.role == "voter" {
+            true => named(&problem.advice.replace("`cairn-admin resync NODE`", RESYNC_SENTINEL)),
             false => named(&problem.advice),
         },
         ..problem.clone()
@@ -107,7 +130,13 @@ fn of_links(cluster: &Cluster, node: &Node) -> Option<Problem> {
     let others: Vec<&str> =
         cluster.nodes.iter().filter(|other| other.answers).filter(is_unreached).map(|other| &*other.address).collect();
     let text = format!("{} does not reach {}", node.address, others.join(" and "));
-    (!others.is_empty()).then(|| warning("member", text, "check the network between their peer ports"))
+    (!others.is_empty()).then(|| {
+        warning(
+            "member",
+            text,
+            "check the network between their peer ports; its log names a wrong certificate or secret",
+        )
+    })
 }
 
 /// Replicated servers need three voters to outlive one of them.
@@ -116,6 +145,33 @@ fn of_voter_count(cluster: &Cluster) -> Option<Problem> {
         let text = "the shard has fewer than three voters, so it cannot fail over by itself".to_owned();
         Problem { allows_restart: true, ..warning("member", text, "add a third server, or a Sentinel that votes") }
     })
+}
+
+/// After a failover, clients would meet a master with another password, or with fewer databases or commands.
+fn of_client_settings(cluster: &Cluster) -> impl Iterator<Item = Problem> {
+    let servers = cluster.nodes.iter().filter(|node| node.role != "voter");
+    let mut values: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for setting in servers.flat_map(|node| &node.process).flat_map(|process| &process.client_settings) {
+        values.entry(&setting.name).or_default().insert(&setting.value);
+    }
+    values.into_iter().filter(|(_, values)| values.len() > 1).map(|(name, _)| {
+        let text = format!("the nodes differ in {name}, so clients may fail after a failover");
+        let advice = match name {
+            "requirepass" => "`cairn-admin set requirepass PASSWORD --save` sets it on all",
+            _ => "make their configuration files equal, and restart them one by one",
+        };
+        Problem { allows_restart: true, ..warning("member", text, advice) }
+    })
+}
+
+/// Clients cannot tell two running nodes apart that announce the same address.
+fn of_shared_address(cluster: &Cluster) -> Option<Problem> {
+    let mut seen = BTreeSet::new();
+    let second = cluster.nodes.iter().filter(|node| node.answers).find(|node| !seen.insert(&node.address))?;
+    let text = format!("several nodes announce the address {}, so clients reach only one of them", second.address);
+    let prefix = if cluster.mode == "cluster" { "cluster" } else { "replica" };
+    let advice = format!("give each node its own {prefix}-announce-ip or {prefix}-announce-port");
+    Some(Problem { allows_restart: true, ..warning("member", text, &advice) })
 }
 
 fn of_metadata(cluster: &Cluster) -> Option<Problem> {
@@ -147,6 +203,11 @@ fn start_or_recover(cluster: &Cluster, group: &Shard) -> String {
 fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
     let address = &node.address;
     if !node.answers {
+        // Another node has found a server with other data at that address, and has better advice.
+        let mut reported = cluster.nodes.iter().flat_map(|other| &other.process).flat_map(|process| &process.problems);
+        if reported.any(|problem| problem.node == node.id) {
+            return None;
+        }
         let needs_recovery =
             cluster.shards.iter().chain(&cluster.metadata).any(|group| cluster.has_lost_majority(group));
         let advice = match &*cluster.mode {
@@ -154,7 +215,7 @@ fn of_node(cluster: &Cluster, node: &Node) -> Option<Problem> {
             "cluster" => format!("start it; if it is lost: `cairn-admin replace {} NEW-HOST:PORT`", short_id(&node.id)),
             _ if node.role == "voter" => "start that Sentinel; if another one runs, it takes over the vote".to_owned(),
             _ => format!(
-                "start it; if its disk is lost, wait until another server is the master. Then run `cairn-admin replace {address} NEW-HOST:PORT`, or start it with an empty dir. Add `--replicaof` with that master, unless initial-members lists both"
+                "start it; if its disk is lost, wait until another server is the master. Then run `cairn-admin replace {address} NEW-HOST:PORT`, or start it with an empty dir. Unless initial-members lists both, give it `replicaof` with that master in place of initial-members"
             ),
         };
         let problem = warning("member", format!("{address} does not answer"), &advice);

@@ -3,12 +3,11 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use crate::{Error, KeyCounts, LogReader, Manifest, ShardCopy, format_timestamp, parse_timestamp};
+use crate::manifest::FileChecksum;
+use crate::{Error, KeyCounts, LogReader, Manifest, ShardCopy, Store, format_timestamp, parse_timestamp};
 
 /// The name of the manifest in the folder of a backup.
 pub(crate) const MANIFEST: &str = "manifest";
-/// The file name prefix of the ACL files in a backup.
-const USERS: &str = "users-";
 
 /// A complete backup.
 #[derive(Clone, Debug)]
@@ -41,11 +40,6 @@ const CLUSTER: &str = "cluster-";
 /// The name of the empty marker file that identifies the cluster in the backup of a stopped node.
 pub fn cluster_file(cluster_id: &str) -> String {
     format!("{CLUSTER}{cluster_id}")
-}
-
-/// The name of the ACL file, within a backup, that holds the users in effect starting at `since_ms`.
-pub fn users_file(since_ms: u64) -> String {
-    format!("{USERS}{since_ms:015}.acl")
 }
 
 /// Parses a backup's start time from its folder name. `None` if the name is not that of a backup.
@@ -132,6 +126,17 @@ impl Catalog {
         }
     }
 
+    /// A backup that ends before this time, and whose server or cluster then ran beside that of `found`. It may have
+    /// gone on running.
+    pub fn earlier_rival(&self, found: &Backup, time_ms: u64) -> Option<&Backup> {
+        self.live().into_iter().rev().find(|other| {
+            let end_ms = other.manifest.reaches_ms;
+            let is_covered =
+                found.manifest.periods().iter().any(|(from_ms, to_ms)| (*from_ms..=*to_ms).contains(&end_ms));
+            end_ms < time_ms && is_covered && found.manifest.rivals(&other.manifest, end_ms)
+        })
+    }
+
     fn newest(&self) -> Result<&Backup, Error> {
         let found = self.backups.iter().max_by_key(|backup| backup.manifest.reaches_ms);
         let found = found.ok_or_else(|| Error::Missing(self.describe(None)))?;
@@ -142,8 +147,8 @@ impl Catalog {
         match self.damaged.iter().find(is_later) {
             None => Ok(found),
             Some(why) => Err(Error::Missing(format!(
-                "the newest backup cannot be used: {why}. To restore the one before it, add --at {}",
-                format_timestamp(found.manifest.reaches_ms)
+                "the newest backup cannot be used: {why}. To restore the one before it, add --backup {}",
+                found.name()
             ))),
         }
     }
@@ -203,13 +208,46 @@ impl Backup {
         shard.snapshot.map(|_| File::open(&path).map_err(Error::io(&path))).transpose()
     }
 
-    /// The path of the ACL file in effect at `at_ms`, or of the newest one if `at_ms` is `None`. Falls back to the
-    /// earliest ACL file if none is that old.
-    pub fn users(&self, at_ms: Option<u64>) -> Option<PathBuf> {
-        let names = || self.manifest.files.iter().map(|file| &file.path).filter(|name| name.starts_with(USERS));
-        // The names of ACL files sort by time.
-        let last = at_ms.map_or_else(|| users_file(u64::MAX), users_file);
-        names().filter(|name| **name <= last).max().or_else(|| names().min()).map(|name| self.path.join(name))
+    /// Reads and decodes an optional text file, from the store if one is given; `None` if the backup has none.
+    pub(crate) fn read_optional<T>(
+        &self,
+        name: &str,
+        store: Option<&Store>,
+        decode: impl FnOnce(&str) -> Option<T>,
+    ) -> Result<Option<T>, Error> {
+        let Some(file) = self.manifest.file(name) else { return Ok(None) };
+        let text = String::from_utf8(self.read_file(file, store)?).ok();
+        let decoded = text.and_then(|text| decode(&text));
+        decoded.map(Some).ok_or_else(|| Error::damaged(&self.path.join(name), "its text has another form"))
+    }
+
+    /// Reads a small file, from the store if one is given.
+    pub(crate) fn read_file(&self, file: &FileChecksum, store: Option<&Store>) -> Result<Vec<u8>, Error> {
+        let path = self.path.join(&file.path);
+        let mut bytes = match store {
+            Some(store) => store.read_file(self, file)?,
+            None => fs::read(&path).map_err(Error::io(&path))?,
+        };
+        // A continuous backup may have appended bytes that its manifest does not cover.
+        let length = usize::try_from(file.length_bytes).ok().filter(|length| *length <= bytes.len());
+        bytes.truncate(length.ok_or_else(|| Error::damaged(&path, "it is cut off"))?);
+        Ok(bytes)
+    }
+
+    /// Whether no file is missing or short, in the store if one is given. It compares no checksums.
+    pub(crate) fn has_all_files(&self, store: Option<&Store>) -> Result<bool, Error> {
+        if let Some(store) = store {
+            return store.has_all_files(self);
+        }
+        for file in &self.manifest.files {
+            let path = self.path.join(&file.path);
+            match path.metadata() {
+                Ok(metadata) if metadata.len() >= file.length_bytes => (),
+                Err(source) if source.kind() != std::io::ErrorKind::NotFound => return Err(Error::Io { path, source }),
+                _ => return Ok(false),
+            }
+        }
+        Ok(true)
     }
 
     /// The id of the cluster, if this backup was taken from a stopped node and records the id.

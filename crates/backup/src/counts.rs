@@ -13,7 +13,6 @@
 //! cannot count its keys.
 
 use std::collections::BTreeMap;
-use std::fs;
 
 use crate::{Backup, Error, ShardCopy, Store};
 
@@ -70,12 +69,6 @@ impl KeyCounts {
     /// # Errors
     /// If the file cannot be read.
     pub fn read(backup: &Backup, shard: &ShardCopy, store: Option<&Store>) -> Result<Option<Self>, Error> {
-        let Some(file) = backup.manifest.file(&Self::file_name(&shard.id)) else { return Ok(None) };
-        let path = backup.path.join(&file.path);
-        let text = match store {
-            Some(store) => store.read_text(backup, file)?,
-            None => fs::read_to_string(&path).map_err(Error::io(&path))?,
-        };
-        Self::decode(&text).map(Some).ok_or_else(|| Error::damaged(&path, "it has no key counts"))
+        backup.read_optional(&Self::file_name(&shard.id), store, Self::decode)
     }
 }

@@ -6,8 +6,6 @@
 //!
 //! The file `<shard>/digest` is optional, like the key counts.
 
-use std::fs;
-
 use crate::{Backup, Error, ShardCopy};
 
 /// The content of `<shard>/digest`.
@@ -44,9 +42,6 @@ impl ShardDigest {
     /// # Errors
     /// If the file cannot be read.
     pub fn read(backup: &Backup, shard: &ShardCopy) -> Result<Option<Self>, Error> {
-        let Some(file) = backup.manifest.file(&Self::file_name(&shard.id)) else { return Ok(None) };
-        let path = backup.path.join(&file.path);
-        let text = fs::read_to_string(&path).map_err(Error::io(&path))?;
-        Self::decode(&text).map(Some).ok_or_else(|| Error::damaged(&path, "it has no digest"))
+        backup.read_optional(&Self::file_name(&shard.id), None, Self::decode)
     }
 }

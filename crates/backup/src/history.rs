@@ -14,10 +14,20 @@
 //!
 //! In a cluster a shard keeps its id, and the term shows a fork: see `topology/recovery.rs`. A server gets a new shard
 //! id, and an entry marks the fork. Either way the hash key stays, unless the shard restarts without data.
+//!
+//! A recovered shard may be removed before a backup has seen it. So a backup has an empty file for each recovery that
+//! its own logs cannot show ([`recovery_file`]).
 
 use topology::generation_of;
 
-use crate::{Error, LogReader, Manifest, ShardCopy};
+use crate::{Backup, Error, LogReader, Manifest, ShardCopy};
+
+const RECOVERED: &str = "recovered-";
+
+/// The name of the marker file for the recovery of a group that the backup does not have.
+pub fn recovery_file(group_id: &str, generation: u64) -> String {
+    format!("{RECOVERED}{group_id}-{generation}")
+}
 
 /// The point at which a history has left its parent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,7 +40,7 @@ pub struct Fork {
     pub began_ms: u64,
 }
 
-/// A change of the term in a log. Most are elections.
+/// A change of the term in a log. Most are elections. The snapshot before a log counts as one, because it may hide one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TermChange {
     /// The fork that this is, or would be.
@@ -62,6 +72,10 @@ impl TermChange {
     ) -> Result<Vec<Self>, Error> {
         let (mut term, mut left_ms) = shard.snapshot.map_or((0, 0), |snapshot| (snapshot.term, shard.since_ms));
         let mut changes: Vec<Self> = Vec::new();
+        if shard.snapshot.is_some() {
+            let fork = Fork { term, left_ms, began_ms: reaches_ms };
+            changes.push(Self { fork, is_fork: false, next_write: shard.next });
+        }
         for index in shard.first().. {
             let Some(record) = log.read()? else { break };
             if record.term != term {
@@ -84,18 +98,38 @@ impl TermChange {
     /// Whether this may be a fork that the log of `shard` does not show, given the copy in the last backup before it.
     /// Cairn 0.3.0 did not mark the recovery of a server, and nothing marks a disk that was rolled back.
     pub fn may_be_fork(&self, shard: &ShardCopy, earlier: &ShardCopy) -> bool {
-        if earlier.id == shard.id {
+        if shard.snapshot.is_some_and(|snapshot| snapshot.term == self.fork.term) {
+            false
+        } else if earlier.id == shard.id {
             earlier.generation() == shard.generation() && earlier.next > self.next_write
         } else {
             shard.forks.is_empty()
         }
+    }
+
+    /// Whether the `earlier` backup ends in the gap, and has a write to the shard there. That proves a rollback.
+    ///
+    /// # Errors
+    /// If its log cannot be read.
+    pub fn drops_writes_of(&self, shard: &ShardCopy, earlier: &Backup) -> Result<bool, Error> {
+        let copy = earlier.manifest.shards.iter().find(|copy| copy.id == shard.id && copy.is_related_to(shard));
+        let Some(copy) = copy.filter(|_| self.fork.hides(earlier.manifest.reaches_ms)) else { return Ok(false) };
+        let mut log = earlier.log(copy)?;
+        while let Some(record) = log.read()? {
+            if self.fork.hides(record.time_ms) {
+                return Ok(true);
+            }
+        }
+        Ok(copy.snapshot.is_some() && self.fork.hides(copy.since_ms))
     }
 }
 
 impl ShardCopy {
     /// Whether the two copies may have writes in common.
     pub fn is_related_to(&self, other: &Self) -> bool {
-        self.hash_key == other.hash_key
+        // The copy from a stopped node of a cluster has its hash key only in its log.
+        let lacks_key = self.id == other.id && [self, other].iter().any(|copy| copy.hash_key == [0; 2]);
+        if lacks_key { self.generation() == other.generation() } else { self.hash_key == other.hash_key }
     }
 
     /// Whether an entry with this term continues the history of the copy.
@@ -104,7 +138,7 @@ impl ShardCopy {
     }
 
     /// How often a cluster has recovered the shard.
-    pub(crate) fn generation(&self) -> u64 {
+    pub fn generation(&self) -> u64 {
         let first_term = self.snapshot.map_or(0, |snapshot| snapshot.term);
         generation_of(self.forks.last().map_or(first_term, |fork| fork.term))
     }
@@ -128,11 +162,33 @@ impl Manifest {
 
     /// Whether a history of this backup has ended before the `later` one was taken.
     pub fn ends_before(&self, later: &Self) -> bool {
-        let is_recovered = |own: &ShardCopy, other: &ShardCopy| {
-            own.id == other.id
-                && (own.generation() != other.generation() || !own.is_related_to(other) || own.next > other.next)
+        !self.shares_shard(later)
+            || later.shards.iter().any(|shard| self.precedes_recovery_of(shard))
+            || self.precedes_unseen_recovery(later)
+    }
+
+    /// Whether the cluster has recovered a group between two backups, and the later one lacks that group.
+    pub fn precedes_unseen_recovery(&self, later: &Self) -> bool {
+        let is_known = |name: &str| {
+            self.file(name).is_some() || self.shards.iter().any(|own| recovery_file(&own.id, own.generation()) == name)
         };
-        !self.shares_shard(later) || self.any_pair(later, is_recovered)
+        later.files.iter().any(|file| file.path.starts_with(RECOVERED) && !is_known(&file.path))
+    }
+
+    /// Whether a shard of a later backup was recovered or rolled back after this backup.
+    pub fn precedes_recovery_of(&self, later: &ShardCopy) -> bool {
+        let is_left = |own: &ShardCopy, fork: &Fork| fork.hides(self.reaches_ms) && !own.forks.contains(fork);
+        match self.shards.iter().find(|own| own.id == later.id) {
+            Some(own) => {
+                own.generation() != later.generation()
+                    || !own.is_related_to(later)
+                    || own.next > later.next
+                    || later.forks.iter().any(|fork| is_left(own, fork))
+            }
+            // The shard was added after this backup.
+            None if self.is_cluster => later.generation() > 0,
+            None => self.shards.iter().any(|own| own.is_related_to(later)),
+        }
     }
 
     /// Whether two backups that cover a time come from different servers or clusters, which both ran then.
@@ -147,7 +203,8 @@ impl Manifest {
         self.shards.iter().flat_map(|shard| &shard.forks)
     }
 
-    fn shares_shard(&self, other: &Self) -> bool {
+    /// Whether both backups have one of the shards.
+    pub fn shares_shard(&self, other: &Self) -> bool {
         self.any_pair(other, |own, other| own.id == other.id)
     }
 

@@ -88,6 +88,12 @@ pub struct FileChecksum {
     pub sha256: String,
 }
 
+impl FileChecksum {
+    pub(crate) fn matches(&self, content: &[u8]) -> bool {
+        hex(&Sha256::digest(content)) == self.sha256
+    }
+}
+
 impl ShardCopy {
     /// Accounts for entries that were appended to the shard's log.
     pub fn add_records(&mut self, records: &[Record]) {

@@ -3,6 +3,7 @@
 //! Every call finishes within a bounded time. A write to a directory is synced before it returns. An object is treated
 //! as absent only if the store says "there is no such object"; every other failure is an error.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,6 +16,7 @@ use object_store::{ClientConfigKey, ObjectStore, ObjectStoreExt as _, RetryConfi
 use tokio::runtime::Runtime;
 
 use crate::Error;
+use crate::store_errors::{describe, with_causes};
 
 /// How long a failed request to S3 is retried. Each attempt times out after 30 s, or after `AWS_TIMEOUT` if that is
 /// set.
@@ -47,6 +49,8 @@ impl Objects {
 
     /// Opens a directory, which must exist.
     pub(crate) fn of_directory(url: &str, directory: &Path) -> Result<Self, Error> {
+        // The library's own error would not name the cause.
+        std::fs::read_dir(directory).map_err(Error::io(directory))?;
         let store = LocalFileSystem::new_with_prefix(directory).map_err(|error| failed(url, &error))?;
         Self::new(url, Box::new(store.with_automatic_cleanup(true).with_fsync(true)), Some(directory.to_owned()))
     }
@@ -80,6 +84,13 @@ impl Objects {
             directory.join(".").metadata().map_err(Error::io(directory))?;
         }
         Ok(folders.iter().filter_map(Key::filename).map(str::to_owned).collect())
+    }
+
+    /// Lists all objects below a prefix, with their sizes.
+    pub(crate) fn sizes(&self, prefix: &Key) -> Result<BTreeMap<Key, u64>, Error> {
+        self.wait(async {
+            self.store.list(Some(prefix)).map_ok(|object| (object.location, object.size)).try_collect().await
+        })
     }
 
     /// Removes an object.
@@ -180,8 +191,7 @@ fn build(url: &str, builder: AmazonS3Builder) -> Result<AmazonS3, Error> {
 }
 
 fn failed(url: &str, error: &object_store::Error) -> Error {
-    let text =
-        with_causes(error).replace("received corrupt message of type InvalidContentType", "it does not speak TLS");
+    let text = describe(error);
     // `object_store` has no error variant for a denied listing, so detect it from the message.
     let kind = if text.contains("403 Forbidden") {
         io::ErrorKind::PermissionDenied
@@ -191,16 +201,4 @@ fn failed(url: &str, error: &object_store::Error) -> Error {
         io::ErrorKind::Other
     };
     Error::Io { path: url.into(), source: io::Error::new(kind, text) }
-}
-
-/// Formats an error, followed by the causes that its message does not already contain. Only the innermost cause says
-/// what really happened.
-fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    for cause in std::iter::successors(error.source(), |cause| cause.source()).map(ToString::to_string) {
-        if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
-    }
-    text
 }

@@ -1,18 +1,18 @@
 //! The retention policy for backups: `7d,8w` keeps all backups of the last 7 days, and beyond that one a week for 8
 //! weeks. The last backups from before a loss of data stay whatever their age.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use crate::{Backup, Catalog, Error, KeyCounts, Store};
+use crate::losses::before_losses;
+use crate::{Backup, Catalog, Error, Store, verify};
 
 const HOUR_MS: u64 = 3_600_000;
 /// The letters for units of time.
 const UNITS: [(char, u64); 4] = [('h', HOUR_MS), ('d', 24 * HOUR_MS), ('w', 168 * HOUR_MS), ('m', 720 * HOUR_MS)];
 /// An unfinished backup that is older than this is treated as abandoned.
 const UNFINISHED_MS: u64 = 24 * HOUR_MS;
-/// For how many ended histories the last backup stays.
-const HISTORIES_MAX: usize = 3;
 
 /// A parsed retention policy, which says which old backups are deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,41 +75,60 @@ impl RetentionPolicy {
         store: Option<&Store>,
         now_ms: u64,
     ) -> (Vec<&'a Backup>, Vec<&'a Path>) {
+        let abandoned = catalog.unfinished.iter().filter(|(_, begun_ms)| begun_ms + UNFINISHED_MS < now_ms);
+        let mut old = self.unretained(catalog, store, now_ms);
+        if !old.is_empty() {
+            self.spare_substitutes(&mut old, catalog, store, now_ms);
+        }
+        (old, abandoned.map(|(path, _)| &**path).collect())
+    }
+
+    /// Takes those backups out of `old` that the policy retains once the damaged backups do not count. A backup that
+    /// cannot be checked stays, and does not count either.
+    fn spare_substitutes(&self, old: &mut Vec<&Backup>, catalog: &Catalog, store: Option<&Store>, now_ms: u64) {
+        let mut intact = Catalog::default();
+        for backup in &catalog.backups {
+            match backup.has_all_files(store) {
+                Ok(true) => intact.backups.push(backup.clone()),
+                Ok(false) => (),
+                Err(_) => old.retain(|other| other.path != backup.path),
+            }
+        }
+        if store.is_none() {
+            remove_corrupt(&mut intact);
+        }
+        if intact.backups.len() < catalog.backups.len() {
+            let unneeded = self.unretained(&intact, store, now_ms);
+            let needed = intact.backups.iter().filter(|backup| unneeded.iter().all(|other| other.path != backup.path));
+            needed.for_each(|backup| old.retain(|other| other.path != backup.path));
+        }
+    }
+
+    /// The backups that neither their age nor a loss of data retains.
+    fn unretained<'a>(&self, catalog: &'a Catalog, store: Option<&Store>, now_ms: u64) -> Vec<&'a Backup> {
         let reach_ms: Vec<u64> = catalog.backups.iter().map(|backup| backup.manifest.reaches_ms).collect();
         let old = catalog.backups.iter().zip(self.retained(&reach_ms, now_ms)).filter(|(_, is_retained)| !is_retained);
-        let abandoned = catalog.unfinished.iter().filter(|(_, begun_ms)| begun_ms + UNFINISHED_MS < now_ms);
         let mut old: Vec<&Backup> = old.map(|(backup, _)| backup).collect();
         if !old.is_empty() {
             let protected = before_losses(catalog, store);
             old.retain(|backup| protected.iter().all(|kept| kept.path != backup.path));
         }
-        (old, abandoned.map(|(path, _)| &**path).collect())
+        old
     }
 }
 
-/// The last backup of each of the latest histories that have ended, and the last with over twice the keys of the
-/// newest.
-fn before_losses<'a>(catalog: &'a Catalog, store: Option<&Store>) -> Vec<&'a Backup> {
-    let live = catalog.live();
-    let Some((newest, earlier)) = live.split_last() else { return Vec::new() };
-    let count = |backup: &Backup| KeyCounts::sum(backup, store).map(|keys| Some(keys?.values().sum::<u64>()));
-    let may_have_keys =
-        |backup: &&Backup| !matches!(count(backup), Ok(Some(0))) || KeyCounts::are_outdated(backup, store);
-    let ended = live.windows(2).rev().filter(|pair| pair[0].manifest.ends_before(&pair[1].manifest));
-    let mut protected: Vec<&Backup> = ended.map(|pair| pair[0]).filter(may_have_keys).take(HISTORIES_MAX).collect();
-    // A count that cannot be read must not cost a backup.
-    let Some(keys_now) = count(newest).unwrap_or(Some(0)) else { return protected };
-    for backup in earlier.iter().rev() {
-        match count(backup) {
-            Ok(Some(keys)) if keys > 2 * keys_now => return [protected, vec![backup]].concat(),
-            Ok(_) => (),
-            Err(_) => protected.push(backup),
-        }
+/// Takes backups out of the catalog until all those from before a loss match their checksums. No later backup could
+/// replace one of them, so they are worth the reading.
+fn remove_corrupt(catalog: &mut Catalog) {
+    let mut verified = BTreeSet::new();
+    loop {
+        let is_corrupt = |backup: &&Backup| verified.insert(backup.path.clone()) && verify(backup, &mut drop).is_err();
+        let Some(path) = before_losses(catalog, None).into_iter().find(is_corrupt).map(|found| found.path.clone())
+        else {
+            return;
+        };
+        catalog.backups.retain(|backup| backup.path != path);
     }
-    // A continuous backup that began with an empty server has counted none of its keys.
-    let uncounted = earlier.iter().copied().filter(|backup| keys_now == 0 && may_have_keys(backup));
-    protected.extend(uncounted.max_by_key(|backup| backup.manifest.size_bytes()));
-    protected
 }
 
 #[cfg(test)]

@@ -93,6 +93,19 @@ impl Store {
         Ok(())
     }
 
+    /// Makes the next [`Self::upload`] of a backup from [`Self::catalog`] continue after the bytes that the store has.
+    ///
+    /// # Errors
+    /// If the store does not answer.
+    pub fn resume(&mut self, stored: &Backup) -> Result<(), Error> {
+        if *self.prefix_of(&stored.path)? == self.prefix && self.has_all_files(stored)? {
+            for file in &stored.manifest.files {
+                self.sent_bytes.insert(key(&self.prefix, &stored.path, &file.path), file.length_bytes);
+            }
+        }
+        Ok(())
+    }
+
     /// Lists the backups in the store. Each gets the path that it would have if it were downloaded into `directory`.
     /// Manifests that cannot be fetched or decoded are in [`Catalog::damaged`].
     ///
@@ -161,10 +174,28 @@ impl Store {
     }
 
     /// Reads a short file of a backup from [`Self::catalog`].
-    pub(crate) fn read_text(&self, backup: &Backup, file: &FileChecksum) -> Result<String, Error> {
-        let bytes = self.objects.get(&piece(self.prefix_of(&backup.path)?, &backup.path, file, 0))?;
-        let bytes = bytes.ok_or_else(|| Error::damaged(&backup.path.join(&file.path), "the store lacks it"))?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    pub(crate) fn read_file(&self, backup: &Backup, file: &FileChecksum) -> Result<Vec<u8>, Error> {
+        let prefix = self.prefix_of(&backup.path)?;
+        let mut bytes = Vec::new();
+        while (bytes.len() as u64) < file.length_bytes {
+            let next = self.objects.get(&piece(prefix, &backup.path, file, bytes.len() as u64))?;
+            let next = next.filter(|next| !next.is_empty());
+            bytes.extend(next.ok_or_else(|| Error::damaged(&backup.path.join(&file.path), "the store lacks it"))?);
+        }
+        Ok(bytes)
+    }
+
+    /// Whether the store has every byte of a backup from [`Self::catalog`]. It downloads nothing.
+    pub(crate) fn has_all_files(&self, backup: &Backup) -> Result<bool, Error> {
+        let prefix = self.prefix_of(&backup.path)?;
+        let sizes = self.objects.sizes(&key(prefix, &backup.path, ""))?;
+        Ok(backup.manifest.files.iter().all(|file| {
+            let mut offset = 0;
+            while let Some(size) = sizes.get(&piece(prefix, &backup.path, file, offset)).filter(|size| **size > 0) {
+                offset += size;
+            }
+            offset >= file.length_bytes
+        }))
     }
 
     /// Downloads a backup from [`Self::catalog`] into the local folder `backup.path`.

@@ -307,3 +307,88 @@ fn a_continuous_backup_that_began_without_keys_outlives_an_empty_one() {
         assert_eq!(RetentionPolicy::parse("1h").unwrap().apply(&catalog, 1 << 40).unwrap(), 0);
     }
 }
+
+#[test]
+fn a_nearly_empty_backup_does_not_replace_the_one_before_a_loss() {
+    // With two entries, the log continues after the count.
+    for (keys, entries) in [(1000, &[(1, 1)][..]), (1, &[(1, 1), (1, 2)])] {
+        let directory = Directory::new();
+        let later = [entries, &[(1, 3)]].concat();
+        write_history(&directory.0, 5, ("aa", 1), keys, entries);
+        for (reaches_ms, keys) in [(6, 10), (7, 3)] {
+            write_history(&directory.0, reaches_ms, ("aa", 1), keys, &later);
+        }
+        RetentionPolicy::parse("1h").unwrap().apply(&Catalog::open(&directory.0).unwrap(), 1 << 40).unwrap();
+        assert_eq!(Catalog::open(&directory.0).unwrap().backups[0].manifest.reaches_ms, 5, "{keys}");
+    }
+}
+
+#[test]
+fn a_peak_is_read_up_to_the_last_commit_from_a_directory_and_from_a_store() {
+    let [here, remote] = [(); 2].map(|()| Directory::new());
+    fs::create_dir(&remote.0).unwrap();
+    let mut store = Store::open(&format!("file://{}", remote.0.display())).unwrap();
+    let mut writer = Writer::begin(&here.0, 1).unwrap();
+    let shard = ShardCopy { id: "aa".into(), ..ShardCopy::default() };
+    let mut manifest = Manifest { server: "0".into(), begun_ms: 1, shards: vec![shard.clone()], ..Manifest::default() };
+    let mut peak = Peak::default();
+    writer.create("aa/peak").unwrap();
+    for (keys, is_late) in [(0, false), (1, false), (800, true), (801, false), (3, true)] {
+        writer.append("aa/peak", peak.add(keys, is_late).as_bytes()).unwrap();
+        writer.save(&mut manifest).unwrap();
+        store.upload(writer.folder(), &manifest).unwrap();
+    }
+    writer.append("aa/peak", b"9").unwrap();
+    let backup = &Catalog::open(&here.0).unwrap().backups[0];
+    for store in [None, Some(&store)] {
+        assert_eq!(Peak::read(backup, &shard, store).unwrap(), Peak { keys: 800, is_uncertain: true });
+    }
+}
+
+#[test]
+fn peaks_that_a_migration_has_counted_twice_hide_no_earlier_loss() {
+    let directory = Directory::new();
+    // Each backup has the keys of both shards at its start, and their peaks.
+    for (begun_ms, keys, peak) in [(1000, 50, 50), (2000, 20, 40), (3000, 0, 0)] {
+        let mut writer = Writer::begin(&directory.0, begun_ms).unwrap();
+        let shards = ["aa", "bb"].map(|id| ShardCopy { id: id.into(), ..ShardCopy::default() });
+        for ShardCopy { id, .. } in &shards {
+            let counts = KeyCounts { after: 0, keys: [(0, keys)].into() };
+            let peaks = [Peak::file_name(id), Peak::database_file_name(id, 0)].map(|name| (name, format!("{peak}\n")));
+            for (name, text) in peaks.into_iter().chain([(KeyCounts::file_name(id), counts.encode())]) {
+                writer.create(&name).unwrap();
+                writer.append(&name, text.as_bytes()).unwrap();
+            }
+        }
+        let mut manifest = Manifest {
+            server: "0".into(),
+            begun_ms,
+            reaches_ms: begun_ms,
+            shards: shards.into(),
+            ..Manifest::default()
+        };
+        writer.save(&mut manifest).unwrap();
+    }
+    let catalog = Catalog::open(&directory.0).unwrap();
+    let protected = losses::before_losses(&catalog, None);
+    assert!(protected.iter().any(|backup| backup.manifest.begun_ms == 1000));
+}
+
+#[test]
+fn a_large_backup_without_counts_does_not_displace_a_later_one() {
+    let directory = Directory::new();
+    for (begun_ms, log_bytes) in [(1000, 9000), (2000, 1100), (3000, 1000), (4000, 0)] {
+        let mut writer = Writer::begin(&directory.0, begun_ms).unwrap();
+        for (name, text) in [("aa/keys", "after 0\n"), ("aa/peak", "?\n"), ("aa/log", &"x".repeat(log_bytes))] {
+            writer.create(name).unwrap();
+            writer.append(name, text.as_bytes()).unwrap();
+        }
+        let shards = vec![ShardCopy { id: "aa".into(), ..ShardCopy::default() }];
+        let mut manifest =
+            Manifest { server: "0".into(), begun_ms, reaches_ms: begun_ms, shards, ..Manifest::default() };
+        writer.save(&mut manifest).unwrap();
+    }
+    let catalog = Catalog::open(&directory.0).unwrap();
+    let protected = losses::before_losses(&catalog, None).into_iter().map(|backup| backup.manifest.begun_ms);
+    assert_eq!(protected.collect::<std::collections::BTreeSet<_>>(), [1000, 3000].into());
+}

@@ -9,17 +9,19 @@ pub fn format_timestamp(ms: u64) -> String {
 }
 
 /// Parses a timestamp: a date, `T` or a space, and a time with optional fractions of a second. The time is in UTC, with
-/// or without a final `Z`, unless it ends with an offset such as `+02:00`. `None` for any other text.
+/// or without a final `Z`, unless it ends with an offset: `+02:00`, `+0200` or `+02`. `None` for any other
+/// text.
 pub fn parse_timestamp(text: &str) -> Option<u64> {
-    if let Some((local, offset)) = text.len().checked_sub("+02:00".len()).and_then(|at| text.split_at_checked(at))
-        && let Some(size) = offset
-            .strip_prefix(['+', '-'])
-            .filter(|_| local.contains(':') && local.ends_with(|last: char| last.is_ascii_digit()))
-    {
-        let (local_ms, offset_ms) = (parse_utc(local)?, parse_utc(&format!("1970-01-01T{size}:00"))?);
-        return if offset.starts_with('+') { local_ms.checked_sub(offset_ms) } else { Some(local_ms + offset_ms) };
+    // The signs of the date come before the first colon.
+    let Some(at) = text.rfind(['+', '-']).filter(|at| text[..*at].contains(':')) else { return parse_utc(text) };
+    let (local, size) = (&text[..at], &text[at + 1..]);
+    let (hours, rest) = size.split_at_checked(2)?;
+    let minutes = if rest.is_empty() { "00" } else { rest.strip_prefix(':').unwrap_or(rest) };
+    if minutes.len() != 2 || local.ends_with(['Z', 'z']) {
+        return None;
     }
-    parse_utc(text)
+    let (local_ms, offset_ms) = (parse_utc(local)?, parse_utc(&format!("1970-01-01T{hours}:{minutes}:00"))?);
+    if text[at..].starts_with('+') { local_ms.checked_sub(offset_ms) } else { Some(local_ms + offset_ms) }
 }
 
 fn parse_utc(text: &str) -> Option<u64> {
@@ -73,11 +75,16 @@ mod tests {
             "2026-12-19t10:00:00",
             "2026-12-19T12:30:00+02:30",
             "2026-12-19T05:00:00-05:00",
+            "2026-12-19 12:00:00+02",
+            "2026-12-19T04:30:00-0530",
         ] {
             assert_eq!(parse_timestamp(text), Some(expected), "{text}");
         }
         for text in ["", "2026-12-19", "2026-02-30T10:00:00Z", "2026-13-01T10:00:00Z", "2026-12-19T24:00:00Z", "now"] {
             assert_eq!(parse_timestamp(text), None, "{text}");
+        }
+        for zone in ["+", "+2", "+020", "+02:", "+02:0", "+02:60", "Z+02", "+0é"] {
+            assert_eq!(parse_timestamp(&format!("2026-12-19T10:00:00{zone}")), None, "{zone}");
         }
     }
 }

@@ -15,6 +15,8 @@ use crate::{Error, LogReader, Manifest, Record};
 /// Appends to the files of one backup, and commits them by replacing the manifest.
 pub struct Writer {
     folder: PathBuf,
+    /// The open folder, whose lock tells other jobs that the backup may still grow.
+    _lock: File,
     files: BTreeMap<String, OpenFile>,
     /// A reused buffer for encoding records.
     scratch: Vec<u8>,
@@ -38,6 +40,14 @@ impl OpenFile {
         self.unsynced_bytes = 0;
         self.file.sync_data().map_err(Error::io(&self.path))
     }
+
+    /// Fails unless the path leads to all that was written. Writes to a file that was deleted or replaced still succeed.
+    fn check_in_place(&self) -> Result<(), Error> {
+        if fs::metadata(&self.path).map_err(Error::io(&self.path))?.len() == self.length_bytes {
+            return Ok(());
+        }
+        Err(Error::damaged(&self.path, "another program has replaced or changed it"))
+    }
 }
 
 impl Writer {
@@ -51,7 +61,15 @@ impl Writer {
         let folder = directory.join(folder_name(begun_ms));
         DirBuilder::new().mode(0o700).create(&folder).map_err(Error::io(&folder))?;
         sync_folder(directory)?;
-        Ok(Self { folder, files: BTreeMap::new(), scratch: Vec::new() })
+        let lock = File::open(&folder).map_err(Error::io(&folder))?;
+        // A file system without locks can still hold backups.
+        let _locked = lock.lock_shared();
+        Ok(Self { folder, _lock: lock, files: BTreeMap::new(), scratch: Vec::new() })
+    }
+
+    /// Whether a job is still writing the backup in this folder, as far as the file system tells.
+    pub fn is_writing(folder: &Path) -> bool {
+        File::open(folder).is_ok_and(|folder| matches!(folder.try_lock(), Err(fs::TryLockError::WouldBlock)))
     }
 
     /// The folder of the backup.
@@ -81,6 +99,11 @@ impl Writer {
         let growing = OpenFile { path, file, length_bytes: 0, digest: Sha256::new(), unsynced_bytes: 0 };
         self.files.insert(name.to_owned(), growing);
         Ok(())
+    }
+
+    /// Whether [`Self::create`] has created this file.
+    pub fn has(&self, name: &str) -> bool {
+        self.files.contains_key(name)
     }
 
     /// Appends bytes to a file. [`Self::create`] must have created the file.
@@ -121,9 +144,10 @@ impl Writer {
     /// Syncs everything that was written, and then replaces the manifest. That commits the new data to the backup.
     ///
     /// # Errors
-    /// If something cannot be written. Then the backup stays as it was after the previous call.
+    /// If something cannot be written, or a file is no longer in its place. Then the backup stays as it was after the previous call.
     pub fn save(&mut self, manifest: &mut Manifest) -> Result<(), Error> {
         self.files.values_mut().filter(|growing| growing.unsynced_bytes > 0).try_for_each(OpenFile::sync)?;
+        self.files.values().try_for_each(OpenFile::check_in_place)?;
         let sum = |(path, growing): (&String, &OpenFile)| FileChecksum {
             path: path.clone(),
             length_bytes: growing.length_bytes,

@@ -151,6 +151,12 @@ pub fn has_reply(spec: &Spec, keyspace: &Keyspace, arguments: Arguments<'_>, con
     has_reply.is_none_or(|has_reply| has_reply(keyspace, arguments, context))
 }
 
+/// For a blocked write that reads streams: about how many bytes it would read now. `None` for any other call.
+pub fn unread_bytes(spec: &Spec, keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) -> Option<usize> {
+    (spec.is_write() && spec.waits?.wants == ValueType::Stream)
+        .then(|| streams::unread_bytes(keyspace, arguments, context))?
+}
+
 /// Runs a call of XREAD. If the call found nothing, returns the arguments for a retry, with each `$` replaced by the
 /// stream's current last id.
 pub fn read_or_wait(

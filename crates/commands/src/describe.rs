@@ -1,5 +1,7 @@
 //! COMMAND and its subcommands, which describe the rows of the command table.
 
+use std::collections::BTreeMap;
+
 use keyspace::matches_glob;
 use resp::{ArgumentRanges, Arguments, Reply, parse_stored, write_command};
 
@@ -29,12 +31,7 @@ fn run(command: NodeCommand, arguments: Arguments<'_>, loaded: &ModuleTable, rep
         NodeCommand::CommandList => list(&mut args, loaded, reply)?,
         NodeCommand::CommandInfo if !args.is_empty() => {
             reply.array(args.remaining());
-            for name in args.take_rest() {
-                match lookup(name) {
-                    Some(spec) => spec.write_info(reply),
-                    None => reply.null(),
-                }
-            }
+            write_each(args.take_rest().map(lookup), Spec::write_info, reply);
         }
         NodeCommand::Command | NodeCommand::CommandInfo => {
             reply.array(top_level().count());
@@ -44,7 +41,7 @@ fn run(command: NodeCommand, arguments: Arguments<'_>, loaded: &ModuleTable, rep
             let found: Vec<_> =
                 if args.is_empty() { top_level().collect() } else { args.take_rest().filter_map(lookup).collect() };
             reply.map(found.len());
-            found.iter().for_each(|spec| spec.write_docs(reply));
+            write_each(found.into_iter().map(Some), Spec::write_docs, reply);
         }
         NodeCommand::CommandGetKeys => {
             let keys = keys_of(args.take_rest(), loaded)?;
@@ -65,6 +62,21 @@ fn run(command: NodeCommand, arguments: Arguments<'_>, loaded: &ModuleTable, rep
         _ => unreachable!("{command:?} is not about commands"),
     }
     Ok(())
+}
+
+/// Describes each row, or writes a null. A row is encoded only once, however often the client has named it.
+fn write_each(specs: impl Iterator<Item = Option<&'static Spec>>, write: fn(&Spec, &mut Reply), reply: &mut Reply) {
+    let (mut encoded, protocol) = (BTreeMap::new(), reply.protocol());
+    for spec in specs {
+        match spec {
+            Some(spec) => reply.raw(encoded.entry(spec.name).or_insert_with(|| {
+                let mut one = Reply::new(protocol);
+                write(spec, &mut one);
+                one.into_bytes()
+            })),
+            None => reply.null(),
+        }
+    }
 }
 
 fn lookup(name: &[u8], loaded: &ModuleTable) -> Option<&'static Spec> {

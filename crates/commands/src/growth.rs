@@ -21,6 +21,25 @@ pub fn growth(spec: &Spec, arguments: Arguments<'_>) -> Growth {
     }
 }
 
+/// Whether calls may add about their length, although `maxmemory` never refuses them. A full node refuses the calls
+/// that do add data.
+#[inline]
+pub const fn grows_slightly(spec: &Spec) -> bool {
+    spec.grows_slightly
+}
+
+/// Whether a write of [`Growth::Length`] may read much of a large value.
+#[inline]
+pub const fn scans_value(spec: &Spec) -> bool {
+    spec.scans_value
+}
+
+/// Whether a call may convert a packed value to a table, which takes several times its memory.
+#[inline]
+pub const fn may_convert(spec: &Spec) -> bool {
+    spec.converts
+}
+
 /// As [`growth`], for a command that goes into the log. Every replica runs a logged read too, and only the reply of a
 /// read has a limit. So a read whose work depends on stored values counts like such a write.
 pub fn logged_growth(spec: &Spec, arguments: Arguments<'_>) -> Growth {
@@ -30,12 +49,34 @@ pub fn logged_growth(spec: &Spec, arguments: Arguments<'_>) -> Growth {
     }
 }
 
+/// Whether the work of a built-in command can far exceed its length.
+pub fn may_be_slow(spec: &Spec, arguments: Arguments<'_>) -> bool {
+    scans_value(spec) || logged_growth(spec, arguments) == Growth::OfValues
+}
+
+/// A call would block its shard for too long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TooMuchWork;
+
+impl TooMuchWork {
+    /// The error for the client.
+    pub const ERROR: &str = "ERR The command would block its shard for too long: split it into smaller ones";
+}
+
 /// An upper estimate of the bytes that a call needs with the present values, without its reply. 0 for a call of
 /// [`Growth::Length`], and `u64::MAX` if the context has no memory even for the estimate.
 /// The lookups count neither as hits or misses nor as accesses.
-pub fn allocation_estimate(spec: &Spec, keyspace: &Keyspace, arguments: Arguments<'_>, context: &Context) -> u64 {
+///
+/// # Errors
+/// If the call must be refused because of its work.
+pub fn allocation_estimate(
+    spec: &Spec,
+    keyspace: &Keyspace,
+    arguments: Arguments<'_>,
+    context: &Context,
+) -> Result<u64, TooMuchWork> {
     if growth(spec, arguments) == Growth::Length {
-        return 0;
+        return Ok(0);
     }
     let mut context = context.in_database(context.database);
     context.no_touch = true;
@@ -51,7 +92,11 @@ pub fn allocation_estimate(spec: &Spec, keyspace: &Keyspace, arguments: Argument
         }),
         GrowthRule::OfValues(estimate) | GrowthRule::Varies(_, estimate) => estimate(keyspace, arguments, &context),
     };
-    if context.check_memory().is_err() { u64::MAX } else { bytes.map_or(0, with_overhead) as u64 }
+    match context.check_memory() {
+        Err(_) => Ok(u64::MAX),
+        Ok(()) if context.is_cut_short.get() => Err(TooMuchWork),
+        Ok(()) => Ok(bytes.map_or(0, with_overhead) as u64),
+    }
 }
 
 /// Whether the command is a write only because of its option STORE. Its estimate leaves out what it needs for a reply.

@@ -70,6 +70,7 @@ mod loaded;
 mod node;
 mod panics;
 mod query;
+mod renames;
 mod reply_limit;
 mod run;
 mod secrets;
@@ -83,7 +84,7 @@ mod time;
 pub use args::Args;
 pub use blocking::{
     HasReply, TimeoutPosition, Wait, Waits, block_ms, has_reply, is_null, read_or_wait, servable, shorten_wait,
-    wait_of, with_bounded_growth, with_fixed_ids,
+    unread_bytes, wait_of, with_bounded_growth, with_fixed_ids,
 };
 pub use data::hashes::{FieldsetCommand, Fieldsets};
 pub use data::keys::loaded_values::is_built_in_type;
@@ -94,7 +95,10 @@ pub use error::{
     StringError, TimeoutError,
 };
 pub use feed::{Change, FeedEncoder, FeedMark, StreamState, without_stream_state};
-pub use growth::{allocation_estimate, growth, logged_growth, pops_several, stores_optionally};
+pub use growth::{
+    TooMuchWork, allocation_estimate, grows_slightly, growth, logged_growth, may_be_slow, may_convert, pops_several,
+    scans_value, stores_optionally,
+};
 pub use key_scope::{sort_patterns, uses_all_keys, uses_unnamed_keys};
 pub use keyspace::Context;
 pub use loaded::manifest::{ModuleManifest, StoredModule};
@@ -113,6 +117,7 @@ pub use node::session::SessionCommand;
 pub use node::shard_copy::ShardCopyCommand;
 pub use panics::{PANICKED, catch_panic, tolerate_panic};
 pub use query::{InPlace, PartHead, is_query_part, query_part, restrict_query};
+pub use renames::{Renamed, Renames};
 pub use run::{merge_parts, run_query, run_read, run_write, try_brief_read, try_read};
 pub use secrets::{REDACTED, secrets};
 pub use semantics::{depends_on_semantics, payload_needs_v2, replays_wrongly_with_v1, resolve_under};

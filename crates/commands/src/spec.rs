@@ -309,6 +309,9 @@ pub struct Spec {
     pub waits: Option<Waits>,
     /// How much data a call can add: see [`crate::growth()`].
     pub(crate) growth: GrowthRule,
+    pub(crate) grows_slightly: bool,
+    pub(crate) converts: bool,
+    pub(crate) scans_value: bool,
     /// The command tips of COMMAND INFO: hints for proxies and tests.
     pub tips: &'static [&'static str],
     /// Set if a built-in module adds the command.
@@ -332,6 +335,9 @@ impl Spec {
             stores_result,
             waits,
             growth: GrowthRule::Length,
+            grows_slightly: false,
+            converts: false,
+            scans_value: false,
             tips: &[],
             origin: None,
             loaded: None,
@@ -413,6 +419,24 @@ impl Spec {
     pub(crate) const fn waits(mut self, waits: Waits) -> Self {
         self.waits = Some(waits);
         self.flags(Flags::BLOCKING)
+    }
+
+    /// See [`crate::grows_slightly`].
+    pub(crate) const fn grows_slightly(mut self) -> Self {
+        self.grows_slightly = true;
+        self
+    }
+
+    /// See [`crate::scans_value`].
+    pub(crate) const fn scans_value(mut self) -> Self {
+        self.scans_value = true;
+        self
+    }
+
+    /// See [`crate::may_convert`].
+    pub(crate) const fn converts(mut self) -> Self {
+        self.converts = true;
+        self
     }
 
     /// States the growth of a write that can add more than its own length.

@@ -68,12 +68,12 @@ pub(super) fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Expands the path of an `include`: the file itself, or all files that match the glob pattern, sorted by name. A
-/// pattern may match none.
-pub(super) fn included(files: &dyn Files, path: &[u8]) -> Vec<PathBuf> {
+/// pattern may match none. A relative path starts in `base`.
+pub(super) fn included(files: &dyn Files, base: &str, path: &[u8]) -> Vec<PathBuf> {
     if !is_pattern(path) {
-        return vec![PathBuf::from(OsStr::from_bytes(path))];
+        return vec![Path::new(base).join(OsStr::from_bytes(path))];
     }
-    let mut found = vec![PathBuf::from(if path.starts_with(b"/") { "/" } else { "" })];
+    let mut found = vec![PathBuf::from(if path.starts_with(b"/") { "/" } else { base })];
     for part in path.split(|byte| *byte == b'/').filter(|part| !part.is_empty()) {
         found = found.iter().flat_map(|dir| matching_entries(files, dir, part)).collect();
     }

@@ -21,9 +21,9 @@ mod files;
 mod load;
 mod params;
 mod proxy_port;
-mod renames;
 mod rewrite;
 mod settings;
+mod shard_record;
 mod table;
 mod users;
 mod variables;
@@ -59,8 +59,7 @@ pub use files::{Disk, Files};
 pub use load::{Invocation, LoadError, Loaded, load, load_with};
 pub use params::{DirectiveScope, Form, Mutable, Param, ParamKind, is_secret, param, params};
 pub use proxy_port::ProxyPlan;
-pub use renames::{Renamed, Renames};
-pub use rewrite::{replace, rewrite};
+pub use rewrite::{replace, replace_or_remove, rewrite};
 pub use settings::{
     BindAddress, ClientsMemory, ElectionTimeout, EndpointType, LogLevel, Member, OutputLimit, OutputLimits,
     PEER_PORT_OFFSET, Settings, Supervised,
@@ -69,6 +68,16 @@ pub use table::PARAMS;
 pub use warnings::{UNSUPPORTED, Unsupported, Warning};
 
 pub use shard::{EvictionPolicy, Fsync, ShardSettings};
+
+/// Prepares a restored data directory for its first start. That start takes the directives of its own configuration, and
+/// the users of the backup.
+///
+/// # Errors
+/// If a file cannot be written.
+pub fn mark_restored(dir: &Path) -> std::io::Result<()> {
+    users::record_restored_users(dir)?;
+    shard_record::clear_shard_record(dir)
+}
 
 /// The configuration of a running node. Cheap to clone; all clones show the same settings.
 #[derive(Clone)]
@@ -79,6 +88,8 @@ pub struct Config {
 struct Shared {
     file: Option<PathBuf>,
     sets_durability: bool,
+    /// The settings of the start.
+    initial: Arc<Settings>,
     current: RwLock<Arc<Settings>>,
     version: AtomicU64,
     watchers: Mutex<Vec<Watcher>>,
@@ -142,13 +153,15 @@ impl Config {
     /// came from; `sets_durability` is explained at [`Loaded`].
     pub fn new(settings: Settings, file: Option<PathBuf>, sets_durability: bool) -> Self {
         let users = UserList::new(&settings);
-        let current = RwLock::new(Arc::new(settings));
+        let initial = Arc::new(settings);
+        let current = RwLock::new(Arc::clone(&initial));
         let (version, watchers, guards) = (AtomicU64::new(1), Mutex::default(), Mutex::default());
         let member_settings = Mutex::default();
         Self {
             shared: Arc::new(Shared {
                 file,
                 sets_durability,
+                initial,
                 current,
                 version,
                 watchers,
@@ -175,12 +188,66 @@ impl Config {
         self.shared.sets_durability
     }
 
+    /// The passwords and secrets that CONFIG SET has changed, and that the configuration file lacks. A restart may undo
+    /// them. This reads the file only if there is such a change.
+    pub fn unsaved_secrets(&self) -> Vec<&'static str> {
+        let current = self.current();
+        let secrets = params().filter(|param| param.secret && param.name != "cluster-secret-old");
+        let mut changed: Vec<_> =
+            secrets.filter(|param| param.value(&current) != param.value(&self.shared.initial)).collect();
+        if let Some(Ok(saved)) = self.file().filter(|_| !changed.is_empty()).map(|file| load::load_file(file, &Disk)) {
+            changed.retain(|param| param.value(&current) != param.value(&saved));
+        }
+        changed.iter().map(|param| param.name).collect()
+    }
+
+    /// A directive for a file that a start creates, if the directory of that file is missing.
+    pub fn missing_directory(&self) -> Option<&'static str> {
+        let settings = self.current();
+        let files = [
+            ("logfile", &settings.logfile),
+            ("unixsocket", &settings.unixsocket),
+            ("audit-log-file", &settings.audit.file),
+        ];
+        let is_missing = |directory: &Path| !directory.as_os_str().is_empty() && !directory.is_dir();
+        files.into_iter().find(|(_, file)| Path::new(file).parent().is_some_and(is_missing)).map(|(name, _)| name)
+    }
+
+    /// The directives of this process that CONFIG SET has changed, with their values.
+    pub fn run_time_changes(&self) -> Vec<(&'static str, Vec<u8>)> {
+        let (current, initial) = (self.current(), &self.shared.initial);
+        let settable = params().filter(|param| param.scope == DirectiveScope::Node && param.mutable != Mutable::No);
+        let changed = settable.filter(|param| param.value(&current) != param.value(initial));
+        changed.map(|param| (param.name, param.value(&current))).collect()
+    }
+
+    /// Takes over the [`Self::run_time_changes`] of the process that this one replaces.
+    ///
+    /// # Errors
+    /// If they do not fit the configuration, whose file may have changed. Nothing is taken over then.
+    pub fn adopt_changes(&self, changes: &[(&'static str, Vec<u8>)]) -> Result<(), ConfigError> {
+        let refused = |name: &str, reason| ConfigError::Refused { name: name.to_owned(), reason };
+        let mut next = Settings::clone(&self.current());
+        for (name, value) in changes {
+            let param = param(name).ok_or_else(|| ConfigError::Unknown((*name).to_owned()))?;
+            param.set_value(&mut next, value).map_err(|reason| refused(name, reason))?;
+        }
+        next.check().map_err(|(name, reason)| refused(name, reason))?;
+        self.change(|settings| *settings = next);
+        Ok(())
+    }
+
     /// CONFIG REWRITE: writes the current values into the file that the process was started with (see [`rewrite()`]).
     /// The new text is written to another file, synced and renamed, so a crash leaves either the old or the new file.
     pub fn rewrite_file(&self) -> Result<(), ConfigError> {
         let file = self.file().ok_or(ConfigError::NoFile)?;
         let settings = Settings { users: Users::clone(&self.users()), ..Settings::clone(&self.current()) };
-        rewrite::rewrite_file(file, &settings).map_err(|error| ConfigError::NotRewritten(error.to_string()))
+        rewrite::rewrite_file(file, &settings).map_err(|error| ConfigError::NotRewritten(error.to_string()))?;
+        self.record_rewritten_shard_settings(&settings.shard);
+        if settings.aclfile.is_empty() {
+            self.record_file_users(&Users::new(settings.users.defined().map(|user| acl::User::clone(user))));
+        }
+        Ok(())
     }
 
     /// The current settings. This takes a lock briefly, so frequent callers should cache the result until
@@ -304,6 +371,13 @@ impl Config {
         }
         if !self.current().cluster_enabled {
             self.adopt_users(0, shard.users.version, &shard.users.payload);
+        }
+    }
+
+    /// Makes a `replicaof` directive follow the command REPLICAOF, so that CONFIG REWRITE keeps no former master.
+    pub fn adopt_source(&self, source: Option<Member>) {
+        if self.current().replicaof.is_some() {
+            self.change(|settings| settings.replicaof = source);
         }
     }
 

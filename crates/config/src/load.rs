@@ -16,6 +16,7 @@ use std::fmt;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use shard::Fsync;
 
@@ -196,6 +197,14 @@ pub(super) fn load_file(file: &Path, files: &dyn Files) -> Result<Settings, Load
     loader.finish(None).map(|loaded| loaded.settings)
 }
 
+/// How an error shows a line that is no directive with values: only its first word, if the rest may hold a password.
+fn without_secrets(line: &str) -> String {
+    let first = line.split([' ', '\t', '=']).next().unwrap_or_default();
+    let name = first.trim_matches(['"', '\'', '-']).to_ascii_lowercase();
+    let is_secret = param(&name).is_some_and(|param| param.secret) || name == "user" || name == "sentinel";
+    if is_secret { format!("{first} ...") } else { line.to_owned() }
+}
+
 pub(super) struct Loader<'a> {
     pub(super) settings: Settings,
     /// Every directive that was given, with the origin and the text of its last line.
@@ -212,13 +221,26 @@ pub(super) struct Loader<'a> {
     /// How many files were read, and the current depth of `include`.
     read: usize,
     depth: usize,
+    /// Warnings about the lines so far.
+    notes: Vec<String>,
 }
 
 impl<'a> Loader<'a> {
     pub(super) fn new(files: &'a dyn Files) -> Self {
         let (given, adding) = (BTreeMap::new(), BTreeMap::new());
         let (user_lines, sentinel_lines, settings) = (UserLines::default(), None, Settings::defaults());
-        Self { settings, given, adding, user_lines, sentinel_lines, reads_users: true, files, read: 0, depth: 0 }
+        Self {
+            settings,
+            given,
+            adding,
+            user_lines,
+            sentinel_lines,
+            reads_users: true,
+            files,
+            read: 0,
+            depth: 0,
+            notes: Vec::new(),
+        }
     }
 
     pub(super) fn file(&mut self, path: &Path, includer: Option<(&Origin, &str)>) -> Result<(), LoadError> {
@@ -238,7 +260,7 @@ impl<'a> Loader<'a> {
             let shown = String::from_utf8_lossy(line);
             let Some(words) = words::split(line) else {
                 let reason = "Unbalanced quotes in configuration line".to_owned();
-                return Err(LoadError { origin, line: shown.into_owned(), reason });
+                return Err(LoadError { origin, line: without_secrets(&shown), reason });
             };
             let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
             if let Some((name, values)) = words.split_first() {
@@ -279,11 +301,8 @@ impl<'a> Loader<'a> {
             let written = flag.strip_prefix(b"--").and_then(words::split).filter(|words| !words.is_empty());
             let Some(written) = written else {
                 let reason = "a directive is written as --name value; a configuration file comes first".to_owned();
-                return Err(LoadError {
-                    origin: Origin::Flags,
-                    line: String::from_utf8_lossy(flag).into_owned(),
-                    reason,
-                });
+                let line = without_secrets(&String::from_utf8_lossy(flag));
+                return Err(LoadError { origin: Origin::Flags, line, reason });
             };
             let may_lack_value = written.len() > 1 || written[0].eq_ignore_ascii_case(b"save");
             let is_flag = |(at, arg): (usize, &&[u8])| arg.starts_with(b"--") && (at > 0 || may_lack_value);
@@ -309,7 +328,9 @@ impl<'a> Loader<'a> {
         let Some(param) = param else {
             return match (&*name.to_ascii_lowercase(), values) {
                 ("include", [path]) => self.include(path, origin, line),
-                ("rename-command", [from, to]) => self.settings.renames.rename(from, to).map_err(fail),
+                ("rename-command", [from, to]) => {
+                    Arc::make_mut(&mut self.settings.renames).rename(from, to).map_err(fail)
+                }
                 ("include" | "rename-command", _) => Err(fail("wrong number of arguments".to_owned())),
                 ("user", [_, ..]) => {
                     // An error must not repeat passwords.
@@ -325,7 +346,14 @@ impl<'a> Loader<'a> {
                     Ok(())
                 }
                 ("sentinel", [_, ..]) if self.defer_sentinel_line(values, origin) => Ok(()),
-                (name, _) => Err(fail(refused::reason(name))),
+                (name, _) => Err(match name.split_once('=') {
+                    Some((name, _)) => LoadError {
+                        origin: origin.clone(),
+                        line: without_secrets(line),
+                        reason: format!("Bad directive: write a space after {name}, not '='"),
+                    },
+                    None => fail(refused::reason(name)),
+                }),
             };
         };
         if values.is_empty() {
@@ -339,7 +367,7 @@ impl<'a> Loader<'a> {
     }
 
     fn include(&mut self, path: &[u8], origin: &Origin, line: &str) -> Result<(), LoadError> {
-        let found = files::included(self.files, path);
+        let found = self.included(path);
         if self.depth == INCLUDE_DEPTH_MAX || self.read + found.len() > FILES_MAX {
             let reason = "too many files include each other".to_owned();
             return Err(LoadError { origin: origin.clone(), line: line.to_owned(), reason });
@@ -350,6 +378,41 @@ impl<'a> Loader<'a> {
         }
         self.depth -= 1;
         Ok(())
+    }
+
+    /// The files of an `include`. Redis changes into `dir` when it reads that directive, so a relative path that names
+    /// nothing in the working directory starts there.
+    fn included(&mut self, path: &[u8]) -> Vec<PathBuf> {
+        let in_working_dir = files::included(self.files, "", path);
+        if in_working_dir.is_empty() {
+            self.warn_of_unreadable_folder(path);
+        }
+        let may_be_in_dir = self.given.contains_key("dir") && !path.starts_with(b"/") && path != b"-";
+        if !may_be_in_dir {
+            return in_working_dir;
+        }
+        let in_dir = files::included(self.files, &self.settings.dir, path);
+        let read = |paths: &[PathBuf]| paths.iter().filter_map(|path| self.files.read(path).ok()).collect::<Vec<_>>();
+        let texts_in_working_dir = read(&in_working_dir);
+        let texts_in_dir = read(&in_dir);
+        if texts_in_dir.is_empty() || texts_in_dir == texts_in_working_dir {
+            return in_working_dir;
+        }
+        if texts_in_working_dir.is_empty() {
+            return in_dir;
+        }
+        let path = String::from_utf8_lossy(path);
+        self.notes.push(format!("include {path} was read in the working directory, NOT in dir as in Redis"));
+        in_working_dir
+    }
+
+    fn warn_of_unreadable_folder(&mut self, pattern: &[u8]) {
+        let folder = Path::new(OsStr::from_bytes(pattern)).parent();
+        if let Some(Err(why)) = folder.map(|folder| self.files.list(folder))
+            && why.kind() == io::ErrorKind::PermissionDenied
+        {
+            self.notes.push(format!("include {} has read NO file: {why}", String::from_utf8_lossy(pattern)));
+        }
     }
 
     fn with_earlier(&mut self, param: &'static Param, values: Vec<&[u8]>) -> Vec<Vec<u8>> {
@@ -381,6 +444,7 @@ impl<'a> Loader<'a> {
         let mut notes: Vec<String> = warnings.iter().map(Warning::line).collect();
         notes.extend(without_effect.map(|param| format!("{} {}", param.name, param.no_effect)));
         notes.extend(self.settings.notes());
+        notes.append(&mut self.notes);
         Ok(Loaded { settings: self.settings, file, sets_durability, sets_appendonly, notes, durability_notice })
     }
 

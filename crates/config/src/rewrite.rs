@@ -150,6 +150,21 @@ pub fn replace(file: &Path, text: &[u8]) -> io::Result<()> {
     File::open(parent)?.sync_all()
 }
 
+/// Replaces a file that must not be outdated, unless it has this text already. If that fails, as on a full disk, removes
+/// the file.
+///
+/// # Errors
+/// Why the file was not replaced, if it cannot be removed either.
+pub fn replace_or_remove(file: &Path, text: &[u8]) -> io::Result<()> {
+    if fs::read(file).is_ok_and(|present| present == text) {
+        return Ok(());
+    }
+    replace(file, text).or_else(|why| match fs::remove_file(file) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(why),
+        _ => Ok(()),
+    })
+}
+
 /// Whether a line defines a user.
 fn is_user(line: &[u8]) -> bool {
     let name = line.trim_ascii_start().split(|byte| byte.is_ascii_whitespace()).next();

@@ -12,7 +12,6 @@ use keyspace::EventClasses;
 use shard::ShardSettings;
 
 use super::params::params;
-use super::renames::Renames;
 use crate::directives::allowed::Allowed;
 use crate::directives::audit::{self, Audit};
 use crate::directives::data_files::DataFiles;
@@ -36,7 +35,7 @@ pub struct Settings {
     /// The values of ignored directives, by name. Only CONFIG GET shows them.
     pub kept: BTreeMap<&'static str, Vec<u8>>,
     /// `rename-command`. It is only read at start, and CONFIG does not show it.
-    pub renames: Renames,
+    pub renames: std::sync::Arc<commands::Renames>,
     /// Addresses to listen on, in the order given.
     pub bind: Vec<BindAddress>,
     /// `bind-source-addr`, as it was written. Use [`Settings::source_address`] to read it.
@@ -254,6 +253,8 @@ pub struct Settings {
     pub listeners: Vec<Listener>,
     /// The Redis or Valkey server to replicate from at start.
     pub replicaof: Option<Member>,
+    /// The directive says `no one`, which ends a replication that the command has begun.
+    pub replicates_no_one: bool,
     /// The settings that are replicated through the shard's log. On a running node this is a copy of the applied
     /// values. At start it contains the values from the files and flags.
     pub shard: ShardSettings,

@@ -58,7 +58,7 @@ pub const PARAMS: &[Param] = &[
         "unixsocket",
         |s| &s.unixsocket,
         |s, v| s.unixsocket = v,
-        "Path of a Unix socket for clients; empty for none. Removed at a clean exit.",
+        "Path of a Unix socket for clients, relative to the working directory; empty for none. Removed at a clean exit.",
     )
     .fixed(),
     Param::new(
@@ -94,6 +94,7 @@ pub const PARAMS: &[Param] = &[
     tls::KEY_FILE_PASS,
     tls::CA_CERT_FILE,
     tls::CA_CERT_DIR,
+    tls::CRL_FILE,
     tls::AUTH_CLIENTS,
     tls::AUTH_CLIENTS_USER,
     tls::PROTOCOL_VERSIONS,
@@ -270,7 +271,7 @@ pub const PARAMS: &[Param] = &[
         DirectiveScope::Node,
         ParamKind::Text { get: |s| &s.pidfile, set: |s, v| s.pidfile = v },
         "",
-        "A file for the process id; empty for none. Removed at a clean exit.",
+        "A file for the process id, relative to the working directory; empty for none. Removed at a clean exit.",
     )
     .fixed(),
     Param::new(
@@ -278,7 +279,7 @@ pub const PARAMS: &[Param] = &[
         DirectiveScope::Node,
         ParamKind::Text { get: |s| &s.logfile, set: |s, v| s.logfile = v },
         "",
-        "A file for the log; empty for standard output.",
+        "A file for the log, relative to the working directory; empty for standard output.",
     )
     .fixed(),
     Param::new(
@@ -343,7 +344,8 @@ pub const PARAMS: &[Param] = &[
         "",
         "The client addresses of all initial nodes, including this one; use the same list on each. These nodes become \
          the voters of a replicated server or, with cluster-enabled, form a cluster automatically. Empty for a \
-         standalone server. Ignored once dir holds data.",
+         standalone server. Once dir holds data, its log names the voters, and a start only asks these nodes whether it \
+         has fallen behind. To replicate an existing single server, use replicaof on the new ones instead.",
     )
     .fixed(),
     crate::directives::listeners::LISTENER,
@@ -353,7 +355,11 @@ pub const PARAMS: &[Param] = &[
         ParamKind::Words {
             usage: "host port",
             get: |s| vec![s.replicaof.as_ref().map_or_else(String::new, |m| format!("{} {}", m.host, m.port))],
-            set: |s, w| words::replicaof(w).map(|leader| s.replicaof = leader),
+            set: |s, w| {
+                s.replicaof = words::replicaof(w)?;
+                s.replicates_no_one = s.replicaof.is_none() && w.len() == 2;
+                Ok(())
+            },
         },
         "",
         "The master that this server replicates, as with REPLICAOF.",
@@ -366,12 +372,11 @@ pub const PARAMS: &[Param] = &[
         ParamKind::Bytes { get: |s| &s.masterauth, set: |s, v| s.masterauth = v },
         "",
         "The password that this node sends to the master that it replicates, and to other nodes when it takes a \
-         backup. It also authenticates peers, unless cluster-secret is set. Without either, peers must be on loopback \
-         or use TLS.",
+         backup. Unless cluster-secret is set, it also authenticates peers, and changes as that does. Without either, \
+         peers must be on loopback or use TLS.",
     )
     .alias("primaryauth")
-    .secret()
-    .fixed(),
+    .secret(),
     replication::MASTER_USER,
     replication::MIN_REPLICAS,
     replication::MAX_LAG,

@@ -324,6 +324,8 @@ fn errors_name_file_line_and_reason() {
         ("port 1\n# c\n\nmaxclients abc\n", 4, "maxclients abc", "argument couldn't be parsed into an integer"),
         ("foo bar", 1, "foo bar", "Bad directive or wrong number of arguments"),
         ("save \"unbalanced", 1, "save \"unbalanced", "Unbalanced quotes in configuration line"),
+        ("requirepass \"hush", 1, "requirepass ...", "Unbalanced quotes in configuration line"),
+        ("USER a on >it's", 1, "USER ...", "Unbalanced quotes in configuration line"),
         ("\ntimeout", 2, "timeout", "wrong number of arguments"),
         ("timeout 1 2", 1, "timeout 1 2", "wrong number of arguments"),
         ("save 1", 1, "save 1", "Invalid save parameters"),
@@ -440,6 +442,15 @@ fn directives_that_do_not_go_together_are_refused() {
 }
 
 #[test]
+fn an_equals_sign_is_explained_and_shows_no_password() {
+    for error in [run(&["--requirepass=hush"], &[]), file("requirepass=hush"), file("masterauth=\"hush")] {
+        let error = error.unwrap_err();
+        assert!(!error.contains("hush"), "{error}");
+    }
+    assert!(run(&["--port=7000"], &[]).unwrap_err().ends_with("write a space after port, not '='"));
+}
+
+#[test]
 fn the_sample_file_says_the_defaults() {
     let loaded = file(&sample()).unwrap();
     assert_eq!((loaded.settings, loaded.notes), (Settings::defaults(), Vec::new()));
@@ -470,4 +481,16 @@ fn what_is_hidden_is_shown_to_who_knows_it() {
     let shown = |pattern: &str| get(&Config::defaults(), pattern);
     assert_eq!(shown("RDB-key-save-delay"), [("RDB-key-save-delay".to_owned(), "0".to_owned())]);
     assert!(shown("*").iter().all(|(name, _)| name != "rdb-key-save-delay") && shown("rdb-key-*").is_empty());
+}
+
+#[test]
+fn an_include_after_dir_is_found_there_as_in_redis() {
+    let (there, here) = (("/srv/conf.d/auth.conf", "timeout 1"), ("conf.d/auth.conf", "timeout 2"));
+    for main in ["dir /srv\ninclude conf.d/*.conf", "dir /srv\ninclude conf.d/auth.conf"] {
+        for (files, timeout, warns) in [(&[there][..], 1, false), (&[here], 2, false), (&[here, there], 2, true)] {
+            let loaded = run(&["a.conf"], &[&[("a.conf", main)], files].concat()).unwrap();
+            let has_warned = loaded.notes.iter().any(|note| note.contains("NOT in dir"));
+            assert_eq!((loaded.settings.timeout_seconds, has_warned), (timeout, warns), "{main} {files:?}");
+        }
+    }
 }

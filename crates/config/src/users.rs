@@ -3,9 +3,11 @@
 //! At first the users come from the `user` lines of the configuration, or from the `aclfile`. Once an ACL command has
 //! changed the users, the shared users apply instead. They are stored in the cluster, or in the shard of a standalone
 //! server. In both cases `requirepass` is the password of `default` on this node, until a rule gives that user a
-//! password.
+//! password. A user that was changed in the files since the last start follows the files (`edits`).
 //!
 //! Frequent callers should cache the result of [`Config::users`] until [`Config::users_version`] changes.
+
+mod edits;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,6 +16,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use acl::{Definitions, PubSubDefault, User, Users};
 use parking_lot::{Mutex, RwLock};
 
+pub(crate) use self::edits::record_restored_users;
+use self::edits::{Edits, Record};
 use super::files::{self, Files};
 use super::params::{DirectiveScope, Param, ParamKind};
 use super::settings::Settings;
@@ -128,6 +132,9 @@ pub(super) fn lines(settings: &Settings) -> Vec<Vec<u8>> {
 pub(super) struct UserList {
     /// Increases with every change.
     version: AtomicU64,
+    /// The last version that the process has saved for its next start; `u64::MAX` if it saves none.
+    saved_version: AtomicU64,
+    record: Mutex<Record>,
     present: RwLock<ActiveUsers>,
     watchers: Mutex<Vec<Watcher>>,
 }
@@ -140,6 +147,10 @@ struct ActiveUsers {
     source: Option<(u128, u64)>,
     /// The users before the node's `requirepass` is applied to `default`.
     shared: Users,
+    /// The shared users that the previous process had. They apply in place of `shared` until the data is loaded.
+    saved: Option<Users>,
+    /// They take precedence over `shared` and `saved`.
+    edits: Option<Edits>,
     current: Arc<Users>,
 }
 
@@ -148,8 +159,14 @@ impl UserList {
     pub(super) fn new(settings: &Settings) -> Self {
         let shared = settings.users.clone();
         let current = Arc::new(shared.with_requirepass(&settings.requirepass));
-        let present = RwLock::new(ActiveUsers { source: None, shared, current });
-        Self { version: AtomicU64::new(1), present, watchers: Mutex::default() }
+        let present = RwLock::new(ActiveUsers { source: None, shared, saved: None, edits: None, current });
+        Self {
+            version: AtomicU64::new(1),
+            saved_version: AtomicU64::new(u64::MAX),
+            record: Mutex::default(),
+            present,
+            watchers: Mutex::default(),
+        }
     }
 
     /// Rebuilds the active users after one of their inputs has changed.
@@ -158,9 +175,13 @@ impl UserList {
         let watchers = self.watchers.lock();
         let current = {
             let mut present = self.present.write();
+            // Edits may hide a change of the shared users, which the process has to save all the same.
+            let had_edits = present.edits.is_some();
             change(&mut present);
-            let current = present.shared.with_requirepass(requirepass);
-            if *present.current == current {
+            let stored = present.saved.as_ref().unwrap_or(&present.shared);
+            let edited = present.edits.as_ref().map(|edits| edits.apply(stored));
+            let current = edited.as_ref().unwrap_or(stored).with_requirepass(requirepass);
+            if *present.current == current && !had_edits {
                 return;
             }
             let is_changed = |user: &&Arc<User>| present.current.find(user.name()) != Some(*user);
@@ -183,8 +204,11 @@ impl UserList {
     pub(super) fn ignores(&self, requirepass: &[u8]) -> bool {
         let present = self.present.read();
         let default = present.current.default_user();
-        let is_right = if requirepass.is_empty() { default.needs_no_password() } else { default.accepts(requirepass) };
-        !present.shared.uses_requirepass() && !is_right
+        let is_right = match default.needs_no_password() {
+            true => requirepass.is_empty(),
+            false => !requirepass.is_empty() && default.accepts(requirepass),
+        };
+        !present.current.uses_requirepass() && !is_right
     }
 }
 
@@ -240,6 +264,42 @@ impl Config {
         }
     }
 
+    /// The users of the cluster or shard in their stored form; `None` while the users come from files.
+    pub fn shared_users(&self) -> Option<Vec<u8>> {
+        let present = self.shared.users.present.read();
+        present.source.map(|_| present.shared.to_stored())
+    }
+
+    /// Activates what [`Self::shared_users`] has returned in the previous process, until [`Self::drop_saved_users`].
+    /// Returns false if these users cannot be read.
+    pub fn use_saved_users(&self, stored: &[u8]) -> bool {
+        let Ok(users) = Users::stored(stored) else { return false };
+        self.shared.users.rebuild(&self.current().requirepass, |present| present.saved = Some(users));
+        true
+    }
+
+    /// Records that the process has saved this [`Self::users_version`] for its next start.
+    pub fn record_saved_users(&self, version: u64) {
+        self.shared.users.saved_version.store(version, Ordering::Relaxed);
+    }
+
+    /// Whether the next start would begin with users that are older than this [`Self::users_version`].
+    pub fn is_saving_users(&self, version: u64) -> bool {
+        self.shared.users.saved_version.load(Ordering::Relaxed) < version
+    }
+
+    /// The [`Self::shared_users_version`] that this node confirms to others: 0 until its next start would have it too.
+    pub fn durable_users_version(&self) -> u64 {
+        // Read the shared version FIRST, so that the local version covers it.
+        let version = self.shared_users_version();
+        if self.is_saving_users(self.users_version()) { 0 } else { version }
+    }
+
+    /// Activates the users that the node has adopted meanwhile, or else those of its files.
+    pub fn drop_saved_users(&self) {
+        self.shared.users.rebuild(&self.current().requirepass, |present| present.saved = None);
+    }
+
     /// On a proxy-only node: activates the users that apply on a member.
     pub fn adopt_member_users(&self, users: Users) {
         self.shared.users.rebuild(&self.current().requirepass, |present| present.shared = users);
@@ -279,7 +339,10 @@ impl Config {
     /// If the file cannot be written.
     pub fn save_users(&self) -> std::io::Result<()> {
         let path = self.current().users_file().ok_or(std::io::ErrorKind::NotFound)?;
-        super::rewrite::replace(&path, &self.users().file())
+        let users = self.users();
+        super::rewrite::replace(&path, &users.file())?;
+        self.record_file_users(&users);
+        Ok(())
     }
 }
 
@@ -296,6 +359,19 @@ mod tests {
         let rules = rules.iter().map(|rule| rule.as_bytes());
         users.insert(users.changed(b"ann", rules, PubSubDefault::default()).unwrap());
         users.to_stored()
+    }
+
+    #[test]
+    fn a_requirepass_that_nopass_overrides_counts_as_ignored() {
+        let mut users = Users::default();
+        for rule in [">secret", "nopass"] {
+            users.insert(users.changed(b"default", [rule.as_bytes()], PubSubDefault::default()).unwrap());
+        }
+        let config = config("pw");
+        config.adopt_users(7, 2, &users.to_stored());
+        assert_eq!(config.overridden_users(&Users::default()), ["default"]);
+        assert!(config.plan(&[(b"requirepass", b"new")], true).is_err());
+        assert!(config.plan(&[(b"requirepass", b"")], true).is_ok());
     }
 
     #[test]

@@ -82,6 +82,7 @@ pub use reconciler::{forbids_meeting, request_leadership, reset};
 pub use recovery::requests::LocalCopy;
 pub use replicas::resources::{OpenCrashMarker, ReplicaResources};
 pub use shard_map::ShardMap;
+pub use single_shard::conflict::{Rival, RivalRole};
 pub use single_shard::state::OpenPort;
 pub use sole_voter::{LocalReplica, LocalReplicas, StoredCluster};
 pub use start::run;

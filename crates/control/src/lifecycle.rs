@@ -10,16 +10,24 @@ pub enum Failure {
     /// This node is vote-only, and its shard has given its vote to another server. The node has to restart without a
     /// replica.
     VoteReassigned,
+    /// This node is vote-only, and the servers of its shard have started an unrelated one. The node may have the last
+    /// copy of the data, and has to restart with another directory.
+    ShardReplaced,
+    /// The server at this address has continued the shard without this node. The node has to restart, and then serves
+    /// no data.
+    Superseded(String),
     /// Any other failure, with its reason.
     Fatal(String),
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::VoteReassigned => "another server has got the vote of this one",
-            Self::Fatal(why) => why,
-        })
+        match self {
+            Self::VoteReassigned => f.write_str("another server has got the vote of this one"),
+            Self::ShardReplaced => f.write_str("the servers have started another shard"),
+            Self::Superseded(survivor) => write!(f, "{survivor} has continued the shard without this server"),
+            Self::Fatal(why) => f.write_str(why),
+        }
     }
 }
 

@@ -6,8 +6,10 @@
 //! (`voter_set.rs`). A Sentinel adds a vote-only member in the same way. Failover priorities are in `failover/`.
 
 pub(crate) mod bootstrap;
+pub(crate) mod conflict;
 pub(crate) mod initial_members;
 pub(crate) mod join;
+pub(crate) mod second_master;
 pub(crate) mod state;
 pub(crate) mod superseded;
 pub(crate) mod voter_set;

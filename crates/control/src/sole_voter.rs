@@ -66,10 +66,10 @@ impl LocalReplica {
     }
 
     /// As [`Self::record`], for a node that had the manifest `former`. The node keeps its peer port open, so that the
-    /// voters that it has given up learn of that.
-    pub fn record_after(&self, former: &[u8]) -> Vec<u8> {
+    /// voters that it has given up learn of that. It will look for other survivors at the peer addresses `given_up`.
+    pub fn record_after(&self, former: &[u8], given_up: Vec<String>) -> Vec<u8> {
         let peering = ReplicaManifest::decode(former).ok().and_then(|former| former.peering);
-        let alone = |known| Peering { is_vote_only: false, join_addresses: Vec::new(), abandoned: None, ..known };
+        let alone = |known| Peering { is_vote_only: false, join_addresses: given_up, abandoned: None, ..known };
         ReplicaManifest { peering: peering.map(alone), ..self.manifest() }.encode()
     }
 
@@ -100,10 +100,15 @@ impl StoredCluster {
     }
 }
 
+/// Whether an operator has made this node the only voter, and no other voter has joined since.
+pub(crate) fn is_alone(node: &ControlPlane) -> bool {
+    node.local.manifest().shards.iter().any(|held| held.since == ALONE)
+}
+
 /// The nodes that the startup quarantine check asks about this node's replica, in addition to the members in its log.
 /// Empty for a sole voter.
 pub(crate) fn others(node: &ControlPlane, listed: Option<&InitialMembers>) -> Vec<PeerAddress> {
-    if node.local.manifest().shards.iter().any(|held| held.since == ALONE) {
+    if is_alone(node) {
         return Vec::new();
     }
     listed.map_or_else(Vec::new, InitialMembers::others)
@@ -112,7 +117,7 @@ pub(crate) fn others(node: &ControlPlane, listed: Option<&InitialMembers>) -> Ve
 /// Clears the `ALONE` mark once the group has other voters. From then on those voters can detect an older copy of the
 /// directory.
 pub(crate) fn follow(node: &ControlPlane, status: &Status) -> io::Result<()> {
-    if status.voters.len() < 2 || node.local.manifest().shards.iter().all(|held| held.since != ALONE) {
+    if status.voters.len() < 2 || !is_alone(node) {
         return Ok(());
     }
     node.local.change_manifest(|manifest| manifest.shards.iter_mut().for_each(|held| held.since = 0))

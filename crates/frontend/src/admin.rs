@@ -37,6 +37,7 @@ mod report;
 mod servers;
 mod slot_owners;
 pub(crate) mod status;
+mod stuck_replicas;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -17,6 +17,14 @@ pub(crate) const NOT_SENT: &str = "ERR an earlier reply exceeds the limits of th
 /// is current.
 pub(crate) const MASTERDOWN: &str = "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.";
 
+/// Why a server serves no data after `rival` has superseded it. The text has no error code.
+pub(crate) fn superseded(rival: &control::Rival) -> String {
+    format!(
+        "{rival}, and this server has other data. REPLICAOF with the master's address discards that data. \
+         REPLICAOF NO ONE makes this server a separate master"
+    )
+}
+
 /// The errors which say that a command's shard has no leader with a majority.
 const UNAVAILABLE: [&str; 4] = [UNCERTAIN, DOWN, NOREPLICAS, MASTERDOWN];
 

@@ -378,6 +378,34 @@ impl Frontend {
         self.service.resume_following(left_at).await;
     }
 
+    /// The databases from `first` on that have keys, each with its number of keys.
+    pub async fn key_counts_from(&self, first: u8) -> Vec<(u8, u64)> {
+        let databases = first..keyspace::DATABASE_COUNT as u8;
+        if databases.is_empty() {
+            return Vec::new();
+        }
+        let home = self.service.control.home();
+        let data = home.shard.read_data().await;
+        let counts = databases.map(|database| (database, data.key_count(database.into()) as u64));
+        counts.filter(|(_, count)| *count > 0).collect()
+    }
+
+    /// Runs REPLICAOF NO ONE on a server that replicates from Redis or Valkey.
+    ///
+    /// # Errors
+    /// If the shard's log does not accept the change now.
+    pub async fn stop_replicating(&self) -> Result<(), ErrorLine> {
+        self.service.promote_to_master().await
+    }
+
+    /// Makes the edits of the users in the node's files apply on all nodes.
+    ///
+    /// # Errors
+    /// If no majority accepts the change now.
+    pub async fn share_user_edits(&self) -> Result<(), ErrorLine> {
+        crate::session::share_user_edits(&self.service).await
+    }
+
     /// Whenever this node leads the shard, replicates from the source recorded in the shard's log. Runs forever, except
     /// in a cluster, where it returns.
     pub async fn follow_while_leading(&self) {
@@ -393,8 +421,11 @@ impl Frontend {
     /// expired.
     pub fn finish_loading(&self, keys: u64, expired: u64) {
         let service = &self.service;
-        // As in Redis, the data that was loaded at the start does not count as changes since the last save.
-        service.persistence.saving.count_from(service.control.home().shard.revision.load(Ordering::Relaxed));
+        // The data of a file does not count as changes since the last save. That of the log does, as in Redis with an
+        // append-only file, because the last RDB file may lack any of it.
+        if keys > 0 {
+            service.persistence.saving.count_from(service.control.home().shard.revision.load(Ordering::Relaxed));
+        }
         service.persistence.loading.end(keys, expired);
     }
 

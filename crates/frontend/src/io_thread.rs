@@ -14,7 +14,7 @@ use crate::connection::{Connection, Io};
 use crate::peers;
 use crate::proxy::transaction::recovery::recover_transactions;
 use crate::pubsub::{PubSub, Subscriptions};
-use crate::replication::step_down;
+use crate::replication::{second_master, step_down};
 use crate::service::Service;
 use crate::session::Session;
 use crate::wake_queue::WakeQueue;
@@ -71,13 +71,14 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
     };
     let saving = (number == 0).then(|| tasks::spawn(Arc::clone(&io.node).follow_save_points()));
     let stepping_down = (number == 0).then(|| tasks::spawn(step_down::watch(Arc::clone(&io.node))));
-    let closing_idle = (number == 0).then(|| {
+    let upkeep = (number == 0).then(|| {
         let node = Arc::clone(&io.node);
         tasks::spawn(async move {
             tokio::join!(
                 node.backend.close_idle_connections(),
                 node.request_ids.release_idle_sessions(),
                 node.queries.cursors.expire_regularly(&node.clock),
+                second_master::watch(&node),
                 recover_transactions(&node)
             );
         })
@@ -97,7 +98,7 @@ pub(crate) async fn run(number: u16, node: Arc<Service>, mut accepted: mpsc::Rec
     }
     distributing.abort();
     waking.abort();
-    saving.iter().chain(&closing_idle).chain(&stepping_down).chain(&exchanging).for_each(JoinHandle::abort);
+    saving.iter().chain(&upkeep).chain(&stepping_down).chain(&exchanging).for_each(JoinHandle::abort);
     of_channels.iter().for_each(JoinHandle::abort);
 }
 
@@ -140,7 +141,7 @@ fn start_pubsub(io: &Rc<Io>, pubsub: &Rc<PubSub>) -> [JoinHandle<()>; 2] {
         bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
     };
     [
-        tasks::spawn(Rc::clone(pubsub).distribute(bytes_max, wake)),
+        tasks::spawn(Rc::clone(pubsub).distribute(Arc::clone(&node.stats.memory), bytes_max, wake)),
         tasks::spawn(follow_slots(Arc::clone(node), Rc::clone(pubsub))),
     ]
 }

@@ -26,6 +26,8 @@ pub(crate) struct Notifier {
     pub(crate) tracking: Arc<Tracking>,
     /// The clients that have called MONITOR.
     pub(crate) monitors: Arc<Monitors>,
+    /// The names of commands, which the scripts of each replica get along with the subscriber counts.
+    renames: Arc<commands::Renames>,
     /// The event classes that `notify-keyspace-events` enables.
     classes: RwLock<EventClasses>,
     /// Whether `classes` is not empty. If it is empty, callers skip the lock.
@@ -52,6 +54,7 @@ impl Notifier {
             subscriber_index,
             tracking,
             monitors: Arc::new(Monitors::new(Arc::clone(memory))),
+            renames: Arc::clone(&config.current().renames),
             classes: RwLock::default(),
             has_classes: AtomicBool::new(false),
             miss_stream: RwLock::default(),
@@ -73,7 +76,7 @@ impl Notifier {
     /// Makes a replica report its changes to the notifier. `is_home`: this is the home replica, which clients use even
     /// while it does not lead.
     pub(crate) fn follow(self: &Arc<Self>, shard: &Shard, is_home: bool) {
-        shard.count_subscribers(&self.subscriber_index.for_scripts);
+        shard.show_to_scripts(&self.subscriber_index.for_scripts, &self.renames);
         shard.report_to(&(Arc::clone(self) as Arc<dyn ChangeObserver>), is_home);
     }
 

@@ -25,6 +25,7 @@
 mod cluster_counts;
 mod count_table;
 mod counts;
+mod delivery_limit;
 mod key_events;
 mod queue;
 mod subscribers;
@@ -46,6 +47,7 @@ pub(crate) use cluster_counts::ClusterCounts;
 pub(crate) use count_table::CountTable;
 pub(crate) use counts::SubscriberIndex;
 use counts::{PatternCache, Receivers};
+use delivery_limit::DeliveryLimit;
 pub(crate) use key_events::{KeyEvents, may_get_events};
 use queue::QueueItem;
 use subscribers::{Registry, Subscriber};
@@ -154,12 +156,18 @@ impl PubSub {
 
     /// Delivers the items of this thread's queue to its subscribers, forever. `bytes_max` returns the limit of one
     /// subscriber's pending output. `wake` wakes a connection.
-    pub(crate) async fn distribute(self: Rc<Self>, bytes_max: impl Fn() -> usize, wake: impl Fn(Route)) {
+    pub(crate) async fn distribute(
+        self: Rc<Self>,
+        memory: Arc<shard::NodeMemory>,
+        bytes_max: impl Fn() -> usize,
+        wake: impl Fn(Route),
+    ) {
         let queue = &self.subscriber_index.queues[usize::from(self.io)];
         let (mut taken, mut delivery_count) = (Vec::new(), 0);
+        let mut limit = DeliveryLimit::new(memory);
         loop {
             queue.take(&mut taken).await;
-            let bytes_max = bytes_max();
+            limit.bytes_max = bytes_max();
             for source in [ChangeSource::Replicas, ChangeSource::Masters] {
                 if queue.has_lost_events(source) {
                     self.subscribers.borrow().close_event_subscribers(source);
@@ -169,7 +177,7 @@ impl PubSub {
                 let weight = item.weight();
                 match item {
                     QueueItem::PubSubMessage { pubsub_message, patterns } => {
-                        delivery_count += self.subscribers.borrow().deliver(&pubsub_message, &patterns, bytes_max);
+                        delivery_count += self.subscribers.borrow().deliver(&pubsub_message, &patterns, &limit);
                     }
                     QueueItem::FromNode(messages, done) => {
                         for pubsub_message in messages {
@@ -189,7 +197,7 @@ impl PubSub {
                         }
                     }
                     QueueItem::Events(events) => {
-                        delivery_count += self.subscribers.borrow().deliver_events(&events, bytes_max);
+                        delivery_count += self.subscribers.borrow().deliver_events(&events, &limit);
                     }
                     QueueItem::Wake(route) => wake(route),
                 }

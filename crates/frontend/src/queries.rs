@@ -2,10 +2,11 @@
 
 mod cursors;
 
+use std::io;
 use std::sync::Arc;
 
 use platform::tasks::Spawner;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 use cursors::Cursors;
 
@@ -13,7 +14,7 @@ use cursors::Cursors;
 pub(crate) const THREADS_MAX: u32 = 8;
 
 pub(crate) struct NodeQueries {
-    pub(crate) threads: Spawner,
+    threads: Spawner,
     /// One permit for each thread that may run.
     pub(crate) turns: Arc<Semaphore>,
     pub(crate) cursors: Cursors,
@@ -22,5 +23,21 @@ pub(crate) struct NodeQueries {
 impl NodeQueries {
     pub(crate) fn new(threads: Spawner) -> Self {
         Self { threads, turns: Arc::new(Semaphore::new(THREADS_MAX as usize)), cursors: Cursors::default() }
+    }
+
+    /// Runs `work` on a thread of its own, and returns its result; `None` if the node is stopping. `work` also returns
+    /// values to free, which the thread drops after it has sent the result.
+    pub(crate) async fn run_on_thread<T: Send + 'static, Held>(
+        &self,
+        work: impl FnOnce() -> (T, Held) + Send + 'static,
+    ) -> io::Result<Option<T>> {
+        let (done, ended) = oneshot::channel();
+        let run = async move {
+            let (result, _held) = work();
+            // The client may have gone.
+            drop(done.send(result));
+        };
+        self.threads.submit(Box::new(move || Box::pin(run)))?;
+        Ok(ended.await.ok())
     }
 }

@@ -67,6 +67,7 @@ impl QueryHost for Attempt<'_> {
         match self.is_brief {
             true if steps <= BRIEF_STEPS_MAX => return Ok(()),
             true => self.retry.set(Some(Retry::OnThread)),
+            false if self.read.is_some() && self.node.stats.memory.is_short_for_views() => return Err(NO_MEMORY.into()),
             false if self.has_time(timeout_ms) => return Ok(()),
             false => (),
         }

@@ -9,6 +9,7 @@ use config::{Config, Plan};
 use control::ControlPlane;
 use parking_lot::Mutex;
 use platform::DynClock;
+use raft::Clock as _;
 use shard::{Inbox, Replica, Stats};
 
 use crate::auth::state::AuthState;
@@ -87,8 +88,12 @@ impl Service {
     /// subscribers that have lost the permission for a channel.
     pub(crate) fn follow_users(self: &Arc<Self>) {
         let weak = Arc::downgrade(self);
+        let last = Mutex::new(self.config.users());
         self.config.watch_users(move |users| {
             if let Some(service) = weak.upgrade() {
+                if std::mem::replace(&mut *last.lock(), Arc::clone(users)).file() != users.file() {
+                    service.stats.users_changed_ms.store(service.clock.wall_ms(), Ordering::Relaxed);
+                }
                 let is_deleted = |client: &Arc<Client>| users.find(&client.summary.lock().user).is_none();
                 let deleted = service.clients.all().into_iter().filter(is_deleted);
                 deleted.for_each(|client| client.killed.store(true, Ordering::Relaxed));

@@ -54,7 +54,9 @@ use crate::client::registry::{ChangeSource, Client};
 use crate::pubsub::Subscriptions;
 use crate::service::Service;
 pub(crate) use crate::slow_scripts::BUSY;
+
 use auth::login::Login;
+pub(crate) use auth::users::share_user_edits;
 pub(crate) use blocking::BlockingCommand;
 use client::profile::Profile;
 pub(crate) use client::profile::{publish_buffers, publish_input, publish_timeout};

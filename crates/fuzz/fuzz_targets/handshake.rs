@@ -34,4 +34,5 @@ fuzz_target!(|input: (&[u8], &[u8])| {
     }
 
     let _ = pki::Certificate::read(file);
+    let _ = pki::Revocations::default().add(file);
 });

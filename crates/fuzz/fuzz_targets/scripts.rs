@@ -200,6 +200,7 @@ fn run(engine: &mut Engine, body: &[u8]) -> Outcome {
         steps_max: STEPS_MAX,
         memory_bytes_max: usize::MAX,
         keeps_variables: false,
+        is_dry_run: false,
         watch: None,
     };
     let mut reply = Reply::new(Protocol::Resp3);

@@ -21,15 +21,19 @@ use commands::StoredModule;
 use crate::definitions::Definitions;
 use crate::environment::Environment;
 use crate::remote::layout::Endpoint;
+use crate::remote::leftovers;
 use crate::remote::target::Target;
 use crate::remote::writer::{ExistingKeyPolicy, Writer, unchanged};
 use crate::summary::Summary;
 use crate::users::UserCopy;
 use crate::{index_transfer, module_transfer};
 use checks::{Comparison, Counts};
-use keys::{Depth, KeyCopier};
+use keys::{KeyCopier, Pass};
 use origin::Origin;
 use streamed::Streams;
+
+const ONLY_KEYS_DELETED: &str = "--mirror deletes only keys. Users, functions and search indexes that the source lacks \
+                                 stay in the target: see ACL USERS, FUNCTION LIST and FT._LIST there";
 
 /// The pause before the replication streams are read again, if they showed no change.
 const READ_STREAMS_EVERY: Duration = Duration::from_millis(100);
@@ -107,13 +111,18 @@ impl LiveCopy<'_> {
     fn run(&mut self) -> Result<Summary, String> {
         let mut definitions = self.read_definitions()?;
         let preflight = checks::preflight(&mut self.origin, &mut self.keys, self.options.is_dry_run)?;
+        if self.options.deletes_others && self.keys.total == 0 {
+            checks::refuse_to_empty(&mut self.keys.writer.target)?;
+        }
         if self.options.is_dry_run {
+            leftovers::remove(&mut self.keys.writer, true)?;
             self.plan_indexes(&definitions)?;
             self.plan_modules(&mut definitions)?;
             self.definitions = definitions;
             return Ok(self.summary(preflight));
         }
         self.write_code(definitions)?;
+        leftovers::remove(&mut self.keys.writer, false)?;
         self.streams = Streams::start(&mut self.origin, &mut self.keys)?;
         if self.streams.is_some() {
             self.announce_caught_up("all keys are sent, and changes follow");
@@ -172,7 +181,7 @@ impl LiveCopy<'_> {
                 None => self.streams = None,
             }
         }
-        let changed = self.keys.pass(&mut self.origin, Depth::Values, &mut || ())?;
+        let changed = self.keys.pass(&mut self.origin, Pass::Repeated, &mut |_| ())?;
         if changed > 0 {
             self.announce_caught_up(&format!(
                 "a pass over all keys has sent {changed}. The copy is complete when a pass finds no change"
@@ -186,15 +195,16 @@ impl LiveCopy<'_> {
         // Without replication streams, this scan is unnecessary: the last round was a SCAN pass that found no
         // difference.
         if let Some(streams) = &mut self.streams
-            && self.keys.pass(&mut self.origin, Depth::Names, &mut || streams.keep_alive())? > 0
+            && self.keys.pass(&mut self.origin, Pass::Final, &mut |origin| streams.tend(origin))? > 0
         {
             return Ok(Comparison::SourceChanged);
         }
-        let mut keep_alive = || self.streams.iter_mut().for_each(Streams::keep_alive);
+        let mut tend = |origin: &mut Origin<'_>| self.streams.iter_mut().for_each(|streams| streams.tend(origin));
         if self.options.deletes_others {
-            checks::delete_others(&mut self.keys, &mut keep_alive)?;
+            self.environment.print_status(ONLY_KEYS_DELETED);
+            checks::delete_others(&mut self.keys, &mut || tend(&mut self.origin))?;
         }
-        let comparison = checks::compare(&mut self.origin, &mut self.keys, &mut keep_alive)?;
+        let comparison = checks::compare(&mut self.origin, &mut self.keys, &mut tend)?;
         if self.streams.is_some() && !self.round()? {
             return Ok(Comparison::SourceChanged);
         }

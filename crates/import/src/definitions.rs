@@ -41,6 +41,12 @@ impl Definitions {
         self.users.add_file(file)
     }
 
+    /// Leaves the user `default` to the caller. Returns the arguments of ACL SETUSER for it, unless it lets everybody do
+    /// everything.
+    pub fn take_default_user(&mut self) -> Option<Vec<Vec<u8>>> {
+        self.users.take_default()
+    }
+
     /// Replaces the function libraries, the modules and the search indexes by those that a shard stores ([`rdb::Definitions`]).
     ///
     /// # Errors

@@ -5,38 +5,55 @@ use crate::remote::link::{Failure, Link};
 
 /// The length of the mark that ends a diskless transfer.
 const MARK_BYTES: usize = 40;
+/// A full cache may evict this fraction of its memory for the backlog.
+const EVICTED_DIVISOR: u64 = 100;
+
+/// How a master delimits the RDB file of a full sync.
+pub enum Delimiter {
+    /// The file has this many bytes.
+    Length(u64),
+    /// A diskless transfer: this mark follows the file.
+    Mark(Vec<u8>),
+}
+
+impl Delimiter {
+    /// Parses the line that precedes the file: `$LENGTH` or `$EOF:MARK`.
+    pub fn parse(line: &str) -> Option<Self> {
+        let rest = line.strip_prefix('$')?;
+        match rest.strip_prefix("EOF:") {
+            Some(mark) => (mark.len() == MARK_BYTES).then(|| Self::Mark(mark.into())),
+            None => rest.parse().ok().map(Self::Length),
+        }
+    }
+}
 
 /// The rest of an RDB file that a master is sending.
-pub(crate) enum Transfer {
-    /// This many bytes are left.
-    Sized(u64),
-    /// A diskless transfer, which ends with `mark`. The bytes in `held` may be the beginning of the mark.
-    Marked { mark: Vec<u8>, held: Vec<u8> },
+pub(crate) struct Transfer {
+    rest: Delimiter,
+    /// The last bytes of a diskless transfer, which may be the beginning of the mark.
+    held: Vec<u8>,
 }
 
 impl Transfer {
     /// Reads the line that precedes the file.
     pub(crate) fn begin(link: &mut Link) -> Result<Self, String> {
         let line = link.line()?;
-        if let Some(mark) = line.strip_prefix("$EOF:").filter(|mark| mark.len() == MARK_BYTES) {
-            return Ok(Self::Marked { mark: mark.into(), held: Vec::new() });
-        }
-        let length = line.strip_prefix('$').and_then(|length| length.parse().ok());
-        length.map(Self::Sized).ok_or_else(|| format!("{} sends no data: {line}", link.address()))
+        let rest = Delimiter::parse(&line).ok_or_else(|| format!("{} sends no data: {line}", link.address()))?;
+        Ok(Self { rest, held: Vec::new() })
     }
 
     /// Reads the next bytes of the file; `None` at its end.
     pub(crate) fn read(&mut self, link: &mut Link) -> Result<Option<Vec<u8>>, String> {
-        match self {
-            Self::Sized(0) => Ok(None),
-            Self::Sized(left) => link.bytes(*left).inspect(|bytes| *left -= bytes.len() as u64).map(Some),
-            Self::Marked { mark, held } => {
-                let mut bytes = std::mem::take(held);
+        match &mut self.rest {
+            Delimiter::Length(0) => Ok(None),
+            Delimiter::Length(left) => link.bytes(*left).inspect(|bytes| *left -= bytes.len() as u64).map(Some),
+            Delimiter::Mark(mark) => {
+                let mut bytes = std::mem::take(&mut self.held);
                 bytes.extend(link.bytes(u64::MAX)?);
                 // The master sends nothing after the mark until the replica has acknowledged the file.
-                *held = bytes.split_off(bytes.len().saturating_sub(MARK_BYTES));
-                if held == mark {
-                    *self = Self::Sized(0);
+                self.held = bytes.split_off(bytes.len().saturating_sub(MARK_BYTES));
+                if self.held == *mark {
+                    self.rest = Delimiter::Length(0);
                 }
                 Ok(Some(bytes))
             }
@@ -44,30 +61,55 @@ impl Transfer {
     }
 }
 
-/// Fails if a full sync could make the source refuse its clients' writes. Without `repl-diskless-sync` the source
-/// writes a `dump.rdb` first, and answers `-MISCONF` if that fails.
+/// Fails if PSYNC could make the source refuse its clients' writes, or evict their keys, or if it would miss
+/// writes.
 pub(crate) fn check_harmless(link: &mut Link) -> Result<(), String> {
     let info = InfoFields::ask(link, "default")?;
-    let has_saved =
-        info.number("rdb_last_bgsave_time_sec").is_some() && info.field("rdb_last_bgsave_status") == Some("ok");
-    if has_saved || info.field("cairn_version").is_some() {
+    if info.field("cairn_version").is_some() {
         return Ok(());
     }
-    let mut setting = |name: &str| match link.call(&[b"CONFIG", b"GET", name.as_bytes()]) {
-        Ok(reply) => Ok(link.texts(&reply)?.into_iter().nth(1)),
-        Err(Failure::Refused(_)) => Ok(None),
-        Err(Failure::Lost(why)) => Err(why),
-    };
-    let is_harmless = setting("repl-diskless-sync")?.is_some_and(|value| value == b"yes")
-        || setting("save")?.is_some_and(|value| value.is_empty())
-        || setting("stop-writes-on-bgsave-error")?.is_some_and(|value| value == b"no");
-    is_harmless.then_some(()).ok_or_else(|| {
-        format!(
-            "{} might refuse writes if it could not save a dump.rdb for PSYNC: let a BGSAVE succeed there, or set \
-             repl-diskless-sync yes and allow CONFIG GET",
+    if info.field("slave_read_only") == Some("0") {
+        return Err(format!("{} is a writable replica, whose own writes are not in its stream", link.address()));
+    }
+    if !has_memory_for_backlog(&info) {
+        return Err(format!(
+            "{} has no room below maxmemory for the backlog that PSYNC needs: lower repl-backlog-size there",
             link.address()
-        )
-    })
+        ));
+    }
+    check_saving(link)
+}
+
+/// The first replica makes a server fill its replication backlog, which counts towards `maxmemory`.
+fn has_memory_for_backlog(info: &InfoFields) -> bool {
+    let number = |name| info.number(name).unwrap_or(0);
+    let (limit, counted) =
+        (number("maxmemory"), number("used_memory").saturating_sub(number("mem_not_counted_for_evict")));
+    // A backlog that exists fills without another replica too.
+    let growth = if number("repl_backlog_active") > 0 { 0 } else { number("repl_backlog_size") };
+    let evicts = info.field("maxmemory_policy") != Some("noeviction");
+    let tolerated = if evicts { limit / EVICTED_DIVISOR } else { 0 };
+    limit == 0 || growth <= limit.saturating_sub(counted).max(tolerated)
+}
+
+/// Without `repl-diskless-sync` the source writes a `dump.rdb` first, and answers `-MISCONF` if that fails. An earlier
+/// save does not prove that the next one succeeds.
+fn check_saving(link: &mut Link) -> Result<(), String> {
+    for (name, harmless) in [("repl-diskless-sync", "yes"), ("save", ""), ("stop-writes-on-bgsave-error", "no")] {
+        let setting = match link.call(&[b"CONFIG", b"GET", name.as_bytes()]) {
+            Ok(reply) => link.texts(&reply)?,
+            Err(Failure::Refused(_)) => break,
+            Err(Failure::Lost(why)) => return Err(why),
+        };
+        if setting.get(1).is_some_and(|value| value == harmless.as_bytes()) {
+            return Ok(());
+        }
+    }
+    Err(format!(
+        "{} might refuse writes if it could not save a dump.rdb for PSYNC: set repl-diskless-sync yes there, and allow \
+         CONFIG GET",
+        link.address()
+    ))
 }
 
 #[cfg(test)]
@@ -94,6 +136,16 @@ mod tests {
         fn flush(&mut self) -> io::Result<()> {
             Ok(())
         }
+    }
+
+    #[test]
+    fn an_earlier_save_allows_no_psync_even_for_search_indexes() {
+        let info = "rdb_last_bgsave_time_sec:0\r\nrdb_last_bgsave_status:ok\r\n";
+        let setting = |value: &str| format!("*2\r\n+name\r\n+{value}\r\n");
+        let settings = ["no", "3600 1", "yes"].map(setting).concat();
+        let sent = format!("${}\r\n{info}\r\n{settings}*1\r\n+an-index\r\n", info.len());
+        let mut link = Link::open(&move |_| Ok(Box::new(Pieces(sent.bytes().collect(), 1))), "", "", b"").unwrap();
+        assert!(check_harmless(&mut link).unwrap_err().contains("set repl-diskless-sync yes"));
     }
 
     #[test]

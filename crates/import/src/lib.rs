@@ -23,6 +23,7 @@
 //!
 //! - `link` is a connection to one server, and `layout` knows which master owns which slot.
 //! - `target` routes commands to the masters of the target, and `writer` writes keys to the target and counts them.
+//! - `leftovers` removes the parts of large values that a killed copy has left in the target.
 //!
 //! The caller decides where the commands run. A server that loads its own files runs them through its shard's log, and
 //! treats no key as expired until all of them have run ([`Source`] says why). [`send`] sends them to another server.
@@ -59,12 +60,13 @@ pub use definitions::Definitions;
 pub use environment::Environment;
 pub use error::ImportError;
 pub use files::absolute::absolute;
-pub use files::discovery::{FileNames, FileSet, find, of_path};
+pub use files::discovery::{FileNames, FileSet, find_dump, find_log, fingerprint, of_path, warn_of_part};
 pub use files::log::{Damage, LogCommands};
 pub use files::manifest::Manifest;
 pub use files::reader::{ReadStatus, Reader, ReaderOptions};
 pub use files::replay::Replay;
 pub use files::source::{Source, SourceOptions};
+pub use full_sync::Delimiter;
 pub use indexes::Indexes;
 pub use modules::LoadedModules;
 pub use remote::layout::Endpoint;

@@ -2,6 +2,7 @@
 
 pub(crate) mod info;
 pub(crate) mod layout;
+pub(crate) mod leftovers;
 pub(crate) mod link;
 pub(crate) mod target;
 pub(crate) mod writer;

@@ -18,6 +18,7 @@ use crate::files::discovery::FileSet;
 use crate::files::source::SourceOptions;
 use crate::key_command::{Effect, KeyName, created, effect, expiry_ms, may_have_expired, show_key};
 use crate::remote::layout::Endpoint;
+use crate::remote::leftovers;
 use crate::remote::target::Target;
 use crate::remote::writer::{Conflicts, ExistingKeyPolicy, Writer, unchanged};
 use crate::summary::{DatabaseCounts, Summary};
@@ -42,8 +43,19 @@ pub struct SendOptions {
     pub warns_of_empty_slots: bool,
     /// Whether the values are read back. That fails if applications change them meanwhile.
     pub compares_values: bool,
+    /// The options that a second run needs to read the same data, for the advice after a failure.
+    pub repeat_with: Option<String>,
     /// Whether to stop before the first write.
     pub is_dry_run: bool,
+}
+
+impl SendOptions {
+    /// Completes the advice "run the command again".
+    fn how_to_repeat(&self) -> String {
+        let replace = (self.existing == ExistingKeyPolicy::Refuse).then_some("--replace");
+        let added: Vec<&str> = replace.into_iter().chain(self.repeat_with.as_deref()).collect();
+        if added.is_empty() { "as it is".to_owned() } else { format!("with {}", added.join(" ")) }
+    }
 }
 
 /// Copies the keys, functions and indexes in `files`, and the scripts and users in `definitions`, to the target at `endpoint`.
@@ -82,8 +94,9 @@ pub fn send(
                 existing == ExistingKeyPolicy::Keep,
                 &mut definitions.left_out,
             )?;
+            leftovers::remove(&mut writer, options.is_dry_run)?;
             if !options.is_dry_run {
-                writer.has_begun = !modules.is_empty();
+                writer.has_begun |= !modules.is_empty();
                 module_transfer::write(&mut writer.target, &modules)?;
                 write(&contents, &definitions, &indexes, &mut writer)?;
                 compare(&contents, &mut writer, &mut databases, environment)?;
@@ -95,9 +108,7 @@ pub fn send(
             Ok(databases)
         });
     Ok(Summary {
-        databases: sent.map_err(|why| {
-            writer.failure(&why, if existing == ExistingKeyPolicy::Refuse { "with --replace" } else { "as it is" })
-        })?,
+        databases: sent.map_err(|why| writer.failure(&why, &options.how_to_repeat()))?,
         source_masters: None,
         definitions: definitions.counts(),
         warnings: contents
@@ -205,28 +216,31 @@ fn compare(
     first.map_or(Ok(()), |(database, key)| Err(lacks(&writer.target, missing, &show_key(database, &key))))
 }
 
-/// Fails if a key that was written has another value than in the files. Returns a warning if some could not be read.
+/// Fails if a key that was written has another value or TTL than in the files. Returns a warning if some could not be read.
 fn compare_values(
     contents: &Contents<'_>,
     Writer { target, kept, .. }: &mut Writer<'_>,
 ) -> Result<Option<String>, String> {
     let mut check = ValueCheck::default();
     // A value is complete when the next key begins.
-    let mut open = None::<(KeyName, ValueDigest)>;
+    let mut open = None::<(KeyName, ValueDigest, Option<u64>)>;
     contents.pass("comparing values", &mut |batch| {
         batch.iter().try_for_each(|command| {
             command.with_arguments(|arguments| {
                 if let Effect::Creates(key) = effect(arguments) {
-                    open.take().map(|(name, value)| check.add(target, name, value)).transpose()?;
+                    open.take().map(|(name, value, expiry)| check.add(target, name, value, expiry)).transpose()?;
                     let name = (command.database, key.to_vec());
-                    open = (!kept.contains(&name)).then(|| (name, ValueDigest::default()));
+                    open = (!kept.contains(&name)).then(|| (name, ValueDigest::default(), None));
                 }
-                open.iter_mut().for_each(|(_, value)| value.add_command(arguments));
+                if let Some((_, value, expiry)) = &mut open {
+                    value.add_command(arguments);
+                    *expiry = expiry_ms(arguments).or(*expiry);
+                }
                 Ok(())
             })
         })
     })?;
-    open.map(|(name, value)| check.add(target, name, value)).transpose()?;
+    open.map(|(name, value, expiry)| check.add(target, name, value, expiry)).transpose()?;
     check.finish(target)
 }
 

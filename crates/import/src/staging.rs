@@ -1,5 +1,8 @@
 //! A large value takes several commands. The target builds it under a temporary staging key, which the last command
 //! renames. So a failed import never leaves a partial value under its real name.
+//!
+//! A staging key has no TTL: the target would evict it first under a `volatile-*` policy, and the user would need
+//! further permissions. After `kill -9`, the next copy removes the key (`remote/leftovers.rs`).
 
 use resp::Arguments;
 use slot::Slot;
@@ -9,6 +12,8 @@ use crate::key_command::{Effect, KeyName, effect};
 
 /// The text between a staging key's hash tag and the real key name.
 const STAGED: &[u8] = b"}cairn-import:";
+/// The pattern that matches every staging key.
+pub(crate) const STAGED_PATTERN: &[u8] = b"*}cairn-import:*";
 
 /// Redirects the commands of large values to staging keys.
 pub(crate) struct Stager {
@@ -64,5 +69,17 @@ fn staging_key(key: &[u8]) -> Vec<u8> {
 
 /// Whether this is a staging key, under which a large value is assembled.
 pub(crate) fn is_staged(key: &[u8]) -> bool {
-    key.starts_with(b"{") && key.iter().position(|byte| *byte == b'}').is_some_and(|end| key[end..].starts_with(STAGED))
+    let name = key.iter().position(|byte| *byte == b'}').and_then(|end| key[end..].strip_prefix(STAGED));
+    name.is_some_and(|name| staging_key(name) == key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_users_key_with_a_similar_name_is_no_staging_key() {
+        assert!(is_staged(&staging_key(b"{a}list")));
+        assert!(!is_staged(b"{a}cairn-import:mine"));
+    }
 }

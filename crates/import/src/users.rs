@@ -75,6 +75,14 @@ impl UserRules {
         self.0.contains_key(DEFAULT_USER)
     }
 
+    /// Removes the user `default`. Returns the arguments of ACL SETUSER for it, unless it lets everybody do everything.
+    pub(crate) fn take_default(&mut self) -> Option<Vec<Vec<u8>>> {
+        let rules = self.0.remove(DEFAULT_USER)?;
+        let has = |wanted: &&[u8]| rules.iter().any(|rule| rule == wanted);
+        let is_open = [&b"on"[..], b"nopass", b"&*"].iter().all(has) && !is_restricted(&rules);
+        (!is_open).then(|| [DEFAULT_USER].into_iter().chain(from_scratch(&rules)).map(<[u8]>::to_vec).collect())
+    }
+
     /// Retains only the users that the target will get, and checks that Cairn knows their rules. Does not change the
     /// target. `replaces`: whether existing users of the target get the rules of the source. Lists the other users in
     /// `left_out`.

@@ -1,4 +1,4 @@
-//! Compares the values in the target with those that were read from the source.
+//! Compares the values and expiry times in the target with those that were read from the source.
 //!
 //! Two servers encode one value in different ways, and a large value is sent in chunks. So the digest of a collection
 //! is the sum over its elements.
@@ -6,7 +6,7 @@
 use keyspace::{Collection, Digest, Settings, StringRef, Value, format_double, parse_integer};
 use resp::Arguments;
 
-use crate::batch::Batch;
+use crate::batch::{Batch, Command};
 use crate::key_command::{CLOCK_SKEW_MS, KeyName, show_key};
 use crate::remote::target::Target;
 
@@ -14,6 +14,8 @@ use crate::remote::target::Target;
 const BATCH_BYTES: usize = 1 << 20;
 /// DUMP of a larger value would block the target for seconds.
 const VALUE_BYTES_MAX: usize = 256 << 20;
+/// The reply to PEXPIRETIME for a missing key. For a key without a TTL it is -1.
+const NO_KEY: i64 = -2;
 
 /// The digest of a value, which does not depend on its encoding.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,7 +23,7 @@ pub(crate) struct ValueDigest {
     sum: u64,
     list_length: u64,
     /// The size of the commands that were sent.
-    sent_bytes: usize,
+    pub(crate) sent_bytes: usize,
     /// When the first field of a hash expires.
     changes_at_ms: Option<u64>,
 }
@@ -31,9 +33,19 @@ impl ValueDigest {
     pub(crate) fn of(payload: &[u8]) -> Self {
         let mut digest = Self { sent_bytes: payload.len(), ..Self::default() };
         if let Ok(Some(value)) = rdb::restore(payload, &Settings::new([0; 2]), 0) {
-            digest.add_value(&value);
+            digest.add_value(&rdb::without_empty_chunks(value));
         }
         digest
+    }
+
+    /// Whether the value is small enough to be read back.
+    pub(crate) const fn is_comparable(&self) -> bool {
+        self.sent_bytes <= VALUE_BYTES_MAX
+    }
+
+    /// Whether a DUMP payload has the value of this digest.
+    pub(crate) fn is_of(&self, payload: &[u8]) -> bool {
+        self.sum == Self::of(payload).sum
     }
 
     /// Accounts for a command that creates or extends the value: see `key_command.rs`.
@@ -100,10 +112,12 @@ impl ValueDigest {
 /// Reads values back from the target. It ignores missing keys, because the caller knows which may have expired.
 #[derive(Default)]
 pub(crate) struct ValueCheck {
-    pending: Vec<(KeyName, ValueDigest)>,
+    /// Each key with what was sent: its value and its expiry time.
+    pending: Vec<(KeyName, ValueDigest, Option<u64>)>,
     pending_bytes: usize,
     different: Tally,
     unread: Tally,
+    unread_expiries: Tally,
 }
 
 /// A number of keys, and the description of the first.
@@ -118,13 +132,19 @@ impl Tally {
 }
 
 impl ValueCheck {
-    pub(crate) fn add(&mut self, target: &mut Target<'_>, name: KeyName, sent: ValueDigest) -> Result<(), String> {
-        if sent.sent_bytes > VALUE_BYTES_MAX {
+    pub(crate) fn add(
+        &mut self,
+        target: &mut Target<'_>,
+        name: KeyName,
+        sent: ValueDigest,
+        expiry_ms: Option<u64>,
+    ) -> Result<(), String> {
+        if !sent.is_comparable() {
             self.unread.add(&name, ", which is too large");
             return Ok(());
         }
         self.pending_bytes += name.1.len() + sent.sent_bytes;
-        self.pending.push((name, sent));
+        self.pending.push((name, sent, expiry_ms));
         if self.pending_bytes < BATCH_BYTES { Ok(()) } else { self.compare(target) }
     }
 
@@ -134,32 +154,55 @@ impl ValueCheck {
         if let Tally(count, Some(first)) = self.different {
             let address = &target.endpoint.address;
             return Err(format!(
-                "{address} has other values than were sent in {count} keys, such as {first}: a client may have changed them"
+                "{address} has other values or TTLs than were sent in {count} keys, such as {first}: a client may have changed them"
             ));
         }
-        let Tally(count, first) = self.unread;
-        Ok(first.map(|first| format!("the values of {count} keys were not compared, such as {first}")))
+        let warning = |what, Tally(count, first)| {
+            first.map(|first| format!("the {what} of {count} keys were not compared, such as {first}"))
+        };
+        let warnings = [warning("values", self.unread), warning("TTLs", self.unread_expiries)];
+        Ok(warnings.into_iter().flatten().reduce(|one, other| format!("{one}; {other}")))
     }
 
     fn compare(&mut self, target: &mut Target<'_>) -> Result<(), String> {
         let pending = std::mem::take(&mut self.pending);
         self.pending_bytes = 0;
         let mut batch = Batch::default();
-        (0..)
-            .zip(&pending)
-            .for_each(|(number, ((database, key), _))| batch.push(*database, number, [b"DUMP", &key[..]]));
+        let mut expiries = Batch::default();
+        for (number, ((database, key), ..)) in (0..).zip(&pending) {
+            batch.push(*database, number, [b"DUMP", &key[..]]);
+            expiries.push(*database, number, [b"PEXPIRETIME", &key[..]]);
+        }
+        let mut differs = vec![false; pending.len()];
+        let index_of = |command: &Command<'_>| usize::try_from(command.offset).expect("it was an index");
         let environment = target.environment;
         target.run(&batch, &mut |command, reply| {
-            let (name, sent) = &pending[usize::try_from(command.offset).expect("it was an index")];
+            let index = index_of(command);
+            let (name, sent, _) = &pending[index];
             match reply {
                 resp::Value::Bulk(payload) if ValueDigest::of(&payload).sum != sent.sum => {
                     if sent.changes_at_ms.is_some_and(|at_ms| at_ms <= environment.now_ms() + CLOCK_SKEW_MS) {
                         self.unread.add(name, ", in which fields have expired");
                     } else {
+                        differs[index] = true;
                         self.different.add(name, "");
                     }
                 }
                 resp::Value::Error(why) => self.unread.add(name, &format!(": {}", String::from_utf8_lossy(&why))),
+                _ => (),
+            }
+            Ok(())
+        })?;
+        target.run(&expiries, &mut |command, reply| {
+            let index = index_of(command);
+            let (name, _, sent_ms) = &pending[index];
+            match reply {
+                resp::Value::Integer(ms) if ms != NO_KEY && u64::try_from(ms).ok() != *sent_ms && !differs[index] => {
+                    self.different.add(name, "");
+                }
+                resp::Value::Error(why) => {
+                    self.unread_expiries.add(name, &format!(": {}", String::from_utf8_lossy(&why)));
+                }
                 _ => (),
             }
             Ok(())

@@ -45,6 +45,7 @@ pub static MODULE: Module = Module {
     }],
     families: &[Family { title: "JSON", category: "@json", commands: commands::COMMANDS }],
     redis_gaps: RedisGaps {
+        has_partial_failures: true,
         differs_from_redis: differences::from_redis,
         differs_on_redis: differences::on_redis,
         ..RedisGaps::NONE

@@ -63,6 +63,10 @@ pub struct Command {
     pub rewrite: Option<Rewrite>,
     /// How much data a call can add.
     pub growth: GrowthRule,
+    /// A call may add about its length, although `maxmemory` never refuses the command.
+    pub grows_slightly: bool,
+    /// A write may read much of a large value.
+    pub scans_value: bool,
     /// The first version of Redis's module that has the command.
     pub since: &'static str,
     /// The arguments, in the notation of `commands/spec/syntax.rs`.
@@ -89,6 +93,8 @@ impl Command {
             is_dangerous: false,
             handler,
             growth: GrowthRule::Length,
+            grows_slightly: false,
+            scans_value: false,
             rewrite: None,
             since,
             syntax,
@@ -105,6 +111,20 @@ impl Command {
     /// States the growth of a write that can add more than its own length.
     pub const fn grows(mut self, growth: GrowthRule) -> Self {
         self.growth = growth;
+        self
+    }
+
+    /// Sets [`Self::scans_value`](#structfield.scans_value).
+    #[must_use]
+    pub const fn scans_value(mut self) -> Self {
+        self.scans_value = true;
+        self
+    }
+
+    /// Sets [`Self::grows_slightly`](#structfield.grows_slightly).
+    #[must_use]
+    pub const fn grows_slightly(mut self) -> Self {
+        self.grows_slightly = true;
         self
     }
 

@@ -56,3 +56,13 @@ pub enum GrowthRule {
     /// The first function classifies a call. The second one runs unless the class is [`Growth::Length`].
     Varies(fn(Arguments<'_>) -> Growth, EstimateFn),
 }
+
+/// The most steps that one write may take. Every replica and every replay repeats them.
+const WRITE_STEPS_MAX: u64 = 500_000_000;
+
+/// For an [`EstimateFn`]: returns `None`, and has the call refused, if it would take too many steps. A step is about the
+/// work of reading one element.
+pub fn limit_work(context: &Context, steps: u64) -> Option<()> {
+    context.is_cut_short.update(|is_cut_short| is_cut_short || steps > WRITE_STEPS_MAX);
+    (!context.is_cut_short.get()).then_some(())
+}

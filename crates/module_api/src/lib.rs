@@ -23,7 +23,7 @@ pub use budget::{Budget, BudgetCheck, MemoryCheck};
 pub use command::{Command, Handler, Keys, ReadFn, Rewrite, WriteFn};
 pub use error::{Error, NO_MEMORY, Outcome, TOO_SLOW};
 pub use fields::Fields;
-pub use growth::{EstimateFn, Growth, GrowthRule, SizeFn, TABLE_COPIES};
+pub use growth::{EstimateFn, Growth, GrowthRule, SizeFn, TABLE_COPIES, limit_work};
 pub use query::{Cursor, Query, QueryHost, Record, Records, Scope};
 pub use reply::write_fields;
 
@@ -48,6 +48,8 @@ pub struct RedisGaps {
     pub omitted_links: Option<OmittedLinks>,
     /// Whether a value can change without a command in the replication stream.
     pub has_unreplicated_writes: bool,
+    /// Whether a write that fails can leave a partial change, which the replication stream then lacks.
+    pub has_partial_failures: bool,
     /// Finds the writes of Redis that may give another value when Cairn repeats them.
     pub differs_from_redis: Difference,
     /// Finds the writes of Cairn that may give another value when Redis repeats them. The bytes of the change feed
@@ -66,6 +68,7 @@ impl RedisGaps {
     pub const NONE: Self = Self {
         omitted_links: None,
         has_unreplicated_writes: false,
+        has_partial_failures: false,
         differs_from_redis: |_, _| None,
         differs_on_redis: |_, _| None,
         defaults: &[],

@@ -26,10 +26,11 @@ pub use node::{Network, Node, Serving, Start};
 pub use platform::tasks::{self, OsThreads};
 pub use platform::{
     CreateFile, DiskSpace, DynClock, DynLogStore, DynStream, DynTransport, LogBounds, NewFile, NoFile, NodeThread,
-    Opening, Random, Socket, Stream, ThreadMain, Threads,
+    Opening, Random, Socket, Stream, TLS_FILES_STATUS, ThreadMain, Threads,
 };
 pub use shard::{
     CrashMarker, DIGEST_VERSION, FileServer, ImportStopped, ItemId, LogItem, LogItems, MemorySample, Probe, Replay,
     RequestId, SlotOwnership, TransactionEvent, TransactionHistory, TransactionId, TransactionStep, entry_check,
-    entry_time_ms, fork_entry, is_fork_entry, snapshot_check, snapshot_time_ms, tolerate_panic,
+    entry_time_ms, fork_entry, is_fork_entry, logged_users, newest_entry_time_ms, snapshot_check, snapshot_time_ms,
+    tolerate_panic,
 };

@@ -25,6 +25,11 @@ impl Node {
         self.control.home().shard.imported.is_incomplete.load(Ordering::Relaxed)
     }
 
+    /// The databases from `first` on that have keys, each with its number of keys.
+    pub async fn key_counts_from(&self, first: u8) -> Vec<(u8, u64)> {
+        self.frontend.key_counts_from(first).await
+    }
+
     /// Whether this node replicates its data from another server (REPLICAOF).
     pub fn follows(&self) -> bool {
         self.frontend.follows()
@@ -35,6 +40,14 @@ impl Node {
     /// write that the server got from that shard.
     pub async fn resume_following(&self, left_at: Option<String>) {
         self.frontend.resume_following(left_at).await;
+    }
+
+    /// Runs REPLICAOF NO ONE on a server that replicates from Redis or Valkey.
+    ///
+    /// # Errors
+    /// If the shard's log does not accept the change now.
+    pub async fn stop_replicating(&self) -> Result<(), ErrorLine> {
+        self.frontend.stop_replicating().await
     }
 
     /// Whenever this node leads the shard, replicates from the source recorded in the shard's log. Runs forever, except

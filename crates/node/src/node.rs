@@ -154,6 +154,21 @@ impl Node {
         self.frontend.connect(socket, address, local_address)
     }
 
+    /// Makes the edits of the users in the node's files apply on all nodes.
+    ///
+    /// # Errors
+    /// If no majority accepts the change now.
+    pub async fn share_user_edits(&self) -> Result<(), ErrorLine> {
+        self.frontend.share_user_edits().await
+    }
+
+    /// Changes directives of the node's shard. Returns true once the node's replica has applied them and has caught up.
+    /// Without `pairs`, this only waits for the replica.
+    pub async fn set_shard_settings(&self, pairs: &[(&'static str, String)]) -> bool {
+        let home = self.control.home();
+        self.control.set_by_leader(&home, pairs).await.is_ok() && self.control.await_current_settings(&home).await
+    }
+
     /// Whether clients have to log in before they may do anything.
     pub fn needs_login(&self) -> bool {
         self.frontend.needs_login()

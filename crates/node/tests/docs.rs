@@ -19,7 +19,7 @@ const HEADINGS: [(DirectiveScope, &str, &str); 3] = [
     (
         DirectiveScope::Shard,
         "Directives of a shard",
-        "All replicas of a shard have the same value. `CONFIG SET` on any of them changes it for all, and it is kept with the data.",
+        "All replicas of a shard have the same value. `CONFIG SET` on any of them changes it for all. A single server returns to its configuration at a restart.",
     ),
     (
         DirectiveScope::Cluster,

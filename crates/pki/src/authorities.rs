@@ -2,39 +2,77 @@
 //!
 //! As in OpenSSL, a listed certificate that may not sign certificates is trusted only for itself.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use rustls::{CertificateError, DistinguishedName, OtherError};
-use webpki::{EndEntityCert, Error};
+use webpki::{EndEntityCert, Error, VerifiedPath};
 
 use crate::end_entity::EndEntity;
 use crate::fields::{Fields, KeyUsage};
+use crate::limits::{AuthorityFault, Limits, Purpose};
+use crate::revocation::Revocations;
 
-/// The trust store: CA certificates and individually trusted end-entity certificates.
+/// The most listed CAs that are checked above the one at which a chain ends. Cross-signatures may form a cycle.
+const LISTED_DEPTH_MAX: usize = 4;
+
+/// A further check of each path that webpki has verified.
+type CheckPath<'a> = dyn Fn(&VerifiedPath<'_>) -> Result<(), Error> + 'a;
+
+/// The trust store: CA certificates, individually trusted end-entity certificates, and revocation lists.
 #[derive(Debug, Default)]
 pub struct Authorities {
-    /// The CA certificates.
-    issuers: Vec<TrustAnchor<'static>>,
-    /// The trusted certificates that may not sign others, each with its DER.
-    leaves: Vec<(CertificateDer<'static>, TrustAnchor<'static>)>,
+    /// What webpki needs of each listed certificate, in the order of `listed`.
+    anchors: Vec<TrustAnchor<'static>>,
+    listed: Vec<Listed>,
     /// The subject names of all trusted certificates, which a server sends to its clients.
     subjects: Vec<DistinguishedName>,
+    revocations: Revocations,
+}
+
+/// A trusted certificate.
+#[derive(Debug)]
+struct Listed {
+    der: CertificateDer<'static>,
+    limits: Limits,
+    /// The name of its issuer; `None` for a root.
+    issuer: Option<Vec<u8>>,
+}
+
+/// What a chain is verified for.
+#[derive(Clone, Copy)]
+struct Use {
+    purpose: Purpose,
+    /// In seconds since 1970.
+    now: i64,
+}
+
+impl Use {
+    fn new(purpose: Purpose, now: UnixTime) -> Self {
+        Self { purpose, now: i64::try_from(now.as_secs()).unwrap_or(i64::MAX) }
+    }
 }
 
 impl Authorities {
+    /// Trusts nothing yet, and refuses the certificates in these lists.
+    pub fn with_revocations(revocations: Revocations) -> Self {
+        Self { revocations, ..Self::default() }
+    }
+
     /// Trusts a certificate.
     ///
     /// # Errors
     /// If it cannot be parsed.
     pub fn add(&mut self, der: &CertificateDer<'_>) -> Result<(), rustls::Error> {
         let anchor = webpki::anchor_from_trusted_cert(der).map_err(refusal)?.to_owned();
+        let (limits, fields) =
+            Limits::read(der).zip(Fields::parse_leniently(der)).ok_or(CertificateError::BadEncoding)?;
+        let [_, _, issuer, ..] = fields.basic;
+        let issuer = (!fields.is_self_issued()).then(|| issuer.value().to_vec());
         self.subjects.push(DistinguishedName::in_sequence(&anchor.subject));
-        if Fields::parse(der).is_none_or(|fields| may_sign_certificates(&fields)) {
-            self.issuers.push(anchor);
-        } else {
-            self.leaves.push((der.clone().into_owned(), anchor));
-        }
+        self.anchors.push(anchor);
+        self.listed.push(Listed { der: der.clone().into_owned(), limits, issuer });
         Ok(())
     }
 
@@ -47,33 +85,90 @@ impl Authorities {
         &self.subjects
     }
 
-    /// Verifies the chain of a certificate, and that the certificate allows the requested usage.
+    /// For each certificate in the order of [`Self::add`]: why some or all certificates that it has signed are refused.
+    /// One that says `CA:FALSE` has no fault, because it is listed only for itself.
+    pub fn faults(&self, now: UnixTime) -> impl Iterator<Item = Option<AuthorityFault>> {
+        self.listed.iter().map(move |listed| {
+            let is_pinned = Fields::parse_leniently(&listed.der)?.is_authority() == Some(false);
+            let fault = |purpose| self.check_listed(listed, 0, 0, Use::new(purpose, now)).err();
+            fault(Purpose::Server).or_else(|| fault(Purpose::Client)).filter(|_| !is_pinned)
+        })
+    }
+
+    /// Verifies the chain of a certificate, and that all its certificates allow the purpose.
     pub(crate) fn verify(
         &self,
         end_entity: &EndEntity<'_>,
         intermediates: &[CertificateDer<'_>],
-        usage: webpki::KeyUsage,
+        purpose: Purpose,
         now: UnixTime,
     ) -> Result<(), rustls::Error> {
+        if self.revocations.contains(end_entity.original) {
+            return Err(CertificateError::Revoked.into());
+        }
         let certificate = EndEntityCert::try_from(&end_entity.der).map_err(refusal)?;
         let algorithms = end_entity.algorithms();
         let algorithms: Vec<_> = algorithms.iter().map(|each| each as &dyn SignatureVerificationAlgorithm).collect();
-        let verify = |anchors: &[TrustAnchor<'_>]| {
-            certificate.verify_for_usage(&algorithms, anchors, intermediates, now, usage, None, None).map(drop)
+        let usage = match purpose {
+            Purpose::Client => webpki::KeyUsage::client_auth(),
+            Purpose::Server => webpki::KeyUsage::server_auth(),
         };
-        let listed = self.leaves.iter().find(|(der, _)| **der == *end_entity.original);
-        match listed {
-            Some((_, itself)) if verify(std::slice::from_ref(itself)).is_ok() => Ok(()),
-            _ => verify(&self.issuers).map_err(refusal),
+        let verify = |anchors: &[TrustAnchor<'_>], check: Option<&CheckPath<'_>>| {
+            certificate.verify_for_usage(&algorithms, anchors, intermediates, now, usage, None, check).map(drop)
+        };
+        let pinned = self.listed.iter().position(|it| !it.limits.may_sign && *it.der == *end_entity.original);
+        if pinned.is_some_and(|at| verify(&self.anchors[at..=at], None).is_ok()) {
+            return Ok(());
         }
+        // After an error of `check`, webpki tries other paths. Its error type cannot carry the fault.
+        let fault = Cell::new(None);
+        let check = |path: &VerifiedPath<'_>| {
+            self.check_path(path, Use::new(purpose, now)).map_err(|found| {
+                fault.set(Some(found));
+                Error::UnknownIssuer
+            })
+        };
+        verify(&self.anchors, Some(&check)).map_err(|error| match fault.get() {
+            Some(fault) => CertificateError::Other(OtherError(Arc::new(fault))).into(),
+            None => refusal(error),
+        })
     }
-}
 
-fn may_sign_certificates(fields: &Fields<'_>) -> bool {
-    let usage = fields.allows(KeyUsage::KeyCertSign);
-    // A root without basic constraints, such as any X.509 v1 root, is a CA.
-    let is_authority = fields.is_authority().unwrap_or_else(|| fields.is_self_issued() || usage == Some(true));
-    is_authority && usage != Some(false)
+    /// Checks what webpki leaves out: the key usage of intermediates, revocations, and the limits of listed CAs.
+    fn check_path(&self, path: &VerifiedPath<'_>, usage: Use) -> Result<(), AuthorityFault> {
+        let mut below_count = 0;
+        for der in path.intermediate_certificates().map(webpki::Cert::der) {
+            let fields = Fields::parse_leniently(&der).ok_or(AuthorityFault::EndEntityUsedAsCa)?;
+            if fields.allows(KeyUsage::KeyCertSign) == Some(false) {
+                return Err(AuthorityFault::EndEntityUsedAsCa);
+            }
+            if self.revocations.contains(&der) {
+                return Err(AuthorityFault::AuthorityRevoked);
+            }
+            below_count += usize::from(!fields.is_self_issued());
+        }
+        // A CA that was renewed with its old key is listed twice, so compare the pointers.
+        let at = self.anchors.iter().position(|anchor| std::ptr::eq(anchor, path.anchor()));
+        self.check_listed(&self.listed[at.expect("webpki returns one of its anchors")], below_count, 0, usage)
+    }
+
+    /// Checks a listed CA. If CAs with the name of its issuer are listed too, one of them must pass as well.
+    fn check_listed(
+        &self,
+        listed: &Listed,
+        below_count: usize,
+        depth: usize,
+        usage: Use,
+    ) -> Result<(), AuthorityFault> {
+        listed.limits.check(usage.purpose, below_count, usage.now)?;
+        if self.revocations.contains(&listed.der) {
+            return Err(AuthorityFault::AuthorityRevoked);
+        }
+        let Some(issuer) = listed.issuer.as_ref().filter(|_| depth < LISTED_DEPTH_MAX) else { return Ok(()) };
+        let above = self.anchors.iter().zip(&self.listed).filter(|(anchor, _)| *anchor.subject == **issuer);
+        let verdicts = above.map(|(_, above)| self.check_listed(above, below_count + 1, depth + 1, usage));
+        verdicts.reduce(Result::or).unwrap_or(Ok(()))
+    }
 }
 
 /// The error from which rustls chooses its alert.

@@ -15,6 +15,7 @@ use pkcs8::der::{Decode as _, Encode as _, Tag, TagNumber, Tagged as _};
 pub(crate) const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
 pub(crate) const ALTERNATIVE_NAMES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
 pub(crate) const BASIC_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.19");
+const EXTENDED_KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37");
 
 const VERSION: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
 const EXTENSIONS: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(3) };
@@ -94,6 +95,18 @@ impl<'a> Fields<'a> {
         Some(constraints.first().is_some_and(|first| first.decode_as::<bool>().unwrap_or(false)))
     }
 
+    /// The `pathlen` of its basic constraints.
+    pub(crate) fn path_length(&self) -> Option<usize> {
+        let constraints = Vec::<AnyRef<'_>>::from_der(self.extension(BASIC_CONSTRAINTS)?).ok()?;
+        usize::try_from(constraints.get(1)?.decode_as::<u64>().unwrap_or(0)).ok()
+    }
+
+    /// Its extended key usage; `None` if it has none, which allows everything.
+    pub(crate) fn purposes(&self) -> Option<Vec<ObjectIdentifier>> {
+        let purposes = Vec::<AnyRef<'_>>::from_der(self.extension(EXTENDED_KEY_USAGE)?).unwrap_or_default();
+        Some(purposes.iter().filter_map(|purpose| purpose.decode_as().ok()).collect())
+    }
+
     /// Whether its key usage allows this; `None` if it has none, which allows everything.
     pub(crate) fn allows(&self, usage: KeyUsage) -> Option<bool> {
         let bits = BitStringRef::from_der(self.extension(KEY_USAGE)?);
@@ -124,6 +137,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-fn has_id(extension: &[AnyRef<'_>], id: ObjectIdentifier) -> bool {
+/// Whether the fields of an extension begin with this id.
+pub(crate) fn has_id(extension: &[AnyRef<'_>], id: ObjectIdentifier) -> bool {
     extension.first().is_some_and(|first| first.tag() == Tag::ObjectIdentifier && first.value() == id.as_bytes())
 }

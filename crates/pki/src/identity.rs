@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::pki_types::{PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 
 use crate::certificate::Certificate;
@@ -20,6 +20,8 @@ pub struct Identity {
     pub certificate: Certificate,
     /// Gives rustls the chain and the key, for a server or a client.
     pub resolver: Arc<SingleCertAndKey>,
+    /// The end-entity certificate, followed by the intermediate certificates.
+    pub(crate) chain: Vec<CertificateDer<'static>>,
 }
 
 /// The password of a private key.
@@ -59,8 +61,8 @@ impl Identity {
             let why = format!("this private key does not belong to the certificate in {}", certificate_file.display());
             return Err(IdentityError::Key(about(key_file, why)));
         }
-        let certified = CertifiedKey::new(chain.into_iter().map(|found| found.der).collect(), key);
-        Ok(Self { certificate, resolver: Arc::new(certified.into()) })
+        let chain: Vec<_> = chain.into_iter().map(|found| found.der).collect();
+        Ok(Self { certificate, resolver: Arc::new(CertifiedKey::new(chain.clone(), key).into()), chain })
     }
 }
 

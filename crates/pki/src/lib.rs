@@ -10,6 +10,7 @@
 //! What always holds:
 //!
 //! - webpki verifies every chain, and each chain ends at a certificate that the operator has listed.
+//! - Each CA of a chain is within its own limits, also a listed one, and no certificate of the chain is revoked.
 //! - The peer proves in the handshake that it has the private key.
 //! - The error for a file in another format ends with the `openssl` command that converts it.
 //!
@@ -23,18 +24,24 @@ mod end_entity;
 mod fields;
 mod file;
 mod identity;
+mod limits;
 mod pem;
 mod provider;
+mod revocation;
 mod secp521r1;
 mod verifier;
+mod wording;
 
 pub use authorities::Authorities;
 pub use certificate::Certificate;
 pub use client::client_config;
 pub use file::{FileCertificate, read_certificates};
 pub use identity::{Identity, IdentityError, Password};
+pub use limits::AuthorityFault;
 pub use provider::provider;
+pub use revocation::Revocations;
 pub use verifier::{Peer, Verifier};
+pub use wording::in_plain_words;
 
 #[cfg(test)]
 mod tests;

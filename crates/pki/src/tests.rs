@@ -2,6 +2,7 @@
 
 mod chains;
 mod files;
+mod limits;
 #[path = "../../../tests/harness/outside.rs"]
 mod outside;
 

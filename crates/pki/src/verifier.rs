@@ -1,6 +1,7 @@
 //! The certificate verifier for rustls: accepts or refuses the peer of a connection.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
@@ -8,11 +9,13 @@ use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
-use webpki::KeyUsage;
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use crate::authorities::Authorities;
+use crate::certificate::Certificate;
 use crate::end_entity::EndEntity;
+use crate::identity::Identity;
+use crate::limits::{AuthorityFault, Purpose};
 use crate::provider::ALGORITHMS;
 
 /// The role that the peer must have. If its certificate has an extended key usage, that must allow the role.
@@ -42,10 +45,38 @@ impl Verifier {
         Arc::new(Self { authorities: Arc::clone(authorities), peer })
     }
 
-    fn usage(&self) -> KeyUsage {
+    /// The intermediate certificates whose expiry ends the validity of this identity. A file may have others too, such
+    /// as an obsolete cross-signature. If these authorities never accept the identity, only its issuer counts.
+    pub fn needed_intermediates(&self, identity: &Identity) -> Vec<Certificate> {
+        let is_needed = |(position, certificate): &(usize, Certificate)| {
+            let last = u64::try_from(certificate.not_after).unwrap_or(0);
+            !self.accepts(identity, last + 1) && (*position == 1 || self.accepts(identity, last))
+        };
+        let chain = identity.chain.iter().enumerate().skip(1);
+        let intermediates = chain.filter_map(|(position, der)| Some((position, Certificate::read(der)?)));
+        intermediates.filter(is_needed).map(|(_, certificate)| certificate).collect()
+    }
+
+    /// Whether a peer with this identity would be accepted at a time, in seconds since 1970. Checks no host name.
+    pub fn accepts(&self, identity: &Identity, seconds: u64) -> bool {
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        let chain = identity.chain.split_first();
+        chain.is_some_and(|(shown, intermediates)| self.verify_client_cert(shown, intermediates, now).is_ok())
+    }
+
+    /// Why a CA does not vouch for this identity, although it has signed it.
+    pub fn authority_fault(&self, identity: &Identity, now: UnixTime) -> Option<AuthorityFault> {
+        let (shown, intermediates) = identity.chain.split_first()?;
+        match self.verify_client_cert(shown, intermediates, now) {
+            Err(Error::InvalidCertificate(CertificateError::Other(other))) => other.0.downcast_ref().copied(),
+            _ => None,
+        }
+    }
+
+    fn purpose(&self) -> Purpose {
         match self.peer {
-            Peer::Client | Peer::OptionalClient => KeyUsage::client_auth(),
-            Peer::Node | Peer::Host => KeyUsage::server_auth(),
+            Peer::Client | Peer::OptionalClient => Purpose::Client,
+            Peer::Node | Peer::Host => Purpose::Server,
         }
     }
 }
@@ -61,7 +92,7 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         let checks_name = self.peer != Peer::Node;
         let end_entity = if checks_name { EndEntity::of_host(shown) } else { EndEntity::new(shown) };
-        self.authorities.verify(&end_entity, intermediates, self.usage(), now)?;
+        self.authorities.verify(&end_entity, intermediates, self.purpose(), now)?;
         if checks_name {
             verify_server_name(&ParsedCertificate::try_from(&end_entity.der)?, host)?;
         }
@@ -106,7 +137,7 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.authorities.verify(&EndEntity::new(shown), intermediates, self.usage(), now)?;
+        self.authorities.verify(&EndEntity::new(shown), intermediates, self.purpose(), now)?;
         Ok(ClientCertVerified::assertion())
     }
 

@@ -1,6 +1,7 @@
 //! Connections of clients, and connections to the client port of other servers.
 
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
@@ -25,6 +26,10 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + 'static {
     fn certificate_name(&self) -> &str {
         ""
     }
+    /// The address of this end; `None` unless the connection uses TCP.
+    fn local_ip(&self) -> Option<IpAddr> {
+        None
+    }
 }
 
 /// Any [`Stream`].
@@ -38,6 +43,10 @@ pub type Connect = fn(String) -> Opening;
 
 /// Returns the INFO fields about the TLS certificates of this process.
 pub type Certificates = fn() -> Vec<(&'static str, String)>;
+
+/// The last of those fields: `ok`; `err` if the files would not load at a start; `untrusted` if the CAs no longer accept
+/// the certificate that the node shows to its peers.
+pub const TLS_FILES_STATUS: &str = "cairn_tls_files_status";
 
 impl Socket for DuplexStream {
     fn open(self: Box<Self>) -> Opening {

@@ -24,6 +24,9 @@ pub struct LogId {
     pub index: u64,
 }
 
+/// The bits in which the id of a promoted replica's group differs from a successor.
+const PROMOTED_MASK: u128 = 0x9e37_79b9_7f4a_7c15 << 64;
+
 impl GroupId {
     /// The id of the group that continues this one after an operator has given up its other voters. The first 64 bits
     /// stay, the next 16 count the recoveries, and the rest come from `random`, because two survivors may both continue.
@@ -33,10 +36,34 @@ impl GroupId {
         Self(self.0 >> 64 << 64 | generation << 48 | (random >> 16) as u128)
     }
 
+    /// The id of the group that a replica begins when it is promoted without its master. It differs from a successor
+    /// in its first 64 bits, because this group may continue too. The time in seconds takes 32 of the random bits.
+    #[must_use]
+    pub const fn promoted(self, now_ms: u64, random: u32) -> Self {
+        Self(self.successor((now_ms / 1000) << 32 | random as u64).0 ^ PROMOTED_MASK)
+    }
+
+    /// When a replica of `earlier` was promoted to this group, in ms since 1970; `None` if none was. A recovery since
+    /// then counts as later than any time.
+    pub fn promoted_from_at_ms(self, earlier: Self) -> Option<u64> {
+        let count = Self(self.0 ^ PROMOTED_MASK).recoveries_since(earlier)?;
+        Some(if count == 1 { u64::from((self.0 >> 16) as u32) * 1000 } else { u64::MAX })
+    }
+
+    /// Whether this group goes back to a recovery of `earlier`, or to the promotion of one of its replicas.
+    pub fn continues(self, earlier: Self) -> bool {
+        self.recoveries_since(earlier).is_some() || self.promoted_from_at_ms(earlier).is_some()
+    }
+
     /// How many recoveries lead from `earlier` to this group; `None` if none do.
     pub fn recoveries_since(self, earlier: Self) -> Option<u16> {
         let count = self.generation().wrapping_sub(earlier.generation());
-        (self.0 >> 64 == earlier.0 >> 64 && (1..1 << 15).contains(&count)).then_some(count)
+        (self.shares_origin(earlier) && (1..1 << 15).contains(&count)).then_some(count)
+    }
+
+    /// Whether the two groups go back to one group by recoveries.
+    pub const fn shares_origin(self, other: Self) -> bool {
+        self.0 >> 64 == other.0 >> 64
     }
 
     const fn generation(self) -> u16 {

@@ -133,6 +133,8 @@ pub struct PeerLink {
     pub since_ms: u64,
     /// How many bytes wait to be sent.
     pub queued_bytes: u64,
+    /// Whether the connection could not be opened again, as after a change of a certificate or of a firewall.
+    pub is_irreplaceable: bool,
 }
 
 /// The traffic that this node has sent to all peers, or received from them, since it started.

@@ -92,6 +92,8 @@ pub struct Limits {
     pub backoff_max: Duration,
     /// A peer connection without requests for this long is closed.
     pub idle_max: Duration,
+    /// How often a member tests whether it could open its connections to other members again.
+    pub trial_every: Duration,
     /// How long the listener continues to serve accepted requests after it was told to stop. Then it drops the rest.
     pub stop_grace: Duration,
     /// The most peers to which this node keeps outgoing connections.
@@ -137,6 +139,7 @@ impl Default for Limits {
             backoff_min: Duration::from_millis(20),
             backoff_max: Duration::from_millis(500),
             idle_max: Duration::from_secs(60),
+            trial_every: Duration::from_secs(20),
             stop_grace: Duration::from_secs(1),
             peers_max: 1024,
             unauthenticated_max: 256,

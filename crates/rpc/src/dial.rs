@@ -9,6 +9,7 @@
 //!     └── backoff over, or the peer has connected ─┘
 //! ```
 
+use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::io;
 use std::sync::Arc;
@@ -88,6 +89,7 @@ pub(crate) async fn drive(link: Arc<Link>, context: Arc<Context>) {
                     tokio::select! {
                         why = read_answers(&link, &context, connected, &mut logged) => why,
                         () = forbidden => "reconnecting with TLS".to_owned(),
+                        never = try_reconnecting(&link, &context) => match never {},
                     }
                 };
                 let Some(why) = link.run_with_sweeps(reading).await else { break };
@@ -117,6 +119,29 @@ pub(crate) async fn drive(link: Arc<Link>, context: Arc<Context>) {
         backoff = (backoff * 2).min(limits.backoff_max);
     }
     link.end();
+}
+
+/// Opens and closes a second connection from time to time. An open link outlives a wrong certificate, secret or
+/// firewall rule, which would otherwise show only when a node restarts.
+async fn try_reconnecting(link: &Link, context: &Context) -> Infallible {
+    /// Fewer failures in a row may come from a busy machine.
+    const FAILURES_MIN: u32 = 3;
+    if link.class != Class::Control || context.config.node().is_proxy_only() {
+        return std::future::pending().await;
+    }
+    let limits = &context.config.limits;
+    let mut failure_count = 0_u32;
+    loop {
+        tokio::time::sleep(if failure_count == 0 { limits.trial_every } else { limits.trial_every / 10 }).await;
+        let trial = timeout(limits.handshake_timeout, reach(link, context)).await;
+        let failure = trial.unwrap_or_else(|_| Err(Failure::passing("no answer"))).err();
+        failure_count = if failure.is_some() { failure_count.saturating_add(1) } else { 0 };
+        if link.record_irreplaceable(failure_count >= FAILURES_MIN)
+            && let Some(Failure { why, .. }) = failure
+        {
+            tracing::warn!("peer {}: the open connection works, but a new one fails: {why}", link.to.address);
+        }
+    }
 }
 
 /// Logs why a link is down, unless the last log line gave the same reason.

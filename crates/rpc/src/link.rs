@@ -85,6 +85,8 @@ struct LinkState {
     last_request: Instant,
     /// The peer's id on the current connection, and the time when the connection was opened, in ms since 1970.
     connected_to: Option<(NodeId, u64)>,
+    /// See [`PeerLink::is_irreplaceable`].
+    is_irreplaceable: bool,
 }
 
 enum Phase {
@@ -127,6 +129,7 @@ impl Link {
             next_sweep: None,
             last_request: Instant::now(),
             connected_to: None,
+            is_irreplaceable: false,
         };
         Self {
             to,
@@ -198,6 +201,7 @@ impl Link {
     pub(crate) fn connected(&self, node: NodeId, now_ms: u64) {
         let mut state = self.state.lock();
         state.connected_to = Some((node, now_ms));
+        state.is_irreplaceable = false;
         if matches!(state.phase, Phase::Down(_)) {
             state.phase = Phase::Open;
         }
@@ -252,7 +256,18 @@ impl Link {
     pub(crate) fn peer_link(&self) -> Option<PeerLink> {
         let state = self.state.lock();
         let (node, since_ms) = state.connected_to?;
-        Some(PeerLink { node, is_outgoing: true, since_ms, queued_bytes: state.queued_bytes as u64 })
+        Some(PeerLink {
+            node,
+            is_outgoing: true,
+            since_ms,
+            queued_bytes: state.queued_bytes as u64,
+            is_irreplaceable: state.is_irreplaceable,
+        })
+    }
+
+    /// Records whether a second connection to the peer fails. Returns whether that is news.
+    pub(crate) fn record_irreplaceable(&self, is_irreplaceable: bool) -> bool {
+        std::mem::replace(&mut self.state.lock().is_irreplaceable, is_irreplaceable) != is_irreplaceable
     }
 
     /// Whether the link's task has ended or is about to end.

@@ -163,6 +163,7 @@ impl Transport for PeerLinks {
             is_outgoing: false,
             since_ms: *since_ms,
             queued_bytes: 0,
+            is_irreplaceable: false,
         };
         all.extend(admitted.values().filter(|(node, _)| !node.is_proxy_only()).map(incoming));
         Some(all)

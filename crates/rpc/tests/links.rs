@@ -311,6 +311,20 @@ async fn a_peer_with_another_secret_or_another_name_is_refused_with_a_reason() {
 }
 
 #[tokio::test]
+async fn a_link_that_could_not_be_opened_again_is_reported_and_keeps_working() {
+    let mut dialing = config(1);
+    dialing.limits.trial_every = Duration::from_millis(20);
+    let of_listener = config(2);
+    let (listening, links) = (Listening::start(of_listener.clone()).await, PeerLinks::new(dialing));
+    assert!(ask(&links, &listening.peer(), "first").await.is_ok());
+    for (secret, is_irreplaceable) in [("changed", true), ("s3cret", false)] {
+        of_listener.access.set(AccessRules { secrets: vec![secret.into()], ..AccessRules::default() });
+        wait_for(secret, || links.links().unwrap()[0].is_irreplaceable == is_irreplaceable).await;
+        assert!(ask(&links, &listening.peer(), "again").await.is_ok());
+    }
+}
+
+#[tokio::test]
 async fn garbage_on_the_port_is_closed_and_harms_nobody() {
     let listening = Listening::start(config(2)).await;
     let http2 = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";

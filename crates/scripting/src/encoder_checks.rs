@@ -17,11 +17,17 @@ pub(crate) enum EncoderChecks {
     /// Has as its keys the tables in which a script has set or removed an object key; see `bridge/v2/basics.luau`.
     V2(Table),
     V3(Rc<RunState>),
+    /// A dry run of V1 or V2, with the checks of that dialect.
+    DryRun(Box<Self>, Rc<RunState>),
 }
 
 impl EncoderChecks {
     pub(crate) fn of(lua: &Lua) -> Self {
-        lua.app_data_ref::<Self>().as_deref().cloned().unwrap_or_default()
+        let checks = lua.app_data_ref::<Self>().as_deref().cloned().unwrap_or_default();
+        match lua.app_data_ref::<Rc<RunState>>().filter(|state| state.is_limited.get()) {
+            Some(state) if !checks.allows_any_order() => Self::DryRun(checks.into(), Rc::clone(&state)),
+            _ => checks,
+        }
     }
 
     /// Whether the output may depend on the addresses of keys.
@@ -31,7 +37,11 @@ impl EncoderChecks {
 
     /// Fails if replicas may disagree on the order of a table's keys.
     pub(crate) fn check_order(&self, table: &Table) -> Result<()> {
-        let Self::V2(tables) = self else { return Ok(()) };
+        let tables = match self {
+            Self::V2(tables) => tables,
+            Self::DryRun(checks, _) => return checks.check_order(table),
+            Self::V1 | Self::V3(_) => return Ok(()),
+        };
         if tables.raw_get::<bool>(table)? && table.pairs::<Value, Value>().nth(1).is_some() {
             return Err(Error::runtime("a table that has had a table or a function as a key has no order"));
         }
@@ -40,10 +50,11 @@ impl EncoderChecks {
 
     /// Fails if the script must halt. Call it for each value, because a small table can contain another one many times.
     pub(crate) fn check_progress(&self, output_bytes: usize) -> Result<()> {
-        let Self::V3(state) = self else { return Ok(()) };
+        let (Self::V3(state) | Self::DryRun(_, state)) = self else { return Ok(()) };
         if output_bytes > state.meter.memory_bytes_max() {
-            state.meter.halt(Halt::OutOfMemory);
+            return Err(halted(state.meter.halt(Halt::OutOfMemory)));
         }
-        state.meter.step().map_err(halted)
+        // A dry run must count the steps of its dialect, because `os.clock` shows them.
+        if self.allows_any_order() { state.meter.step().map_err(halted) } else { Ok(()) }
     }
 }

@@ -59,8 +59,13 @@ impl Meter {
     pub(crate) fn limit_memory(&self, used_bytes: usize, bytes_max: usize) {
         self.used_bytes.set(used_bytes);
         self.memory_bytes_max.set(bytes_max);
-        self.allocations_left_bytes.set(bytes_max.saturating_mul(ALLOCATIONS_FACTOR));
+        self.limit_allocations(bytes_max);
         self.record_collection(used_bytes);
+    }
+
+    /// Allows the total allocations that go with this memory limit.
+    pub(crate) fn limit_allocations(&self, bytes_max: usize) {
+        self.allocations_left_bytes.set(bytes_max.saturating_mul(ALLOCATIONS_FACTOR));
     }
 
     /// Counts what the VM has allocated since the last step. Returns whether garbage must be collected now,

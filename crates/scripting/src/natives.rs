@@ -102,7 +102,7 @@ fn explain(lua: &Lua, state: &RunState, (error, own): (Value, Option<LuaString>)
         }
         Value::Error(error)
             if is_out_of_memory(error)
-                || state.dialect == Dialect::V3
+                || state.is_limited.get()
                     && lacks_stack_memory(error, state.meter.memory_bytes_max().saturating_sub(lua.used_memory())) =>
         {
             return Err(halted(state.meter.halt(Halt::OutOfMemory)));

@@ -22,8 +22,11 @@ pub struct Run<'a> {
     pub seed: u64,
     /// How many VM steps the script may take. If it takes more, it is halted with [`Halt::OverBudget`].
     pub steps_max: u64,
-    /// Lowers the engine's memory limit for this run, and limits the compiler. Only [`Dialect::V3`] heeds it.
+    /// Lowers the engine's memory limit for this run, and limits the compiler. Only [`Dialect::V3`] and dry runs heed
+    /// it.
     pub memory_bytes_max: usize,
+    /// The run tries a script that replicas will run. It gives their result, or halts.
+    pub is_dry_run: bool,
     /// Whether a function sees the variables of its library as the last such run in this engine has left them.
     /// Otherwise it sees them as they are after loading. Only [`Dialect::V3`] heeds it.
     pub keeps_variables: bool,

@@ -17,6 +17,8 @@ pub(crate) struct RunState {
     pub(crate) meter: Meter,
     /// How much memory compiling one source may take. Work that replicas repeat has no limit, because they must agree.
     pub(crate) compiler_bytes_max: Cell<Option<usize>>,
+    /// Whether the run heeds [`Run::memory_bytes_max`].
+    pub(crate) is_limited: Cell<bool>,
     /// [`Run::seed`].
     pub(crate) seed: Cell<u64>,
     /// The generator of `math.random`.
@@ -54,6 +56,7 @@ impl RunState {
             seed: Cell::new(0),
             meter: Meter::new(dialect),
             compiler_bytes_max: Cell::new(None),
+            is_limited: Cell::new(dialect == Dialect::V3),
             random: Cell::new(Random::new(0)),
             has_used_random: Cell::new(false),
             protocol: Cell::new(Protocol::Resp2),

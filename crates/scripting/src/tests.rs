@@ -27,6 +27,7 @@ pub(crate) fn run_of<'a>(hash: &'a str, body: &'a [u8]) -> Run<'a> {
         steps_max: 1_000_000,
         memory_bytes_max: usize::MAX,
         keeps_variables: false,
+        is_dry_run: false,
         watch: None,
     }
 }

@@ -97,13 +97,16 @@ impl Vm {
     /// Runs a script to its end, and writes its reply or its error to `reply`.
     pub(crate) fn run(&mut self, run: &Run<'_>, host: &mut dyn Host, reply: &mut Reply) -> Result<(), Halt> {
         let is_v3 = self.state.dialect == Dialect::V3;
+        let is_limited = is_v3 || run.is_dry_run;
+        self.state.is_limited.set(is_limited);
         // To mlua, 0 means no limit.
-        let limit_bytes = self.memory_bytes_max.min(if is_v3 { run.memory_bytes_max.max(1) } else { usize::MAX });
+        let limit_bytes = self.memory_bytes_max.min(if is_limited { run.memory_bytes_max.max(1) } else { usize::MAX });
         let memory_bytes_max = self.free_memory(limit_bytes);
-        self.state.compiler_bytes_max.set(is_v3.then_some(run.memory_bytes_max));
+        self.state.compiler_bytes_max.set(is_limited.then_some(run.memory_bytes_max));
         json::reset(&self.sandbox.lua);
         let outcome = self.execute(run, memory_bytes_max, host);
         self.sandbox.limit_memory(0);
+        self.state.is_limited.set(is_v3);
         self.state.pausing_host.take();
         self.buffers.shrink();
         if self.state.has_used_random.take() {
@@ -119,13 +122,13 @@ impl Vm {
                 ReplyWriter { names: &self.names, reply, script_protocol, length_max, meter }.write(&result);
             }
             // The bridge's error handler had no memory to run. An error of the script always has a location.
-            Ok((false, Value::String(text), None)) if is_v3 && self.lacked_memory(&text, memory_bytes_max) => {
+            Ok((false, Value::String(text), None)) if is_limited && self.lacked_memory(&text, memory_bytes_max) => {
                 meter.halt(Halt::OutOfMemory);
             }
             Ok((false, text, location)) => reply.error(error_line(&text, location.as_ref())),
             Err(error)
                 if is_out_of_memory(&error)
-                    || is_v3 && lacks_stack_memory(&error, memory_bytes_max.saturating_sub(self.used_bytes())) =>
+                    || is_limited && lacks_stack_memory(&error, memory_bytes_max.saturating_sub(self.used_bytes())) =>
             {
                 meter.halt(Halt::OutOfMemory);
             }
@@ -186,6 +189,9 @@ impl Vm {
             self.state.pausing_host.replace(pauses.then(|| calls.clone()));
             self.state.begin(run);
             self.state.meter.limit_memory(lua.used_memory(), memory_bytes_max);
+            if run.is_dry_run {
+                self.state.meter.limit_allocations(self.memory_bytes_max);
+            }
             self.sandbox.limit_memory(memory_bytes_max);
         };
         match run.code {
@@ -317,15 +323,17 @@ impl Vm {
     ///
     /// Returns how much memory the script may use. A VM that has run scripts before gets only half of the limit. So a
     /// script that fits into a used VM also fits into a fresh one, whatever the garbage collector does, and replicas
-    /// agree on the outcome. Dialect V3 always gets the whole limit.
+    /// agree on the outcome. Dialect V3 and a dry run always get the whole limit.
     fn free_memory(&mut self, limit_bytes: usize) -> usize {
         if std::mem::take(&mut self.is_fresh) {
             return limit_bytes;
         }
         let is_v3 = self.state.dialect == Dialect::V3;
+        let is_limited = self.state.is_limited.get();
         let used_bytes = self.used_bytes();
         self.retained_bytes = self.retained_bytes.min(used_bytes);
-        let is_full = used_bytes - self.retained_bytes > IDLE_BYTES_MAX.min(limit_bytes / if is_v3 { 16 } else { 4 });
+        let is_full =
+            used_bytes - self.retained_bytes > IDLE_BYTES_MAX.min(limit_bytes / if is_limited { 16 } else { 4 });
         if self.scripts.len() >= SCRIPTS_MAX || is_full {
             self.scripts.retain(|_, script| std::mem::take(&mut script.used));
             if self.scripts.len() >= SCRIPTS_MAX {
@@ -340,7 +348,7 @@ impl Vm {
         if is_v3 && is_full {
             self.retained_bytes = self.used_bytes();
         }
-        if is_v3 { limit_bytes } else { limit_bytes / 2 }
+        if is_limited { limit_bytes } else { limit_bytes / 2 }
     }
 }
 

@@ -11,6 +11,7 @@
 
 mod document;
 mod field;
+mod kept_memory;
 mod numeric;
 mod peak_memory;
 mod postings;
@@ -27,9 +28,10 @@ use slot::{Slot, SlotSet};
 pub(crate) use self::document::Document;
 use self::document::{Content, passes_filter};
 pub(crate) use self::field::{FieldIndex, ValueIndex};
+pub(crate) use self::kept_memory::PlannedTerms;
 pub(crate) use self::numeric::Ordered;
 use self::peak_memory::Change;
-pub use self::peak_memory::INDEXING_FACTOR_MAX;
+pub(crate) use self::peak_memory::indexing_factor;
 pub(crate) use self::postings::Postings;
 use self::slab::Slab;
 pub(crate) use self::tag::normalized;
@@ -104,15 +106,31 @@ impl Index {
         self.waiting.iter().next().map(|(key, bytes)| (key, *bytes))
     }
 
-    /// The memory that [`Self::update`] needs at its peak.
-    pub(crate) fn bytes_to_update(&self, key: &[u8], stored: &IndexedKey, now_ms: u64) -> usize {
+    /// The memory that [`Self::update`] needs after the updates in `planned`. What the index keeps is estimated only if
+    /// the peak fits into `room_bytes`.
+    pub(crate) fn needs_of(
+        &self,
+        key: &[u8],
+        stored: &IndexedKey,
+        now_ms: u64,
+        room_bytes: usize,
+        planned: &mut PlannedTerms,
+    ) -> Needs {
         let context = Context::of_entry(0, now_ms, 0);
         let source = indexed_source(&self.definition, key, stored, &context);
-        let Some(Ok(content)) = source.map(|source| Content::read(&self.definition, source)) else { return 0 };
+        let Some(Ok(content)) = source.map(|source| Content::read(&self.definition, source)) else {
+            return Needs::default();
+        };
         let old = self.id_of(key).map(|id| self.document(id));
         let then = Context::of_entry(0, old.map_or(0, |old| old.indexed_at_ms), 0);
         let before = old.map(|old| indexed_content(&self.definition, old, &then));
-        Change::new(&self.definition, before.as_ref(), &content).bytes()
+        let change = Change::new(&self.definition, before.as_ref(), &content);
+        let peak_bytes = change.bytes();
+        if peak_bytes > room_bytes {
+            return Needs { peak_bytes, kept_bytes: 0 };
+        }
+        let copy_bytes = copied_bytes(&stored.value).saturating_sub(old.map_or(0, |old| copied_bytes(&old.value)));
+        Needs { peak_bytes, kept_bytes: self.kept_bytes(key, &change, planned) + copy_bytes }
     }
 
     /// Makes the index reflect a key that has one of its prefixes, and takes its growth from `room_bytes`. A key that needs
@@ -274,6 +292,13 @@ impl Index {
     }
 }
 
+/// The memory that an update needs while it runs, and what the index keeps of it.
+#[derive(Default)]
+pub(crate) struct Needs {
+    pub(crate) peak_bytes: usize,
+    pub(crate) kept_bytes: usize,
+}
+
 /// An estimate of the memory of an index's parts, in bytes.
 pub(crate) struct Memory {
     pub(crate) inverted: usize,
@@ -305,8 +330,11 @@ fn indexed_content<'a>(definition: &'a Definition, document: &'a Document, then:
     Content::read(definition, document.source(definition, then)).expect("the value was read before")
 }
 
-/// The keyspace stores a small hash inside its key's record, so the index has a copy.
 fn own_bytes(document: &Document) -> usize {
-    let is_copy = matches!(&document.value, Collection::Hash(hash) if hash.is_packed());
-    document.key.len() + TEXT_OVERHEAD_BYTES + if is_copy { document.value.allocated_bytes() } else { 0 }
+    document.key.len() + TEXT_OVERHEAD_BYTES + copied_bytes(&document.value)
+}
+
+/// The keyspace stores a small hash inside its key's record, so the index has a copy.
+fn copied_bytes(value: &Collection) -> usize {
+    if matches!(value, Collection::Hash(hash) if hash.is_packed()) { value.allocated_bytes() } else { 0 }
 }

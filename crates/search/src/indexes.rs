@@ -7,6 +7,7 @@
 //! 3. Vectors are linked into their HNSW graph, or unlinked. A query searches the waiting vectors exactly.
 //! 4. Keys for which the node had no memory are indexed, once it has.
 
+mod growth;
 mod prefixes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use keyspace::{Garbage, IndexChanges, Keyspace, ScanPosition, SecondaryIndexes};
 use module_api::Outcome;
 
+pub use self::growth::IndexGrowth;
 use self::prefixes::Prefixes;
 use crate::catalog::Catalog;
 use crate::index::{Index, ValueIndex};
@@ -99,11 +101,9 @@ pub fn define_indexes(keyspace: &mut Keyspace, catalog: &Catalog) -> Option<Garb
     (!old.entries.is_empty()).then_some(old as Garbage)
 }
 
-/// The memory that the indexes of `indexed` need at their peak to follow a key to its value in `written`.
-pub fn indexing_bytes(indexed: &Keyspace, written: &Keyspace, key: &[u8]) -> usize {
-    let Some((indexes, stored)) = indexed.indexes::<Indexes>().zip(written.key_to_index(key)) else { return 0 };
-    let entries = indexes.prefixes.indexes_of(key).map(|name| &indexes.entries[name]);
-    entries.map(|entry| entry.index.bytes_to_update(key, &stored, written.clock_ms())).sum()
+/// The indexes of a keyspace take at most this many bytes for each byte of a write; 0 if there are none.
+pub fn indexing_factor(keyspace: &Keyspace) -> usize {
+    keyspace.indexes::<Indexes>().map_or(0, |indexes| indexes.prefixes.factor_max)
 }
 
 /// Figures about the indexes of a keyspace.

@@ -32,8 +32,7 @@ mod vector;
 use module_api::{Family, Module, Packaging, RedisGaps};
 
 pub use catalog::Catalog;
-pub use index::INDEXING_FACTOR_MAX;
-pub use indexes::{IndexStats, IndexWork, define_indexes, index_stats, indexing_bytes};
+pub use indexes::{IndexGrowth, IndexStats, IndexWork, define_indexes, index_stats, indexing_factor};
 
 /// The module.
 pub static MODULE: Module = Module {

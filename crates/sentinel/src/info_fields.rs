@@ -35,8 +35,12 @@ pub(crate) struct InfoFields {
     pub(crate) has_initial_members: bool,
     /// An operator has made the server continue without its shard.
     pub(crate) has_left_shard: bool,
+    /// The server has not loaded its data, so its `master_replid` says nothing yet.
+    pub(crate) is_loading: bool,
     /// On the master: how many voters do not answer.
     pub(crate) silent_voter_count: usize,
+    /// How many voters other than the master the server does not reach.
+    pub(crate) unreached_follower_count: usize,
 }
 
 impl InfoFields {
@@ -59,8 +63,10 @@ impl InfoFields {
                 "raft_role" => fields.votes = value != "learner",
                 "raft_initial_members" => fields.has_initial_members = value != "0",
                 "cairn_master_data_until" => fields.has_left_shard = true,
+                "loading" => fields.is_loading = value != "0",
                 "raft_learners" => fields.learner_count = value.parse().unwrap_or_default(),
                 "raft_voters" => fields.voter_count = value.parse().unwrap_or_default(),
+                "raft_unreached_followers" => fields.unreached_follower_count = value.parse().unwrap_or_default(),
                 // Count only the words that are addresses. The list also has the word `voter` before the address of
                 // each Sentinel's voter process.
                 "raft_silent_voters" => {

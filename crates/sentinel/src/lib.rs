@@ -6,6 +6,7 @@
 //! | `session` | runs the commands of one client, and writes their replies |
 //! | `watch` | polls the servers of the masters that a process with `--sentinel` watches |
 //! | `observations` | records the servers' reports and finds the master, without I/O; the time is an argument |
+//! | `strays` | finds other Sentinels that still answer clients, but no longer watch the master |
 //! | `info_fields` | parses the INFO of a watched server |
 //! | `failover` | sends the commands that change the role of a watched server |
 //! | `link` | holds a connection to a watched server |
@@ -19,6 +20,7 @@ mod link;
 mod observations;
 mod server;
 mod session;
+mod strays;
 mod watch;
 
 pub use adapters::sentinel::{Instance, Master, MasterSettings, PeerSentinel, Replica, SentinelRequest, SentinelState};

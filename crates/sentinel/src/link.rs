@@ -1,5 +1,6 @@
 //! A connection to a server that is watched.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use config::WatchedMaster;
@@ -21,18 +22,28 @@ pub(crate) struct Link {
 }
 
 impl Link {
+    /// Connects to `host:port`, without a login.
+    pub(crate) async fn connect(connect: Connect, address: String) -> Result<Self, String> {
+        let connecting = tokio::time::timeout(ANSWERS_WITHIN, connect(address)).await;
+        let stream = connecting.map_err(|_| "it does not answer")?.map_err(|why| why.to_string())?;
+        Ok(Self { stream, unread: Vec::new(), renames: Vec::new() })
+    }
+
     /// Connects to `host:port` and logs in, if there is a password.
     pub(crate) async fn open(connect: Connect, address: String, of: &WatchedMaster) -> Result<Self, String> {
         let WatchedMaster { user, password, .. } = of;
-        let connecting = tokio::time::timeout(ANSWERS_WITHIN, connect(address)).await;
-        let stream = connecting.map_err(|_| "it does not answer")?.map_err(|why| why.to_string())?;
-        let mut link = Self { stream, unread: Vec::new(), renames: of.renames.clone() };
+        let mut link = Self { renames: of.renames.clone(), ..Self::connect(connect, address).await? };
         let login = [b"AUTH", user.as_bytes(), password.as_bytes()];
         let login = if user.is_empty() { &[b"AUTH", password.as_bytes()][..] } else { &login[..] };
         if !password.is_empty() {
             link.call(login).await?;
         }
         Ok(link)
+    }
+
+    /// The address from which this Sentinel reaches the server.
+    pub(crate) fn local_ip(&self) -> Option<IpAddr> {
+        self.stream.local_ip()
     }
 
     /// Sends a command, and returns its reply.

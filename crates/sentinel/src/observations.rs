@@ -23,6 +23,8 @@ const SILENT_MS: u64 = 400;
 /// After this time without an answer, a server counts as unreachable. It is then not promoted, and any other address of
 /// the same server is preferred.
 const UNREACHABLE_MS: u64 = 2_000;
+/// After this time without an answer from a replica, the Sentinel reports that to the master.
+const REPORTED_SILENT_MS: u64 = 5_000;
 /// After this time without a hello message, another Sentinel is shown as down.
 const PEER_SENTINEL_DOWN_MS: u64 = 5_000;
 /// How long the Sentinel waits before it demotes an empty [`SecondMaster`] to a replica.
@@ -65,6 +67,8 @@ struct Server {
     known_since_ms: u64,
     /// The connection has broken since the last answer.
     is_gone: bool,
+    /// The open connection works, but a new one fails, as after a change of the password.
+    refuses_login: bool,
     /// The IP address to which the server's host name was last resolved.
     ip: Option<IpAddr>,
     /// The run id for which the server's clients were last disconnected because it was a second master.
@@ -83,9 +87,13 @@ impl Server {
 
     /// Whether this is a Cairn master that may just have started without its directory.
     fn is_alone(&self) -> bool {
+        self.fields.is_master && self.has_no_peers()
+    }
+
+    /// Whether this is a Cairn server that has neither joined a shard nor got replicas.
+    fn has_no_peers(&self) -> bool {
         let fields = &self.fields;
         fields.is_cairn
-            && fields.is_master
             && fields.voter_count + fields.learner_count <= 1
             && fields.replicas.is_empty()
             && !fields.has_left_shard
@@ -153,10 +161,13 @@ impl Observations {
         self.masters.remove(name);
     }
 
-    /// Forgets a master's replicas and other Sentinels.
-    pub(crate) fn reset(&mut self, name: &str) {
+    /// Forgets a master's replicas and other Sentinels. The running replicas of a Cairn shard stay: they would be found
+    /// again, but one of them may win an election before that.
+    pub(crate) fn reset(&mut self, name: &str, now_ms: u64) {
         if let Some(of) = self.masters.get_mut(name) {
-            of.servers.retain(|at, _| *at == of.master);
+            let is_running = |server: &Server| !server.is_gone && server.silent_ms(now_ms) < UNREACHABLE_MS;
+            let is_of_shard = |server: &Server| server.fields.is_cairn && server.fields.data_id == of.data_id;
+            of.servers.retain(|at, server| *at == of.master || is_running(server) && is_of_shard(server));
             of.others.clear();
         }
     }
@@ -210,6 +221,21 @@ impl Observations {
         let best = replicas
             .min_by_key(|(_, Server { fields, .. })| (fields.priority(), !fields.votes, Reverse(fields.offset)));
         best.map(|(at, _)| at.clone())
+    }
+
+    /// A replica that the master lists, but that has not answered this Sentinel for some seconds, or refuses a new login.
+    pub(crate) fn unreached_replica(&self, name: &str, now_ms: u64) -> Option<&Address> {
+        let of = self.masters.get(name)?;
+        let is_unreached = |server: &Server| server.refuses_login || server.silent_ms(now_ms) >= REPORTED_SILENT_MS;
+        let is_silent = |at: &&Address| of.servers.get(at).is_some_and(is_unreached);
+        of.servers.get(&of.master).filter(|master| master.fields.is_cairn)?.fields.replicas.iter().find(is_silent)
+    }
+
+    /// Records whether a new connection to a server has failed.
+    pub(crate) fn record_login(&mut self, name: &str, at: &Address, has_failed: bool) {
+        if let Some(server) = self.masters.get_mut(name).and_then(|of| of.servers.get_mut(at)) {
+            server.refuses_login = has_failed;
+        }
     }
 
     /// Records the IP address of a server that is known by a host name.
@@ -266,6 +292,22 @@ impl Observations {
         (now_ms.saturating_sub(server.role_since_ms) >= EMPTY_MASTER_GRACE_MS).then_some(SecondMaster::Empty)
     }
 
+    /// The address of a [`SecondMaster`] that has keys.
+    pub(crate) fn second_master_with_keys(&self, name: &str, now_ms: u64) -> Option<&Address> {
+        let mut servers = self.masters.get(name)?.servers.keys();
+        servers.find(|at| self.second_master(name, at, now_ms) == Some(SecondMaster::HasKeys))
+    }
+
+    /// Whether this is a lone Cairn master to which clients are not sent, because another server may have the data.
+    pub(crate) fn is_doubted(&self, name: &str, at: &Address) -> bool {
+        let Some(of) = self.masters.get(name) else { return false };
+        let is_other = |server: &Server| match of.master == *at {
+            true => of.is_unconfirmed(),
+            false => server.fields.data_id != of.data_id && !of.data_id.is_empty(),
+        };
+        of.servers.get(at).is_some_and(|server| server.is_alone() && is_other(server))
+    }
+
     /// Records that the clients of a server are being disconnected. Returns false if that was already done for this run
     /// id.
     pub(crate) fn record_disconnection(&mut self, name: &str, at: &Address) -> bool {
@@ -316,9 +358,12 @@ impl ObservedMaster {
 
     fn votes(&self, now_ms: u64) -> Option<Votes> {
         let fields = &self.servers.get(&self.master).filter(|server| server.fields.is_cairn)?.fields;
-        let has_candidate = self.candidates(now_ms).any(|(_, server)| server.fields.votes);
-        let remaining = fields.voter_count.saturating_sub(1 + fields.silent_voter_count);
-        Some(Votes { total: fields.voter_count, remaining, has_candidate })
+        // A candidate gets only the votes that it reaches.
+        let candidates = self.candidates(now_ms).filter(|(_, server)| server.fields.votes);
+        let unreached_count = candidates.map(|(_, server)| server.fields.unreached_follower_count).min();
+        let remaining =
+            fields.voter_count.saturating_sub(1 + fields.silent_voter_count.max(unreached_count.unwrap_or(0)));
+        Some(Votes { total: fields.voter_count, remaining, has_candidate: unreached_count.is_some() })
     }
 
     /// Whether the server at the master's address may lack the data, while another server has it.
@@ -330,8 +375,9 @@ impl ObservedMaster {
             let is_of_shard = |server: &Server| {
                 server.fields.is_cairn && !server.is_alone() && server.fields.data_id != master.fields.data_id
             };
-            // A master that kept its directory would still list the known replicas as members.
-            let is_new = master.is_alone() && !master.has_keys();
+            // A master that kept its directory would still list the known replicas as members. One that has lost it may
+            // wait for the server of an old `replicaof` line.
+            let is_new = master.has_no_peers() && !master.has_keys();
             let may_have_data = |server: &Server| is_new && server.last_info_ms == 0;
             return self
                 .servers
@@ -341,12 +387,12 @@ impl ObservedMaster {
         if !master.fields.is_cairn {
             return false;
         }
-        let is_other =
-            |server: &&Server| server.fields.run_id != master.fields.run_id && server.fields.data_id == self.data_id;
-        let mut others = self.servers.values().filter(is_other);
+        let mut others = self.servers.values().filter(|server| server.fields.run_id != master.fields.run_id);
         if master.fields.data_id != self.data_id {
-            return others.next().is_some();
+            // A server that waits for the other voters has not shown its data set yet.
+            return others.any(|server| server.fields.data_id == self.data_id || server.fields.is_loading);
         }
+        let mut others = others.filter(|server| server.fields.data_id == self.data_id);
         let testifies = |other: &Server| {
             let is_recent = other.last_info_ms > master.heard_ms + LINK_NOTICED_MS;
             is_recent && !other.is_gone && other.fields.follows
@@ -356,6 +402,18 @@ impl ObservedMaster {
 
     /// Decides which server is the master.
     fn choose_master(&mut self, host_names: HostNames, now_ms: u64) {
+        // If every server has lost the known data set, choose as after a start.
+        let has_other_data = |server: &Server| {
+            let is_current = !server.is_gone && server.last_info_ms > 0 && server.silent_ms(now_ms) < SILENT_MS;
+            is_current && server.fields.is_cairn && !server.fields.is_loading && server.fields.data_id != self.data_id
+        };
+        let has_peer = |server: &Server| match server.fields.is_master {
+            true => server.fields.voter_count + server.fields.learner_count > 1,
+            false => server.fields.follows,
+        };
+        if self.servers.get(&self.master).is_some_and(has_peer) && self.servers.values().all(has_other_data) {
+            self.data_id.clear();
+        }
         let known = &self.data_id;
         let recoveries = |server: &Server| server.fields.group()?.recoveries_since(group_of(known)?);
         let has_data =

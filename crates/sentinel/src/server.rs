@@ -195,6 +195,10 @@ impl<W: Watcher, C: Clock> Connection<'_, W, C> {
         let (mut decoder, mut input) = (RequestDecoder::new(), Vec::new());
         let log_in_until = tokio::time::Instant::now() + LOGS_IN_WITHIN;
         loop {
+            // This also drops an event that has just been written for a deleted user.
+            if self.session.has_lost_user(&self.server.config.users()) {
+                return Err(Disconnected);
+            }
             self.run_all(&mut decoder, &mut input, stream).await?;
             self.flush(stream).await?;
             if input.len() >= INPUT_BYTES_MAX {
@@ -292,7 +296,10 @@ impl<W: Watcher, C: Clock> Connection<'_, W, C> {
                 }
                 Err(why) => self.reply.error(why),
             },
-            Next::Hello(hello) => self.server.watcher.receive(&hello),
+            Next::Hello(hello) => {
+                self.server.watcher.receive(&hello);
+                self.reply.integer(1);
+            }
             Next::FailedLogin => tokio::time::sleep(self.server.failed_login_delay()).await,
             Next::Stop => match self.server.watcher.stop() {
                 Ok(()) => return Err(Disconnected),

@@ -13,6 +13,9 @@ const CHANNEL_BYTES_MAX: usize = 1024;
 /// The channel on which Sentinels announce themselves to each other.
 pub(crate) const HELLO: &str = "__sentinel__:hello";
 
+/// A user who may call one of these on a server may also fail over and configure a Sentinel.
+const OPERATOR_COMMANDS: &[&str] = &["FAILOVER", "REPLICAOF", "SLAVEOF"];
+
 const NOAUTH: &str = "NOAUTH Authentication required.";
 const WRONGPASS: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 
@@ -23,7 +26,7 @@ pub(crate) enum Next {
     Command,
     /// The connection has to execute this request, and write its reply.
     SentinelRequest(SentinelRequest),
-    /// Another Sentinel has published this hello message. The reply is written.
+    /// Another Sentinel has published this hello message. The connection has to write the reply.
     Hello(String),
     /// A login has failed, and its reply must be delayed.
     FailedLogin,
@@ -46,6 +49,8 @@ pub(crate) struct Session {
     name: String,
     /// Whether the client has logged in, or needs no login.
     pub(crate) is_authenticated: bool,
+    /// The name of the client's user.
+    user: Vec<u8>,
     channels: BTreeSet<Vec<u8>>,
     patterns: BTreeSet<Vec<u8>>,
 }
@@ -58,9 +63,15 @@ impl Session {
             address,
             name: String::new(),
             is_authenticated,
+            user: b"default".to_vec(),
             channels: BTreeSet::new(),
             patterns: BTreeSet::new(),
         }
+    }
+
+    /// Whether the client's user was deleted, so that the connection must close.
+    pub(crate) fn has_lost_user(&self, users: &Users) -> bool {
+        users.find(&self.user).is_none()
     }
 
     /// Whether the client has any subscription.
@@ -87,6 +98,18 @@ impl Session {
     /// Runs a command.
     pub(crate) fn run(&mut self, arguments: Arguments<'_>, facts: &Facts<'_>, reply: &mut Reply) -> Next {
         let name = String::from_utf8_lossy(arguments.name()).to_ascii_lowercase();
+        let Some(user) = facts.users.find(&self.user) else { return Next::Close };
+        // Every login may find the master. Whatever changes something needs the permission for one of `commands`.
+        let if_allowed = |commands: &[&str], next: Next, reply: &mut Reply| {
+            if user.may_call_any(commands, arguments) {
+                return next;
+            }
+            let (user, needed) = (String::from_utf8_lossy(user.name()), commands[0].to_ascii_lowercase());
+            reply.error(format!(
+                "NOPERM User {user} has no permissions to run this '{name}' command: it needs +{needed}"
+            ));
+            Next::Command
+        };
         if !self.is_authenticated && !matches!(name.as_str(), "auth" | "hello" | "quit") {
             reply.error(NOAUTH);
             return Next::Command;
@@ -109,15 +132,16 @@ impl Session {
             ("ping", 1) => reply.simple("PONG"),
             ("ping", 2) => reply.bulk(arguments.get(1).unwrap_or_default()),
             ("sentinel", _) => {
-                return run(facts.watched, arguments, reply).map_or(Next::Command, Next::SentinelRequest);
+                if let Some(request) = run(facts.watched, arguments, reply) {
+                    return if_allowed(OPERATOR_COMMANDS, Next::SentinelRequest(request), reply);
+                }
             }
             ("info", _) => write_info(facts.watched, facts.process, arguments, reply),
             ("role", 1) => facts.watched.write_role(reply),
             ("subscribe" | "psubscribe", 2..) => self.subscribe(&name, arguments, reply),
             ("unsubscribe" | "punsubscribe", _) => self.unsubscribe(&name, arguments, reply),
             ("publish", 3) if arguments.get(1) == Some(HELLO.as_bytes()) => {
-                reply.integer(1);
-                return Next::Hello(text(arguments, 2));
+                return if_allowed(&["PUBLISH"], Next::Hello(text(arguments, 2)), reply);
             }
             ("publish", 3) => reply.error("ERR Only HELLO messages are accepted by Sentinel instances."),
             ("auth", 2 | 3) => return self.auth(arguments, facts.users, reply),
@@ -129,9 +153,9 @@ impl Session {
                 _ => reply.array(0),
             },
             ("acl", 2) if arguments.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"whoami")) => {
-                reply.bulk("default")
+                reply.bulk(&self.user)
             }
-            ("shutdown", _) => return Next::Stop,
+            ("shutdown", _) => return if_allowed(&["SHUTDOWN"], Next::Stop, reply),
             ("quit", _) => {
                 reply.ok();
                 return Next::Close;
@@ -194,13 +218,19 @@ impl Session {
             2 => (&b"default"[..], arguments.get(1)),
             _ => (arguments.get(1).unwrap_or_default(), arguments.get(2)),
         };
-        if users.log_in(user, password.unwrap_or_default()).is_none() {
+        if !self.log_in(users, user, password.unwrap_or_default()) {
             reply.error(WRONGPASS);
             return Next::FailedLogin;
         }
-        self.is_authenticated = true;
         reply.ok();
         Next::Command
+    }
+
+    fn log_in(&mut self, users: &Users, user: &[u8], password: &[u8]) -> bool {
+        let Some(user) = users.log_in(user, password) else { return false };
+        self.is_authenticated = true;
+        self.user = user.name().to_vec();
+        true
     }
 
     fn hello(&mut self, arguments: Arguments<'_>, users: &Users, reply: &mut Reply) -> Next {
@@ -217,11 +247,10 @@ impl Session {
         while let Some(option) = arguments.get(at) {
             if option.eq_ignore_ascii_case(b"auth") && arguments.len() > at + 2 {
                 let (user, password) = (arguments.get(at + 1), arguments.get(at + 2));
-                if users.log_in(user.unwrap_or_default(), password.unwrap_or_default()).is_none() {
+                if !self.log_in(users, user.unwrap_or_default(), password.unwrap_or_default()) {
                     reply.error(WRONGPASS);
                     return Next::FailedLogin;
                 }
-                self.is_authenticated = true;
                 at += 3;
             } else if option.eq_ignore_ascii_case(b"setname") && arguments.len() > at + 1 {
                 self.name = text(arguments, at + 1);

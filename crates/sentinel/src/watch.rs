@@ -9,12 +9,13 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::convert::Infallible;
+use std::net::{IpAddr, Ipv4Addr};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use adapters::sentinel::{SentinelRequest, SentinelState};
+use adapters::sentinel::{CHANGED_SECRET, OTHER_DATA, SECOND_MASTER, STRAY, SentinelRequest, SentinelState, UNREACHED};
 use config::{Member, Sentinel, WatchedMaster};
 use keyspace::matches_glob;
 use platform::{Connect, tasks};
@@ -27,11 +28,16 @@ use crate::link::Link;
 use crate::observations::{HostNames, Observations, SecondMaster, is_host_name};
 use crate::server::{RequestOutcome, Watcher};
 use crate::session::HELLO;
+use crate::strays;
 
 const ROLE_EVERY: Duration = Duration::from_millis(100);
 const INFO_EVERY_MS: u64 = 1_000;
 const HELLO_EVERY_MS: u64 = 2_000;
 const INVITATION_EVERY_MS: u64 = 2_000;
+/// How often a Sentinel names its connection to a server of Cairn, which thus learns that its clients need Sentinels.
+const NAME_EVERY_MS: u64 = 600_000;
+/// How often a Sentinel tests whether it could log in again on a server of Cairn.
+const LOGIN_EVERY: Duration = Duration::from_secs(20);
 /// The pause before a broken connection is opened again.
 const AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// The pause between two checks for new servers.
@@ -66,6 +72,10 @@ pub struct Watch<C: Clock> {
     /// The masters that already have a task that receives the hello messages of other Sentinels.
     subscribed: RefCell<BTreeSet<String>>,
     invitations: RefCell<BTreeMap<String, Invitation>>,
+    /// The masters whose voter processes would restart with another secret.
+    changed_secrets: RefCell<BTreeSet<String>>,
+    /// For each master, another Sentinel that has left it but still answers clients.
+    strays: RefCell<BTreeMap<String, Member>>,
     resolve: Resolve,
     stop: Box<dyn Fn()>,
     connect: Connect,
@@ -92,6 +102,8 @@ impl<C: Clock> Watch<C> {
             followed: RefCell::default(),
             subscribed: RefCell::default(),
             invitations: RefCell::default(),
+            changed_secrets: RefCell::default(),
+            strays: RefCell::default(),
             resolve,
             stop,
             connect,
@@ -116,6 +128,7 @@ impl<C: Clock> Watch<C> {
     /// Runs forever, and starts the tasks for each newly discovered server and master.
     pub async fn run(self: Rc<Self>) {
         drop(tasks::spawn(Rc::clone(&self).warn_of_obstacles()));
+        drop(tasks::spawn(Rc::clone(&self).find_strays()));
         loop {
             let servers = self.observations.borrow().servers();
             for (name, at) in servers {
@@ -148,6 +161,14 @@ impl<C: Clock> Watch<C> {
         }
     }
 
+    async fn find_strays(self: Rc<Self>) {
+        loop {
+            tokio::time::sleep(Duration::from_millis(HELLO_EVERY_MS)).await;
+            let masters = self.observations.borrow().watched(self.now_ms()).masters;
+            self.strays.replace(strays::find(self.connect, &masters).await);
+        }
+    }
+
     /// The masters whose shards may need the vote of a Sentinel, each with its reply to SHARDJOIN and its
     /// configuration.
     pub fn invitations(&self) -> Vec<(String, Invitation, WatchedMaster)> {
@@ -156,6 +177,11 @@ impl<C: Clock> Watch<C> {
             Some((name.clone(), invitation.clone(), observations.configured(name)?))
         };
         invitations.iter().filter_map(configured).collect()
+    }
+
+    /// Records the masters whose voter processes would restart with another secret.
+    pub fn set_changed_secrets(&self, names: BTreeSet<String>) {
+        *self.changed_secrets.borrow_mut() = names;
     }
 
     /// Builds the current `sentinel` lines for the configuration file.
@@ -185,7 +211,12 @@ impl<C: Clock> Watch<C> {
     async fn follow_server(self: Rc<Self>, name: String, at: Address) {
         let mut logged_error = String::new();
         while self.is_watched(&name, &at) {
-            if let Err(why) = self.follow_once(&name, &at, &mut logged_error).await {
+            let followed = tokio::select! {
+                biased;
+                followed = self.follow_once(&name, &at, &mut logged_error) => followed,
+                never = self.try_logins(&name, &at) => match never {},
+            };
+            if let Err(why) = followed {
                 self.observations.borrow_mut().record_broken_link(&name, &at, self.now_ms());
                 if why != logged_error {
                     tracing::warn!("{} of {name}: {why}", member(&at));
@@ -197,6 +228,28 @@ impl<C: Clock> Watch<C> {
         self.followed.borrow_mut().remove(&(name, at));
     }
 
+    /// Opens a second connection from time to time. The first one outlives a change of the password, which would
+    /// otherwise show only when the server restarts.
+    async fn try_logins(&self, name: &str, at: &Address) -> Infallible {
+        self.observations.borrow_mut().record_login(name, at, false);
+        loop {
+            tokio::time::sleep(LOGIN_EVERY).await;
+            if !self.observations.borrow().is_cairn(name) {
+                continue;
+            }
+            let log_in = async || self.open(name, at).await?.call(&[b"ROLE"]).await;
+            // One failure may come from a busy machine.
+            let trial = match log_in().await {
+                Err(_) => log_in().await,
+                reply => reply,
+            };
+            self.observations.borrow_mut().record_login(name, at, trial.is_err());
+            if let Err(why) = trial {
+                tracing::warn!("{} of {name}: the open connection works, but a new one fails: {why}", member(at));
+            }
+        }
+    }
+
     /// Polls a server over one connection. Returns when the connection breaks, the server is no longer watched, or the
     /// settings for host names change.
     async fn follow_once(&self, name: &str, at: &Address, logged_error: &mut String) -> Result<(), String> {
@@ -204,6 +257,7 @@ impl<C: Clock> Watch<C> {
         self.resolve(name, at).await;
         let mut link = self.open(name, at).await?;
         let (mut last_info_ms, mut hello_ms, mut invited_ms, mut was_master) = (0, 0, 0, None);
+        let mut named_ms = None;
         while self.is_watched(name, at) && self.observations.borrow().host_names == host_names {
             let role = link.call(&[b"ROLE"]).await?;
             logged_error.clear();
@@ -222,10 +276,23 @@ impl<C: Clock> Watch<C> {
                 let observations = self.observations.borrow();
                 (observations.master(name) == Some(at), observations.second_master(name, at, now_ms))
             };
-            if is_master && is_due(hello_ms, HELLO_EVERY_MS) {
+            let is_doubted = self.observations.borrow().is_doubted(name, at);
+            if (is_master || is_doubted) && is_due(hello_ms, HELLO_EVERY_MS) {
                 hello_ms = now_ms;
-                let hello = self.hello(name);
-                link.call(&[b"PUBLISH", HELLO.as_bytes(), hello.as_bytes()]).await?;
+                let mut messages = if is_master { self.reports(name) } else { Vec::new() };
+                messages.extend(is_master.then(|| self.hello(name, link.local_ip())));
+                messages.extend(is_doubted.then(|| format!("{OTHER_DATA},,{}", self.lines.borrow().id)));
+                for message in messages {
+                    link.call(&[b"PUBLISH", HELLO.as_bytes(), message.as_bytes()]).await?;
+                }
+            }
+            if named_ms.is_none_or(|named_ms| is_due(named_ms, NAME_EVERY_MS))
+                && self.observations.borrow().is_cairn(name)
+            {
+                named_ms = Some(now_ms);
+                let own = format!("sentinel-{:.8}-cmd", self.lines.borrow().id);
+                // The Sentinel works without that permission, and the next command notices a broken connection.
+                drop(link.call(&[b"CLIENT", b"SETNAME", own.as_bytes()]).await);
             }
             if is_due(invited_ms, INVITATION_EVERY_MS) && self.observations.borrow().may_need_votes(name, at) {
                 invited_ms = now_ms;
@@ -275,17 +342,32 @@ impl<C: Clock> Watch<C> {
     }
 
     /// Builds this Sentinel's hello message for a master. // redis: sentinel.c sentinelSendHello
-    fn hello(&self, name: &str) -> String {
+    fn hello(&self, name: &str, local_ip: Option<IpAddr>) -> String {
         let (observations, invitations) = (self.observations.borrow(), self.invitations.borrow());
         let (host, port) = observations.master(name).cloned().unwrap_or_default();
         let watched = observations.watched(self.now_ms());
         let epoch = watched.master(name.as_bytes()).map_or(0, |master| master.epoch);
         let announced = self.announced();
+        let local = local_ip.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)).to_string();
         let own = match announced.host.as_str() {
-            "" => invitations.get(name).map_or("127.0.0.1", |invitation| invitation.host.as_str()),
+            "" => invitations.get(name).map_or(&local, |invitation| &invitation.host),
             host => host,
         };
         format!("{own},{},{},{},{name},{host},{port},{epoch}", announced.port, watched.id, watched.epoch)
+    }
+
+    /// Builds the messages that report faults to a master of Cairn.
+    fn reports(&self, name: &str) -> Vec<String> {
+        let (id, observations) = (&self.lines.borrow().id, self.observations.borrow());
+        let unreached = observations.unreached_replica(name, self.now_ms());
+        let second_master = observations.second_master_with_keys(name, self.now_ms());
+        let reports = [
+            second_master.map(|server| format!("{SECOND_MASTER},{},{id}", member(server))),
+            unreached.map(|replica| format!("{UNREACHED},{},{id}", member(replica))),
+            self.changed_secrets.borrow().contains(name).then(|| format!("{CHANGED_SECRET},,{id}")),
+            self.strays.borrow().get(name).map(|stray| format!("{STRAY},{stray},{id}")),
+        ];
+        reports.into_iter().flatten().filter(|_| observations.is_cairn(name)).collect()
     }
 
     async fn ask_for_invitation(&self, name: &str, link: &mut Link) {
@@ -415,7 +497,7 @@ impl<C: Clock> Watcher for Rc<Watch<C>> {
                 let names = self.observations.borrow().names();
                 let matching = names.iter().filter(|name| matches_glob(&pattern, name.as_bytes(), false));
                 return Ok(RequestOutcome::Count(
-                    matching.map(|name| self.observations.borrow_mut().reset(name)).count(),
+                    matching.map(|name| self.observations.borrow_mut().reset(name, self.now_ms())).count(),
                 ));
             }
             SentinelRequest::Set(name, pairs) => return self.set(&name, &pairs),

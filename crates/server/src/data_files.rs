@@ -1,28 +1,27 @@
-//! Redis data files (RDB and AOF) in the data directory: chooses and loads them at the first start, and writes RDB
-//! files.
+//! Redis data files (RDB and AOF) in the data directory: chooses and loads them at the first start, and names those
+//! that a start does not load.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+mod known;
+mod writing;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
 use import::{Batch, FileNames, FileSet, LoadedModules, Report, Source, SourceOptions};
 use node::config::Settings;
-use node::{CreateFile, ImportStopped, NewFile, Node, NodeThread, OsThreads, ThreadMain, Threads};
+use node::{ImportStopped, Node, NodeThread, OsThreads, ThreadMain, Threads};
 use raft::Clock;
-use storage::Store;
 use tokio::sync::oneshot;
 use wasm_modules::Module;
 
 use crate::process::clock::SystemClock;
+use crate::process::files::absolute;
+use known::KnownFiles;
+pub(crate) use writing::creator;
 
 /// How many bytes of loaded commands go into one Raft log entry.
 const ENTRY_BYTES: usize = 2 << 20;
-/// How often the free space on the disk is checked while a file is written.
-const CHECK_EVERY_BYTES: u64 = 8 << 20;
-/// How often an RDB file is synced while it is written. Otherwise syncs of the Raft log would wait for the whole file.
-const SYNC_EVERY_BYTES: u64 = 1 << 20;
 /// How often the progress of loading is logged.
 const LOG_EVERY_NS: u64 = 10_000_000_000;
 
@@ -30,28 +29,29 @@ const LOG_EVERY_NS: u64 = 10_000_000_000;
 /// An error says what is wrong with the files; then nothing was loaded, and the next start tries again.
 pub(crate) async fn load(node: &Node, settings: &Settings, sets_appendonly: bool) -> anyhow::Result<()> {
     let is_unfinished = node.has_incomplete_data();
-    if node.follows() || node.has_data() && !is_unfinished {
-        node.finish_loading(0, 0);
-        return Ok(());
-    }
-    if settings.has_peers() || node.is_peered() {
-        if let Ok((Some(found), _) | (None, Some(found))) = import::find(&names(settings)) {
-            let name = found.name.display();
-            tracing::warn!(
-                "{name} was NOT loaded, because this node does not stand alone: to load it, send it to the running nodes with \
-                 cairn-admin import {name} --into HOST:PORT"
-            );
-        }
+    let obstacle = match () {
+        () if node.follows() => Some("this server replicates from another one"),
+        () if node.has_data() && !is_unfinished => Some("this server has data of its own"),
+        () if settings.has_peers() || node.is_peered() => Some("this node does not stand alone"),
+        () => None,
+    };
+    if let Some(obstacle) = obstacle {
+        warn_of_unknown(settings, obstacle);
         node.finish_loading(0, 0);
         return Ok(());
     }
     let found = choose(settings, sets_appendonly)?;
+    if found.is_none() {
+        warn_of_working_directory(settings);
+    }
+    let has_files = found.is_some();
     let (done, outcome) = oneshot::channel();
     let (node, options) = (node.clone(), options(settings));
+    let known = KnownFiles::of(&settings.dir);
     let work: ThreadMain = Box::new(move || {
         Box::pin(async move {
             let loaded = match found {
-                Some(found) => load_files(&node, &found, options).await,
+                Some(found) => load_files(&node, &found, options, &known).await,
                 None if is_unfinished => empty(&node).await,
                 None => {
                     node.finish_loading(0, 0);
@@ -63,22 +63,73 @@ pub(crate) async fn load(node: &Node, settings: &Settings, sets_appendonly: bool
         })
     });
     OsThreads::new(1, |_| ()).start(NodeThread::Load, work)?;
-    outcome.await.context("the thread that loads files has ended")?
+    outcome.await.context("the thread that loads files has ended")??;
+    if has_files && settings.save.is_empty() {
+        tracing::warn!("there is no save line, so only SAVE and BGSAVE write {}", settings.files.dump);
+    }
+    Ok(())
+}
+
+/// The RDB file and the append-only file, as far as they are there and can be read.
+fn present(names: &FileNames) -> impl Iterator<Item = FileSet> + use<> {
+    [import::find_dump(names), import::find_log(names)].into_iter().flatten().flatten()
+}
+
+/// Names the files that this server has neither loaded nor written.
+fn warn_of_unknown(settings: &Settings, obstacle: &str) {
+    let known = KnownFiles::of(&settings.dir);
+    let is_known = |set: &FileSet| import::fingerprint(&set.files).is_ok_and(|found| known.contains(&set.name, found));
+    for FileSet { name, .. } in present(&names(settings)).filter(|set| !is_known(set)) {
+        let name = name.display();
+        tracing::warn!(
+            "{name} was NOT loaded, because {obstacle}: to add its keys, run cairn-admin import {name} --into HOST:PORT. \
+             To serve only its keys, start a single server on a dir that has only this file"
+        );
+    }
+}
+
+/// Redis keeps its files in the working directory by default, but the default `dir` of Cairn is a folder in it.
+fn warn_of_working_directory(settings: &Settings) {
+    let Ok(default) = absolute(&Settings::defaults().dir) else { return };
+    if default != settings.dir {
+        if absolute(".").is_ok_and(|here| here == settings.dir) && storage::is_data_directory(Path::new(&default)) {
+            tracing::warn!("{default} has Cairn's data, but dir is {}: to serve it, start without dir", settings.dir);
+        }
+        return;
+    }
+    if storage::is_data_directory(Path::new(".")) {
+        tracing::warn!(
+            "the working directory has Cairn's data, but dir is {}: to serve it, start with --dir .",
+            settings.dir
+        );
+    }
+    for FileSet { name, .. } in present(&FileNames { directory: PathBuf::from("."), ..names(settings) }) {
+        tracing::warn!(
+            "{} was NOT loaded, because dir is {}: to load it, start with --dir .",
+            name.display(),
+            settings.dir
+        );
+    }
 }
 
 /// Chooses the files to load. As in Redis, that is the append-only file with `appendonly yes`, and otherwise the RDB
 /// file.
 fn choose(settings: &Settings, sets_appendonly: bool) -> anyhow::Result<Option<FileSet>> {
-    let (dump, log) = import::find(&names(settings))?;
+    let names = names(settings);
+    let (dump, log) = (import::find_dump(&names), import::find_log(&names));
+    // A file that would not be chosen anyway may be unreadable.
     Ok(match (dump, log) {
-        (Some(dump), Some(log)) if !sets_appendonly => bail!(
-            "both {} and {} are there, and may differ: start with --appendonly yes to load the latter, which is an append-only file, \
+        (Ok(Some(dump)), _) if sets_appendonly && !settings.appendonly => Some(dump),
+        (_, Ok(Some(log))) if sets_appendonly && settings.appendonly => Some(log),
+        (dump, log) => match (dump?, log?) {
+            (Some(dump), Some(log)) => bail!(
+                "both {} and {} are there, and may differ: start with --appendonly yes to load the latter, which is an append-only file, \
              or with --appendonly no to load the former",
-            dump.name.display(),
-            log.name.display()
-        ),
-        (Some(dump), log) if log.is_none() || !settings.appendonly => Some(dump),
-        (_, log) => log,
+                dump.name.display(),
+                log.name.display()
+            ),
+            (dump, log) => dump.or(log),
+        },
     })
 }
 
@@ -105,8 +156,9 @@ async fn empty(node: &Node) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn load_files(node: &Node, found: &FileSet, options: SourceOptions) -> anyhow::Result<()> {
+async fn load_files(node: &Node, found: &FileSet, options: SourceOptions, known: &KnownFiles) -> anyhow::Result<()> {
     let name = found.name.display();
+    let fingerprint = import::fingerprint(&found.files);
     let mut source = Source::new(found, options);
     source.report.modules = LoadedModules::new(node.modules());
     let begun_ns = SystemClock.monotonic_ns();
@@ -144,6 +196,10 @@ async fn load_files(node: &Node, found: &FileSet, options: SourceOptions) -> any
     }
     loader.set_indexes(source.report.indexes.catalog()).map_err(|why| anyhow!("{name} was not loaded: {why}"))?;
     let keys = loader.finish().await.map_err(|why| stopped(&source, why))?;
+    // Record the files before clients are admitted, so that a kill or a save after the first reply finds them known.
+    if let Ok(fingerprint) = fingerprint {
+        known.insert(&found.name, fingerprint);
+    }
     let report = &source.report;
     node.finish_loading(keys.iter().map(|(_, count)| count).sum(), report.expired);
     log_loaded(&found.name, &keys, report, SystemClock.monotonic_ns() - begun_ns);
@@ -178,76 +234,5 @@ fn log_loaded(name: &Path, keys: &[(u8, u64)], report: &Report, took_ns: u64) {
     );
     for line in report.left_out() {
         tracing::warn!("not loaded from {name}: {line}");
-    }
-}
-
-/// Returns a function that creates Redis data files in the data directory. Each file is written under a temporary name
-/// and renamed at the end.
-pub(crate) fn creator(directory: &str, store: &Store) -> Arc<CreateFile> {
-    let (directory, store) = (PathBuf::from(directory), store.clone());
-    Arc::new(move |name| {
-        let unfinished = directory.join(format!("temp-{}.rdb", std::process::id()));
-        let file = File::create(&unfinished)?;
-        let (path, store) = (directory.join(name), store.clone());
-        // Another user may collect the file, so it keeps the permissions of the one that it replaces.
-        let _kept = path.metadata().and_then(|former| file.set_permissions(former.permissions()));
-        Ok(Box::new(TempFile { file, unfinished, path, store, written_bytes: 0, synced_bytes: 0, is_renamed: false }))
-    })
-}
-
-/// An RDB file that is being written under a temporary name.
-struct TempFile {
-    file: File,
-    unfinished: PathBuf,
-    path: PathBuf,
-    store: Store,
-    written_bytes: u64,
-    synced_bytes: u64,
-    is_renamed: bool,
-}
-
-impl Write for TempFile {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let before = self.written_bytes / CHECK_EVERY_BYTES;
-        // Check the free space regularly, so that this file does not use the space that the Raft log needs.
-        if (self.written_bytes == 0 || before != (self.written_bytes + bytes.len() as u64) / CHECK_EVERY_BYTES)
-            && self.store.free_space()?.free_bytes < CHECK_EVERY_BYTES.min(bytes.len() as u64)
-        {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, "it does not fit on the disk beside the log"));
-        }
-        let count = self.file.write(bytes)?;
-        self.written_bytes += count as u64;
-        if self.written_bytes - self.synced_bytes >= SYNC_EVERY_BYTES {
-            self.file.sync_data()?;
-            self.synced_bytes = self.written_bytes;
-        }
-        Ok(count)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
-    }
-}
-
-impl NewFile for TempFile {
-    fn keep(mut self: Box<Self>, free_bytes_min: u64) -> io::Result<()> {
-        self.file.sync_all()?;
-        let replaced_bytes = fs::metadata(&self.path).map_or(0, |replaced| replaced.len());
-        if self.store.current_free_space()?.free_bytes + replaced_bytes < free_bytes_min {
-            return Err(io::Error::new(io::ErrorKind::StorageFull, "it would leave no space for the next snapshot"));
-        }
-        fs::rename(&self.unfinished, &self.path)?;
-        self.is_renamed = true;
-        // Sync the directory, so that the new name survives a power cut.
-        File::open(self.path.parent().unwrap_or_else(|| Path::new(".")))?.sync_all()
-    }
-}
-
-impl Drop for TempFile {
-    fn drop(&mut self) {
-        if !self.is_renamed {
-            // Ignore the error: the cause of the failure is already reported.
-            let _ = fs::remove_file(&self.unfinished);
-        }
     }
 }

@@ -24,6 +24,8 @@
 mod admin_service;
 mod audit;
 mod configured_modules;
+mod configured_settings;
+mod configured_source;
 mod crash_marker;
 mod data_files;
 mod initial_members;
@@ -31,6 +33,7 @@ mod net;
 mod no_disk;
 mod platform;
 mod process;
+mod saved_users;
 mod sentinel_mode;
 mod serve;
 mod sole_voter;
@@ -91,7 +94,8 @@ fn check(settings: &config::Settings) -> anyhow::Result<()> {
         initial_members::local_index(settings)?;
     }
     configured_modules::ConfiguredModules::read(settings)?;
-    tls::check_files(settings)
+    tls::check_files(settings)?.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    Ok(())
 }
 
 /// Prints why the configuration is refused. Under systemd the exit code tells the unit not to restart the server.

@@ -128,7 +128,7 @@ pub(crate) fn start(
     start.record = Box::new(NodeManifest(identity));
     start.notes = Box::new(NodeNotes(store.notes()));
     start.log_store = DynLogStore::new(store.clone());
-    start.system.create_file = data_files::creator(&config.current().dir, &store);
+    start.system.create_file = data_files::creator(&config.current(), &store);
     let asked = store.clone();
     start.ask_disk_space = Box::new(move || {
         let storage::FreeSpace { free_bytes, unfinished_bytes, is_full } = asked.free_space().ok()?;

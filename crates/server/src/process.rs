@@ -12,4 +12,5 @@ pub(crate) mod memory_limit;
 pub(crate) mod restart;
 pub(crate) mod signals;
 pub(crate) mod systemd;
+pub(crate) mod thread_limit;
 pub(crate) mod umask;

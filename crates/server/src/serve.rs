@@ -5,9 +5,9 @@ use std::io::Write as _;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::{Context as _, bail};
-use node::Node;
+use anyhow::{Context as _, bail, ensure};
 use node::config::{Config, Loaded, Settings};
+use node::{Failure, Node, Restart};
 use storage::Store;
 
 use crate::admin_service::ports::OperatorPorts;
@@ -23,6 +23,7 @@ use crate::platform::StoreOptions;
 use crate::process::logging::{BANNER, Log};
 use crate::process::signals::Signals;
 use crate::process::{file_limit, files, restart, systemd};
+use crate::saved_users;
 use crate::sentinel_mode::port;
 use crate::sole_voter;
 use crate::tls::Tls;
@@ -53,11 +54,17 @@ pub(crate) fn serve(loaded: Loaded, store_options: StoreOptions) -> anyhow::Resu
     notes.extend(file_limit::fit_clients(&mut settings)?);
     let file = file.map(std::path::absolute).transpose().context("resolving the path of the configuration file")?;
     let config = Config::new(settings, file, sets_durability);
+    let changes = restart::inherited_changes();
+    if !changes.is_empty() {
+        config.adopt_changes(&changes).context("the configuration does not fit what CONFIG SET had changed")?;
+    }
     let log = Log::start(&config)?;
     let notes = StartupMessages { warnings: notes, notice: durability_notice };
     let done = match run(&config, log, &notes, sets_appendonly, store_options) {
-        Ok(true) => Err(restart::start()),
-        done => done.map(drop),
+        Ok(Next::Exit) => Ok(()),
+        Ok(Next::Restart) => Err(restart::start(&[])),
+        Ok(Next::RestartWithChanges) => Err(restart::start(&config.run_time_changes())),
+        Err(why) => Err(why),
     };
     if let Err(error) = &done
         && !config.current().logfile.is_empty()
@@ -68,14 +75,23 @@ pub(crate) fn serve(loaded: Loaded, store_options: StoreOptions) -> anyhow::Resu
     done
 }
 
-/// Runs the server. Returns whether the process should restart.
+/// What the process does after the server has stopped.
+enum Next {
+    Exit,
+    /// An operator has asked for a restart, which reads the configuration anew.
+    Restart,
+    /// The server changes its role. Redis does not restart for that, so nobody expects it to undo a CONFIG SET.
+    RestartWithChanges,
+}
+
+/// Runs the server.
 fn run(
     config: &Config,
     log: Log,
     notes: &StartupMessages,
     sets_appendonly: bool,
     store_options: StoreOptions,
-) -> anyhow::Result<bool> {
+) -> anyhow::Result<Next> {
     let settings = config.current();
     abort_on_panic();
     let tls = Tls::start(config)?;
@@ -91,7 +107,7 @@ fn run(
         } else {
             tokio::select! {
                 biased;
-                _ = signals.stop() => return Ok(false),
+                _ = signals.stop() => return Ok(Next::Exit),
                 index = initial_members::await_local_index(&settings) => Some(index?),
             }
         };
@@ -100,9 +116,10 @@ fn run(
         let asked_as_sentinel =
             Ports::of(listen::on(&settings, "sentinel-port", settings.sentinel_port)?, settings.tls.sentinel);
         let (unix, _unix_file) = unix_socket::open(&settings)?.unzip();
-        let _pid_file = files::PidFile::write(&settings.pidfile);
         log_banner(&settings, &clients, notes);
         let Started { node, store, left_at } = start_node(config, member_index, store_options, &tls, &audit).await?;
+        // Write it AFTER `dir` is locked, so that a refused second start leaves the file of the running server.
+        let _pid_file = files::PidFile::write(&settings.pidfile);
         port::start(asked_as_sentinel, config, &node).context("starting the thread for Sentinel clients")?;
         operators.serve(config, &node).context("starting the thread for operators")?;
         let unix = unix.map(|listener| Ok::<_, anyhow::Error>((listener, files::absolute(&settings.unixsocket)?)));
@@ -114,7 +131,12 @@ fn run(
             () = node.asked_to_stop() => ("SHUTDOWN", None),
             // Poll the store's failure BEFORE the node's, because the node's failure may only be a consequence.
             Some(why) = async { Some(store.as_ref()?.failure().await) } => bail!(why),
-            why = node.failure() => bail!(why),
+            why = node.failure() => {
+                ensure!(matches!(why, Failure::Superseded(_)), why);
+                // The next process does not open the replica. An orderly stop would transfer its leadership.
+                tracing::warn!("{why}: restarting");
+                return Ok(Next::RestartWithChanges);
+            }
             () = accept(&mut acceptor, &tls, &admission) => pending().await,
             () = tls.maintain() => pending().await,
             () = systemd::report_status(settings.supervised, || node.check_ready().err().map(|why| why.message().to_owned())) => pending().await,
@@ -137,7 +159,12 @@ fn run(
         store.iter().for_each(Store::close);
         audit.stop(reason);
         tracing::info!("stopped");
-        failure.map_or(Ok(node.pending_restart().is_some()), Err)
+        let next = match node.pending_restart() {
+            None => Next::Exit,
+            Some(Restart::Upgraded) => Next::Restart,
+            Some(Restart::Joined | Restart::Alone | Restart::Recovered) => Next::RestartWithChanges,
+        };
+        failure.map_or(Ok(next), Err)
     })
 }
 
@@ -166,9 +193,11 @@ async fn start_node(
             left_at: None,
         });
     }
+    crate::process::thread_limit::check()?;
     crate::tools::backups::refuse_unfinished_restore(&settings.dir)?;
     let opened = platform::open(&settings.dir, store_options)?;
     let left_at = sole_voter::at_start(&settings, &opened).await?;
+    saved_users::load(config, &opened).await;
     let (node, store) = platform::start(config, member_index, None, opened, tls, audit.trail())?;
     // Hold back clients until it is known whether there are RDB or AOF files to load.
     node.loading().hold();
@@ -192,18 +221,38 @@ async fn load_and_announce_ready(
         if let Err(why) = Box::pin(modules.load_at_start(node)).await {
             return why;
         }
+        if let Err(why) = crate::configured_source::at_start(node, &config.current()).await {
+            return why;
+        }
         if let Err(why) = data_files::load(node, &config.current(), sets_appendonly).await {
             return why;
         }
         node.resume_following(left_at).await;
+        warn_of_hidden_databases(node, &config.current()).await;
         log_durability(config);
     }
     tracing::info!("Ready to accept connections");
     systemd::tell(config.current().supervised, "READY=1");
     if has_data {
-        tokio::join!(node.follow_while_leading(), Box::pin(modules.keep_loading(node)));
+        tokio::join!(
+            node.follow_while_leading(),
+            Box::pin(modules.keep_loading(node)),
+            saved_users::keep_saving(config),
+            Box::pin(saved_users::share_edits(node, config)),
+            Box::pin(crate::configured_settings::share_edits(node, config)),
+        );
     }
     pending().await
+}
+
+/// Names the keys that no client can select, because `databases` is too low for them.
+async fn warn_of_hidden_databases(node: &Node, settings: &Settings) {
+    let Ok(first) = u8::try_from(settings.databases.max(settings.database_count())) else { return };
+    let hidden = node.key_counts_from(first).await;
+    if !hidden.is_empty() {
+        let keys = import::Report::show_keys(hidden);
+        tracing::warn!("databases {} hides keys from clients: {keys}. Raise it to reach them", settings.databases);
+    }
 }
 
 /// Opens the listening sockets for clients.

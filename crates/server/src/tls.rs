@@ -15,6 +15,7 @@ mod peers;
 mod reasons;
 
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use anyhow::anyhow;
@@ -61,6 +62,10 @@ struct Shared {
     /// The sockets of a new `tls-port`, until [`Tls::new_port`] returns them.
     opened: Mutex<Option<Vec<TcpListener>>>,
     has_opened: Notify,
+    /// The files have changed, and a start could not load them.
+    has_bad_files: AtomicBool,
+    /// Earlier CAs of this process have accepted the certificate that it had then.
+    has_trusted_itself: AtomicBool,
     peers: PeerRules,
 }
 
@@ -109,6 +114,8 @@ impl Tls {
             current: Mutex::new(AppliedDirectives::of(&settings)),
             opened: Mutex::default(),
             has_opened: Notify::new(),
+            has_bad_files: AtomicBool::new(false),
+            has_trusted_itself: AtomicBool::new(false),
             peers: PeerRules::default(),
         };
         let tls = Self { shared: Arc::new(shared) };
@@ -128,7 +135,32 @@ impl Tls {
     }
 
     fn install(&self, material: Option<Arc<TlsMaterial>>) {
+        if self.material().is_some_and(|earlier| earlier.trusts_itself) {
+            self.shared.has_trusted_itself.store(true, Ordering::Relaxed);
+        }
         *self.shared.material.write().unwrap_or_else(PoisonError::into_inner) = material;
+        if self.has_lost_trust() {
+            tracing::error!(
+                "new links to other nodes will fail: no trusted CA vouches for the certificate of tls-cert-file"
+            );
+        }
+    }
+
+    /// Whether the certificate and the CAs have ceased to match. The open links to other nodes hide that until a restart.
+    /// If they have never matched, the nodes may have different CAs on purpose.
+    fn has_lost_trust(&self) -> bool {
+        self.shared.has_trusted_itself.load(Ordering::Relaxed)
+            && self.shared.config.current().encrypts_peers()
+            && self.material().is_some_and(|material| !material.trusts_itself)
+    }
+
+    /// The value of [`node::TLS_FILES_STATUS`].
+    fn files_status(&self) -> &'static str {
+        match () {
+            () if self.shared.has_bad_files.load(Ordering::Relaxed) => "err",
+            () if self.has_lost_trust() => "untrusted",
+            () => "ok",
+        }
     }
 
     /// Validates a CONFIG SET that names TLS directives: the files must load, and a new `tls-port` must be available.
@@ -200,7 +232,9 @@ impl Tls {
     /// Loads the certificates again. `cause` says why, for the log.
     pub(crate) fn reload(&self, cause: &str) {
         let settings = self.shared.config.current();
-        let loaded = load(&settings).and_then(|material| {
+        let loaded = load(&settings);
+        self.shared.has_bad_files.store(loaded.is_err() && settings.needs_certificate().is_some(), Ordering::Relaxed);
+        let loaded = loaded.and_then(|material| {
             material.as_ref().map_or(Ok(()), |material| material.check_dates(&settings, now()))?;
             Ok(material)
         });
@@ -231,10 +265,14 @@ impl Tls {
         }
     }
 
-    /// Warns if a certificate expires soon.
+    /// Warns if a certificate expires soon, and of CAs whose certificates are refused.
     fn warn_of_expiry(&self) {
         let Some(material) = self.material() else { return };
-        let authority = material.authority.as_ref().map(|authority| (authority, "the authority of tls-ca-cert-file"));
+        material.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        let authority = material
+            .authority
+            .as_ref()
+            .map(|authority| (authority, "a CA certificate in tls-ca-cert-file or tls-cert-file"));
         for (certificate, what) in [(&material.own, "the certificate of tls-cert-file")].into_iter().chain(authority) {
             let left = certificate.not_after - now();
             if left < WARN_BEFORE_SECONDS {
@@ -266,7 +304,8 @@ pub(crate) fn facts() -> Vec<(&'static str, String)> {
             (expires, left.to_string()),
         ]
     });
-    lines.collect()
+    let status = OF_PROCESS.get().map_or("ok", Tls::files_status);
+    lines.chain([(node::TLS_FILES_STATUS, status.to_owned())]).collect()
 }
 
 /// Loads the certificates and keys that these settings name; `None` if they name no certificate.
@@ -308,10 +347,15 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Checks that the certificate files which a start needs can be loaded.
-pub(crate) fn check_files(settings: &Settings) -> anyhow::Result<()> {
+/// Checks that the certificate files which a start needs can be loaded, and that its CA does not cut this node off from
+/// its peers. Returns warnings about other CAs.
+pub(crate) fn check_files(settings: &Settings) -> anyhow::Result<Vec<String>> {
     match load(settings) {
         Err((directive, why)) if settings.needs_certificate().is_some() => Err(anyhow!("{directive} {why}")),
-        _ => Ok(()),
+        Ok(Some(material)) => match material.own_fault.filter(|_| settings.encrypts_peers()) {
+            Some(fault) => Err(anyhow!("other nodes will refuse the certificate of tls-cert-file, because {fault}")),
+            None => Ok(material.warnings.clone()),
+        },
+        _ => Ok(Vec::new()),
     }
 }

@@ -41,6 +41,9 @@ pub const DEMOTED: &str =
 /// The reply to a client that is unblocked by `CLIENT UNBLOCK id ERROR`.
 pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
+/// The size that is assumed for an element which blocked commands may pass on, unless more is known.
+pub(crate) const UNSEEN_ELEMENT_BYTES: usize = 512 << 10;
+
 /// The id of a blocked command. Later commands have greater ids, so the order of ids is that of the queue.
 pub(crate) type BlockedId = u64;
 
@@ -134,6 +137,9 @@ pub(crate) struct BlockedCommands {
     check: Option<Arc<CheckPermissions>>,
     /// The commands that the ACL has denied and whose clients have not got the error yet.
     denied: Vec<Denied>,
+    /// The size of an element that blocked commands may still be passing on (`batch/placing.rs`). Apply corrects it
+    /// whenever it schedules a retry.
+    pub(crate) relayed_element_bytes: usize,
 }
 
 impl BlockedCommand {

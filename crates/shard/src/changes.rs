@@ -141,6 +141,8 @@ pub(crate) struct ObserverState {
     pub(crate) observer: OnceLock<Arc<dyn ChangeObserver>>,
     /// The node's Pub/Sub subscriber counts, which scripts can query.
     pub(crate) subscribers: OnceLock<Arc<NodeSubscribers>>,
+    /// The node's names of commands, which scripts use too.
+    pub(crate) renames: OnceLock<Arc<commands::Renames>>,
     /// This is the node's home replica, which is visible to its clients even while it does not lead.
     pub(crate) is_home: AtomicBool,
     /// This leader has lost its lease, so another replica may lead without this one having noticed.

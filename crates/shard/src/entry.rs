@@ -108,6 +108,9 @@ pub const CHECK_FORMAT: u8 = 7;
 /// The first entry format whose change feed corrects the values that Redis computes differently.
 pub(crate) const CORRECTIONS_FORMAT: u8 = 7;
 
+/// The most expired keys that are removed before the commands of one entry. Later entries remove the rest.
+pub(crate) const EXPIRED_KEYS_PER_ENTRY: usize = 64;
+
 /// The number of databases of a keyspace.
 pub(crate) const ALL_DATABASES: u8 = DATABASE_COUNT as u8;
 

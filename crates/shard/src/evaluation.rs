@@ -19,10 +19,13 @@
 //!
 //! While the group cannot write effects, the evaluation is a *dry run*. The entry then holds the commands themselves,
 //! and apply computes their replies. A placeholder takes the place of each item that must not run
-//! (entry/placeholder.rs).
+//! (entry/placeholder.rs). The dry run gives each script the dialect and the inputs that apply will give it
+//! (dry_run.rs).
 
 mod budget;
+mod dry_run;
 mod effect_log;
+mod index_budget;
 mod items;
 mod leader_engine;
 mod libraries;
@@ -34,6 +37,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use keyspace::Semantics;
 use raft::{Clock, DynClock};
 use resp::{ArgumentRanges, ErrorLine, Protocol, Reply};
 
@@ -50,6 +54,7 @@ use crate::shard::{Evaluated, EvaluationKind, Sealed, Shard};
 use crate::state::LastAccepted;
 use crate::state::data::Data;
 use budget::Budget;
+use dry_run::{DryRun, ItemMark};
 use effect_log::PART_BYTES_MAX;
 use items::Stop;
 use leader_engine::LeaderEngine;
@@ -59,6 +64,9 @@ use watch::ScriptWatch;
 
 /// If a rollback makes more writes than this run again, the remaining items wait for the next batch.
 const REPEATED_WRITES_MAX: u64 = 256;
+/// After this time the remaining items wait for the next batch. So other clients get their turn between the slow commands
+/// of a pipeline, and the rest of that pipeline is not logged if its client is killed.
+const SLICE_NS: u64 = 1_000_000_000;
 /// Why reading a batch cannot fail.
 const STAGED: &str = "this node has staged it";
 
@@ -99,14 +107,22 @@ fn evaluate_in(
     engine.follow(&data.scripts.functions);
     let now_ms = header.now_ms.max(data.clock_ms());
     let is_dry_run = sealed.evaluation == Some(EvaluationKind::DryRun);
+    let semantics = if is_dry_run { header.semantics() } else { Semantics::V2 };
+    let mut overlay = Overlay::new(&data, now_ms, interest.events);
+    if is_dry_run {
+        overlay.begin_dry_run(semantics);
+    }
     let mut evaluation = Evaluation {
         shard,
-        is_dry_run,
+        dry_run: is_dry_run
+            .then(|| DryRun::new(Header { now_ms, ..header }, data.scripts.inputs.clone(), reader.trailer)),
+        semantics,
         clock,
+        began_ns: clock.monotonic_ns(),
         data: &data,
         staged: &sealed.payload,
         header: Header { now_ms, ..header },
-        overlay: Overlay::new(&data, now_ms, interest.events),
+        overlay,
         budget: Budget::new(shard),
         scripts: data.scripts.table.clone(),
         callers: data.scripts.callers.clone(),
@@ -138,9 +154,11 @@ fn evaluate_in(
 /// The shard as the items of a batch have left it so far, and the results of these items.
 struct Evaluation<'a> {
     shard: &'a Arc<Shard>,
-    /// Apply runs the items again, so this run counts and logs nothing, and keeps no variables.
-    is_dry_run: bool,
+    /// Set if apply runs the items again. This run then counts and logs nothing, and keeps no variables.
+    dry_run: Option<DryRun>,
+    semantics: Semantics,
     clock: &'a DynClock,
+    began_ns: u64,
     data: &'a Data,
     /// The batch as it was sealed.
     staged: &'a Bytes,
@@ -255,19 +273,21 @@ impl Evaluation<'_> {
         let mut reply = Reply::new(self.client.protocol);
         let room = self.shard.reply_bytes_max().min(self.client.reply_bytes_max);
         reply.set_limit(room.max(SHORT_REPLY_BYTES));
-        let mut request = None;
+        let (mut request, mut has_run) = (None, false);
+        let mark = self.mark_item();
         let result = if must_wait {
             Err(Deferral { locked: None })
         } else if tag.is_some_and(|tag| !self.admit_request(tag)) {
             Marker::NotRun(b"").write(&mut reply);
             Ok(None)
         } else {
+            has_run = true;
             self.run_atomically(&item, &mut reply).inspect(|_| request = tag)
         };
         let recorded = request.and_then(|tag| Some((tag, self.record_request(tag, &reply)?)));
-        if self.is_dry_run {
+        if let Some(mark) = mark {
             self.reply_bytes += reply.len();
-            return self.log_after_dry_run(tag, item, result);
+            return self.log_after_dry_run((tag, item), mark, has_run, result);
         }
         recorded.iter().for_each(|(tag, _)| entry::put_tag(&mut self.entry, *tag));
         let stored_reply = recorded.map(|(_, reply)| reply).unwrap_or_default();
@@ -284,8 +304,20 @@ impl Evaluation<'_> {
     }
 
     /// Adds an item or its placeholder to the entry. Returns whether the item was deferred.
-    fn log_after_dry_run(&mut self, tag: Option<RequestTag>, item: Bytes, result: ItemResult) -> bool {
+    fn log_after_dry_run(
+        &mut self,
+        (tag, item): (Option<RequestTag>, Bytes),
+        mark: ItemMark,
+        has_run: bool,
+        result: ItemResult,
+    ) -> bool {
         self.notices = Notices::default();
+        if matches!(result, Ok(None)) {
+            let count = Reader::of_items(&item, &mut ArgumentRanges::default()).item().expect(STAGED).commands();
+            self.end_logged_item(&mark, if has_run { count } else { 0 });
+        } else {
+            self.end_replaced_item(mark);
+        }
         let refusal = match result {
             Ok(refusal) => refusal,
             Err(deferral) => {
@@ -307,6 +339,8 @@ impl Evaluation<'_> {
         self.overlay.writes_to_repeat() > REPEATED_WRITES_MAX
             || self.reply_bytes + self.overlay.log.end().bytes > PART_BYTES_MAX
             || self.budget.is_much_used(&self.overlay)
+            || self.entry.len() > entry::HEADER_BYTES
+                && self.clock.monotonic_ns().saturating_sub(self.began_ns) > SLICE_NS
     }
 
     /// Runs an item. If it stops, nothing of it remains.
@@ -317,7 +351,7 @@ impl Evaluation<'_> {
         let Err(stop) = self.run_item(item, reply) else { return Ok(None) };
         self.overlay.roll_back(mark);
         self.notices = Notices::default();
-        self.budget.noted_bytes = noted_bytes;
+        self.budget.roll_back(noted_bytes);
         self.engine().undo_item();
         reply.clear();
         match stop {
@@ -352,7 +386,14 @@ impl Evaluation<'_> {
         Some(if reply.len() <= REQUEST_BYTES_MAX { reply } else { &[] })
     }
 
-    fn next_seed(&mut self) -> u64 {
+    const fn is_dry_run(&self) -> bool {
+        self.dry_run.is_some()
+    }
+
+    fn next_seed(&mut self, is_in_script: bool) -> u64 {
+        if let Some(dry_run) = &mut self.dry_run {
+            return dry_run.next_seed(is_in_script);
+        }
         self.seed = self.seed.wrapping_add(0xd1b5_4a32_d192_ed03);
         self.seed
     }

@@ -1,7 +1,7 @@
 //! The state from which `replica/health.rs` tells whether a replica could lead its shard.
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use raft::ReplicaId;
@@ -11,11 +11,22 @@ use raft::ReplicaId;
 pub(crate) struct Health {
     /// The replica has caught up and built its indexes since its start or its last snapshot from the leader.
     pub(crate) is_warm: AtomicBool,
+    /// See [`crate::Shard::serve_until`]; 0 if there is none.
+    pub(crate) deadline_ns: AtomicU64,
     pub(crate) is_building: AtomicBool,
     /// The replica has given up its leadership because of its disk, and the disk has not recovered since.
     pub(crate) has_handed_over: AtomicBool,
-    /// On the leader: the voters that have reported that they could lead, and those that have denied it.
-    pub(crate) reports: Mutex<[BTreeSet<ReplicaId>; 2]>,
+    /// On the leader: the last reports of the voters that have answered.
+    pub(crate) reports: Mutex<BTreeMap<ReplicaId, VoterReport>>,
+}
+
+/// What a voter tells its leader about whether it could take over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VoterReport {
+    /// See [`crate::Replica::is_fit_to_lead`].
+    pub is_fit: bool,
+    /// How many of the other followers that vote it does not reach.
+    pub unreached_count: u8,
 }
 
 impl Health {
@@ -28,11 +39,5 @@ impl Health {
     /// Records whether an index is being built. A build that waits for memory does not count.
     pub(crate) fn record_building(&self, is_building: impl FnOnce() -> bool) {
         self.is_building.store(!self.is_warm.load(Relaxed) && is_building(), Relaxed);
-    }
-
-    /// What a voter has last reported about whether it could lead.
-    pub(crate) fn is_reported_fit(&self, voter: ReplicaId) -> Option<bool> {
-        let [fit, unfit] = &*self.reports.lock();
-        (fit.contains(&voter) || unfit.contains(&voter)).then(|| fit.contains(&voter))
     }
 }

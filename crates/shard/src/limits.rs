@@ -6,6 +6,7 @@
 
 pub(crate) mod disk;
 pub(crate) mod evictor;
+pub(crate) mod frozen_views;
 pub(crate) mod headroom;
 pub(crate) mod memory;
 pub(crate) mod transit;

@@ -146,7 +146,7 @@ impl Replica {
 
     /// Whether the lease allows reads at this moment of the monotonic clock.
     pub fn holds_lease(&self, now_ns: u64) -> bool {
-        self.group.get().is_some_and(|group| group.lease().holds(now_ns))
+        self.group.get().is_some_and(|group| group.lease().holds(now_ns)) && !self.shard.is_past_deadline(now_ns)
     }
 
     /// How many ms the lease still holds; 0 without one.
@@ -335,7 +335,7 @@ impl Replica {
     /// Whether another voter may serve clients, and has reported that it could lead.
     pub(crate) fn has_fit_successor(&self, node: &impl ReplicaHost) -> bool {
         let Some(group) = self.group.get() else { return false };
-        let is_fit = |member: &Member| self.shard.health.is_reported_fit(member.replica) == Some(true);
+        let is_fit = |member: &Member| self.report_of(member.replica).is_some_and(|report| report.is_fit);
         let successors = self.successors(|member| is_fit(member) && node.may_serve(group.id(), member));
         successors.iter().any(|(successor, _)| successor.is_preferred)
     }

@@ -44,6 +44,7 @@ use crate::entry::{FIRST_ENTRY_FORMAT, NEWEST_ENTRY_FORMAT, REQUESTS_FORMAT, SEM
 use crate::exactly_once::table::ReplyTable;
 use crate::feed::Feed;
 use crate::import::Import;
+use crate::limits::headroom::NodeMemory;
 use crate::scripts::{Functions, ScriptTable, Scripts};
 use crate::slot_migration::SlotMigrations;
 use crate::state::fence::{Fence, FencedSlots};
@@ -136,10 +137,11 @@ impl Encoder {
 }
 
 /// Creates the handle of an encoder, and the future that does the encoding.
-pub(crate) fn encoder() -> (Encoder, impl Future<Output = ()>) {
+pub(crate) fn encoder(memory: Arc<NodeMemory>) -> (Encoder, impl Future<Output = ()>) {
     let (sender, mut queue) = mpsc::channel::<(SnapshotWriter, mpsc::Sender<Option<Bytes>>)>(QUEUE_MAX);
     let work = async move {
         while let Some((mut writer, chunks)) = queue.recv().await {
+            let view = memory.open_view();
             loop {
                 let chunk = writer.next_chunk(CHUNK_BYTES).map(Bytes::from);
                 let is_last = chunk.is_none();
@@ -149,6 +151,7 @@ pub(crate) fn encoder() -> (Encoder, impl Future<Output = ()>) {
                 }
                 tokio::task::yield_now().await;
             }
+            drop((writer, view));
         }
     };
     (Encoder(sender), work)
@@ -170,7 +173,12 @@ pub(crate) async fn decode<R: SnapshotReader>(mut chunks: R) -> io::Result<Shard
 ///
 /// # Errors
 /// If the head cannot be read.
-pub async fn snapshot_check(mut chunks: impl SnapshotReader) -> io::Result<Option<CheckRecord>> {
+pub async fn snapshot_check(chunks: impl SnapshotReader) -> io::Result<Option<CheckRecord>> {
+    Ok(read_head(chunks).await?.check)
+}
+
+/// Reads the state in a snapshot, without the keys.
+pub(crate) async fn read_head(mut chunks: impl SnapshotReader) -> io::Result<ShardState> {
     let mut reader = rdb::SnapshotReader::new();
     while reader.owner().is_none()
         && let Some(chunk) = chunks.read().await?
@@ -179,7 +187,7 @@ pub async fn snapshot_check(mut chunks: impl SnapshotReader) -> io::Result<Optio
     }
     let without_keys = Keyspace::new(keyspace::Settings::new([0; 2]));
     let state = reader.owner().and_then(|mut metadata| decode_metadata(&mut metadata, without_keys));
-    Ok(state.ok_or_else(|| unreadable("its shard metadata cannot be read"))?.check)
+    state.ok_or_else(|| unreadable("its shard metadata cannot be read"))
 }
 
 /// Reads the log clock from the first chunk of a snapshot, in ms since 1970. `None` if the chunk does not have it.

@@ -108,15 +108,14 @@ impl StateMachine {
                 freed_for.freed.fetch_add(objects, Ordering::Relaxed);
             }
         };
-        let (encoder, encoding) = snapshot::encoder();
-        let measured = Arc::clone(&shard);
-        let (digester, digesting) = Digester::new(Arc::clone(&shard.checks), move || measured.stats.memory.measure());
+        let (encoder, encoding) = snapshot::encoder(Arc::clone(&shard.stats.memory));
+        let (digester, digesting) = Digester::new(Arc::clone(&shard.checks), Arc::clone(&shard.stats.memory));
         let reclaiming = async move {
             tokio::join!(freeing, encoding, digesting);
         };
         let indexed = Arc::clone(&shard);
         let work_clock = clock.clone();
-        let reclaim = Reclaim { queue: garbage, shard: Arc::clone(&shard) };
+        let reclaim = Reclaim { queue: garbage, shard: Arc::clone(&shard), pending_bytes: Arc::default() };
         let apply = Box::new(Apply::new(shard, clock, on_settings, reclaim, encoder, digester));
         let hooks = Arc::clone(&apply.hooks);
         let idle = Arc::new(IdleApply(Mutex::new(Some(apply))));

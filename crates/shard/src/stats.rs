@@ -77,6 +77,8 @@ pub struct Stats {
     pub leader_changes: AtomicU64,
     /// The time up to which the last complete backup reaches, in ms since 1970; 0 if none was reported.
     pub backup_ms: AtomicU64,
+    /// When the ACL users have last changed on this node, in ms since 1970; 0 if they have not since its start.
+    pub users_changed_ms: AtomicU64,
     /// The memory that the node may still allocate.
     pub memory: Arc<NodeMemory>,
     rates: Mutex<Rates>,

@@ -4,9 +4,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use commands::{KeySpecFlags, Spec};
+use commands::{KeySpecFlags, Spec, TooMuchWork};
 use keyspace::{Context, Keyspace};
-use resp::{Arguments, Reply};
+use resp::{ArgumentRanges, Arguments, Reply};
+use search::IndexGrowth;
 use slot::{Slot, SlotSet};
 
 use crate::precondition::Precondition;
@@ -171,7 +172,14 @@ impl Workspace {
     }
 
     /// An upper estimate of the memory that a command needs beyond its length. Its keys must have been copied.
-    pub fn allocation_estimate(&self, operation: &Operation, (spec, arguments): (&Spec, Arguments<'_>)) -> u64 {
+    ///
+    /// # Errors
+    /// If the command must be refused because of its work.
+    pub fn allocation_estimate(
+        &self,
+        operation: &Operation,
+        (spec, arguments): (&Spec, Arguments<'_>),
+    ) -> Result<u64, TooMuchWork> {
         commands::allocation_estimate(spec, &self.keyspace, arguments, &self.context_of(operation))
     }
 
@@ -184,6 +192,22 @@ impl Workspace {
     /// By how much the writes have grown the data.
     pub fn grown_bytes(&self) -> u64 {
         self.grown_bytes
+    }
+
+    /// Whether the search indexes of `data` need more than `bytes_max` to follow the writes.
+    pub fn outgrows_indexes(&self, data: &Data, bytes_max: u64) -> bool {
+        let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
+        let (mut keys, mut ranges) = (BTreeSet::new(), ArgumentRanges::default());
+        for (_, operation) in self.part.writes.iter().filter(|(_, operation)| operation.database == 0) {
+            let (spec, arguments) = operation.parse(&mut ranges).expect("it has run");
+            let named = spec.keys(arguments).into_iter().flatten().filter_map(|position| arguments.get(position));
+            keys.extend(named.map(Box::<[u8]>::from));
+        }
+        let mut growth = IndexGrowth::default();
+        keys.iter().any(|key| {
+            growth.add(data, &self.keyspace, key, bytes_max);
+            growth.bytes() > bytes_max
+        })
     }
 
     /// The memory that a copied key uses.

@@ -6,12 +6,14 @@
 //! parked and keeps its resources, because a node with a damaged file must soon be replaced.
 
 use std::cell::RefCell;
+use std::io;
 use std::panic::{self, PanicHookInfo};
 use std::path::Path;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Once, Weak};
 
 use parking_lot::Mutex;
+use rustix::io::Errno;
 
 use crate::Error;
 
@@ -28,7 +30,8 @@ thread_local! {
 /// Gets the panics of sled's pool while the work of [`run_beside_pool`] lasts.
 static POOL_SENDER: Mutex<Weak<SyncSender<String>>> = Mutex::new(Weak::new());
 
-/// Runs `work` and returns its result. If it panics, `path` is reported as damaged.
+/// Runs `work` and returns its result. If it panics, `path` is reported as damaged, unless the process lacks
+/// a resource.
 pub(crate) fn run<T: Send + 'static>(
     path: &Path,
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
@@ -50,9 +53,19 @@ pub(crate) fn run<T: Send + 'static>(
     });
     thread.map_err(|source| Error::from_io(path, source))?;
     match panics.recv() {
-        Ok(why) => Err(Error::damaged(path, format!("sled panicked on it: {why}"))),
+        Ok(why) => Err(match shortage_in(&why) {
+            Some(source) => Error::from_io(path, source),
+            None => Error::damaged(path, format!("sled panicked on it: {why}")),
+        }),
         Err(_) => result.recv().expect("the work sends its result before the thread ends"),
     }
+}
+
+/// The lack of threads, memory or file descriptors that has caused a panic. sled unwraps these errors, so only the text
+/// has them.
+fn shortage_in(panic: &str) -> Option<io::Error> {
+    let is_named = |errno: &Errno| panic.contains(&format!("Os {{ code: {},", errno.raw_os_error()));
+    [Errno::AGAIN, Errno::NOMEM, Errno::MFILE, Errno::NFILE].into_iter().find(is_named).map(io::Error::from)
 }
 
 /// Like [`run`], but a panic in sled's thread pool counts too. One such call runs at a time.
@@ -92,6 +105,12 @@ mod tests {
             Ok(())
         };
         assert!(run_beside_pool(Path::new("x"), in_pool).unwrap_err().to_string().contains("a segment is torn"));
+    }
+
+    #[test]
+    fn a_limit_of_threads_is_no_damage() {
+        let error = run::<()>(Path::new("x"), || panic!("{:?}", io::Error::from(Errno::AGAIN))).unwrap_err();
+        assert!(!error.is_damage() && error.to_string().contains("ulimit -u"), "{error}");
     }
 
     #[test]

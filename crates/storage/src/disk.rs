@@ -151,8 +151,8 @@ impl Disk {
         if record.is_long() {
             self.reserve.claim(record.body().len() as u64)?;
         }
-        if record.has_pointers() && record.bytes() > self.journal.file_bytes() {
-            self.reserve.wait_for_journal(record.bytes())?;
+        if record.bytes() > self.journal.file_bytes() {
+            self.reserve.wait_for_journal(record.bytes(), || self.journal.allocate(&record))?;
         }
         let number = self.journal.append(&mut record)?;
         self.reserve.log_grew(record.bytes());
@@ -166,7 +166,10 @@ impl Disk {
         self.poll_checkpoint()?;
         if !self.journal.can_turn() {
             self.maybe_begin_checkpoint()?;
-            if self.journal.may_grow() && self.reserve.may_journal_grow(record.bytes()) {
+            if self.journal.may_grow()
+                && self.reserve.may_journal_grow(record.bytes())
+                && self.journal.allocate(record)?
+            {
                 return Ok(());
             }
             self.await_checkpoint()?;

@@ -12,6 +12,11 @@ pub enum Error {
         /// The directory.
         dir: PathBuf,
     },
+    /// A first start would overwrite or remove something that is not Cairn's. Nothing was changed.
+    Foreign {
+        /// The file or directory.
+        path: PathBuf,
+    },
     /// The user that runs this process may not write to `path`, or the file system is mounted read-only.
     NotWritable {
         /// The file or directory.
@@ -107,6 +112,12 @@ impl fmt::Display for Error {
                 "another process holds the data directory {}: stop it, or give this one a `dir` of its own",
                 dir.display()
             ),
+            Self::Foreign { path } => write!(
+                f,
+                "{} is not Cairn's, and the server would overwrite it: choose an empty `dir`, or move it away; nothing \
+                 was changed",
+                path.display()
+            ),
             Self::NotWritable { path, source } => write!(
                 f,
                 "cannot write {}: {source}; give the user that runs the server write access, or choose another `dir`",
@@ -141,6 +152,16 @@ impl fmt::Display for Error {
                  while that server is stopped, or from a snapshot of its file system",
                 dir.display()
             ),
+            Self::Io { path, source } if source.kind() == io::ErrorKind::FileTooLarge => write!(
+                f,
+                "cannot write {}: {source}; raise the limit on the size of files (`ulimit -f`, or `LimitFSIZE=`)",
+                path.display()
+            ),
+            Self::Io { path, source } if source.kind() == io::ErrorKind::WouldBlock => write!(
+                f,
+                "{}: {source}; raise the limit of threads (ulimit -u, or pids.max of the cgroup)",
+                path.display()
+            ),
             Self::Io { path, source } => write!(f, "{}: {source}", path.display()),
         }
     }
@@ -151,6 +172,7 @@ impl std::error::Error for Error {
         match self {
             Self::NotWritable { source, .. } | Self::Full { source, .. } | Self::Io { source, .. } => Some(source),
             Self::Locked { .. }
+            | Self::Foreign { .. }
             | Self::Newer { .. }
             | Self::Missing { .. }
             | Self::Damaged { .. }
@@ -165,6 +187,7 @@ impl From<Error> for io::Error {
     fn from(error: Error) -> Self {
         let kind = match &error {
             Error::Locked { .. } => io::ErrorKind::WouldBlock,
+            Error::Foreign { .. } => io::ErrorKind::AlreadyExists,
             Error::NotWritable { source, .. } | Error::Full { source, .. } | Error::Io { source, .. } => source.kind(),
             Error::Newer { .. } => io::ErrorKind::Unsupported,
             Error::Missing { .. } => io::ErrorKind::NotFound,

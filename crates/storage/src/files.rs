@@ -67,11 +67,31 @@ pub(crate) fn create_dir(dir: &Path) -> Result<(), Error> {
     if dir.is_dir() {
         return Ok(());
     }
-    fs::create_dir_all(dir).map_err(|source| Error::from_io(dir, source))?;
+    fs::create_dir_all(dir).map_err(|source| Error::from_io(dir, name_obstacle(dir, source)))?;
     match dir.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => sync_dir(parent),
         _ => sync_dir(Path::new(".")),
     }
+}
+
+/// Replaces "File exists" by what is in the place of a directory.
+fn name_obstacle(dir: &Path, error: io::Error) -> io::Error {
+    if error.kind() != io::ErrorKind::AlreadyExists {
+        return error;
+    }
+    let why = match fs::read_link(dir) {
+        Ok(target) if !dir.exists() => {
+            format!("it links to {}, which does not exist: mount or create that", target.display())
+        }
+        _ => "it is not a directory: move it away, or choose another `dir`".to_owned(),
+    };
+    io::Error::new(io::ErrorKind::NotADirectory, why)
+}
+
+/// Whether this is the folder of a group's snapshots. Other programs have a directory `snap` too.
+pub(crate) fn is_snapshot_folder(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().as_encoded_bytes();
+    name.len() == 32 && name.iter().all(u8::is_ascii_hexdigit) && path.is_dir()
 }
 
 /// Fills `bytes` from the randomness of the operating system.
@@ -89,8 +109,13 @@ pub(crate) fn boot_id() -> Option<u128> {
 
 /// How many bytes this user can still write to the file system of `dir`.
 pub(crate) fn free_bytes(dir: &Path) -> io::Result<u64> {
-    let stat = rustix::fs::statvfs(dir)?;
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    Ok(free_bytes_of(&rustix::fs::statvfs(dir)?))
+}
+
+/// A file system without a size, such as ramfs or many on FUSE, reports no blocks at all. It counts as nearly empty.
+pub(crate) const fn free_bytes_of(stat: &rustix::fs::StatVfs) -> u64 {
+    const UNKNOWN_BYTES: u64 = 1 << 50;
+    if stat.f_blocks == 0 { UNKNOWN_BYTES } else { stat.f_bavail.saturating_mul(stat.f_frsize) }
 }
 
 /// Whether an error says that too many files are open, and nothing about the disk.
@@ -130,5 +155,10 @@ mod tests {
         assert_eq!(File::open(dir).unwrap().sync_all().unwrap_err().kind(), io::ErrorKind::InvalidInput);
         sync_dir(dir).unwrap();
         assert!(sync_dir(Path::new("/nowhere/at/all")).is_err());
+    }
+
+    #[test]
+    fn a_file_system_without_a_size_is_not_full() {
+        assert!(free_bytes(Path::new("/proc")).unwrap() > 1 << 40);
     }
 }

@@ -19,9 +19,9 @@
 //! Its upper bits count the starts of the store, its lower bits the turns since the start. Record numbers alone are not
 //! enough: a number that was lost in a crash is used again after the next start.
 //!
-//! A segment ends at the first record whose checksum or number is wrong. That is normally a write that a crash tore. Two
-//! other checks detect whether a durable record was lost there: a gap before the first record of the next segment, and
-//! the comparison with the durable indexes in the `marks` file.
+//! A segment ends at the first record whose checksum or number is wrong. That is normally a write that a crash tore. Three
+//! other checks detect whether a durable record was lost there: a gap before the first record of the next segment, the
+//! comparison with the durable indexes in the `marks` file, and a valid next record although the machine has kept running.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -41,7 +41,7 @@ mod segments;
 
 pub(crate) use payloads::PayloadReader;
 pub(crate) use record::{Change, Record, changes, is_long};
-pub(crate) use replay::{each_recent, replay};
+pub(crate) use replay::{each_recent, refuse_hole, replay};
 pub(crate) use segments::{Pins, Relocation, Segments};
 
 /// The segments below this number always exist.
@@ -138,6 +138,23 @@ impl Journal {
     /// Whether another segment is reusable.
     pub(crate) fn can_turn(&self) -> bool {
         self.segments.reusable().next().is_some()
+    }
+
+    /// Reserves the blocks for a record that makes the current segment grow. Returns false if there is no space. A quota
+    /// does not show in the free space of a disk, and a write that fails is final.
+    pub(crate) fn allocate(&mut self, record: &Record) -> io::Result<bool> {
+        if self.current.is_none() {
+            self.turn()?;
+        }
+        let (_, file) = self.current.as_ref().expect("a turn has begun");
+        let bytes = record.bytes() + blocks::BLOCK_BYTES as u64;
+        // Any other error means that the file system cannot reserve blocks.
+        if let Err(Errno::NOSPC | Errno::DQUOT) = fallocate(file, FallocateFlags::KEEP_SIZE, self.at(), bytes) {
+            // Free the blocks that it has got.
+            file.set_len(file.metadata()?.len())?;
+            return Ok(false);
+        }
+        Ok(true)
     }
 
     /// Appends a record, takes the payloads out of it, and returns its number. It is durable after [`Journal::sync`].
@@ -240,6 +257,11 @@ impl Journal {
 
 fn path_of(dir: &Path, segment: u32) -> PathBuf {
     dir.join(segment.to_string())
+}
+
+/// Whether a file in the journal's folder has the name of a segment.
+pub(crate) fn is_segment(path: &Path) -> bool {
+    path.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.parse::<u32>().is_ok())
 }
 
 /// The number and the length of each segment in `dir`.

@@ -20,7 +20,12 @@
 //!   origin               tells whether the directory may be an older copy  origin.rs
 //!   spare, claimed       disk space reserved for the next start            reserve.rs
 //!   applying             the item in which the process has died            the crate `server`
+//!   saved-users          the ACL users that apply until the log is open    the crate `server`
+//!   configured-users     the ACL users that the configuration last had     the crate `config`
+//!   configured-settings  the same for the directives of a shard            the crate `config`
 //! ```
+//! A first start refuses a directory in which another program's file has one of these names (foreign.rs).
+//!
 //! The file `node` is written last when a directory is created. If it is missing, the creation was interrupted and
 //! starts again. If it exists, `raft/db`, the first two segments of the journal and `marks` must exist too; otherwise a
 //! volume is missing.
@@ -143,6 +148,7 @@ mod disk;
 mod error;
 mod files;
 mod files_thread;
+mod foreign;
 mod group;
 mod identity;
 mod journal;
@@ -165,6 +171,7 @@ mod watchdog;
 mod writer;
 
 pub use error::Error;
+pub use foreign::{is_data_directory, is_reserved_name};
 pub use identity::{Identity, RECORD_BYTES_MAX};
 pub use notes::Notes;
 pub use opening::open;

@@ -135,6 +135,11 @@ impl Marks {
         &self.path
     }
 
+    /// Whether the last process has ended without a clean shutdown, and the machine has not restarted since.
+    pub(crate) fn is_of_killed_process(&self, boot: Option<u128>) -> bool {
+        !self.stopped && boot.is_some() && boot == self.boot
+    }
+
     /// Updates the state at the start of the process. After a reboot without a clean shutdown, it flags the logs with
     /// relaxed durability as possibly truncated. The caller must have synced everything that it found in the log.
     pub(crate) fn begin(&mut self, boot: Option<u128>) {

@@ -13,7 +13,7 @@ use crate::identity::Identity;
 use crate::marks::Marks;
 use crate::scan::{self, ScannedGroup};
 use crate::store::{Opened, Options, Store};
-use crate::{Error, attempt, files, reserve, snapshot};
+use crate::{Error, attempt, files, foreign, reserve, snapshot};
 
 /// The opened components of a data directory, from which the store is started.
 pub(crate) struct DirectoryComponents {
@@ -31,6 +31,7 @@ pub fn open(options: &Options) -> Result<Opened, Error> {
     let dir = &options.dir;
     files::create_dir(dir)?;
     let lock = DirectoryLock::take(dir)?;
+    foreign::refuse_to_overwrite(options)?;
     copies::tidy(dir)?;
     let is_copy = copies::has_other_inode(dir);
     let own = options.clone();
@@ -56,7 +57,10 @@ fn open_parts(options: &Options, is_copy: bool) -> Result<(Identity, DirectoryCo
         Some(marks) if is_copy && !is_new => Some(CopiedDirectory::prepare(options, marks.stopped)?),
         _ => None,
     };
-    let recovered = Recovered::open(options, is_new)?;
+    let boot = if options.withhold.is_some() { None } else { files::boot_id() };
+    let is_original = !is_copy && !crate::origin::was_copied(dir);
+    let was_killed = is_original && marks.as_ref().is_some_and(|marks| marks.is_of_killed_process(boot));
+    let recovered = Recovered::open(options, is_new, was_killed)?;
     let mut marks = match (is_new, marks) {
         (false, None) => return Err(Error::Missing { dir: dir.clone(), missing: marks_path }),
         (_, Some(marks)) => marks,
@@ -64,7 +68,7 @@ fn open_parts(options: &Options, is_copy: bool) -> Result<(Identity, DirectoryCo
     };
     files::create_dir(&snapshots)?;
     // Call `begin` AFTER `Recovered::open`, which applies the journal to sled and syncs it.
-    marks.begin(if options.withhold.is_some() { None } else { files::boot_id() });
+    marks.begin(boot);
     let (groups, pins) = scan::scan(&recovered, &marks)?;
     if is_new && !groups.is_empty() {
         let why = "the file is not there, but the logs of its groups are";

@@ -184,10 +184,7 @@ impl Reserve {
 
     /// Asks through the open file if the directory was moved or deleted.
     fn disk_free_bytes(&self) -> io::Result<u64> {
-        files::free_bytes(&self.dir).or_else(|_| {
-            let stat = rustix::fs::fstatvfs(&self.db)?;
-            Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
-        })
+        files::free_bytes(&self.dir).or_else(|_| Ok(files::free_bytes_of(&rustix::fs::fstatvfs(&self.db)?)))
     }
 
     /// Measures the free space, without the blocks that the reserve is about to take back.
@@ -238,9 +235,13 @@ impl Reserve {
         self.wait_until(|| self.refill_and_check(bytes))
     }
 
-    /// Waits until a segment of the journal can grow by this many bytes.
-    pub(crate) fn wait_for_journal(&self, bytes: u64) -> io::Result<()> {
-        self.wait_until(|| Ok(self.disk_free_bytes()? >= bytes + LEFT_FREE_BYTES))
+    /// Waits until a segment of the journal can grow by this many bytes, and `allocate` has reserved them.
+    pub(crate) fn wait_for_journal(
+        &self,
+        bytes: u64,
+        mut allocate: impl FnMut() -> io::Result<bool>,
+    ) -> io::Result<()> {
+        self.wait_until(|| Ok(self.disk_free_bytes()? >= bytes + LEFT_FREE_BYTES && allocate()?))
     }
 
     /// Waits until the journal has space for a long record of this many bytes, and claims the space that sled will need
@@ -268,7 +269,7 @@ impl Reserve {
         Claim { reserve: self, left_bytes: SLED_AMPLIFICATION * bytes }
     }
 
-    fn wait_until(&self, has_space: impl Fn() -> io::Result<bool>) -> io::Result<()> {
+    fn wait_until(&self, mut has_space: impl FnMut() -> io::Result<bool>) -> io::Result<()> {
         loop {
             if has_space()? {
                 if self.is_full.swap(false, Ordering::Relaxed) {
@@ -384,12 +385,22 @@ pub(crate) fn release_reserved_space(dir: &Path) -> Result<(), Error> {
     let path = spare(dir);
     let Ok(metadata) = fs::metadata(&path) else { return Ok(()) };
     let free = files::free_bytes(dir).map_err(|source| Error::from_io(dir, source))?;
-    if free < metadata.len() + LEFT_FREE_BYTES {
+    let needed_bytes = metadata.len() + LEFT_FREE_BYTES;
+    if free < needed_bytes || exceeds_quota(dir, needed_bytes) {
         let kept_bytes = metadata.len().min(SPARE_BYTES_MIN / 4);
         let shortened = OpenOptions::new().write(true).open(&path).and_then(|file| file.set_len(kept_bytes));
         shortened.map_err(|source| Error::from_io(&path, source))?;
     }
     Ok(())
+}
+
+/// Whether a file of this size is refused although the disk has the space. Nothing else may write meanwhile.
+fn exceeds_quota(dir: &Path, bytes: u64) -> bool {
+    let Ok(file) = File::create(claimed(dir)) else { return false };
+    let allocated = fallocate(&file, FallocateFlags::empty(), 0, bytes);
+    // If this fails, the next start removes the file.
+    let _removed = fs::remove_file(claimed(dir));
+    matches!(allocated, Err(Errno::NOSPC | Errno::DQUOT))
 }
 
 #[expect(

@@ -75,7 +75,7 @@ fn list(folder: &Path) -> io::Result<Vec<(LogId, PathBuf)>> {
 pub(crate) fn remove_unfinished(snapshots: &Path) -> io::Result<()> {
     for group in fs::read_dir(snapshots)? {
         let group = group?.path();
-        if !group.is_dir() {
+        if !files::is_snapshot_folder(&group) {
             continue;
         }
         for entry in fs::read_dir(&group)? {
@@ -169,6 +169,9 @@ struct UnfinishedSnapshot {
 impl UnfinishedSnapshot {
     fn create(snapshots: &Path, group: GroupId, thread: FilesThread) -> Result<Self, Error> {
         let folder = folder(snapshots, group);
+        // If the data directory was moved, a snapshot at its old path would be missing at the next start.
+        let log = snapshots.with_file_name("raft");
+        fs::metadata(&log).map_err(|source| Error::from_io(&log, source))?;
         files::create_dir(&folder)?;
         let mut name = [0; 8];
         files::random(&mut name)?;

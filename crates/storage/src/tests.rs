@@ -44,7 +44,7 @@ impl TestDir {
         self.0.join("data")
     }
 
-    fn open(&self) -> Opened {
+    pub(crate) fn open(&self) -> Opened {
         open(&self.options()).unwrap()
     }
 
@@ -56,7 +56,7 @@ impl TestDir {
     }
 
     /// Options with a small journal, which is copied quickly and switches its files often.
-    fn options(&self) -> Options {
+    pub(crate) fn options(&self) -> Options {
         Options { journal_bytes: 64 << 10, ..Options::new(self.data()) }
     }
 

@@ -10,7 +10,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use raft::DiskFault;
+use rustix::fs::{Access, AtFlags, CWD, accessat};
+use rustix::io::Errno;
 
+use crate::journal::is_segment;
 use crate::reserve::now;
 use crate::{Error, Identity, files};
 
@@ -21,10 +24,17 @@ const CHECK_STALLED_AFTER: Duration = Duration::from_secs(5);
 /// The same for a round of the log thread, which may write hundreds of MB.
 const ROUND_STALLED_AFTER: Duration = Duration::from_secs(30);
 
+/// A sync of the journal may take [`CHECK_STALLED_AFTER`], and a second for each such amount of data.
+const SYNCED_BYTES_PER_SECOND: u64 = 20 << 20;
+/// For this long after a sync that has stalled, the next one is expected to stall too.
+const STALL_REMEMBERED: Duration = Duration::from_secs(10);
+
 /// The files and folders that keep their inode while the store is open.
 const PINNED: [&str; 4] = ["raft/db", "marks", "journal", "snap"];
 /// The further files without which a start fails.
 const REQUIRED: [&str; 3] = ["node", "journal/0", "journal/1"];
+/// The files and folders that a start writes, apart from the segments of the journal and the folders of snapshots.
+const WRITTEN: [&str; 6] = [".", "marks", "raft", "raft/db", "journal", "snap"];
 /// A start or a snapshot creates at most this many files.
 const INODES_NEEDED: u64 = 8;
 const SLED_SETTINGS: &str = "raft/conf";
@@ -34,12 +44,34 @@ const SLED_SETTINGS: &str = "raft/conf";
 pub(crate) struct DiskHealth {
     check_began: Mutex<Option<Instant>>,
     round_began: Mutex<Option<Instant>>,
+    sync: Mutex<JournalSync>,
     found: Mutex<Option<DiskFault>>,
     /// What the last trial of sled's file has found.
     pub(crate) sled_damage: Mutex<Option<String>>,
 }
 
+/// The syncs of the journal, which may hang although the watchdog's own sync does not.
+#[derive(Clone, Copy, Default)]
+struct JournalSync {
+    /// From when on the running sync counts as stalled.
+    stalls_at: Option<Instant>,
+    /// When the last sync has ended, if it had stalled.
+    stall_ended: Option<Instant>,
+}
+
 impl DiskHealth {
+    /// Records that the log thread begins to sync this many bytes.
+    pub(crate) fn begin_sync(&self, at: Instant, bytes: u64) {
+        let limit = CHECK_STALLED_AFTER + Duration::from_secs(bytes / SYNCED_BYTES_PER_SECOND);
+        self.sync.lock().stalls_at = Some(at + limit);
+    }
+
+    /// Records the end of that sync.
+    pub(crate) fn end_sync(&self, at: Instant) {
+        let mut sync = self.sync.lock();
+        sync.stall_ended = sync.stalls_at.take().filter(|stalls_at| *stalls_at <= at).map(|_| at);
+    }
+
     /// Records when the log thread has begun to write; `None` when it is done.
     pub(crate) fn record_round(&self, began: Option<Instant>) {
         *self.round_began.lock() = began;
@@ -48,7 +80,10 @@ impl DiskHealth {
     /// The present fault. A log that `waits_for_space` does not count as stalled.
     pub(crate) fn fault(&self, waits_for_space: bool) -> Option<DiskFault> {
         let exceeds = |began: &Mutex<Option<Instant>>, limit| began.lock().is_some_and(|at| now() - at >= limit);
+        let JournalSync { stalls_at, stall_ended } = *self.sync.lock();
         let is_stalled = exceeds(&self.check_began, CHECK_STALLED_AFTER)
+            || stalls_at.is_some_and(|at| at <= now())
+            || stall_ended.is_some_and(|at| now() - at < STALL_REMEMBERED)
             || !waits_for_space && exceeds(&self.round_began, ROUND_STALLED_AFTER);
         let damage = || self.sled_damage.lock().clone().map(DiskFault::Damaged);
         self.found.lock().clone().or_else(damage).or_else(|| is_stalled.then_some(DiskFault::Stalled))
@@ -69,15 +104,15 @@ pub(crate) struct Watchdog {
     /// An open file keeps its inode number, even on file systems that invent those numbers.
     pinned: Vec<(PathBuf, File)>,
     identity: Identity,
-    /// The content of [`SLED_SETTINGS`], which never changes.
-    sled_settings: Vec<u8>,
+    /// The content of [`SLED_SETTINGS`], which never changes. Locked during a repair.
+    sled_settings: Mutex<Vec<u8>>,
 }
 
 impl Watchdog {
     pub(crate) fn new(dir: &Path, identity: Identity) -> io::Result<Self> {
         let dir = std::path::absolute(dir)?;
         let pinned = PINNED.iter().map(|name| dir.join(name)).map(|path| Ok((path.clone(), File::open(path)?)));
-        let sled_settings = fs::read(dir.join(SLED_SETTINGS))?;
+        let sled_settings = Mutex::new(fs::read(dir.join(SLED_SETTINGS))?);
         Ok(Self { pinned: pinned.collect::<io::Result<_>>()?, identity, sled_settings, dir })
     }
 
@@ -88,6 +123,7 @@ impl Watchdog {
             Some(path) => Some(DiskFault::Moved(path.display().to_string())),
             None => self
                 .write_probe()
+                .and_then(|()| self.check_permissions())
                 .and_then(|()| self.check_inodes())
                 .and_then(|()| self.repair_small_files())
                 .err()
@@ -101,6 +137,11 @@ impl Watchdog {
         if before.is_some() && fault.is_none() {
             tracing::info!("the data directory {} is usable again", self.dir.display());
         }
+    }
+
+    /// Whether opening one of the files again would fail.
+    pub(crate) fn cannot_reopen(&self) -> bool {
+        self.moved_file().is_some() || self.check_permissions().is_err()
     }
 
     /// Looks for a file that is no longer in its place.
@@ -118,11 +159,13 @@ impl Watchdog {
         replaced.or_else(|| required.find(|path| fs::metadata(path).is_err_and(|error| is_gone(&error))))
     }
 
-    fn repair_small_files(&self) -> io::Result<()> {
+    /// Writes the files `node` and `raft/conf` anew if they are damaged.
+    pub(crate) fn repair_small_files(&self) -> io::Result<()> {
         let repair = || {
             let path = self.dir.join(SLED_SETTINGS);
-            if files::read_if_present(&path)?.as_ref() != Some(&self.sled_settings) {
-                files::repair(&path, &self.sled_settings)?;
+            let sled_settings = self.sled_settings.lock();
+            if files::read_if_present(&path)?.as_ref() != Some(&sled_settings) {
+                files::repair(&path, &sled_settings)?;
             }
             self.identity.maybe_repair()
         };
@@ -132,13 +175,38 @@ impl Watchdog {
         }
     }
 
+    /// Fails if a start could not open one of the files, for example because another user owns it by now.
+    pub(crate) fn check_permissions(&self) -> io::Result<()> {
+        let list = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+        let groups: Vec<PathBuf> =
+            list(&self.dir.join("snap")).filter(|path| files::is_snapshot_folder(path)).collect();
+        let written = WRITTEN
+            .iter()
+            .map(|name| self.dir.join(name))
+            .chain(list(&self.dir.join("journal")).filter(|path| is_segment(path)));
+        let written = written.chain(groups.iter().cloned()).map(|path| (path, Access::READ_OK | Access::WRITE_OK));
+        let read = groups
+            .iter()
+            .flat_map(|group| list(group))
+            .chain(list(&self.dir.join("raft")))
+            .chain([self.dir.join("node")]);
+        for (path, access) in written.chain(read.map(|path| (path, Access::READ_OK))) {
+            if let Err(Errno::ACCESS) = accessat(CWD, &path, access, AtFlags::EACCESS) {
+                let why = format!("the server's user has no access to {}", path.display());
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+            }
+        }
+        Ok(())
+    }
+
     /// Fails if the file system cannot hold a few more files. Some file systems always report that none is free, so only
     /// an attempt decides.
     fn check_inodes(&self) -> io::Result<()> {
         if !rustix::fs::statvfs(&self.dir).is_ok_and(|stat| stat.f_files > 0 && stat.f_favail < INODES_NEEDED) {
             return Ok(());
         }
-        let paths: Vec<PathBuf> = (0..INODES_NEEDED).map(|number| self.dir.join(format!("probe{number}"))).collect();
+        let paths: Vec<PathBuf> =
+            (0..INODES_NEEDED).map(|number| self.dir.join(format!(".cairn-probe{number}"))).collect();
         let created = paths.iter().try_for_each(|path| File::create(path).map(drop));
         paths.iter().for_each(|path| drop(fs::remove_file(path)));
         match created {
@@ -190,6 +258,40 @@ mod tests {
         fs::copy(dir.data().join("marks"), dir.data().join("copy")).unwrap();
         fs::rename(dir.data().join("copy"), dir.data().join("marks")).unwrap();
         assert!(matches!(fault(), Some(DiskFault::Moved(_))), "writes go to the original");
+    }
+
+    #[test]
+    fn each_file_that_a_start_could_not_open_is_named() {
+        let dir = TestDir::new();
+        let opened = crate::open(&crate::Options::new(dir.data())).unwrap();
+        let watchdog = Watchdog::new(&dir.data(), opened.identity).unwrap();
+        // Permissions then apply to this thread even if it is root's.
+        let held = rustix::thread::capabilities(None).unwrap();
+        let effective = rustix::thread::CapabilitySet::empty();
+        rustix::thread::set_capabilities(None, rustix::thread::CapabilitySets { effective, ..held }).unwrap();
+        for (name, mode) in [("marks", 0o400), ("raft/db", 0o400), ("journal/1", 0o400), ("snap", 0o500), ("node", 0)] {
+            let path = dir.data().join(name);
+            let before = fs::metadata(&path).unwrap().permissions();
+            fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(mode)).unwrap();
+            assert!(watchdog.check_permissions().unwrap_err().to_string().ends_with(name));
+            fs::set_permissions(&path, before).unwrap();
+            watchdog.check_permissions().unwrap();
+        }
+        rustix::thread::set_capabilities(None, held).unwrap();
+    }
+
+    #[test]
+    fn a_sync_of_the_journal_stalls_after_seconds_unless_it_is_large() {
+        let (health, began) = (DiskHealth::default(), now().checked_sub(2 * CHECK_STALLED_AFTER).unwrap());
+        health.begin_sync(began, 600 << 20);
+        assert_eq!(health.fault(false), None);
+        health.begin_sync(began, 100);
+        assert_eq!(health.fault(false), Some(DiskFault::Stalled));
+        health.end_sync(now());
+        health.begin_sync(now(), 100);
+        assert_eq!(health.fault(false), Some(DiskFault::Stalled), "until a sync is quick");
+        health.end_sync(now());
+        assert_eq!(health.fault(false), None);
     }
 
     #[test]

@@ -89,6 +89,8 @@ pub(crate) struct Writer {
     swept: Instant,
     /// How many keys were written since the last removal of purged keys.
     written: usize,
+    /// How many bytes the journal has got since its last sync.
+    unsynced_bytes: u64,
 }
 
 /// What the log thread must still do for the batch of changes that it has taken from the queue.
@@ -122,6 +124,7 @@ impl Writer {
             marks_stale: false,
             swept: now(),
             written: 0,
+            unsynced_bytes: 0,
         }
     }
 
@@ -200,8 +203,8 @@ impl Writer {
                     state.set_snapshot(group, last, &mut self.plan);
                 }
             }
-            // Opening a deleted file again would fail, and end the node.
-            Work::Refresh if self.shared.watchdog.get().and_then(Watchdog::moved_file).is_some() => (),
+            // Opening a file again would fail, and end the node.
+            Work::Refresh if self.shared.watchdog.get().is_some_and(Watchdog::cannot_reopen) => (),
             Work::Refresh => {
                 round.marks_first = true;
                 self.disk.request_turn();
@@ -342,6 +345,7 @@ impl Writer {
         let record = self.plan.take();
         // Cap what one large entry adds to `written`, because its keys are later removed all at once too.
         self.written += record.insertion_count().min(ROUND_CHANGES_MAX);
+        self.unsynced_bytes += record.bytes();
         self.disk.write(record)
     }
 
@@ -355,7 +359,10 @@ impl Writer {
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        self.disk.sync()?;
+        self.shared.health.begin_sync(now(), std::mem::take(&mut self.unsynced_bytes));
+        let synced = self.disk.sync();
+        self.shared.health.end_sync(now());
+        synced?;
         self.sync_due = None;
         let durability = self.shared.durability.lock();
         let mut groups = self.shared.groups.lock();

@@ -202,6 +202,15 @@ impl Topology {
         self.shards.get(&shard)
     }
 
+    /// How many shards the fullest node of this shard holds. Shards without slots and keys do not count.
+    pub fn shards_per_node_max(&self, shard: ShardId) -> usize {
+        let count_on = |node: NodeId| {
+            let has_replica = |other: &Shard| other.replicas.iter().any(|replica| replica.node == node);
+            self.shards.values().filter(|other| !other.is_vacant() && has_replica(other)).count()
+        };
+        self.shard(shard).into_iter().flat_map(|found| &found.replicas).map(|of| count_on(of.node)).max().unwrap_or(0)
+    }
+
     /// The replicas of the metadata group, sorted by id.
     pub fn meta(&self) -> &[Replica] {
         &self.meta

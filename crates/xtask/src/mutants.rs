@@ -40,12 +40,13 @@ struct Mode {
     seeds_max: u64,
 }
 
-const MODES: [Mode; 10] = [
+const MODES: [Mode; 11] = [
     Mode { dir: "crates/sim/mutants", flags: &[], seeds_max: 1000 },
     Mode { dir: "crates/sim/mutants/relaxed", flags: &["--relaxed"], seeds_max: 1000 },
     Mode { dir: "crates/sim/mutants/waiting", flags: &["--waiting"], seeds_max: 1000 },
     Mode { dir: "crates/sim/mutants/scripts", flags: &["--scripts"], seeds_max: 1000 },
     Mode { dir: "crates/sim/mutants/memory", flags: &["--memory"], seeds_max: 1000 },
+    Mode { dir: "crates/sim/mutants/checks", flags: &["--checks"], seeds_max: 200 },
     Mode { dir: "crates/sim/mutants/cluster", flags: &["--cluster"], seeds_max: 500 },
     Mode { dir: "crates/sim/mutants/moves", flags: &["--moves"], seeds_max: 200 },
     Mode { dir: "crates/sim/mutants/proxy", flags: &["--proxy"], seeds_max: 200 },

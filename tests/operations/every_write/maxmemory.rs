@@ -99,3 +99,21 @@ fn maxmemory_holds_in_pipelines_and_from_many_connections() {
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
+
+#[test]
+fn maxmemory_holds_when_a_pipeline_changes_encodings() {
+    for member_count in [500, 5000] {
+        let server = Server::start(&["--set-max-intset-entries", &member_count.to_string()]);
+        let client = &mut server.client();
+        let members: String = (0..member_count).map(|member| format!(" {member}")).collect();
+        let for_each_set = |call: &dyn Fn(u32) -> String| (0..500).map(|key| words(&call(key))).collect::<Vec<_>>();
+        pipeline(client, &[words(&format!("SADD set{members}"))]);
+        pipeline(client, &for_each_set(&|key| format!("COPY set s{key}")));
+        let used = |client: &mut Client| info(client, "cairn_shard_bytes").parse::<u64>().expect("a number");
+        let limit = used(client) * 3 / 2;
+        assert_eq!(client.run(&format!("CONFIG SET maxmemory {limit}")), Value::ok());
+        let replies = pipeline(client, &for_each_set(&|key| format!("SADD s{key} guest")));
+        assert!(!replies[0].is_error("") && replies[499].is_error("OOM"), "{member_count}");
+        assert!(used(client) <= limit + limit / 20, "{member_count}: {} of {limit}", used(client));
+    }
+}

@@ -204,6 +204,21 @@ fn output_over_its_soft_limit_closes_the_client_after_its_time() {
 }
 
 #[test]
+fn eviction_spares_small_clients_while_large_ones_grow() {
+    let server = Server::start(&["--maxmemory-clients", "4mb", "--io-threads", "4"]);
+    let mut small: Vec<_> = (0..100).map(|_| server.client()).collect();
+    assert!(!small[0].run("SETRANGE value 3000000 x").is_error(""));
+    let gets = b"GET value\r\n".repeat(4);
+    for _ in 0..40 {
+        let mut large = [(); 16].map(|()| server.client());
+        large.iter_mut().for_each(|client| client.send(&gets).expect("the server reads"));
+        large.iter_mut().for_each(|client| drop(client.reply()));
+    }
+    assert_ne!(server.info("evicted_clients"), "0");
+    small.iter_mut().for_each(|client| assert_eq!(client.run("PING").text(), "PONG"));
+}
+
+#[test]
 fn at_the_limit_of_all_clients_the_biggest_is_closed() {
     let mut server = Server::start(&["--maxmemory-clients", "10mb"]);
     let mut control = server.client();

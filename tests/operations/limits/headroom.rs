@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use crate::harness::server::UNDER_RLIMIT;
+use crate::harness::nodes::Nodes;
+use crate::harness::server::{CAIRN, UNDER_RLIMIT};
 use crate::harness::trio::Trio;
 use crate::harness::wire::encode;
 use crate::harness::{Client, Server, Value, wait_for};
@@ -29,6 +30,61 @@ fn fill(client: &mut Client, value: &[u8], cap_bytes: u64) {
     let replies = keys.map(|key| client.call(&[b"SET", key.to_string().as_bytes(), value]));
     let (accepted, refusal) = replies.enumerate().find(|(_, reply)| reply.is_error("")).expect("a refusal");
     assert!(refusal.is_error(NODE_OOM) && accepted >= 16, "{refusal:?} after {accepted} values");
+}
+
+#[test]
+fn a_full_node_refuses_the_ttls_that_it_has_no_memory_for() {
+    let mut server = Server::start(&[]);
+    let client = &mut server.client();
+    let fields: Vec<String> = (0..1000).map(|field| field.to_string()).collect();
+    let hashes = 0..900;
+    for key in hashes.clone() {
+        assert_eq!(client.run(&format!("HSET h{key} {} 1", fields.join(" 1 "))), Value::Integer(1000));
+    }
+    let cap_bytes = cap_tightly(&mut server);
+    wait_for("the limit", || (server.info("cairn_node_memory_limit_source") == "rlimit-data").then_some(()));
+    fill(client, &vec![1; 256 << 10], cap_bytes);
+    let mut expire = |key, seconds| client.run(&format!("HEXPIRE h{key} {seconds} FIELDS 1000 {}", fields.join(" ")));
+    let refused = hashes.clone().find(|key| expire(*key, 1000).is_error(NODE_OOM)).expect("a refusal");
+    // Calls that add nothing still run.
+    assert_eq!(expire(refused, 0).elements()[0], Value::Integer(2));
+    assert_eq!(client.run("HEXPIRE h0 2000 NX FIELDS 1 0").elements(), [Value::Integer(0)]);
+}
+
+#[test]
+fn a_transaction_that_changes_the_encoding_of_many_sets_is_refused() {
+    let mut server = Server::start(&[]);
+    let client = &mut server.client();
+    let members: Vec<String> = (0..500).map(|member| member.to_string()).collect();
+    assert_eq!(client.run(&format!("SADD s0 {}", members.join(" "))), Value::Integer(500));
+    let mut last_reply = |lines: Vec<String>| {
+        let send = |chunk: &[String]| {
+            client.send((chunk.join("\r\n") + "\r\n").as_bytes()).expect("the server reads");
+            chunk.iter().map(|_| client.reply().expect("a reply")).collect::<Vec<_>>()
+        };
+        lines.chunks(1000).flat_map(send).collect::<Vec<_>>().pop().expect("there are lines")
+    };
+    let sets = 1..30_000;
+    assert_eq!(last_reply(sets.clone().map(|key| format!("COPY s0 s{key}")).collect()), Value::Integer(1));
+    cap_tightly(&mut server);
+    wait_for("the limit", || (server.info("cairn_node_memory_limit_source") == "rlimit-data").then_some(()));
+    let additions = sets.map(|key| format!("SADD s{key} guest"));
+    let aborted = last_reply(["MULTI".to_owned()].into_iter().chain(additions).chain(["EXEC".to_owned()]).collect());
+    assert!(aborted.is_error("EXECABORT") && aborted.text().contains(NODE_OOM), "{aborted:?}");
+    assert_eq!(client.run("SADD s1 guest"), Value::Integer(1));
+}
+
+#[test]
+fn subscribers_that_read_nothing_do_not_end_the_node() {
+    let mut server = Server::start_program(UNDER_RLIMIT, &[]);
+    let mut subscribers: Vec<Client> = (0..100).map(|_| server.client()).collect();
+    subscribers.iter_mut().for_each(|subscriber| drop(subscriber.run("SUBSCRIBE news")));
+    cap_tightly(&mut server);
+    wait_for("the limit", || (server.info("cairn_node_memory_limit_source") == "rlimit-data").then_some(()));
+    let client = &mut server.client();
+    assert_eq!(client.call(&[b"PUBLISH", b"news", &vec![1; 3 << 20]]), Value::Integer(100));
+    wait_for("a disconnection", || (number(&server, "client_output_buffer_limit_disconnections") > 0).then_some(()));
+    assert_eq!(client.run("SET key 1"), Value::ok());
 }
 
 #[test]
@@ -238,4 +294,33 @@ fn a_server_takes_writes_under_a_limit_of_its_address_space() {
     let server = Server::start_program(crate::harness::server::UNDER_ADDRESS_LIMIT, &["--io-threads", "4"]);
     wait_for("the limit", || (server.info("cairn_node_memory_limit_source") == "rlimit-as").then_some(()));
     assert_eq!(server.client().run("SETRANGE key 9999999 x"), Value::Integer(10_000_000));
+}
+
+#[test]
+fn an_rlimit_that_comes_after_the_start_gets_a_warning() {
+    const WARNING: &str = "the memory rlimit was set after the start";
+    let mut servers = [CAIRN, UNDER_RLIMIT].map(|program| Server::start_program(program, &[]));
+    servers.iter_mut().for_each(|server| server.cap_memory(1000 * MIB));
+    wait_for("the warning", || servers[0].process().output().contains(WARNING).then_some(()));
+    assert!(!servers[1].process().output().contains(WARNING));
+}
+
+#[test]
+fn the_leaders_of_a_cluster_do_not_each_admit_the_whole_headroom() {
+    let mut nodes = Nodes::create_masters_of(UNDER_RLIMIT, 3, &[]);
+    nodes.list.iter_mut().for_each(|node| _ = cap_tightly(node));
+    let mut clients = ["a", "b", "c"].map(|key| (key, nodes.client(nodes.master_of(0, key))));
+    for (key, client) in &mut clients {
+        assert_eq!(client.call(&[b"SET", format!("{{{key}}}").as_bytes(), &vec![1; MIB as usize]]), Value::ok());
+    }
+    let headroom_mib = nodes.list.iter().map(|node| number(node, "cairn_shard_headroom_bytes") / MIB).min().unwrap();
+    let script = format!("for i = 1, {} do redis.call('copy', KEYS[1], KEYS[1] .. i) end", headroom_mib * 2 / 3);
+    for (key, client) in &mut clients {
+        client.send(&encode(&[b"EVAL", script.as_bytes(), b"1", format!("{{{key}}}").as_bytes()])).unwrap();
+    }
+    for (key, client) in &mut clients {
+        let reply = client.reply().unwrap();
+        assert!(reply.is_error("OOM"), "{reply:?}");
+        assert_eq!(client.run(&format!("COPY {{{key}}} {{{key}}}1")), Value::Integer(1));
+    }
 }

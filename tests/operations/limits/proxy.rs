@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use super::stated::{GIB, capped_cluster, send};
+use super::stated::{GIB, capped_cluster, cluster_of, send};
 use crate::cluster::proxy_only;
 use crate::harness::nodes::address;
-use crate::harness::server::{CAIRN, answers, free_port, info};
+use crate::harness::server::{CAIRN, UNDER_RLIMIT, answers, free_port, info};
 use crate::harness::{Client, Directory, Server, Value, wait_for, wait_within, wire};
 
 /// Lua that defines `now()`, the time in seconds, and moves the script to the proxy: `a` and `b` are on two shards.
@@ -17,6 +17,45 @@ fn begin(port: u16, script: &str) -> Client {
     let (mut client, script) = (Client::connect(port), format!("{ACROSS_SHARDS} {script}"));
     client.send(&wire::encode(&[b"EVAL", script.as_bytes(), b"2", b"a", b"b"])).expect("the server reads");
     client
+}
+
+#[test]
+#[ignore = "slow"]
+fn many_large_transactions_at_once_end_no_proxy() {
+    const CLIENTS: usize = 60;
+    let cluster = capped_cluster(8 * GIB);
+    let mut sidecar = proxy_only::start(&[cluster.list[0].port], &[]);
+    let mut clients: Vec<Client> = (0..CLIENTS).map(|_| sidecar.client()).collect();
+    let queued = wire::encode(&[b"SET", b"key", &[b'y'; 10_000]]).repeat(350);
+    for client in &mut clients {
+        client.send(&[b"MULTI\r\n", &queued[..]].concat()).expect("the sidecar reads");
+        (0..351).for_each(|_| assert!(!client.reply().expect("a reply").is_error("")));
+    }
+    // Without a limit, each transaction would be copied several times at once.
+    super::headroom::cap_tightly(&mut sidecar);
+    wait_for("the limit", || (sidecar.info("cairn_node_memory_limit_source") == "rlimit-data").then_some(()));
+    clients.iter_mut().for_each(|client| client.send(b"EXEC\r\n").expect("the sidecar reads"));
+    let done = clients.iter_mut().filter_map(|client| client.reply().ok()).filter(|reply| !reply.is_error(""));
+    assert!(done.count() > 0);
+    assert_eq!(sidecar.client().run("STRLEN key"), Value::Integer(10_000));
+}
+
+#[test]
+#[ignore = "slow"]
+fn many_proxy_clients_that_read_no_replies_end_no_node() {
+    let mut cluster = cluster_of(UNDER_RLIMIT);
+    let master = cluster.master_of(0, "key");
+    assert_eq!(cluster.client(master).call(&[b"SET", b"key", &vec![1; 1 << 20]]), Value::ok());
+    let sidecar = proxy_only::start_program(UNDER_RLIMIT, &[cluster.list[master].port], &[]);
+    let mut clients: Vec<Client> = (0..100).map(|_| sidecar.client()).collect();
+    super::headroom::cap_tightly(&mut cluster.list[master]);
+    let headroom = || super::headroom::number(&cluster.list[master], "cairn_node_headroom_bytes");
+    wait_for("the limit", || (headroom() < GIB / 8).then_some(()));
+    clients.iter_mut().for_each(|client| client.send(&b"GET key\r\n".repeat(12)).expect("the sidecar reads"));
+    // Each client gets a first reply, or is closed.
+    clients.iter_mut().for_each(|client| drop(client.reply()));
+    assert!(cluster.list[master].process().ended().is_none());
+    assert_eq!(sidecar.client().run("STRLEN key"), Value::Integer(1 << 20));
 }
 
 #[test]
@@ -155,4 +194,25 @@ fn many_large_reads_across_shards_end_no_node() {
     }
     assert!(cluster.list.iter_mut().all(|node| node.process().ended().is_none()));
     assert_eq!(client.run("MGET k1 k2 k3").elements().len(), 3);
+}
+
+#[test]
+fn a_transaction_across_shards_whose_index_entries_do_not_fit_is_refused() {
+    let mut cluster = capped_cluster(GIB);
+    let client = &mut Client::connect(cluster.proxy_port(0));
+    for index in 0..60 {
+        assert_eq!(client.run(&format!("FT.CREATE i{index} SCHEMA text TEXT NOSTEM")), Value::ok());
+    }
+    for node in &mut cluster.list {
+        super::headroom::cap_tightly(node);
+        wait_for("the limit", || (super::headroom::number(node, "cairn_node_headroom_bytes") < GIB / 16).then_some(()));
+    }
+    let words: String = (0..10_000).map(|word| format!("w{word:x} ")).collect();
+    assert_eq!(client.run("MULTI"), Value::ok());
+    for key in [b"a", b"b"] {
+        assert_eq!(client.call(&[b"HSET", key, b"text", words.as_bytes()]).text(), "QUEUED");
+    }
+    let refusal = client.run("EXEC");
+    assert!(refusal.is_error("") && refusal.text().contains("OOM"), "{refusal:?}");
+    assert_eq!(client.run("EXISTS a b"), Value::Integer(0));
 }

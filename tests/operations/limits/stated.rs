@@ -40,11 +40,16 @@ pub(super) fn capped(arguments: &[&str], cap_bytes: u64) -> Server {
 
 /// Starts three masters with proxy ports, and caps the memory of each.
 pub(super) fn capped_cluster(cap_bytes: u64) -> Nodes {
-    // On a busy machine, large input can stall a node for a second. A failover would turn large replies into -UNCERTAIN.
-    let directives = ["enable-debug-command yes", "election-timeout-ms 1500 3000", &format!("proxy-port {FREE_PORT}")];
-    let mut cluster = Nodes::create_with(3, 0, &directives);
+    let mut cluster = cluster_of(crate::harness::server::CAIRN);
     cluster.list.iter_mut().for_each(|node| cap(node, cap_bytes));
     cluster
+}
+
+/// Starts three masters of this program, with proxy ports.
+pub(super) fn cluster_of(program: &'static str) -> Nodes {
+    // On a busy machine, large input can stall a node for a second. A failover would turn large replies into -UNCERTAIN.
+    let directives = ["enable-debug-command yes", "election-timeout-ms 1500 3000", &format!("proxy-port {FREE_PORT}")];
+    Nodes::create_masters_of(program, 3, &directives)
 }
 
 /// Expands the repetitions in a line, the inner ones first.

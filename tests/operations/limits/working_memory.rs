@@ -133,6 +133,46 @@ fn a_document_whose_index_does_not_fit_is_refused_or_waits() {
 }
 
 #[test]
+fn small_writes_whose_index_entries_do_not_fit_together_are_refused() {
+    let (_server, mut client) = loaded_by("");
+    assert_eq!(client.run("FT.CREATE index PREFIX 1 a: SCHEMA text TEXT NOSTEM"), Value::ok());
+    let store = |key: u32, first_word: u32| {
+        let words: String = (first_word..first_word + 1000).map(|word| format!("w{word:x} ")).collect();
+        encode(&[b"HSET", format!("a:{key}").as_bytes(), b"text", words.as_bytes()])
+    };
+    let mut transact = |writes: Vec<Vec<u8>>| {
+        assert_eq!(client.run("MULTI"), Value::ok());
+        for write in writes {
+            client.send(&write).expect("the server reads");
+            assert_eq!(client.reply().expect("a reply").text(), "QUEUED");
+        }
+        client.run("EXEC")
+    };
+    let refusal = transact((0..600).map(|key| store(key, key * 1000)).collect());
+    assert!(refusal.is_error("EXECABORT") && refusal.text().contains(NODE_OOM), "{:.80}", format!("{refusal:?}"));
+    assert_eq!(transact((0..200).map(|key| store(key, 0)).collect()).elements().len(), 200, "they share their words");
+
+    let script = "for key = 1, 600 do
+        local words = {}
+        for i = 1, 1000 do words[i] = key .. 'n' .. i end
+        redis.call('HSET', 'a:s' .. key, 'text', table.concat(words, ' '))
+    end";
+    assert!(client.call(&[b"EVAL", script.as_bytes(), b"0"]).is_error("OOM"));
+    assert_eq!(client.run("FT.SEARCH index * LIMIT 0 0").elements(), [Value::Integer(200)]);
+}
+
+#[test]
+fn a_document_counts_once_for_each_of_its_indexes() {
+    let (_server, mut client) = loaded_by("");
+    for index in 0..60 {
+        assert_eq!(client.run(&format!("FT.CREATE i{index} SCHEMA text TEXT NOSTEM")), Value::ok());
+    }
+    let words: String = (0..10_000).map(|word| format!("w{word:x} ")).collect();
+    assert!(client.call(&[b"HSET", b"key", b"text", words.as_bytes()]).is_error(NODE_OOM));
+    assert_eq!(client.run("HSET key text word"), Value::Integer(1));
+}
+
+#[test]
 fn a_node_that_is_full_of_sparse_bitmaps_starts_again() {
     let mut server = Server::start_program(UNDER_SMALL_RLIMIT, &[]);
     let mut client = server.client();

@@ -79,7 +79,7 @@ fn as_a_server(files: &Authority) {
     };
     assert_eq!(status("localhost", "ca.crt"), Ok(()));
     assert!(status("127.0.0.1", "ca.crt").unwrap_err().contains("not valid for name"));
-    assert!(status("localhost", "twin.crt").unwrap_err().contains("BadSignature"));
+    assert!(status("localhost", "twin.crt").unwrap_err().contains("certificate: a signature is wrong"));
 }
 
 /// REPLICAOF, MIGRATE and an import connect to a real redis-server, which wants a certificate, too.

@@ -104,7 +104,7 @@ impl Service<Uri> for Dialer {
                 match timeout(TIMEOUT, dialer.dial(address)).await.unwrap_or_else(|late| Err(late.into())) {
                     Ok((stream, true)) => return Ok(TokioIo::new(stream)),
                     Ok((stream, false)) => silent = silent.or(Some(stream)),
-                    Err(why) => failures.push(format!("{address}: {why}")),
+                    Err(why) => failures.push(pki::in_plain_words(&format!("{address}: {why}"))),
                 }
             }
             // A proxy or a TLS port waits for the client to speak first.

@@ -221,7 +221,7 @@ pub struct ImportArguments {
     /// Keep copying changes until Ctrl-C, even while the source is idle
     #[arg(long)]
     pub follow: bool,
-    /// Make the target equal to a running source: replace its keys, and delete those that the source lacks
+    /// Give the target the keys of a running source, and delete its other keys
     #[arg(long, conflicts_with = "keep_existing")]
     pub mirror: bool,
     /// Import a truncated append-only file up to its incomplete last command

@@ -153,6 +153,10 @@ pub struct Process {
     /// The ids of the nodes that share a shard with this node, and have not answered it for some seconds.
     #[prost(string, repeated, tag = "20")]
     pub unreached_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Only between nodes: the directives on which clients depend, and which must therefore be equal on all nodes. The
+    /// value of a secret is 16 bits of its hash.
+    #[prost(message, repeated, tag = "21")]
+    pub client_settings: ::prost::alloc::vec::Vec<Setting>,
 }
 /// Counts of durations.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -279,6 +283,9 @@ pub struct Replica {
     /// The ids of the nodes without which the shard would take no writes, because of the settings of this replica's node.
     #[prost(string, repeated, tag = "24")]
     pub needed_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The replica's own log does not make it a voter, or shows an unfinished change of voters.
+    #[prost(bool, tag = "25")]
+    pub lacks_vote: bool,
 }
 /// A problem that needs attention.
 #[derive(serde::Serialize, serde::Deserialize)]

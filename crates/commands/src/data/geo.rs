@@ -15,7 +15,7 @@ const ONE: Keys = Keys::One(1);
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::write("GEOADD",               AtLeast(5), ONE, geoadd,  "Adds places to a sorted set, or moves them.").denyoom(),
+    Spec::write("GEOADD",               AtLeast(5), ONE, geoadd,  "Adds places to a sorted set, or moves them.").denyoom().converts(),
     Spec::read ("GEOPOS",               AtLeast(2), ONE, geopos,  "Returns the coordinates of members."),
     Spec::read ("GEOHASH",              AtLeast(2), ONE, geohash, "Returns the geohashes of members."),
     Spec::read ("GEODIST",              AtLeast(4), ONE, geodist, "Returns the distance between two members."),

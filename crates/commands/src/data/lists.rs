@@ -41,8 +41,8 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("LRANGE",    Exactly(4), Keys::One(1), lrange,    "Returns a range of elements of a list."),
     Spec::read ("LPOS",      AtLeast(3), Keys::One(1), lpos,      "Returns the indexes of equal elements of a list."),
     Spec::write("LSET",      Exactly(4), Keys::One(1), lset,      "Replaces an element of a list.").denyoom(),
-    Spec::write("LINSERT",   Exactly(5), Keys::One(1), linsert,   "Adds an element beside another one of a list.").denyoom().uses(&[KeySpecFlags::ADD]),
-    Spec::write("LREM",      Exactly(4), Keys::One(1), lrem,      "Removes equal elements from a list.").uses(&[KeySpecFlags::DISCARD]),
+    Spec::write("LINSERT",   Exactly(5), Keys::One(1), linsert,   "Adds an element beside another one of a list.").denyoom().uses(&[KeySpecFlags::ADD]).scans_value(),
+    Spec::write("LREM",      Exactly(4), Keys::One(1), lrem,      "Removes equal elements from a list.").uses(&[KeySpecFlags::DISCARD]).scans_value(),
     Spec::write("LTRIM",     Exactly(4), Keys::One(1), ltrim,     "Removes what lies outside of a range of a list.").uses(&[KeySpecFlags::DISCARD]),
     // From the documentation of Redis 8.10: redis.io/docs/latest/commands/lmovem.
     Spec::write("LMOVEM",    AtLeast(5), TWO,          lmovem,    "Moves elements from an end of one list to an end of another.").denyoom().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).grows(TAKES_ELEMENTS),

@@ -21,9 +21,9 @@ const DRAWN_BYTES_MAX: usize = 512 << 20;
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::write("SADD",        AtLeast(3), Keys::One(1), sadd,        "Adds members to a set.").fast().denyoom().uses(&[KeySpecFlags::ADD]),
+    Spec::write("SADD",        AtLeast(3), Keys::One(1), sadd,        "Adds members to a set.").fast().denyoom().uses(&[KeySpecFlags::ADD]).converts(),
     Spec::write("SREM",        AtLeast(3), Keys::One(1), srem,        "Removes members from a set.").fast().uses(&[KeySpecFlags::DISCARD]),
-    Spec::write("SMOVE",       Exactly(4), FROM_TO,      smove,       "Moves a member to another set.").fast().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]),
+    Spec::write("SMOVE",       Exactly(4), FROM_TO,      smove,       "Moves a member to another set.").fast().uses(&[KeySpecFlags::TAKE, KeySpecFlags::ADD]).grows_slightly().converts(),
     Spec::write("SPOP",        AtLeast(2), Keys::One(1), spop,        "Removes and returns random members of a set.").fast().uses(&[KeySpecFlags::TAKE]).tips(&["nondeterministic_output"]).grows(TAKES_ELEMENTS),
     Spec::read ("SMEMBERS",    Exactly(2), Keys::One(1), smembers,    "Returns the members of a set.").tips(&["nondeterministic_output_order"]),
     Spec::read ("SISMEMBER",   Exactly(3), Keys::One(1), sismember,   "Says whether a member is in a set.").fast().uses(&[KeySpecFlags::INSPECT]),

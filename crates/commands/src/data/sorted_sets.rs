@@ -28,8 +28,8 @@ const FROM_TO: Keys = Keys::Range { first: 1, last: 2, step: 1 };
 
 #[rustfmt::skip]
 pub(crate) const COMMANDS: &[Spec] = &[
-    Spec::write("ZADD",             AtLeast(4), ONE,     zadd,                    "Adds members to a sorted set, or changes their scores.").fast().denyoom(),
-    Spec::write("ZINCRBY",          Exactly(4), ONE,     zincrby,                 "Adds to the score of a member.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
+    Spec::write("ZADD",             AtLeast(4), ONE,     zadd,                    "Adds members to a sorted set, or changes their scores.").fast().denyoom().converts(),
+    Spec::write("ZINCRBY",          Exactly(4), ONE,     zincrby,                 "Adds to the score of a member.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]).converts(),
     Spec::write("ZREM",             AtLeast(3), ONE,     zrem,                    "Removes members from a sorted set.").fast().uses(&[KeySpecFlags::DISCARD]),
     Spec::read ("ZCARD",            Exactly(2), ONE,     zcard,                   "Counts the members of a sorted set.").fast().uses(&[KeySpecFlags::INSPECT]),
     Spec::read ("ZSCORE",           Exactly(3), ONE,     zscore,                  "Returns the score of a member.").fast(),

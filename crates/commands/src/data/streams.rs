@@ -26,7 +26,7 @@ pub(crate) use id::parse_id;
 use pending::{xack, xautoclaim, xclaim, xpending};
 use producers::{xcfgset, xidmprecord};
 use range::{xrange, xrevrange};
-pub(crate) use read::{find_block, resolve_dollar_ids, with_bounded_count};
+pub(crate) use read::{find_block, resolve_dollar_ids, unread_bytes, with_bounded_count};
 use read::{find_keys, xread, xreadgroup};
 use release::xnack;
 use trim::{xadd, xsetid, xtrim};
@@ -53,10 +53,10 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::read ("XREAD",      AtLeast(4), READ,         xread,      "Returns the stream entries of several streams behind an id of each.").waits(WAITS),
     Spec::write("XREADGROUP", AtLeast(7), READ_GROUP,   xreadgroup, "Gives new or pending stream entries to a consumer of a group.").waits(Waits { has_reply: Some(read::has_reply), ..WAITS }).uses(&[KeySpecFlags::READ]).grows(read::GROWTH),
     Spec::write("XACK",       AtLeast(4), Keys::One(1), xack,       "Acknowledges stream entries and returns how many were pending.").fast(),
-    Spec::write("XNACK",      AtLeast(7), Keys::One(1), xnack,      "Releases pending stream entries, for others to claim at once.").fast(),
+    Spec::write("XNACK",      AtLeast(7), Keys::One(1), xnack,      "Releases pending stream entries, for others to claim at once.").fast().grows_slightly(),
     Spec::read ("XPENDING",   AtLeast(3), Keys::One(1), xpending,   "Returns what a group was given and has not acknowledged.").tips(NONDETERMINISTIC),
-    Spec::write("XCLAIM",     AtLeast(6), Keys::One(1), xclaim,     "Gives pending stream entries to another consumer.").fast().tips(NONDETERMINISTIC),
-    Spec::write("XAUTOCLAIM", AtLeast(6), Keys::One(1), xautoclaim, "Gives what has been pending for long to another consumer.").fast().uses(&[KeySpecFlags::DISCARD]).tips(NONDETERMINISTIC).grows(TAKES_ELEMENTS),
+    Spec::write("XCLAIM",     AtLeast(6), Keys::One(1), xclaim,     "Gives pending stream entries to another consumer.").fast().tips(NONDETERMINISTIC).grows_slightly(),
+    Spec::write("XAUTOCLAIM", AtLeast(6), Keys::One(1), xautoclaim, "Gives what has been pending for long to another consumer.").fast().uses(&[KeySpecFlags::DISCARD]).tips(NONDETERMINISTIC).grows(TAKES_ELEMENTS).grows_slightly(),
 
     Spec::container("XGROUP", "Groups of consumers."),
     Spec::write("XGROUP|CREATE",         AtLeast(5), Keys::One(2), groups::create,          "Creates a group.").denyoom().uses(&[KeySpecFlags::ADD]),

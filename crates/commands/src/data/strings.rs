@@ -27,7 +27,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec::write("SETEX",       Exactly(4), Keys::One(1), set::setex,      "Sets a key to a string that expires after seconds.").denyoom().uses(&[KeySpecFlags::OVERWRITE]),
     Spec::write("PSETEX",      Exactly(4), Keys::One(1), set::psetex,     "Sets a key to a string that expires after milliseconds.").denyoom().uses(&[KeySpecFlags::OVERWRITE]),
     Spec::write("GETSET",      Exactly(3), Keys::One(1), set::getset,     "Sets a key to a string and returns the one before.").fast().denyoom().uses(&[KeySpecFlags::READ_AND_CHANGE]),
-    Spec::write("GETEX",       AtLeast(2), Keys::One(1), set::getex,      "Returns the string at a key and changes when it expires.").fast().uses(&[KeySpecFlags::READ_AND_CHANGE]),
+    Spec::write("GETEX",       AtLeast(2), Keys::One(1), set::getex,      "Returns the string at a key and changes when it expires.").fast().uses(&[KeySpecFlags::READ_AND_CHANGE]).grows_slightly(),
     Spec::write("GETDEL",      Exactly(2), Keys::One(1), getdel,          "Returns the string at a key and removes the key.").fast().uses(&[KeySpecFlags::TAKE]),
     Spec::read ("MGET",        AtLeast(2), ALL,          several::mget,          "Returns the strings at keys.").fast().tips(&["request_policy:multi_shard"]),
     Spec::write("MSET",        AtLeast(3), PAIRS,        several::mset,          "Sets keys to strings.").denyoom().uses(&[KeySpecFlags::OVERWRITE]).tips(&["request_policy:multi_shard", "response_policy:all_succeeded"]),

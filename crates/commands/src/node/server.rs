@@ -226,7 +226,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
     .flags(ADMIN.with(Flags::ALLOW_BUSY)),
     Spec::node(
         "SHARDJOIN",
-        Exactly(1),
+        AtLeast(1),
         NodeCommand::ShardJoin,
         "Lets another server join this one's shard: REPLICAOF asks.",
     )

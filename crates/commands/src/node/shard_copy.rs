@@ -21,6 +21,10 @@ pub enum ShardCopyCommand {
     Count,
     /// `SHARDCOPY DIGEST shard`
     Digest,
+    /// `SHARDCOPY STARTED`
+    Started,
+    /// `SHARDCOPY HISTORY`
+    History,
     /// `SHARDCOPY SCRIPTS`
     Scripts,
     /// `SHARDCOPY INDEXES`
@@ -44,6 +48,9 @@ pub(crate) const COMMANDS: &[Spec] = &[
     row("SHARDCOPY|LOG", Exactly(4), Log, "Returns committed entries of a shard's log.").flags(COPYING),
     row("SHARDCOPY|COUNT", Exactly(3), Count, "Counts the keys of a shard in each database.").flags(COPYING),
     row("SHARDCOPY|DIGEST", Exactly(3), Digest, "Computes the digest of a shard's data.").flags(COPYING),
+    row("SHARDCOPY|STARTED", Exactly(2), Started, "Returns when this process has started.").flags(COPYING),
+    row("SHARDCOPY|HISTORY", Exactly(2), History, "Returns the last change of users, and the recoveries.")
+        .flags(COPYING),
     row("SHARDCOPY|SCRIPTS", Exactly(2), Scripts, "Returns the scripts that SCRIPT LOAD has loaded.").flags(COPYING),
     row("SHARDCOPY|INDEXES", Exactly(2), Indexes, "Returns the definitions of the search indexes.").flags(COPYING),
     row("SHARDCOPY|MODULES", Exactly(2), Modules, "Returns the loaded modules with their code.").flags(COPYING),

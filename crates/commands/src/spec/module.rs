@@ -66,7 +66,8 @@ impl Spec {
         let flags = if command.is_dangerous { flags.with(Flags::DANGEROUS) } else { flags };
         let flags = if is_core { flags } else { flags.with(Flags::MODULE) };
         let origin = Some(Origin { module, family, command });
-        Self { flags, key_uses, origin, ..Self::new(command.name, arity, keys, handler, command.summary) }
-            .grows(command.growth)
+        let row = Self::new(command.name, arity, keys, handler, command.summary);
+        let Command { growth, grows_slightly, scans_value, .. } = *command;
+        Self { flags, key_uses, origin, growth, grows_slightly, scans_value, ..row }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use commands::{Context, Flags, Growth, Spec, allocation_estimate, growth, resolve};
+use commands::{Context, Flags, Growth, Spec, allocation_estimate, grows_slightly, growth, resolve};
 use keyspace::{Settings, ValueType};
 use resp::{ArgumentRanges, Arguments, Protocol, Reply, Value, parse_stored, write_command};
 
@@ -42,7 +42,7 @@ fn excess(client: &mut Client, call: &Words) -> Option<String> {
     let context = context(client);
     let (growth, estimate, length) = with_write(call, |spec, arguments| {
         assert!(growth(spec, arguments) == Growth::Length || !lacks_call(spec), "add {} to calls.txt", spec.name);
-        let estimate = allocation_estimate(spec, &client.keyspace, arguments, &context);
+        let estimate = allocation_estimate(spec, &client.keyspace, arguments, &context).unwrap();
         (growth(spec, arguments), estimate, arguments.raw().len() as u64)
     })?;
     let keys: BTreeSet<_> = call.iter().collect();
@@ -56,7 +56,10 @@ fn excess(client: &mut Client, call: &Words) -> Option<String> {
     // A value may double its capacity or change its encoding, which its earlier writes have paid for.
     let amortised: u64 = before.iter().zip(&after).filter(|(old, new)| new > old).map(|(old, _)| 2 * old).sum();
     let is_bounded = !matches!(growth, Growth::AtMost(bound) if estimate > bound + bound / 100);
-    (!is_bounded || added > estimate + FIXED_BYTES + LENGTH_FACTOR * length + amortised).then(|| {
+    // A full node runs the other writes unchecked.
+    let is_checked = |spec: &Spec, _: Arguments<'_>| spec.flags.contains(Flags::DENYOOM) || grows_slightly(spec);
+    let is_unadmitted = added > 0 && growth == Growth::Length && with_write(call, is_checked) == Some(false);
+    (!is_bounded || is_unadmitted || added > estimate + FIXED_BYTES + LENGTH_FACTOR * length + amortised).then(|| {
         let shown: Vec<_> =
             call.iter().take(12).map(|word| format!("{:.20}", word.escape_ascii().to_string())).collect();
         format!("{}: adds {added} bytes, but states {growth:?} and estimates {estimate}", shown.join(" "))
@@ -179,8 +182,10 @@ fn estimates_are_realistic_and_count_as_no_access() {
     client.now_ms += 100_000;
     let context = context(&client);
     let estimate = |line: &str| {
-        with_write(&words(line), |spec, arguments| allocation_estimate(spec, &client.keyspace, arguments, &context))
-            .unwrap()
+        with_write(&words(line), |spec, arguments| {
+            allocation_estimate(spec, &client.keyspace, arguments, &context).unwrap()
+        })
+        .unwrap()
     };
     for line in [
         "SETBIT bits 7000000 1",

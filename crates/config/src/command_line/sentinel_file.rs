@@ -358,7 +358,7 @@ pub(crate) type Lines = Vec<(Vec<String>, Origin)>;
 
 /// Whether a directive may be passed to the vote-only process.
 pub fn is_for_voters(name: &str) -> bool {
-    const TOPICS: [&str; 5] = ["tls-", "loglevel", "logfile", "election-timeout", "cluster-secret"];
+    const TOPICS: [&str; 6] = ["tls-", "loglevel", "logfile", "election-timeout", "cluster-secret", "bind-source-addr"];
     params::param(name).is_some() && TOPICS.iter().any(|topic| name.starts_with(topic)) && name != "tls-port"
 }
 

@@ -19,6 +19,8 @@ pub struct Tls {
     pub ca_cert_file: String,
     /// A directory with files of trusted CA certificates.
     pub ca_cert_dir: String,
+    /// The file with certificate revocation lists; empty: none.
+    pub crl_file: String,
     /// Whether clients must present a certificate.
     pub auth_clients: ClientCertificate,
     /// Which field of a client certificate holds the user name.
@@ -142,6 +144,14 @@ pub(crate) const CA_CERT_DIR: Param = text(
     |s| &s.tls.ca_cert_dir,
     |s, v| s.tls.ca_cert_dir = v,
     "Directory with PEM files of CA certificates, used like tls-ca-cert-file.",
+);
+
+pub(crate) const CRL_FILE: Param = text(
+    "tls-crl-file",
+    |s| &s.tls.crl_file,
+    |s, v| s.tls.crl_file = v,
+    "File with certificate revocation lists. New connections with a certificate in them are refused. The node reloads \
+     the file when it changes.",
 );
 
 pub(crate) const AUTH_CLIENTS: Param = Param::new(

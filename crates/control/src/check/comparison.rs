@@ -99,6 +99,7 @@ impl Comparison<'_> {
             findings.push(Finding { member: member.clone(), verdict: self.difference(member).await });
         }
         let before = self.replica.shard.checks.record();
+        let before = |id| before.as_ref()?.is_fenced(self.group.id(), id);
         let record = CheckRecord {
             group: self.group.id(),
             id: self.id,
@@ -107,7 +108,7 @@ impl Comparison<'_> {
             version: DIGEST_VERSION,
             digest,
             is_complete: digests.iter().all(|(_, digest)| digest.is_some()),
-            differing: differing(digest, &digests[1..], |id| before.as_ref()?.is_fenced(self.group.id(), id)),
+            differing: differing((digests[0].0, digest), &digests[1..], before),
         };
         (findings, Some(record))
     }
@@ -210,14 +211,17 @@ impl Poll {
 
 /// Lists the followers that differ from the leader, each with whether it is fenced. A follower without a digest keeps
 /// the state that it had `before`, and so does one that no other follower can testify against now.
+///
+/// If the check before has blamed today's leader, its reference differs from this leader. So a follower that it has
+/// not blamed counts as differing until it is compared again.
 fn differing(
-    of_leader: u64,
+    (leader, of_leader): (ReplicaId, u64),
     followers: &[(ReplicaId, Option<u64>)],
     before: impl Fn(ReplicaId) -> Option<bool>,
 ) -> Vec<(ReplicaId, bool)> {
     let is_confirmed = followers.iter().any(|(_, digest)| *digest == Some(of_leader));
     let state = |(replica, digest): &(ReplicaId, Option<u64>)| match digest {
-        None => Some((*replica, before(*replica)?)),
+        None => Some((*replica, before(*replica).or_else(|| before(leader).map(|_| is_confirmed))?)),
         Some(digest) => (*digest != of_leader).then(|| (*replica, is_confirmed || before(*replica) == Some(true))),
     };
     followers.iter().filter_map(state).collect()
@@ -231,7 +235,7 @@ mod tests {
     fn a_follower_is_fenced_only_if_another_one_agrees_with_the_leader() {
         let (one, two) = (ReplicaId(1), ReplicaId(2));
         let found = |first, second, before: Option<bool>| {
-            differing(7, &[(one, first), (two, second)], |replica| before.filter(|_| replica == two))
+            differing((ReplicaId(0), 7), &[(one, first), (two, second)], |replica| before.filter(|_| replica == two))
         };
         assert_eq!(found(Some(7), Some(8), None), [(two, true)]);
         assert_eq!(found(Some(8), Some(8), None), [(one, false), (two, false)]);
@@ -239,5 +243,17 @@ mod tests {
         assert_eq!(found(None, Some(8), Some(true)), [(two, true)]);
         assert_eq!(found(Some(7), None, Some(true)), [(two, true)]);
         assert_eq!(found(Some(7), Some(7), Some(true)), []);
+    }
+
+    #[test]
+    fn an_absent_master_that_differed_from_all_others_is_fenced() {
+        let [leader, follower, former] = [0, 1, 2].map(ReplicaId);
+        let found = |digest| {
+            differing((leader, 7), &[(follower, digest), (former, None)], |replica| {
+                (replica != former).then_some(false)
+            })
+        };
+        assert_eq!(found(Some(7)), [(former, true)]);
+        assert_eq!(found(None), [(follower, false), (former, false)]);
     }
 }

@@ -65,6 +65,15 @@ impl ControlPlane {
         self.failover.profiles.unreached()
     }
 
+    /// How many voters of a shard, apart from its leader, this node does not reach. It would lack their votes in an
+    /// election.
+    pub fn unreached_follower_count(&self, replica: &shard::Replica) -> usize {
+        let status = replica.status();
+        let unreached = self.unreached_nodes();
+        let is_cut_off = |voter: &&Member| unreached.contains(&voter.node) && status.leader.as_ref() != Some(voter);
+        status.voters.values().filter(is_cut_off).count()
+    }
+
     /// The last reported profile of a node; the default profile if it has reported none.
     pub fn profile(&self, node: NodeId) -> Profile {
         if node != self.id() {

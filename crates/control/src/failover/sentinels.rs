@@ -59,6 +59,16 @@ pub(crate) async fn watch(node: Arc<ControlPlane>, transport: PeerTransport) {
     }
 }
 
+impl Votes {
+    /// `answering` followers are alive. A candidate gets only the votes that it reaches, so `unreached_counts` says for
+    /// each how many followers it misses.
+    fn count(total: usize, answering: usize, unreached_counts: impl Iterator<Item = usize>) -> Self {
+        let fewest = unreached_counts.min();
+        let reached = fewest.map_or(answering, |unreached| total.saturating_sub(1 + unreached));
+        Self { total, remaining: answering.min(reached), has_candidate: fewest.is_some() }
+    }
+}
+
 impl ControlPlane {
     /// The Sentinel addresses of other nodes.
     pub fn sentinels(&self) -> Sentinels {
@@ -87,8 +97,18 @@ impl ControlPlane {
             }
         };
         let remaining = || voters.iter().filter(|(node, answers, _)| *answers && Some(*node) != leader);
-        let has_candidate = remaining().any(|(node, _, serves)| *serves && self.priority(*node) > 0);
-        Votes { total: voters.len(), remaining: remaining().count(), has_candidate }
+        let candidates = remaining().filter(|(node, _, serves)| *serves && self.priority(*node) > 0);
+        let unreached_counts = candidates.map(|(node, ..)| self.unreached_by(group, *node));
+        Votes::count(voters.len(), remaining().count(), unreached_counts)
+    }
+
+    /// On a shard's leader: how many of the other followers a voter does not reach. 0 elsewhere.
+    fn unreached_by(&self, group: GroupId, voter: NodeId) -> usize {
+        let report = self.replica_of(group).and_then(|replica| {
+            let member = replica.status().voters.into_values().find(|member| member.node == voter)?;
+            replica.report_of(member.replica)
+        });
+        report.map_or(0, |report| report.unreached_count.into())
     }
 
     fn has_answered(&self, node: NodeId) -> bool {
@@ -181,5 +201,20 @@ impl ControlPlane {
         let successor = topology.shard(shard)?.replicas.iter().find(is_fit)?;
         let address = crate::peer::addresses::peer(leader, &topology.node(leader)?.endpoint);
         Some((address, ReplicaId(successor.id.0)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_best_connected_candidate_decides_how_many_votes_remain() {
+        let remaining =
+            |total, answering, unreached: &[usize]| Votes::count(total, answering, unreached.iter().copied()).remaining;
+        assert_eq!(remaining(3, 2, &[0, 0]), 2);
+        assert_eq!(remaining(3, 2, &[1, 1]), 1, "the followers are cut off from each other");
+        assert_eq!(remaining(5, 4, &[3, 1, 1, 1]), 3);
+        assert_eq!(remaining(5, 3, &[1, 1, 1]), 3, "a dead voter counts once");
     }
 }

@@ -54,7 +54,11 @@ impl Profiles {
 
     pub(super) fn unreached(&self) -> Vec<NodeId> {
         const MISSED_ROUNDS_MIN: u32 = 5;
-        self.missed.lock().iter().filter(|(_, rounds)| **rounds >= MISSED_ROUNDS_MIN).map(|(node, _)| *node).collect()
+        let known = self.known.lock();
+        // After a restart, a node counts as reached only once it has answered.
+        let is_unreached =
+            |(node, rounds): &(&NodeId, &u32)| **rounds >= MISSED_ROUNDS_MIN || !known.contains_key(node);
+        self.missed.lock().iter().filter(is_unreached).map(|(node, _)| *node).collect()
     }
 
     /// When a node last answered, by the monotonic clock.

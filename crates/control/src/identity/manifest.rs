@@ -2,23 +2,28 @@
 //! and, in a cluster, the replica of the metadata group.
 //!
 //! ```text
-//! u8 0xfe | u8 version, 2 or 3
+//! u8 0xfe | u8 version, 2 to 4
 //! u8 1 and the identity in the metadata group, or u8 0     in a cluster
 //! u8 1, cluster u128, replica u64, address; or u8 0        a cluster that the node is joining
 //! u16 count | identities, each with a u64 version          replicas of shards, the oldest first
 //! u8 vote only | host | u8 count, each address | u8 1 and group u128, or u8 0          peering
+//! u16 count | each: shard u128, version u64, two texts of slots                        logged slots
 //! ```
 //!
+//! Only version 4 has the last line, and a flag before its optional peering line. It is written only during a recovery.
 //! Version 2 lacks the peering line of this layout, and is still written for a node without peering. Version 1 had a
 //! single identity, and is read as the manifest of a node outside of a cluster.
 
 use raft::{GroupId, ReplicaId};
+use topology::{Fence, LoggedSlots, ShardId};
 
 use crate::peer::messages::{Identity, MARK, Reader, Writer};
 
 const VERSION: u8 = 2;
 /// The manifest version that includes the `peering` field.
 const WITH_PEERING: u8 = 3;
+/// The manifest version that includes the `logged_slots` field.
+const WITH_LOGGED_SLOTS: u8 = 4;
 /// The most replicas in a manifest. A node holds few; a higher count means damage.
 const REPLICAS_MAX: usize = 1024;
 
@@ -33,6 +38,9 @@ pub(crate) struct ReplicaManifest {
     pub(crate) shards: Vec<ManifestEntry>,
     /// Outside of a cluster: set if the node has peers that it found without `initial-members`.
     pub(crate) peering: Option<Peering>,
+    /// The slots of the surviving replicas, from a recovery of the metadata group on this node until the topology
+    /// records that recovery.
+    pub(crate) logged_slots: Vec<LoggedSlots>,
 }
 
 /// The stored state of a node that found its peers without `initial-members`.
@@ -42,10 +50,11 @@ pub struct Peering {
     pub host: String,
     /// Whether this node only votes, and serves no clients.
     pub is_vote_only: bool,
-    /// The peer addresses at which this node asks for admission.
+    /// The peer addresses at which this node asks for admission. After a recovery: those of the former members.
     pub join_addresses: Vec<String>,
     /// The group whose data this node has abandoned in order to join another shard. Set until that group's log is
-    /// deleted.
+    /// deleted. If the manifest still lists the group's replica, another server has superseded the group, and the log
+    /// stays until an operator decides.
     pub abandoned: Option<GroupId>,
 }
 
@@ -85,7 +94,12 @@ impl ReplicaManifest {
 
     /// Encodes the manifest.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = Writer::versioned(if self.peering.is_some() { WITH_PEERING } else { VERSION });
+        let version = match self.peering {
+            _ if !self.logged_slots.is_empty() => WITH_LOGGED_SLOTS,
+            Some(_) => WITH_PEERING,
+            None => VERSION,
+        };
+        let mut out = Writer::versioned(version);
         out.u8(u8::from(self.meta.is_some()));
         self.meta.iter().for_each(|identity| out.identity(identity));
         out.u8(u8::from(self.joining.is_some()));
@@ -99,6 +113,9 @@ impl ReplicaManifest {
             out.identity(&held.identity);
             out.u64(held.since);
         }
+        if version == WITH_LOGGED_SLOTS {
+            out.u8(u8::from(self.peering.is_some()));
+        }
         if let Some(Peering { host, is_vote_only, join_addresses, abandoned }) = &self.peering {
             out.u8(u8::from(*is_vote_only));
             out.text(host);
@@ -106,6 +123,10 @@ impl ReplicaManifest {
             join_addresses.iter().for_each(|address| out.text(address));
             out.u8(u8::from(abandoned.is_some()));
             abandoned.iter().for_each(|group| out.group(*group));
+        }
+        if version == WITH_LOGGED_SLOTS {
+            out.u16(u16::try_from(self.logged_slots.len()).expect("a cluster has fewer replicas"));
+            self.logged_slots.iter().for_each(|logged| write_logged_slots(&mut out, logged));
         }
         out.into_bytes()
     }
@@ -120,14 +141,14 @@ impl ReplicaManifest {
         match bytes {
             [MARK, 1, ..] => Identity::decode(bytes)
                 .map(|one| Self { shards: one.into_iter().map(ManifestEntry::from).collect(), ..Self::default() }),
-            [MARK, WITH_PEERING, ..] => {
-                Reader::versioned(bytes, WITH_PEERING).and_then(|read| Self::read(read, true)).ok_or(damaged)
+            &[MARK, version @ VERSION..=WITH_LOGGED_SLOTS, ..] => {
+                Reader::versioned(bytes, version).and_then(|read| Self::read(read, version)).ok_or(damaged)
             }
-            _ => Reader::versioned(bytes, VERSION).and_then(|read| Self::read(read, false)).ok_or(damaged),
+            _ => Err(damaged),
         }
     }
 
-    fn read(mut read: Reader<'_>, has_peering: bool) -> Option<Self> {
+    fn read(mut read: Reader<'_>, version: u8) -> Option<Self> {
         let meta = if read.flag()? { Some(read.identity()?) } else { None };
         let joining = if read.flag()? {
             let (cluster, replica) = (read.group()?, ReplicaId(read.u64()?));
@@ -141,9 +162,25 @@ impl ReplicaManifest {
         }
         let held = |_| Some(ManifestEntry { identity: read.identity()?, since: read.u64()? });
         let shards = (0..count).map(held).collect::<Option<_>>()?;
+        let has_peering = version == WITH_PEERING || version == WITH_LOGGED_SLOTS && read.flag()?;
         let peering = if has_peering { Some(read_peering(&mut read)?) } else { None };
-        read.is_at_end().then_some(Self { meta, joining, shards, peering })
+        let logged_slots = if version == WITH_LOGGED_SLOTS { read.list(read_logged_slots)? } else { Vec::new() };
+        read.is_at_end().then_some(Self { meta, joining, shards, peering, logged_slots })
     }
+}
+
+fn write_logged_slots(out: &mut Writer, LoggedSlots { shard, fence, arrived }: &LoggedSlots) {
+    out.group(GroupId(shard.0));
+    out.u64(fence.version);
+    // Even the most scattered slots fit into a text.
+    out.text(&fence.slots.to_string());
+    out.text(&arrived.to_string());
+}
+
+fn read_logged_slots(read: &mut Reader<'_>) -> Option<LoggedSlots> {
+    let shard = ShardId(read.group()?.0);
+    let fence = Fence { version: read.u64()?, slots: read.text()?.parse().ok()? };
+    Some(LoggedSlots { shard, fence, arrived: read.text()?.parse().ok()? })
 }
 
 fn read_peering(read: &mut Reader<'_>) -> Option<Peering> {
@@ -169,17 +206,32 @@ mod tests {
             joining: Some(joining),
             shards: vec![identity(2).into(), identity(3).into()],
             peering: None,
+            logged_slots: Vec::new(),
         };
         let join_addresses = vec!["10.0.0.1:16379".to_owned()];
         let peering =
             Peering { host: "10.0.0.2".to_owned(), is_vote_only: true, join_addresses, abandoned: Some(GroupId(7)) };
         let peered = ReplicaManifest { peering: Some(peering), ..full.clone() };
-        for manifest in [full, peered, ReplicaManifest::default()] {
+        let fence = Fence { version: 8, slots: "0-9 77".parse().unwrap() };
+        let logged_slots = vec![LoggedSlots { shard: ShardId(2), fence, arrived: slot::SlotSet::new() }];
+        let [recovering, both] =
+            [&full, &peered].map(|base| ReplicaManifest { logged_slots: logged_slots.clone(), ..base.clone() });
+        assert_eq!([&full, &peered, &recovering].map(|manifest| manifest.encode()[1]), [2, 3, 4]);
+        for manifest in [full, peered, recovering, both, ReplicaManifest::default()] {
             let bytes = manifest.encode();
             assert_eq!(ReplicaManifest::decode(&bytes), Ok(manifest));
             assert!((1..bytes.len()).all(|cut| ReplicaManifest::decode(&bytes[..cut]).is_err()));
         }
         assert_eq!(ReplicaManifest::decode(b""), Ok(ReplicaManifest::default()));
+    }
+
+    #[test]
+    fn the_most_scattered_slots_round_trip() {
+        let slots: slot::SlotSet = (0..slot::SLOT_COUNT).filter(|at| at % 3 > 0).filter_map(slot::Slot::new).collect();
+        let logged =
+            LoggedSlots { shard: ShardId(2), fence: Fence { version: 8, slots: slots.clone() }, arrived: slots };
+        let manifest = ReplicaManifest { logged_slots: vec![logged], ..ReplicaManifest::default() };
+        assert_eq!(ReplicaManifest::decode(&manifest.encode()), Ok(manifest));
     }
 
     #[test]

@@ -26,7 +26,7 @@ use crate::control_plane::ControlPlane;
 use crate::identity::duplicates;
 use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Request};
-use crate::peer::request::{ask, ask_all};
+use crate::peer::request::{ask, ask_all, ask_each};
 use crate::single_shard::initial_members::InitialMembers;
 
 /// How often the process checks that it was not paused.
@@ -131,12 +131,28 @@ async fn check(node: &ControlPlane) -> Result<(), DuplicateProcess> {
         None => node.home().is_in_touch(),
     };
     if !is_heard {
+        find_swapped(node).await;
         announce_address(node).await?;
         if node.cluster.is_none() {
             find_others(node).await;
         }
     }
     Ok(())
+}
+
+/// If this node has moved, asks who is at each known address, its own former one included. Containers that restart
+/// together often get each other's addresses.
+async fn find_swapped(node: &ControlPlane) {
+    let (Some(nodes), Some(transport)) = (KnownNodes::of(node), node.transport()) else { return };
+    if transport.addresses().newest(nodes.me).is_none_or(|known| known == nodes.local) {
+        return;
+    }
+    let known: Vec<_> = transport.addresses().all().iter().map(|known| any_node_at(&known.address)).collect();
+    for (at, answer) in known.iter().zip(ask_each(transport, &known, &Request::Process, KNOWN_WITHIN).await) {
+        if let Some(Answer::Process { node: other, .. }) = answer {
+            check_address(node, nodes.of, other, &at.address).await;
+        }
+    }
 }
 
 /// Asks the other nodes for each other's addresses, because without a cluster there is no topology that lists them.

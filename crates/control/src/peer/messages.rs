@@ -123,6 +123,9 @@ pub(crate) enum Request {
     Health(GroupId),
     /// How many more bytes of data can you hold? Nodes up to version 0.3.0 refuse the request.
     FreeMemory,
+    /// I am in this group at this client address, and one of its members was at your address. Do you lead another
+    /// group? Nodes up to version 0.3.0 refuse the request.
+    SecondMaster { group: GroupId, sender: String, leads: bool },
     /// A question about the check with this id, which needs this version of the digest; see check.rs.
     Check { group: GroupId, id: u64, version: u8, query: shard::CheckQuery },
 }
@@ -183,8 +186,10 @@ pub(crate) enum Answer {
     Recoveries(Recoveries),
     /// For [`Request::Check`].
     Check(shard::CheckReply),
+    /// For [`Request::SecondMaster`]: the node leads another group at this client address.
+    SecondMaster { address: String, serves: bool },
     /// For [`Request::Health`].
-    Health { capacity_bytes: u64, data_bytes: u64, is_fit: bool },
+    Health { capacity_bytes: u64, data_bytes: u64, report: shard::VoterReport },
 }
 
 /// The state of a node's replica, as reported to a quarantined replica.

@@ -18,7 +18,7 @@ use crate::pubsub::broadcast;
 use crate::quarantine::{decision, witness};
 use crate::reconciler;
 use crate::replicas::health;
-use crate::single_shard::join;
+use crate::single_shard::{join, second_master};
 use crate::upgrade::negotiation;
 
 /// Answers the requests of other nodes. Cheap to clone; lives on the raft thread.
@@ -182,6 +182,9 @@ impl Peers {
             }
             Some(Request::Check { .. }) => Answer::Refused("its version computes other digests".to_owned()),
             Some(Request::FreeMemory) => health::free_memory(&self.node),
+            Some(Request::SecondMaster { group, sender, leads }) => {
+                second_master::answer(&self.node, group, sender, leads)
+            }
             Some(Request::Promote(group)) => self.promote(group),
             Some(Request::Process) => Answer::Process { node: self.node.id(), run: self.node.process.run },
             Some(Request::Probe) => {

@@ -1,6 +1,5 @@
 //! The settings that each replica of the node has applied. The node's configuration shows those of its home shard.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use config::{Config, ShardSettings};
@@ -16,17 +15,11 @@ pub(crate) struct ReplicaSettings {
     /// `None` while the replica has the defaults, because no entry or snapshot has given it settings.
     applied: Option<ShardSettings>,
     is_home: bool,
-    /// The directives that have changed since the replica replayed its log; `None` until then.
-    changed: Option<BTreeSet<&'static str>>,
 }
 
 impl ReplicaSettings {
     /// Records the settings that an entry or a snapshot has given the replica.
     pub(crate) fn record(&mut self, settings: &ShardSettings, config: &Config) {
-        let before = self.pairs();
-        if let Some(changed) = &mut self.changed {
-            changed.extend(settings.to_pairs().into_iter().filter(|pair| !before.contains(pair)).map(|(name, _)| name));
-        }
         self.applied = Some(settings.clone());
         if self.is_home {
             config.adopt_shard(settings);
@@ -76,14 +69,9 @@ impl AppliedSettings {
         shown.iter().for_each(|settings| config.adopt_shard(settings));
     }
 
-    /// Records that the replica has replayed its log, so that later changes are changes at run time.
-    pub(crate) fn mark_open(&self, replica: &Replica) {
-        self.of(replica).lock().changed.get_or_insert_default();
-    }
-
-    /// The directives that have changed on a replica at run time.
-    pub(crate) fn changed(&self, replica: &Replica) -> BTreeSet<&'static str> {
-        self.of(replica).lock().changed.clone().unwrap_or_default()
+    /// The settings that an entry or a snapshot has given a replica, if any.
+    pub(crate) fn stored(&self, replica: &Replica) -> Option<Vec<Pair>> {
+        self.of(replica).lock().applied.as_ref().map(ShardSettings::to_pairs)
     }
 
     /// The current settings of a replica.

@@ -29,8 +29,7 @@ impl ControlPlane {
             return Ok(());
         }
         // Catch up BEFORE comparing the values: a lagging replica has stale values.
-        let catching_up = replica.confirm_reading(async |leader, group| self.read_index(leader, group).await);
-        if tokio::time::timeout(APPLIED_WITHIN, catching_up).await != Ok(true) {
+        if !self.await_current_settings(replica).await {
             return Err(NotDone::NoMajority);
         }
         let pairs = &self.differing(replica, pairs);
@@ -56,6 +55,12 @@ impl ControlPlane {
             }
         };
         tokio::time::timeout(APPLIED_WITHIN, applied).await.map_err(|_| UNCERTAIN)
+    }
+
+    /// Waits briefly until a replica has applied the settings that its leader has committed. Returns whether it has.
+    pub async fn await_current_settings(&self, replica: &Replica) -> bool {
+        let catching_up = replica.confirm_reading(async |leader, group| self.read_index(leader, group).await);
+        tokio::time::timeout(APPLIED_WITHIN, catching_up).await == Ok(true)
     }
 
     /// Whether a replica has applied all of these settings.

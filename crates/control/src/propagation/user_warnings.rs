@@ -5,14 +5,40 @@ use config::Config;
 use topology::Topology;
 
 /// Warns about ACL definitions in the node's files that have no effect: rules about commands that Cairn lacks, and
-/// users that differ from the shared users.
+/// users that differ from the shared users or are missing.
 pub(crate) fn log_unused(config: &Config) {
     config.warn_of_foreign_rules();
-    let lost = config.overridden_users(&config.current().users);
-    if config.shared_users_version() > 0 && !lost.is_empty() {
+    if config.shared_users_version() == 0 {
+        return;
+    }
+    let (settings, active) = (config.current(), config.users());
+    let lost = config.overridden_users(&settings.users);
+    if !lost.is_empty() {
         tracing::warn!(
             users = lost.join(" "),
             "these users of this node differ from those that all nodes share, which take precedence (ACL LOAD takes the aclfile of a node for all)"
+        );
+    }
+    if lost.iter().any(|name| name == "default") && active.log_in(b"default", b"").is_some() {
+        tracing::warn!(
+            "the user default needs NO PASSWORD, whatever the files say: change that with ACL SETUSER default"
+        );
+    }
+    let has_files = !settings.aclfile.is_empty() || settings.users.defined().next().is_some();
+    let unlisted = active.iter().filter(|user| user.is_on() && settings.users.find(user.name()).is_none());
+    let unlisted: Vec<_> = unlisted.map(|user| String::from_utf8_lossy(user.name())).collect();
+    if unlisted.is_empty() {
+        return;
+    }
+    if has_files {
+        tracing::warn!(
+            users = unlisted.join(" "),
+            "these users are not in the files of this node, but CAN STILL LOG IN: remove them with ACL DELUSER"
+        );
+    } else {
+        tracing::info!(
+            users = unlisted.join(" "),
+            "these users are stored with the data, and can log in until ACL DELUSER"
         );
     }
 }

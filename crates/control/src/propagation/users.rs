@@ -33,7 +33,7 @@ const UNCERTAIN: NotDone = NotDone::Uncertain("the users may or may not have bee
 
 impl ControlPlane {
     /// The version of the ACL users that all nodes share; 0 if no command has changed them. After this call,
-    /// [`config::Config::users`] returns users that are at least as new.
+    /// [`config::Config::users_with_edits`] returns users that are at least as new.
     pub fn users_version(&self) -> u64 {
         let Some(cluster) = &self.cluster else { return self.config.shared_users_version() };
         let version = cluster.topology().map_or(0, |topology| topology.users().version);

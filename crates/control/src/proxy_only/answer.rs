@@ -36,7 +36,7 @@ impl ControlPlane {
 
     /// The oldest version of the ACL users on this node and on the proxy-only nodes that poll it.
     pub(crate) fn oldest_users_version(&self) -> u64 {
-        self.downstream.users_versions().into_iter().fold(self.config.shared_users_version(), u64::min)
+        self.downstream.users_versions().into_iter().fold(self.config.durable_users_version(), u64::min)
     }
 }
 

@@ -51,6 +51,7 @@ pub(super) async fn reconcile_meta(reconciler: Reconciler, meta: Arc<Meta>) {
         }
         renew_endpoint(&reconciler, &topology).await;
         location::report_host(&reconciler, &meta, &topology).await;
+        maybe_forget_slots(&reconciler, &meta, &topology);
         if !meta.leads() {
             health = Health::default();
             continue;
@@ -127,7 +128,7 @@ async fn maybe_record_recovery(reconciler: &Reconciler, meta: &Meta, topology: &
         let replica = ReplicaId(meta.identity.replica.0);
         let change = Change::Recover { group: topology::Group::Meta, generation, node: cluster.me(), replica };
         // Correct the owners in the SAME entry, because the recovery makes every shard take the topology's fence.
-        let missed = topology.missed_moves(&cluster.recovery.logged_slots.lock());
+        let missed = topology.missed_moves(&reconciler.node.local.manifest().logged_slots);
         match topology.reassign(&missed.gained, reconciler.node.clock.wall_ms()) {
             // If this fails, the next check tries again.
             Ok(moves) => drop(reconciler.node.change_topology([moves, vec![change]].concat()).await),
@@ -135,4 +136,15 @@ async fn maybe_record_recovery(reconciler: &Reconciler, meta: &Meta, topology: &
         }
     }
     is_due
+}
+
+/// Removes the shards' slots from the manifest once the topology lists the replica `meta`, which ends a recovery.
+fn maybe_forget_slots(reconciler: &Reconciler, meta: &Meta, topology: &Topology) {
+    let manifest = reconciler.node.local.manifest();
+    let is_due = !manifest.logged_slots.is_empty()
+        && manifest.meta.is_some_and(|stored| stored.replica == meta.identity.replica)
+        && reconciler.cluster().is_current(topology);
+    if is_due && let Err(why) = reconciler.node.local.change_manifest(|manifest| manifest.logged_slots.clear()) {
+        reconciler.node.fail(why.to_string());
+    }
 }

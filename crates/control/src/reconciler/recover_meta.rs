@@ -4,7 +4,7 @@ use std::io;
 
 use platform::tasks;
 use raft::{LogStore, ReplicaId, force_sole_voter};
-use topology::{WITH_RECOVERIES, first_term, generation_of};
+use topology::{LoggedSlots, WITH_RECOVERIES, first_term, generation_of};
 
 use super::Reconciler;
 use super::groups::open_meta;
@@ -20,10 +20,10 @@ pub(super) fn start(reconciler: &Reconciler) {
     let waiting = reconciler.cluster().recovery.waiting_meta_requests.lock().take();
     let mut requests = waiting.expect("only one task recovers the metadata group");
     tasks::spawn(async move {
-        while let Some(request) = requests.recv().await {
+        while let Some((slots, request)) = requests.recv().await {
             let _alone = reconciler.cluster().moving.lock().await;
             let done = match check(&reconciler).await {
-                Ok(identity) => force(&reconciler, identity).await.map_err(|why| {
+                Ok(identity) => force(&reconciler, identity, slots).await.map_err(|why| {
                     reconciler.node.fail(why.to_string());
                     why.to_string().into()
                 }),
@@ -51,14 +51,18 @@ async fn check(reconciler: &Reconciler) -> Result<Identity, NotDone> {
 }
 
 /// Reopens the replica as the only voter of the next generation. Returns that generation.
-async fn force(reconciler: &Reconciler, former: Identity) -> io::Result<u64> {
+async fn force(reconciler: &Reconciler, former: Identity, slots: Vec<LoggedSlots>) -> io::Result<u64> {
     let (node, store, group) = (&reconciler.node, &reconciler.log_store, former.group);
     close_meta(reconciler).await;
     let generation = generation_of(store.load(group)?.term().unwrap_or(0)) + 1;
     let identity = Identity { replica: ReplicaId(node.random.next_u64()), initial_voters: Vec::new(), ..former };
     let me = member_at(identity.replica, node.id(), &node.endpoint());
     force_sole_voter(store, group, &me, first_term(generation)).await?;
-    node.local.change_manifest(|manifest| manifest.meta = Some(identity.clone()))?;
+    // Store the slots WITH the new id: from then on, the replica completes the recovery even after a crash.
+    node.local.change_manifest(|manifest| {
+        manifest.meta = Some(identity.clone());
+        manifest.logged_slots = slots;
+    })?;
     tracing::warn!(
         generation,
         "an operator has recovered the metadata group on this node: its last changes may be MISSING"

@@ -63,7 +63,9 @@ enum MetaRole {
 pub(super) async fn open_or_replace(reconciler: Reconciler, identity: Identity) {
     let node = &reconciler.node;
     let shard = ShardId(identity.group.0);
-    let is_held = || node.local.manifest().shards.iter().any(|held| held.identity == identity);
+    // Compare only the ids, because joining a cluster meanwhile clears the initial voters.
+    let is_same = |held: &Identity| (held.group, held.replica) == (identity.group, identity.replica);
+    let is_held = || node.local.manifest().shards.iter().any(|held| is_same(&held.identity));
     // The node has left its cluster, the topology has already replaced the replica, or its shard was recovered.
     let is_over = || !is_held() || reconciler.cluster().recovery.is_superseded(identity.replica);
     let Some(decision) = unless(is_over, decide_quarantine(&reconciler, &identity, shard)).await else { return };

@@ -94,8 +94,9 @@ async fn wait_until_gone(node: &ControlPlane, cluster: &Cluster) {
 pub(crate) fn is_member(node: &ControlPlane, group: raft::GroupId, replica: raft::ReplicaId) -> Answer {
     let status = match (node.meta_of(group), node.replica_of(group)) {
         (Some(meta), _) => meta.status(),
-        (None, Some(replica)) => replica.status(),
-        (None, None) => return Answer::NotNow,
+        // A server that has lost its directory leads an unrelated group at the address of a member.
+        (None, Some(replica)) if replica.group().is_some_and(|own| own.id().shares_origin(group)) => replica.status(),
+        (None, _) => return Answer::NotNow,
     };
     let is_certain = status.leads() && status.ready && !status.is_joint() && status.is_membership_committed;
     let is_known = status.voters.contains_key(&replica) || status.learners.contains_key(&replica);

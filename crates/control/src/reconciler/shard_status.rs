@@ -51,7 +51,7 @@ pub(super) async fn watch(reconciler: Reconciler, shard: ShardId, replica: Arc<R
             me: cluster.me(),
             is_ready: replica.leads(),
             homes: homes(&reconciler, shard),
-            leaving: [cluster.stopping(now_ns), demoted(&reconciler, shard)].concat(),
+            leaving: [cluster.stopping(now_ns), demoted(&reconciler, shard), with_other_data(&replica, &now)].concat(),
         };
         let (action, hidden_next) = decide(&now, &view, hidden, now_ns);
         hidden = hidden_next;
@@ -113,6 +113,15 @@ fn homes(reconciler: &Reconciler, shard: ShardId) -> Vec<NodeId> {
 fn demoted(reconciler: &Reconciler, shard: ShardId) -> Vec<NodeId> {
     let topology = reconciler.cluster().topology();
     topology.iter().flat_map(|topology| topology.shard(shard)).flat_map(Shard::demoted).collect()
+}
+
+/// The nodes whose voters differ from this replica, according to the last check. If that check has blamed this replica,
+/// all count until it has checked again.
+fn with_other_data(replica: &Replica, status: &Status) -> Vec<NodeId> {
+    let checks = &replica.shard.checks;
+    let Some((record, group)) = checks.record().zip(replica.group()) else { return Vec::new() };
+    let differs = |voter: &&raft::Member| checks.is_blamed() || record.is_fenced(group.id(), voter.replica).is_some();
+    status.voters.values().filter(differs).map(|voter| NodeId(voter.node.0)).collect()
 }
 
 /// Announces that this node leads a shard: in its own routes, and to every other node. `reconcile_shard` updates the

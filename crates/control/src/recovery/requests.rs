@@ -46,30 +46,32 @@ impl ControlPlane {
             .collect()
     }
 
-    /// Finds the migrations that this node's topology has missed. [`Self::recover_metadata`] then makes up for them.
+    /// Finds the migrations that this node's topology has missed.
     ///
     /// # Errors
     /// If this node cannot give the slots to their owners.
-    pub fn compare_slots(&self, replicas: Vec<LoggedSlots>) -> Result<MissedMoves, NotDone> {
+    pub fn compare_slots(&self, replicas: &[LoggedSlots]) -> Result<MissedMoves, NotDone> {
         let cluster = self.cluster().ok_or("The node is none of a cluster")?;
         let topology = cluster.topology().ok_or("The node does not know its cluster yet")?;
-        let missed = topology.missed_moves(&replicas);
+        let missed = topology.missed_moves(replicas);
         topology.reassign(&missed.gained, 0).map_err(|why| {
             format!("Its copy of the metadata is too old for the shards ({why}): use `recover --output` and `restore`")
         })?;
-        *cluster.recovery.logged_slots.lock() = replicas;
         Ok(missed)
     }
 
-    /// Makes this node's replica the only voter of the metadata group. Returns the group's new generation, which the
-    /// topology has a moment later.
+    /// Makes this node's replica the only voter of the metadata group, and gives the slots to their owners according to
+    /// `replicas`. Returns the group's new generation, which the topology has a moment later.
     ///
     /// # Errors
     /// If this node cannot take that role. Nothing has changed then.
-    pub async fn recover_metadata(&self) -> Result<u64, NotDone> {
+    pub async fn recover_metadata(&self, mut replicas: Vec<LoggedSlots>) -> Result<u64, NotDone> {
         let cluster = self.cluster().ok_or("The node is none of a cluster")?;
+        // Most replicas of a shard agree, and the manifest has a limit.
+        replicas.sort_by_key(|logged| (logged.shard, logged.fence.version));
+        replicas.dedup();
         let (request, done) = oneshot::channel();
-        cluster.recovery.meta_requests.try_send(request).map_err(|_| "Another recovery is running")?;
+        cluster.recovery.meta_requests.try_send((replicas, request)).map_err(|_| "Another recovery is running")?;
         done.await.unwrap_or_else(|_| Err("The node is stopping".into()))
     }
 

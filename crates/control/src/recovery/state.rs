@@ -10,8 +10,8 @@ use topology::{Group, LoggedSlots, NodeId, Topology};
 
 use crate::not_done::NotDone;
 
-/// Receives the new generation of the metadata group, once this node has forced its log.
-pub(crate) type MetaRequest = oneshot::Sender<Result<u64, NotDone>>;
+/// The slots of the surviving replicas, and the sender for the new generation of the metadata group.
+pub(crate) type MetaRequest = (Vec<LoggedSlots>, oneshot::Sender<Result<u64, NotDone>>);
 
 /// The recovery state of a node of a cluster.
 pub(crate) struct RecoveryState {
@@ -23,8 +23,6 @@ pub(crate) struct RecoveryState {
     pub(crate) admitted_by: Mutex<Option<String>>,
     /// Notified when another node has started, which may know of a recovery.
     pub(crate) node_started: Notify,
-    /// The slots of the surviving replicas, for a recovery of the metadata group on this node.
-    pub(crate) logged_slots: Mutex<Vec<LoggedSlots>>,
     pub(crate) meta_requests: mpsc::Sender<MetaRequest>,
     pub(crate) waiting_meta_requests: Mutex<Option<mpsc::Receiver<MetaRequest>>>,
 }
@@ -37,7 +35,6 @@ impl RecoveryState {
             last_topology: Mutex::default(),
             admitted_by: Mutex::default(),
             node_started: Notify::new(),
-            logged_slots: Mutex::default(),
             meta_requests,
             waiting_meta_requests: Mutex::new(Some(waiting)),
         }

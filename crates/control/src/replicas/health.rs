@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft::{GroupId, Member};
-use shard::Replica;
+use shard::{Replica, VoterReport};
 
 use crate::control_plane::ControlPlane;
 use crate::peer::addresses::PeerTransport;
@@ -28,7 +28,10 @@ pub(crate) fn answer(node: &ControlPlane, group: GroupId) -> Answer {
         Answer::Health {
             capacity_bytes: replica.shard.headroom.local_capacity_bytes(),
             data_bytes: replica.shard.data_bytes.load(Ordering::Relaxed),
-            is_fit: replica.is_fit_to_lead(),
+            report: VoterReport {
+                is_fit: replica.is_fit_to_lead(),
+                unreached_count: node.unreached_follower_count(&replica).try_into().unwrap_or(u8::MAX),
+            },
         }
     })
 }
@@ -42,6 +45,11 @@ pub(crate) fn free_memory(node: &ControlPlane) -> Answer {
 /// taking writes.
 pub(crate) async fn poll(node: &ControlPlane, transport: &PeerTransport, timeout: Duration) -> bool {
     let replicas = node.replicas();
+    if let Some(topology) = node.cluster().and_then(|cluster| cluster.topology()) {
+        for (replica, group) in replicas.iter().filter_map(|replica| Some((replica, replica.group()?))) {
+            replica.shard.headroom.record_sharers(topology.shards_per_node_max(topology::ShardId(group.id().0)));
+        }
+    }
     let mut polls = ConcurrentRequests::new(replicas.iter().map(|replica| poll_voters(replica, transport, timeout)));
     let mut is_urgent = false;
     while let Some(is_tight) = polls.next().await {
@@ -55,7 +63,7 @@ async fn poll_voters(replica: &Replica, transport: &PeerTransport, timeout: Dura
     let status = replica.status();
     let is_needed = || headroom.local_free_bytes() != u64::MAX || !replica.can_write();
     let Some(group) = replica.group().filter(|_| status.leads() && is_needed()) else {
-        replica.record_fitness([]);
+        replica.record_reports([]);
         headroom.record_followers(u64::MAX);
         return false;
     };
@@ -65,8 +73,8 @@ async fn poll_voters(replica: &Replica, transport: &PeerTransport, timeout: Dura
     let voters: Vec<&Member> = status.voters.values().filter(counts).collect();
     let addresses: Vec<_> = voters.iter().copied().map(Member::address).collect();
     let answers = ask_each(transport, &addresses, &Request::Health(group.id()), timeout).await;
-    replica.record_fitness(voters.iter().zip(&answers).filter_map(|(voter, answer)| match answer {
-        Some(Answer::Health { is_fit, .. }) => Some((voter.replica, *is_fit)),
+    replica.record_reports(voters.iter().zip(&answers).filter_map(|(voter, answer)| match answer {
+        Some(Answer::Health { report, .. }) => Some((voter.replica, *report)),
         _ => None,
     }));
     let capacities = voters.iter().zip(answers).filter_map(|(voter, answer)| match answer {

@@ -11,28 +11,32 @@ use shard::{Replica, ServingState};
 use crate::cluster::Cluster;
 use crate::control_plane::ControlPlane;
 use crate::peer::messages::Request;
+use crate::sole_voter;
 use crate::upgrade::negotiation;
 
 impl ControlPlane {
-    /// Proposes the shard settings from the configuration file, after this replica has become the leader. Replicated
-    /// servers without a cluster do so only for a new shard. `appendfsync` is proposed only if the file sets it, so
-    /// omitting that line changes nothing. Values that were set on the proxy port replace those of the file. In a
-    /// cluster, a directive that has changed while this node was running keeps its value.
+    /// Proposes the shard settings from the configuration file, after this replica has become the leader. A single server
+    /// does so at each start, and other nodes only for a new shard. `appendfsync` is proposed only if the file sets it, so
+    /// omitting that line changes nothing. Values that were set on the proxy port replace those of the file.
     fn propose_configured_settings(&self, replica: &Replica) {
-        let is_standalone = self.process.member_index.is_none() && !self.is_peered() || self.cluster.is_some();
-        let is_new = replica.shard.revision.load(Ordering::Relaxed) == 0;
-        if !is_standalone && !is_new {
+        let has_peers = self.is_peered() && !(sole_voter::is_alone(self) && self.other_nodes().is_empty());
+        let is_single = self.process.member_index.is_none() && !has_peers && self.cluster.is_none();
+        let is_empty = replica.shard.revision.load(Ordering::Relaxed) == 0;
+        let stored = self.propagation.applied_settings.stored(replica);
+        let defaults = ShardSettings::default().to_pairs();
+        let is_new = match &stored {
+            _ if self.cluster.is_none() => is_empty,
+            Some(stored) => is_empty && *stored == defaults,
+            None => true,
+        };
+        if !is_single && !is_new {
             return;
         }
-        // A new shard has the default settings, although the node's configuration already shows the values from the
-        // file. A shard without data is not necessarily new, so compare with its current settings too.
-        let defaults = is_new.then(|| ShardSettings::default().to_pairs());
-        let present = is_standalone.then(|| self.propagation.applied_settings.pairs(replica));
-        let changed =
-            self.cluster.as_ref().map(|_| self.propagation.applied_settings.changed(replica)).unwrap_or_default();
+        // A shard without data is not necessarily new, so a single server compares with the stored settings too.
+        let stored = stored.unwrap_or_else(|| defaults.clone());
         let differs = |pair: &(&'static str, String)| {
-            let is_meant = !changed.contains(pair.0) && (pair.0 != "appendfsync" || self.config.sets_durability());
-            is_meant && [&defaults, &present].into_iter().flatten().any(|known| !known.contains(pair))
+            (pair.0 != "appendfsync" || self.config.sets_durability())
+                && (is_new && !defaults.contains(pair) || is_single && !stored.contains(pair))
         };
         let pairs: Vec<_> = self.configured_shard_settings().into_iter().filter(differs).collect();
         if !pairs.is_empty() {
@@ -43,7 +47,6 @@ impl ControlPlane {
     /// Publishes the new `status` of a replica's group to client connections. `is_shown` says whether clients may be
     /// told about the group's leader.
     pub(crate) fn observe(&self, replica: &Replica, status: &Status, is_shown: bool) {
-        self.propagation.applied_settings.mark_open(replica);
         if status.leads() && !replica.leads() {
             // Check the clock BEFORE this leader proposes its first entry.
             self.check_clock();

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use config::Settings;
 use platform::{DynLogStore, tasks};
-use raft::{Group, GroupId, LogStore, Member, NodeId, PeerAddress, ReplicaId, Role};
+use raft::{Clock as _, Group, GroupId, LogStore, Member, NodeId, PeerAddress, ReplicaId, Role};
 use shard::Replica;
 use tokio::sync::mpsc;
 
@@ -29,7 +29,7 @@ use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::ask;
 use crate::quarantine::decision::{self, QuarantineDecision};
 use crate::single_shard::initial_members::InitialMembers;
-use crate::single_shard::{join, superseded, voter_set};
+use crate::single_shard::{join, second_master, superseded, voter_set};
 use crate::sole_voter;
 
 /// The pause between two rounds of requests.
@@ -60,7 +60,7 @@ pub(crate) async fn open_group(
     let mut identity = match (known, &listed) {
         (Some(identity), _) => {
             if !settings.initial_members.is_empty() {
-                tracing::info!(group = %identity.group, "initial-members is ignored: the directory holds a replica");
+                tracing::info!(group = %identity.group, "initial-members forms no group: the directory holds a replica");
             }
             identity
         }
@@ -73,6 +73,7 @@ pub(crate) async fn open_group(
             let client = format!("127.0.0.1:{}", settings.client_port());
             let identity = bootstrap(node, vec![(node.id(), String::new(), client)], 0);
             node.local.save_identity(&identity)?;
+            node.single_shard.bootstrapped_ns.get_or_init(|| node.clock.monotonic_ns());
             identity
         }
         (None, Some(listed)) => {
@@ -81,9 +82,10 @@ pub(crate) async fn open_group(
             identity
         }
     };
+    let mut end_ms = 0;
     if is_held {
         if listed.is_some() || node.is_peered() {
-            superseded::wait_unless_current(node, &log_store, &transport, identity.group).await;
+            end_ms = superseded::wait_unless_current(node, &log_store, &transport, identity.group).await?;
         }
         identity = replace_if_superseded(node, &log_store, &transport, identity, listed.as_ref()).await?;
     }
@@ -106,13 +108,25 @@ pub(crate) async fn open_group(
     if !is_started && !identity.initial_voters.is_empty() {
         start_group(node, &group, &identity, &transport).await?;
     }
-    tasks::spawn(superseded::watch(Arc::clone(node), group.clone(), transport.clone()));
-    match listed {
-        Some(listed) => drop(tasks::spawn(ask_to_become_voter(group.clone(), listed, transport))),
-        None => drop(tasks::spawn(join::watch_admission(Arc::clone(node), group.clone(), transport))),
+    spawn_tasks(node, &group, transport, listed, end_ms);
+    Ok(group)
+}
+
+/// Starts the tasks that run as long as the group does. `end_ms` is the time of the last entry before the start.
+fn spawn_tasks(
+    node: &Arc<ControlPlane>,
+    group: &Group,
+    transport: PeerTransport,
+    listed: Option<InitialMembers>,
+    end_ms: u64,
+) {
+    tasks::spawn(superseded::watch(Arc::clone(node), group.clone(), transport.clone(), end_ms));
+    tasks::spawn(second_master::watch_survivors(Arc::clone(node), group.clone(), transport.clone()));
+    tasks::spawn(join::watch_admission(Arc::clone(node), group.clone(), transport.clone()));
+    if let Some(listed) = listed {
+        tasks::spawn(ask_to_become_voter(group.clone(), listed, transport));
     }
     tasks::spawn(voter_set::keep(Arc::clone(node), group.clone()));
-    Ok(group)
 }
 
 /// Returns the identity of the replica to open: a fresh one if the replica is quarantined and its group continues
@@ -302,7 +316,7 @@ async fn ask_to_become_voter(group: Group, listed: InitialMembers, transport: Pe
         // all listed nodes.
         let request = Request::Join { member: group.me().clone() };
         for peer in now.leader.iter().map(Member::address).chain(listed.others()) {
-            if let Some(Answer::Accepted(_)) = ask(&transport, &peer, &request).await {
+            if let Some(Answer::Accepted(_)) = join::ask_leader(&transport, &peer, &request).await {
                 break;
             }
         }

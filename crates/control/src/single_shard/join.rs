@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use platform::DynLogStore;
-use raft::{Clock, LogChange, LogStore, Member, ReplicaId};
+use raft::{Clock, GroupId, LogChange, LogStore, Member, PeerAddress, ReplicaId};
 
 use crate::control_plane::ControlPlane;
 use crate::identity::manifest::Peering;
@@ -62,24 +62,37 @@ impl ControlPlane {
         (self.single_shard.open_port)(port.ok_or_else(too_high)?)
     }
 
+    /// Opens the peer port until the next start. `host` is the host at which the asking server has reached this one.
+    ///
+    /// # Errors
+    /// The reason why this server cannot accept peers.
+    pub fn listen_to_peers(&self, host: &str) -> Result<(), NotDone> {
+        let settings = self.config.current();
+        if self.cluster.is_some() {
+            return Err("it is a node of a cluster: CLUSTER REPLICATE makes replicas there".into());
+        }
+        if !is_loopback(host) && settings.peer_secret().is_empty() && !settings.encrypts_peers() {
+            return Err("servers on different machines need the same masterauth, which this one does not have".into());
+        }
+        if self.process.member_index.is_none() {
+            self.open_port()?;
+        }
+        Ok(())
+    }
+
     /// Lets other servers join this server's shard, and returns this server's peer address. `host` is the host at which
     /// the asking server has reached this one.
     ///
     /// # Errors
     /// The reason why this server cannot accept peers.
     pub fn invite(&self, host: &str) -> Result<String, NotDone> {
-        let settings = self.config.current();
-        if self.cluster.is_some() {
-            return Err("it is a node of a cluster: CLUSTER REPLICATE makes replicas there".into());
+        if let Some(rival) = self.superseded_by() {
+            return Err(format!("it serves no data, because {rival}").into());
         }
-        let is_loopback = |host: &str| host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback());
-        if !is_loopback(host) && settings.peer_secret().is_empty() && !settings.encrypts_peers() {
-            return Err("servers on different machines need the same masterauth, which this one does not have".into());
-        }
+        self.listen_to_peers(host)?;
         if self.process.member_index.is_some() {
             return Ok(self.home().group().ok_or("it is not ready yet")?.me().peer_address.clone());
         }
-        self.open_port()?;
         let known = self.local.manifest().peering;
         // Replace a stored loopback host with a non-loopback one, which servers on this machine can reach too.
         if known.is_none_or(|known| is_loopback(&known.host) && !is_loopback(host)) {
@@ -124,6 +137,10 @@ impl ControlPlane {
         })?;
         Ok(())
     }
+}
+
+fn is_loopback(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
 /// Restores the peering state when a node starts outside of a cluster, and opens the peer port if the node uses
@@ -217,8 +234,8 @@ pub(crate) fn admit(node: &ControlPlane, member: Member) -> Answer {
     }
 }
 
-/// Asks for admission again whenever the node has no contact with a leader, because the group may have reassigned the
-/// node's vote to another server. If the vote was reassigned, this task drops the replica and fails the node. Runs as
+/// Asks for admission again whenever the node has no contact with a leader, because the group may have removed the
+/// node, or reassigned its vote. If the vote was reassigned, this task drops the replica and fails the node. Runs as
 /// long as the node does.
 pub(crate) async fn watch_admission(node: Arc<ControlPlane>, group: raft::Group, transport: PeerTransport) {
     loop {
@@ -227,21 +244,60 @@ pub(crate) async fn watch_admission(node: Arc<ControlPlane>, group: raft::Group,
         if status.stopped.is_some() {
             return;
         }
-        let Some(me) = node.peering_member(group.me().replica) else { continue };
+        // A learner of `initial-members` asks to become a voter instead (bootstrap.rs).
+        let is_listed = node.process.member_index.is_some() && status.voters.contains_key(&group.me().replica);
+        let me = node.peering_member(group.me().replica).or_else(|| is_listed.then(|| group.me().clone()));
+        let Some(me) = me else { continue };
         if status.leads() || node.home().is_in_touch() {
             continue;
         }
-        let join_addresses = node.local.manifest().peering.map(|peering| peering.join_addresses).unwrap_or_default();
         let members = status.voters.values().chain(status.learners.values()).filter(|member| member.node != node.id());
-        let known: Vec<String> = members.map(|member| member.peer_address.clone()).chain(join_addresses).collect();
-        for peer in &known {
-            if let Some(Answer::NotNow) = ask(&transport, &any_node_at(peer), &Request::Follow(me.clone())).await {
-                let abandoned = node.local.change_manifest(|manifest| manifest.shards.clear());
-                return node.lifecycle.fail(match abandoned {
-                    Ok(()) => Failure::VoteReassigned,
-                    Err(why) => Failure::Fatal(why.to_string()),
-                });
+        for peer in known_addresses(&node, members).iter().map(|address| any_node_at(address)) {
+            // Another group would list this replica, which never follows it. A vote-only member still asks, because its
+            // Sentinel may watch another master by now.
+            let Some(Answer::Node { group: Some(theirs), .. }) = ask(&transport, &peer, &Request::Probe).await else {
+                continue;
+            };
+            let is_asked = theirs == group.id() || is_hidden(&me) && !theirs.continues(group.id());
+            if is_asked && ask_leader(&transport, &peer, &Request::Follow(me.clone())).await == Some(Answer::NotNow) {
+                // A group that is no successor has none of this replica's writes.
+                return if theirs == group.id() {
+                    drop_vote(&node)
+                } else {
+                    node.lifecycle.fail(Failure::ShardReplaced)
+                };
             }
         }
     }
+}
+
+/// Asks a member, and then the leader that it names. This node may not know that leader.
+pub(super) async fn ask_leader(transport: &PeerTransport, member: &PeerAddress, request: &Request) -> Option<Answer> {
+    match ask(transport, member, request).await? {
+        Answer::AskAt(leader) => ask(transport, &any_node_at(&leader), request).await,
+        answer => Some(answer),
+    }
+}
+
+/// On a vote-only node whose `group` is superseded: drops the replica as soon as another group needs the vote.
+pub(super) async fn offer_vote(node: &ControlPlane, transport: &PeerTransport, group: GroupId, members: &[&Member]) {
+    let Some(me) = node.peering_member(ReplicaId(node.random.next_u64())).filter(is_hidden) else { return };
+    let known = known_addresses(node, members.iter().copied());
+    if ask_all(transport, &me, &known).await.is_ok_and(|offered| offered.group != group) {
+        drop_vote(node);
+    }
+}
+
+/// The peer addresses of these members, and those at which this node has asked for admission.
+fn known_addresses<'a>(node: &ControlPlane, members: impl Iterator<Item = &'a Member>) -> Vec<String> {
+    let join_addresses = node.local.manifest().peering.map(|peering| peering.join_addresses).unwrap_or_default();
+    members.map(|member| member.peer_address.clone()).chain(join_addresses).collect()
+}
+
+/// Drops the replica of a vote-only node, and fails the node.
+fn drop_vote(node: &ControlPlane) {
+    node.lifecycle.fail(match node.local.change_manifest(|manifest| manifest.shards.clear()) {
+        Ok(()) => Failure::VoteReassigned,
+        Err(why) => Failure::Fatal(why.to_string()),
+    });
 }

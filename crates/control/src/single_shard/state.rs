@@ -9,6 +9,7 @@ use raft::{GroupId, Member, NodeId};
 use tokio::sync::{mpsc, watch};
 
 use crate::identity::manifest::Peering;
+use crate::single_shard::conflict::Conflicts;
 
 /// The most requests to join that the leader remembers.
 const APPLICANTS_MAX: usize = 64;
@@ -22,6 +23,9 @@ pub(crate) struct SingleShard {
     pub(crate) group: Arc<OnceLock<GroupId>>,
     /// On the leader: the servers that are expected to join or to leave.
     pub(super) voter_set: Mutex<VoterSet>,
+    pub(super) conflicts: Conflicts,
+    /// When this process has bootstrapped a group of its own, by the monotonic clock.
+    pub(super) bootstrapped_ns: OnceLock<u64>,
     pub(super) open_port: OpenPort,
     /// The peering state that the node was started with. It is held here until it is saved in the node's manifest.
     first_peering: Mutex<Option<Peering>>,
@@ -39,6 +43,8 @@ impl SingleShard {
         Self {
             group: Arc::default(),
             voter_set: Mutex::default(),
+            conflicts: Conflicts::default(),
+            bootstrapped_ns: OnceLock::new(),
             open_port,
             first_peering: Mutex::new(first_peering),
             leader: Mutex::default(),

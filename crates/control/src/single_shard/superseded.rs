@@ -1,70 +1,169 @@
-//! Fences the voters that a recovery has given up. They may return with their directories, and could elect a second
-//! master among themselves.
+//! Stops the members of a shard that one of its servers has continued without them. They may return with their
+//! directories, and could elect a second master among themselves.
 //!
-//! The id of the recovered group shows which group it continues ([`GroupId::successor`]). A replica asks the other
-//! members for their group before it opens its own, and later those that it does not hear. Its data stays untouched,
-//! because it may have writes that the survivor lacks.
+//! The id of the survivor's group shows which group it continues, and why:
+//!
+//! - After a recovery ([`GroupId::successor`]) the former members stop in any case.
+//! - After REPLICAOF NO ONE ([`GroupId::promoted`]) they stop only if their shard was down, and its log had ended before
+//!   the promotion. As in Redis, a replica that is cut off and promoted cannot stop a master that keeps running. Both
+//!   report each other then (second_master.rs).
+//!
+//! A replica asks the other members for their group before it opens its own, and later those that it does not hear. Its
+//! data stays untouched, because it may have writes that the survivor lacks.
 
+use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use platform::DynLogStore;
-use raft::{Group, GroupId, LogChange, LogStore as _, Member, StoredMembers};
+use raft::{Clock as _, Group, GroupId, LogChange, LogStore as _, Member, NodeId, StoredMembers};
 
 use crate::control_plane::ControlPlane;
+use crate::lifecycle::Failure;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::{ANSWER_WITHIN, ask_each};
+use crate::single_shard::conflict::Rival;
+use crate::single_shard::join;
 
 const ASK_EVERY: Duration = Duration::from_secs(2);
+/// A round that takes this long shows that the process was paused. REPLICAOF NO ONE waits as long for a master.
+const PAUSED_NS: u64 = 4_000_000_000;
 
-/// Returns once the replica may be opened, which is never if its group was recovered without it.
+/// The groups that members have reported in one round of requests.
+struct Survey<'a> {
+    own: GroupId,
+    groups: Vec<(&'a Member, GroupId)>,
+}
+
+impl<'a> Survey<'a> {
+    async fn take(transport: &PeerTransport, own: GroupId, members: &[&'a Member]) -> Self {
+        let addresses: Vec<_> = members.iter().map(|member| member.address()).collect();
+        let answers = ask_each(transport, &addresses, &Request::Probe, ANSWER_WITHIN).await;
+        let groups = members.iter().zip(answers).filter_map(|(member, answer)| match answer? {
+            Answer::Node { group, .. } => Some((*member, group?)),
+            _ => None,
+        });
+        Self { own, groups: groups.collect() }
+    }
+
+    /// A member that has continued the shard after a recovery, or after a promotion for whose time `counts` holds.
+    fn survivor(&self, counts: impl Fn(&Member, u64) -> bool) -> Option<&'a Member> {
+        let has_continued = |(member, group): &&(&Member, GroupId)| {
+            group.recoveries_since(self.own).is_some()
+                || group.promoted_from_at_ms(self.own).is_some_and(|at_ms| counts(member, at_ms))
+        };
+        self.groups.iter().find(has_continued).map(|(member, _)| *member)
+    }
+
+    /// Whether a member has continued the shard after a recovery.
+    fn is_recovered(&self) -> bool {
+        self.groups.iter().any(|(_, group)| group.recoveries_since(self.own).is_some())
+    }
+
+    /// Whether one of the members that are still in the group is its master.
+    async fn has_master(&self, transport: &PeerTransport) -> bool {
+        let staying = self.groups.iter().filter(|(_, group)| *group == self.own);
+        let addresses: Vec<_> = staying.map(|(member, _)| member.address()).collect();
+        let answers = ask_each(transport, &addresses, &Request::Profile, ANSWER_WITHIN).await;
+        answers.iter().any(|answer| matches!(answer, Some(Answer::Profile(profile)) if profile.serving_term > 0))
+    }
+}
+
+/// Returns once the replica may be opened, which is never if the shard has continued without it. The result is the
+/// time of the last entry in its log.
+///
+/// # Errors
+/// If the manifest or the log cannot be written.
 pub(crate) async fn wait_unless_current(
     node: &ControlPlane,
     store: &DynLogStore,
     transport: &PeerTransport,
     group: GroupId,
-) {
+) -> io::Result<u64> {
     // Opening the group reports a log that cannot be read.
-    let Ok(members) = StoredMembers::read(store, group).await else { return };
+    let end_ms = shard::newest_entry_time_ms(store, group).await.unwrap_or_default().unwrap_or(0);
+    let Ok(members) = StoredMembers::read(store, group).await else { return Ok(end_ms) };
     let others: Vec<&Member> = members.members().filter(|member| member.node != node.id()).collect();
-    if let Some(why) = ask_members(transport, group, &others).await {
-        tracing::error!("{why}");
-        // The quarantine holds after a restart too, while the survivor does not answer.
-        drop(store.submit_and_wait(group, LogChange::Quarantine).await);
-        std::future::pending::<()>().await;
+    let mut known = is_marked(node, group).then(|| "another server".to_owned());
+    loop {
+        let survey = Survey::take(transport, group, &others).await;
+        known = survey.survivor(|_, at_ms| at_ms >= end_ms).map(|member| member.client_address.clone()).or(known);
+        let is_recovered = survey.is_recovered();
+        let Some(survivor) = &known else { return Ok(end_ms) };
+        if !is_recovered && survey.has_master(transport).await {
+            node.single_shard.conflicts.clear();
+            return mark(node, None).map(|()| end_ms);
+        }
+        if node.single_shard.conflicts.supersede(Rival::master(survivor)) {
+            tracing::error!(
+                "{survivor} has continued the shard without this server, which serves nothing any more. If it has \
+                 writes that are missing there, stop it and run `cairn-admin recover --dir DIR --output BACKUP`"
+            );
+            mark(node, Some(group))?;
+        }
+        if is_recovered && !store.load(group)?.may_be_truncated {
+            // A node of `initial-members` has no mark. The quarantine holds after a restart too, while the survivor does
+            // not answer.
+            store.submit_and_wait(group, LogChange::Quarantine).await?;
+        }
+        join::offer_vote(node, transport, group, &others).await;
+        tokio::time::sleep(ASK_EVERY).await;
     }
 }
 
-/// Stops the node if its group turns out to be recovered without it. Ends when the group stops.
-pub(crate) async fn watch(node: Arc<ControlPlane>, group: Group, transport: PeerTransport) {
+/// Whether an earlier process has found the group superseded.
+fn is_marked(node: &ControlPlane, group: GroupId) -> bool {
+    node.local.manifest().peering.is_some_and(|peering| peering.abandoned == Some(group))
+}
+
+fn mark(node: &ControlPlane, group: Option<GroupId>) -> io::Result<()> {
+    node.local.change_manifest(|manifest| manifest.peering.iter_mut().for_each(|peering| peering.abandoned = group))
+}
+
+/// Restarts the node if the shard turns out to have continued without it. `end_ms` is the time of the last
+/// entry before the start. Ends when the group stops.
+pub(crate) async fn watch(node: Arc<ControlPlane>, group: Group, transport: PeerTransport, mut end_ms: u64) {
     let home = node.home();
+    // The members that have not answered since this shard was down. `None` stands for all of them.
+    let mut unheard: Option<BTreeSet<NodeId>> = None;
+    let mut last_round_ns = node.clock.monotonic_ns();
     loop {
         tokio::time::sleep(node.until_next(ASK_EVERY)).await;
         let status = home.status();
         if status.stopped.is_some() {
             return;
         }
-        let is_silent = |member: &&Member| match status.leads() {
-            true => !home.hears(member.replica),
-            false => member.node != node.id() && !home.is_in_touch(),
-        };
-        let silent: Vec<&Member> = status.voters.values().chain(status.learners.values()).filter(is_silent).collect();
-        if let Some(why) = ask_members(&transport, group.id(), &silent).await {
-            drop(group.quarantine().await);
-            return node.fail(why);
+        let now_ns = node.clock.monotonic_ns();
+        let was_paused = now_ns - std::mem::replace(&mut last_round_ns, now_ns) >= PAUSED_NS;
+        if was_paused || !home.is_in_touch() {
+            unheard = None;
+        } else if status.leader.as_ref().is_some_and(|leader| leader.node != node.id() && node.is_shown(leader)) {
+            // The master decides.
+            unheard = Some(BTreeSet::new());
+        }
+        let others = || status.voters.values().chain(status.learners.values()).filter(|other| other.node != node.id());
+        let unheard = unheard.get_or_insert_with(|| others().map(|other| other.node).collect());
+        let is_silent = |other: &Member| status.leads() && !home.hears(other.replica);
+        let asked: Vec<&Member> = others().filter(|other| unheard.contains(&other.node) || is_silent(other)).collect();
+        let survey = Survey::take(&transport, group.id(), &asked).await;
+        if let Some(survivor) = survey.survivor(|member, at_ms| unheard.contains(&member.node) && at_ms >= end_ms) {
+            let marked = mark(&node, Some(group.id()));
+            if survey.is_recovered() {
+                drop(group.quarantine().await);
+            }
+            let superseded = |()| Failure::Superseded(survivor.client_address.clone());
+            return node.lifecycle.fail(marked.map_or_else(|why| Failure::Fatal(why.to_string()), superseded));
+        }
+        unheard.retain(|node| survey.groups.iter().all(|(member, _)| member.node != *node));
+        if unheard.is_empty() {
+            end_ms = node.clock.wall_ms();
+        }
+        // A master that was paused may still have its majority, and in a pair it needs none. So it serves again only when
+        // it has asked the others whether one has continued the shard. It asks twice, in case a link was broken.
+        if unheard.is_empty() || !was_paused {
+            home.shard.serve_until(others().next().map(|_| now_ns + PAUSED_NS));
         }
     }
-}
-
-/// Returns the message for the operator if one of these members has continued the group alone.
-async fn ask_members(transport: &PeerTransport, group: GroupId, members: &[&Member]) -> Option<String> {
-    let addresses: Vec<_> = members.iter().map(|member| member.address()).collect();
-    let answers = ask_each(transport, &addresses, &Request::Probe, ANSWER_WITHIN).await;
-    let has_continued = |answer: &Option<Answer>| matches!(answer, Some(Answer::Node { group: Some(other), .. }) if other.recoveries_since(group).is_some());
-    let survivor = &members[answers.iter().position(has_continued)?].client_address;
-    Some(format!(
-        "{survivor} has continued the shard without this server, which serves nothing any more. Stop it, keep its \
-         directory if it has writes that are missing there, and start it with an empty one"
-    ))
 }

@@ -208,6 +208,11 @@ pub(crate) async fn keep(node: Arc<ControlPlane>, group: Group) {
                 _ => (),
             }
         }
+        // A single server has no peer address in its group, until it is started with `initial-members`.
+        if leads && is_listed && now.member(local.replica).is_some_and(|known| known.peer_address.is_empty()) {
+            report("adding the address of this server", group.set_member(local)).await;
+            continue;
+        }
         if !leads || !node.chooses_voters() {
             continue;
         }

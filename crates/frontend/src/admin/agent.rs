@@ -88,7 +88,8 @@ async fn answer(node: &Arc<Service>, jobs: &Jobs, question: Question) -> Vec<u8>
         Question::RemoveServer(id) => encode_ok(raft::NodeId::parse(&id).is_some_and(|id| control.remove_server(id))),
         Question::CheckRestart => encode(check_restart(jobs)),
         Question::Recover => encode(restart(node, jobs, Restart::Recovered)),
-        Question::RecoverMetadata => encode(control.recover_metadata().await.map_err(error_line)),
+        Question::RecoverMetadata => encode(slot_owners::recover_metadata(node, &[]).await),
+        Question::RecoverMetadataWith(replicas) => encode(slot_owners::recover_metadata(node, &replicas).await),
         Question::Slots => encode_ok(slot_owners::report(node).await),
         Question::CompareSlots(replicas) => encode(slot_owners::compare(node, &replicas)),
         Question::BeginJob(import) => {

@@ -56,6 +56,9 @@ pub(super) fn of_led_shards(node: &Service, request: &CheckRequest) -> CheckResu
             Ok(Some(report)) => {
                 check.is_done = report.is_done;
                 check.done_keys = if report.is_done { check.total_keys } else { report.progress.done_keys };
+                if !report.is_done && replica.shard.disk.is_full() {
+                    "the disk of its master is full".clone_into(&mut check.obstacle);
+                }
                 check.findings = report.findings.into_iter().map(|found| finding(node, found)).collect();
             }
             Ok(None) => {

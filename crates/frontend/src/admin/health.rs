@@ -1,15 +1,20 @@
 //! The problems that only a node itself can see: those of its disk, its replicas, its link to a master and its
 //! certificates. The status, the metrics and the readiness check share them.
 
+mod sentinels;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use admin_api::{Problem, Warning, short_id};
+use control::{Rival, RivalRole};
+use platform::TLS_FILES_STATUS;
 use raft::{Clock as _, DiskFault, Group, Member, NodeId};
 use shard::{Replica, ReplicaHost as _};
 
 use crate::service::Service;
+pub(super) use sentinels::last_sentinels;
 
 /// A certificate with less time left causes a warning.
 const CERTIFICATE_WARNING_SECONDS: u64 = 7 * 24 * 3600;
@@ -37,13 +42,7 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
     }
     found.extend(replicas.iter().filter_map(of_replica));
     found.extend(replicas.iter().filter_map(|replica| of_availability(node, replica)));
-    if let Some((source, why)) = source_failure(node) {
-        let advice = format!("{why}; check masteruser, masterauth and the master, or send REPLICAOF NO ONE");
-        found.push(Problem {
-            allows_restart: true,
-            ..problem("member", format!("cannot replicate from {source}"), &advice)
-        });
-    }
+    found.extend(of_rival(node).or_else(|| sentinels::of_second_master(node)).or_else(|| of_source(node)));
     if leads && is_paused(node) {
         let paused =
             problem("member", "holds back writes after CLIENT PAUSE".to_owned(), "wait, or send CLIENT UNPAUSE");
@@ -53,6 +52,16 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         let full = problem("member", "accepts no more connections".to_owned(), advice);
         found.push(Problem { is_outage: leads, allows_restart: true, ..full });
     }
+    found.extend(sentinels::problems(node));
+    found.extend(of_tls_files(node));
+    if !node.config.current().aclfile.is_empty() && node.config.read_users().is_err() {
+        let text = "could not start again, because its aclfile does not load".to_owned();
+        found.push(problem("member", text, "repair the file; ACL LOAD names the line, and ACL SAVE writes it anew"));
+    }
+    if let Some(directive) = node.config.missing_directory() {
+        let text = format!("could not start again, because the directory of its {directive} is missing");
+        found.push(problem("member", text, "create that directory, or mount its volume"));
+    }
     if certificate_seconds(node) == Some(0) {
         let advice = "renew it: new TLS connections fail. `INFO tls` there shows which one";
         let expired = problem("certificate", "has an expired certificate".to_owned(), advice);
@@ -61,12 +70,84 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
     found
 }
 
+fn of_rival(node: &Service) -> Option<Problem> {
+    const PROMOTE: &str = "start the other servers, so that the shard fails over. A promotion may lose their last writes. If they are gone for good, send";
+    const SAVE: &str = "if it has keys that you need, save them with BGSAVE";
+    if let Some(rival) = node.control.superseded_by() {
+        let Rival { address, role, .. } = &rival;
+        let advice = match role {
+            RivalRole::Replica => {
+                format!("{PROMOTE} {address} REPLICAOF NO ONE. Then send NODE REPLICAOF with that address")
+            }
+            _ => format!("{SAVE}. Then send it REPLICAOF with that address"),
+        };
+        let text = format!("serves no data, because {rival}");
+        return Some(Problem { is_outage: true, ..problem("leader", text, &advice) });
+    }
+    let Rival { address, member, role } = node.control.rival()?;
+    let (text, advice) = match (node.control.home().leads(), role) {
+        (true, RivalRole::Master) => (
+            format!("and {address} are both masters, with different data"),
+            match node.control.is_peered() || node.config.current().initial_members.is_empty() {
+                true => "compare their keys. The one that you send REPLICAOF with the address of the other DISCARDS its data",
+                false => "compare their keys. The one that you restart with an empty dir copies the data of the other",
+            }
+            .to_owned(),
+        ),
+        (true, RivalRole::Replica) => (
+            format!("has other data than the replica {address}, whose master was at its address"),
+            format!("if NODE has the right data, restart {address} with an empty dir. Otherwise send {address} REPLICAOF NO ONE, and NODE REPLICAOF with that address"),
+        ),
+        (true, RivalRole::Superseded) => (
+            format!("has superseded {address}, which has returned without the data"),
+            format!("{SAVE}. Then send {address} REPLICAOF with the address NODE"),
+        ),
+        (false, _) if node.control.home().is_in_touch() => return None,
+        (false, _) => (
+            format!("has lost its master: {address} has returned without the data"),
+            format!("{PROMOTE} NODE REPLICAOF NO ONE. Save the keys of {address} that you need with BGSAVE, and then send it REPLICAOF with the address NODE"),
+        ),
+    };
+    let member = member.map(|id| id.to_string()).unwrap_or_default();
+    Some(Problem { node: member, ..problem("leader", text, &advice) })
+}
+
+/// A server that follows Redis or Valkey takes no writes, and its copy is asynchronous.
+fn of_source(node: &Service) -> Option<Problem> {
+    let source = node.replication.following.source()?;
+    let address = &source.address;
+    let found = match source.failure() {
+        Some(why) => {
+            let advice = format!("{why}; check masteruser, masterauth and the master, or send REPLICAOF NO ONE");
+            problem("member", format!("cannot replicate from {address}"), &advice)
+        }
+        None => {
+            let advice = "send it REPLICAOF NO ONE once it is to take over";
+            problem("member", format!("replicates from {address}, so clients cannot write"), advice)
+        }
+    };
+    Some(Problem { allows_restart: true, ..found })
+}
+
+fn of_tls_files(node: &Service) -> Option<Problem> {
+    let (_, status) = (node.process.certificates)().into_iter().find(|(name, _)| *name == TLS_FILES_STATUS)?;
+    let (text, advice) = match status.as_str() {
+        "err" => ("could not start again, because its TLS files do not load", "repair the file that its log names"),
+        "untrusted" if node.config.current().has_peers() || node.control.is_peered() => (
+            "could not reconnect to other nodes, because none of its CAs has signed its certificate",
+            "correct tls-ca-cert-file or tls-cert-file there",
+        ),
+        _ => return None,
+    };
+    Some(problem("certificate", text.to_owned(), advice))
+}
+
 fn is_paused(node: &Service) -> bool {
     node.pause.left(&node.clock).is_some_and(|(left, _)| left >= LONG_PAUSE)
 }
 
 /// The advice for a node that refuses new clients.
-fn why_no_connections(node: &Service) -> Option<&'static str> {
+pub(super) fn why_no_connections(node: &Service) -> Option<&'static str> {
     if node.clients.len() >= node.config.current().maxclients as usize {
         return Some("close idle clients, or raise maxclients");
     }
@@ -75,7 +156,7 @@ fn why_no_connections(node: &Service) -> Option<&'static str> {
         .then_some("raise its limit of open files; see its log")
 }
 
-/// Warns of a certificate that expires soon, of a server that follows another one, and of incomplete or missing checks.
+/// Warns of a certificate that expires soon, of incomplete or missing checks, and of secrets that a restart would undo.
 pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
     let warning = |directive: &str, text: String, advice: &str| Warning {
         directive: directive.to_owned(),
@@ -91,10 +172,6 @@ pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
             "renew it; `INFO tls` shows which one",
         )
     });
-    let following = node.replication.following.source().map(|source| {
-        let text = format!("the data is a copy of {}, and clients cannot write", source.address);
-        warning("replicaof", text, "REPLICAOF NO ONE ends that")
-    });
     let unverified = node.control.skipped_trial().map(|why| {
         let text = format!("the last check has not verified that raft/db opens, because {why}");
         warning(admin_api::CHECK_DIRECTIVE, text, "restart only one such node at a time")
@@ -105,7 +182,11 @@ pub(super) fn warnings(node: &Service) -> impl Iterator<Item = Warning> {
         let text = "no check compares the copies or reads the files".to_owned();
         warning("hold-formats", text, "set hold-formats to no once the upgrade is final")
     });
-    expiring.into_iter().chain(following).chain(unverified).chain(unchecked)
+    let unsaved = node.config.unsaved_secrets().into_iter().map(move |name| {
+        let text = format!("{name} was changed only at run time, so a restart may bring the old value back");
+        warning(name, text, "send CONFIG REWRITE, or change it where the node's configuration comes from")
+    });
+    expiring.into_iter().chain(unverified).chain(unchecked).chain(unsaved)
 }
 
 /// Whether a replica could not take over now, or would not after a restart.
@@ -151,7 +232,11 @@ fn of_disk(fault: &DiskFault, leads: bool) -> Problem {
         "repair the disk; otherwise stop the node once others serve its shards, and start it with an empty dir";
     let (text, advice) = match fault {
         DiskFault::Stalled => ("has a disk that does not answer".to_owned(), REPLACE),
-        DiskFault::Unwritable(why) => (format!("cannot write to its data directory: {why}"), REPLACE),
+        DiskFault::Unwritable(why) => (
+            format!("cannot write to its data directory: {why}"),
+            "repair the disk or the permissions; otherwise stop the node once others serve its shards, and start it \
+             with an empty dir",
+        ),
         DiskFault::Damaged(why) => (
             format!("could not start again, because {why}"),
             "start the node with an empty dir once others serve its shards; if there are none, first save its data \
@@ -222,7 +307,7 @@ fn of_replica(replica: &Arc<Replica>) -> Option<Problem> {
             ),
             (false, true) => (
                 "its master, and serves nothing",
-                "`cairn-admin check` names the keys; `cairn-admin resync NODE` replaces the copy",
+                "`cairn-admin check` names the keys. To replace the copy: `cairn-admin resync NODE`",
             ),
             (false, false) => (
                 "its master",

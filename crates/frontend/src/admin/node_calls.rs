@@ -151,7 +151,11 @@ pub(crate) async fn set(node: &Service, request: SetRequest) -> CallResult {
     }
     for (count, shown) in nodes.iter().enumerate() {
         let done = request_unless_dry_run(node, shown, Question::Set(request.clone()), request.dry_run).await;
-        done.map_err(|why| why.reworded(|why| format!("{why}. {count} nodes have the new value: repeat the call")))?;
+        done.map_err(|why| {
+            why.reworded(|why| {
+                format!("{}. {count} nodes have the new value: repeat the call", why.trim_end_matches('.'))
+            })
+        })?;
     }
     if silent.is_empty() {
         return Ok(step(format!("set {} on all nodes", request.name)));

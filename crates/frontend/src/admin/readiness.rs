@@ -6,7 +6,9 @@ use shard::Fence;
 use slot::SLOT_COUNT;
 
 use super::CallResult;
+use super::health::why_no_connections;
 use super::status::cluster_status;
+use crate::error_reply::superseded;
 use crate::service::Service;
 
 /// How many slots have an owner, and how many of these cannot be served. `None` on a proxy-only node, and until the
@@ -41,6 +43,9 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
     let is_drained = topology.as_ref().is_some_and(|topology| topology.is_draining(me));
     let is_member = topology.is_none_or(|topology| topology.node(me).is_some());
     let home = node.control.home();
+    if let Some(master) = node.control.superseded_by() {
+        return Err(ErrorLine::err(superseded(&master)));
+    }
     let why = match assigned_and_unavailable_slots(node) {
         // Load balancers must send clients elsewhere BEFORE the node is removed, because it then serves nobody.
         _ if is_drained => "this node is drained",
@@ -56,6 +61,7 @@ pub(crate) fn check_ready(node: &Service) -> CallResult<()> {
             "this replica has won an election, but is not allowed to be the master"
         }
         _ if home.is_building_indexes() => "the search indexes are being built",
+        _ if why_no_connections(node).is_some() => "this node accepts no more connections",
         None if node.control.is_cut_off() => "no other node of the cluster answers",
         // Without `initial-members`, the operator forms the cluster from nodes that are ready.
         Some((0, _)) if !node.config.current().initial_members.is_empty() => "the cluster is being formed",

@@ -30,9 +30,10 @@ pub(super) async fn recover(node: &Service, cluster: Cluster, request: NodeReque
         return Err(NOTHING_LOST.into());
     }
     check_versions(&cluster)?;
-    let mut moves = Vec::new();
+    let (mut question, mut moves) = (Question::RecoverMetadata, Vec::new());
     if let Some(metadata) = metadata {
-        moves = slot_owners::plan(node, &cluster, survivor_of(&cluster, metadata)?, request.allow_empty).await?;
+        (question, moves) =
+            slot_owners::plan(node, &cluster, survivor_of(&cluster, metadata)?, request.allow_empty).await?;
         steps.splice(1..1, moves.clone());
     }
     if !request.dry_run && !request.force {
@@ -43,7 +44,7 @@ pub(super) async fn recover(node: &Service, cluster: Cluster, request: NodeReque
         None => steps = recover_shards(node, &cluster, &request).await?,
         Some(metadata) => {
             // Plan the shards again, because the recovered topology may be newer than this node's was.
-            let now = settle(node, recover_metadata(node, &cluster, metadata).await?).await?;
+            let now = settle(node, recover_metadata(node, survivor_of(&cluster, metadata)?, &question).await?).await?;
             let in_part = |why: ErrorLine| why.reworded(|why| format!("{why}. The metadata group is recovered"));
             steps.truncate(1 + moves.len());
             steps.extend(recover_shards(node, &now, &request).await.map_err(in_part)?);
@@ -107,9 +108,8 @@ fn check_versions(cluster: &Cluster) -> CallResult<()> {
 }
 
 /// Returns the status once this node has the recovered topology.
-async fn recover_metadata(node: &Service, cluster: &Cluster, metadata: Continuation<'_>) -> CallResult<Cluster> {
-    let survivor = survivor_of(cluster, metadata)?;
-    let generation: u64 = request_node(node, survivor, &Question::RecoverMetadata).await?;
+async fn recover_metadata(node: &Service, survivor: &Node, question: &Question) -> CallResult<Cluster> {
+    let generation: u64 = request_node(node, survivor, question).await?;
     let is_recovered = || changes::topology(node).is_ok_and(|known| known.generation(Group::Meta) >= generation);
     // A node that is still on the former group could not take part in a shard's recovery.
     let has_all = |now: &Cluster| {

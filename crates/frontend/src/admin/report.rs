@@ -53,7 +53,8 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
         has_tls_http: settings.tls.http,
         warnings: settings.warnings().into_iter().map(warning).chain(health::warnings(node)).collect(),
         problems: health::problems(node),
-        unreached_nodes: node.control.unreached_nodes().iter().map(ToString::to_string).collect(),
+        unreached_nodes: unreached_nodes(node),
+        client_settings: client_settings(node),
         topology_format: node.control.formats().topology.into(),
     };
     Cluster {
@@ -61,6 +62,28 @@ pub(super) fn report(node: &Service, needs_restart: bool) -> Cluster {
         shards: node.control.copies().into_iter().map(|copy| of_copy(node, &replicas, copy)).collect(),
         ..Cluster::default()
     }
+}
+
+/// The directives that must be equal on all nodes, or else a failover changes what clients may do.
+fn client_settings(node: &Service) -> Vec<Setting> {
+    let settings = node.config.current();
+    let hash = |secret: &[u8]| (keyspace::murmur64(secret, 0) as u16).to_string();
+    let databases = if settings.cluster_enabled { "cluster-databases" } else { "databases" };
+    let mut all = vec![
+        (databases, settings.database_count().min(keyspace::DATABASE_COUNT as u32).to_string()),
+        ("rename-command", hash(&settings.renames.to_bytes())),
+    ];
+    all.extend(node.config.users().uses_requirepass().then(|| ("requirepass", hash(&settings.requirepass))));
+    all.extend((node.config.shared_users_version() == 0).then(|| ("users", hash(&settings.users.file()))));
+    let has_named_master = settings.sentinel_port != 0 && !settings.cluster_enabled;
+    all.extend(has_named_master.then(|| ("sentinel-master-name", settings.sentinel_master_name.clone())));
+    all.into_iter().map(|(name, value)| Setting { name: name.to_owned(), value, nodes: Vec::new() }).collect()
+}
+
+/// The nodes that do not answer this one, or to which it could not connect again.
+fn unreached_nodes(node: &Service) -> Vec<String> {
+    let irreplaceable = node.control.links().into_iter().filter(|link| link.is_irreplaceable).map(|link| link.node);
+    node.control.unreached_nodes().into_iter().chain(irreplaceable).map(|id| id.to_string()).collect()
 }
 
 fn latency(node: &Service) -> Histogram {
@@ -74,6 +97,7 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) ->
     let open = replicas.iter().find(|replica| replica.group().is_some_and(|group| group.id() == copy.group));
     let meta = node.control.cluster().and_then(control::Cluster::meta).filter(|meta| meta.id() == copy.group);
     let stall = open.and_then(|replica| replica.shard.stall(node.clock.monotonic_ns())).unwrap_or_default();
+    let group = node.control.groups().into_iter().find(|group| group.id() == copy.group);
     let local = Replica {
         is_in_touch: open.is_some_and(|replica| replica.is_in_touch()) || meta.is_some_and(|meta| !meta.is_cut_off()),
         applied_index: open.map_or(0, |replica| replica.shard.applied_index()),
@@ -89,16 +113,14 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) ->
         stalled_seconds: stall.seconds,
         stalled_command: stall.command,
         stalled_client: stall.client,
-        is_impaired: node
-            .control
-            .groups()
-            .iter()
-            .any(|group| group.id() == copy.group && health::is_impaired(group, open)),
+        is_impaired: group.as_ref().is_some_and(|group| health::is_impaired(group, open)),
+        lacks_vote: group.as_ref().is_some_and(lacks_vote),
         silent_nodes: open.map(|replica| silent_nodes(replica)).unwrap_or_default(),
         needed_nodes: open
             .and_then(|replica| health::needed_nodes(node, replica))
             .iter()
             .flat_map(|(nodes, _)| nodes)
+            .chain(&health::last_sentinels(node).unwrap_or_default())
             .map(ToString::to_string)
             .collect(),
         differs: open.is_some_and(|replica| replica.shard.checks.differs()),
@@ -107,6 +129,12 @@ fn of_copy(node: &Service, replicas: &[Arc<shard::Replica>], copy: LocalCopy) ->
     };
     let keys = open.map_or(0, |replica| replica.shard.summary().key_count() as u64);
     Shard { id: copy.group.to_string(), keys, replicas: vec![local], ..Shard::default() }
+}
+
+fn lacks_vote(group: &raft::Group) -> bool {
+    let status = group.status();
+    let status = status.borrow();
+    status.is_joint() || !status.voters.contains_key(&group.me().replica)
 }
 
 /// On the leader: the nodes of which no voter answers.

@@ -15,13 +15,14 @@ use crate::service::Service;
 /// The answer to [`Question::CompareSlots`].
 type Compared = (BTreeMap<String, String>, String);
 
-/// Tells `survivor` what the replicas have. Returns a description of each change that its recovery will then make.
+/// Compares the topology of `survivor` with the replicas. Returns the question that recovers the metadata group there,
+/// and a description of each change that it will make.
 pub(super) async fn plan(
     node: &Service,
     cluster: &Cluster,
     survivor: &Node,
     allows_empty: bool,
-) -> CallResult<Vec<String>> {
+) -> CallResult<(Question, Vec<String>)> {
     let is_too_old = |why: &ErrorLine| why.to_string() == TOO_OLD;
     let mut answers = ask::<Vec<ReplicaSlots>>(node, |id| cluster.answers(id), &Question::Slots, DONE_WITHIN).await;
     let mut replicas = Vec::new();
@@ -30,14 +31,15 @@ pub(super) async fn plan(
         match answers.remove(&other.id) {
             Some(Ok(slots)) => replicas.extend(slots),
             Some(Err(why)) if is_too_old(&why) => {
-                return Ok(vec![format!(
+                let revert = format!(
                     "REVERT the migrations that this copy has missed, because {address} is too old to report its slots"
-                )]);
+                );
+                return Ok((Question::RecoverMetadata, vec![revert]));
             }
             _ => return Err(ErrorLine::err(format!("{address} has not reported its slots: try again"))),
         }
     }
-    let (gained, lost): Compared = request_node(node, survivor, &Question::CompareSlots(replicas)).await?;
+    let (gained, lost): Compared = request_node(node, survivor, &Question::CompareSlots(replicas.clone())).await?;
     if !lost.is_empty() && !allows_empty {
         return Err(ErrorLine::err(format!(
             "The slots {lost} have left their shard, and no node that answers has their keys. Start more nodes; or let \
@@ -48,7 +50,7 @@ pub(super) async fn plan(
         format!("give the slots {slots} to shard {}, because that copy has missed their migration", short_id(shard))
     });
     let lost = (!lost.is_empty()).then(|| format!("restart the slots {lost} EMPTY: restore them from a backup"));
-    Ok(gained.chain(lost).collect())
+    Ok((Question::RecoverMetadataWith(replicas), gained.chain(lost).collect()))
 }
 
 /// Answers [`Question::Slots`].
@@ -71,14 +73,21 @@ pub(super) async fn report(node: &Service) -> Vec<ReplicaSlots> {
 
 /// Answers [`Question::CompareSlots`].
 pub(super) fn compare(node: &Service, replicas: &[ReplicaSlots]) -> CallResult<Compared> {
+    let missed = node.control.compare_slots(&parse_all(replicas)?).map_err(error_line)?;
+    let gained = missed.gained.iter().map(|(shard, slots)| (format!("{:032x}", shard.0), slots.to_string()));
+    Ok((gained.collect(), missed.lost.to_string()))
+}
+
+/// Answers [`Question::RecoverMetadataWith`].
+pub(super) async fn recover_metadata(node: &Service, replicas: &[ReplicaSlots]) -> CallResult<u64> {
+    node.control.recover_metadata(parse_all(replicas)?).await.map_err(error_line)
+}
+
+fn parse_all(replicas: &[ReplicaSlots]) -> CallResult<Vec<LoggedSlots>> {
     let parse = |ReplicaSlots { shard, version, held, arrived }: &ReplicaSlots| {
         let shard = ShardId(u128::from_str_radix(shard, 16).ok()?);
         let fence = Fence { version: *version, slots: held.parse().ok()? };
         Some(LoggedSlots { shard, fence, arrived: arrived.parse().ok()? })
     };
-    let replicas =
-        replicas.iter().map(parse).collect::<Option<_>>().ok_or("ERR the slots of a replica cannot be read")?;
-    let missed = node.control.compare_slots(replicas).map_err(error_line)?;
-    let gained = missed.gained.iter().map(|(shard, slots)| (format!("{:032x}", shard.0), slots.to_string()));
-    Ok((gained.collect(), missed.lost.to_string()))
+    replicas.iter().map(parse).collect::<Option<_>>().ok_or_else(|| "ERR the slots of a replica cannot be read".into())
 }

@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use admin_api::{Cluster, Node, Operation, Question, Replica, Shard};
 use config::Member;
 use raft::{Clock, GroupId};
+use resp::ErrorLine;
 use slot::{SLOT_COUNT, SlotSet};
 use topology::{Group, NodeId, OperationKind, ShardId, SlotMigration, Standing, Topology, View};
 
-use super::{ANSWER_WITHIN, CallResult, ask};
+use super::{ANSWER_WITHIN, CallResult, ask, stuck_replicas};
+use crate::error_reply::superseded;
 use crate::service::Service;
 
 pub(super) const NOT_READY: &str = "LOADING This node does not know its cluster yet";
@@ -39,7 +41,10 @@ pub(crate) async fn cluster_status(node: &Service) -> CallResult<Cluster> {
                 ..of_topology(&topology, adapter.view())
             }
         }
-        None => of_group(node).ok_or(WAITS_FOR_MEMBERS)?,
+        None => of_group(node).ok_or_else(|| match node.control.superseded_by() {
+            Some(master) => ErrorLine::new(format!("LOADING {}", superseded(&master))),
+            None => WAITS_FOR_MEMBERS.into(),
+        })?,
     };
     cluster.nodes.sort_by(|one, other| one.address.cmp(&other.address));
     for shown in &mut cluster.nodes {
@@ -51,6 +56,7 @@ pub(crate) async fn cluster_status(node: &Service) -> CallResult<Cluster> {
             .extend(report.operations.iter().map(|job| Operation { subject: on(&shown.address), ..job.clone() }));
     }
     cluster.shards.iter_mut().chain(&mut cluster.metadata).for_each(|shard| fill_in(shard, &reports));
+    mark_stuck_replicas(node, &mut cluster.shards, began_ms).await;
     name_obstacles(&mut cluster);
     cluster.operations.sort_by_key(|operation| operation.began_ms);
     cluster.time_ms = node.clock.wall_ms();
@@ -58,8 +64,27 @@ pub(crate) async fn cluster_status(node: &Service) -> CallResult<Cluster> {
     cluster.answered_by = local.map_err(|_| REMOVED)?.address.clone();
     cluster.problems = admin_api::problems(&cluster);
     cluster.warnings = admin_api::warnings(&cluster);
+    cluster.nodes.iter_mut().flat_map(|shown| &mut shown.process).for_each(|process| process.client_settings.clear());
     node.history.lock().record(began_ms, &cluster);
     Ok(cluster)
+}
+
+/// Asks the nodes with replicas that may be stuck for a second report.
+async fn mark_stuck_replicas(node: &Service, shards: &mut [Shard], now_ms: u64) {
+    let replicas = shards.iter().flat_map(|shard| &shard.replicas);
+    let suspects = replicas.filter(|replica| stuck_replicas::is_suspect(replica, now_ms));
+    let suspects: Vec<String> = suspects.map(|replica| replica.node.clone()).collect();
+    if suspects.is_empty() {
+        return;
+    }
+    tokio::time::sleep(stuck_replicas::SECOND_LOOK_AFTER).await;
+    let reports = ask(node, |id| suspects.contains(&id.to_string()), &Question::Report, ANSWER_WITHIN).await;
+    for shard in shards {
+        let mut later = shard.clone();
+        later.replicas.retain(|replica| matches!(reports.get(&replica.node), Some(Ok(_))));
+        fill_in(&mut later, &reports);
+        stuck_replicas::mark(shard, &later, now_ms);
+    }
 }
 
 /// Adds to the note of each running operation why it makes no progress, if a group without a majority is the reason.
@@ -89,13 +114,16 @@ fn fill_in(shard: &mut Shard, reports: &BTreeMap<String, CallResult<Cluster>>) {
         let Some(said) = report.shards.iter().find(|said| said.id == shard.id) else { continue };
         let Some(local) = said.replicas.first() else { continue };
         let Replica { node, address, votes, is_hidden, .. } = std::mem::take(replica);
-        *replica = Replica { node, address, votes, is_hidden, ..local.clone() };
+        // The voter that this node knows may be a former replica on that node, which a fresh one is replacing.
+        let is_impaired = local.is_impaired || votes && local.lacks_vote;
+        *replica = Replica { node, address, votes, is_hidden, is_impaired, ..local.clone() };
         if local.applied_index >= newest {
             (newest, shard.keys) = (local.applied_index, said.keys);
         }
     }
     for replica in shard.replicas.iter_mut().filter(|replica| matches!(reports.get(&replica.node), Some(Ok(_)))) {
-        replica.lag_entries = newest - replica.applied_index;
+        // A replica that its node has removed since an earlier report keeps the index of that report.
+        replica.lag_entries = newest.saturating_sub(replica.applied_index);
     }
     if !shard.replicas.iter().any(|replica| replica.address == shard.leader && replica.is_in_touch) {
         shard.leader.clear();
@@ -255,4 +283,17 @@ fn of_group(node: &Service) -> Option<Cluster> {
         wanted_voters: u32::try_from(status.voters.len()).expect("voters are few"),
         ..Cluster::default()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_may_be_gone_at_the_second_report() {
+        let replica = Replica { node: "a".to_owned(), applied_index: 7, ..Replica::default() };
+        let mut shard = Shard { replicas: vec![replica], ..Shard::default() };
+        fill_in(&mut shard, &[("a".to_owned(), Ok(Cluster::default()))].into());
+        assert!(!shard.replicas[0].is_up_to_date());
+    }
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use config::{Config, Renames};
+use commands::Renames;
+use config::Config;
 use control::ControlPlane;
 use raft::Clock;
 use shard::ReplicaHost;
@@ -22,7 +23,7 @@ const CUT_OFF_NS: u64 = 1_000_000_000;
 /// What all sessions share to limit and record what clients may do. The users themselves are in [`Config`].
 pub(crate) struct AuthState {
     /// The commands that `rename-command` has renamed or disabled.
-    pub(crate) renames: Renames,
+    pub(crate) renames: Arc<Renames>,
     /// Connections that have not logged in.
     pub(crate) unauthenticated: UnauthenticatedConnections,
     /// Delays the replies to failed logins.
@@ -41,7 +42,7 @@ impl AuthState {
     pub(crate) fn new(config: &Config, acl_log: Arc<AclRefusals>, audit: Arc<AuditTrail>) -> Self {
         Self {
             user_changes: UserChanges::new(config),
-            renames: config.current().renames.clone(),
+            renames: Arc::clone(&config.current().renames),
             unauthenticated: UnauthenticatedConnections::default(),
             login_throttle: LoginThrottle::default(),
             job_logins: JobLogins::default(),

@@ -4,6 +4,7 @@
 //! Each connection reports its memory use whenever the amount has changed noticeably ([`Service::record_held_bytes`]).
 //! A report costs one atomic addition.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -83,14 +84,22 @@ impl Service {
             return;
         }
         let mut closing = limit.closing.lock();
-        let mut clients = self.clients.all();
-        clients.retain(|client| !client.summary.lock().no_evict);
-        clients.sort_by_key(|client| std::cmp::Reverse(client.held_bytes.load(Ordering::Relaxed)));
-        for client in clients {
-            if !is_reached() {
+        // Other threads go on changing the sizes. So the choice rests on one reading of them: otherwise a client that
+        // grows meanwhile would cost all the small ones their connections.
+        let clients = self.clients.all().into_iter().chain(self.clients.backends());
+        let mut sizes: Vec<_> = clients.map(|client| (client.held_bytes.load(Ordering::Relaxed), client)).collect();
+        let mut total_bytes: u64 = sizes.iter().map(|(bytes, _)| bytes).sum();
+        // Closing a small backend connection would free little, and its proxy would open another.
+        sizes.retain(|(bytes, client)| {
+            (!client.is_backend() || *bytes >= GROWTH_BYTES_MIN) && !client.summary.lock().no_evict
+        });
+        sizes.sort_by_key(|(bytes, _)| Reverse(*bytes));
+        for (bytes, client) in sizes {
+            if total_bytes < limit_bytes || !is_reached() {
                 return;
             }
             self.evict(&client);
+            total_bytes -= bytes;
         }
         if is_reached() {
             tracing::warn!("Over client maxmemory after evicting all evictable clients");

@@ -326,6 +326,11 @@ impl Clients {
         self.list.lock().values().filter(|client| !client.is_killed()).cloned().collect()
     }
 
+    /// The backend connections that are not being closed.
+    pub(crate) fn backends(&self) -> Vec<Arc<Client>> {
+        self.backend_connections.lock().values().filter(|client| !client.is_killed()).cloned().collect()
+    }
+
     /// Computes the totals over all clients. `now_ns` is a time of the monotonic clock.
     pub(crate) fn totals(&self, now_ns: u64) -> Totals {
         let (input_bytes_max, output_bytes_max) = (self.input_peak.bytes(now_ns), self.output_peak.bytes(now_ns));

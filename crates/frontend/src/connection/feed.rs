@@ -328,7 +328,8 @@ impl Connection {
             format!("${}\r\n", length.map_err(|_| FeedEnd::Closed("the file cannot be written".to_owned()))?)
         };
         self.send(head.into_bytes(), feed_stream.as_deref_mut(), stream).await?;
-        while let Some(chunk) = chunks.recv().await {
+        let aborted = || FeedEnd::Closed("the node has no memory to keep the data for the file".to_owned());
+        while let Some(chunk) = chunks.recv().await.ok_or_else(aborted)? {
             self.send(chunk, feed_stream.as_deref_mut(), stream).await?;
         }
         if uses_eof_mark {

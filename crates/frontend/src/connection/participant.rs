@@ -1,6 +1,8 @@
 //! Runs the steps of transactions across shards (`proxy/transaction/step.rs`) on a backend connection. The connection
 //! keeps the reservation and the workspace of one attempt at a time.
 
+mod runner;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,18 +12,18 @@ use platform::tasks::{self, LocalFuture};
 use resp::{ArgumentRanges, Reply};
 use shard::{
     Admission, Claim, ClaimState, Data, KeyRefusal, KeySet, LOCKED, LogStep, MISCONF, Marker, MemoryReservation,
-    NODE_OOM, Part, PlaceInLine, Replica, RequestState, Shard, TRANSACTIONS_FORMAT, TransactionId, Transit,
-    TransitClaim, Workspace,
+    NODE_OOM, Part, PlaceInLine, Replica, RequestState, Shard, TRANSACTIONS_FORMAT, TransactionId, TransitClaim,
+    Workspace,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::{Connection, SHARD_TIMEOUT};
 use crate::proxy::transaction::step::{AttemptId, RunReply, RunStep, Step, UNSUPPORTED, WATCH_FAILED};
-use crate::proxy::transaction::{BYTES_MAX, NO_MEMORY_FOR_REPLIES, TOO_MANY_BYTES, TOO_MANY_REPLY_BYTES};
 use crate::replication::good_replicas::GoodReplicas;
 use crate::service::Service;
 use crate::session::too_few_replicas;
+use runner::Runner;
 
 /// A reservation that is not granted within this time is answered, so that the coordinator shows that it still lives.
 const RESERVE_FOR: Duration = Duration::from_millis(400);
@@ -70,7 +72,7 @@ impl Connection {
         let (node, replica) = (Arc::clone(&self.io.node), Arc::clone(&self.session.replica));
         let outcome = match step {
             Step::Reserve(attempt, keys) => self.reserve(attempt, keys, &replica.shard).await,
-            Step::Run(attempt, run) => self.run_in_workspace(attempt, &run, &replica.shard).await,
+            Step::Run(attempt, run) => self.run_in_workspace(attempt, *run, &replica.shard).await,
             Step::Validate { attempt, is_last } => self.validate(attempt, is_last, &replica).await,
             Step::Prepare { attempt, id, checks_memory } => {
                 let step = |part| LogStep::Prepare { id, timeout_ms: attempt.lease_ms, part };
@@ -142,55 +144,39 @@ impl Connection {
         Ok(())
     }
 
-    async fn run_in_workspace(&mut self, attempt: AttemptId, run: &RunStep, shard: &Shard) -> Outcome {
-        let (control, touches) = (Arc::clone(&self.io.node.control), !self.session.context.is_no_touch());
-        let mut claim = TransitClaim::new(&self.io.node.stats.memory, Transit::Outgoing);
-        let (known, mut ranges) = (self.participation(attempt), ArgumentRanges::default());
-        let data = shard.read_data_unless_script().await.ok_or(Failure::NotHere)?;
-        if let Some(proposed_ms) = run.begin_ms {
-            let now_ms = control.time_ms();
-            let time_ms = proposed_ms.clamp(now_ms.saturating_sub(TIME_BEHIND_MAX_MS), now_ms);
-            let (time_ms, seed) = (known.stopped_clock_ms.unwrap_or(time_ms), control.random.next_u64());
-            known.workspace = Some(match run.has_all_keys {
-                true => Workspace::with_all_keys(&data, time_ms, seed)?,
-                false => Workspace::new(&data, time_ms, seed),
-            });
-        }
-        // Without a workspace, the earlier steps have run on another leader or connection.
-        let workspace = known.workspace.as_mut().ok_or(Failure::NotHere)?;
-        open_keys(workspace, &data, run, touches)?;
+    async fn run_in_workspace(&mut self, attempt: AttemptId, run: RunStep, shard: &Arc<Shard>) -> Outcome {
+        let node = Arc::clone(&self.io.node);
+        let control = &node.control;
+        let touches = !self.session.context.is_no_touch();
+        let known = self.participation(attempt);
         // Release the lock BEFORE the commands run: they may take long, and use only the copies.
-        drop(data);
-        let mut replies = Reply::new(resp::Protocol::Resp2);
-        replies.set_limit(shard.reply_bytes_max());
-        workspace.working_bytes_max = shard.working_bytes_max();
-        for operation in &run.operations {
-            let (spec, arguments) = operation.parse(&mut ranges).ok_or(Failure::Status(UNSUPPORTED))?;
-            let is_too_large = |key| workspace.key_bytes(operation.database, key) > BYTES_MAX;
-            if spec.name == "DUMP" && arguments.get(1).is_some_and(is_too_large) {
-                return Err(Failure::Error(TOO_MANY_BYTES));
-            }
-            // The leader holds the growth in the workspace first, and frees it before apply.
-            let needed_bytes = workspace.allocation_estimate(operation, (spec, arguments));
-            if needed_bytes.saturating_add(workspace.grown_bytes()) > shard.headroom.free_bytes().max(GROWTH_BYTES_MIN)
-            {
-                return Err(Failure::Error(NODE_OOM));
-            }
-            let before = replies.len();
-            commands::catch_panic(|| workspace.run(operation, (spec, arguments), &mut replies))
-                .ok_or(Failure::Error(commands::PANICKED))?;
-            if replies.len() > shard::COMMAND_BYTES_MAX {
-                return Err(Failure::Error(TOO_MANY_REPLY_BYTES));
-            }
-            if replies.has_overflowed() || !claim.grow(replies.len() - before) {
-                return Err(Failure::Error(NO_MEMORY_FOR_REPLIES));
-            }
-        }
+        let workspace = {
+            let data = shard.read_data_unless_script().await.ok_or(Failure::NotHere)?;
+            let mut workspace = match run.begin_ms {
+                Some(proposed_ms) => {
+                    let now_ms = control.time_ms();
+                    let time_ms = proposed_ms.clamp(now_ms.saturating_sub(TIME_BEHIND_MAX_MS), now_ms);
+                    let (time_ms, seed) = (known.stopped_clock_ms.unwrap_or(time_ms), control.random.next_u64());
+                    match run.has_all_keys {
+                        true => Workspace::with_all_keys(&data, time_ms, seed)?,
+                        false => Workspace::new(&data, time_ms, seed),
+                    }
+                }
+                // Without a workspace, the earlier steps have run on another leader or connection.
+                None => known.workspace.take().ok_or(Failure::NotHere)?,
+            };
+            open_keys(&mut workspace, &data, &run, touches)?;
+            workspace
+        };
+        let count = run.operations.len();
+        let Runner { workspace, replies, claim, .. } =
+            Runner::new(&node, shard, workspace, run.operations).run(&node).await?;
         let (time_ms, needs_entry) = (workspace.time_ms(), workspace.needs_entry());
         let state =
             RunReply { time_ms, needs_entry, write_bytes: workspace.write_bytes(), slot_count: workspace.slot_count() };
+        known.workspace = Some(workspace);
         claim.keep_larger(&mut known.replies);
-        state.write(run.operations.len(), replies.as_bytes(), &mut self.exchange.reply);
+        state.write(count, replies.as_bytes(), &mut self.exchange.reply);
         Ok(())
     }
 
@@ -222,6 +208,7 @@ impl Connection {
         let Participation { reservation, workspace, .. } = std::mem::take(self.participation(attempt));
         self.participation = None;
         let workspace = workspace.ok_or(Failure::NotHere)?;
+        check_indexes(&workspace, &replica.shard).await?;
         let grown_bytes = workspace.grown_bytes();
         let (bytes, part, shard) = (workspace.write_bytes(), workspace.into_part(), &replica.shard);
         let _memory = admit(&node, &replica, &part, bytes, grown_bytes, checks_memory).await?;
@@ -301,6 +288,16 @@ async fn check_format(node: &Service, replica: &Replica) -> Outcome {
         node.control.agree_on_formats(replica).await;
     }
     if is_allowed() { Ok(()) } else { Err(Failure::Status(UNSUPPORTED)) }
+}
+
+/// Checks that the voters have the memory to index the writes of a workspace.
+async fn check_indexes(workspace: &Workspace, shard: &Shard) -> Outcome {
+    let free_bytes = shard.headroom.share_bytes().max(GROWTH_BYTES_MIN);
+    if shard.headroom.index_bytes_max(workspace.write_bytes()) <= free_bytes || !workspace.part().adds_data() {
+        return Ok(());
+    }
+    let data = shard.read_data_unless_script().await.ok_or(Failure::NotHere)?;
+    if workspace.outgrows_indexes(&data, free_bytes) { Err(Failure::Error(NODE_OOM)) } else { Ok(()) }
 }
 
 /// Checks the writes of a part against `min-replicas-to-write`, the disk and the memory, and reserves their memory.

@@ -63,6 +63,9 @@ impl Connection {
         let fails_over = self.io.node.replication.failover.is_running();
         let node = &self.io.node;
         let confirming = async {
+            while replica.leads() && replica.shard.is_past_deadline(node.clock.monotonic_ns()) {
+                tokio::time::sleep(CONFIRM_AGAIN_AFTER).await;
+            }
             loop {
                 if replica.confirm_reading(async |leader, group| node.control.read_index(leader, group).await).await {
                     return Confirmed::Yes;

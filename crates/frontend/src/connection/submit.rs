@@ -31,7 +31,7 @@ impl Connection {
             Box::pin(self.forward()).await;
         }
         if self.session.client.is_backend() {
-            self.session.proxy.inspect_replies(self.exchange.reply.since(mark));
+            self.session.proxy.inspect_replies(&self.io.node, &self.session.client, self.exchange.reply.since(mark));
         }
         self.session.audit_staged_replies(self.exchange.reply.since(mark));
         self.session.limits.memory.release();

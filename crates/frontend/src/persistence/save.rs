@@ -58,6 +58,7 @@ impl Service {
         let free_bytes_min = replica.shard.next_snapshots_bytes();
         let target = self.persistence.saving.stream_target(name.clone(), settings.files.has_redis_field_ttls);
         let (done, written) = oneshot::channel();
+        let view = self.stats.memory.open_view();
         let started = self.persistence.saving.threads.submit(Box::new(move || {
             Box::pin(async move {
                 let writer = target.writer(contents, &options);
@@ -65,7 +66,7 @@ impl Service {
                 let outcome = write(&*create, &name, writer, free_bytes_min, &begun.is_cancelled);
                 begun.end(clock.wall_ms(), outcome.is_ok().then_some(revision));
                 // The caller may have stopped waiting.
-                drop(done.send(outcome));
+                drop((view, done.send(outcome)));
             })
         }));
         let outcome = match started {
@@ -92,9 +93,11 @@ impl Service {
         let target = saving.stream_target(name.clone(), settings.files.has_redis_field_ttls);
         let free_bytes_min = replica.shard.next_snapshots_bytes();
         let (done, written) = oneshot::channel();
+        let view = self.stats.memory.open_view();
         saving.threads.submit(Box::new(move || {
             let writer = target.writer(contents, &options);
             let outcome = write(&*create, &name, writer, free_bytes_min, &AtomicBool::new(false));
+            drop(view);
             Box::pin(async { drop(done.send(outcome)) })
         }))?;
         written.await.unwrap_or_else(|_| Err(io::Error::other("the node is stopping"))).map(drop)

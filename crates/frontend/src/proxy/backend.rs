@@ -18,6 +18,7 @@
 //! dropped connection no longer pops an element.
 
 mod leader;
+mod pacing;
 mod pipe;
 
 use std::collections::BTreeMap;
@@ -37,6 +38,7 @@ use topology::ShardId;
 use crate::client::registry::{Client, WaitsOn, end_once};
 use crate::proxy::message::{Progress, Request, Run};
 use leader::Leader;
+use pacing::Pacing;
 use pipe::BackendPipe;
 
 /// A backend connection is dropped after this idle time.
@@ -60,6 +62,7 @@ pub(crate) struct Backend {
     control: OnceLock<Weak<ControlPlane>>,
     table: Mutex<BTreeMap<Key, BackendConnection>>,
     opened: Notify,
+    pacing: Pacing,
     /// The channel to the task that answers the admin API's questions.
     agent: OnceLock<mpsc::Sender<AdminQuestion>>,
 }

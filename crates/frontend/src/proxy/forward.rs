@@ -30,7 +30,7 @@ use commands::{Handler, SessionCommand};
 use platform::tasks::{self, LocalFuture};
 use raft::Clock;
 use resp::Reply;
-use shard::{Caller, Marker, NOREPLICAS, REPLY_DROPPED, UNCERTAIN};
+use shard::{Caller, Marker, NOREPLICAS, REPLY_DROPPED, TransitClaim, UNCERTAIN};
 use tokio::time::Instant;
 use topology::{NodeId, ShardId};
 
@@ -119,6 +119,7 @@ impl Forwarder {
         let needs_shards = self.forward_queue.items.iter().any(|item| !item.works_without_shards());
         let patience = &Patience::new(if needs_shards { self.timeout } else { self.timeout.min(INFO_TIMEOUT) });
         let mut query_began = Instant::now();
+        let mut held_before = None;
         loop {
             let begun = Instant::now();
             let mut round = match self.forward_queue.items.iter().position(|item| !item.is_answered()) {
@@ -131,8 +132,7 @@ impl Forwarder {
                 round.has_progressed &= !Box::pin(self.check_query(&mut query_began)).await;
             }
             self.forward_queue.maybe_refuse_reads(self.reply_bytes_max);
-            if self.reply_bytes_max.is_some_and(|max| self.has_dropped_reply || self.forward_queue.reply_bytes() > max)
-            {
+            if self.is_over_limit(&mut held_before) {
                 self.has_dropped_reply = true;
                 self.give_up(Some(&error(NOT_SENT)));
                 break;
@@ -158,12 +158,28 @@ impl Forwarder {
                     .for_each(|item| item.plan_again(&shard_map, passed, protocol, self.splits));
             }
         }
+        held_before.into_iter().for_each(|bytes| self.node.record_held_bytes(&self.client, bytes));
+        if self.has_dropped_reply && self.client.is_evicted() {
+            return;
+        }
         reply.reserve(self.forward_queue.reply_bytes());
         let merging = Attempt::until_timeout(&self.node, &self.client, began_ns);
         for item in std::mem::take(&mut self.forward_queue.items) {
             let replies: Vec<Bytes> = item.replies.into_iter().flatten().collect();
             item.plan.merge.write_for(&merging, &replies, seed, reply);
         }
+    }
+
+    /// Whether the replies so far are too large for the client. Between rounds they count as its memory, so the node may
+    /// evict it. `held_before` then gets what the client held without them.
+    fn is_over_limit(&self, held_before: &mut Option<u64>) -> bool {
+        let Some(max) = self.reply_bytes_max else { return false };
+        let bytes = self.forward_queue.reply_bytes();
+        if bytes as u64 > TransitClaim::SMALL_BYTES {
+            let before = *held_before.get_or_insert_with(|| self.client.held_bytes.load(Ordering::Relaxed));
+            self.node.record_held_bytes(&self.client, before + bytes as u64);
+        }
+        self.has_dropped_reply || bytes > max || self.client.is_evicted()
     }
 
     /// Runs the command at `position` as a transaction across shards.

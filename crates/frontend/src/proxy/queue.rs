@@ -1,11 +1,13 @@
 //! The commands of a proxy client that wait to be forwarded, with the replies that have arrived so far.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use commands::{Handler, Spec};
 use control::ShardMap;
 use resp::{ArgumentRanges, Protocol, Reply, parse_stored};
+use shard::{NodeMemory, Transit, TransitClaim};
 use slot::Slot;
 
 use super::key_counts;
@@ -43,6 +45,8 @@ pub(crate) enum Effect {
 pub(crate) struct ForwardQueue {
     pub(super) items: Vec<QueuedForward>,
     bytes: usize,
+    /// Counts the commands against the node's memory, if they are large.
+    claim: Option<Box<TransitClaim>>,
     /// The client tracks the keys that one of the commands reads.
     pub(crate) tracks_reads: bool,
 }
@@ -72,6 +76,17 @@ pub(crate) struct QueuedTransaction {
 }
 
 impl ForwardQueue {
+    /// Whether the node has the memory to forward so many more bytes now. Until the queue is dropped, they count.
+    pub(crate) fn claim(&mut self, memory: &Arc<NodeMemory>, bytes: usize) -> bool {
+        if (self.bytes + bytes) as u64 <= TransitClaim::SMALL_BYTES {
+            return true;
+        }
+        let claim = self.claim.get_or_insert_with(|| Box::new(TransitClaim::new(memory, Transit::Commands)));
+        let fits = claim.grow_to(self.bytes + bytes);
+        self.claim.take_if(|_| !fits && self.items.is_empty());
+        fits
+    }
+
     pub(crate) fn push(&mut self, spec: &'static Spec, plan: Plan, effect: Effect) {
         self.bytes += plan.parts.iter().map(|part| part.raw.len()).sum::<usize>();
         let replies = vec![None; plan.parts.len()];

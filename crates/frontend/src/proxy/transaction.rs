@@ -25,6 +25,8 @@ mod strategy;
 mod streams;
 mod values;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::watch::Watch;
@@ -33,7 +35,10 @@ use super::watch::Watch;
 const KEYS_MAX: usize = 1_000_000;
 /// The most bytes that one transaction may write, and that one command may fetch as whole values.
 pub(crate) const BYTES_MAX: usize = 512 << 20;
+/// The longest time that an attempt may take to run its commands.
+pub(crate) const RUN_TIME_MAX: Duration = Duration::from_secs(30);
 
+pub(crate) const TOO_SLOW: &str = "ERR a transaction across shards may run for 30 seconds at most: nothing was changed";
 const TOO_MANY_KEYS: &str = "ERR a transaction across shards may use 1000000 keys at most: nothing was changed";
 pub(crate) const TOO_MANY_BYTES: &str =
     "ERR a transaction across shards may write or move 512mb at most: nothing was changed";

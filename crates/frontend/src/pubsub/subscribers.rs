@@ -11,6 +11,7 @@ use resp::{Protocol, Reply};
 use shard::PubSubMessage;
 
 use super::Name;
+use super::delivery_limit::DeliveryLimit;
 use super::key_events::{KeyEvents, may_get_events};
 use crate::client::mailbox::Mailbox;
 use crate::client::registry::ChangeSource;
@@ -79,32 +80,32 @@ impl Registry {
         self.tables[to as usize].get(name).into_iter().flat_map(BTreeMap::values).cloned().collect()
     }
 
-    /// Puts a message into the mailboxes of the subscribers of its channel, and of these patterns. `bytes_max` limits
-    /// the pending messages of a mailbox. Returns how many subscribers there were.
-    pub(super) fn deliver(&self, pubsub_message: &PubSubMessage, patterns: &[Name], bytes_max: usize) -> usize {
+    /// Puts a message into the mailboxes of the subscribers of its channel, and of these patterns. Returns how many
+    /// subscribers there were.
+    pub(super) fn deliver(&self, pubsub_message: &PubSubMessage, patterns: &[Name], limit: &DeliveryLimit) -> usize {
         let (channel, message) = (pubsub_message.channel(), pubsub_message.message());
         let (to, title) = match pubsub_message.is_sharded {
             true => (Subscribed::ShardedChannel, "smessage"),
             false => (Subscribed::Channel, "message"),
         };
-        let mut delivery_count = self.deliver_to(to, channel, &[title.as_bytes(), channel, message], None, bytes_max);
+        let mut delivery_count = self.deliver_to(to, channel, &[title.as_bytes(), channel, message], None, limit);
         for pattern in patterns {
             let parts = [&b"pmessage"[..], pattern, channel, message];
-            delivery_count += self.deliver_to(Subscribed::Pattern, pattern, &parts, None, bytes_max);
+            delivery_count += self.deliver_to(Subscribed::Pattern, pattern, &parts, None, limit);
         }
         delivery_count
     }
 
     /// As [`Self::deliver`], for keyspace notifications.
-    pub(super) fn deliver_events(&self, events: &KeyEvents, bytes_max: usize) -> usize {
+    pub(super) fn deliver_events(&self, events: &KeyEvents, limit: &DeliveryLimit) -> usize {
         let (mut delivery_count, source) = (0, Some(events.source()));
         events.each(|channel, message| {
             delivery_count +=
-                self.deliver_to(Subscribed::Channel, channel, &[b"message", channel, message], source, bytes_max);
+                self.deliver_to(Subscribed::Channel, channel, &[b"message", channel, message], source, limit);
             let patterns = self.tables[Subscribed::Pattern as usize].keys();
             for pattern in patterns.filter(|pattern| matches_glob(pattern, channel, false)) {
                 let parts = [&b"pmessage"[..], pattern, channel, message];
-                delivery_count += self.deliver_to(Subscribed::Pattern, pattern, &parts, source, bytes_max);
+                delivery_count += self.deliver_to(Subscribed::Pattern, pattern, &parts, source, limit);
             }
         });
         delivery_count
@@ -126,14 +127,14 @@ impl Registry {
         name: &[u8],
         parts: &[&[u8]],
         source: Option<ChangeSource>,
-        bytes_max: usize,
+        limit: &DeliveryLimit,
     ) -> usize {
         let Some(all) = self.tables[to as usize].get(name) else { return 0 };
         let mut message = Reply::new(Protocol::Resp2);
         message.push(parts.len());
         parts.iter().for_each(|part| message.bulk(part));
         let receivers = all.values().filter(|subscriber| source.is_none_or(|source| subscriber.source.get() == source));
-        receivers.for_each(|subscriber| subscriber.mailbox.put_message(message.as_bytes(), bytes_max));
+        receivers.for_each(|subscriber| limit.deliver(message.as_bytes(), &subscriber.mailbox));
         all.len()
     }
 }

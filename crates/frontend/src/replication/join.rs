@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use config::Member;
 use control::NotDone;
-use resp::Reply;
+use resp::{Arguments, Reply};
 
 use crate::client::registry::Client;
 use crate::not_done::error_line;
@@ -79,14 +79,25 @@ impl SourceLink {
 }
 
 impl Service {
-    /// SHARDJOIN: opens this server's peer port, and replies with its peer address and the client's host.
-    pub(crate) fn invite(&self, client: &Client, reply: &mut Reply) {
+    /// SHARDJOIN: opens this server's peer port, and replies with its peer address and the client's host. With
+    /// LISTEN it only opens the port.
+    pub(crate) fn invite(&self, client: &Client, arguments: Arguments<'_>, reply: &mut Reply) {
+        let only_listens = arguments.get(1).is_some_and(|word| word.eq_ignore_ascii_case(b"listen"));
+        if arguments.len() > 1 + usize::from(only_listens) {
+            return reply.error("ERR syntax error");
+        }
         let ip = |address: &str| hostport::host(address).parse::<IpAddr>().map(|ip| ip.to_canonical().to_string());
         let (Ok(local), Ok(theirs)) = (ip(&client.local_address), ip(&client.address)) else {
             return reply.error("ERR SHARDJOIN needs a connection over TCP");
         };
         if self.follows() {
             return reply.error("ERR it follows another server itself: follow that one");
+        }
+        if only_listens {
+            return match self.control.listen_to_peers(&local) {
+                Ok(()) => reply.ok(),
+                Err(why) => reply.error(error_line(why)),
+            };
         }
         match self.control.invite(&local) {
             Ok(peer) => {
@@ -120,11 +131,11 @@ impl Service {
     }
 
     /// Handles REPLICAOF with a server that this shard lists as a member. That server may have left the shard since, by
-    /// REPLICAOF NO ONE or by losing its data. If so, this server joins that server's new shard.
+    /// REPLICAOF NO ONE or by losing its data. If so, this server joins that server's new shard. Returns whether it does.
     ///
     /// # Errors
     /// If `member` does not report its shard, or this server cannot join. In both cases nothing has changed.
-    pub(crate) async fn join_if_left(&self, member: &Member) -> io::Result<()> {
+    pub(crate) async fn join_if_left(&self, member: &Member) -> io::Result<bool> {
         let asking = async {
             let mut link =
                 SourceLink::open(self.process.connect, member.to_string(), &Login::of(&self.config.current())).await?;
@@ -141,12 +152,12 @@ impl Service {
         };
         let asked =
             tokio::time::timeout(ANSWER_WITHIN, asking).await.map_err(|_| io::Error::other("it does not answer"))?;
-        let Some(invitation) = asked? else { return Ok(()) };
+        let Some(invitation) = asked? else { return Ok(false) };
         tracing::warn!("{member} has another shard by now: this server gives up its data, and joins that shard");
         // Refuse writes BEFORE the data is discarded: later writes would be lost.
         let home = self.control.home();
         home.shard.follow_source(true);
-        self.join_shard(invitation).await.map_err(|why| {
+        self.join_shard(invitation).await.map(|()| true).map_err(|why| {
             home.shard.follow_source(self.replication.following.source().is_some());
             io::Error::other(why.to_string())
         })

@@ -4,13 +4,16 @@
 //! one master, with the name of `sentinel-master-name`.
 
 use adapters::sentinel::{Instance, Master, MasterSettings, PeerSentinel, Replica, SentinelState, Votes};
-use raft::GroupId;
+use raft::{Clock as _, GroupId};
 use resp::ErrorLine;
 use topology::{Mark, View, ViewNode};
 
 use crate::not_done::error_line;
 use crate::replication::roles::is_master;
 use crate::service::Service;
+
+/// The channel on a master to which each of its Sentinels subscribes.
+pub(crate) const SENTINEL_HELLO: &[u8] = b"__sentinel__:hello";
 
 /// The quorum that clients are shown. Raft decides failovers, not Sentinels, so 1 is enough.
 const QUORUM: usize = 1;
@@ -42,10 +45,10 @@ impl Service {
     /// that names its master. If a message names a follower of this leader, returns a hello message that names this
     /// leader with a higher epoch. Sentinels accept the higher epoch.
     pub(crate) fn correct_sentinel(&self, channel: &[u8], message: &[u8]) -> Option<String> {
-        if channel != b"__sentinel__:hello" || self.control.cluster().is_some() {
+        if channel != SENTINEL_HELLO || self.control.cluster().is_some() {
             return None;
         }
-        self.replication.step_downs.record_sentinel();
+        self.replication.sentinel_hellos.record(message, self.clock.monotonic_ns());
         if !is_master(self) {
             return None;
         }

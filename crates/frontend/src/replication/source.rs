@@ -62,7 +62,9 @@ impl Service {
             begun.map_err(ErrorLine::err)?;
             self.stop_following().await;
         }
-        self.follow(address).await
+        let is_new = self.follow(address.clone()).await?;
+        self.config.adopt_source(Some(address));
+        Ok(is_new)
     }
 
     /// Why replication from the source has halted; `None` if it has not. A halt in the stream is stored in the log, so
@@ -133,6 +135,7 @@ impl Service {
     pub(crate) async fn promote_to_master(&self) -> Result<(), ErrorLine> {
         self.stop_following().await;
         self.control.home().shard.follow_source(false);
+        self.config.adopt_source(None);
         // Retry, because an entry of the replication that is still in flight may be applied before the entry that ends
         // it.
         for _ in 0..TRIES_MAX {

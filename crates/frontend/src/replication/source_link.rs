@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use config::Settings;
+use import::Delimiter;
 use platform::{Connect, DynStream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -16,8 +17,6 @@ const BLOCK_BYTES: usize = 256 << 10;
 const LINE_BYTES_MAX: usize = 64 << 10;
 /// The most values in a reply to HELLO, which lists the modules of a server.
 const HELLO_ITEMS_MAX: usize = 10_000;
-/// The length of the EOF marker that follows an RDB file of unknown length.
-const EOF_MARKER_BYTES: usize = 40;
 
 /// The credentials with which the node logs in to the source.
 pub(crate) struct Login {
@@ -39,12 +38,6 @@ pub(crate) enum PsyncReply {
     Full { id: String, offset: u64 },
     /// `+CONTINUE`: only the replication stream follows, possibly under a new replication id.
     Partial { id: Option<String> },
-}
-
-/// How the source delimits the RDB file: by its length, or by an EOF marker.
-pub(crate) enum Transfer {
-    Length(u64),
-    EofMarker(Vec<u8>),
 }
 
 /// A buffered connection to the source.
@@ -154,25 +147,21 @@ impl SourceLink {
     }
 
     /// Reads the line before the RDB file, which has the file's length or its EOF marker.
-    pub(crate) async fn transfer(&mut self) -> io::Result<Transfer> {
+    pub(crate) async fn transfer(&mut self) -> io::Result<Delimiter> {
         let line = self.line().await?;
-        match line.strip_prefix('$').map(|rest| rest.strip_prefix("EOF:").ok_or(rest)) {
-            Some(Ok(mark)) if mark.len() == EOF_MARKER_BYTES => Ok(Transfer::EofMarker(mark.as_bytes().to_vec())),
-            Some(Err(length)) if let Ok(length) = length.parse() => Ok(Transfer::Length(length)),
-            _ => Err(io::Error::other(format!("it sends no data: {line}"))),
-        }
+        Delimiter::parse(&line).ok_or_else(|| io::Error::other(format!("it sends no data: {line}")))
     }
 
     /// Checks the EOF marker after the whole RDB file was read. `behind` holds the bytes that have arrived after the
     /// file's end.
-    pub(crate) async fn end_transfer(&mut self, transfer: &Transfer, behind: &[u8]) -> io::Result<()> {
-        let Transfer::EofMarker(mark) = transfer else { return Ok(()) };
+    pub(crate) async fn end_transfer(&mut self, delimiter: &Delimiter, behind: &[u8]) -> io::Result<()> {
+        let Delimiter::Mark(mark) = delimiter else { return Ok(()) };
         let mut rest = behind.to_vec();
         rest.append(&mut self.unread);
-        while rest.len() < EOF_MARKER_BYTES {
+        while rest.len() < mark.len() {
             rest.extend_from_slice(&self.take(None).await?);
         }
-        self.unread = rest.split_off(EOF_MARKER_BYTES);
+        self.unread = rest.split_off(mark.len());
         if rest == *mark { Ok(()) } else { Err(io::Error::other("the end of its data is not where it should be")) }
     }
 

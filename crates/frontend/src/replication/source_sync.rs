@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use import::{Batch, Indexes, LoadedModules, LogCommands, ReadStatus, Reader, ReaderOptions, Report};
+use import::{Batch, Delimiter, Indexes, LoadedModules, LogCommands, ReadStatus, Reader, ReaderOptions, Report};
 use keyspace::DATABASE_COUNT;
 use raft::Clock;
 use resp::ArgumentRanges;
@@ -19,7 +19,7 @@ use shard::{DEMOTED, ImportStopped, Stage};
 
 use crate::persistence::loader::Loader;
 use crate::replication::following::{SCHEME, Source, address_of};
-use crate::replication::source_link::{Login, PsyncReply, SILENT, SILENT_MAX, SourceLink, Transfer};
+use crate::replication::source_link::{Login, PsyncReply, SILENT, SILENT_MAX, SourceLink};
 use crate::replication::source_pubsub::SourceMessages;
 use crate::service::Service;
 
@@ -171,7 +171,7 @@ impl Service {
         };
         let (mut reader, mut batch, mut report) = (Reader::new(options), Batch::default(), Report::default());
         report.modules = LoadedModules::new(self.control.modules());
-        let total = if let Transfer::Length(bytes) = transfer { Some(bytes) } else { None };
+        let total = if let Delimiter::Length(bytes) = transfer { Some(bytes) } else { None };
         let mut pushed = 0;
         loop {
             let wants = reader.read(&mut batch, ENTRY_BYTES, &mut report);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use platform::tasks::Spawner;
@@ -11,6 +11,7 @@ use raft::{GroupId, Member};
 use crate::replication::failover::Failover;
 use crate::replication::feed_consumers::ConsumerRegistry;
 use crate::replication::following::Following;
+use crate::replication::sentinel_hellos::SentinelHellos;
 
 /// How long writes may wait for members that have not answered a new leader yet (`min-replicas-to-write`). The wait
 /// happens once per term.
@@ -25,6 +26,7 @@ pub(crate) struct ReplicationState {
     /// The state of the FAILOVER command.
     pub(crate) failover: Failover,
     pub(crate) step_downs: StepDowns,
+    pub(crate) sentinel_hellos: SentinelHellos,
     /// Times how long writes wait for the members' first answers to a new leader, for `min-replicas-to-write`.
     pub(crate) first_answer_waits: FirstAnswerWaits,
     /// The last leader of a server without a cluster, for Sentinel clients.
@@ -39,6 +41,7 @@ impl ReplicationState {
             consumers: Arc::default(),
             failover: Failover::default(),
             step_downs: StepDowns::default(),
+            sentinel_hellos: SentinelHellos::default(),
             first_answer_waits: FirstAnswerWaits::default(),
             last_master: Mutex::default(),
         }
@@ -56,21 +59,10 @@ impl ReplicationState {
 /// Tells the I/O threads to disconnect their clients when another node has become the master.
 #[derive(Default)]
 pub(crate) struct StepDowns {
-    has_seen_sentinel: AtomicBool,
     count: AtomicU64,
 }
 
 impl StepDowns {
-    /// Records that a Sentinel watches this server.
-    pub(crate) fn record_sentinel(&self) {
-        self.has_seen_sentinel.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether a Sentinel has published its hello message here.
-    pub(crate) fn has_seen_sentinel(&self) -> bool {
-        self.has_seen_sentinel.load(Ordering::Relaxed)
-    }
-
     /// Records that the node has stepped down.
     pub(crate) fn record(&self) {
         self.count.fetch_add(1, Ordering::Release);

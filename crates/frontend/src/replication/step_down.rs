@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft::Clock as _;
 use shard::ServingState;
 
 use crate::client::mailbox::Mailboxes;
@@ -58,7 +59,7 @@ fn follows_master(node: &Service) -> bool {
 
 fn has_sentinels(node: &Service) -> bool {
     node.config.current().sentinel_port != 0
-        || node.replication.step_downs.has_seen_sentinel()
+        || node.replication.sentinel_hellos.alive_count(node.clock.monotonic_ns()).is_some()
         || node.control.home().status().voters.values().any(|voter| !node.control.is_shown(voter))
 }
 

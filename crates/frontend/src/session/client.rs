@@ -101,6 +101,8 @@ impl Session {
             SessionCommand::Auth => self.auth(arguments, reply),
             SessionCommand::ClientId => reply.integer(i64::try_from(self.client.id).expect("ids count up from 1")),
             SessionCommand::ClientSetName => {
+                let now_ns = self.node.clock.monotonic_ns();
+                self.node.replication.sentinel_hellos.record_client_name(arguments.get(2).unwrap_or_default(), now_ns);
                 let changed = self.profile.set_name(arguments.get(2).unwrap_or_default());
                 self.publish_change(changed, reply);
             }

@@ -11,8 +11,7 @@ pub(super) mod slow_read;
 mod startup;
 mod write;
 
-use commands::{CommandError, Handler, Spec};
-use config::Renamed;
+use commands::{CommandError, Handler, Renamed, Spec};
 use resp::Arguments;
 
 use super::indexes::then_drop_indexes;
@@ -57,9 +56,14 @@ impl Session {
         }
         let audit = self.audit_before(spec, sent, exchange);
         let mut rewritten = None;
-        let arguments = match spec.is_query() {
-            true => self.restrict_query(spec, sent, &mut rewritten),
-            false => databases::hide_unconfigured_databases(spec, sent, self.context.open_databases(), &mut rewritten),
+        // EXEC restricts a queued query, by the rules and the database of that moment.
+        let is_query = spec.is_query() && !self.multi.is_open();
+        let arguments = match is_query.then(|| self.restricted_query(spec, sent, self.context.database())).flatten() {
+            Some(raw) => {
+                let (raw, ranges) = rewritten.insert((raw, resp::ArgumentRanges::default()));
+                resp::parse_stored(raw, ranges).expect("just written")
+            }
+            None => databases::hide_unconfigured_databases(spec, sent, self.context.open_databases(), &mut rewritten),
         };
 
         let next = if let Some(next) = self.route(spec, arguments, reading, exchange) {
@@ -86,23 +90,6 @@ impl Session {
             self.record.audit.after_command(&self.node, &self.client, &self.login, audit, &next, exchange);
         }
         next
-    }
-
-    /// Limits a query to the keys that the user may read, which no check of the arguments can do.
-    fn restrict_query<'a>(
-        &self,
-        spec: &Spec,
-        arguments: Arguments<'a>,
-        rewritten: &'a mut Option<(Vec<u8>, resp::ArgumentRanges)>,
-    ) -> Arguments<'a> {
-        let (user, database) = (self.login.user(), self.context.database());
-        // The proxy has limited the query of a backend connection.
-        if self.client.is_backend() || user.may_read_all_keys(spec, arguments, database) {
-            return arguments;
-        }
-        let restricted = commands::restrict_query(arguments, &user.readable_keys(spec, arguments, database));
-        let (raw, ranges) = rewritten.insert((restricted, resp::ArgumentRanges::default()));
-        resp::parse_stored(raw, ranges).expect("just written")
     }
 
     /// Routes a command in a cluster or through the proxy. `None`: the command continues on the current replica.

@@ -27,7 +27,8 @@ use super::{ClusterWork, Deferred, Exchange, Next, ReadAccess, SCRIPTS_NOT_YET, 
 use crate::client::registry::Client;
 
 impl Session {
-    /// Checks again whether the user may run the queued commands: the rules may have changed.
+    /// Checks again whether the user may run the queued commands: the rules may have changed. Limits the queued
+    /// queries to the keys that the user may read.
     pub(crate) fn check_queued(&mut self) {
         let needs_check = self.multi.queued().is_some_and(Transaction::needs_check);
         if self.login.user().is_unrestricted() || self.client.is_backend() || !needs_check {
@@ -37,6 +38,9 @@ impl Session {
         let databases = self.context.open_databases();
         transaction.check(self.context.database(), databases, |spec, arguments, database| {
             self.exec_refusal(spec, arguments, database)
+        });
+        transaction.rewrite_queries(self.context.database(), databases, |spec, arguments, database| {
+            self.restricted_query(spec, arguments, database)
         });
         self.multi.put_back(transaction);
     }

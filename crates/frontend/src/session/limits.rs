@@ -2,6 +2,7 @@
 
 pub(crate) mod memory;
 pub(crate) mod min_replicas;
+mod proxy_traffic;
 pub(crate) mod shard;
 
 /// A session's state for the limits on writes.
@@ -9,4 +10,5 @@ pub(crate) mod shard;
 pub(crate) struct WriteLimits {
     pub(crate) memory: memory::MemoryLimit,
     pub(super) min_replicas: min_replicas::MinReplicas,
+    pub(crate) proxy_traffic: proxy_traffic::ProxyTraffic,
 }

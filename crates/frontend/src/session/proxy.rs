@@ -25,6 +25,7 @@ use adapters::DOWN;
 use commands::{Flags, Handler, NodeCommand, ScriptCommand, ScriptName, ScriptRun, SessionCommand, Spec};
 use control::ShardMap;
 use resp::{ArgumentRanges, Arguments, Protocol, Reply, parse_stored};
+use shard::NODE_OOM;
 use slot::Slot;
 use topology::ShardId;
 
@@ -153,6 +154,11 @@ impl Session {
         let may_block = spec.waits.and_then(|_| commands::wait_of(spec, arguments)).is_some();
         if exchange.forward_queue.is_full() || may_block && exchange.must_wait() {
             return Next::Replies;
+        }
+        match self.ask_to_forward(arguments.raw().len(), exchange) {
+            Ok(()) => (),
+            Err(Some(wait)) => return wait,
+            Err(None) => return self.multi.refuse(NODE_OOM.to_owned(), false, exchange),
         }
         let (mut log_form, mut ranges) = (Vec::new(), ArgumentRanges::default());
         let sent = if spec.flags.contains(Flags::OF_SESSION) {

@@ -6,6 +6,7 @@ use commands::{CommandError, Spec};
 use shard::NOREPLICAS;
 
 use super::Next;
+use crate::error_reply::superseded;
 
 /// The reply to all commands while `acl-strict` stops the node from serving.
 const CUT_OFF: &str =
@@ -58,6 +59,10 @@ pub(crate) enum Rejection {
     ProxyOnly(String),
     /// The replica is quarantined: it loads no data until the other nodes have decided whether it may participate.
     Quarantined,
+    /// The server serves no data, because another one has superseded it.
+    Superseded(Box<control::Rival>),
+    /// The reply would cover only the slots that have a master.
+    Uncovered,
     /// The user's rules forbid the command. Holds the NOPERM error.
     NoPermission(String),
     /// A pattern of SORT may name keys that the user may not read. Holds the error.
@@ -87,7 +92,7 @@ pub(crate) enum Denial {
 impl Rejection {
     /// Whether the cause is the state of this node, so that the command may succeed on the shard's next leader.
     pub(super) fn is_of_this_node(&self) -> bool {
-        matches!(self, Self::CutOff | Self::Loading | Self::Quarantined | Self::NotApplied(_))
+        matches!(self, Self::CutOff | Self::Loading | Self::Quarantined | Self::Superseded(_) | Self::NotApplied(_))
     }
 
     pub(super) fn denial(&self) -> Option<Denial> {
@@ -122,6 +127,8 @@ impl fmt::Display for Rejection {
             Self::Quarantined => {
                 "LOADING this node may have forgotten what it acknowledged, and waits for the others (see INFO raft)"
             }
+            Self::Uncovered => "CLUSTERDOWN Some slots have no master, so the reply would lack their keys",
+            Self::Superseded(master) => return write!(out, "MASTERDOWN {}", superseded(master)),
             Self::NoPermission(line) | Self::Moved(line) | Self::NotApplied(line) | Self::ProxyOnly(line) => line,
             Self::SortPattern(line) | Self::OutOfMemory(line) => line,
             Self::SubscriberMode(spec) => {

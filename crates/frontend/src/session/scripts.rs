@@ -189,14 +189,13 @@ impl Session {
         let (seed, wall_ms) = (reading.seed(), reading.wall_ms);
         let data = reading.data();
         let scope = self.script_scope(data, right);
+        let is_short = |found: &ResolvedScript| lacks_memory_for(&self.replica, &self.limits.memory, found, run);
         let found = match find_script(&self.node, &self.client, &self.replica, run, call, &data.scripts) {
+            Ok(found) if is_short(&found) => return refuse(self.limits.memory.refusal(), exchange),
             Ok(found) => found,
             Err(_) if may_be_cached_elsewhere(run, scope) => return stop_at(Obstacle::OtherShard, exchange),
             Err(why) => return refuse(why, exchange),
         };
-        if lacks_memory_for(&self.replica, &self.limits.memory, &found, run) {
-            return refuse(self.limits.memory.refusal(), exchange);
-        }
         let leads = right == ReadRight::Linearizable;
         let (refusal, remember) = match self.choose_where_to_run((run, call), &found, spec, data, leads, exchange) {
             RunsIn::Entry(hash) => {
@@ -225,6 +224,7 @@ impl Session {
             wall_us: self.node.clock.wall_us(),
             monotonic_ns: &|| self.node.clock.monotonic_ns(),
             subscribers: &self.node.notifier.subscriber_index.for_scripts,
+            renames: &self.node.auth.renames,
             stats: &self.node.stats,
             memory_bytes_max: BRIEF_MEMORY_BYTES_MIN.max(self.replica.shard.script_memory_bytes() / BRIEF_MEMORY_SHARE),
             is_brief: true,
@@ -379,6 +379,7 @@ impl Session {
             wall_us: self.node.clock.wall_us(),
             monotonic_ns: &|| self.node.clock.monotonic_ns(),
             subscribers: &self.node.notifier.subscriber_index.for_scripts,
+            renames: &self.node.auth.renames,
             stats: &self.node.stats,
             memory_bytes_max: self.replica.shard.script_memory_bytes(),
             is_brief: false,

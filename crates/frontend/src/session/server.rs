@@ -81,7 +81,7 @@ impl Session {
                 Err(why) => reply.error(why),
             },
             NodeCommand::Feed(command) => return self.replication.announced.command(command, arguments, reply),
-            NodeCommand::ShardJoin => self.node.invite(&self.client, reply),
+            NodeCommand::ShardJoin => self.node.invite(&self.client, arguments, reply),
             NodeCommand::Wait => return wait_command(&self.node, &self.client, &self.replica, arguments, reply),
             NodeCommand::WaitAof => return waitaof_command(&self.node, &self.client, &self.replica, arguments, reply),
             NodeCommand::Time => commands::write_time(self.node.clock.wall_us(), reply),

@@ -83,8 +83,8 @@ pub(super) fn preflight(origin: &mut Origin<'_>, keys: &mut KeyCopier<'_>, is_dr
     Ok(counts)
 }
 
-/// Fails if the source and the target are the same servers, even under different addresses. The copy would overwrite
-/// new writes with older values.
+/// Fails if the source and the target are the same servers, even under different addresses, or if the source is a
+/// replica of the target. The copy would overwrite new writes with older values.
 fn refuse_same(origin: &mut Origin<'_>, target: &mut Target<'_>) -> Result<(), String> {
     let ours = target.info()?;
     let mut is_same = origin.layout.masters.iter().any(|master| target.layout.masters.contains(master));
@@ -94,8 +94,35 @@ fn refuse_same(origin: &mut Origin<'_>, target: &mut Target<'_>) -> Result<(), S
             theirs.field(name).is_some_and(|id| ours.as_ref().and_then(|ours| ours.field(name)) == Some(id))
         };
         is_same |= ["run_id", "cairn_cluster_id"].iter().any(agree);
+        if !is_same && follows(&theirs, ours.as_ref(), &target.layout.masters) {
+            return Err(format!(
+                "{} is a replica of the target, so the import would overwrite new writes with older values. If it has \
+                 the right data, send it REPLICAOF NO ONE first",
+                link.address()
+            ));
+        }
     }
     if is_same { Err(format!("{} is both the source and the target", origin.endpoint.address)) } else { Ok(()) }
+}
+
+/// Whether a server replicates from the target, directly or through other replicas.
+fn follows(server: &InfoFields, target: Option<&InfoFields>, masters: &[String]) -> bool {
+    let (Some(host), Some(port)) = (server.field("master_host"), server.number("master_port")) else { return false };
+    let has_id =
+        |name| server.field("master_replid").is_some_and(|id| target.and_then(|ours| ours.field(name)) == Some(id));
+    has_id("cairn_feed_id") || has_id("master_replid") || masters.contains(&format!("{host}:{port}"))
+}
+
+/// Fails if the target has keys. A source without any may have lost its data, and then the target has the only copy.
+pub(super) fn refuse_to_empty(target: &mut Target<'_>) -> Result<(), String> {
+    let databases = target.info()?.map(|info| info.databases()).transpose()?.unwrap_or_default();
+    if databases.is_empty() && target.key_count(0)? == 0 {
+        return Ok(());
+    }
+    Err(format!(
+        "the source has no keys, so --mirror would delete all those of {}. If you mean that, send FLUSHALL there",
+        target.endpoint.address
+    ))
 }
 
 /// Deletes the keys of the target that the source does not have.
@@ -115,7 +142,7 @@ pub(super) fn delete_others(keys: &mut KeyCopier<'_>, tick: &mut dyn FnMut()) ->
 pub(super) fn compare(
     origin: &mut Origin<'_>,
     keys: &mut KeyCopier<'_>,
-    tick: &mut dyn FnMut(),
+    tick: &mut dyn FnMut(&mut Origin<'_>),
 ) -> Result<Comparison, String> {
     origin.check_whole()?;
     let (mut counts, mut missing, mut first) = (Counts::new(), 0, None);
@@ -126,7 +153,8 @@ pub(super) fn compare(
             let compared = counts.entry(name.0).or_default();
             compared.source += 1;
             if exists {
-                values.add(&mut keys.writer.target, name.clone(), keys.copied[name].value)?;
+                let sent = keys.copied[name];
+                values.add(&mut keys.writer.target, name.clone(), sent.value, sent.expiry_ms)?;
                 continue;
             }
             let now_ms = keys.environment.now_ms();
@@ -137,7 +165,7 @@ pub(super) fn compare(
                 first.get_or_insert_with(|| show_key(name.0, &name.1));
             }
         }
-        tick();
+        tick(origin);
         keys.advance("comparing with the target", (number * KEYS_AT_ONCE + names.len()) as u64)?;
     }
     if let Some(example) = first {

@@ -19,18 +19,19 @@ use crate::values::ValueDigest;
 
 /// This many bytes of values are collected before they are sent.
 const BATCH_BYTES: usize = 1 << 20;
-/// How many values are requested from the source at a time. Each may be large.
-const VALUES_AT_ONCE: usize = 32;
+/// The assumed size of a value that has not been read yet. So 32 of them are requested at a time.
+const UNKNOWN_VALUE_BYTES: usize = BATCH_BYTES / 32;
 /// The measuring error of an expiry time computed from PTTL: two readings of the same expiry differ by less than this.
 const PTTL_ERROR_MS: u64 = 1000;
 
-/// What a SCAN pass compares between the source and the keys already copied.
+/// Why a SCAN pass compares the source with the keys already copied.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Depth {
-    /// Which keys exist, and the values whose changes the replication stream may omit.
-    Names,
-    /// The keys with their values and expiry times.
-    Values,
+pub(super) enum Pass {
+    /// To find what the replication stream has omitted, such as delivery counts and the writes of a script after
+    /// `redis.set_repl`. Such a difference does not show that programs still write.
+    Final,
+    /// To find the changes, in place of a replication stream.
+    Repeated,
 }
 
 /// What the copy has last sent to the target for a key.
@@ -124,23 +125,28 @@ impl<'a> KeyCopier<'a> {
         self.advance("copying keys", self.copied.len() as u64)
     }
 
-    /// Scans all keys of the source, and updates the target to match. Returns how many keys differed; with
-    /// [`Depth::Names`], how many were sent. Calls `tick` often, so that the caller can keep connections alive.
+    /// Scans all keys of the source, and updates the target to match. Returns how many keys show that the source
+    /// still changes. Calls `tick` often, so that the caller can keep connections alive.
     pub(super) fn pass(
         &mut self,
         origin: &mut Origin<'_>,
-        depth: Depth,
-        tick: &mut dyn FnMut(),
+        kind: Pass,
+        tick: &mut dyn FnMut(&mut Origin<'_>),
     ) -> Result<u64, String> {
         self.pass += 1;
         let (changed_before, mut seen) = (self.changed, 0);
         let stage = if self.copied.is_empty() { "copying keys" } else { "comparing with the source" };
         origin.scan(&mut |origin, master, database, keys| {
-            let mut unknown = keys.to_vec();
-            unknown.retain(|key| depth == Depth::Values || !self.mark_seen(&(database, key.clone())));
-            self.copy(origin, master, database, &unknown)?;
+            let is_replicated = |key: &Vec<u8>| kind == Pass::Final && self.mark_seen(&(database, key.clone()));
+            let (mut replicated, others): (Vec<_>, Vec<_>) = keys.iter().cloned().partition(is_replicated);
+            self.copy(origin, master, database, &others)?;
+            replicated
+                .retain(|key| self.copied.get(&(database, key.clone())).is_some_and(|sent| sent.value.is_comparable()));
+            let changed = self.changed;
+            self.copy(origin, master, database, &replicated)?;
+            self.changed = changed;
             seen += keys.len() as u64;
-            tick();
+            tick(origin);
             self.advance(stage, seen)
         })?;
         let (pass, sent) = (self.pass, self.changed - changed_before);
@@ -150,11 +156,11 @@ impl<'a> KeyCopier<'a> {
         let mut batch = Batch::default();
         gone.iter().for_each(|name| self.delete(name, &mut batch));
         self.writer.write(&batch)?;
-        Ok(if depth == Depth::Names { sent } else { self.changed - changed_before })
+        Ok(if kind == Pass::Final { sent } else { self.changed - changed_before })
     }
 
-    /// Records that the current SCAN pass has seen the key. Returns false if the key must be read: it is new, or it
-    /// can change without a command in the replication stream.
+    /// Records that the current SCAN pass has seen the key. Returns false if the key is new, or if its type
+    /// often changes without a command in the replication stream.
     fn mark_seen(&mut self, name: &KeyName) -> bool {
         self.copied.get_mut(name).is_some_and(|copied| {
             copied.pass = self.pass;
@@ -188,7 +194,9 @@ impl<'a> KeyCopier<'a> {
     ) -> Result<BTreeSet<Vec<u8>>, String> {
         let (mut batch, mut linked) = (Batch::default(), BTreeSet::new());
         let loaded_types = self.files.modules.table().types();
-        for keys in keys.chunks(VALUES_AT_ONCE) {
+        let mut rest = keys;
+        while !rest.is_empty() {
+            let keys = rest.split_off(..self.request_count(database, rest)).expect("it counts these keys");
             for (key, dumped) in keys.iter().zip(origin.dump(master, database, keys, self.environment.now_ms())?) {
                 let name = (database, key.clone());
                 self.skipped.remove(&name);
@@ -224,13 +232,28 @@ impl<'a> KeyCopier<'a> {
         self.writer.write(&batch).map(|()| linked)
     }
 
+    /// How many of these keys are requested together, so that the replies take little of the source's memory.
+    fn request_count(&self, database: u8, keys: &[Vec<u8>]) -> usize {
+        let mut bytes = 0;
+        let fits = |key: &&Vec<u8>| {
+            let sent = self.copied.get(&(database, (*key).clone()));
+            bytes += key.len() + sent.map_or(UNKNOWN_VALUE_BYTES, |sent| sent.value.sent_bytes);
+            bytes <= BATCH_BYTES
+        };
+        keys.iter().take_while(fits).count().max(1)
+    }
+
     fn is_current(&self, name: &KeyName, dumped: &DumpedValue, has_exact_expiry: bool) -> bool {
         self.copied.get(name).is_some_and(|copied| {
             let has_same_expiry = match (copied.expiry_ms, dumped.expiry_ms) {
                 (Some(one), Some(other)) if !has_exact_expiry => one.abs_diff(other) < PTTL_ERROR_MS,
                 (one, other) => one == other,
             };
-            has_same_expiry && copied.checksum == Some(checksum(&dumped.payload))
+            has_same_expiry
+                && match copied.checksum {
+                    Some(sent) => sent == checksum(&dumped.payload),
+                    None => !gaps_of(&dumped.payload).has_unreplicated_writes && copied.value.is_of(&dumped.payload),
+                }
         })
     }
 
@@ -243,7 +266,8 @@ impl<'a> KeyCopier<'a> {
     }
 
     fn record_of(&self, payload: &[u8], value: ValueDigest, expiry_ms: Option<u64>) -> CopiedKey {
-        let has_unreplicated_writes = gaps_of(payload).has_unreplicated_writes;
+        let gaps = gaps_of(payload);
+        let has_unreplicated_writes = gaps.has_unreplicated_writes || gaps.has_partial_failures;
         CopiedKey { checksum: None, value, expiry_ms, pass: self.pass, has_unreplicated_writes }
     }
 
@@ -279,7 +303,7 @@ impl<'a> KeyCopier<'a> {
         for (database, written) in &mut self.writer.written {
             *written = (self.copied.keys().filter(|name| name.0 == *database).count() as u64).min(*written);
         }
-        let again = "with --replace; with --mirror if the target has no keys of its own, so that keys deleted meanwhile go, too";
+        let again = "with --replace. If the source has lost no data and the target has no keys of its own, use --mirror instead: it also removes the keys that were deleted meanwhile";
         self.writer.failure(why, again)
     }
 }

@@ -8,7 +8,7 @@ use resp::Value;
 use crate::key_command::show_key;
 use crate::remote::info::{DatabaseSize, InfoFields};
 use crate::remote::layout::{Endpoint, Layout};
-use crate::remote::link::{Failure, Link};
+use crate::remote::link::{Failure, Link, page_of};
 
 /// The COUNT argument of SCAN.
 const SCAN_COUNT: &[u8] = b"500";
@@ -202,11 +202,4 @@ fn connect(endpoint: &Endpoint, address: &str, is_cluster: bool) -> Result<(Link
     }
     let run_id = InfoFields::ask(&mut link, "default")?.field("run_id").map(str::to_owned);
     Ok((link, run_id))
-}
-
-/// Parses a reply to SCAN into the cursor and the keys.
-fn page_of(page: &Value) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
-    let [cursor, keys] = page.as_array()? else { return None };
-    let keys = keys.as_array()?.iter().map(|key| Some(key.as_bytes()?.to_vec())).collect::<Option<_>>()?;
-    Some((cursor.as_bytes()?.to_vec(), keys))
 }

@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::time::Duration;
 
-use super::keys::{Depth, KeyCopier};
+use super::keys::{KeyCopier, Pass};
 use super::origin::Origin;
 use crate::batch::Batch;
 use crate::changes::{DirtyKeys, ReplicationStream};
@@ -71,6 +71,7 @@ impl Streams {
         stream.read_file(|bytes| {
             file.write_all(bytes).map_err(file_error)?;
             self.read_if_due(origin, keys.environment.now_ms());
+            self.lost.clone().map_or(Ok(()), Err)?;
             keys.advance("receiving an RDB file", keys.copied.len() as u64)
         })?;
         // A master ignores the acknowledgement that starts the stream until its child has exited.
@@ -132,9 +133,25 @@ impl Streams {
         self.all.iter().map(|(stream, _)| stream.indexes())
     }
 
-    /// Keeps the masters from closing their streams. A stream that has broken is resumed when it is read.
-    pub(super) fn keep_alive(&mut self) {
+    /// Keeps the masters from closing their streams, unless one shuts down. A stream that has broken is resumed when it
+    /// is read.
+    pub(super) fn tend(&mut self, origin: &mut Origin<'_>) {
+        self.close_at_shutdown(origin);
         self.all.iter_mut().for_each(|(stream, _)| drop(stream.keep_alive()));
+    }
+
+    /// Closes the streams if a master shuts down. Before its last save it waits until all replicas have acknowledged
+    /// its offset, which a copy never does, and a service manager may kill it meanwhile.
+    fn close_at_shutdown(&mut self, origin: &mut Origin<'_>) {
+        // The next master may be sending its file. The next read notices a broken link.
+        let stopping = origin.masters.iter_mut().take(self.all.len() + 1).find_map(|link| {
+            InfoFields::ask(link, "server").ok()?.field("shutdown_in_milliseconds")?;
+            Some(format!("{} shuts down", link.address()))
+        });
+        if stopping.is_some() {
+            self.lost = stopping;
+            self.all.clear();
+        }
     }
 
     /// Copies the keys that have changed. Returns true if the source was idle, meaning that its streams had nothing but
@@ -163,7 +180,7 @@ impl Streams {
         // These changes have arrived meanwhile, and the next round copies them.
         is_quiet &= self.all.iter().all(|(_, changed)| !changed.has_writes && !changed.everything);
         if needs_pass {
-            keys.pass(origin, Depth::Values, &mut || self.keep_alive())?;
+            keys.pass(origin, Pass::Repeated, &mut |origin| self.tend(origin))?;
         }
         Ok(Some(is_quiet && !needs_pass))
     }
@@ -176,6 +193,7 @@ impl Streams {
 
     /// Reads each stream up to its master's offset, and records what has changed.
     fn read_all(&mut self, origin: &mut Origin<'_>, now_ms: u64) {
+        self.close_at_shutdown(origin);
         let read = |(master, (stream, changed)): (usize, &mut (ReplicationStream, DirtyKeys))| {
             let end = offset_of(&mut origin.masters[master]).or_else(|_| offset_of(origin.revive(master)?))?;
             stream.read_until(end, now_ms, changed).or_else(|_| {

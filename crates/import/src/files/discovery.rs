@@ -1,9 +1,10 @@
 //! Finds Redis's RDB and append-only files in a directory.
 
 use std::fs;
-use std::io::{ErrorKind, Read as _};
+use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
+use keyspace::Digest;
 use rdb::{FileItem, FileReader};
 
 use crate::error::ImportError;
@@ -36,19 +37,76 @@ pub struct FileSet {
     pub is_log: bool,
 }
 
-/// Finds the RDB file and the append-only file in a directory. Either may be missing.
+/// Tells versions of data files apart without reading them whole. It hashes the length and both ends of each file: an
+/// RDB file begins with its time and ends with its checksum, and an append-only file grows.
 ///
 /// # Errors
-/// If an existing file cannot be read.
-pub fn find(names: &FileNames) -> Result<(Option<FileSet>, Option<FileSet>), ImportError> {
-    let there = |name: &str| Some(names.directory.join(name)).filter(|path| !name.is_empty() && path.exists());
-    let dump = there(&names.dump).filter(|path| path.is_file()).map(one_file);
-    let directory = there(&names.log_directory).filter(|path| path.is_dir());
-    let log = match directory.map(|directory| of_directory(&directory, &names.log)).transpose()?.flatten() {
-        Some(found) => Some(found),
-        None => there(&names.log).filter(|path| path.is_file()).map(|path| FileSet { is_log: true, ..one_file(path) }),
-    };
-    Ok((dump, log))
+/// If a file cannot be read.
+pub fn fingerprint(files: &[PathBuf]) -> io::Result<u64> {
+    let mut digest = Digest::new();
+    for path in files {
+        if !path.is_file() {
+            // Opening a pipe would block.
+            return Err(ErrorKind::NotFound.into());
+        }
+        let mut file = fs::File::open(path)?;
+        let length = file.metadata()?.len();
+        digest.number(length);
+        for start in [0, length.saturating_sub(FIRST_BYTES)] {
+            let mut bytes = Vec::new();
+            file.seek(SeekFrom::Start(start))?;
+            (&file).take(FIRST_BYTES).read_to_end(&mut bytes)?;
+            digest.bytes(&bytes);
+        }
+    }
+    Ok(digest.finish())
+}
+
+/// Finds the RDB file in a directory.
+///
+/// # Errors
+/// If the path is a directory or a dangling link, or cannot be read.
+pub fn find_dump(names: &FileNames) -> Result<Option<FileSet>, ImportError> {
+    Ok(find_file(&names.directory, &names.dump)?.map(one_file))
+}
+
+/// Finds the append-only file in a directory: that of Redis 7, or else the single file of earlier versions.
+///
+/// # Errors
+/// If a path is a dangling link, or cannot be read.
+pub fn find_log(names: &FileNames) -> Result<Option<FileSet>, ImportError> {
+    let directory = find_entry(&names.directory, &names.log_directory)?.filter(|path| path.is_dir());
+    if let Some(found) = directory.map(|directory| of_directory(&directory, &names.log)).transpose()?.flatten() {
+        return Ok(Some(found));
+    }
+    Ok(find_file(&names.directory, &names.log)?.map(|path| FileSet { is_log: true, ..one_file(path) }))
+}
+
+fn find_file(directory: &Path, name: &str) -> Result<Option<PathBuf>, ImportError> {
+    match find_entry(directory, name)? {
+        // Docker makes such a directory for a mount whose source is missing.
+        Some(path) if path.is_dir() => Err(ImportError::of_file(
+            &path,
+            "it is a directory, not a file: check the path of its mount, or remove it to start without keys",
+        )),
+        found => Ok(found.filter(|path| path.is_file())),
+    }
+}
+
+/// The path of `name`, if `directory` has such an entry. A link that leads nowhere is an error, because its target may
+/// be on a volume that is not mounted.
+fn find_entry(directory: &Path, name: &str) -> Result<Option<PathBuf>, ImportError> {
+    let path = directory.join(name);
+    match (path.try_exists(), path.read_link()) {
+        _ if name.is_empty() => Ok(None),
+        (Ok(true), _) => Ok(Some(path)),
+        (Ok(false), Err(_)) => Ok(None),
+        (Ok(false), Ok(target)) => Err(ImportError::of_file(
+            &path,
+            format!("it links to {}, which is not there: mount or restore that, or remove the link", target.display()),
+        )),
+        (Err(error), _) => Err(ImportError::of_io(&path, &error)),
+    }
 }
 
 /// Finds the files for a path on the command line. The path may name an RDB file, an append-only file, its manifest, or
@@ -82,6 +140,21 @@ pub fn of_path(path: &Path) -> Result<FileSet, ImportError> {
         }
         _ => Err(ImportError::at(path, 0, "this is neither an RDB file nor an append-only file")),
     }
+}
+
+/// Returns a warning if this file is one part of an append-only file whose other parts have data too.
+pub fn warn_of_part(found: &FileSet) -> Option<String> {
+    let [file] = &found.files[..] else { return None };
+    let file = std::path::absolute(file).ok()?;
+    let whole = of_directory(file.parent()?, "").ok()??;
+    let has_data = |part: &PathBuf| *part != file && part.metadata().is_ok_and(|part| part.len() > 0);
+    (whole.files.contains(&file) && whole.files.iter().any(has_data)).then(|| {
+        format!(
+            "{} is only A PART of an append-only file: name {} for all keys",
+            found.name.display(),
+            whole.name.display()
+        )
+    })
 }
 
 /// Whether an RDB file is marked as the preamble of an append-only file. Then commands may follow it.

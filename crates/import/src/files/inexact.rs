@@ -6,6 +6,8 @@ use resp::Arguments;
 use crate::report::Report;
 
 const UNREPLICATED: &str = "Redis does not replicate every write to its type";
+/// The most words of XADD from its key up to its id.
+const XADD_OPTIONS_MAX: usize = 11;
 
 /// Records the key of a command that may give another value here than on Redis.
 pub(super) fn check_command(spec: &Spec, arguments: Arguments<'_>, database: u8, report: &mut Report) {
@@ -28,6 +30,17 @@ pub(super) fn check_command(spec: &Spec, arguments: Arguments<'_>, database: u8,
     };
     if let Some((key, reason)) = arguments.get(1).zip(reason) {
         report.add_inexact(database, key, reason);
+    }
+}
+
+/// Records the key of a duplicate XADD with IDMP. Redis adds no entry for it, but still logs it, with the id `*`. If a
+/// rewrite of the file has dropped the first XADD, the import cannot detect the duplicate and adds an entry.
+pub(super) fn check_retried_entry(arguments: Arguments<'_>, database: u8, report: &mut Report) {
+    let is_idempotent = |word: &[u8]| word.eq_ignore_ascii_case(b"IDMP") || word.eq_ignore_ascii_case(b"IDMPAUTO");
+    let mut words = arguments.iter().skip(2).take(XADD_OPTIONS_MAX).skip_while(|word| !is_idempotent(word));
+    if arguments.name().eq_ignore_ascii_case(b"XADD") && words.any(|word| word == b"*") {
+        let reason = "Redis logs a repeated XADD with IDMP, which may add its entry a second time";
+        report.add_inexact(database, arguments.get(1).unwrap_or_default(), reason);
     }
 }
 

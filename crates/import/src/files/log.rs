@@ -173,6 +173,9 @@ impl LogCommands {
             return Ok(());
         }
         inexact::check_command(spec, arguments, self.database, report);
+        if self.unsupported.is_some() {
+            inexact::check_retried_entry(arguments, self.database, report);
+        }
         match absolute(arguments, now_ms) {
             Some(words) => batch.push(self.database, offset, words),
             None => batch.push_raw(self.database, offset, arguments.raw()),

@@ -58,7 +58,7 @@ impl Layout {
 
     /// Asks a node which master owns which slot. The node is treated as a standalone server only if it says that it is
     /// one.
-    fn discover(link: &mut Link) -> Result<Self, String> {
+    pub(crate) fn discover(link: &mut Link) -> Result<Self, String> {
         let address = link.address().to_owned();
         let why = match link.call(&[b"CLUSTER", b"SLOTS"]) {
             Ok(slots) => return Self::parse(&slots, &address),
@@ -117,6 +117,14 @@ impl Layout {
     /// Assigns a slot to another master, after a MOVED redirection.
     pub(crate) fn assign(&mut self, slot: Slot, master: usize) {
         self.owners[slot.index()] = master;
+    }
+
+    /// Takes the owners of all slots from a newer layout, and keeps the index of each master. Returns whether an owner
+    /// has changed.
+    pub(crate) fn update(&mut self, newer: &Self) -> bool {
+        let indexes: Vec<usize> = newer.masters.iter().map(|address| self.add(address)).collect();
+        let owners: Vec<usize> = newer.owners.iter().map(|owner| indexes[*owner]).collect();
+        std::mem::replace(&mut self.owners, owners) != self.owners
     }
 
     /// Lists each master that owns slots, with its first slot.

@@ -26,6 +26,16 @@ pub enum Failure {
     Lost(String),
 }
 
+impl Failure {
+    /// A message that names the server and the command.
+    pub(crate) fn describe(self, address: &str, command: &[u8]) -> String {
+        match self {
+            Self::Refused(why) => format!("{address} refuses {}: {why}", command.escape_ascii()),
+            Self::Lost(why) => why,
+        }
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Refused(why) | Self::Lost(why)) = self;
@@ -87,10 +97,7 @@ impl Link {
 
     /// Sends one command and waits for its reply. An error names the server and the command.
     pub(crate) fn ask(&mut self, words: &[&[u8]]) -> Result<Value, String> {
-        self.call(words).map_err(|why| match why {
-            Failure::Refused(why) => format!("{} refuses {}: {why}", self.address, words[0].escape_ascii()),
-            Failure::Lost(why) => why,
-        })
+        self.call(words).map_err(|why| why.describe(&self.address, words[0]))
     }
 
     /// Converts a reply that is an array of strings. Fails for any other reply.
@@ -275,4 +282,11 @@ impl Link {
         self.input.extend_from_slice(&block[..count]);
         if count == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
     }
+}
+
+/// Parses a reply to SCAN into the cursor and the keys.
+pub(crate) fn page_of(page: &Value) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
+    let [cursor, keys] = page.as_array()? else { return None };
+    let keys = keys.as_array()?.iter().map(|key| Some(key.as_bytes()?.to_vec())).collect::<Option<_>>()?;
+    Some((cursor.as_bytes()?.to_vec(), keys))
 }

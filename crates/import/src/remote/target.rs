@@ -63,7 +63,8 @@ impl<'a> Target<'a> {
         Ok(Self { endpoint, environment, layout, links: BTreeMap::new(), used_ms: BTreeMap::new(), has_proxy_port })
     }
 
-    fn link(&mut self, master: usize) -> Result<&mut Link, String> {
+    /// The connection to the master with this index in `layout`.
+    pub(crate) fn link(&mut self, master: usize) -> Result<&mut Link, String> {
         let now_ms = self.environment.now_ms();
         let has_paused =
             self.used_ms.insert(master, now_ms).is_some_and(|used_ms| now_ms.abs_diff(used_ms) >= TIMEOUT_MS_MIN);
@@ -139,20 +140,41 @@ impl<'a> Target<'a> {
 
     /// How many keys a database has on all masters together. Fails if the target lacks the database.
     pub(crate) fn key_count(&mut self, database: u8) -> Result<u64, String> {
+        for _ in 0..TRIES_MAX {
+            let count = self.sum_key_counts(database)?;
+            // A former master answers DBSIZE too, and a new one may count two shards.
+            if !self.update_layout()? {
+                return Ok(count);
+            }
+        }
+        Err(format!("the masters of {} keep changing, so its keys cannot be counted", self.endpoint.address))
+    }
+
+    fn sum_key_counts(&mut self, database: u8) -> Result<u64, String> {
         let mut count = 0;
-        for (master, _) in self.layout.owning() {
-            let link = self.link(master)?;
-            link.select(database).map_err(|why| {
+        for (master, slot) in self.layout.owning() {
+            self.link(master)?.select(database).map_err(|why| {
                 let advice = match why.contains("NOPERM") {
                     true => "Give the user +select".to_owned(),
                     false => format!("A cluster needs cluster-databases {}, or a proxy-port", database + 1),
                 };
                 format!("the source has keys in database {database}, but {why}. {advice}")
             })?;
-            let size = link.ask(&[b"DBSIZE"])?.as_integer().and_then(|size| u64::try_from(size).ok());
-            count += size.ok_or_else(|| format!("{}: the reply to DBSIZE is no number", link.address()))?;
+            let (size, address) = (self.run_on_owner(slot, database, &[b"DBSIZE"]), &self.layout.masters[master]);
+            let size = size.map_err(|why| why.describe(address, b"DBSIZE"))?;
+            let size = size.as_integer().and_then(|size| u64::try_from(size).ok());
+            count += size.ok_or_else(|| format!("{address}: the reply to DBSIZE is no number"))?;
         }
         Ok(count)
+    }
+
+    /// Asks a cluster for its masters again. Returns whether they have changed.
+    fn update_layout(&mut self) -> Result<bool, String> {
+        if !self.layout.is_cluster {
+            return Ok(false);
+        }
+        let newer = Layout::discover(self.any_link()?)?;
+        Ok(self.layout.update(&newer))
     }
 
     /// For each of these keys, whether the target has it.
@@ -175,22 +197,32 @@ impl<'a> Target<'a> {
 
     /// Runs a command without a key on each master, one after the other.
     pub(crate) fn run_everywhere(&mut self, words: &[&[u8]]) -> Result<(), Failure> {
-        self.layout.owning().into_iter().try_for_each(|(master, _)| self.run_on(master, words))
+        self.layout.owning().into_iter().try_for_each(|(_, slot)| self.run_on_owner(slot, 0, words).map(drop))
     }
 
     /// Runs a command without a key on one of the masters.
     pub(crate) fn run_once(&mut self, words: &[&[u8]]) -> Result<(), Failure> {
-        self.run_on(self.layout.owner(Slot::FIRST), words)
+        self.run_on_owner(Slot::FIRST, 0, words).map(drop)
     }
 
-    fn run_on(&mut self, master: usize, words: &[&[u8]]) -> Result<(), Failure> {
+    /// Runs a command without a key on the master of `slot`. Such a command gets no redirection after a failover.
+    fn run_on_owner(&mut self, slot: Slot, database: u8, words: &[&[u8]]) -> Result<Value, Failure> {
         let mut batch = Batch::default();
-        batch.push(0, 0, words);
+        batch.push(database, 0, words);
         let command = batch.iter().next().expect("just pushed");
-        let reply = self.run_alone(master, &command, false).and_then(|reply| self.retry(master, &command, reply));
-        match reply.map_err(Failure::Lost)? {
-            Value::Error(line) => Err(Failure::Refused(String::from_utf8_lossy(&line).into_owned())),
-            _ => Ok(()),
+        let mut tries = 0;
+        loop {
+            let master = self.layout.owner(slot);
+            let reply = self.run_alone(master, &command, false).and_then(|reply| self.retry(master, &command, reply));
+            tries += 1;
+            match reply.map_err(Failure::Lost)? {
+                Value::Error(line) if line.starts_with(b"READONLY") && self.layout.is_cluster && tries < TRIES_MAX => {
+                    self.environment.pause(RETRY_AFTER);
+                    self.update_layout().map_err(Failure::Lost)?;
+                }
+                Value::Error(line) => return Err(Failure::Refused(String::from_utf8_lossy(&line).into_owned())),
+                reply => return Ok(reply),
+            }
         }
     }
 
@@ -312,3 +344,6 @@ fn long_value(commands: &[Command<'_>]) -> String {
 fn index(number: u64) -> usize {
     usize::try_from(number).expect("it was an index")
 }
+
+#[cfg(test)]
+mod tests;

@@ -16,7 +16,7 @@ use crate::staging::is_staged;
 /// How many conflicting keys the error message names.
 const NAMED_MAX: usize = 3;
 /// Each command that adds a chunk to a large value, its arguments per element, and the command that counts the elements.
-const CHUNK_COMMANDS: [(&[u8], usize, &[u8]); 4] =
+pub(crate) const CHUNK_COMMANDS: [(&[u8], usize, &[u8]); 4] =
     [(b"RPUSH", 1, b"LLEN"), (b"SADD", 1, b"SCARD"), (b"ZADD", 2, b"ZCARD"), (b"HSET", 2, b"HLEN")];
 
 /// What happens to a key of the source that the target has already.
@@ -64,7 +64,12 @@ impl<'a> Writer<'a> {
         let Self { target, existing, written, kept, staged, has_begun, expiring_hash } = self;
         *has_begun |= !batch.is_empty();
         let (address, environment) = (target.endpoint.address.clone(), target.environment);
-        staged.extend(created(batch).into_iter().filter(|(_, key)| is_staged(key)));
+        // Name a staging key BEFORE it exists, because `kill -9` leaves no time for that.
+        for (database, key) in created(batch).into_iter().filter(|(_, key)| is_staged(key)) {
+            let name = show_key(database, &key);
+            environment.print_status(&format!("assembling a large value under the temporary name {name}"));
+            staged.insert((database, key));
+        }
         let mut not_replaced = Batch::default();
         target.run(&with_length_checks(batch), &mut |command, reply| {
             command.with_arguments(|arguments| {

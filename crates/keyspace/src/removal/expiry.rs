@@ -72,6 +72,24 @@ impl Keyspace {
         count
     }
 
+    /// On a fresh [`Self::copy_to_read`] of `original`: removes the keys that [`Self::remove_expired`] would remove
+    /// from the original at this copy's clock. Expired fields stay.
+    pub fn remove_expired_keys_like(&mut self, original: &Self, count_max: usize) {
+        let mut expired = Vec::new();
+        for (database, found) in original.databases.iter().enumerate().filter(|_| original.expires_actively()) {
+            let entries = found.iter().flat_map(|found| original.pinned.unpinned(&found.expiries));
+            let due = entries.take_while(|entry| entry.0 <= self.clock_ms).take(count_max);
+            expired.extend(due.map(|(expires_at_ms, slot, hash)| (expires_at_ms, database, slot, hash)));
+        }
+        expired.sort_unstable();
+        for (expires_at_ms, database, slot, hash) in expired.into_iter().take(count_max) {
+            let slot = Slot::new(slot).expect("the expiry index has only valid slots");
+            let location = KeyLocation { database, slot, hash };
+            let key = self.first_key(location, |_, record| record.expires_at_ms == Some(expires_at_ms));
+            self.expire(location, &key);
+        }
+    }
+
     /// Removes up to this many expired keys of a database, ordered by (expiry time, slot, hash, key).
     pub(crate) fn remove_expired_keys_of(&mut self, database: usize, count_max: usize) {
         for _ in 0..count_max {

@@ -18,6 +18,13 @@ impl PinnedKeys {
         let mut entries = std::iter::successors(first, |last| expiries.next_after(Some(*last)));
         if self.keys.is_empty() { first } else { entries.find(|&(_, slot, hash)| !self.keys.contains(&(slot, hash))) }
     }
+
+    /// All entries of an index whose keys are not pinned, the earliest first.
+    pub(crate) fn unpinned(&self, expiries: &ExpiryIndex) -> impl Iterator<Item = (u64, u16, u64)> {
+        let first = expiries.first().filter(|_| !self.is_all);
+        let entries = std::iter::successors(first, |last| expiries.next_after(Some(*last)));
+        entries.filter(|&(_, slot, hash)| !self.keys.contains(&(slot, hash)))
+    }
 }
 
 #[cfg(test)]

@@ -98,6 +98,22 @@ fn the_defaults_of_openssl_are_accepted_only_with_their_issuer_and_in_their_time
 
 #[test]
 #[ignore = "needs OpenSSL"]
+fn an_intermediate_counts_for_the_expiry_only_if_the_chain_needs_it() {
+    let files = defaults_of_openssl("intermediates");
+    files.request("upper", P256, "-CA ca.crt -CAkey ca.key -days 3");
+    files.request("lower", P256, "-CA upper.crt -CAkey upper.key -days 5");
+    files.request("obsolete", P256, "-days 1");
+    files.leaf("leaf", "lower", "");
+    files.shell("cat leaf.crt lower.crt upper.crt obsolete.crt > chain.crt");
+    let identity = Identity::load(&files.path("chain.crt"), &files.path("leaf.key"), None).unwrap();
+    for (listed, expected) in [("ca", &["lower", "upper"][..]), ("big", &["lower"]), ("lower", &["lower"])] {
+        let needed = files.verifier(listed, Peer::Node).needed_intermediates(&identity);
+        assert_eq!(needed.iter().map(crate::Certificate::name).collect::<Vec<_>>(), expected, "{listed}");
+    }
+}
+
+#[test]
+#[ignore = "needs OpenSSL"]
 fn only_an_authority_signs_certificates() {
     let files = defaults_of_openssl("issuers");
     files.leaf("leaf", "ca", "");
@@ -115,7 +131,7 @@ fn only_an_authority_signs_certificates() {
         // Listing a certificate does not make it a CA.
         ("pinned", "pinned", "EndEntityUsedAsCa"),
         ("leaf", "leaf", "EndEntityUsedAsCa"),
-        ("old", "old", "UnsupportedCertVersion"),
+        ("old", "old", "EndEntityUsedAsCa"),
     ] {
         let issuer = issuers.split(' ').next().unwrap();
         files.version_1("v1", P256, issuer);

@@ -2,7 +2,7 @@
 
 use keyspace::{Context, Keyspace, ModuleData};
 use module_api::Handler::{Grow, Read, Write};
-use module_api::{Args, Command, Error, GrowthRule, Outcome, TABLE_COPIES, write_fields};
+use module_api::{Args, Command, Error, GrowthRule, Outcome, TABLE_COPIES, limit_work, write_fields};
 use resp::{Protocol, Reply};
 
 use super::format::HEADER_BYTES;
@@ -108,8 +108,18 @@ fn added_bytes(
     capacity: Option<i64>,
 ) -> Option<usize> {
     let present = keyspace.read_module::<CuckooFilter>(context, key).ok()?;
+    if present.is_some_and(|filter| filter.tables.len() >= EXPANSIONS_MAX) && !context.is_replayed {
+        return None;
+    }
     let mut grown = present.cloned().or_else(|| create(capacity?, DEFAULT_OPTIONS).ok())?;
-    items.rest().for_each(|item| _ = grown.insert(item));
+    // An item without a slot uses all iterations and undoes them, and the leader repeats this trial.
+    let steps_per_failure = 8 * u64::from(grown.options.max_iterations);
+    let left_counts = (1..=items.remaining() as u64).rev();
+    for (left_count, item) in left_counts.zip(items.rest()) {
+        if grown.insert(item).is_err() {
+            limit_work(context, left_count * steps_per_failure)?;
+        }
+    }
     Some(TABLE_COPIES * (grown.table_bytes() - present.map_or(0, CuckooFilter::table_bytes)))
 }
 

@@ -21,6 +21,7 @@ fn call(engine: &mut Engine, libraries: &Libraries, name: &str) -> String {
         steps_max: 100_000,
         memory_bytes_max: usize::MAX,
         keeps_variables: false,
+        is_dry_run: false,
         watch: None,
     };
     let mut reply = Reply::new(Protocol::Resp2);

@@ -199,3 +199,19 @@ fn a_lack_of_memory_never_changes_the_syntax() {
     assert!(!refused.is_empty() && refused.iter().all(|outcome| *outcome == Err(Halt::OutOfMemory)), "{refused:?}");
     assert!(run.iter().all(|outcome| outcome.as_deref() == Ok(r"$3\r\nx41\r\n")), "{run:?}");
 }
+
+#[test]
+fn a_dry_run_of_an_older_dialect_heeds_the_memory_limit() {
+    let shared = "local t = {string.rep('x', 1000)} for i = 1, 15 do t = {t, t} end";
+    let garbage = "for i = 1, 1000 do local s = string.rep('x', 1000000) .. i end return 1";
+    for dialect in [Dialect::V1, Dialect::V2] {
+        let dry_run = |script: &str| {
+            let run = Run { dialect, is_dry_run: true, memory_bytes_max: 8 << 20, ..v3(script) };
+            outcome(&mut Engine::new(MEMORY_BYTES_MAX), &run)
+        };
+        for work in ["string.rep, 'x', 9e6", "cjson.encode, t", "cmsgpack.pack, t"] {
+            assert_eq!(dry_run(&format!("{shared} pcall({work}) return 1")), Err(Halt::OutOfMemory), "{work}");
+        }
+        assert_eq!(dry_run(garbage).as_deref(), Ok(r":1\r\n"));
+    }
+}

@@ -9,12 +9,12 @@ use crate::definition::{Definition, Field, FieldKind};
 use crate::source::FieldValues;
 
 /// Indexing takes at most this many bytes for each byte of a field.
-pub const INDEXING_FACTOR_MAX: usize = 200;
+const INDEXING_FACTOR_MAX: usize = 200;
 
 /// A word in the list of a document's words, which doubles as it grows, and its occurrences.
 const WORD_BYTES: usize = 128;
 /// A new term or tag, besides its text.
-const TERM_BYTES: usize = 128;
+pub(super) const TERM_BYTES: usize = 128;
 /// A number or a position in its ordered map.
 const POINT_BYTES: usize = 64;
 
@@ -44,18 +44,20 @@ impl<'c, 'a> Change<'c, 'a> {
 
     /// Reads all changed texts.
     pub(super) fn bytes(&self) -> usize {
+        self.fields().map(|(_, field, values)| self.bytes_of(field, values)).sum()
+    }
+
+    /// The fields that are indexed again, with their positions in the schema and their new values.
+    pub(super) fn fields(&self) -> impl Iterator<Item = (usize, &Field, &FieldValues<'a>)> {
         let fields = self.definition.fields.iter().zip(&self.after.values).enumerate();
         let changed = fields.filter(|(at, (field, values))| match self.before {
             Some(before) if !is_text(field) => before.values[*at] != **values,
             _ => self.has_new_text,
         });
-        changed
-            .filter(|(_, (field, _))| field.is_indexed)
-            .map(|(_, (field, values))| self.bytes_of(field, values))
-            .sum()
+        changed.filter(|(_, (field, _))| field.is_indexed).map(|(at, (field, values))| (at, field, values))
     }
 
-    fn bytes_of(&self, field: &Field, values: &FieldValues<'_>) -> usize {
+    pub(super) fn bytes_of(&self, field: &Field, values: &FieldValues<'_>) -> usize {
         let text_bytes = length(values);
         match values {
             FieldValues::Texts(texts) if is_text(field) => {
@@ -73,6 +75,17 @@ impl<'c, 'a> Change<'c, 'a> {
             FieldValues::Missing => 0,
         }
     }
+}
+
+/// An index takes at most this many bytes for each byte of a write. Several of its fields may read the same value.
+pub(crate) fn indexing_factor(definition: &Definition) -> usize {
+    let locations = definition.fields.iter().filter(|field| field.is_indexed).map(|field| &field.location.text);
+    // A path with a wildcard, a filter or a descent may overlap with any other.
+    let (wide, mut exact): (Vec<_>, Vec<_>) =
+        locations.partition(|text| text.contains(['*', '[']) || text.contains(".."));
+    exact.sort_unstable();
+    let same_count = exact.chunk_by(|one, next| one == next).map(<[_]>::len).max().unwrap_or(1);
+    (wide.len() + same_count) * INDEXING_FACTOR_MAX
 }
 
 const fn is_text(field: &Field) -> bool {

@@ -89,7 +89,7 @@ impl Occurrences {
         })
     }
 
-    fn all(&self) -> &[Occurrence] {
+    pub(super) fn all(&self) -> &[Occurrence] {
         self.all.as_deref().unwrap_or_default()
     }
 }

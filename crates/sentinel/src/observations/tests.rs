@@ -42,6 +42,32 @@ fn the_replica_that_was_elected_is_the_master() {
 }
 
 #[test]
+fn no_failover_is_possible_if_the_replica_does_not_reach_the_third_voter() {
+    let mut observations = observations();
+    observations.receive(NAME, &at(1), true, Some(&(info(true, "data", 3, 2) + "raft_voters:3\r\n")), 1100);
+    for unreached in [0, 1] {
+        let links = format!("raft_role:follower\r\nraft_unreached_followers:{unreached}\r\n");
+        observations.receive(NAME, &at(2), false, Some(&(info(false, "data", 3, 1) + &links)), 1100);
+        assert_eq!(observations.watched(1100).masters[0].failover_obstacle().is_some(), unreached == 1);
+    }
+}
+
+#[test]
+fn a_reset_forgets_only_the_replicas_that_are_gone() {
+    let mut observations = observations();
+    for replica in [2, 3] {
+        observations.receive(NAME, &at(1), true, Some(&info(true, "data", 3, replica)), 1100);
+        observations.receive(NAME, &at(replica), false, Some(&info(false, "data", 3, 1)), 1100);
+    }
+    observations.record_broken_link(NAME, &at(3), 1200);
+    observations.reset(NAME, 1200);
+    assert_eq!(observations.servers().len(), 2);
+    observations.record_broken_link(NAME, &at(1), 1300);
+    observations.receive(NAME, &at(2), true, Some(&info(true, "data", 4, 1)), 1900);
+    assert_eq!(master(&observations), 2);
+}
+
+#[test]
 fn a_server_without_its_data_is_not_the_master() {
     let mut observations = observations();
     observations.receive(NAME, &at(1), true, Some(&info(true, "data", 3, 2)), 1100);
@@ -96,7 +122,7 @@ fn sentinels_introduce_themselves() {
     let others = |observations: &Observations, now_ms| observations.watched(now_ms).masters[0].sentinels.clone();
     assert_eq!((others(&observations, 1100).len(), &others(&observations, 1100)[0].at.run_id), (1, &id));
     assert!(others(&observations, 1100 + PEER_SENTINEL_DOWN_MS)[0].at.is_down);
-    observations.reset(NAME);
+    observations.reset(NAME, 1100);
     assert!(others(&observations, 1100).is_empty());
 }
 
@@ -199,4 +225,46 @@ fn a_sentinel_that_has_just_started_does_not_choose_an_empty_master() {
     assert_eq!(named(&observations), None);
     observations.receive(NAME, &at(2), true, Some(&info(true, "data", 4, 1)), 1200);
     assert_eq!(named(&observations), Some(2));
+}
+
+#[test]
+fn a_master_that_has_become_the_replica_of_a_new_shard_is_not_named() {
+    for is_loading in [false, true] {
+        let mut observations = observations();
+        observations.receive(NAME, &at(1), true, Some(&info(true, "data", 3, 2)), 1100);
+        observations.receive(NAME, &at(2), true, Some(&info(true, "other", 1, 1)), 1200);
+        let replica = format!("{}loading:{}\r\n", info(false, "other", 1, 2), u8::from(is_loading));
+        observations.receive(NAME, &at(1), false, Some(&replica), 1200);
+        assert_eq!(master(&observations), if is_loading { 1 } else { 2 });
+    }
+}
+
+#[test]
+fn a_failover_is_followed_after_both_servers_have_restarted_empty() {
+    let (mut observations, report) = pair("data");
+    observations.receive(NAME, &at(1), true, Some(&(info(true, "other", 1, 2) + "raft_voters:2\r\n")), 1200);
+    report(&mut observations, 2, false, "other", 1200);
+    observations.record_broken_link(NAME, &at(1), 1300);
+    observations.receive(NAME, &at(2), true, Some(&info(true, "other", 4, 1)), 9000);
+    assert_eq!(master(&observations), 2);
+}
+
+#[test]
+fn an_empty_server_that_waits_for_its_own_master_is_not_named() {
+    let member = |port| Member { host: "10.0.0.1".to_owned(), port };
+    let watched = WatchedMaster { replicas: vec![member(2)], ..WatchedMaster::new(NAME.to_owned(), member(1), 2) };
+    let mut observations = Observations::new("f".repeat(40), vec![watched], 1000);
+    observations.record_broken_link(NAME, &at(2), 1100);
+    observations.receive(NAME, &at(1), false, Some(&(info(false, "new", 1, 2) + "raft_voters:1\r\n")), 1100);
+    assert!(observations.watched(1200).masters[0].is_withheld);
+}
+
+#[test]
+fn an_empty_master_is_not_named_while_the_replica_waits_for_its_voters() {
+    let (mut observations, _) = pair("data");
+    let waiting = "run_id:4\r\nserver_name:cairn\r\nrole:slave\r\nmaster_replid:0\r\nloading:1\r\n";
+    observations.receive(NAME, &at(2), false, Some(waiting), 1200);
+    let empty = "run_id:3\r\nserver_name:cairn\r\nrole:master\r\nmaster_replid:other\r\nraft_voters:1\r\n";
+    observations.receive(NAME, &at(1), true, Some(empty), 1200);
+    assert!(observations.watched(1200).masters[0].is_withheld && observations.is_doubted(NAME, &at(1)));
 }

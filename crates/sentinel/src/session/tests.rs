@@ -4,10 +4,14 @@ use resp::{ArgumentRanges, parse_stored, write_command};
 use super::*;
 
 fn say(session: &mut Session, config: &Config, reply: &mut Reply, line: &str) -> (String, Next) {
+    say_to(session, &config.users(), reply, line)
+}
+
+fn say_to(session: &mut Session, users: &Users, reply: &mut Reply, line: &str) -> (String, Next) {
     let (mut bytes, mut ranges) = (Vec::new(), ArgumentRanges::default());
     write_command(&mut bytes, line.split(' ').collect::<Vec<_>>());
-    let (watched, process, users) = (SentinelState::default(), Process::default(), config.users());
-    let facts = Facts { watched: &watched, process: &process, users: &users };
+    let (watched, process) = (SentinelState::default(), Process::default());
+    let facts = Facts { watched: &watched, process: &process, users };
     let next = session.run(parse_stored(&bytes, &mut ranges).unwrap(), &facts, reply);
     (String::from_utf8(reply.take()).unwrap(), next)
 }
@@ -50,4 +54,26 @@ fn a_password_is_asked_for_first() {
     assert_eq!(say("role").0, "*2\r\n$8\r\nsentinel\r\n*0\r\n");
     assert!(say("get x").0.starts_with("-ERR unknown command 'get'"));
     assert_eq!(say("quit").1, Next::Close);
+}
+
+#[test]
+fn every_login_finds_the_master_and_only_an_operator_changes_something() {
+    let config = Config::defaults();
+    let with = |rules: &str| {
+        let mut users = Users::clone(&config.users());
+        users.insert(users.changed(b"ann", rules.split(' ').map(str::as_bytes), Default::default()).unwrap());
+        users
+    };
+    let (mut session, mut reply) = session(&config);
+    let mut say = |users: &Users, line| say_to(&mut session, users, &mut reply, line);
+    let application = with("on >secret ~* +@all -@dangerous");
+    assert_eq!(say(&application, "auth ann secret").0, "+OK\r\n");
+    assert_eq!(say(&application, "acl whoami").0, "$3\r\nann\r\n");
+    assert_eq!(say(&with("on"), "sentinel masters").0, "*0\r\n");
+    for line in ["sentinel reset *", "sentinel config get *", "shutdown", "publish __sentinel__:hello x"] {
+        let (refusal, next) = say(&application, line);
+        assert!(refusal.starts_with("-NOPERM User ann") && next == Next::Command, "{line}: {refusal}");
+        assert_ne!(say(&with("on allchannels +slaveof +shutdown +publish"), line).1, Next::Command, "{line}");
+    }
+    assert_eq!(say(&config.users(), "sentinel masters"), (String::new(), Next::Close));
 }

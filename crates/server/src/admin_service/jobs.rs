@@ -45,7 +45,9 @@ impl InstalledBinary {
         }
         if uses_tls(settings) {
             pass("tls-replication", b"yes");
-            let is_file = |name: &str| name.starts_with("tls-") && (name.contains("-cert-") || name.contains("-key-"));
+            let is_file = |name: &str| {
+                name.starts_with("tls-") && ["-cert-", "-key-", "-crl-"].iter().any(|it| name.contains(it))
+            };
             params().filter(|row| is_file(row.name)).for_each(|row| pass(row.name, &row.value(settings)));
         }
     }

@@ -91,8 +91,9 @@ fn open(
         let (connection, socket) = match handshake(tls, address, address) {
             Err(error) if is_wrong_name(&error) && address != seed => handshake(tls, address, &seed),
             shaken => shaken,
-        }?;
-        Ok(Box::new(StreamOwned::new(connection, Socket { timeout, ..socket })))
+        }
+        .map_err(reworded)?;
+        Ok(Box::new(TlsSocket(StreamOwned::new(connection, Socket { timeout, ..socket }))))
     };
     Endpoint { address, user, password, connect: Box::new(connect) }
 }
@@ -122,6 +123,30 @@ fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
 fn is_wrong_name(error: &io::Error) -> bool {
     let Some(rustls::Error::InvalidCertificate(why)) = tls_error(error) else { return false };
     matches!(why, CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. })
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "the shape that map_err takes")]
+fn reworded(error: io::Error) -> io::Error {
+    io::Error::new(error.kind(), pki::in_plain_words(&error.to_string()))
+}
+
+/// A TLS connection whose errors are in plain words.
+struct TlsSocket(StreamOwned<ClientConnection, Socket>);
+
+impl Read for TlsSocket {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer).map_err(reworded)
+    }
+}
+
+impl Write for TlsSocket {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes).map_err(reworded)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush().map_err(reworded)
+    }
 }
 
 /// A blocking TCP connection that reports a timeout with a clear error message.

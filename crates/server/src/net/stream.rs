@@ -108,6 +108,15 @@ impl node::Stream for Stream {
             Self::Tcp(_) | Self::Unix(_) => "",
         }
     }
+
+    fn local_ip(&self) -> Option<std::net::IpAddr> {
+        let tcp = match self {
+            Self::Tcp(stream) => stream,
+            Self::Tls(stream) => stream.tcp(),
+            Self::Pipe(..) | Self::Unix(_) => return None,
+        };
+        Some(tcp.local_addr().ok()?.ip().to_canonical())
+    }
 }
 
 /// Connects to the client port of another server, with TLS if outgoing connections are encrypted.

@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
+use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use node::{AllocatorBytes, MemoryProbe, MemorySample};
@@ -70,6 +71,20 @@ pub(crate) fn set_allocator() -> io::Result<()> {
         command.env("MALLOC_ARENA_MAX", env::var_os("MALLOC_ARENA_MAX").unwrap_or_else(|| "1".into()));
     }
     Err(command.args(arguments).env(ALLOCATOR_VARIABLE, settings).exec())
+}
+
+/// Logs once that an rlimit has appeared after the start. The allocator then lacks [`RLIMIT_SETTINGS`], so its address
+/// space may run out while much of it counts as free.
+pub(super) fn warn_of_late_rlimit() {
+    static CHECK: Once = Once::new();
+    CHECK.call_once(|| {
+        let settings = env::var(ALLOCATOR_VARIABLE).unwrap_or_default();
+        if !settings.contains(RLIMIT_SETTINGS) && !settings.contains(SMALL_RLIMIT_SETTINGS) {
+            tracing::warn!(
+                "the memory rlimit was set after the start: restart the server under it, or it may end before it answers -OOM"
+            );
+        }
+    });
 }
 
 /// The functions that read the memory statistics.

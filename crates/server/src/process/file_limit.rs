@@ -20,7 +20,7 @@ pub(crate) fn fit_clients(settings: &mut Settings) -> anyhow::Result<Option<Stri
     make_room_for_proxies(wanted + FOR_PROXIES);
     let Some(clients) = clients_of(limit, settings.maxclients) else {
         bail!(
-            "the limit of open files is {}, too low to serve anyone: raise it to at least {wanted} (ulimit -n)",
+            "the limit of open files is {}, too low to serve anyone: raise it; maxclients needs {wanted} (ulimit -n)",
             limit.unwrap_or(0)
         );
     };

@@ -1,5 +1,7 @@
 //! Restarts the server: replaces the process by a new one with the same flags.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -8,6 +10,7 @@ use std::sync::OnceLock;
 use std::{env, fs, io};
 
 use anyhow::anyhow;
+use node::config::{Param, params};
 
 /// The path of the running binary, valid even after its file has been replaced.
 pub(crate) const RUNNING: &str = "/proc/self/exe";
@@ -53,11 +56,27 @@ fn output_of(command: &mut Command) -> io::Result<String> {
     Err(io::Error::other(format!("{}: {why}", installed().display())))
 }
 
-/// Replaces the process. Returns only if that fails.
-pub(crate) fn start() -> anyhow::Error {
+/// The directives that the previous process has passed to [`start`].
+pub(crate) fn inherited_changes() -> Vec<(&'static str, Vec<u8>)> {
+    let inherited = |param: &Param| Some((param.name, env::var_os(variable_for(param.name))?.into_vec()));
+    params().filter_map(inherited).collect()
+}
+
+/// The environment variable for a directive that the next process inherits. `CAIRN_` would not override a flag.
+fn variable_for(directive: &str) -> String {
+    format!("_CAIRN_SET_{}", directive.replace('-', "_"))
+}
+
+/// Replaces the process by one that inherits these changes of CONFIG SET. Returns only if that fails.
+pub(crate) fn start(changes: &[(&str, Vec<u8>)]) -> anyhow::Error {
     let mut arguments = env::args_os();
     let name = arguments.next().unwrap_or_else(|| "cairn-server".into());
     super::umask::restore();
-    let why = check().err().unwrap_or_else(|| Command::new(installed()).arg0(name).args(arguments).exec());
+    let mut command = Command::new(installed());
+    for (directive, _) in inherited_changes() {
+        command.env_remove(variable_for(directive));
+    }
+    command.envs(changes.iter().map(|(directive, value)| (variable_for(directive), OsStr::from_bytes(value))));
+    let why = check().err().unwrap_or_else(|| command.arg0(name).args(arguments).exec());
     anyhow!("the server cannot restart: {why}")
 }

@@ -26,6 +26,9 @@ impl Signals {
     /// Starts to receive the signals, on the current runtime.
     pub(crate) fn new(log: Log, tls: Tls, audit: AuditLog) -> anyhow::Result<Self> {
         let on = |kind| signal(kind).context("installing a signal handler");
+        // With a handler, a write beyond `ulimit -f` fails with an error instead of ending the process in silence.
+        // tokio keeps the handler for the life of the process.
+        drop(on(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?);
         Ok(Self {
             terminate: on(SignalKind::terminate())?,
             interrupt: on(SignalKind::interrupt())?,

@@ -21,7 +21,7 @@ use tokio::sync::{Notify, oneshot};
 
 use crate::audit::AuditLog;
 use crate::net::acceptor::Ports;
-use crate::net::{listen, stream};
+use crate::net::{listen, source_address, stream};
 use crate::platform::SystemRandom;
 use crate::process::clock::SystemClock;
 use crate::process::logging::{BANNER, Log};
@@ -45,6 +45,7 @@ pub(crate) fn run(call: SentinelCommand) -> anyhow::Result<()> {
     let config = Config::new(settings, file.clone(), false);
     let log = Log::start(&config)?;
     crate::serve::abort_on_panic();
+    source_address::follow(&config);
     let (tls, audit) = (Tls::start(&config)?, AuditLog::start(&config).context("starting the audit log")?);
     let settings = config.current();
     let mut listeners = Ports::of(listen::on(&settings, "port", settings.port)?, false);
@@ -65,7 +66,7 @@ pub(crate) fn run(call: SentinelCommand) -> anyhow::Result<()> {
         );
     }
     sentinel.notes.iter().for_each(|note| tracing::info!("{note}"));
-    warn_of_ignored(&sentinel, &config);
+    sentinel.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let (stop, stopped) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let (ended, has_ended) = oneshot::channel();
     let work = {
@@ -97,15 +98,6 @@ pub(crate) fn run(call: SentinelCommand) -> anyhow::Result<()> {
         tracing::info!("stopped");
         Ok(())
     })
-}
-
-/// Logs the settings that have no effect although an operator may rely on them.
-fn warn_of_ignored(sentinel: &Sentinel, config: &Config) {
-    sentinel.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    for user in config.users().iter().filter(|user| user.is_on() && !user.is_unrestricted()) {
-        let name = String::from_utf8_lossy(user.name());
-        tracing::warn!("user {name}: a Sentinel checks only the password, so this user may call all of its commands");
-    }
 }
 
 /// Looks up a host name. Prefers IPv4, on which servers listen by default.
@@ -158,7 +150,9 @@ async fn watch(
             () = stop.notified() => break,
             () = tokio::time::sleep(POLL_EVERY) => (),
         }
-        voters.maintain(&watch.invitations(), &watch.lines().masters);
+        let watched = watch.lines().masters;
+        voters.maintain(&watch.invitations(), &watched);
+        watch.set_changed_secrets(voters.with_changed_secret(&watched));
         if let Some(file) = &file {
             rewrite_config(file, &watch.lines(), &mut written);
         }

@@ -4,7 +4,7 @@
 //! Each voter process keeps asking the master's shard to make it a voter. If the shard needs a vote-only member, it
 //! admits one such process, and another when the first is lost (`control`'s single_shard/voter_set.rs).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -28,8 +28,11 @@ pub(crate) struct Voters {
     running: BTreeMap<String, Voter>,
 }
 
+#[derive(Default)]
 struct Voter {
     child: Option<Child>,
+    /// The `auth-pass` with which the process was started.
+    password: String,
     /// How many calls of `Voters::maintain` are left until the process is restarted.
     pause: u32,
 }
@@ -47,7 +50,7 @@ impl Voters {
             let invitation =
                 invitations.iter().find(|(name, ..)| *name == master.name).map(|(_, invitation, _)| invitation);
             let has_voted = self.home.join(&master.name).join("node").exists();
-            let voter = self.running.entry(master.name.clone()).or_insert(Voter { child: None, pause: 0 });
+            let voter = self.running.entry(master.name.clone()).or_default();
             if let Some(child) = &mut voter.child {
                 match child.try_wait() {
                     Ok(None) => continue,
@@ -66,7 +69,7 @@ impl Voters {
                 voter.pause -= 1;
             } else if invitation.is_some() || has_voted {
                 match start(&self.home, &self.config.current(), master, invitation) {
-                    Ok(child) => voter.child = Some(child),
+                    Ok(child) => (voter.child, voter.password) = (Some(child), master.password.clone()),
                     Err(why) => {
                         tracing::error!("no process votes for {}: {why}", master.name);
                         voter.pause = AGAIN_AFTER * 4;
@@ -77,6 +80,16 @@ impl Voters {
         // Stop the processes of masters that are no longer watched.
         let gone = self.running.extract_if(.., |name, _| watched.iter().all(|master| master.name != *name));
         gone.for_each(|(_, mut voter)| voter.end());
+    }
+
+    /// The masters whose processes use an earlier `auth-pass` as their secret for peers.
+    pub(crate) fn with_changed_secret(&self, watched: &[WatchedMaster]) -> BTreeSet<String> {
+        let has_changed = |master: &&WatchedMaster| {
+            let voter = self.running.get(&master.name);
+            voter.is_some_and(|voter| voter.child.is_some() && voter.password != master.password)
+        };
+        let is_secret = self.config.current().cluster_secret.is_empty();
+        watched.iter().filter(|_| is_secret).filter(has_changed).map(|master| master.name.clone()).collect()
     }
 
     /// Stops all processes, and waits until they have exited.

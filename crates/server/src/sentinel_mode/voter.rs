@@ -3,10 +3,12 @@
 use anyhow::{Context as _, bail, ensure};
 use node::Peering;
 use node::config::{Config, VoterCommand};
+use raft::Clock as _;
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 
 use crate::audit::AuditLog;
 use crate::platform::{self, StoreOptions};
+use crate::process::clock::SystemClock;
 use crate::process::files;
 use crate::process::logging::Log;
 use crate::process::signals::Signals;
@@ -35,15 +37,14 @@ pub(crate) fn run(call: VoterCommand, store_options: StoreOptions) -> anyhow::Re
         let mut signals = Signals::new(log, tls.clone(), audit.clone())?;
         let opened = platform::open(&config.current().dir, store_options)?;
         let (node, store) = platform::start(&config, None, peering, opened, &tls, audit.trail())?;
-        let reason = tokio::select! {
+        let (reason, may_be_last_copy) = tokio::select! {
             biased;
-            signal = signals.stop() => signal.to_owned(),
+            signal = signals.stop() => (signal.to_owned(), false),
             why = store.failure() => bail!(why),
             why = node.failure() => {
-                // The vote went to another process. The replica manifest no longer lists a replica, so the next voter
-                // process asks for a new one.
-                ensure!(why == node::Failure::VoteReassigned, why);
-                why.to_string()
+                // The vote went to another process or another shard, so the next voter process asks for a new replica.
+                ensure!(!matches!(why, node::Failure::Fatal(_)), why);
+                (why.to_string(), matches!(why, node::Failure::ShardReplaced))
             }
             () = node.serve_reports() => std::future::pending().await,
             () = tls.maintain() => std::future::pending().await,
@@ -51,6 +52,17 @@ pub(crate) fn run(call: VoterCommand, store_options: StoreOptions) -> anyhow::Re
         node.stop().await;
         store.close();
         audit.stop(&reason);
-        Ok(())
+        if may_be_last_copy { set_aside(&config.current().dir) } else { Ok(()) }
     })
+}
+
+/// Renames the data directory, so that the next voter process starts empty.
+fn set_aside(dir: &str) -> anyhow::Result<()> {
+    let aside = format!("{dir}.{}", SystemClock.wall_ms() / 1000);
+    std::fs::rename(dir, &aside).with_context(|| format!("renaming {dir}"))?;
+    tracing::error!(
+        "the servers have lost or replaced their data. This Sentinel's copy of the former data is kept: save it with \
+         `cairn-admin recover --dir {aside} --output BACKUP`, or delete that directory"
+    );
+    Ok(())
 }

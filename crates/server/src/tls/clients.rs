@@ -101,6 +101,11 @@ fn names(shown: Option<Certificate>, user: CertificateUser) -> Vec<String> {
 }
 
 impl TlsConnection {
+    /// The connection that carries the encrypted bytes.
+    pub(crate) fn tcp(&self) -> &TcpStream {
+        self.stream.get_ref().0
+    }
+
     /// The users that the client's certificate names, if `tls-auth-clients-user` is set.
     pub(crate) fn names(&self) -> &[String] {
         &self.names
@@ -122,7 +127,7 @@ impl AsyncRead for TlsConnection {
         {
             return Poll::Ready(Err(why));
         }
-        Pin::new(stream).poll_read(cx, buffer)
+        Pin::new(stream).poll_read(cx, buffer).map_err(explained)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use node::config;
@@ -42,6 +43,12 @@ impl Tls {
             let is_complete = found == seen;
             seen = found;
             let is_loaded = self.material().is_some_and(|material| material.files == seen);
+            if is_loaded || self.shared.config.current().needs_certificate().is_none() {
+                self.shared.has_bad_files.store(false, Ordering::Relaxed);
+            }
+            if is_loaded {
+                tried.clone_from(&seen);
+            }
             if is_complete && !is_loaded && seen != tried {
                 tried.clone_from(&seen);
                 self.reload("a certificate file has changed");
@@ -53,7 +60,8 @@ impl Tls {
 
 /// Lists the files that the TLS directives name, each with its current version.
 pub(super) fn files(tls: &config::Tls) -> Files {
-    let named = [&tls.cert_file, &tls.key_file, &tls.client_cert_file, &tls.client_key_file, &tls.ca_cert_file];
+    let named =
+        [&tls.cert_file, &tls.key_file, &tls.client_cert_file, &tls.client_key_file, &tls.ca_cert_file, &tls.crl_file];
     let mut paths: Vec<PathBuf> = named.into_iter().filter(|path| !path.is_empty()).map(PathBuf::from).collect();
     if !tls.ca_cert_dir.is_empty() {
         let listed = fs::read_dir(&tls.ca_cert_dir).into_iter().flatten().flatten().map(|entry| entry.path());

@@ -12,10 +12,15 @@
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use node::config::{ClientCertificate, Settings, Tls};
-use pki::{Authorities, Certificate, FileCertificate, Identity, IdentityError, Password, Peer, Verifier};
+use pki::{
+    Authorities, AuthorityFault, Certificate, FileCertificate, Identity, IdentityError, Password, Peer, Revocations,
+    Verifier,
+};
 use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::UnixTime;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion};
 
@@ -43,8 +48,14 @@ pub(crate) struct TlsMaterial {
     pub(super) own: Certificate,
     /// The certificate that is presented to other servers, if it differs from `own`.
     pub(super) for_servers: Option<Certificate>,
-    /// The CA certificate that expires first; `None` without a trusted CA.
+    /// The CA certificate that expires first, among the trusted ones and the intermediates of this node.
     pub(super) authority: Option<Certificate>,
+    /// Whether this node would accept a peer with its own certificate.
+    pub(super) trusts_itself: bool,
+    /// Why the CA of this node's certificate does not vouch for it.
+    pub(super) own_fault: Option<AuthorityFault>,
+    /// Names each trusted CA whose own limits refuse some or all of its certificates.
+    pub(super) warnings: Vec<String>,
     /// The files from which the material was loaded.
     pub(super) files: Files,
 }
@@ -62,16 +73,24 @@ impl TlsMaterial {
         // Record the files' versions BEFORE reading them, so that a change in between is detected later.
         let files = files(tls);
         let provider = provider(tls);
-        let Identity { certificate: own, resolver } = KeyPair::own(tls).load()?;
+        let identity = KeyPair::own(tls).load()?;
         let for_servers = KeyPair::for_servers(tls).map(|pair| pair.load()).transpose()?;
-        let (for_servers, resolver_for_servers) = for_servers.map(|it| (it.certificate, it.resolver)).unzip();
         let listed = authorities(tls)?;
-        let mut roots = Authorities::default();
-        for (directive, FileCertificate { place, der, .. }) in &listed {
-            roots.add(der).map_err(|why| (*directive, format!("{place}: it cannot be an authority: {why}")))?;
-        }
-        let authority = listed.into_iter().map(|(_, found)| found.certificate).min_by_key(|it| it.not_after);
-        let (roots, versions) = (Arc::new(roots), versions(tls));
+        let (roots, versions) = (Arc::new(trust_store(tls, &listed)?), versions(tls));
+        let of_peers = Verifier::new(&roots, Peer::Node);
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(super::now().unsigned_abs()));
+        let own_fault = of_peers.authority_fault(&identity, now);
+        let warnings = listed.iter().zip(roots.faults(now)).filter_map(|((directive, found), fault)| {
+            let (place, name) = (&found.place, found.certificate.name());
+            Some(format!("{directive} {place}: a certificate from {name} may be refused, because {}", fault?))
+        });
+        let warnings = warnings.collect();
+        let trusts_itself = of_peers.accepts(&identity, now.as_secs());
+        let intermediates = for_servers.iter().chain([&identity]).flat_map(|own| of_peers.needed_intermediates(own));
+        let trusted = listed.into_iter().map(|(_, found)| found.certificate);
+        let authority = trusted.chain(intermediates).min_by_key(|it| it.not_after);
+        let (for_servers, resolver_for_servers) = for_servers.map(|it| (it.certificate, it.resolver)).unzip();
+        let Identity { certificate: own, resolver, .. } = identity;
         let wrong = |why: rustls::Error| ("tls-protocols", why.to_string());
         let serving = || ServerConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(&versions);
 
@@ -116,7 +135,8 @@ impl TlsMaterial {
             };
             (Some(Peers { accept: Arc::new(accept), dial: nodes }), Some(outgoing))
         };
-        Ok(Self { clients: Arc::new(clients), peers, outgoing, own, for_servers, authority, files })
+        let clients = Arc::new(clients);
+        Ok(Self { clients, peers, outgoing, own, for_servers, authority, trusts_itself, own_fault, warnings, files })
     }
 
     /// Fails if the node's certificate has expired or is not valid yet.
@@ -227,6 +247,20 @@ fn authorities(tls: &Tls) -> Result<Vec<Authority>, Refusal> {
         }
     }
     Ok(found)
+}
+
+/// Trusts these CAs, and refuses the certificates in `tls-crl-file`.
+fn trust_store(tls: &Tls, listed: &[Authority]) -> Result<Authorities, Refusal> {
+    let revocations = match tls.crl_file.as_str() {
+        "" => Revocations::default(),
+        path => Revocations::read(Path::new(path)).map_err(|why| ("tls-crl-file", why))?,
+    };
+    let mut roots = Authorities::with_revocations(revocations);
+    for (directive, FileCertificate { place, der, .. }) in listed {
+        let refusal = |why| (*directive, pki::in_plain_words(&format!("{place}: it cannot be an authority: {why}")));
+        roots.add(der).map_err(refusal)?;
+    }
+    Ok(roots)
 }
 
 fn authorities_in(directive: &'static str, path: &str) -> Result<Vec<Authority>, Refusal> {

@@ -13,7 +13,7 @@ use rpc::{Access, AccessRules, Encrypted, Encrypting, Encryption};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::reasons::explained;
+use super::reasons::{Explained, explained};
 use super::{Tls, lock, server_name};
 use crate::process::clock::SystemClock;
 
@@ -94,7 +94,7 @@ impl Encryption for Tls {
             let stream = TlsConnector::from(Arc::clone(&peers.dial)).connect(name, stream).await.map_err(explained)?;
             let channel = stream.get_ref().1.export_keying_material([0; 32], CHANNEL, None);
             let channel = channel.map_err(std::io::Error::other)?;
-            Ok(Encrypted { stream: Box::new(stream), channel })
+            Ok(Encrypted { stream: Box::new(Explained(stream)), channel })
         })
     }
 
@@ -106,7 +106,7 @@ impl Encryption for Tls {
             let stream = TlsAcceptor::from(Arc::clone(&peers.accept)).accept(stream).await.map_err(explained)?;
             let channel = stream.get_ref().1.export_keying_material([0; 32], CHANNEL, None);
             let channel = channel.map_err(std::io::Error::other)?;
-            Ok(Encrypted { stream: Box::new(stream), channel })
+            Ok(Encrypted { stream: Box::new(Explained(stream)), channel })
         })
     }
 }

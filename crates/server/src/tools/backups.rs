@@ -30,6 +30,7 @@ mod log_show;
 mod log_skip;
 mod rebuild;
 mod recover;
+mod removals;
 mod rescue;
 mod restore;
 mod source;

@@ -75,6 +75,7 @@ pub(crate) fn import(
 ) -> anyhow::Result<Vec<String>> {
     let ImportArguments { follow: follows, mirror, skip_unsupported: skips_unsupported, .. } = *arguments;
     let (existing, is_dry_run) = (existing(arguments.existing), terminal.is_dry_run);
+    let mut warnings = Vec::new();
     let (name, copied) = match source {
         Source::Files { .. } if follows || mirror => bail!("--follow and --mirror need a running server, not a file"),
         Source::Files { files, may_be_truncated } => {
@@ -86,8 +87,10 @@ pub(crate) fn import(
                 skips_unsupported,
                 warns_of_empty_slots: true,
                 compares_values: true,
+                repeat_with: None,
                 is_dry_run,
             };
+            warnings.extend(files.iter().filter_map(import::warn_of_part));
             let names: Vec<String> = files.iter().map(|found| found.name.display().to_string()).collect();
             (names.join(", "), import::send(&files, Definitions::default(), target, &options, terminal))
         }
@@ -109,7 +112,7 @@ pub(crate) fn import(
     let summary = copied.map_err(|why| anyhow!(why))?;
     let verb = if is_dry_run { "can be" } else { "was" };
     let mut last = format!("{name} {verb} copied to {}: keys: {}", target.address, summary.show_keys());
-    summary.warnings.iter().for_each(|warning| last += &format!("; WARNING: {warning}"));
+    warnings.iter().chain(&summary.warnings).for_each(|warning| last += &format!("; WARNING: {warning}"));
     match &summary.not_copied()[..] {
         [] => (),
         [only] => last += &format!("; not copied: {only}"),

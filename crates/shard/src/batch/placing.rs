@@ -4,13 +4,19 @@
 //! The sealer estimates from a write's arguments how many blocked commands the write may serve. If the estimate is too
 //! high, a command finds nothing and returns to its position in the queue. If the estimate is too low, apply finds the
 //! remaining commands, and they run in the next entry.
+//!
+//! A *relay* is a blocked command whose element may serve another one too: it moves the element to a key for which a
+//! command waits, or it reads a stream. Through relays, one element is copied and returned any number of times. So a
+//! batch takes only as many relays as the size of their elements allows.
+
+use std::collections::BTreeMap;
 
 use commands::{Arity, Group, KeySpecFlags, Spec};
 use keyspace::ValueType;
 use resp::{ArgumentRanges, Arguments};
 
 use super::{BATCH_BYTES_MAX, Batch, Op, slot_of_item};
-use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId};
+use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId, UNSEEN_ELEMENT_BYTES};
 use crate::entry::{self, CommandHead, EntryKind, Reader};
 use crate::exactly_once::RequestTag;
 use crate::shard::refusals::NODE_OOM;
@@ -28,6 +34,8 @@ const SCANNED_ARGUMENTS_MAX: usize = 1 << 16;
 /// The blocked commands of one batch may take this fraction of the headroom, and one command more. The headroom does
 /// not show the batches in flight.
 const HEADROOM_SHARE: u64 = 8;
+/// The relays of one batch may move this many bytes, and one element more.
+const RELAYED_BYTES_MAX: usize = 8 << 20;
 
 /// The blocked commands that were chosen so far, and their positions in the batch.
 struct Placement<'a> {
@@ -40,6 +48,9 @@ struct Placement<'a> {
     /// The shard's headroom, and how much the inserted commands may add to the data.
     free_bytes: u64,
     growth_bytes: u64,
+    /// The largest element that a relay may get, and what the relays so far may move.
+    element_bytes: usize,
+    relayed_bytes: usize,
     items: usize,
 }
 
@@ -48,6 +59,7 @@ struct AddedKey {
     database: u8,
     key: Vec<u8>,
     most: usize,
+    element_bytes: usize,
     group: Group,
 }
 
@@ -69,27 +81,36 @@ impl Batch {
         if self.kind != EntryKind::Commands || is_large && !(self.items == 1 && is_simple()) {
             return due;
         }
+        let element_bytes = blocked.relayed_element_bytes;
         let mut placing = Placement {
             blocked,
             placed: Vec::new(),
             budget_bytes: BATCH_BYTES_MAX,
             free_bytes,
             growth_bytes: 0,
+            element_bytes,
+            relayed_bytes: 0,
             items: 0,
         };
-        let mut in_front = Vec::new();
+        let (mut in_front, mut added) = (Vec::new(), Vec::new());
         let mut due = due.into_iter();
         while placing.budget_bytes > 0
             && !is_large
             && let Some(id) = due.next()
         {
-            in_front.extend(placing.launch(id));
+            in_front.extend(placing.launch(id, &mut added));
         }
-        placing.put(in_front);
+        placing.insert_after_item(in_front);
+        placing.serve(added);
         for _ in 0..self.items {
             let added = added_by_item(&mut reader, placing.blocked);
             placing.items += 1;
+            placing.element_bytes = added.iter().map(|key| key.element_bytes).fold(placing.element_bytes, usize::max);
             placing.serve(added);
+        }
+        if placing.relayed_bytes > 0 {
+            let is_cut_short = placing.relayed_bytes >= RELAYED_BYTES_MAX;
+            placing.blocked.relayed_element_bytes = if is_cut_short { placing.element_bytes } else { 0 };
         }
         let (placed, blocked) = (placing.placed, placing.blocked);
         if !placed.is_empty() {
@@ -159,17 +180,23 @@ impl Batch {
 }
 
 impl Placement<'_> {
-    /// Marks a blocked command as in flight, unless it already is, and charges its length and its growth to the budget.
-    fn launch(&mut self, id: BlockedId) -> Option<BlockedId> {
-        let growth_bytes = self.blocked.get(id)?.growth_bytes;
+    /// Marks a blocked command as in flight, unless it already is, and charges its length, its growth and what it
+    /// relays to the budget. Appends the keys on which it may serve other blocked commands to `added`.
+    fn launch(&mut self, id: BlockedId, added: &mut Vec<AddedKey>) -> Option<BlockedId> {
+        let BlockedCommand { growth_bytes, wants, .. } = *self.blocked.get(id)?;
         if growth_bytes > 0 && self.free_bytes == 0 {
             self.blocked.refuse(id, NODE_OOM);
             return None;
         }
         let bytes = self.blocked.launch(id)?.raw.len();
         self.growth_bytes += growth_bytes;
-        let may_grow = self.growth_bytes <= self.free_bytes / HEADROOM_SHARE;
-        self.budget_bytes = if may_grow { self.budget_bytes.saturating_sub(bytes) } else { 0 };
+        let targets = self.added_by_blocked(id);
+        if !targets.is_empty() || wants == ValueType::Stream {
+            self.relayed_bytes += self.element_bytes;
+        }
+        added.extend(targets);
+        let has_room = self.growth_bytes <= self.free_bytes / HEADROOM_SHARE && self.relayed_bytes < RELAYED_BYTES_MAX;
+        self.budget_bytes = if has_room { self.budget_bytes.saturating_sub(bytes) } else { 0 };
         Some(id)
     }
 
@@ -178,16 +205,13 @@ impl Placement<'_> {
     fn serve(&mut self, mut added: Vec<AddedKey>) {
         let (mut next, mut launched) = (0, Vec::new());
         while next < added.len() && launched.len() < PLACED_MAX && self.budget_bytes > 0 {
-            let AddedKey { database, key, most, group } = &added[next];
+            let AddedKey { database, key, most, group, .. } = &added[next];
             let fits = |wants| fits(*group, wants);
             let most = (*most).clamp(1, PLACED_MAX - launched.len());
             let mut more = Vec::new();
             for id in self.blocked.launchable(*database, key, most, fits) {
-                if self.budget_bytes > 0
-                    && let Some(id) = self.launch(id)
-                {
-                    launched.push(id);
-                    more.extend(self.added_by_blocked(id));
+                if self.budget_bytes > 0 {
+                    launched.extend(self.launch(id, &mut more));
                 }
             }
             added.extend(more);
@@ -203,13 +227,6 @@ impl Placement<'_> {
         let mut added = Vec::new();
         record_added(spec, arguments, command.database, self.blocked, &mut added);
         added
-    }
-
-    fn put(&mut self, ids: Vec<BlockedId>) {
-        // These commands may add elements that serve other blocked commands.
-        let added = ids.iter().flat_map(|id| self.added_by_blocked(*id)).collect();
-        self.insert_after_item(ids);
-        self.serve(added);
     }
 
     fn insert_after_item(&mut self, ids: Vec<BlockedId>) {
@@ -241,7 +258,26 @@ fn added_by_item(reader: &mut Reader<'_>, blocked: &BlockedCommands) -> Vec<Adde
             record_added(spec, arguments, head.database, blocked, &mut added);
         }
     }
-    added
+    if added.len() > 1 { merge_by_key(added) } else { added }
+}
+
+/// Merges the additions to each key, and keeps the keys in order. The sizes of stream entries add up, because a reader
+/// gets them all at once.
+fn merge_by_key(added: Vec<AddedKey>) -> Vec<AddedKey> {
+    let (mut merged, mut places) = (Vec::<AddedKey>::new(), BTreeMap::new());
+    for next in added {
+        let place = *places.entry((next.database, next.key.clone(), next.group as u8)).or_insert(merged.len());
+        let Some(first) = merged.get_mut(place) else {
+            merged.push(next);
+            continue;
+        };
+        first.most += next.most;
+        first.element_bytes = match next.group {
+            Group::Stream => first.element_bytes + next.element_bytes,
+            _ => first.element_bytes.max(next.element_bytes),
+        };
+    }
+    merged
 }
 
 fn record_added(
@@ -259,8 +295,8 @@ fn record_added(
     if let Some(databases) = commands::swapped_databases(spec, arguments) {
         // A key that a client waits for in one database may exist in the other database.
         let keys = blocked.all_keys().into_iter().filter(|(database, _)| databases.contains(database));
-        let group = Group::Generic;
-        added.extend(keys.map(|(database, key)| AddedKey { database, key: key.into(), most: ESTIMATED_MAX, group }));
+        let (most, element_bytes, group) = (ESTIMATED_MAX, UNSEEN_ELEMENT_BYTES, Group::Generic);
+        added.extend(keys.map(|(database, key)| AddedKey { database, key: key.into(), most, element_bytes, group }));
     }
     let target = commands::target_database(spec, arguments);
     let database = target.unwrap_or(database);
@@ -276,7 +312,13 @@ fn record_added(
                 Arity::Exactly(_) => 1,
             };
             let group = if is_script { Group::Generic } else { commands::group_of(spec) };
-            added.push(AddedKey { database, key: key.to_vec(), most, group });
+            let element_bytes = match spec.name {
+                "XADD" => arguments.raw().len(),
+                "LPUSH" | "RPUSH" => arguments.iter().map(<[u8]>::len).max().unwrap_or(0),
+                _ if fits(group, ValueType::List) => arguments.raw().len().max(UNSEEN_ELEMENT_BYTES),
+                _ => 0,
+            };
+            added.push(AddedKey { database, key: key.to_vec(), most, element_bytes, group });
         }
     }
 }
@@ -424,6 +466,33 @@ mod tests {
         push.place(&mut blocked, Vec::new(), u64::MAX);
         assert_eq!(push.blocked().count(), 250);
         assert!(matches!(push.ops[..], [Op::Item, .., Op::Blocked(250), Op::Item]));
+    }
+
+    #[test]
+    fn the_size_of_an_element_limits_how_often_a_batch_relays_it() {
+        let count = |blocked: &mut BlockedCommands, line: &str| {
+            let mut batch = batch(&[line]);
+            batch.place(blocked, Vec::new(), u64::MAX);
+            batch.blocked().count()
+        };
+        let rotating = || waiting(&["BRPOPLPUSH k k 0"; 300]);
+        let large = format!("RPUSH k {}", "x".repeat(RELAYED_BYTES_MAX / 4));
+        assert_eq!(["RPUSH k small", "RENAME other k"].map(|line| count(&mut rotating(), line)), [300, 16]);
+        let mut blocked = rotating();
+        assert_eq!([&large, "RPUSH k small"].map(|line| count(&mut blocked, line)), [4, 4], "it is still in the list");
+        assert_eq!(count(&mut waiting(&["BRPOPLPUSH k taken 0"; 300]), "RENAME other k"), ESTIMATED_MAX);
+        let mut readers = waiting(&["XREADGROUP GROUP g c BLOCK 0 STREAMS s >"; 300]);
+        assert_eq!(count(&mut readers, &format!("XADD s * f {}", "x".repeat(RELAYED_BYTES_MAX / 2))), 2);
+    }
+
+    #[test]
+    fn the_entries_of_a_transaction_add_up_for_each_reader_of_a_stream() {
+        let (mut batch, mut staged) = (Batch::default(), Staged::default());
+        staged.transaction(&[], 16);
+        (0..16).for_each(|_| staged.transaction_command(0, &raw(&format!("XADD s * f {}", "x".repeat(1 << 14)))));
+        batch.add(&mut staged, ROUTE, Protocol::Resp2);
+        batch.place(&mut waiting(&["XREADGROUP GROUP g c BLOCK 0 STREAMS s >"; 300]), Vec::new(), u64::MAX);
+        assert_eq!(batch.blocked().count(), RELAYED_BYTES_MAX / (16 << 14));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
 use super::Checks;
-use crate::MemorySample;
+use crate::{MemorySample, NodeMemory};
 
 /// Changes whenever the same data gets another digest. Digests of different versions are never compared.
 pub const VERSION: u8 = 1;
@@ -91,18 +91,17 @@ pub(crate) struct Digester {
 
 impl Digester {
     /// Creates the handle, and the task.
-    pub(crate) fn new(
-        checks: Arc<Checks>,
-        measure_memory: impl Fn() -> Option<MemorySample> + Send + Sync,
-    ) -> (Self, impl Future<Output = ()>) {
+    pub(crate) fn new(checks: Arc<Checks>, memory: Arc<NodeMemory>) -> (Self, impl Future<Output = ()>) {
         // A new check cancels the one before, which ends within a pause.
         let (sender, mut queue) = mpsc::channel::<FrozenCheck>(4);
         let (backups, mut backup_queue) = mpsc::channel::<(FrozenCheck, DigestSender)>(2);
         let work = async move {
             let for_checks = async {
                 while let Some(frozen) = queue.recv().await {
-                    let ended = Task::new(&checks, &measure_memory, &frozen, &|| queue.is_closed()).run().await;
+                    let view = memory.open_view();
+                    let ended = Task::new(&checks, &memory, &frozen, &|| queue.is_closed()).run().await;
                     checks.with_run(frozen.id, |run| run.abandoned = Some(ended.err().unwrap_or(IS_OVER)));
+                    drop((frozen, view));
                 }
             };
             let for_backups = async {
@@ -111,8 +110,10 @@ impl Digester {
                     let private = Checks::default();
                     private.begin(frozen.id);
                     let is_cancelled = || done.is_closed() || backup_queue.is_closed();
-                    let digests = Task::new(&private, &measure_memory, &frozen, &is_cancelled).digest().await;
+                    let view = memory.open_view();
+                    let digests = Task::new(&private, &memory, &frozen, &is_cancelled).digest().await;
                     let _ = done.send(digests.map(|digests| StateDigest { index: frozen.id, digest: digests.total() }));
+                    drop((frozen, view));
                 }
             };
             tokio::join!(for_checks, for_backups);
@@ -140,7 +141,7 @@ impl Digester {
 /// The work on one check. An error says why it has ended early.
 struct Task<'a> {
     checks: &'a Checks,
-    measure_memory: &'a (dyn Fn() -> Option<MemorySample> + Sync),
+    memory: &'a NodeMemory,
     frozen: &'a FrozenCheck,
     is_cancelled: &'a (dyn Fn() -> bool + Sync),
     measure_at: Instant,
@@ -149,11 +150,11 @@ struct Task<'a> {
 impl<'a> Task<'a> {
     fn new(
         checks: &'a Checks,
-        measure_memory: &'a (dyn Fn() -> Option<MemorySample> + Sync),
+        memory: &'a NodeMemory,
         frozen: &'a FrozenCheck,
         is_cancelled: &'a (dyn Fn() -> bool + Sync),
     ) -> Self {
-        Self { checks, measure_memory, frozen, is_cancelled, measure_at: Instant::now() }
+        Self { checks, memory, frozen, is_cancelled, measure_at: Instant::now() }
     }
 
     async fn run(&mut self) -> Result<(), &'static str> {
@@ -229,10 +230,10 @@ impl<'a> Task<'a> {
         if self.checks.newest_id() != self.frozen.id || (self.is_cancelled)() {
             return Err(IS_OVER);
         }
-        if Instant::now() >= self.measure_at {
+        if Instant::now() >= self.measure_at || self.memory.is_short_for_views() {
             self.measure_at = Instant::now() + MEASURE_EVERY;
             let is_short = |sample: MemorySample| sample.free_bytes < (sample.limit_bytes / FREE_SHARE).cast_signed();
-            if (self.measure_memory)().is_some_and(is_short) {
+            if self.memory.measure().is_some_and(is_short) {
                 return Err(LACKS_MEMORY);
             }
         }

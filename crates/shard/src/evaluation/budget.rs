@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use super::index_budget::IndexBudget;
 use super::overlay::Overlay;
 use crate::scripts::MEMORY_BYTES_MAX;
 use crate::shard::Shard;
@@ -62,17 +63,26 @@ pub(super) struct Budget<'a> {
     growth_bytes: u64,
     /// What the batch needs besides its keys and its log: for notices, the change feed and search indexes.
     pub(super) noted_bytes: u64,
+    pub(super) indexes: IndexBudget<'a>,
 }
 
 impl<'a> Budget<'a> {
     pub(super) fn new(shard: &'a Shard) -> Self {
+        let free_bytes = shard.headroom.share_bytes().max(BYTES_MIN);
         Self {
-            free_bytes: shard.headroom.free_bytes().max(BYTES_MIN),
+            free_bytes,
             used: Share::of(&shard.stats.memory.evaluation_bytes),
             vm: Share::of(&shard.stats.memory.vm_bytes),
             growth_bytes: shard.headroom.script_growth_bytes(),
             noted_bytes: 0,
+            indexes: IndexBudget::new(&shard.headroom, free_bytes),
         }
+    }
+
+    /// Returns to an earlier value of `noted_bytes`, after writes were undone.
+    pub(super) fn roll_back(&mut self, noted_bytes: u64) {
+        self.noted_bytes = noted_bytes;
+        self.indexes.forget_writes();
     }
 
     /// How much memory the VM may use: half of what the VMs of the other shards leave.

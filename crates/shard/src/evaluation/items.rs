@@ -3,12 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use commands::{Flags, Growth, Handler, NOT_SERVED, ScriptCommand, Spec};
-use keyspace::{Context, Semantics};
+use commands::{Flags, Growth, Handler, NOT_SERVED, ScriptCommand, Spec, TooMuchWork};
+use keyspace::Context;
+use raft::Clock;
 use resp::{ArgumentRanges, Arguments, ErrorLine, Reply};
 use slot::Slot;
 
 use super::budget::FEED_REPLY_COPIES;
+use super::dry_run::DryRun;
 use super::overlay::named_keys;
 use super::{Evaluation, STAGED};
 use crate::batch::outcome::ReadNotice;
@@ -27,6 +29,10 @@ const TOO_MUCH_REPEATED: &str =
 
 const POP_TOO_LARGE: &str =
     "OOM the reply would exceed the memory for this client, so nothing was popped: lower the count";
+
+/// How long a transaction may spend in commands whose work depends on stored values. Scripts have no time limit,
+/// because they can be killed.
+const TRANSACTION_NS_MAX: u64 = 30_000_000_000;
 
 /// A write is logged without a trial if this many times its estimated memory is free.
 const ESTIMATE_MARGIN: u64 = 4;
@@ -65,14 +71,15 @@ impl Evaluation<'_> {
             Handler::Write(_) => {
                 self.admission() == Admission::Yes
                     && !self.has_further_cost(spec, arguments)
+                    && !commands::grows_slightly(spec)
+                    && !commands::may_convert(spec)
                     && !commands::stores_optionally(spec)
                     && !self.shard.may_lose_popped(spec, arguments)
                     && !self.repeats_too_much(spec, arguments, head.database)
-                    && {
-                        let bytes =
-                            self.allocation_estimate(spec, arguments, head.database).saturating_mul(ESTIMATE_MARGIN);
+                    && self.allocation_estimate(spec, arguments, head.database).is_ok_and(|estimate| {
+                        let bytes = estimate.saturating_mul(ESTIMATE_MARGIN);
                         self.budget.fits(&self.overlay, bytes) && self.budget.may_grow_by(&self.overlay, bytes)
-                    }
+                    })
             }
             handler => matches!(handler, Handler::Script(ScriptCommand::Load | ScriptCommand::Flush)),
         })
@@ -90,10 +97,13 @@ impl Evaluation<'_> {
                 self.run_command(head, arguments, admission, reply)
             }
             Item::Transaction { preconditions, commands } => {
-                // A single command that stops has not changed the script cache.
-                let scripts = self.scripts.clone();
+                // A single command that stops has not changed the script cache. A dry run has its own mark.
+                let scripts = (!self.is_dry_run()).then(|| self.scripts.clone());
                 let result = self.run_transaction(&mut reader, &preconditions, commands, reply);
-                result.inspect_err(|_| self.scripts = scripts).map_err(|stop| match stop {
+                if let Some(scripts) = scripts.filter(|_| result.is_err()) {
+                    self.scripts = scripts;
+                }
+                result.map_err(|stop| match stop {
                     Stop::Refused(why) | Stop::Halted(why) => {
                         Stop::Refused(ErrorLine::new(format!("EXECABORT Transaction discarded because of: {why}")))
                     }
@@ -124,7 +134,7 @@ impl Evaluation<'_> {
         if admission == Admission::Yes || self.client.may_block {
             return Ok(());
         }
-        let Ok(spec) = self.data.resolve(Semantics::V2, arguments) else { return Ok(()) };
+        let Ok(spec) = self.data.resolve(self.semantics, arguments) else { return Ok(()) };
         let adds_data = spec.flags.contains(Flags::DENYOOM);
         match admission {
             Admission::Soon if adds_data || spec.may_write_by_script() => Err(Stop::Deferred(None)),
@@ -147,7 +157,8 @@ impl Evaluation<'_> {
         let mut ahead = reader.fork(&mut ranges);
         for _ in 0..count {
             let (_, arguments) = ahead.command().expect(STAGED);
-            is_served &= self.data.resolve(Semantics::V2, arguments).map_or(true, |spec| fence.admits(spec, arguments));
+            is_served &=
+                self.data.resolve(self.semantics, arguments).map_or(true, |spec| fence.admits(spec, arguments));
             self.check_maxmemory(admission, arguments)?;
         }
         if !is_served {
@@ -156,9 +167,16 @@ impl Evaluation<'_> {
             reply.null_array();
         } else {
             reply.array(count as usize);
+            let mut spent_ns = 0;
             for _ in 0..count {
+                if spent_ns > TRANSACTION_NS_MAX {
+                    return Err(Stop::Refused(TooMuchWork::ERROR.into()));
+                }
                 let (head, arguments) = reader.command().expect(STAGED);
+                let is_timed = commands::resolve(arguments).is_ok_and(|spec| commands::may_be_slow(spec, arguments));
+                let start_ns = is_timed.then(|| self.clock.monotonic_ns());
                 self.run_command(head, arguments, admission, reply)?;
+                spent_ns += start_ns.map_or(0, |start_ns| self.clock.monotonic_ns().saturating_sub(start_ns));
             }
         }
         Ok(())
@@ -171,10 +189,11 @@ impl Evaluation<'_> {
         admission: Admission,
         reply: &mut Reply,
     ) -> Result<(), Stop> {
+        self.dry_run.iter_mut().for_each(DryRun::begin_command);
         let mut ranges = ArgumentRanges::default();
         let (raw, caller) = self.split_caller(head, arguments)?;
         let arguments = if head.has_rules { resp::parse_stored(&raw, &mut ranges).expect(STAGED) } else { arguments };
-        let spec = match self.data.resolve(Semantics::V2, arguments) {
+        let spec = match self.data.resolve(self.semantics, arguments) {
             Ok(spec) if self.data.fence.admits(spec, arguments) => spec,
             Ok(spec) => {
                 self.write_not_served(commands::slot_of(spec, arguments).ok().flatten(), reply);
@@ -220,28 +239,38 @@ impl Evaluation<'_> {
         reply: &mut Reply,
     ) -> Result<(), Stop> {
         let grows = commands::growth(spec, arguments) != Growth::Length || self.has_further_cost(spec, arguments);
-        if grows && !self.has_memory_for(spec, arguments, database) {
-            return Err(Stop::Refused(NODE_OOM.into()));
+        if grows {
+            self.check_estimate(spec, arguments, database).map_err(|why| Stop::Refused(why.into()))?;
         }
         let grown_before = self.overlay.grown_bytes();
         self.run_on_data(spec, arguments, database, false, reply).map_err(|why| Stop::Refused(why.into()))?;
         if reply.has_overflowed() && self.shard.may_lose_popped(spec, arguments) {
             return Err(Stop::Refused(POP_TOO_LARGE.into()));
         }
-        let fits =
-            || self.budget.fits(&self.overlay, 0) && self.budget.growth_refusal(&self.overlay, grown_before).is_none();
-        if grows && !fits() { Err(Stop::Refused(NODE_OOM.into())) } else { Ok(()) }
+        let grows = grows || commands::may_convert(spec);
+        let is_too_much = grows && !self.budget.fits(&self.overlay, 0)
+            || (grows || commands::grows_slightly(spec))
+                && self.budget.growth_refusal(&self.overlay, grown_before).is_some();
+        if is_too_much { Err(Stop::Refused(NODE_OOM.into())) } else { Ok(()) }
     }
 
-    /// Whether the budget has room for what a command is estimated to allocate.
-    fn has_memory_for(&mut self, spec: &Spec, arguments: Arguments<'_>, database: u8) -> bool {
-        let bytes = self.allocation_estimate(spec, arguments, database);
-        self.budget.fits(&self.overlay, bytes)
+    /// Fails if the budget has no room for what a command is estimated to allocate, or if the command is too slow.
+    fn check_estimate(&mut self, spec: &Spec, arguments: Arguments<'_>, database: u8) -> Result<(), &'static str> {
+        match self.allocation_estimate(spec, arguments, database) {
+            Ok(bytes) if self.budget.fits(&self.overlay, bytes) => Ok(()),
+            Ok(_) => Err(NODE_OOM),
+            Err(TooMuchWork) => Err(TooMuchWork::ERROR),
+        }
     }
 
-    pub(super) fn allocation_estimate(&mut self, spec: &Spec, arguments: Arguments<'_>, database: u8) -> u64 {
+    pub(super) fn allocation_estimate(
+        &mut self,
+        spec: &Spec,
+        arguments: Arguments<'_>,
+        database: u8,
+    ) -> Result<u64, TooMuchWork> {
         if commands::growth(spec, arguments) == Growth::Length {
-            return 0;
+            return Ok(0);
         }
         let mut context = Context::of_entry(usize::from(database), self.header.now_ms, 0);
         context.working_bytes_max = self.working_bytes_max(spec);
@@ -251,8 +280,8 @@ impl Evaluation<'_> {
     /// Whether a write names large keys so often that it would block its shard for minutes or days.
     fn repeats_too_much(&mut self, spec: &Spec, arguments: Arguments<'_>, database: u8) -> bool {
         const ARGUMENTS_UNCHECKED: usize = 32;
-        // XREADGROUP reads only what it returns, and its reply has a limit.
-        if arguments.len() <= ARGUMENTS_UNCHECKED || spec.name == "XREADGROUP" {
+        // XREADGROUP reads only what it returns, and its reply has a limit. TS.MADD estimates its own work.
+        if arguments.len() <= ARGUMENTS_UNCHECKED || matches!(spec.name, "XREADGROUP" | "TS.MADD") {
             return false;
         }
         let mut context = Context::of_entry(usize::from(database), self.header.now_ms, 0);
@@ -269,7 +298,7 @@ impl Evaluation<'_> {
         match spec.is_write() {
             true => self.budget.working_bytes_max(),
             // Apply repeats the read on every voter, without a limit.
-            false if self.is_dry_run => self.budget.working_bytes_max().min(self.shard.working_bytes_max()),
+            false if self.is_dry_run() => self.budget.working_bytes_max().min(self.shard.working_bytes_max()),
             // The limit would fail the command here, and not in apply.
             false if self.overlay.is_logged(spec) => usize::MAX,
             false => self.shard.working_bytes_max(),
@@ -286,13 +315,14 @@ impl Evaluation<'_> {
         is_in_script: bool,
         reply: &mut Reply,
     ) -> Result<(), &'static str> {
-        let command = LoggedCommand { arguments, database, seed: self.next_seed(), is_in_script };
+        let command = LoggedCommand { arguments, database, seed: self.next_seed(is_in_script), is_in_script };
         let mut context = command.context(self.header.now_ms);
-        context.no_touch = self.client.no_touch || self.is_dry_run;
+        context.semantics = self.semantics;
+        context.no_touch = self.client.no_touch || self.is_dry_run();
         // Apply runs any other command as the client has sent it, and must get the same result.
         if commands::logged_growth(spec, arguments) == Growth::OfValues {
             context.working_bytes_max = self.working_bytes_max(spec);
-            if (spec.is_write() || self.is_dry_run) && self.repeats_too_much(spec, arguments, database) {
+            if (spec.is_write() || self.is_dry_run()) && self.repeats_too_much(spec, arguments, database) {
                 return Err(TOO_MUCH_REPEATED);
             }
         }
@@ -315,13 +345,16 @@ impl Evaluation<'_> {
         }
         if database == 0 && self.may_outgrow_indexes(spec, arguments) {
             let written = self.overlay.keys_of(spec, arguments, &context);
-            let bytes = named_keys(spec, arguments).map(|key| search::indexing_bytes(self.data, written, key));
-            self.budget.noted_bytes += bytes.sum::<usize>() as u64;
+            for key in named_keys(spec, arguments) {
+                self.budget.noted_bytes += self.budget.indexes.examine(self.data, written, key);
+            }
+        } else if database == 0 && spec.flags.contains(Flags::DENYOOM) {
+            self.budget.indexes.pass(arguments.raw().len());
         }
-        if !self.is_dry_run {
+        if !self.is_dry_run() {
             self.shard.count_lookups(spec, &context);
         }
-        if (spec.is_write() || self.is_dry_run) && context.check_memory().is_err() { Err(NODE_OOM) } else { Ok(()) }
+        if (spec.is_write() || self.is_dry_run()) && context.check_memory().is_err() { Err(NODE_OOM) } else { Ok(()) }
     }
 
     /// Whether a write may need much memory outside of the keyspace.
@@ -330,7 +363,7 @@ impl Evaluation<'_> {
     }
 
     fn may_outgrow_indexes(&self, spec: &Spec, arguments: Arguments<'_>) -> bool {
-        spec.flags.contains(Flags::DENYOOM) && self.shard.headroom.may_lack_index_memory(arguments.raw().len())
+        spec.flags.contains(Flags::DENYOOM) && self.budget.indexes.must_examine(arguments.raw().len())
     }
 
     /// Whether every replica builds and parses the command's whole reply, whatever the client's limit is.
@@ -351,7 +384,7 @@ impl Evaluation<'_> {
         reply: &mut Reply,
         run: impl FnOnce(&mut Self, &mut Reply) -> Result<(), E>,
     ) -> Result<(), E> {
-        if self.is_dry_run {
+        if self.is_dry_run() {
             return run(self, reply);
         }
         let mark = reply.mark();

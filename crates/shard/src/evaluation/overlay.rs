@@ -7,12 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use commands::{Flags, Growth, KeySpecFlags, Spec};
-use keyspace::{Context, DATABASE_COUNT, EventClasses, Keyspace};
+use keyspace::{Context, DATABASE_COUNT, EventClasses, Keyspace, Semantics};
 use resp::{Arguments, Protocol, Reply};
 
 use super::effect_log::{EffectLog, LogMark};
-use crate::entry::PreconditionRef;
 use crate::entry::effects::{Effect, LoggedCommand};
+use crate::entry::{EXPIRED_KEYS_PER_ENTRY, PreconditionRef};
 
 /// About how much of a large value a write copies.
 const CHUNK_BYTES: usize = 16 << 10;
@@ -26,6 +26,9 @@ pub(super) struct Overlay<'a> {
     data: &'a Keyspace,
     now_ms: u64,
     events: EventClasses,
+    semantics: Semantics,
+    /// Apply will remove expired keys before the batch. Only a command on all keys can see that.
+    removes_expired: bool,
     /// `None` before the first write, and after a rollback. The log then rebuilds the copies.
     copies: Option<Copies>,
     pub(super) log: EffectLog,
@@ -50,12 +53,20 @@ impl<'a> Overlay<'a> {
             data,
             now_ms,
             events,
+            semantics: Semantics::V2,
+            removes_expired: false,
             copies: None,
             log: EffectLog::default(),
             writes: 0,
             grown_bytes: 0,
             removed_bytes: 0,
         }
+    }
+
+    /// Makes the overlay act like apply in an entry of commands with these semantics.
+    pub(super) fn begin_dry_run(&mut self, semantics: Semantics) {
+        self.semantics = semantics;
+        self.removes_expired = self.data.next_expiry_ms().is_some_and(|at_ms| at_ms <= self.now_ms);
     }
 
     /// Whether a command may change keys. PFCOUNT stores its estimate, and without active expiry any read removes keys.
@@ -70,7 +81,7 @@ impl<'a> Overlay<'a> {
     /// A keyspace that has the current state of a command's keys.
     pub(super) fn keys_of(&mut self, spec: &Spec, arguments: Arguments<'_>, context: &Context) -> &Keyspace {
         let data = self.data;
-        if self.writes == 0 {
+        if self.writes == 0 && !(self.removes_expired && commands::uses_all_keys(spec)) {
             return data;
         }
         let copies = self.copies(uses_any_key(spec, arguments));
@@ -125,9 +136,14 @@ impl<'a> Overlay<'a> {
             let mut has_all_keys = needs_all_keys;
             for_each_write(&self.log, |spec, command| has_all_keys |= uses_any_key(spec, command.arguments));
             let mut copies = Copies::new(self.data, has_all_keys, self.now_ms, self.events);
+            if self.removes_expired && has_all_keys {
+                copies.keyspace.remove_expired_keys_like(self.data, EXPIRED_KEYS_PER_ENTRY);
+            }
             let mut unread = Reply::discarding(Protocol::Resp2);
             for_each_write(&self.log, |spec, command| {
-                copies.write(self.data, spec, command.arguments, &command.context(self.now_ms), &mut unread);
+                let mut context = command.context(self.now_ms);
+                context.semantics = self.semantics;
+                copies.write(self.data, spec, command.arguments, &context, &mut unread);
             });
             copies
         })
@@ -261,9 +277,9 @@ impl Copies {
         let shared_before = shared_bytes(&self.keyspace);
         let rewritten_bytes = match commands::growth(spec, arguments) {
             Growth::OfValues => match commands::allocation_estimate(spec, &self.keyspace, arguments, context) {
-                // The command will fail for lack of memory too.
-                u64::MAX => 0,
-                bytes => bytes as usize,
+                // The item will be refused.
+                Ok(u64::MAX) | Err(commands::TooMuchWork) => 0,
+                Ok(bytes) => bytes as usize,
             },
             // A node without free memory must still run a script that removes many elements.
             _ => usize::from(spec.flags.contains(Flags::DENYOOM)) * CHUNK_BYTES,

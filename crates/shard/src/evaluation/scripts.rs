@@ -7,20 +7,28 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use commands::{Flags, Handler, NodeCommand, ScriptCall, ScriptName, ScriptRun, Spec};
+use commands::{Flags, Handler, NodeCommand, Renames, ScriptCall, ScriptName, ScriptRun, Spec, TooMuchWork};
+use keyspace::Semantics;
 use resp::{Arguments, ErrorLine, Reply};
 use scripting::{Dialect, Engine, Halt, Host, LogLevel, Run};
 
 use super::Evaluation;
+use super::dry_run::DryRun;
 use super::items::Stop;
 use crate::entry::effects::Effect;
-use crate::entry::{ALL_DATABASES, CommandHead, SEMANTICS_FORMAT, Shortage};
+use crate::entry::{ALL_DATABASES, CommandHead, Shortage, TRANSACTIONS_FORMAT};
 use crate::limits::memory::Admission;
 use crate::scripts::call_log::LoggedCall;
+use crate::scripts::local_reads::{LOCAL_READ_IN_MODULE, WRITE_AFTER_LOCAL_READ, is_local_read};
 use crate::scripts::running::RunningScript;
-use crate::scripts::{self, Caller, ResolvedScript, RuledHost, ScriptRules, ScriptScope, run_module_command};
+use crate::scripts::{
+    self, Caller, RenamingHost, ResolvedScript, RuledHost, ScriptRules, ScriptScope, run_module_command,
+};
 use crate::shard::refusals::{NODE_OOM, OOM};
 use crate::state::fence::Fence;
+use crate::transaction::{LOCKED, Obstacle};
+
+const RENAMED_IN_DRY_RUN: &str = "ERR the script was undone: it calls a renamed or disabled command, and the shard uses the format of an earlier version";
 
 impl<'a> Evaluation<'a> {
     /// Returns a command without the ACL rules that may follow its arguments, and the restricted user whose rules they are.
@@ -40,11 +48,12 @@ impl<'a> Evaluation<'a> {
         let client = self.client.route.client;
         let denied: scripts::DeniedCallback =
             Arc::new(move |user, reason, object| stats.denied(client, user, reason, object));
-        Ok((raw.into(), Some(Caller { user, denied: (!self.is_dry_run).then_some(denied) })))
+        Ok((raw.into(), Some(Caller { user, denied: (!self.is_dry_run()).then_some(denied) })))
     }
 
     fn scope(&self) -> ScriptScope<'a> {
-        let is_proxied = self.client.has_request && self.data.fence != Fence::All;
+        let may_cross_shards = !self.is_dry_run() || self.header.version >= TRANSACTIONS_FORMAT;
+        let is_proxied = self.client.has_request && may_cross_shards && self.data.fence != Fence::All;
         ScriptScope { fence: &self.data.fence, transactions: Some(&self.data.transactions), is_proxied }
     }
 
@@ -58,14 +67,14 @@ impl<'a> Evaluation<'a> {
         reply: &mut Reply,
     ) -> Result<(), Stop> {
         // After a dry run, apply follows the shortage that the connection has staged.
-        if admission == Admission::No && head.shortage == Shortage::None && !self.is_dry_run {
+        if admission == Admission::No && head.shortage == Shortage::None && !self.is_dry_run() {
             head.shortage = Shortage::Memory;
         }
         let call = ScriptCall::parse(spec, arguments).map_err(|why| Stop::Refused(why.into()));
         match call.and_then(|call| self.find_and_run(run, call, head, caller, reply)) {
             Err(Stop::Refused(error)) => reply.error(error),
             // After a dry run, only a whole item can be left out.
-            Err(Stop::Halted(error)) if !self.is_dry_run => reply.error(error),
+            Err(Stop::Halted(error)) if !self.is_dry_run() => reply.error(error),
             other => other?,
         }
         Ok(())
@@ -81,7 +90,9 @@ impl<'a> Evaluation<'a> {
     ) -> Result<(), Stop> {
         let scope = self.scope();
         let functions = &self.data.scripts.functions;
-        let found = match self.find_script(run, call, head) {
+        let found =
+            if self.is_dry_run() { self.use_script(run, call, head) } else { self.find_script(run, call, head) };
+        let found = match found {
             // Another shard may know the script.
             Err(_) if run.by == ScriptName::Hash && scope.has_other_shards() => return Err(Stop::OtherShard),
             found => found.map_err(Stop::Refused)?,
@@ -89,31 +100,45 @@ impl<'a> Evaluation<'a> {
         let rules = ScriptRules::new(run, &found, scope.rules_fence(), call, head.database, &functions.modules)
             .map_err(|why| Stop::Refused(why.into()))?
             .limited_to(if scope.is_proxied { ALL_DATABASES } else { self.header.databases })
+            .under(self.semantics)
             .of_caller(caller);
+        self.dry_run.iter_mut().for_each(DryRun::begin_script);
         // `allow-oom` overrides only a memory shortage.
         let refusal = head.shortage.refusal().filter(|why| *why != OOM || !found.flags.allow_oom);
-        if refusal == Some(OOM) && !self.is_dry_run && found.has_flags && !found.only_reads(run) {
+        if refusal == Some(OOM) && !self.is_dry_run() && found.has_flags && !found.only_reads(run) {
             return Err(Stop::Refused(OOM.into()));
         }
-        let refusal = refusal.map(|why| if why == OOM && self.admission() != Admission::No { NODE_OOM } else { why });
+        let is_node_full = !self.is_dry_run() && self.admission() != Admission::No;
+        let refusal = refusal.map(|why| if why == OOM && is_node_full { NODE_OOM } else { why });
         let mark = self.overlay.mark();
         let reads_before = self.notices.reads.len();
         let calls_before = self.notices.calls.len();
         let noted_before = self.budget.noted_bytes;
         self.time_us += 1;
-        let seed = self.next_seed();
-        let mut host =
-            ScriptHost { evaluation: self, rules, seed, refusal, stop: None, is_writer: false, has_read_time: false };
+        let seed = self.next_seed(false);
+        // An error of the script would let apply run it, and meet the panic too.
+        let panicked = if self.is_dry_run() { Stop::Halted } else { Stop::Refused };
+        let mut host = ScriptHost {
+            evaluation: self,
+            rules,
+            seed,
+            refusal,
+            stop: None,
+            is_writer: false,
+            has_read_time: false,
+            has_written: false,
+            has_read_locally: false,
+        };
         let result = commands::catch_panic(|| host.run(&found, run, call, reply));
-        let result = result.unwrap_or_else(|| Err(Stop::Refused(commands::PANICKED.into())));
+        let result = result.unwrap_or_else(|| Err(panicked(commands::PANICKED.into())));
         let is_writer = result.is_ok() && host.is_writer;
         if result.is_err() {
             self.overlay.roll_back(mark);
             self.notices.reads.truncate(reads_before);
             self.notices.calls.truncate(calls_before);
-            self.budget.noted_bytes = noted_before;
+            self.budget.roll_back(noted_before);
         }
-        if result.is_ok() || !self.is_dry_run && matches!(result, Err(Stop::Halted(_))) {
+        if !self.is_dry_run() && matches!(result, Ok(()) | Err(Stop::Halted(_))) {
             self.record_use(&found, call, is_writer);
         }
         result
@@ -167,6 +192,9 @@ struct ScriptHost<'e, 'a> {
     /// probability p would write with probability p squared.
     is_writer: bool,
     has_read_time: bool,
+    has_written: bool,
+    /// In a dry run: the script has called a command for which [`is_local_read`] holds.
+    has_read_locally: bool,
 }
 
 impl ScriptHost<'_, '_> {
@@ -218,31 +246,44 @@ impl ScriptHost<'_, '_> {
         let values: Vec<_> = call.values().collect();
         let libraries = &self.evaluation.data.scripts.functions.libraries;
         let watch = Rc::clone(&self.evaluation.watch);
+        let is_dry_run = self.evaluation.is_dry_run();
         let run = Run {
             code: scripts::code_of(found, &hash, libraries, call),
             keys: &keys,
             arguments: &values,
             now_ms: self.evaluation.header.now_ms,
-            dialect: Dialect::V3,
-            seed: self.seed,
-            // Entries before version 4 count fewer steps for the same work.
-            steps_max: match self.evaluation.is_dry_run && self.evaluation.header.version >= SEMANTICS_FORMAT {
-                true => scripts::LOGGED_STEPS_MAX,
-                false => u64::MAX,
+            dialect: match self.evaluation.semantics {
+                _ if !is_dry_run => Dialect::V3,
+                Semantics::V1 => Dialect::V1,
+                Semantics::V2 => Dialect::V2,
             },
+            seed: self.seed,
+            steps_max: if is_dry_run { scripts::LOGGED_STEPS_MAX } else { u64::MAX },
+            is_dry_run,
             watch: Some(Rc::new(move || watch.poll())),
-            keeps_variables: !self.evaluation.is_dry_run,
+            keeps_variables: !is_dry_run,
             memory_bytes_max: self.evaluation.budget.take_vm_bytes(self.evaluation.shard),
         };
         let leader = self.evaluation.engine.take().expect("scripts do not run scripts");
         if found.script.is_none() {
             libraries.function(call.name).into_iter().for_each(|(library, _)| leader.record_call(library));
         }
-        let result = commands::catch_panic(|| leader.engine.run(&run, self, reply)).unwrap_or_else(|| {
+        let shard = self.evaluation.shard;
+        let no_renames = Renames::default();
+        let mut host =
+            RenamingHost::new(self, shard.observed.renames.get().map_or(&no_renames, Arc::as_ref), is_dry_run);
+        let result = commands::catch_panic(|| leader.engine.run(&run, &mut host, reply)).unwrap_or_else(|| {
             leader.engine = Engine::new(scripts::MEMORY_BYTES_MAX);
             // The callers learn of the panic too, and replace this result.
             Err(Halt::Killed)
         });
+        if host.has_halted {
+            self.stop = Some(Stop::Halted(RENAMED_IN_DRY_RUN.into()));
+        }
+        if is_dry_run && matches!(result, Err(Halt::OutOfMemory | Halt::Killed)) {
+            // The VMs of the log's dialects do not clean up after these.
+            leader.engine = Engine::new(scripts::MEMORY_BYTES_MAX);
+        }
         crate::stats::record_vm_bytes(leader.engine.used_bytes());
         self.evaluation.engine = Some(leader);
         result
@@ -251,11 +292,15 @@ impl ScriptHost<'_, '_> {
     fn run_on_data(&mut self, spec: &Spec, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
         let database = self.rules.database;
         let estimate = self.evaluation.allocation_estimate(spec, command, database);
-        self.check_budget(estimate)?;
+        match estimate {
+            Ok(bytes) => self.check_budget(bytes)?,
+            Err(TooMuchWork) => self.halt_for(Some(TooMuchWork::ERROR))?,
+        }
         if spec.is_write() {
-            self.is_writer = true;
+            (self.is_writer, self.has_written) = (true, true);
             self.refusal = None;
         }
+        self.has_read_locally |= self.reads_locally(spec);
         reply.set_limit(self.evaluation.shard.script_memory_bytes().min(scripts::MEMORY_BYTES_MAX));
         let mut refusal = None;
         self.evaluation.count(spec, command, reply, |evaluation, reply| {
@@ -264,6 +309,10 @@ impl ScriptHost<'_, '_> {
         })?;
         self.halt_for(refusal)?;
         self.check_budget(0)
+    }
+
+    fn reads_locally(&self, spec: &Spec) -> bool {
+        self.evaluation.is_dry_run() && is_local_read(spec, self.evaluation.semantics)
     }
 
     fn check_budget(&mut self, more_bytes: u64) -> Result<(), Halt> {
@@ -279,8 +328,15 @@ impl ScriptHost<'_, '_> {
 
     fn run_node_command(&mut self, spec: &Spec, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halt> {
         self.has_read_time |= matches!(spec.handler, Handler::Node(NodeCommand::Time));
-        self.evaluation.count(spec, command, reply, |Evaluation { shard, time_us, .. }, reply| {
-            if let Handler::Node(NodeCommand::Info) = spec.handler {
+        self.evaluation.count(spec, command, reply, |evaluation, reply| {
+            let Evaluation { shard, time_us, dry_run, semantics, header, .. } = evaluation;
+            if let Some(DryRun { inputs, .. }) = dry_run {
+                let (time_us, counts) = match semantics {
+                    Semantics::V1 => (header.now_ms.saturating_mul(1000), None),
+                    Semantics::V2 => (inputs.time_us, Some(&*inputs.subscribers)),
+                };
+                self.rules.run_node_command(spec, command, time_us, counts, reply);
+            } else if let Handler::Node(NodeCommand::Info) = spec.handler {
                 shard.stats.write_info(command, reply);
             } else {
                 let subscribers = shard.observed.subscribers.get().cloned().unwrap_or_default();
@@ -311,11 +367,20 @@ impl Host for ScriptHost<'_, '_> {
         self.poll().map_or(Ok(()), Err)?;
         let scope = self.evaluation.scope();
         let Some(spec) = self.rules.check(scope.rules_fence(), command, reply)? else { return Ok(()) };
-        if let Some(obstacle) = scope.obstacle(spec, command) {
-            self.stop = Some(obstacle.into());
-            return Err(Halt::KeyUnavailable);
+        match scope.obstacle(spec, command) {
+            None => (),
+            Some(Obstacle::OtherShard) if self.has_read_locally => return self.rules.refuse(scripts::NOT_LOCAL, reply),
+            Some(Obstacle::Locked(_)) if self.has_read_locally => return self.rules.refuse(LOCKED, reply),
+            Some(obstacle) => {
+                self.stop = Some(obstacle.into());
+                return Err(Halt::KeyUnavailable);
+            }
         }
         match (spec.handler, self.refusal) {
+            (Handler::Write(_), _) if self.has_read_locally => return self.rules.refuse(WRITE_AFTER_LOCAL_READ, reply),
+            (Handler::Read(_), _) if self.has_written && self.rules.is_in_module() && self.reads_locally(spec) => {
+                return self.rules.refuse(LOCAL_READ_IN_MODULE, reply);
+            }
             (Handler::Write(_) | Handler::Script(_), Some(why)) if spec.flags.contains(Flags::DENYOOM) => {
                 return self.rules.refuse(why, reply);
             }
@@ -343,7 +408,7 @@ impl Host for ScriptHost<'_, '_> {
     }
 
     fn log(&mut self, level: LogLevel, message: &[u8]) {
-        if !self.evaluation.is_dry_run {
+        if !self.evaluation.is_dry_run() {
             scripts::log(level, message);
         }
     }

@@ -2,6 +2,8 @@ mod dry_runs;
 mod memory;
 mod skips;
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use keyspace::{Context, Keyspace, Random};
 use raft::{CommittedEntry, LogId, ProposalOwner, Rejection, StateMachine as _};
 
@@ -34,6 +36,20 @@ impl Clock for NoClock {
     }
 }
 
+/// Advances by 100 ms whenever it is read.
+#[derive(Clone, Default)]
+struct RacingClock(Arc<AtomicU64>);
+
+impl Clock for RacingClock {
+    fn monotonic_ns(&self) -> u64 {
+        self.0.fetch_add(100_000_000, Ordering::Relaxed)
+    }
+
+    fn wall_ms(&self) -> u64 {
+        0
+    }
+}
+
 type ApplyThread = std::pin::Pin<Box<dyn Future<Output = ()>>>;
 
 async fn beside<T>(apply_thread: &mut ApplyThread, work: impl Future<Output = T>) -> T {
@@ -55,10 +71,14 @@ struct Member {
 
 impl Member {
     fn new(format: u8) -> Self {
+        Self::with_clock(format, DynClock::new(NoClock))
+    }
+
+    fn with_clock(format: u8, clock: DynClock) -> Self {
         let inboxes: Arc<[Inbox]> = Arc::new([Inbox::default()]);
         let keyspace = Keyspace::new(keyspace::Settings::new([1, 2]));
         let shard = Arc::new(Shard::new(keyspace, Fence::All, Arc::clone(&inboxes), Arc::default()));
-        let (machine, apply, reclaim) = StateMachine::new(Arc::clone(&shard), DynClock::new(NoClock), Box::new(|_| ()));
+        let (machine, apply, reclaim) = StateMachine::new(Arc::clone(&shard), clock, Box::new(|_| ()));
         let apply = async { tokio::join!(apply, reclaim).0 };
         shard.formats.allow(format);
         shard.set_serving_state(ServingState::Leading);
@@ -206,6 +226,16 @@ async fn a_batch_has_the_same_result_as_with_scripts_in_the_log() {
         assert_eq!([follower.digest(), older.digest()], [leader.digest(); 2], "{sent:?}");
     }
     assert_eq!(follower.shard.data.read().scripts.table, older.shard.data.read().scripts.table);
+}
+
+#[tokio::test]
+async fn a_slow_pipeline_is_logged_in_parts() {
+    let mut leader = Member::with_clock(EFFECTS_FORMAT, DynClock::new(RacingClock::default()));
+    let lines: Vec<String> = (0..50).map(|key| format!("EVAL {CALL} 0 INCR {key}")).collect();
+    leader.add(|staged| lines.iter().for_each(|line| stage(staged, line)));
+    leader.commit().await;
+    let count = leader.shard.data.read().key_count(0);
+    assert!((1..10).contains(&count), "{count}");
 }
 
 #[tokio::test]

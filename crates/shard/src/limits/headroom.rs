@@ -11,19 +11,27 @@
 //!
 //! A follower reports how large its replica may become, and the leader compares that with its own replica. So entries
 //! that the follower has not applied yet count too.
+//!
+//! The leaders of the shards on a node may be on different nodes, and none knows what the others are about to log. So
+//! each admits at once only its *share*: the headroom divided by the number of these shards.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
+use keyspace::Settings;
 use parking_lot::Mutex;
+use raft::DynClock;
 
+use crate::limits::frozen_views::{FrozenViews, Spare, ViewGuard};
 use crate::limits::memory::Admission;
 
 /// The capacity and the headroom if no limit is known.
 const UNKNOWN: u64 = u64::MAX;
-/// The process is measured again when the data has changed by `headroom / DRIFT_SHARE`. Indexes may grow this many
-/// times faster than the data.
+/// The process is measured again when the data and the search indexes have changed by `headroom / DRIFT_SHARE`.
 const DRIFT_SHARE: u64 = 64;
+/// Reservations for search indexes and for conversions are made only up to `headroom / WORST_CASE_SHARE`. They are far
+/// above the real need, and must leave room for other commands.
+const WORST_CASE_SHARE: u64 = 8;
 /// The safety margin has at least `limit / MARGIN_SHARE`.
 const MARGIN_SHARE: u64 = 16;
 /// How much of the safety margin scripts may fill.
@@ -39,6 +47,10 @@ const BUFFER_SHARE: u64 = 8;
 const METADATA_COPIES: u64 = 3;
 /// So much metadata fits into the safety margin. A full node must still load the scripts that drain it.
 const METADATA_BYTES_UNCOUNTED: u64 = 2 << 20;
+
+/// What an element of a listpack, and one of an intset, adds at most when its value becomes a table.
+const TABLE_BYTES_PER_ENTRY: u64 = 256;
+const TABLE_BYTES_PER_INTEGER: u64 = 64;
 
 /// The longest field of a module's value, such as the table of a filter.
 const FIELD_BYTES_MAX: u64 = keyspace::STRING_BYTES_MAX as u64;
@@ -74,13 +86,16 @@ pub struct NodeMemory {
     data_bytes: AtomicU64,
     /// `data_bytes` at the last measurement.
     measured_data_bytes: AtomicU64,
+    /// By how much search indexes have grown since the last measurement.
+    index_growth_bytes: AtomicU64,
     /// What commands in flight have reserved.
     reserved_bytes: AtomicU64,
     /// What the evaluations of all shards hold for their writes, and what their VMs may take.
     pub(crate) evaluation_bytes: AtomicU64,
     pub(crate) vm_bytes: AtomicU64,
     /// The claims of `transit.rs`, by direction.
-    pub(super) transit_bytes: [AtomicU64; 3],
+    pub(super) transit_bytes: [AtomicU64; 5],
+    views: Arc<FrozenViews>,
 }
 
 impl Default for NodeMemory {
@@ -93,10 +108,12 @@ impl Default for NodeMemory {
             limit_bytes: AtomicU64::new(0),
             data_bytes: AtomicU64::new(0),
             measured_data_bytes: AtomicU64::new(0),
+            index_growth_bytes: AtomicU64::new(0),
             reserved_bytes: AtomicU64::new(0),
             evaluation_bytes: AtomicU64::new(0),
             vm_bytes: AtomicU64::new(0),
             transit_bytes: Default::default(),
+            views: Arc::default(),
         }
     }
 }
@@ -116,6 +133,7 @@ impl NodeMemory {
         if measuring.is_some() {
             self.limit_bytes.store(sample.limit_bytes, Relaxed);
             self.measured_data_bytes.store(data_bytes, Relaxed);
+            self.index_growth_bytes.store(0, Relaxed);
             self.measured_capacity_bytes.store(data_bytes.saturating_add_signed(sample.free_bytes), Relaxed);
         }
         Some(sample)
@@ -138,6 +156,26 @@ impl NodeMemory {
         bytes as u64 <= self.free_bytes() / BUFFER_SHARE || self.measure().is_none_or(fits)
     }
 
+    /// Registers a frozen view; see `frozen_views.rs`.
+    pub fn open_view(&self) -> ViewGuard {
+        self.views.open()
+    }
+
+    /// Whether the work on frozen views should stop, because the node has no memory for the copies that they cause.
+    #[inline]
+    pub fn is_short_for_views(&self) -> bool {
+        self.views.is_short()
+    }
+
+    /// Called before each command of apply. Unless `may_wait`, this only records a shortage.
+    #[inline]
+    pub(crate) fn maybe_await_views(&self, clock: &DynClock, may_wait: bool) {
+        if self.views.is_due(clock) {
+            let spare = |sample: MemorySample| Spare { bytes: sample.spare_bytes(), limit_bytes: sample.limit_bytes };
+            self.views.await_room(&|| self.measure().map(spare), clock, may_wait);
+        }
+    }
+
     /// What all shards keep free for saving and loading their snapshots.
     pub fn snapshot_bytes(&self) -> u64 {
         self.snapshot_bytes.load(Relaxed)
@@ -154,6 +192,13 @@ fn remainder(capacity_bytes: u64, used_bytes: u64) -> u64 {
     if capacity_bytes == UNKNOWN { UNKNOWN } else { capacity_bytes.saturating_sub(used_bytes) }
 }
 
+/// What the largest packed value adds when it becomes a table.
+fn conversion_bytes(settings: &Settings) -> u64 {
+    let entries = [settings.hash, settings.set, settings.sorted_set].map(|limits| limits.entries_max as u64);
+    let of_listpack = entries.into_iter().fold(0, u64::max).saturating_mul(TABLE_BYTES_PER_ENTRY);
+    of_listpack.max((settings.set_integers_max as u64).saturating_mul(TABLE_BYTES_PER_INTEGER))
+}
+
 /// The memory that one shard may still allocate.
 pub struct Headroom {
     node: Arc<NodeMemory>,
@@ -164,8 +209,13 @@ pub struct Headroom {
     follower_capacity_bytes: AtomicU64,
     /// The data of this node's other shards when the followers reported. They may hold those shards too.
     others_then_bytes: AtomicU64,
-    has_indexes: AtomicBool,
+    /// The most shards that a node of this shard holds, including this one.
+    sharer_count: AtomicU64,
+    /// See [`search::indexing_factor`].
+    indexing_factor: AtomicU64,
     metadata_bytes: AtomicU64,
+    /// See [`Self::conversion_bytes_max`].
+    conversion_bytes_max: AtomicU64,
 }
 
 impl Headroom {
@@ -176,8 +226,10 @@ impl Headroom {
             snapshot_bytes: AtomicU64::new(0),
             follower_capacity_bytes: AtomicU64::new(UNKNOWN),
             others_then_bytes: AtomicU64::new(0),
-            has_indexes: AtomicBool::new(false),
+            sharer_count: AtomicU64::new(1),
+            indexing_factor: AtomicU64::new(0),
             metadata_bytes: AtomicU64::new(0),
+            conversion_bytes_max: AtomicU64::new(conversion_bytes(&Settings::new([0; 2]))),
         }
     }
 
@@ -186,6 +238,22 @@ impl Headroom {
     #[inline]
     pub fn free_bytes(&self) -> u64 {
         remainder(self.voter_free_bytes(), self.node.reserved_bytes.load(Relaxed))
+    }
+
+    /// The part of [`Self::free_bytes`] that the leader may admit at once.
+    #[inline]
+    pub fn share_bytes(&self) -> u64 {
+        self.share_of(self.free_bytes())
+    }
+
+    #[inline]
+    fn share_of(&self, bytes: u64) -> u64 {
+        if bytes == UNKNOWN { UNKNOWN } else { bytes / self.sharer_count.load(Relaxed) }
+    }
+
+    /// Records the most shards that a node of this shard holds.
+    pub fn record_sharers(&self, count: usize) {
+        self.sharer_count.store(count.max(1) as u64, Relaxed);
     }
 
     /// What this node may still allocate; `u64::MAX` if that is unknown.
@@ -206,10 +274,24 @@ impl Headroom {
         usize::try_from(self.local_free_bytes().saturating_add(margin_bytes)).unwrap_or(usize::MAX)
     }
 
-    /// Whether a voter may lack the memory to index a document of this length.
+    /// The most memory that the shard's search indexes need for writes of this length.
     #[inline]
-    pub fn may_lack_index_memory(&self, bytes: usize) -> bool {
-        self.has_indexes.load(Relaxed) && bytes.saturating_mul(search::INDEXING_FACTOR_MAX) as u64 > self.free_bytes()
+    pub fn index_bytes_max(&self, length: usize) -> u64 {
+        self.indexing_factor.load(Relaxed).saturating_mul(length as u64)
+    }
+
+    /// The most that one value adds when it outgrows its packed encoding.
+    #[inline]
+    pub fn conversion_bytes_max(&self) -> u64 {
+        self.conversion_bytes_max.load(Relaxed)
+    }
+
+    /// Records the limits of the encodings. Lower limits change nothing, because the large packed values stay.
+    pub(crate) fn record_encodings(&self, settings: &Settings) {
+        let bytes = conversion_bytes(settings);
+        if bytes > self.conversion_bytes_max() {
+            self.conversion_bytes_max.store(bytes, Relaxed);
+        }
     }
 
     /// Whether the shard's scripts, functions and users need memory of their own once they have grown by this much.
@@ -225,15 +307,32 @@ impl Headroom {
         }
     }
 
-    /// Records whether the shard has search indexes.
-    pub(crate) fn record_indexes(&self, has_indexes: bool) {
-        self.has_indexes.store(has_indexes, Relaxed);
+    /// Records the shard's [`search::indexing_factor`].
+    pub(crate) fn record_indexing_factor(&self, factor: usize) {
+        self.indexing_factor.store(factor as u64, Relaxed);
+    }
+
+    /// Records that apply has added this much to the search indexes. The followers add the same.
+    pub(crate) fn record_index_growth(&self, bytes: u64) {
+        if bytes == 0 {
+            return;
+        }
+        let shrink = |capacity_bytes| Some(remainder(capacity_bytes, bytes));
+        _ = self.follower_capacity_bytes.fetch_update(Relaxed, Relaxed, shrink);
+        self.measure_after(self.node.index_growth_bytes.fetch_add(bytes, Relaxed).saturating_add(bytes));
+    }
+
+    /// Measures the process if so much has changed since the last time.
+    fn measure_after(&self, drift_bytes: u64) {
+        if drift_bytes > DRIFT_BYTES_MIN.max(self.local_free_bytes() / DRIFT_SHARE) {
+            self.node.measure();
+        }
     }
 
     /// By how much scripts that have begun to write may still grow the data. All scripts together may take a little of
     /// the safety margin, so that workers can drain the queues of a full node.
     pub fn script_growth_bytes(&self) -> u64 {
-        self.voter_free_bytes_with(SCRIPT_MARGIN_BYTES)
+        self.share_of(self.voter_free_bytes_with(SCRIPT_MARGIN_BYTES))
     }
 
     /// As [`Self::free_bytes`], without regard to reservations.
@@ -280,10 +379,7 @@ impl Headroom {
             return;
         }
         let all_bytes = self.node.data_bytes.fetch_add(change, Relaxed).wrapping_add(change);
-        let drift = all_bytes.abs_diff(self.node.measured_data_bytes.load(Relaxed));
-        if drift > DRIFT_BYTES_MIN.max(self.local_free_bytes() / DRIFT_SHARE) {
-            self.node.measure();
-        }
+        self.measure_after(all_bytes.abs_diff(self.node.measured_data_bytes.load(Relaxed)));
     }
 
     /// Keeps memory free for the shard's largest value of a module's type. To save or load it, a node holds all its
@@ -300,20 +396,25 @@ impl Headroom {
 
     /// Reserves memory. [`Admission::Soon`]: it fits only once other commands have released theirs.
     pub(crate) fn ask(&self, bytes: u64) -> Admission {
-        if bytes >= LARGE_BYTES && bytes > self.local_free_bytes() {
+        if bytes >= LARGE_BYTES && bytes > self.share_of(self.local_free_bytes()) {
             // The last measurement may include the buffers of an earlier command.
             self.node.measure();
         }
-        match self.voter_free_bytes() {
+        match self.share_of(self.voter_free_bytes()) {
             free if bytes > free => Admission::No,
             free if self.reserve_within(bytes, free) => Admission::Yes,
             _ => Admission::Soon,
         }
     }
 
-    /// Reserves memory if all reservations together then take at most half of the headroom.
+    /// Reserves memory if all reservations together then take at most half of the share.
     pub(crate) fn reserve_if_ample(&self, bytes: u64) -> bool {
-        self.reserve_within(bytes, self.voter_free_bytes() / 2)
+        self.reserve_within(bytes, self.share_of(self.voter_free_bytes()) / 2)
+    }
+
+    /// Reserves a bound that is far above the usual need, if that is a small part of the headroom.
+    pub(crate) fn reserve_for_worst_case(&self, bytes: u64) -> bool {
+        self.reserve_within(bytes, self.voter_free_bytes() / WORST_CASE_SHARE)
     }
 
     fn reserve_within(&self, bytes: u64, total_max: u64) -> bool {
@@ -391,12 +492,31 @@ mod tests {
     }
 
     #[test]
+    fn the_growth_of_indexes_counts_on_followers_and_causes_a_measurement() {
+        let [shard, _] = shards();
+        shard.record_followers(400);
+        shard.record(100);
+        shard.record_index_growth(50);
+        assert_eq!((shard.free_bytes(), shard.local_free_bytes()), (250, 900));
+        shard.record_index_growth(DRIFT_BYTES_MIN);
+        assert_eq!((shard.free_bytes(), shard.local_free_bytes()), (0, 1000));
+    }
+
+    #[test]
     fn commands_in_flight_delay_those_of_all_shards() {
         let [shard, other] = shards();
         assert_eq!([501, u64::MAX, 500].map(|bytes| shard.reserve_if_ample(bytes)), [false, false, true]);
         assert_eq!([1001, 600, 100].map(|bytes| other.ask(bytes)), [Admission::No, Admission::Soon, Admission::Yes]);
         shard.release(500);
         assert_eq!(other.free_bytes(), 900);
+    }
+
+    #[test]
+    fn a_leader_admits_only_its_share_at_once() {
+        let [shard, _] = shards();
+        shard.record_sharers(4);
+        assert_eq!((shard.free_bytes(), shard.share_bytes()), (1000, 250));
+        assert_eq!([251, 200, 100].map(|bytes| shard.ask(bytes)), [Admission::No, Admission::Yes, Admission::Soon]);
     }
 
     #[test]

@@ -164,8 +164,18 @@ impl MemoryGauge {
 
     /// Reserves the bytes if they fit beside all other reservations, so that nobody has to wait for eviction.
     pub(crate) fn reserve_if_ample(&self, bytes: u64) -> bool {
+        self.reserve_within(bytes, self.limit_bytes() / GROWTH_SHARE)
+    }
+
+    /// As [`Self::reserve_if_ample`], for bytes that are rarely needed. They may take half of the free memory.
+    pub(crate) fn reserve_for_worst_case(&self, bytes: u64) -> bool {
+        let free_bytes = self.limit_bytes().saturating_sub(self.used_bytes());
+        self.reserve_within(bytes, (self.limit_bytes() / GROWTH_SHARE).max(free_bytes / 2))
+    }
+
+    fn reserve_within(&self, bytes: u64, total_max: u64) -> bool {
         let claimed = self.claimed_bytes.load(Ordering::Relaxed);
-        let total_max = if self.is_limited() { self.limit_bytes() / GROWTH_SHARE } else { u64::MAX };
+        let total_max = if self.is_limited() { total_max } else { u64::MAX };
         let fits =
             |total: &u64| *total <= total_max && self.admits_more(total.saturating_add(claimed)) == Admission::Yes;
         let add = |reserved: u64| reserved.checked_add(bytes).filter(fits);

@@ -1,14 +1,12 @@
-//! Bounds the sum of the large replies that pass through a node for the proxy, and of the results of its queries. Each
-//! has a limit of its own, but many are under way at once, and each is copied several times before a client's
-//! output buffer counts it.
+//! Bounds the sum of the large requests and replies that pass through a node for the proxy, and of the results of its
+//! queries. Each has a limit of its own, but many are under way at once, and each has several copies that no client's
+//! buffer counts.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::headroom::NodeMemory;
 
-/// Replies up to this size are neither counted nor refused.
-const SMALL_BYTES: u64 = 256 << 10;
 /// The replies of one direction may take this fraction of the memory for replies.
 const SHARE: u64 = 6;
 /// The fraction for the only request of a proxy, which collects the replies of several masters.
@@ -25,6 +23,19 @@ pub enum Transit {
     Incoming,
     /// From the data of this node into the result of a query.
     Query,
+    /// Commands from the proxy of this node to the masters.
+    Commands,
+    /// The replies that a master of this node collects for a proxy. They exist already, so they are only counted.
+    Collected,
+}
+
+impl NodeMemory {
+    /// Whether proxies must fetch replies before this node builds more for them. One reply alone never causes that.
+    #[inline]
+    pub fn is_congested(&self) -> bool {
+        let bytes = self.transit_bytes[Transit::Collected as usize].load(Relaxed);
+        bytes > 0 && bytes > (self.reply_bytes() / 2).max(2 * LONE_BYTES_MIN)
+    }
 }
 
 /// The replies of one request, which count until this is dropped.
@@ -38,6 +49,9 @@ pub struct TransitClaim {
 }
 
 impl TransitClaim {
+    /// A claim up to this size is neither counted nor refused.
+    pub const SMALL_BYTES: u64 = 256 << 10;
+
     /// Creates an empty claim.
     pub fn new(node: &Arc<NodeMemory>, direction: Transit) -> Self {
         Self { node: Arc::clone(node), direction, bytes: 0, bytes_max: 0, is_refused: false }
@@ -59,8 +73,12 @@ impl TransitClaim {
             self.node.measure();
         }
         if must_measure || counted_before == 0 {
-            let share = if matches!(self.direction, Transit::Incoming) { LONE_INCOMING_SHARE } else { SHARE };
-            self.bytes_max = (self.node.reply_bytes() / share).max(LONE_BYTES_MIN);
+            self.bytes_max = match self.direction {
+                // The connection has checked the memory while it received or built them.
+                Transit::Commands | Transit::Collected => u64::MAX,
+                Transit::Incoming => (self.node.reply_bytes() / LONE_INCOMING_SHARE).max(LONE_BYTES_MIN),
+                Transit::Outgoing | Transit::Query => (self.node.reply_bytes() / SHARE).max(LONE_BYTES_MIN),
+            };
         }
         self.is_refused |= others_bytes > 0 && others_bytes + self.bytes > self.node.reply_bytes() / SHARE;
         self.is_refused |= self.bytes > self.bytes_max;
@@ -77,7 +95,7 @@ impl TransitClaim {
 
     /// This claim's part of the node's sum.
     const fn counted_bytes(&self) -> u64 {
-        if self.bytes > SMALL_BYTES { self.bytes } else { 0 }
+        if self.bytes > Self::SMALL_BYTES { self.bytes } else { 0 }
     }
 
     /// Whether [`Self::grow`] has failed.

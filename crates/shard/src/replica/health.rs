@@ -1,10 +1,10 @@
 //! Whether a replica could lead its shard now, and what its leader knows about that.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
 use raft::{Group, ReplicaId};
 
+use crate::health::VoterReport;
 use crate::replica::Replica;
 
 /// A replica that has applied all but this many committed entries has caught up.
@@ -27,18 +27,19 @@ impl Replica {
         self.can_write() && !self.is_building_indexes() && !self.shard.checks.is_fenced()
     }
 
-    /// On the leader: records what the voters that have answered report about [`Self::is_fit_to_lead`].
-    pub fn record_fitness(&self, reports: impl IntoIterator<Item = (ReplicaId, bool)>) {
-        let mut known = [BTreeSet::new(), BTreeSet::new()];
-        for (voter, is_fit) in reports {
-            known[usize::from(!is_fit)].insert(voter);
-        }
-        *self.shard.health.reports.lock() = known;
+    /// On the leader: records the reports of the voters that have answered.
+    pub fn record_reports(&self, reports: impl IntoIterator<Item = (ReplicaId, VoterReport)>) {
+        *self.shard.health.reports.lock() = reports.into_iter().collect();
+    }
+
+    /// On the leader: the last report of a voter.
+    pub fn report_of(&self, voter: ReplicaId) -> Option<VoterReport> {
+        self.shard.health.reports.lock().get(&voter).copied()
     }
 
     /// On the leader: whether a voter has reported that it could not lead.
     pub fn is_reported_unfit(&self, voter: ReplicaId) -> bool {
-        self.shard.health.is_reported_fit(voter) == Some(false)
+        self.report_of(voter).is_some_and(|report| !report.is_fit)
     }
 
     /// Ends the time in which index builds count for [`Self::is_building_indexes`], once the replica has caught up.

@@ -3,14 +3,14 @@
 
 use std::rc::Rc;
 
-use commands::{Handler, ScriptCall, ScriptRun, Spec};
+use commands::{Handler, Renames, ScriptCall, ScriptRun, Spec};
 use keyspace::{Context, Keyspace};
 use resp::{Arguments, Reply};
 use scripting::{Dialect, Halt, Host, LogLevel, Run};
 
 use super::callers::Caller;
 use super::rules::{ResolvedScript, ScriptRules, code_of, show_hash};
-use super::{RuledHost, ScriptScope, Scripts, run_module_command, with_engine};
+use super::{RenamingHost, RuledHost, ScriptScope, Scripts, run_module_command, with_engine};
 use crate::pubsub::message::PubSubMessage;
 use crate::pubsub::subscribers::NodeSubscribers;
 use crate::scripts::call_log::{CallLog, LoggedCall};
@@ -55,6 +55,8 @@ pub struct ReadCall<'a> {
     pub monotonic_ns: &'a dyn Fn() -> u64,
     /// The node's Pub/Sub subscriber counts.
     pub subscribers: &'a NodeSubscribers,
+    /// The node's names of commands.
+    pub renames: &'a Renames,
     /// Runs INFO.
     pub stats: &'a Stats,
     /// How much memory the VM may use.
@@ -140,12 +142,13 @@ fn run_lua(host: &mut ReadHost<'_>, reply: &mut Reply) -> Result<(), Halt> {
         now_ms: asked.times_ms.0,
         dialect: Dialect::V3,
         keeps_variables: false,
+        is_dry_run: false,
         memory_bytes_max: asked.memory_bytes_max,
         seed: asked.seed,
         steps_max: u64::MAX,
         watch: Some(Rc::clone(&asked.watch)),
     };
-    with_engine(|engine| engine.run(&run, host, reply))
+    with_engine(|engine| engine.run(&run, &mut RenamingHost::new(host, asked.renames, false), reply))
 }
 
 struct ReadHost<'a> {

@@ -25,6 +25,7 @@ use crate::state::fence::Fence;
 /// The reply if the script is not in the cache.
 pub const NO_SCRIPT: &str = "NOSCRIPT No matching script.";
 pub(crate) const NOT_LOCAL: &str = "ERR Attempted to access a non local key in a cluster node";
+pub(super) const UNKNOWN_COMMAND: &str = "ERR Unknown command called from script";
 const NO_FUNCTION: &str = "ERR Function not found";
 const NO_SUCH_DATABASE: &str = "ERR DB index is out of range";
 const NOT_FROM_SCRIPTS: &str = "ERR This Valkey command is not allowed from script";
@@ -298,7 +299,7 @@ impl ScriptRules {
             Err(commands::CommandError::WrongArity(_)) => {
                 reply.error("ERR Wrong number of args calling command from script")
             }
-            Err(_) => reply.error("ERR Unknown command called from script"),
+            Err(_) => reply.error(UNKNOWN_COMMAND),
         }
         Ok(None)
     }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use commands::{Handler, NodeCommand, ScriptCall, ScriptRun, Spec};
+use commands::{Handler, NodeCommand, Renames, ScriptCall, ScriptRun, Spec};
 use resp::{ArgumentRanges, Arguments, ErrorLine, Protocol, Reply};
 use scripting::{Coroutine, Dialect, Engine, Halt, Host, Libraries, LogLevel, Requester, Run, Suspension};
 use wasm_modules::Modules;
@@ -15,6 +15,7 @@ use super::callers::Caller;
 use super::engine::MEMORY_BYTES_MAX;
 use super::module_commands::{RuledHost, run_module_command};
 use super::read::log;
+use super::renaming::RenamingHost;
 use super::rules::{ResolvedScript, ScriptRules, code_of, show_hash};
 use crate::pubsub::message::PubSubMessage;
 use crate::pubsub::subscribers::NodeSubscribers;
@@ -43,6 +44,8 @@ pub struct ProxiedCall {
     pub protocol: Protocol,
     /// The time in ms since 1970.
     pub now_ms: u64,
+    /// The node's names of commands.
+    pub renames: Arc<Renames>,
     /// Runs INFO.
     pub stats: Arc<Stats>,
     /// How much memory the VM may use.
@@ -155,12 +158,13 @@ fn run_lua(engine: &mut Engine, call: ScriptCall<'_>, host: &mut ProxyHost<'_>, 
         now_ms: asked.now_ms,
         dialect: Dialect::V3,
         keeps_variables: false,
+        is_dry_run: false,
         memory_bytes_max: asked.memory_bytes_max,
         seed: asked.seed,
         steps_max: u64::MAX,
         watch: Some(Rc::clone(&asked.watch)),
     };
-    let outcome = engine.run(&run, host, reply);
+    let outcome = engine.run(&run, &mut RenamingHost::new(host, &asked.renames, false), reply);
     if outcome == Err(Halt::OutOfMemory) {
         *engine = Engine::new(MEMORY_BYTES_MAX);
     }

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use keyspace::{Context, Keyspace};
+use keyspace::{Context, Keyspace, ValueType};
 use resp::ArgumentRanges;
 use slot::Slot;
 
 use super::{AWAIT_MAX_NS, Batch, HOLD_MAX_NS, ServingState, Shard, WriteRefusal};
-use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId, DEMOTED, Denied, UnblockReason, Withdrawn};
+use crate::blocked::{
+    BlockedCommand, BlockedCommands, BlockedId, DEMOTED, Denied, UNSEEN_ELEMENT_BYTES, UnblockReason, Withdrawn,
+};
 use crate::inbox::{Delivery, Route};
 use crate::state::data::Data;
 
@@ -98,8 +100,16 @@ impl Shard {
     /// The caller must pass them to [`Self::make_due`].
     pub(crate) fn ready(&self, keys: &[(u8, Box<[u8]>)], keyspace: &Keyspace) -> Vec<BlockedId> {
         self.with_blocked(|blocked| {
-            let ready = |(database, key): &(u8, Box<[u8]>)| ready_on(blocked, *database, key, keyspace);
-            keys.iter().flat_map(ready).collect()
+            let (mut ready, mut element_bytes) = (Vec::new(), None);
+            for (database, key) in keys {
+                let mut ids = ready_on(blocked, *database, key, keyspace);
+                let commands = ids.iter().filter_map(|id| blocked.get(*id));
+                let estimates = commands.map(|command| estimate_element(command, key, keyspace));
+                element_bytes = estimates.fold(element_bytes, Option::max);
+                ready.append(&mut ids);
+            }
+            blocked.relayed_element_bytes = element_bytes.unwrap_or(blocked.relayed_element_bytes);
+            ready
         })
     }
 
@@ -289,6 +299,21 @@ impl Shard {
             self.deliver_to(route, delivery);
         }
     }
+}
+
+/// Estimates what a blocked command would get: the largest element of a list, or all unread entries of its streams.
+/// `None` for any other key.
+fn estimate_element(command: &BlockedCommand, key: &[u8], keyspace: &Keyspace) -> Option<usize> {
+    let mut context = Context::of_entry(usize::from(command.database), keyspace.clock_ms(), 0);
+    context.no_touch = true;
+    if command.wants == ValueType::Stream {
+        let mut ranges = ArgumentRanges::default();
+        let (spec, arguments) = command.parsed(&mut ranges);
+        return commands::unread_bytes(spec, keyspace, arguments, &context);
+    }
+    let list_bytes = keyspace.key_bytes(&context, key)?;
+    let mean_bytes = list_bytes.checked_div(commands::servable(keyspace, &context, key, ValueType::List))?;
+    Some(list_bytes.min(mean_bytes.max(UNSEEN_ELEMENT_BYTES)))
 }
 
 /// Finds the blocked commands that wait for a key and can be served now, and marks them for a retry.

@@ -87,6 +87,34 @@ impl MemoryReservation {
         fits
     }
 
+    /// Reserves the most that search indexes need for a write of this length, if that fits easily into the headroom.
+    /// Indexes do not count towards `maxmemory`.
+    pub fn reserve_for_indexes(&mut self, shard: &Arc<Shard>, length: usize) -> bool {
+        self.reserve_for_worst_case(shard, shard.headroom.index_bytes_max(length))
+    }
+
+    /// Reserves what values may add by changing their encoding, if that fits below `maxmemory` and into the headroom.
+    pub fn reserve_for_conversions(&mut self, shard: &Arc<Shard>, bytes: u64) -> bool {
+        if bytes == 0 || !shard.memory.is_limited() {
+            return self.reserve_for_worst_case(shard, bytes);
+        }
+        let fits = self.reserve_for_worst_case(shard, bytes) && shard.memory.reserve_for_worst_case(bytes);
+        if fits {
+            self.add(shard, bytes, 0);
+        }
+        fits
+    }
+
+    /// Reserves headroom that a write rarely needs, if that fits easily.
+    pub fn reserve_for_worst_case(&mut self, shard: &Arc<Shard>, bytes: u64) -> bool {
+        match bytes {
+            0 => (),
+            bytes if shard.headroom.reserve_for_worst_case(bytes) => self.add(shard, 0, bytes),
+            _ => return false,
+        }
+        true
+    }
+
     /// Asks whether a command of this length may add data, and reserves memory for it.
     pub fn ask(&mut self, shard: &Arc<Shard>, bytes: usize) -> Admission {
         self.reserve(shard, bytes as u64, false)

@@ -25,9 +25,10 @@ impl Shard {
         }
     }
 
-    /// Sets the Pub/Sub subscriber counts that scripts see while this replica leads. Call it before clients are served;
-    /// only the first call has an effect.
-    pub fn count_subscribers(&self, subscribers: &Arc<NodeSubscribers>) {
+    /// Sets the Pub/Sub subscriber counts and the command names that scripts see while this replica leads. Call it before
+    /// clients are served; only the first call has an effect.
+    pub fn show_to_scripts(&self, subscribers: &Arc<NodeSubscribers>, renames: &Arc<commands::Renames>) {
+        self.observed.renames.get_or_init(|| Arc::clone(renames));
         self.observed.subscribers.get_or_init(|| Arc::clone(subscribers));
     }
 

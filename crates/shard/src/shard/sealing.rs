@@ -50,7 +50,7 @@ pub(crate) struct SealContext {
 impl Shard {
     /// Seals the next batch if one is ready.
     pub(crate) fn seal(self: &Arc<Self>, mut context: SealContext) -> Option<Sealed> {
-        if self.serving_state() != ServingState::Leading {
+        if self.serving_state() != ServingState::Leading || self.is_past_deadline(context.now_ns) {
             return None;
         }
         let mut open = self.open.lock();
@@ -157,6 +157,20 @@ impl Shard {
     /// periodically instead of continuously.
     pub(crate) fn retry(&self) {
         self.open.lock().is_rejected = false;
+    }
+
+    /// Sets a monotonic time from which on a leader's reads and writes wait for the next call. The caller keeps moving
+    /// it, so that a process that was stopped serves nothing before the caller has run again.
+    pub fn serve_until(&self, deadline_ns: Option<u64>) {
+        if self.health.deadline_ns.swap(deadline_ns.unwrap_or(0), Ordering::Relaxed) != 0 {
+            self.due.notify_one();
+        }
+    }
+
+    /// Whether the time of [`Self::serve_until`] has come.
+    #[inline]
+    pub fn is_past_deadline(&self, now_ns: u64) -> bool {
+        (1..=now_ns).contains(&self.health.deadline_ns.load(Ordering::Relaxed))
     }
 
     /// Pauses or resumes sealing, for a leader transfer or a shutdown.

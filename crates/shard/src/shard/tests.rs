@@ -416,7 +416,7 @@ fn a_blocked_command_whose_entry_is_rejected_keeps_its_position() {
 #[test]
 fn subscribers_are_sent_whole_unless_the_previous_entry_counts() {
     let (shard, subscribers) = (shard_with_history().0, Arc::new(crate::NodeSubscribers::default()));
-    shard.count_subscribers(&subscribers);
+    shard.show_to_scripts(&subscribers, &Arc::default());
     shard.formats.allow(crate::SEMANTICS_FORMAT);
     subscribers.add(commands::Subscribed::Channel, b"news");
     let add_scripts = || {

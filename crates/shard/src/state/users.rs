@@ -4,6 +4,7 @@
 use std::fmt;
 
 use bytes::Bytes;
+use resp::Arguments;
 
 /// The reply when proposed users are not newer than the shard's, because another client has changed them.
 pub const USERS_CHANGED: &str = "TRYAGAIN the users have changed";
@@ -15,6 +16,14 @@ pub struct SharedUsers {
     pub version: u64,
     /// The users as `acl::Users::to_stored` has written them. The shard does not interpret them.
     pub payload: Bytes,
+}
+
+impl SharedUsers {
+    /// Reads the array of an entry that replaces the users.
+    pub(crate) fn parse(words: Arguments<'_>) -> Option<Self> {
+        let version = std::str::from_utf8(words.name()).ok()?.parse().ok()?;
+        Some(Self { version, payload: Bytes::copy_from_slice(words.get(1)?) })
+    }
 }
 
 /// Omits the users, because they contain password hashes.

@@ -235,6 +235,7 @@ impl Apply {
     pub(super) fn apply_in(&mut self, mut turn: Turn<'_>, entries: Vec<CommittedEntry<BatchOwner>>) {
         let (shard, last_term) = (turn.shard, entries.last().map_or(0, |entry| entry.id.term));
         let mut owners = Vec::with_capacity(entries.len());
+        let index_room_bytes = turn.data.index_room_bytes();
         for entry in entries {
             owners.extend(self.apply_entry(entry, &mut turn));
         }
@@ -242,7 +243,9 @@ impl Apply {
         let due = if turn.ready.is_empty() { Vec::new() } else { shard.ready(&turn.ready, &turn.data) };
         let report = turn.reporting.finish();
         turn.finish_feed(self.applied_index);
+        let index_growth_bytes = index_room_bytes.saturating_sub(turn.data.index_room_bytes());
         drop(turn);
+        shard.headroom.record_index_growth(index_growth_bytes as u64);
         // Report the changes to the observer BEFORE anybody learns that the entries are applied.
         let gate = shard.report(report);
         // Call this AFTER the data is unlocked, because it locks the open batch.
@@ -342,7 +345,8 @@ impl Apply {
             self.shard.revision.store(data.revision(), Ordering::Relaxed);
             self.shard.clock_ms.store(data.clock_ms(), Ordering::Relaxed);
             self.shard.serves_any.store(data.serves_any(), Ordering::Relaxed);
-            self.shard.headroom.record_indexes(data.has_indexes());
+            self.shard.headroom.record_indexing_factor(search::indexing_factor(&data));
+            self.shard.headroom.record_encodings(data.settings());
             self.shard.has_feed.store(data.feed.is_some(), Ordering::Relaxed);
             self.shard.imported.is_incomplete.store(data.is_incomplete(), Ordering::Relaxed);
             self.shard.imported.is_importing.store(data.import.is_some(), Ordering::Relaxed);

@@ -76,6 +76,7 @@ impl IdleApply {
             || shard.interest() != Interest::default()
             || shard.memory.is_limited()
             || !reclaim.is_idle()
+            || shard.stats.memory.is_short_for_views()
         {
             return Err(entries);
         }

@@ -2,11 +2,14 @@
 
 use std::any::Any;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::mpsc;
 
 use crate::shard::Shard;
+
+/// Values that wait to be freed may take `headroom / PENDING_SHARE`. A single one may take more.
+const PENDING_SHARE: u64 = 8;
 
 /// Something to be freed, with the number of values or keys that INFO counts for it.
 pub(super) struct Garbage {
@@ -19,12 +22,33 @@ pub(super) struct Garbage {
 pub(super) struct Reclaim {
     pub(super) queue: mpsc::Sender<Garbage>,
     pub(super) shard: Arc<Shard>,
+    /// The size of the values that wait to be freed.
+    pub(super) pending_bytes: Arc<AtomicU64>,
+}
+
+/// Counts as pending until it is dropped.
+struct Pending(Arc<AtomicU64>, u64);
+
+impl Drop for Pending {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Ordering::Relaxed);
+    }
 }
 
 impl Reclaim {
     /// Whether no value waits to be freed.
     pub(super) fn is_idle(&self) -> bool {
         self.queue.capacity() == self.queue.max_capacity()
+    }
+
+    /// As [`Self::free`], but frees the values at once if earlier ones take too much of the headroom.
+    pub(super) fn free_values(&self, objects: usize, bytes: u64, what: impl Any + Send) {
+        let earlier_bytes = self.pending_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let garbage = (what, Pending(Arc::clone(&self.pending_bytes), bytes));
+        let bytes_max = self.shard.headroom.local_free_bytes() / PENDING_SHARE;
+        if earlier_bytes == 0 || bytes == 0 || earlier_bytes + bytes <= bytes_max {
+            self.free(objects, garbage);
+        }
     }
 
     pub(super) fn free(&self, objects: usize, what: impl Any + Send) {

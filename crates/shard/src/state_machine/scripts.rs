@@ -17,21 +17,14 @@ use scripting::{Dialect, Halt, Host, LogLevel, Run};
 use super::conflicts::ScriptUndo;
 use super::{Applied, Turn};
 use crate::entry::{ALL_DATABASES, CommandHead, EntryError, Header, Shortage};
+use crate::scripts::local_reads::{LOCAL_READ_IN_MODULE, WRITE_AFTER_LOCAL_READ, is_local_read};
 use crate::scripts::{self, ResolvedScript, RuledHost, ScriptRules, ScriptScope, run_module_command};
 use crate::transaction::{LOCKED, Obstacle};
 
 /// After this time a script is marked as slow, and other threads stop waiting for the data lock that it holds.
 const SLOW_NS: u64 = 2_000_000;
 
-/// Commands whose replies differ between replicas, because they depend on the memory layout or on the reads that a
-/// replica has served.
-const LOCAL_READS: [&str; 4] = ["MEMORY|USAGE", "JSON.DEBUG|MEMORY", "OBJECT|IDLETIME", "OBJECT|FREQ"];
-
-const WRITE_AFTER_LOCAL_READ: &str = "ERR a script cannot write after MEMORY USAGE, OBJECT IDLETIME or OBJECT FREQ, nor after a search, because \
-    their replies differ between replicas: call them outside of the script, and pass the result as an argument";
 const FAILED_AFTER_LOCAL_READ: &str = "ERR the command of a module has failed, and the script keeps its earlier writes";
-const LOCAL_READ_IN_MODULE: &str = "ERR a module that writes cannot call MEMORY USAGE, OBJECT IDLETIME, OBJECT FREQ or a search, because \
-    their replies differ between replicas";
 
 impl Turn<'_> {
     /// Prepares for the scripts of an entry. Sets how many databases they may use, and applies the time and the
@@ -257,7 +250,7 @@ struct ApplyHost<'t, 'a> {
     has_written: bool,
     /// The script has used `math.random`.
     has_used_random: bool,
-    /// The script has called one of [`LOCAL_READS`], or has searched. Its further execution may differ between
+    /// The script has called a command for which [`is_local_read`] holds. Its further execution may differ between
     /// replicas, so it must not change data any more.
     has_read_locally: bool,
 }
@@ -281,6 +274,7 @@ impl ApplyHost<'_, '_> {
             steps_max: scripts::LOGGED_STEPS_MAX,
             watch: Some(Rc::clone(&self.watch)),
             keeps_variables: false,
+            is_dry_run: false,
             memory_bytes_max: usize::MAX,
         };
         scripts::with_engine(|engine| engine.run(&run, self, reply))
@@ -298,7 +292,7 @@ impl ApplyHost<'_, '_> {
     }
 
     fn reads_locally(&self, spec: &Spec) -> bool {
-        self.context.semantics == Semantics::V2 && LOCAL_READS.contains(&spec.name) || spec.reads_index()
+        is_local_read(spec, self.context.semantics)
     }
 
     fn run_data(&mut self, spec: &Spec, command: Arguments<'_>, reply: &mut Reply) {

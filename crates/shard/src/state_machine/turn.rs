@@ -18,15 +18,13 @@ use super::item_hooks::{ItemCursor, ItemHooks};
 use super::prefetch::Prefetcher;
 use super::reclaim::Reclaim;
 use super::reporting::{ReportMark, Reporting};
-use crate::entry::{ALL_DATABASES, EntryKind, Header};
+use crate::entry::{ALL_DATABASES, EXPIRED_KEYS_PER_ENTRY, EntryKind, Header};
 use crate::exactly_once::marker::Marker;
 use crate::pubsub::message::PubSubMessage;
 use crate::scripts::{Caller, Functions};
 use crate::shard::Shard;
 use crate::state::data::Data;
 
-/// The most expired keys that are removed before the commands of one entry. Later entries remove the rest.
-const EXPIRED_KEYS_PER_ENTRY: usize = 64;
 /// Waiting readers get the lock after this many commands, or after `TURN_NS`.
 const COMMANDS_PER_TURN: u32 = 64;
 /// The time after which waiting readers get the lock, even if fewer commands have run.
@@ -157,6 +155,7 @@ impl<'a> Turn<'a> {
 
     /// The context of the next command of an entry.
     pub(super) fn context(&self, position: &mut EntryPosition, database: u8) -> Context {
+        self.shard.stats.memory.maybe_await_views(self.clock, !self.keeps_lock);
         let mut context = position.context(&self.data, database);
         context.no_touch = self.no_touch;
         context
@@ -181,7 +180,9 @@ impl<'a> Turn<'a> {
         }
         if !effects.discarded.is_empty() || !effects.flushed.is_empty() || !effects.indexes.is_empty() {
             let flushed: usize = effects.flushed.iter().map(|database| database.key_count()).sum();
-            self.reclaim.free(effects.discarded.len() + flushed, (effects.discarded, effects.flushed, effects.indexes));
+            let bytes = effects.discarded.iter().map(|value| value.allocated_bytes() as u64).sum();
+            let objects = effects.discarded.len() + flushed;
+            self.reclaim.free_values(objects, bytes, (effects.discarded, effects.flushed, effects.indexes));
         }
     }
 

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use keyspace::Context;
 use resp::{ArgumentRanges, Arguments, Reply, parse_stored, write_command};
 
@@ -15,14 +14,10 @@ use crate::state::users::SharedUsers;
 
 /// Applies an entry that replaces all ACL users. Returns false if the entry's version is not newer than the shard's.
 pub(super) fn replace_users(settings: &mut ShardSettings, reader: &mut Reader<'_>) -> Result<bool, EntryError> {
-    let words = reader.array()?;
-    let version = std::str::from_utf8(words.name()).ok().and_then(|text| text.parse().ok());
-    let (Some(version), Some(payload)) = (version, words.get(1)) else {
-        return Err(EntryError::Malformed("users without a version"));
-    };
-    let is_news = version > settings.users.version;
+    let users = SharedUsers::parse(reader.array()?).ok_or(EntryError::Malformed("users without a version"))?;
+    let is_news = users.version > settings.users.version;
     if is_news {
-        settings.users = SharedUsers { version, payload: Bytes::copy_from_slice(payload) };
+        settings.users = users;
     }
     Ok(is_news)
 }

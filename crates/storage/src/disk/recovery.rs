@@ -28,8 +28,9 @@ pub(crate) struct Recovered {
 
 impl Recovered {
     /// Opens or creates the journal and the tree, and applies the journal's newer records to the tree. `fresh` means
-    /// that the directory was never used; otherwise sled's file must exist.
-    pub(crate) fn open(options: &Options, fresh: bool) -> Result<Self, Error> {
+    /// that the directory was never used; otherwise sled's file must exist. `was_killed` means that only the last
+    /// process has ended, so that the files have everything that it wrote.
+    pub(crate) fn open(options: &Options, fresh: bool, was_killed: bool) -> Result<Self, Error> {
         let (path, journal_dir) = (options.dir.join("raft"), options.dir.join("journal"));
         let db_file = path.join("db");
         if !fresh && !db_file.is_file() {
@@ -51,7 +52,11 @@ impl Recovered {
             }
             Some(_) => {
                 let (held, start) = read_held(&db, &path)?;
-                (replay(&journal_dir, &path, held, start, &db)?, start)
+                let last = replay(&journal_dir, &path, held, start, &db)?;
+                if was_killed {
+                    journal::refuse_hole(&journal_dir, last, start)?;
+                }
+                (last, start)
             }
         };
         // Read the version again, because a record may have changed it.

@@ -19,7 +19,7 @@ fn open(dir: &TestDir) -> Disk {
 }
 
 fn open_with(options: &Options) -> Disk {
-    Disk::start(Recovered::open(options, !options.dir.exists()).unwrap(), options, Pins::default()).unwrap()
+    Disk::start(Recovered::open(options, !options.dir.exists(), false).unwrap(), options, Pins::default()).unwrap()
 }
 
 fn write(disk: &mut Disk, key: u64, length: usize) {
@@ -271,7 +271,7 @@ fn a_newer_layout_is_refused() {
     disk.db.insert(keys::FORMAT_KEY, keys::encode_format(keys::FORMAT + 1)).unwrap();
     disk.db.flush().unwrap();
     drop(disk);
-    let error = Recovered::open(&options(&dir), false).err().unwrap();
+    let error = Recovered::open(&options(&dir), false, false).err().unwrap();
     assert!(matches!(error, Error::Newer { .. }), "{error}");
 }
 

@@ -57,6 +57,17 @@ pub(crate) fn replay(
     Ok(last)
 }
 
+/// Fails if a valid record follows the invalid one at which the journal ends. Only a power cut leaves such a hole, so the
+/// caller must know that there was none. `last` is the result of [`replay`].
+pub(crate) fn refuse_hole(dir: &Path, last: u64, start: u64) -> Result<(), Error> {
+    let Some(turn) = take_newest(&mut heads(dir)?)? else { return Ok(()) };
+    let is_end = |number: &u64| *number == last + 1 && turn.generation >> TURN_BITS == start;
+    match turn.torn_record().filter(is_end).filter(|number| turn.number_after_torn() == Some(number + 1)) {
+        Some(number) => Err(Error::damaged(&turn.path, format!("the checksum of record {number} is wrong"))),
+        None => Ok(()),
+    }
+}
+
 /// Calls `take` with the number and the changes of each record of the last two turns, in order.
 pub(crate) fn each_recent(dir: &Path, mut take: impl FnMut(u64, &[u8])) -> Result<(), Error> {
     let mut heads = heads(dir)?;
@@ -131,6 +142,13 @@ impl Turn {
         }
         turn.end = at;
         Ok(turn)
+    }
+
+    /// The number of the valid record of this turn that follows the first invalid one, if there is one.
+    fn number_after_torn(&self) -> Option<u64> {
+        let (.., length) = decode_head(self.bytes.get(self.end..)?.first_chunk::<HEAD_BYTES>()?);
+        let next = record_at(&self.bytes, (self.end + HEAD_BYTES).checked_add(usize::try_from(length).ok()?)?)?;
+        (next.generation == self.generation).then_some(next.number)
     }
 
     /// The number of an invalid record that continues the valid ones, if there is one.

@@ -66,6 +66,9 @@ impl SledVerifier {
         if let Some(path) = self.shared.watchdog.get().and_then(Watchdog::moved_file) {
             return Ok(IndexVerdict::Damaged(format!("{} was moved, replaced or deleted", path.display())));
         }
+        if let Some(watchdog) = self.shared.watchdog.get() {
+            watchdog.check_permissions().and_then(|()| watchdog.repair_small_files())?;
+        }
         let path = self.raft.join("db");
         let bytes = std::fs::metadata(&path)?.len();
         if bytes > trial::FILE_BYTES_MAX {

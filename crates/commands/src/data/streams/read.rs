@@ -189,6 +189,20 @@ pub(crate) fn with_bounded_count(arguments: Arguments<'_>) -> Option<Vec<u8>> {
     Some(raw)
 }
 
+/// Estimates the size of the reply that a call of XREADGROUP would get now, from each stream's last entry.
+pub(crate) fn unread_bytes(k: &Keyspace, arguments: Arguments<'_>, context: &Context) -> Option<usize> {
+    let request = Request::parse(&mut Args::new(arguments, 1), context, true).ok()?;
+    let (group, _) = request.group?;
+    let of_stream = |&(key, _): &(&[u8], &[u8])| {
+        let stream = k.read::<StreamValue>(context, key).ok()??;
+        let lag = stream.lag(stream.group(group)?).and_then(|lag| usize::try_from(lag).ok());
+        let entry_bytes: usize = stream.last()?.fields().map(|(field, value)| field.len() + value.len()).sum();
+        let count = lag.unwrap_or(usize::MAX).min(stream.entry_count()).min(request.count);
+        Some(count.saturating_mul(ID_BYTES + entry_bytes))
+    };
+    request.streams.iter().filter_map(of_stream).reduce(usize::saturating_add)
+}
+
 /// Whether a call of XREADGROUP would get a reply now: stream entries or an error.
 pub(super) fn has_reply(k: &Keyspace, arguments: Arguments<'_>, context: &Context) -> bool {
     let Ok(request) = Request::parse(&mut Args::new(arguments, 1), context, true) else { return true };

@@ -67,10 +67,7 @@ impl Request {
             Self::FunctionsVersion(group) => out.about(26, *group),
             Self::Settings(group, lines) => out.about_bytes(40, *group, lines),
             Self::Import(group, keys) => out.about_bytes(50, *group, keys),
-            Self::SlotBytes(group, slots) => {
-                out.about(51, *group);
-                out.text(slots);
-            }
+            Self::SlotBytes(group, slots) => out.about_text(51, *group, slots),
             Self::CheckCapacity(group, bytes) => out.about_number(52, *group, *bytes),
             Self::FeedConsumed(group, id) => out.about_bytes(60, *group, id),
             Self::ModulesVersion => out.u8(46),
@@ -79,6 +76,7 @@ impl Request {
             Self::Follow(member) => out.with_member(70, member),
             Self::Profile => out.u8(71),
             Self::FreeMemory => out.u8(75),
+            Self::SecondMaster { group, sender, leads } => out.second_master(*group, sender, *leads),
             Self::Health(group) => out.about(73, *group),
             Self::Check { group, id, version, query } => out.check(*group, *id, *version, query),
             Self::Promote(group) => out.about(72, *group),
@@ -137,6 +135,7 @@ impl Request {
             70 => Self::Follow(read.member()?),
             71 => Self::Profile,
             75 => Self::FreeMemory,
+            76 => Self::SecondMaster { group: read.group()?, sender: read.text()?, leads: read.flag()? },
             72 => Self::Promote(read.group()?),
             73 => Self::Health(read.group()?),
             74 => {
@@ -176,8 +175,9 @@ impl Answer {
             Self::Configured(outcome) => out.with_bytes(41, outcome),
             Self::Profile(profile) => out.profile(profile),
             Self::Recoveries(known) => out.recoveries(known),
-            Self::Health { capacity_bytes, data_bytes, is_fit } => out.health([*capacity_bytes, *data_bytes], *is_fit),
+            Self::Health { capacity_bytes, data_bytes, report } => out.health([*capacity_bytes, *data_bytes], *report),
             Self::Check(reply) => out.check_reply(reply),
+            Self::SecondMaster { address, serves } => out.with_flag(18, address, *serves),
             Self::NotNow => out.with_text(2, ""),
             Self::Refused(why) => out.with_text(3, why),
             Self::LacksCapacity(why) => out.with_text(13, why),
@@ -268,8 +268,9 @@ impl Answer {
             20 => Self::Report(read.rest()),
             41 => Self::Configured(read.rest()),
             15 => Self::Recoveries(read.recoveries()?),
-            16 => Self::Health { capacity_bytes: read.u64()?, data_bytes: read.u64()?, is_fit: read.flag()? },
+            16 => Self::Health { capacity_bytes: read.u64()?, data_bytes: read.u64()?, report: read.report()? },
             17 => Self::Check(read.check_reply()?),
+            18 => Self::SecondMaster { address: read.text()?, serves: read.flag()? },
             14 => Self::Profile(read.profile()?),
             10 => Self::Acknowledged(if read.flag()? { Some(read.log_id()?) } else { None }),
             _ => return None,
@@ -328,6 +329,12 @@ impl Writer {
         self.bytes(bytes);
     }
 
+    /// Writes a message with a group id and a text.
+    fn about_text(&mut self, kind: u8, group: GroupId, text: &str) {
+        self.about(kind, group);
+        self.text(text);
+    }
+
     fn failed(&mut self, FailedNodes { cluster, term, failed }: &FailedNodes) {
         self.about_number(11, *cluster, *term);
         self.u16(u16::try_from(failed.len()).expect("a cluster has at most 1000 nodes"));
@@ -345,15 +352,25 @@ impl Writer {
         self.text(text);
     }
 
+    fn with_flag(&mut self, tag: u8, text: &str, flag: bool) {
+        self.with_text(tag, text);
+        self.u8(u8::from(flag));
+    }
+
+    fn second_master(&mut self, group: GroupId, sender: &str, leads: bool) {
+        self.about_text(76, group, sender);
+        self.u8(u8::from(leads));
+    }
+
     fn with_member(&mut self, kind: u8, member: &Member) {
         self.u8(kind);
         self.member(member);
     }
 
-    fn health(&mut self, sizes: [u64; 2], is_fit: bool) {
+    fn health(&mut self, sizes: [u64; 2], report: shard::VoterReport) {
         self.u8(16);
         sizes.into_iter().for_each(|bytes| self.u64(bytes));
-        self.u8(u8::from(is_fit));
+        self.bytes(&[u8::from(report.is_fit), report.unreached_count]);
     }
 
     fn check(&mut self, group: GroupId, id: u64, version: u8, query: &shard::CheckQuery) {
@@ -408,6 +425,10 @@ impl Writer {
 impl<'a> Reader<'a> {
     fn open(bytes: &'a [u8]) -> Option<Self> {
         Self::versioned(bytes, VERSION)
+    }
+
+    fn report(&mut self) -> Option<shard::VoterReport> {
+        Some(shard::VoterReport { is_fit: self.flag()?, unreached_count: self.u8()? })
     }
 
     fn profile(&mut self) -> Option<Profile> {

@@ -46,11 +46,18 @@ pub(crate) struct BackendContext {
     version: AtomicU64,
     /// The version of the context that the session has last taken.
     seen_version: AtomicU64,
+    /// Counts the replies to the current request, if they are large.
+    pub(crate) replies: Mutex<Option<shard::TransitClaim>>,
 }
 
 impl BackendContext {
     pub(crate) fn new(client_context: ClientContext) -> Self {
-        Self { client_context: Mutex::new(client_context), version: AtomicU64::new(1), seen_version: AtomicU64::new(0) }
+        Self {
+            client_context: Mutex::new(client_context),
+            version: AtomicU64::new(1),
+            seen_version: AtomicU64::new(0),
+            replies: Mutex::default(),
+        }
     }
 
     /// Returns the client context if the backend has set it since the last call.

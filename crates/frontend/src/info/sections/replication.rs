@@ -96,6 +96,7 @@ pub(super) fn raft(node: &Service, lines: &mut Lines) {
     // The voters that run in Sentinels and serve no clients.
     let hidden = status.voters.values().filter(|voter| !node.control.is_shown(voter));
     lines.add("raft_hidden_voters", hidden.map(|voter| voter.peer_address.as_str()).collect::<Vec<_>>().join(" "));
+    lines.add("raft_unreached_followers", node.control.unreached_follower_count(&home));
     if home.leads() {
         let silent = status.voters.iter().filter(|(_, voter)| !node.control.can_acknowledge(&home, voter));
         let silent: Vec<String> = silent.map(|(_, voter)| node.control.client_address(voter)).collect();

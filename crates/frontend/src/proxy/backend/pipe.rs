@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use resp::ReplyEnds;
+use shard::TransitClaim;
 use tokio::io::{AsyncReadExt, AsyncWrite, DuplexStream};
 use topology::ShardId;
 
 use super::Busy;
+use super::pacing::Pacing;
 use crate::client::registry::Client;
 use crate::proxy::compat::without_markers;
 use crate::proxy::message::{Progress, Run};
@@ -21,6 +23,8 @@ use crate::proxy::message::{Progress, Run};
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 /// One read takes about this many bytes.
 const READ_BYTES: usize = 16 << 10;
+/// From this length on, the buffer for replies grows by a quarter.
+const DOUBLED_BYTES_MAX: usize = 1 << 20;
 
 /// The pipe to one backend connection, with the commands and replies that are in transit.
 pub(super) struct BackendPipe {
@@ -38,6 +42,18 @@ pub(super) struct BackendPipe {
     shard: ShardId,
     wants_markers: bool,
     lifetime_ms: Option<u32>,
+}
+
+/// An answer that counts against the node's memory until it is sent.
+struct CountedAnswer {
+    answer: Bytes,
+    _claim: TransitClaim,
+}
+
+impl AsRef<[u8]> for CountedAnswer {
+    fn as_ref(&self) -> &[u8] {
+        &self.answer
+    }
 }
 
 impl BackendPipe {
@@ -69,10 +85,10 @@ impl BackendPipe {
 
     /// Collects replies until all have arrived or `wait_ms` has passed, and returns the answer for the proxy.
     pub(super) async fn collect_replies(mut self: Box<Self>, busy: Busy<'_>, wait_ms: u32) -> Bytes {
-        let ending = Arc::clone(&busy.ending);
+        let (ending, pacing) = (Arc::clone(&busy.ending), &busy.backend.pacing);
         let moved = tokio::select! {
             biased;
-            moved = tokio::time::timeout(Duration::from_millis(wait_ms.into()), self.transfer()) => moved,
+            moved = tokio::time::timeout(Duration::from_millis(wait_ms.into()), self.transfer(pacing)) => moved,
             () = ending.notified() => return Progress::Closed.with(b""),
         };
         match moved {
@@ -97,14 +113,39 @@ impl BackendPipe {
             self.rest = self.take_output().into();
         }
         let piece = self.rest.split_to(self.rest.len().min(ANSWER_BYTES_MAX));
-        let answer = if self.rest.is_empty() { Progress::Done.with(&piece) } else { Progress::More.with(&piece) };
+        let copy = || if self.rest.is_empty() { self.last_answer(&piece) } else { Progress::More.with(&piece) };
+        let answer = pacing.run(piece.len(), copy).await;
         busy.backend.put_back(self, busy);
         answer
     }
 
+    fn last_answer(&mut self, piece: &[u8]) -> Bytes {
+        // An empty rest still holds the buffer of all replies.
+        self.rest = Bytes::new();
+        let answer = Progress::Done.with(piece);
+        match self.client.backend_context.as_ref().and_then(|context| context.replies.lock().take()) {
+            Some(claim) => Bytes::from_owner(CountedAnswer { answer, _claim: claim }),
+            None => answer,
+        }
+    }
+
+    /// Makes room for the next read. The node counts the replies but not the spare capacity, so a large buffer does not
+    /// double. Without the memory, it drops the replies, whose outcome the proxy then takes as unknown.
+    fn grow_output(&mut self) -> io::Result<()> {
+        let length = self.output.len();
+        let reserved = match length < DOUBLED_BYTES_MAX {
+            true => self.output.try_reserve(READ_BYTES),
+            false => self.output.try_reserve_exact(length / 4),
+        };
+        reserved.map_err(|_| {
+            self.output = Vec::new();
+            io::ErrorKind::OutOfMemory.into()
+        })
+    }
+
     /// Writes and reads, whichever is possible, until all replies have arrived. If the future is dropped early, a later
     /// call continues.
-    async fn transfer(&mut self) -> io::Result<()> {
+    async fn transfer(&mut self, pacing: &Pacing) -> io::Result<()> {
         loop {
             while self.awaited > 0 && self.ends.next(&self.output).is_some() {
                 self.awaited -= 1;
@@ -112,7 +153,9 @@ impl BackendPipe {
             if self.awaited == 0 {
                 return Ok(());
             }
-            self.output.reserve(READ_BYTES);
+            if self.output.capacity() - self.output.len() < READ_BYTES {
+                pacing.run(self.output.len(), || self.grow_output()).await?;
+            }
             let Self { pipe, input, output, .. } = self;
             let bytes = poll_fn(|context| {
                 while !input.is_empty() {

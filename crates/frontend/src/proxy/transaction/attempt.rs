@@ -14,17 +14,14 @@ use topology::ShardId;
 
 use super::sender::{StepSender, count_of, is_status, latest_time};
 use super::step::{AttemptId, Decision, RunReply, RunStep, Step, WATCH_FAILED};
-use super::{BYTES_MAX, KEYS_MAX, Stop, TOO_MANY_BYTES, TOO_MANY_KEYS};
+use super::{BYTES_MAX, KEYS_MAX, RUN_TIME_MAX, Stop, TOO_MANY_BYTES, TOO_MANY_KEYS, TOO_SLOW};
 use crate::proxy::queue::null_array;
 
-/// The longest time that an attempt may take to run its commands.
-pub(super) const RUN_TIME_MAX: Duration = Duration::from_secs(30);
 /// Time stands still in a workspace. So that all shards have about the same time, an attempt opens its workspaces within
 /// this time, or starts again.
 const OPEN_WITHIN: Duration = Duration::from_millis(100);
 /// An attempt that is late for more shards than this opens all shards at the start of the next one.
 const LATE_SHARDS_MAX: usize = 2;
-const TOO_SLOW: &str = "ERR a transaction across shards may run for 30 seconds at most: nothing was changed";
 
 /// The keys that the attempts of a transaction have used.
 #[derive(Default)]

@@ -8,7 +8,8 @@ use resp::Protocol;
 use shard::{Caller, Operation, PubSubMessage};
 use tokio::time::Instant;
 
-use super::attempt::{Attempt, RUN_TIME_MAX, UsedKeys};
+use super::RUN_TIME_MAX;
+use super::attempt::{Attempt, UsedKeys};
 use super::execute::Executor;
 use super::script::Scripts;
 use super::sender::StepSender;

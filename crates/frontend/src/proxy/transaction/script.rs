@@ -208,6 +208,7 @@ pub(super) async fn run(
         seed: node.control.random.next_u64(),
         caller: scripts.caller.clone(),
         subscribers: Arc::clone(&node.notifier.subscriber_index.for_scripts),
+        renames: Arc::clone(&node.auth.renames),
         stats: Arc::clone(&node.stats),
         memory_bytes_max,
         watch: Rc::new(move || (watched.is_killed() || watched_time.total_ns() > COMPUTE_MAX_NS).then_some(Halt::Slow)),

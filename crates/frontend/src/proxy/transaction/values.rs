@@ -79,7 +79,8 @@ impl Copies<'_> {
         let (Command { operation, spec, arguments }, home) = (command, self.node.control.home());
         let mut context = command.context(NOW_MS);
         context.working_bytes_max = home.shard.working_bytes_max();
-        let needed_bytes = commands::allocation_estimate(spec, &self.keyspace, arguments, &context);
+        let needed_bytes = commands::allocation_estimate(spec, &self.keyspace, arguments, &context)
+            .map_err(|_| Stop::refused(commands::TooMuchWork::ERROR))?;
         if needed_bytes > UNMEASURED_BYTES {
             self.node.stats.memory.measure();
         }

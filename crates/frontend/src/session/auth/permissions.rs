@@ -108,6 +108,15 @@ impl Session {
         }
     }
 
+    /// Limits a query to the keys that the user may read, which no check of the arguments can do. `None` if the user may
+    /// read all keys.
+    pub(crate) fn restricted_query(&self, spec: &Spec, arguments: Arguments<'_>, database: usize) -> Option<Vec<u8>> {
+        let user = self.login.user();
+        // The proxy has limited the query of a backend connection.
+        (!self.client.is_backend() && !user.may_read_all_keys(spec, arguments, database))
+            .then(|| commands::restrict_query(arguments, &user.readable_keys(spec, arguments, database)))
+    }
+
     /// For EXEC on a backend connection: why this node's rules do not let a queued script begin.
     pub(crate) fn forwarded_script_refusal(&self) -> Option<String> {
         let is_restricted = self.client.is_backend() && !self.login.user().is_unrestricted();
@@ -149,10 +158,7 @@ fn asker_of(multi: &MultiState) -> Asker {
 /// Redis ACL file cannot name SHARDJOIN, so these permissions imply it, unless the user's rules have `-shardjoin`. That
 /// is safe because SHARDJOIN only opens the peer port, which requires the peers' secret.
 pub(crate) fn may_join_shard(login: &Login, spec: &Spec, arguments: Arguments<'_>) -> bool {
-    let allows = |name: &&str| {
-        commands::lookup(name.as_bytes()).is_some_and(|right| login.user().check(right, arguments, 0).is_ok())
-    };
     matches!(spec.handler, Handler::Node(NodeCommand::ShardJoin))
-        && ["PSYNC", "SLAVEOF", "REPLICAOF"].iter().any(allows)
-        && !login.user().line().split(|byte| b" ()".contains(byte)).any(|rule| rule == b"-shardjoin")
+        && login.user().may_call_any(&["PSYNC", "SLAVEOF", "REPLICAOF"], arguments)
+        && !login.user().has_rule(|rule| rule == b"-shardjoin")
 }

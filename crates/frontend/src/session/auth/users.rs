@@ -1,5 +1,7 @@
 //! The ACL command, and the changes of users that it makes on all nodes.
 
+use std::time::Duration;
+
 use acl::Users;
 use commands::AclCommand;
 use raft::Clock;
@@ -126,7 +128,11 @@ pub(crate) async fn finish_user_change(
     change: &UserChange,
     reply: &mut Reply,
 ) {
-    match change_users(node, replica, proxy, change).await {
+    let done = change_users(node, replica, proxy, change).await;
+    if let (Ok(_), UserChange::Load(users)) = (&done, change) {
+        node.config.record_file_users(users);
+    }
+    match done {
         Ok(Done::Ok) => reply.ok(),
         Ok(Done::Count(count)) => reply.count(count),
         Err(why) => reply.error(why),
@@ -140,16 +146,33 @@ pub(crate) async fn change_users(
     proxy: &ProxyState,
     change: &UserChange,
 ) -> Result<Done, ErrorLine> {
+    let next = |users: &Users| match made_by_other_node(node, proxy, change, users) {
+        Some(made) => Ok(made),
+        None => change.apply(users, &node.config.current()),
+    };
+    commit_users(node, replica, next).await
+}
+
+/// Makes the edits of the users in the node's files apply on all nodes.
+pub(crate) async fn share_user_edits(node: &Service) -> Result<(), ErrorLine> {
+    commit_users(node, &node.control.home(), |users| Ok((users.clone(), Done::Ok))).await.map(drop)
+}
+
+/// Replaces the shared users with what `change` makes of this node's users, which include the edits in its files.
+async fn commit_users(
+    node: &Service,
+    replica: &Replica,
+    change: impl Fn(&Users) -> Result<(Users, Done), ErrorLine>,
+) -> Result<Done, ErrorLine> {
     let (config, control) = (&node.config, &node.control);
     for _ in 0..TRIES_MAX {
         // Read the version BEFORE the users, so that the users have at least this version.
         let version = control.users_version();
-        let users = config.users();
-        let (next, done) = match made_by_other_node(node, proxy, change, &users) {
-            Some(made) => made,
-            None => change.apply(&users, &config.current())?,
-        };
-        let is_news = next != *users;
+        let (users, has_new_edits) = config.users_with_edits();
+        let (next, done) = change(&users)?;
+        // Until the first change, each server has the users of its own files, and the others lack its edits.
+        let has_unshared_edits = version == 0 && config.has_user_edits() && control.has_peers();
+        let is_news = next != users || has_new_edits || has_unshared_edits;
         let stored = next.to_stored();
         if !replica.shard.headroom.admits_metadata(stored.len()) && stored.len() > users.to_stored().len() {
             return Err(shard::NODE_OOM.into());
@@ -158,13 +181,28 @@ pub(crate) async fn change_users(
             true => control.replace_users(replica, version + 1, &stored).await,
             false => control.are_users_newest(replica, version).await,
         };
+        if matches!(is_done, Err(control::NotDone::NoMajority)) && !control.is_loaded() {
+            return Err(crate::error_reply::LOADING.into());
+        }
         if is_done.map_err(error_line)? {
+            config.drop_user_edits();
             control.users_are_everywhere(version + u64::from(is_news)).await;
+            await_saved(config).await;
             node.auth.user_changes.acknowledge(&next);
             return Ok(done);
         }
     }
     Err(CHANGED.into())
+}
+
+/// Waits until this node has saved its users. After a crash, that copy decides who may log in while the data is loaded.
+async fn await_saved(config: &config::Config) {
+    const POLL_EVERY: Duration = Duration::from_millis(1);
+    const POLLS_MAX: usize = 1000;
+    let version = config.users_version();
+    for _ in (0..POLLS_MAX).take_while(|_| config.is_saving_users(version)) {
+        tokio::time::sleep(POLL_EVERY).await;
+    }
 }
 
 /// Detects that a cluster client has already made `change` through another node, and returns its result. This node then

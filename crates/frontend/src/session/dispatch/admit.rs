@@ -7,6 +7,7 @@ use super::http::{is_http, warn_of_http};
 use super::startup::{master_elsewhere, waits_for_modules, waits_for_start};
 use crate::client::registry::Client;
 use crate::error_reply::exec_abort;
+use crate::routing::fan_out::is_about_all_keys;
 use crate::service::Service;
 use crate::session::auth::login::Login;
 use crate::session::auth::permissions::may_join_shard;
@@ -42,7 +43,10 @@ impl Session {
         }
         check_authenticated(&self.login, spec)?;
         self.check_enabled(spec)?;
-        self.check_loaded(spec, arguments)?;
+        match self.node.control.superseded_by() {
+            Some(rival) => self.check_superseded(spec, rival)?,
+            None => self.check_loaded(spec, arguments)?,
+        }
         if !may_join_shard(&self.login, spec, arguments) {
             self.user_refusal(spec, arguments, exchange.must_wait()).map_or(Ok(()), Err)?;
         }
@@ -54,9 +58,23 @@ impl Session {
             return Err(Stop::Wait(Next::PauseEnd));
         }
         if self.proxy.is_proxy_client() {
-            return Ok(());
+            return Ok(self.check_coverage(spec)?);
         }
         self.routing.redirection(&self.node, &self.replica, spec).map_or(Ok(()), |redirect| Err(redirect.into()))
+    }
+
+    /// On the proxy port: rejects a read of all keys while only some slots have a master. The other keys may be on
+    /// masters that have not met this one yet.
+    fn check_coverage(&self, spec: &Spec) -> Result<(), Rejection> {
+        if spec.has_keys() || spec.is_logged() || !is_about_all_keys(spec) {
+            return Ok(());
+        }
+        let snapshot = self.node.routing_table.routing_snapshot();
+        let required = snapshot.adapter.as_ref().filter(|adapter| adapter.settings().full_coverage);
+        match required.map(|adapter| adapter.view().coverage().assigned) {
+            Some(assigned) if (1..usize::from(slot::SLOT_COUNT)).contains(&assigned) => Err(Rejection::Uncovered),
+            _ => Ok(()),
+        }
     }
 
     /// Rejects the commands that are disabled for this client regardless of its ACL rules.
@@ -73,6 +91,17 @@ impl Session {
             return Err(Rejection::MonitorUsesKeys);
         }
         Ok(())
+    }
+
+    /// On a server that another master has superseded: rejects the commands on data. If the data is loaded, an
+    /// operator can still save it.
+    #[cold]
+    fn check_superseded(&self, spec: &Spec, rival: control::Rival) -> Result<(), Rejection> {
+        let is_on_data = spec.has_keys() || spec.uses_data() || spec.may_write_by_script();
+        let is_available = spec.flags.contains(Flags::LOADING)
+            || matches!(spec.handler, Handler::Node(commands::NodeCommand::ReplicaOf))
+            || self.node.is_serving_from(&self.replica);
+        if is_available && !is_on_data { Ok(()) } else { Err(Rejection::Superseded(Box::new(rival))) }
     }
 
     /// While the data is not loaded: rejects a command, or redirects it if its slot has another master.

@@ -9,7 +9,6 @@ use commands::Spec;
 use keyspace::{Context, Keyspace};
 use raft::Clock;
 use resp::{ArgumentRanges, Arguments, Reply};
-use tokio::sync::oneshot;
 
 use crate::query_attempt::{Attempt, Retry};
 use crate::session::{Deferred, Exchange, Next, Session};
@@ -57,24 +56,22 @@ impl Session {
     }
 
     pub(crate) async fn finish_query(&self, query: SlowQuery, exchange: &mut Exchange) {
+        let view = self.node.stats.memory.open_view();
         let turn = Arc::clone(&self.node.queries.turns).acquire_owned().await;
         let (node, client, protocol) = (Arc::clone(&self.node), Arc::clone(&self.client), exchange.reply.protocol());
         let shard = Arc::clone(&self.replica.shard);
-        let (done, ended) = oneshot::channel();
-        let run = async move {
+        let work = move || {
             let (SlowQuery { spec, raw, keyspace, context, began_ns }, mut ranges) = (query, ArgumentRanges::default());
             let arguments = resp::parse_stored(&raw, &mut ranges).expect("it was a command that decoded");
             let (attempt, mut reply) =
                 (Attempt::until_timeout(&node, &client, began_ns).on(&shard, spec), Reply::new(protocol));
             commands::run_query(spec, &keyspace, arguments, &context, &attempt, &mut reply);
-            // The client may have gone.
-            drop((done.send(reply), turn));
+            (reply, (turn, keyspace, view))
         };
-        let started = self.node.queries.threads.submit(Box::new(move || Box::pin(run)));
-        match (started, ended.await) {
-            (_, Ok(reply)) => exchange.reply.raw(reply.as_bytes()),
-            (Err(why), _) => exchange.reply.error(format!("ERR no thread could be started for the query: {why}")),
-            (Ok(()), Err(_)) => exchange.reply.error("ERR the node is stopping"),
+        match self.node.queries.run_on_thread(work).await {
+            Ok(Some(reply)) => exchange.reply.raw(reply.as_bytes()),
+            Err(why) => exchange.reply.error(format!("ERR no thread could be started for the query: {why}")),
+            Ok(None) => exchange.reply.error("ERR the node is stopping"),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use commands::Spec;
 use keyspace::{Context, Keyspace};
 use resp::{ArgumentRanges, Arguments, ErrorLine, Protocol, Reply, parse_stored};
-use tokio::sync::oneshot;
+use shard::ViewGuard;
 
 use crate::queries::THREADS_MAX;
 use crate::session::read_access::ReadRight;
@@ -22,6 +22,8 @@ pub(crate) struct SlowRead {
     spec: &'static Spec,
     raw: Vec<u8>,
     keyspace: Keyspace,
+    /// After `keyspace`, so that it is dropped later.
+    _view: ViewGuard,
     context: Context,
     right: ReadRight,
     is_scan: bool,
@@ -64,6 +66,7 @@ impl Session {
             spec,
             raw: arguments.raw().to_vec(),
             keyspace: keyspace.copy_to_read(),
+            _view: self.node.stats.memory.open_view(),
             context,
             right,
             is_scan,
@@ -114,14 +117,11 @@ impl Session {
         let share_bytes = (shard.reply_bytes_max() / divisor).min(SHARE_BYTES_MAX);
         let is_limited_by_share = !is_alone && share_bytes < read.reply_bytes_max;
         reply.set_limit(if is_limited_by_share { share_bytes } else { read.reply_bytes_max });
-        let (done, ended) = oneshot::channel();
-        let run = async move {
+        let work = move || {
             let is_done = read.run(is_alone, &mut reply) && !(is_limited_by_share && reply.has_overflowed());
-            // The client may have gone.
-            drop((done.send((read, is_done.then_some(reply))), turns));
+            ((read, is_done.then_some(reply)), turns)
         };
-        let started = self.node.queries.threads.submit(Box::new(move || Box::pin(run)));
-        started.map_err(|why| ErrorLine::err(format!("no thread could be started for the command: {why}")))?;
-        ended.await.map_err(|_| "ERR the node is stopping".into())
+        let no_thread = |why| ErrorLine::err(format!("no thread could be started for the command: {why}"));
+        self.node.queries.run_on_thread(work).await.map_err(no_thread)?.ok_or_else(|| "ERR the node is stopping".into())
     }
 }

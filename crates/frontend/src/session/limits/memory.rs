@@ -1,7 +1,8 @@
 //! Commands that add data while the shard is at its memory limit: they wait until keys are evicted, or are refused.
 //!
 //! The limits are `maxmemory` and the headroom of the voters. A command reserves its length. One that can add more
-//! reserves its bound too, if it has one that fits easily. Otherwise the leader evaluates it before it is logged.
+//! reserves its bound too, if it has one that fits easily. Otherwise the leader evaluates it before it is logged. The
+//! same goes for what a write may add to search indexes.
 
 use commands::{FeedEncoder, Flags, Growth, Handler, ScriptCommand, Spec};
 use resp::{ArgumentRanges, Arguments};
@@ -16,6 +17,15 @@ use crate::session::{Exchange, Next, Session, command_kind};
 
 /// Without `maxmemory`, a connection reserves nothing for commands in flight of up to `headroom / UNRESERVED_SHARE`.
 const UNRESERVED_SHARE: u64 = 4096;
+
+/// The leader evaluates a write that may add a little once a connection's commands exceed `headroom / SLIGHT_SHARE`.
+const SLIGHT_SHARE: u64 = 256;
+/// Without `maxmemory`, a connection reserves nothing for conversions that may add up to `headroom / CONVERSION_SHARE`.
+const CONVERSION_SHARE: u64 = 512;
+
+/// Writes such as LREM scan a whole value. If those of a transaction have more arguments than this, the leader evaluates
+/// the transaction, which limits its time.
+const SCANNING_ARGUMENTS_MAX: usize = 4096;
 
 /// A lack of memory refuses no shorter request, unless it adds data.
 pub(crate) const REQUEST_BYTES_UNCHECKED: usize = 4 << 20;
@@ -34,6 +44,11 @@ struct Demand {
     may_add_data: bool,
     /// It may block.
     may_block: bool,
+    /// It adds data now, and the shard has search indexes.
+    may_be_indexed: bool,
+    /// How many values may change their encoding, and what must be reserved for that.
+    conversion_count: usize,
+    conversion_bytes: u64,
     /// Its length in the log, and an amount for a long list of arguments.
     bytes: usize,
     growth: Growth,
@@ -46,33 +61,52 @@ impl Demand {
             adds_data: spec.flags.contains(Flags::DENYOOM),
             may_add_data: spec.may_write_by_script(),
             may_block: spec.waits.is_some(),
+            may_be_indexed: false,
+            conversion_count: commands::may_convert(spec).into(),
+            conversion_bytes: 0,
             bytes: arguments.raw().len() + arguments.len().saturating_sub(ARGUMENTS_UNCOUNTED) * ARGUMENT_BYTES,
             growth: commands::growth(spec, arguments),
         }
     }
 
-    fn of_transaction(transaction: &Transaction) -> Self {
-        let mut ranges = ArgumentRanges::default();
-        let growths = transaction.proposed().map(|(spec, raw)| commands::logged_growth(spec, stored(raw, &mut ranges)));
-        let growth = growths.fold(Growth::Length, |sum, growth| match (sum, growth) {
-            (Growth::Length, other) | (other, Growth::Length) => other,
-            (Growth::AtMost(sum), Growth::AtMost(bytes)) => Growth::AtMost(sum.saturating_add(bytes)),
-            _ => Growth::OfValues,
-        });
-        Self {
+    /// `needs_evaluation` picks the commands that the leader must evaluate, whatever their growth.
+    fn of_transaction(transaction: &Transaction, needs_evaluation: impl Fn(&Spec, Arguments<'_>) -> bool) -> Self {
+        let mut demand = Self {
             adds_data: transaction.adds_data(),
             may_add_data: transaction.runs_scripts(),
             may_block: false,
+            may_be_indexed: false,
+            conversion_count: 0,
+            conversion_bytes: 0,
             bytes: transaction.bytes(),
-            growth,
+            growth: Growth::Length,
+        };
+        let mut ranges = ArgumentRanges::default();
+        let mut scanning_count = 0;
+        for (spec, raw) in transaction.proposed() {
+            let arguments = stored(raw, &mut ranges);
+            scanning_count += if commands::scans_value(spec) { arguments.len() } else { 0 };
+            demand.conversion_count += usize::from(commands::may_convert(spec));
+            demand.growth = match (demand.growth, commands::logged_growth(spec, arguments)) {
+                _ if needs_evaluation(spec, arguments) || scanning_count > SCANNING_ARGUMENTS_MAX => Growth::OfValues,
+                (Growth::Length, other) | (other, Growth::Length) => other,
+                (Growth::AtMost(sum), Growth::AtMost(bytes)) => Growth::AtMost(sum.saturating_add(bytes)),
+                _ => Growth::OfValues,
+            };
         }
+        demand
     }
 
     /// Whether a shard without `maxmemory` can take it unchecked, behind the staged commands.
     #[inline]
     fn is_negligible(self, shard: &Shard, staged: &Staged) -> bool {
-        let is_short = || (staged.item_bytes() + self.bytes) as u64 <= shard.headroom.free_bytes() / UNRESERVED_SHARE;
-        self.growth == Growth::Length && (!(self.adds_data || self.may_add_data) || is_short())
+        let is_short = || {
+            let length = staged.item_bytes() + self.bytes;
+            shard.headroom.index_bytes_max(length).max(length as u64) <= shard.headroom.free_bytes() / UNRESERVED_SHARE
+        };
+        self.growth == Growth::Length
+            && self.conversion_bytes == 0
+            && (!(self.adds_data || self.may_add_data) || is_short())
     }
 }
 
@@ -113,7 +147,8 @@ impl MemoryLimit {
         }
         if !replica.leads() {
             // The replica may lead by the time that the command is sealed.
-            self.needs_evaluation = demand.growth != Growth::Length;
+            self.needs_evaluation =
+                demand.growth != Growth::Length || demand.may_be_indexed || demand.conversion_bytes > 0;
             return Ok(());
         }
         let Demand { adds_data, may_add_data, bytes, .. } = demand;
@@ -121,7 +156,7 @@ impl MemoryLimit {
         if !(adds_data || may_add_data) {
             // Such a command, like XREADGROUP, is exempt from `maxmemory`.
             self.needs_evaluation = match demand.growth {
-                Growth::Length => false,
+                Growth::Length => !self.reserved.reserve_for_worst_case(shard, demand.conversion_bytes),
                 Growth::AtMost(bytes) => bytes > shard.headroom.free_bytes() / UNRESERVED_SHARE,
                 Growth::OfValues => true,
             };
@@ -144,6 +179,12 @@ impl MemoryLimit {
             Growth::AtMost(bytes) => !self.reserved.reserve_if_ample(shard, bytes),
             Growth::OfValues => true,
         };
+        if demand.may_be_indexed && !self.needs_evaluation {
+            self.needs_evaluation = !self.reserved.reserve_for_indexes(shard, bytes);
+        }
+        if !self.needs_evaluation {
+            self.needs_evaluation = !self.reserved.reserve_for_conversions(shard, demand.conversion_bytes);
+        }
         if demand.may_block {
             // A blocking command may wait for any time, so it must not keep its reservation.
             self.release();
@@ -193,37 +234,11 @@ impl Session {
         arguments: Arguments<'_>,
         exchange: &Exchange,
     ) -> Result<(), Stop> {
-        let mut demand = Demand::of_command(spec, arguments);
-        match self.multi.queued() {
-            Some(transaction) if command_kind::is_exec(spec) => demand = Demand::of_transaction(transaction),
-            Some(_) => demand = Demand { may_add_data: false, may_block: false, growth: Growth::Length, ..demand },
-            None if spec.flags.contains(Flags::OF_SESSION) && spec.is_write() && !self.client.is_backend() => {
-                let mut log_form = Vec::new();
-                self.context.fieldsets.put_log_form(arguments, &mut log_form);
-                demand.bytes = demand.bytes.max(log_form.len());
-            }
-            None => (),
-        }
+        let mut demand = self.demand(spec, arguments, &exchange.staged);
+        demand.conversion_bytes = self.conversion_bytes(demand.conversion_count, &exchange.staged);
         let shard = &self.replica.shard;
-        let limits_for_feed = shard.limits_replies_for_feed();
-        let is_reply_at_risk = |spec: &Spec, arguments: Arguments<'_>| {
-            shard.may_lose_popped(spec, arguments) || limits_for_feed && FeedEncoder::needs_long_reply(spec, arguments)
-        };
-        let has_reply_at_risk = match self.multi.queued() {
-            Some(transaction) if command_kind::is_exec(spec) => {
-                let mut ranges = ArgumentRanges::default();
-                transaction.proposed().any(|(spec, raw)| is_reply_at_risk(spec, stored(raw, &mut ranges)))
-            }
-            Some(_) => false,
-            None => is_reply_at_risk(spec, arguments),
-        };
-        if has_reply_at_risk {
-            demand.growth = Growth::OfValues;
-        }
         let is_queued = self.multi.queued().is_some() && !command_kind::is_exec(spec);
-        if demand.adds_data && !is_queued && shard.headroom.may_lack_index_memory(demand.bytes) {
-            demand.growth = Growth::OfValues;
-        }
+        demand.may_be_indexed = demand.adds_data && !is_queued && shard.headroom.index_bytes_max(demand.bytes) > 0;
         if matches!(spec.handler, Handler::Script(ScriptCommand::Load)) {
             let held_bytes = exchange.staged.item_bytes() + self.multi.queued().map_or(0, Transaction::bytes);
             if exchange.must_wait() && shard.headroom.counts_metadata(held_bytes + demand.bytes) {
@@ -253,8 +268,54 @@ impl Session {
         memory.check(&self.client, &self.replica, demand, exchange)
     }
 
+    /// The demand of a command; for EXEC, that of its transaction.
+    #[inline]
+    fn demand(&self, spec: &Spec, arguments: Arguments<'_>, staged: &Staged) -> Demand {
+        let shard = &self.replica.shard;
+        let limits_for_feed = shard.limits_replies_for_feed();
+        let is_tight = |bytes: usize| (staged.item_bytes() + bytes) as u64 > shard.headroom.free_bytes() / SLIGHT_SHARE;
+        let is_at_risk = |spec: &Spec, arguments: Arguments<'_>, bytes: usize| {
+            shard.may_lose_popped(spec, arguments)
+                || limits_for_feed && FeedEncoder::needs_long_reply(spec, arguments)
+                || commands::grows_slightly(spec) && is_tight(bytes)
+        };
+        let mut demand = Demand::of_command(spec, arguments);
+        match self.multi.queued() {
+            Some(queued) if command_kind::is_exec(spec) => {
+                return Demand::of_transaction(queued, |spec, arguments| is_at_risk(spec, arguments, queued.bytes()));
+            }
+            Some(_) => {
+                let growth = Growth::Length;
+                return Demand { may_add_data: false, may_block: false, conversion_count: 0, growth, ..demand };
+            }
+            None if spec.flags.contains(Flags::OF_SESSION) && spec.is_write() && !self.client.is_backend() => {
+                let mut log_form = Vec::new();
+                self.context.fieldsets.put_log_form(arguments, &mut log_form);
+                demand.bytes = demand.bytes.max(log_form.len());
+            }
+            None => (),
+        }
+        if is_at_risk(spec, arguments, demand.bytes) {
+            demand.growth = Growth::OfValues;
+        }
+        demand
+    }
+
+    /// What must be reserved for this many values that may change their encoding.
+    #[inline]
+    fn conversion_bytes(&self, count: usize, staged: &Staged) -> u64 {
+        let Shard { headroom, memory, .. } = &*self.replica.shard;
+        let bytes_of = |count: usize| (count as u64).saturating_mul(headroom.conversion_bytes_max());
+        let is_negligible = count == 0
+            || !memory.is_limited() && bytes_of(staged.len() + count) <= headroom.free_bytes() / CONVERSION_SHARE;
+        if is_negligible { 0 } else { bytes_of(count) }
+    }
+
     /// Waits until the next command, which has `bytes` bytes, may add data or has to be refused.
     pub(crate) async fn wait_for_memory(&mut self, bytes: usize) {
+        if let Some(pause) = self.limits.proxy_traffic.pause() {
+            return tokio::time::sleep(pause).await;
+        }
         self.limits.memory.wait(&self.node, &self.client, &self.replica, bytes).await;
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use commands::{Args, Handler, Spec};
 use resp::{Arguments, ReplyEnds};
-use shard::{Field, Marker, Replica};
+use shard::{Field, Marker, NODE_OOM, Replica, Transit, TransitClaim};
 use slot::Slot;
 use topology::ShardId;
 
@@ -45,6 +45,12 @@ pub(crate) struct BackendSession {
     reply_bytes: usize,
 }
 
+impl BackendSession {
+    const fn has_large_replies(&self) -> bool {
+        self.reply_bytes as u64 > TransitClaim::SMALL_BYTES
+    }
+}
+
 impl ProxyState {
     /// For a backend session: makes the next command and all later ones fail with a marker.
     pub(crate) fn stop_request(&mut self) {
@@ -53,9 +59,13 @@ impl ProxyState {
 
     /// For a backend session: counts the bytes of these replies, and stops the request if one of them is a marker for a
     /// command without a result.
-    pub(crate) fn inspect_replies(&mut self, replies: &[u8]) {
+    pub(crate) fn inspect_replies(&mut self, node: &Service, client: &Client, replies: &[u8]) {
         let Some(backend) = &mut self.backend_session else { return };
         backend.reply_bytes += replies.len();
+        if let Some(context) = client.backend_context.as_ref().filter(|_| backend.has_large_replies()) {
+            let new_claim = || TransitClaim::new(&node.stats.memory, Transit::Collected);
+            context.replies.lock().get_or_insert_with(new_claim).grow_to(backend.reply_bytes);
+        }
         let (mut ends, mut start) = (ReplyEnds::default(), 0);
         while let Some(end) = ends.next(replies) {
             if !matches!(Marker::of(&replies[start..end]), None | Some(Marker::Watched(_))) {
@@ -122,9 +132,17 @@ impl Session {
         let is_current = self.replica.group().is_some_and(|group| group.id().0 == backend.shard.0);
         let is_exec = command_kind::is_exec(spec);
         let is_write = is_exec || matches!(spec.handler, Handler::Write(_));
+        let may_stop = backend.wants_markers && !self.multi.is_open();
+        let is_congested = may_stop && spec.uses_data() && self.node.stats.memory.is_congested();
+        let waits = self.limits.proxy_traffic.take_waits();
         let marker = match backend.stop {
             Some(marker) => marker,
-            None if backend.reply_bytes > REPLY_BYTES_MAX && backend.wants_markers && !self.multi.is_open() => RESEND,
+            None if may_stop && backend.reply_bytes > REPLY_BYTES_MAX => RESEND,
+            None if is_congested && backend.has_large_replies() => RESEND,
+            None if is_congested => match self.limits.proxy_traffic.wait_for_others(waits, exchange) {
+                Some(wait) => return Some(wait),
+                None => Marker::NotRun(NODE_OOM.as_bytes()),
+            },
             None if is_write && exchange.staged.needs_new_request() => RESEND,
             None if is_current && self.replica.leads() => return None,
             None => match self.node.control.replica_of_shard(backend.shard).filter(|replica| replica.leads()) {
@@ -194,7 +212,7 @@ impl Session {
 
     /// For a backend session: records that the replies since `mark` do not come from the log.
     pub(crate) fn record_unlogged_replies(&mut self, mark: resp::Mark, exchange: &mut Exchange) {
-        self.proxy.inspect_replies(exchange.reply.since(mark));
+        self.proxy.inspect_replies(&self.node, &self.client, exchange.reply.since(mark));
         // The replies inside MULTI need not be stored, because the proxy needs only the reply to EXEC.
         if !exchange.reply.since(mark).is_empty() && !self.multi.is_open() {
             exchange.staged.record_unlogged_reply();

@@ -4,7 +4,7 @@
 use commands::{Handler, NodeCommand, Spec};
 use control::ShardMap;
 use resp::{ArgumentRanges, Arguments, Reply};
-use shard::{COMMAND_BYTES_MAX, TOO_LARGE};
+use shard::{COMMAND_BYTES_MAX, NODE_OOM, TOO_LARGE};
 use slot::Slot;
 
 use super::effect_of;
@@ -33,14 +33,18 @@ impl Session {
             return None;
         }
         let shard_map = shard_map?;
+        let has_memory = match self.ask_to_forward(transaction.bytes(), exchange) {
+            Err(Some(wait)) => return Some(wait),
+            asked => asked.is_ok(),
+        };
         let mut transaction = self.multi.take()?;
         transaction.put_log_forms(&self.context.fieldsets);
         exchange.commands += 1;
         let exec = commands::lookup(b"EXEC").expect("it has a row");
         self.profile.set_last_command(Some(exec));
-        if transaction.bytes() > COMMAND_BYTES_MAX {
+        if !has_memory || transaction.bytes() > COMMAND_BYTES_MAX {
             self.proxy.forget_watch();
-            exchange.reply.error(TOO_LARGE);
+            exchange.reply.error(if has_memory { TOO_LARGE } else { NODE_OOM });
             return Some(Next::Command);
         }
         let needs_coordinator = !matches!(shard_map, ShardMap::Single(_)) && self.needs_coordinator(&transaction);

@@ -5,6 +5,8 @@
 //! - If the command names another server, the leader begins to follow that server. A follower refuses the command.
 //! - With NO ONE, the leader stops replicating from another server, and a follower becomes the leader. A follower that
 //!   hears from no leader continues alone, provided that it had joined the shard by REPLICAOF.
+//! - A server that another master has superseded joins the server that the command names. With NO ONE it serves its own
+//!   data again.
 //!
 //! Redis Sentinel sends REPLICAOF inside MULTI, whenever it believes that the master has changed. Inside MULTI a server
 //! never leaves its shard, because the master may only be cut off, and writes would be lost. It does not hand over either.
@@ -49,7 +51,12 @@ pub(crate) async fn replica_of(
     may_leave: bool,
     reply: &mut Reply,
 ) {
+    let is_superseded = node.control.superseded_by().is_some();
+    if is_superseded && may_leave && source.is_none() && replica.group().is_some() {
+        node.control.ignore_other_master();
+    }
     let done = match source {
+        _ if is_superseded && replica.group().is_none() => leave_shard(node, source, may_leave).await.map(|()| true),
         Some(source) if let Some(member) = member_at(node, replica, &source) => {
             follow_member(node, replica, &source, member, may_leave).await.map(|()| true)
         }
@@ -70,6 +77,25 @@ pub(crate) async fn replica_of(
         Ok(true) => reply.ok(),
         Ok(false) => reply.simple("OK Already connected to specified master"),
         Err(why) => reply.error(why),
+    }
+}
+
+/// Runs REPLICAOF on a server that has not opened its replica, because its shard has continued without it.
+async fn leave_shard(node: &Service, source: Option<Member>, may_leave: bool) -> Result<(), ErrorLine> {
+    if !may_leave || !node.control.is_peered() {
+        return Err(ErrorLine::err(match may_leave {
+            true => "This server has initial-members: stop it, and start it with an empty dir",
+            false => "This server leaves its shard only by REPLICAOF outside of MULTI",
+        }));
+    }
+    let Some(source) = source else {
+        node.shutdown.request_restart(Restart::Alone);
+        return Ok(());
+    };
+    match node.join_if_left(&source).await {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(ErrorLine::err(format!("{source} belongs to the same superseded shard as this server"))),
+        Err(why) => Err(ErrorLine::err(format!("This server keeps its data. {source}: {why}"))),
     }
 }
 

@@ -13,6 +13,9 @@
 //!   keys were counted at that index or at a later one.
 //! - `DIGEST shard` replies with a log index, the version of the digest, and the digest of the data at that index, all
 //!   as strings. If the digest takes longer than a second, the reply is null: ask again.
+//! - `STARTED` replies with the time in ms at which this process has started. Any node answers.
+//! - `HISTORY` replies with the time in ms since which this node has had the same users. The id and the generation of
+//!   each group that the cluster has recovered follow, as far as it remembers them. Any node answers.
 //! - `SCRIPTS` replies with the scripts that SCRIPT LOAD has loaded.
 //! - `INDEXES` replies with the commands that create the search indexes, each encoded as a RESP array.
 //! - `MODULES` replies with the loaded modules, each as `StoredModule` encodes it.
@@ -96,6 +99,14 @@ impl ShardCopy {
             ShardCopyCommand::Log => copy_log(node, words, reply).await,
             ShardCopyCommand::Count => count_keys(node, words, reply).await,
             ShardCopyCommand::Digest => self.digest(node, &words[0], reply).await,
+            ShardCopyCommand::Started => {
+                reply.integer(i64::try_from(node.process.started_ms).unwrap_or(i64::MAX));
+                Ok(())
+            }
+            ShardCopyCommand::History => {
+                list_history(node, reply);
+                Ok(())
+            }
             ShardCopyCommand::Scripts => {
                 list_scripts(node, reply).await;
                 Ok(())
@@ -186,6 +197,22 @@ fn list_shards(node: &Service, client: &Client, reply: &mut Reply) -> Result<(),
     Ok(())
 }
 
+fn list_history(node: &Service, reply: &mut Reply) {
+    let topology = node.control.cluster().and_then(control::Cluster::topology);
+    let recoveries = topology.iter().flat_map(|topology| {
+        let id = |group: topology::Group| group.shard().map_or_else(|| topology.cluster().0, |shard| shard.0);
+        topology.recoveries().map(move |(group, recovery)| (id(group), recovery.generation))
+    });
+    let recoveries: Vec<(u128, u64)> = recoveries.collect();
+    let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+    reply.array(1 + 2 * recoveries.len());
+    reply.integer(number(node.stats.users_changed_ms.load(Ordering::Relaxed).max(node.process.started_ms)));
+    for (id, generation) in recoveries {
+        reply.bulk(format!("{id:032x}"));
+        reply.integer(number(generation));
+    }
+}
+
 /// Lists each shard with its id, its slots, and the client addresses of the nodes that have it. The addresses never use
 /// `proxy-port`, even for a proxy client.
 fn copied_shards(service: &Service, client: &Client) -> Option<Vec<(u128, String, Vec<String>)>> {
@@ -237,6 +264,9 @@ async fn copy_log(node: &Service, words: &[Vec<u8>], reply: &mut Reply) -> Resul
     // Take the time BEFORE the read barrier: after the barrier, every write that was acknowledged until this time
     // is applied.
     let covered_ms = node.clock.wall_ms();
+    if replica.shard.is_past_deadline(node.clock.monotonic_ns()) {
+        return Err(NOT_LEADING.into());
+    }
     group.read_barrier().await.map_err(|_| NOT_LEADING)?;
     let end = replica.shard.applied_index() + 1;
     if from > end {

@@ -99,7 +99,7 @@ impl SlowScript {
     /// Runs the script to its end.
     async fn run(self, running: &Arc<RunningScript>, node: &Service, shard: &Shard) -> Result<Outcome, ReadStop> {
         match self.run_within(shard.script_memory_bytes() / RUNNING_MAX, running, node) {
-            Err(ReadStop::Halted(Halt::OutOfMemory)) => {
+            Err(ReadStop::Halted(Halt::OutOfMemory)) if !node.stats.memory.is_short_for_views() => {
                 let _permit = node.scripts.large.acquire().await;
                 // The last measurement may include the previous holder of the permit.
                 node.stats.memory.measure();
@@ -118,6 +118,11 @@ impl SlowScript {
         let mut ranges = ArgumentRanges::default();
         let arguments = resp::parse_stored(&self.raw, &mut ranges).expect("it was a command that decoded");
         let running = Arc::clone(running);
+        let memory = Arc::clone(&node.stats.memory);
+        let watch = move || match running.is_killed() {
+            true => Some(Halt::Killed),
+            false => memory.is_short_for_views().then_some(Halt::OutOfMemory),
+        };
         // The keys were recorded for tracking when the data was copied.
         let recorder = ReadRecorder::new(None, self.wants_misses);
         let read_call = ReadCall {
@@ -130,6 +135,7 @@ impl SlowScript {
             wall_us: self.wall_us,
             monotonic_ns: &|| node.clock.monotonic_ns(),
             subscribers: &node.notifier.subscriber_index.for_scripts,
+            renames: &node.auth.renames,
             stats: &node.stats,
             memory_bytes_max,
             is_brief: false,
@@ -137,7 +143,7 @@ impl SlowScript {
             refusal: self.refusal,
             caller: self.caller.clone(),
             no_touch: self.no_touch,
-            watch: Rc::new(move || running.is_killed().then_some(Halt::Killed)),
+            watch: Rc::new(watch),
             on_read: recorder.on_read.clone(),
         };
         let scope =
@@ -166,10 +172,12 @@ impl Session {
         let running = Arc::clone(&listed.script);
         let service = Arc::clone(&node);
         let shard = Arc::clone(&self.replica.shard);
+        let view = node.stats.memory.open_view();
         let started = self.node.scripts.threads.submit(Box::new(move || {
             Box::pin(async move {
+                let outcome = slow.run(&running, &service, &shard).await;
                 // The client may have gone.
-                drop(done.send(slow.run(&running, &service, &shard).await));
+                drop((view, done.send(outcome)));
             })
         }));
         let outcome = match started {

@@ -145,21 +145,30 @@ impl Transaction {
         if !self.any(|queued| queued.spec.flags.contains(Flags::OF_SESSION)) {
             return;
         }
-        let (mut fieldsets, sent) = (fieldsets.clone(), std::mem::take(&mut self.bytes));
-        let (mut ranges, mut unseen) = (ArgumentRanges::default(), Reply::new(Protocol::Resp2));
+        let mut fieldsets = fieldsets.clone();
+        let mut unseen = Reply::new(Protocol::Resp2);
+        self.rewrite(|queued, arguments, out| {
+            if let Handler::Session(SessionCommand::Fieldsets(command)) = queued.spec.handler {
+                fieldsets.run(command, arguments, &mut unseen);
+            }
+            if queued.spec.flags.contains(Flags::OF_SESSION) {
+                fieldsets.put_log_form(arguments, out);
+            } else {
+                out.extend_from_slice(arguments.raw());
+            }
+        });
+    }
+
+    /// Replaces each command by what `put` appends. Stops when the commands exceed what a log entry may hold.
+    fn rewrite(&mut self, mut put: impl FnMut(&QueuedCommand, Arguments<'_>, &mut Vec<u8>)) {
+        let sent = std::mem::take(&mut self.bytes);
+        let mut ranges = ArgumentRanges::default();
         for queued in &mut self.commands {
-            let (raw, start) = (&sent[queued.start..queued.end], self.bytes.len());
+            let start = self.bytes.len();
             if start > COMMAND_BYTES_MAX {
                 return;
             }
-            if let Handler::Session(SessionCommand::Fieldsets(command)) = queued.spec.handler {
-                fieldsets.run(command, stored(raw, &mut ranges), &mut unseen);
-            }
-            if queued.spec.flags.contains(Flags::OF_SESSION) {
-                fieldsets.put_log_form(stored(raw, &mut ranges), &mut self.bytes);
-            } else {
-                self.bytes.extend_from_slice(raw);
-            }
+            put(queued, stored(&sent[queued.start..queued.end], &mut ranges), &mut self.bytes);
             (queued.start, queued.end) = (start, self.bytes.len());
         }
     }
@@ -212,6 +221,29 @@ impl Transaction {
             }
         }
         self.refused = Some(refused);
+    }
+
+    /// Replaces each query for which `rewrite` returns another. `rewrite` gets the database that is selected at that point.
+    pub(crate) fn rewrite_queries(
+        &mut self,
+        mut database: usize,
+        databases: u32,
+        rewrite: impl Fn(&Spec, Arguments<'_>, usize) -> Option<Vec<u8>>,
+    ) {
+        if !self.any(|queued| queued.spec.is_query()) {
+            return;
+        }
+        self.rewrite(|queued, arguments, out| {
+            if !queued.is_refused && matches!(queued.spec.handler, Handler::Session(SessionCommand::Select)) {
+                database = selected(arguments, databases).unwrap_or(database);
+            }
+            let rewritten = queued.spec.is_query().then(|| rewrite(queued.spec, arguments, database)).flatten();
+            out.extend_from_slice(rewritten.as_deref().unwrap_or_else(|| arguments.raw()));
+        });
+        self.failed |= self.bytes.len() > COMMAND_BYTES_MAX;
+        if self.failed {
+            self.commands.clear();
+        }
     }
 }
 

@@ -122,3 +122,10 @@ fn the_list_of_skipped_keys_is_bounded() {
     assert_eq!((report.skipped_keys.len(), report.skipped[&0]), (1000, 1003));
     assert!(report.left_out().contains(&"3 more keys that Cairn cannot load".to_owned()));
 }
+
+#[test]
+fn a_stream_with_a_repeated_entry_is_named() {
+    let lines = ["XADD once IDMP p 1 1-0 f v", "XADD again IDMP p 1 * f v", "XADD plain * f v"];
+    let (.., report) = load(&log(&lines), false).unwrap();
+    assert_eq!(report.inexact.into_keys().collect::<Vec<_>>(), [(0, b"again".to_vec())]);
+}

@@ -30,8 +30,9 @@ pub(super) struct NewGroup {
     /// The end of the log so far, and the time of its last write.
     last: Option<LogId>,
     clock_ms: u64,
-    /// The group supersedes the one that the node had.
-    is_final: bool,
+    /// Set if the group takes the place of the one that the node had: the peer addresses of the members that a recovery
+    /// gives up.
+    given_up: Option<Vec<String>>,
 }
 
 impl NewGroup {
@@ -45,11 +46,12 @@ impl NewGroup {
     fn with_id(store: &Store, group: GroupId, me: Member, hash_key: [u64; 2]) -> Self {
         let held = LocalReplica { group, replica: ReplicaId(SystemRandom.next_u64()), hash_key };
         let log = RebuiltLog::new(store.clone(), group, Member { replica: held.replica, ..me });
-        Self { held, log, entries: Vec::new(), bytes: 0, last: None, clock_ms: 0, is_final: false }
+        Self { held, log, entries: Vec::new(), bytes: 0, last: None, clock_ms: 0, given_up: None }
     }
 
     /// Begins the group that will take the place of `former`, with that replica's addresses and hash seed. If
-    /// `is_final`, the other members of the former group stop serving when they reach this node.
+    /// `is_final`, the other members of the former group stop serving when they reach this node. Otherwise they do so
+    /// only if their group was down.
     pub(super) async fn succeeding(
         store: &Store,
         former: &LocalReplica,
@@ -60,11 +62,14 @@ impl NewGroup {
         let members = StoredMembers::read(store, former.group).await?;
         let known = members.members().find(|member| member.replica == former.replica).cloned();
         let me = known.map_or_else(|| own_member(settings, identity.node()), Ok)?;
-        if !is_final {
-            return Ok(Self::begin(store, me, former.hash_key));
-        }
-        let group = former.group.successor(SystemRandom.next_u64());
-        Ok(Self { is_final, ..Self::with_id(store, group, me, former.hash_key) })
+        let random = SystemRandom.next_u64();
+        let group = match is_final {
+            true => former.group.successor(random),
+            false => former.group.promoted(SystemClock.wall_ms(), random as u32),
+        };
+        let others = members.members().filter(|member| is_final && member.replica != former.replica);
+        let given_up = Some(others.map(|member| member.peer_address.clone()).take(u8::MAX.into()).collect());
+        Ok(Self { given_up, ..Self::with_id(store, group, me, former.hash_key) })
     }
 
     /// Writes the snapshot with which the log begins.
@@ -99,7 +104,10 @@ impl NewGroup {
         }
         self.write().await?;
         self.log.finish().await?;
-        let record = if self.is_final { self.held.record_after(&identity.record()) } else { self.held.record() };
+        let record = match self.given_up {
+            Some(given_up) => self.held.record_after(&identity.record(), given_up),
+            None => self.held.record(),
+        };
         identity.set(identity.node(), &record).context("writing the record of the node")
     }
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use import::{Endpoint, Environment as _};
 use node::Random as _;
 use node::config::PEER_PORT_OFFSET;
@@ -23,6 +23,7 @@ const ASKS_MAX: u32 = 1200;
 /// A server process that is killed when this value is dropped. All writes that it has acknowledged are on disk.
 pub(super) struct TemporaryServer {
     process: Child,
+    dir: PathBuf,
     pub(super) endpoint: Endpoint,
 }
 
@@ -50,7 +51,7 @@ impl TemporaryServer {
             .env("CAIRN_MASTERAUTH", &password)
             .stdout(Stdio::null());
         let process = command.spawn().with_context(|| format!("starting {}", program.display()))?;
-        let mut server = Self { process, endpoint: local_endpoint(port, &password) };
+        let mut server = Self { process, dir: dir.to_owned(), endpoint: local_endpoint(port, &password) };
         let first = slots.map_or_else(
             || "DBSIZE".to_owned(),
             |slots| format!("CLUSTER ADDSLOTSRANGE {} {}", slots.start(), slots.end()),
@@ -65,12 +66,22 @@ impl TemporaryServer {
         }
         Ok(server)
     }
+
+    /// Runs ACL SETUSER with these arguments.
+    pub(super) fn set_user(&self, arguments: &[Vec<u8>]) -> anyhow::Result<()> {
+        let words: Vec<&[u8]> =
+            [&b"ACL"[..], b"SETUSER"].into_iter().chain(arguments.iter().map(Vec::as_slice)).collect();
+        let set = self.endpoint.open(&self.endpoint.address).and_then(|mut link| link.call(&words));
+        set.map(drop).map_err(|why| anyhow!("the user default cannot be restored: {why}"))
+    }
 }
 
 impl Drop for TemporaryServer {
     fn drop(&mut self) {
         // The process may already have exited.
         let _ = self.process.kill().and_then(|()| self.process.wait());
+        // The server may not have saved its last users yet. Without that file, the next start reads them from the log.
+        let _ = std::fs::remove_file(self.dir.join(crate::saved_users::FILE));
     }
 }
 

@@ -2,19 +2,28 @@
 
 use anyhow::bail;
 use backup::{
-    Backup, Catalog, KeyCounts, Manifest, Selected, Selection, ShardCopy, Store, TermChange, Writer, format_timestamp,
+    Backup, Catalog, Fork, Manifest, Peak, Selected, Selection, ShardCopy, Store, TermChange, Unseen, Writer,
+    format_timestamp,
 };
+use raft::GroupId;
 use slot::SlotSet;
 
 use super::rebuild::Rebuilt;
 use super::short_id;
 
-/// Reads the logs that were written, and lists their forks in the manifest.
+/// Reads the logs that were written, and lists their forks in the manifest. A rollback counts if an earlier backup in
+/// the same directory proves it.
 pub(super) fn record_forks(writer: &Writer, manifest: &mut Manifest) -> Result<(), backup::Error> {
+    let catalog = Catalog::open(writer.folder().parent().expect("a backup lies in a directory"))?;
     for shard in &mut manifest.shards {
         let log = writer.log(&format!("{}/log", shard.id))?;
         let changes = TermChange::find_all(log, shard, manifest.reaches_ms, node::is_fork_entry)?;
-        shard.forks = changes.iter().filter(|change| change.is_fork).map(|change| change.fork).collect();
+        // An old backup that cannot be read blocks no other. A restore still doubts the gap: see `backup/unseen.rs`.
+        let is_rollback = |change: &TermChange| {
+            catalog.live().into_iter().rev().any(|earlier| change.drops_writes_of(shard, earlier).unwrap_or(false))
+        };
+        let forks = changes.iter().filter(|change| change.is_fork || is_rollback(change)).map(|change| change.fork);
+        shard.forks = forks.collect();
     }
     Ok(())
 }
@@ -32,7 +41,15 @@ impl Histories<'_> {
     /// Refuses a time in the gap before a fork. It reads the logs, because older manifests list no forks. Returns
     /// warnings.
     pub(super) fn check_moment(&self, to_ms: u64) -> anyhow::Result<Vec<String>> {
-        let mut warnings = Vec::new();
+        let of_rival = |rival: &Backup| {
+            format!(
+                "WARNING: two servers or clusters ran at {}, and only one has a backup of this time. --backup {} has the \
+                 last state of the other",
+                format_timestamp(rival.manifest.reaches_ms),
+                rival.name()
+            )
+        };
+        let mut warnings = Vec::from_iter(self.catalog.earlier_rival(self.selection.newest, to_ms).map(of_rival));
         for &Selected { backup, shard } in &self.selection.shards {
             let earlier = self.before(to_ms).find_map(|earlier| {
                 let copy = earlier.manifest.shards.iter().find(|copy| copy.id == shard.id || copy.is_related_to(shard));
@@ -43,14 +60,30 @@ impl Histories<'_> {
             };
             let changes =
                 TermChange::find_all(backup.log(shard)?, shard, backup.manifest.reaches_ms, node::is_fork_entry)?;
-            let gap = changes.iter().find(|change| change.fork.hides(to_ms) && (change.is_fork || may_be_fork(change)));
-            let Some(TermChange { fork, .. }) = gap else { continue };
-            let from = match fork.left_ms {
-                0 => "without its keys".to_owned(),
-                left_ms => format!("from its state of {}", format_timestamp(left_ms)),
+            let gaps: Vec<&TermChange> = changes.iter().filter(|change| change.fork.hides(to_ms)).collect();
+            let is_fork = |change: &&&TermChange| {
+                change.is_fork || may_be_fork(change) || shard.forks.iter().any(|fork| fork.term == change.fork.term)
+            };
+            let (fork, doubt) = if let Some(&&TermChange { fork, .. }) = gaps.iter().find(is_fork) {
+                let from = match fork.left_ms {
+                    0 => "without its keys".to_owned(),
+                    left_ms => format!("from its state of {}", format_timestamp(left_ms)),
+                };
+                (fork, format!("was recovered or restored {from}, so"))
+            } else if let Some(&&TermChange { fork, .. }) = gaps.first()
+                && let Some(Unseen { from_ms, started_ms }) = self.unseen(backup, shard, to_ms)?
+            {
+                let doubt = format!(
+                    "has no write at that time, and its master started at {}. Either the shard was idle or down, or \
+                     the disks of its voters were rolled back. In the second case,",
+                    format_timestamp(started_ms)
+                );
+                (Fork { left_ms: fork.left_ms.max(from_ms), began_ms: fork.began_ms.min(started_ms), ..fork }, doubt)
+            } else {
+                continue;
             };
             let doubt = format!(
-                "shard {} was recovered or restored {from}, so writes that were acknowledged before {} may be MISSING",
+                "shard {} {doubt} writes that were acknowledged before {} may be MISSING",
                 short_id(&shard.id),
                 format_timestamp(to_ms)
             );
@@ -67,33 +100,100 @@ impl Histories<'_> {
         Ok(warnings)
     }
 
+    /// The unseen period of a copy around this time, unless another backup of the same history has seen the time.
+    fn unseen(&self, backup: &Backup, shard: &ShardCopy, time_ms: u64) -> anyhow::Result<Option<Unseen>> {
+        let has_seen = |other: &Backup| {
+            let is_same = |copy: &&ShardCopy| is_same_history(copy, shard);
+            let periods = other.manifest.shards.iter().find(is_same).map(|copy| Unseen::read(other, copy, self.store));
+            matches!(periods, Some(Ok(Some(periods))) if !periods.iter().any(|period| period.contains(time_ms)))
+        };
+        // A backup that has seen the time and ends later has followed the log through all of `backup`.
+        let mut later =
+            self.catalog.live().into_iter().filter(|other| other.manifest.reaches_ms > backup.manifest.reaches_ms);
+        let periods = Unseen::read(backup, shard, None)?.unwrap_or_default();
+        Ok(periods.into_iter().find(|period| period.contains(time_ms)).filter(|_| !later.any(has_seen)))
+    }
+
     /// Refuses the newest state if the data was lost before it, and the operator may mean the lost data. That is so if
-    /// most keys are still missing, or if `slots` names a shard that has restarted empty. Returns warnings.
+    /// most keys are still missing, or if `slots` names a shard that was recovered. Returns warnings.
     pub(super) fn check_newest(&self, rebuilt: &Rebuilt, slots: Option<&SlotSet>) -> anyhow::Result<Vec<String>> {
         let newest_ms = self.selection.newest.manifest.reaches_ms;
-        let mut warnings = Vec::new();
+        let of_rescued = self.check_rescued(rebuilt)?;
+        let mut warnings = Vec::from_iter(of_rescued.clone());
+        warnings.extend(self.check_superseded()?);
         let live = self.catalog.live();
-        let ended = self.before(newest_ms).filter(|earlier| {
+        let ended = self.before(newest_ms).filter_map(|earlier| {
             let next = live.iter().find(|later| later.manifest.reaches_ms > earlier.manifest.reaches_ms);
-            next.is_none_or(|next| earlier.manifest.ends_before(&next.manifest))
+            let has_ended = next.is_none_or(|next| earlier.manifest.ends_before(&next.manifest));
+            has_ended.then_some((earlier, next.copied().unwrap_or(self.selection.newest)))
         });
-        for earlier in ended {
-            for loss in self.losses(earlier, rebuilt, slots) {
-                let moment = format_timestamp(earlier.manifest.reaches_ms);
-                let counted =
-                    loss.keys_before.map_or_else(String::new, |keys| format!(", where {keys} were counted before"));
-                let doubt = format!("{} after {moment}, and has {} keys{counted}", loss.event, loss.keys_now);
-                if !self.allows_partial && (loss.is_named || 2 * loss.keys_now <= loss.keys_before.unwrap_or(0)) {
+        for (earlier, next) in ended {
+            let mut losses = self.losses(earlier, rebuilt, slots);
+            if losses.is_empty() || slots.is_some() {
+                losses.extend(Self::recoveries(&earlier.manifest, next, slots));
+            }
+            for loss in losses {
+                let doubt =
+                    format!("{} after {}{}", loss.event, format_timestamp(earlier.manifest.reaches_ms), loss.counts);
+                let before = option_for(earlier);
+                if !self.allows_partial && loss.must_ask {
                     bail!(
-                        "{doubt}. Choose --at {moment} for the data from before the loss, or --at {} for the newest \
-                         state. Nothing was changed",
-                        format_timestamp(newest_ms)
+                        "{doubt}. Choose {before} for the data from before the loss, or {} for the newest state. \
+                         Nothing was changed{}",
+                        option_for(self.selection.newest),
+                        of_rescued.map_or_else(String::new, |warning| format!(". {warning}"))
                     );
                 }
-                warnings.push(format!("WARNING: {doubt}; --at {moment} restores the data from before"));
+                warnings.push(format!("WARNING: {doubt}; {before} restores the data from before"));
             }
         }
         Ok(warnings)
+    }
+
+    /// Refuses the newest backup if its servers had been replaced by a recovery or a promotion, and have returned.
+    fn check_superseded(&self) -> anyhow::Result<Option<String>> {
+        let newest = self.selection.newest;
+        let replaces = |copy: &ShardCopy| self.selection.shards.iter().any(|taken| supersedes(copy, taken.shard));
+        let mut earlier = self.before(newest.manifest.reaches_ms);
+        let Some(survivor) = earlier.find(|backup| backup.manifest.shards.iter().any(replaces)) else {
+            return Ok(None);
+        };
+        let doubt = format!(
+            "the newest backup is of servers that a recovery or a promotion had replaced, and lacks the writes of their \
+             successor. {} has those",
+            option_for(survivor)
+        );
+        if !self.allows_partial {
+            bail!("{doubt}; choose that, or {} for the newest state. Nothing was changed", option_for(newest));
+        }
+        Ok(Some(format!("WARNING: {doubt}")))
+    }
+
+    /// Refuses to leave out the copy from a stopped node for a later history, such as the empty cluster that is about to
+    /// get that copy. Returns a warning instead if the copy lies among the ordinary backups, where it may be long obsolete.
+    fn check_rescued(&self, rebuilt: &Rebuilt) -> anyhow::Result<Option<String>> {
+        let newest = self.selection.newest;
+        let is_left_out = |copy: &&ShardCopy| {
+            !copy.slot_set().is_empty() && !self.selection.shards.iter().any(|taken| is_same_history(taken.shard, copy))
+        };
+        let rescued = self.catalog.backups.iter().filter(|backup| backup.is_rescued() && !newest.is_rescued());
+        let left_out = rescued.filter_map(|backup| Some((backup, backup.manifest.shards.iter().find(is_left_out)?)));
+        let Some((rescued, copy)) = left_out.max_by_key(|(backup, _)| backup.manifest.reaches_ms) else {
+            return Ok(None);
+        };
+        let has_copy = |backup: &&Backup| backup.manifest.shards.iter().any(|other| is_same_history(other, copy));
+        let best = self.catalog.backups.iter().filter(has_copy).max_by_key(|backup| backup.manifest.reaches_ms);
+        let before = option_for(best.unwrap_or(rescued));
+        let doubt =
+            format!("{} has rescued data from which the newest backup does not descend", rescued.path.display());
+        let is_meant = rescued.path.parent() != newest.path.parent() || rebuilt.key_counts().is_empty();
+        if is_meant && !self.allows_partial {
+            bail!(
+                "{doubt}. Choose {before} for the data from before the loss, or {} for the newest state. Nothing was changed",
+                option_for(newest)
+            );
+        }
+        Ok(Some(format!("WARNING: {doubt}; {before} restores it")))
     }
 
     /// Lists the data of an earlier backup from which the selected shards do not descend.
@@ -101,33 +201,50 @@ impl Histories<'_> {
         let selected = || self.selection.shards.iter().map(|selected| selected.shard);
         let is_continued = |copy: &ShardCopy| selected().any(|shard| shard.id == copy.id || shard.is_related_to(copy));
         // An older backup that cannot be read blocks no other, so its count is then unknown.
-        let count =
-            |copy: &ShardCopy| Some(KeyCounts::read(earlier, copy, self.store).ok()??.keys.values().sum::<u64>());
+        let count = |copy: &ShardCopy| {
+            let peak = Peak::read(earlier, copy, self.store).ok()?;
+            (peak.keys > 0 || !peak.is_uncertain).then_some(peak.keys)
+        };
         let copies = &earlier.manifest.shards;
         let mut losses = Vec::new();
         if !copies.iter().any(is_continued) {
-            losses.push(Loss {
-                event: "the server or cluster was made anew".to_owned(),
-                keys_before: copies.iter().map(count).sum(),
-                keys_now: rebuilt.key_counts().values().sum(),
-                is_named: false,
-            });
+            let event = "the server or cluster was made anew".to_owned();
+            losses.extend(Loss::emptied(event, copies.iter().map(count).sum(), rebuilt.key_counts().values().sum()));
         }
         for (shard, now) in selected().zip(&rebuilt.shards) {
             let is_wanted = |copy: &&ShardCopy| slots.is_none_or(|slots| slots.overlaps(&copy.slot_set()));
             let lost = copies.iter().find(|copy| copy.id == shard.id && !copy.is_related_to(shard)).filter(is_wanted);
-            losses.extend(lost.map(|copy| Loss {
-                event: format!("shard {} with the slots {} restarted EMPTY", short_id(&copy.id), copy.slots),
-                keys_before: count(copy),
-                keys_now: now.keys.values().sum(),
-                is_named: slots.is_some(),
+            losses.extend(lost.and_then(|copy| {
+                let event = format!("shard {} with the slots {} restarted EMPTY", short_id(&copy.id), copy.slots);
+                let loss = Loss::emptied(event, count(copy), now.keys.values().sum())?;
+                Some(Loss { must_ask: loss.must_ask || slots.is_some(), ..loss })
             }));
         }
-        // A continuous backup may have begun before the first key.
-        losses.retain_mut(|loss| {
-            loss.keys_before.take_if(|keys| *keys == 0).is_none() || KeyCounts::are_outdated(earlier, self.store)
-        });
         losses
+    }
+
+    /// Lists the shards that were recovered between two backups. A survivor may have lacked any of its keys, so no count
+    /// rules out a loss.
+    fn recoveries(earlier: &Manifest, next: &Backup, slots: Option<&SlotSet>) -> Vec<Loss> {
+        let (has_all_shards, next) = (!next.is_rescued(), &next.manifest);
+        let has_slots = |shard: &ShardCopy| {
+            let before = earlier.shards.iter().filter(|copy| copy.id == shard.id);
+            before.chain([shard]).any(|copy| slots.is_none_or(|slots| slots.overlaps(&copy.slot_set())))
+        };
+        let name = |shard: &ShardCopy| format!("shard {} with the slots {}", short_id(&shard.id), shard.slots);
+        let recovered = next.shards.iter().filter(|shard| earlier.precedes_recovery_of(shard) && has_slots(shard));
+        let mut events: Vec<String> = recovered.map(|shard| name(shard) + " was recovered or restored").collect();
+        // The cluster forgets the recovery of a removed shard at its next recovery. It may also have added that shard
+        // after the earlier backup.
+        if has_all_shards && earlier.is_cluster && earlier.shares_shard(next) {
+            let is_removed = |shard: &&ShardCopy| next.shards.iter().all(|kept| kept.id != shard.id);
+            let removed = earlier.shards.iter().filter(is_removed).filter(|shard| has_slots(shard));
+            events.extend(removed.map(|shard| name(shard) + " was removed, and may have been recovered"));
+            if events.is_empty() && earlier.precedes_unseen_recovery(next) {
+                events.push("the cluster's metadata or a removed shard was recovered".to_owned());
+            }
+        }
+        events.into_iter().map(|event| Loss { event, counts: String::new(), must_ask: slots.is_some() }).collect()
     }
 
     /// The backups of running servers that end before this time, the latest first.
@@ -136,11 +253,43 @@ impl Histories<'_> {
     }
 }
 
-/// A shard, or a whole server or cluster, that has restarted without its data.
+fn is_same_history(one: &ShardCopy, other: &ShardCopy) -> bool {
+    one.id == other.id && one.is_related_to(other)
+}
+
+/// Whether `one` goes back to a recovery of `other`, or to the promotion of one of its replicas.
+fn supersedes(one: &ShardCopy, other: &ShardCopy) -> bool {
+    let group = |copy: &ShardCopy| u128::from_str_radix(&copy.id, 16).ok().map(GroupId);
+    match one.id == other.id {
+        true => one.is_related_to(other) && one.generation() > other.generation(),
+        false => group(one).zip(group(other)).is_some_and(|(one, other)| one.continues(other)),
+    }
+}
+
+/// The option that restores all writes of a backup. A time would not: while one shard is down, the time that a backup
+/// reaches stands still, and the other logs grow. The backups of stopped nodes are merged, so they need a time.
+fn option_for(backup: &Backup) -> String {
+    if backup.is_rescued() {
+        format!("--at {}", format_timestamp(backup.manifest.reaches_ms))
+    } else {
+        format!("--backup {}", backup.name())
+    }
+}
+
+/// A shard, or a whole server or cluster, that has restarted without some or all of its data.
 struct Loss {
     event: String,
-    keys_before: Option<u64>,
-    keys_now: u64,
-    /// `--slots` names slots of the shard.
-    is_named: bool,
+    /// The end of the sentence, with the numbers of keys.
+    counts: String,
+    /// The operator may well mean the lost data: most keys are still missing, or `--slots` names the shard.
+    must_ask: bool,
+}
+
+impl Loss {
+    /// `None` if there were no keys to lose.
+    fn emptied(event: String, keys_before: Option<u64>, keys_now: u64) -> Option<Self> {
+        let counted = keys_before.map_or_else(String::new, |keys| format!(", where it had up to {keys} before"));
+        let counts = format!(", and has {keys_now} keys{counted}");
+        (keys_before != Some(0)).then(|| Self { event, counts, must_ask: 2 * keys_now <= keys_before.unwrap_or(0) })
+    }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use admin::cli::ListArguments;
-use backup::{Backup, Catalog, Selection};
+use backup::{Backup, Catalog, Selection, ShardCopy};
 
 use super::verify::counted_keys;
 use super::{open_store, refuse_url, show_coverage};
@@ -26,8 +26,12 @@ pub(crate) fn list(arguments: &ListArguments) -> anyhow::Result<Vec<String>> {
     let mut lines = Vec::new();
     let mut previous: Option<&Backup> = None;
     for backup in catalog.live() {
-        if previous.replace(backup).is_some_and(|previous| previous.manifest.ends_before(&backup.manifest)) {
+        let previous = previous.replace(backup);
+        if previous.is_some_and(|previous| previous.manifest.ends_before(&backup.manifest)) {
             lines.push("-- another history: the data was recovered, restored or made anew".to_owned());
+        }
+        if previous.is_some_and(|previous| has_lost_shard(previous, backup)) {
+            lines.push("-- a shard was removed: the next backup has its slots only since they moved".to_owned());
         }
         lines.push(line(backup));
     }
@@ -35,4 +39,10 @@ pub(crate) fn list(arguments: &ListArguments) -> anyhow::Result<Vec<String>> {
     lines.extend(rescued.map(|backup| format!("{}; from a stopped node", line(backup))));
     lines.extend(catalog.damaged.iter().map(|why| format!("cannot be used: {why}")));
     Ok(lines)
+}
+
+/// Whether a later backup of the same cluster lacks a shard. The logs of the others still reach back before its removal.
+fn has_lost_shard(earlier: &Backup, later: &Backup) -> bool {
+    let remains = |shard: &ShardCopy| later.manifest.shards.iter().any(|other| other.id == shard.id);
+    earlier.manifest.shards.iter().any(remains) && !earlier.manifest.shards.iter().all(remains)
 }

@@ -91,13 +91,19 @@ impl Rebuilt {
         sums
     }
 
+    /// The time of the latest write in any shard.
+    pub(super) fn last_write_ms(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.clock_ms).max().unwrap_or(0)
+    }
+
     /// Formats the report: one line for each shard, and one for the slot coverage.
     pub(super) fn lines(&self) -> Vec<String> {
         let line = |shard: &RebuiltShard| format!("{}; keys: {}", shard.origin, Report::show_keys(shard.keys.clone()));
         let incomplete = (self.incomplete_steps > 0).then(|| {
             let count = self.incomplete_steps;
             format!(
-                "up to {count} transactions across shards are restored ONLY IN PART: some copies are older than others"
+                "up to {count} transactions across shards are restored ONLY IN PART: a recovery has lost a part, or some \
+                 copies are older than others"
             )
         });
         self.shards
@@ -156,11 +162,16 @@ impl Rebuild<'_> {
         rebuilt: &mut Rebuilt,
     ) -> anyhow::Result<Cut<'h>> {
         let ids: Vec<u128> = self.selection.shards.iter().map(group_id).collect();
+        let to_ms = self.to_ms.unwrap_or(u64::MAX);
+        let shards = self.selection.shards.iter().zip(histories).map(|(selected, history)| {
+            let recoveries = selected.shard.forks.iter().map(|fork| fork.began_ms);
+            (group_id(selected), history, recoveries.filter(|began_ms| *began_ms <= to_ms).max().unwrap_or(0))
+        });
         // If a shard has several copies, the first is the best.
-        let mut cut = Cut::new(ids.iter().copied().zip(histories).rev());
+        let mut cut = Cut::new(shards.rev());
         // The copies of stopped nodes may be far apart. Cutting them would drop acknowledged writes.
         if self.selection.is_of_one_moment() {
-            cut.make_consistent();
+            cut.make_consistent(to_ms.min(self.selection.newest.manifest.reaches_ms));
         }
         rebuilt.incomplete_steps = cut.incomplete().count();
         for (number, id) in ids.into_iter().enumerate() {

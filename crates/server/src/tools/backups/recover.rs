@@ -17,7 +17,7 @@ use raft::{LogId, LogStore as _, StoredMembers};
 use storage::{Opened, Store};
 
 use super::bootstrap::NewGroup;
-use super::stopped_node::{StoppedNode, StoredLog, confirm, newest_time, warning_if_differs};
+use super::stopped_node::{StoppedNode, StoredLog, confirm, warning_if_differs};
 use super::{rescue, runtime};
 use crate::tools::terminal::Terminal;
 
@@ -58,7 +58,7 @@ fn make_only_voter(
     }
     let log = store.load(replica.group)?;
     let last = log.last.context("this replica has no data: recover another one")?;
-    let time_ms = runtime.block_on(newest_time(store, replica.group, last.index))?;
+    let time_ms = runtime.block_on(node::newest_entry_time_ms(store, replica.group))?;
     let until = time_ms.map_or_else(|| "an unknown time".to_owned(), format_timestamp);
     terminal.print_status(&format!(
         "This copy of the shard ends at index {} of its log, term {}, written at {until}.\n\
@@ -93,7 +93,7 @@ pub(crate) async fn continue_alone(
     let held = LocalReplicas::from_manifest(&identity.record()).map_err(|why| anyhow!(why))?;
     let replica = held.shards.first().context("this node has no shard")?;
     let last = store.load(replica.group)?.last.context("this replica has no data")?;
-    let time_ms = newest_time(store, replica.group, last.index).await?;
+    let time_ms = node::newest_entry_time_ms(store, replica.group).await?;
     let new_group = NewGroup::succeeding(store, replica, settings, identity, is_final).await?;
     copy(store, replica, last, new_group).await?.replace(store, replica, identity).await?;
     Ok(time_ms.map_or_else(|| "unknown".to_owned(), format_timestamp))

@@ -15,7 +15,7 @@ use raft::{Clock as _, LogId, LogStore as _, SnapshotReader as _, StoredEntry};
 use storage::Store;
 
 use super::histories::record_forks;
-use super::stopped_node::{StoredLog, newest_time, warning_if_differs};
+use super::stopped_node::{StoredLog, warning_if_differs};
 use super::{short_id, show_coverage};
 use crate::process::clock::SystemClock;
 use crate::tools::terminal::Terminal;
@@ -63,7 +63,7 @@ pub(super) async fn rescue(
     for (done, (replica, slots, last)) in shards.into_iter().enumerate() {
         terminal.step("copying shards", done as u64, lines.len() as u64)?;
         let copy = copy(store, replica, slots, last, &mut writer).await?;
-        let newest_ms = newest_time(store, replica.group, last.index).await?;
+        let newest_ms = node::newest_entry_time_ms(store, replica.group).await?;
         manifest.reaches_ms = manifest.reaches_ms.max(newest_ms.unwrap_or(now_ms)).max(copy.since_ms);
         manifest.shards.push(copy);
     }

@@ -7,7 +7,7 @@
 //!
 //! All checks that can refuse the restore come before the first write. A dry run stops after them.
 
-use std::fs::{self, OpenOptions};
+use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::ops::RangeInclusive;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use admin::cli::RestoreArguments;
 use anyhow::{Context as _, anyhow, bail};
-use backup::{Backup, Catalog, Selected, Selection, Store, format_timestamp, parse_timestamp};
+use backup::{Backup, Catalog, Selected, Selection, Store, UsersAt, format_timestamp, parse_timestamp};
 use import::{Definitions, Endpoint, Environment as _, Report, SendOptions};
 use node::config::{Settings, Users};
 use raft::LogId;
@@ -43,6 +43,14 @@ pub(crate) enum Destination {
     /// The data directory of the node with these settings. If slots are given, the node becomes their master in a new
     /// cluster.
     Node(Box<Settings>, Option<RangeInclusive<u16>>),
+}
+
+/// The server to which a restore sends the data.
+#[derive(Clone, Copy)]
+enum Recipient<'a> {
+    Running(&'a Endpoint),
+    /// It fills a new data directory, as the master of these slots if they are given.
+    Temporary(&'a TemporaryServer, Option<&'a RangeInclusive<u16>>),
 }
 
 /// Restores a backup. Returns the lines of the result.
@@ -142,6 +150,11 @@ fn stored_definitions(rebuilt: &Rebuilt) -> anyhow::Result<Definitions> {
     Ok(definitions)
 }
 
+/// The users in the log of a server at the restored point in time, as an ACL file.
+fn logged_users(rebuilt: &Rebuilt) -> anyhow::Result<Vec<u8>> {
+    Ok(Users::stored(&rebuilt.stored_users).context("the users in the log cannot be read")?.file())
+}
+
 /// A restore of the shards that were chosen.
 struct Restore<'a> {
     arguments: &'a RestoreArguments,
@@ -207,22 +220,26 @@ impl Restore<'_> {
         Ok(rebuilt)
     }
 
-    /// The users at the restored point in time, as an ACL file; empty if there are none.
-    fn users(&self, rebuilt: &Rebuilt) -> anyhow::Result<Vec<u8>> {
-        match self.selection.newest.users(self.to_ms) {
-            Some(file) => fs::read(&file).with_context(|| file.display().to_string()),
-            None if rebuilt.stored_users.is_empty() => Ok(Vec::new()),
-            None => Ok(Users::stored(&rebuilt.stored_users).context("the users in the log cannot be read")?.file()),
+    fn recorded_users(&self) -> Result<Option<UsersAt>, backup::Error> {
+        self.histories.catalog.users_at(self.selection.newest, self.to_ms, self.histories.store)
+    }
+
+    /// The users at the restored point in time, as an ACL file; empty if there are none. With a warning if they may be
+    /// those of another time.
+    fn users(&self, rebuilt: &Rebuilt) -> anyhow::Result<(Vec<u8>, Option<String>)> {
+        match self.recorded_users()? {
+            Some(UsersAt { content, doubt, .. }) => Ok((content, doubt)),
+            None if rebuilt.stored_users.is_empty() => Ok((Vec::new(), None)),
+            None => Ok((logged_users(rebuilt)?, None)),
         }
     }
 
     /// Returns a warning if the old server had passwords or users only in its configuration. They are not in its log,
     /// so a restored directory lacks them.
     fn users_of_configuration(&self, rebuilt: &Rebuilt) -> anyhow::Result<Option<String>> {
-        let Some(file) = self.selection.newest.users(self.to_ms) else { return Ok(None) };
-        let in_log = Users::stored(&rebuilt.stored_users).context("the users in the log cannot be read")?.file();
-        Ok((self.users(rebuilt)? != in_log).then(|| {
-            format!("WARNING: the old server had requirepass or users in its configuration, which this directory lacks: start with that configuration, or see {}", file.display())
+        let Some(UsersAt { path, content, .. }) = self.recorded_users()? else { return Ok(None) };
+        Ok((content != logged_users(rebuilt)?).then(|| {
+            format!("WARNING: the old server had requirepass or users in its configuration, which this directory lacks: start with that configuration, or see {}", path.display())
         }))
     }
 
@@ -233,7 +250,11 @@ impl Restore<'_> {
             Some(slots) => format!("the slots {slots} of "),
             None => String::new(),
         };
-        let moment = format_timestamp(self.to_ms.unwrap_or(self.selection.newest.manifest.reaches_ms));
+        let moment_ms = self.to_ms.unwrap_or(self.selection.newest.manifest.reaches_ms);
+        let mut moment = format_timestamp(moment_ms);
+        if rebuilt.last_write_ms() > moment_ms {
+            moment = format!("{moment} and some later writes up to {}", format_timestamp(rebuilt.last_write_ms()));
+        }
         let whole = if self.arguments.slots.is_some() { "whole " } else { "" };
         format!(
             "{verb} {part}{moment} into {place}; keys of the {whole}backup: {}",
@@ -244,23 +265,27 @@ impl Restore<'_> {
     fn copy_into(&self, endpoint: &Endpoint) -> anyhow::Result<Vec<String>> {
         let scratch = Scratch::temporary();
         let rebuilt = self.rebuild(Some(scratch.path()))?;
-        let compared = self.send(&rebuilt, endpoint, None)?;
+        let compared = self.send(&rebuilt, Recipient::Running(endpoint))?;
         Ok([rebuilt.lines(), compared, vec![self.conclusion(&endpoint.address, &rebuilt)]].concat())
     }
 
     /// Sends the RDB files, the functions, the search indexes, the scripts and the users. Returns lines that compare
     /// the target with the backup.
-    fn send(
-        &self,
-        rebuilt: &Rebuilt,
-        endpoint: &Endpoint,
-        slots: Option<&RangeInclusive<u16>>,
-    ) -> anyhow::Result<Vec<String>> {
+    fn send(&self, rebuilt: &Rebuilt, recipient: Recipient<'_>) -> anyhow::Result<Vec<String>> {
+        let (endpoint, temporary, slots) = match recipient {
+            Recipient::Running(endpoint) => (endpoint, None, None),
+            Recipient::Temporary(server, slots) => (&server.endpoint, Some(server), slots),
+        };
         let mut definitions = stored_definitions(rebuilt)?;
         rebuilt.scripts.iter().for_each(|body| definitions.add_script(body));
+        let mut warning = None;
         if !self.arguments.skip_users {
-            definitions.add_users(&self.users(rebuilt)?).map_err(anyhow::Error::msg)?;
+            let (users, doubt) = self.users(rebuilt)?;
+            definitions.add_users(&users).map_err(anyhow::Error::msg)?;
+            warning = doubt;
         }
+        // The restore logs in as `default`, so that user comes last.
+        let default_user = temporary.and_then(|server| Some((server, definitions.take_default_user()?)));
         let written = || rebuilt.shards.iter().filter_map(|shard| shard.file.as_ref());
         let files = written().map(|(path, _)| import::of_path(path)).collect::<Result<Vec<_>, _>>()?;
         let (existing, is_dry_run) = (existing(self.arguments.existing), self.terminal.is_dry_run);
@@ -274,6 +299,7 @@ impl Restore<'_> {
             warns_of_empty_slots: false,
             // A shard that has restarted empty already serves applications.
             compares_values: false,
+            repeat_with: self.pinning_option().filter(|_| temporary.is_none()),
             is_dry_run,
         };
         let summary =
@@ -283,7 +309,17 @@ impl Restore<'_> {
         if read != expected {
             bail!("the copy is INCOMPLETE: the backup has {expected} keys, but only {read} were read");
         }
-        Ok(summary.lines())
+        default_user.map(|(server, arguments)| server.set_user(&arguments)).transpose()?;
+        Ok(summary.lines().into_iter().chain(warning).collect())
+    }
+
+    /// The option with which a second run restores the same data. Without it, that run might choose a newer backup, which
+    /// has the half-restored target.
+    fn pinning_option(&self) -> Option<String> {
+        let newest = self.selection.newest;
+        let is_only = self.selection.backups().into_iter().all(|backup| backup.name() == newest.name());
+        let is_pinned = self.to_ms.is_some() || self.arguments.backup.is_some();
+        (is_only && !is_pinned).then(|| format!("--backup {}", newest.name()))
     }
 
     fn write_files(&self, folder: &Path) -> anyhow::Result<Vec<String>> {
@@ -300,8 +336,10 @@ impl Restore<'_> {
             );
         }
         let indexes = stored_definitions(&rebuilt)?.index_commands().concat();
+        let (users, doubt) = self.users(&rebuilt)?;
+        lines.extend(doubt);
         let others = [
-            ("users.acl", self.users(&rebuilt)?, "users, for aclfile"),
+            ("users.acl", users, "users, for aclfile"),
             ("scripts.resp", scripts, "scripts, for redis-cli --pipe"),
             (
                 "indexes.resp",
@@ -337,12 +375,14 @@ impl Restore<'_> {
         } else {
             let server = TemporaryServer::start(&staging.result(), slots.as_ref(), self.terminal)?;
             lines.extend(
-                self.send(&rebuilt, &server.endpoint, slots.as_ref())
+                self.send(&rebuilt, Recipient::Temporary(&server, slots.as_ref()))
                     .with_context(|| format!("{dir} stays as it was"))?,
             );
         }
+        node::config::mark_restored(&staging.result()).with_context(|| format!("{dir} stays as it was"))?;
         staging.finish(self.arguments.config.as_deref())?;
         lines.push(self.conclusion(&dir, &rebuilt));
+        lines.extend(slots.as_ref().and_then(|slots| self.advice_for_other_masters(slots)));
         let last_database = rebuilt.key_counts().into_keys().max().filter(|database| *database > 0);
         lines.push(match slots {
             None if settings.has_peers() => "start this node, and the others with EMPTY directories: each node that is restored is a master of its own".to_owned(),
@@ -355,6 +395,17 @@ impl Restore<'_> {
             ),
         });
         Ok(lines)
+    }
+
+    /// Each master of a new cluster has a run of its own. Without `--at`, a later run takes what was backed up meanwhile.
+    fn advice_for_other_masters(&self, slots: &RangeInclusive<u16>) -> Option<String> {
+        let moment = format_timestamp(self.selection.newest.manifest.reaches_ms);
+        (self.to_ms.is_none() && slots.len() < SlotSet::all().len()).then(|| {
+            format!(
+                "WARNING: check that all masters show the time {moment}, or the cluster mixes two states. While backups \
+                 are being written, restore each with --at {moment}"
+            )
+        })
     }
 
     /// Bootstraps a new Raft group in `dir` from the snapshot and the log of a shard in the backup.

@@ -18,6 +18,9 @@ const REPORT_AFTER_NS: u64 = 2_000_000_000;
 /// The pause before all nodes are asked again.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
+/// A part of the error with which a former master refuses all requests, until an operator decides about its data.
+const SUPERSEDED: &str = ", and this server has other data";
+
 /// What an error reply to SHARDCOPY means for the backup.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Refusal {
@@ -72,6 +75,10 @@ struct Tail {
     has_snapshot: bool,
     /// The index, term and timestamp of the last copied entry that has a timestamp.
     entry: Option<[u64; 3]>,
+    /// The term of the last copied entry.
+    term: u64,
+    /// Whether the node on that connection has been asked when it started.
+    knows_start: bool,
 }
 
 /// A shard, as the source lists it.
@@ -90,6 +97,16 @@ pub(super) struct ShardListing {
     /// The users, in the format of an aclfile.
     pub(super) users: Vec<u8>,
     pub(super) shards: Vec<Shard>,
+    /// `None` if the node refuses to tell, as Cairn 0.3.0 does.
+    pub(super) history: Option<History>,
+}
+
+/// The source's reply to `SHARDCOPY HISTORY`.
+pub(super) struct History {
+    /// Since when the users have not changed.
+    pub(super) users_since_ms: u64,
+    /// The id and the generation of each recovered group.
+    pub(super) recoveries: Vec<(String, u64)>,
 }
 
 /// A snapshot that a shard's leader has opened for copying.
@@ -108,6 +125,8 @@ pub(super) struct LogBatch {
     /// Every write that was acknowledged before this time has an index below `end`.
     pub(super) covered_ms: u64,
     pub(super) records: Vec<backup::Record>,
+    /// When the leader's process started, if this is the first batch over its connection and the leader tells.
+    pub(super) started_ms: Option<u64>,
 }
 
 /// Why the copy of a shard cannot continue from its current position.
@@ -151,10 +170,13 @@ impl<'a> Source<'a> {
     pub(super) fn list(&mut self) -> Result<ShardListing, CopyError> {
         let others = self.listed.iter().flat_map(|shard| &shard.addresses);
         let mut lost = String::new();
+        let mut superseded = None;
         for address in distinct(self.leaders.values().chain([&self.endpoint.address]).chain(others)) {
             match self.call(&address, &[b"SHARDCOPY", b"LIST"]) {
                 Ok(listed) => {
-                    let listed = read_listed(&listed).ok_or_else(|| unknown_reply(&address))?;
+                    let mut listed = read_listed(&listed).ok_or_else(|| unknown_reply(&address))?;
+                    // Ask AFTER the listing, so that the listed users are not newer than their time.
+                    listed.history = self.ask_history(&address)?;
                     self.listed.clone_from(&listed.shards);
                     self.leaders.retain(|id, _| listed.shards.iter().any(|shard| shard.id == *id));
                     return Ok(listed);
@@ -165,10 +187,21 @@ impl<'a> Source<'a> {
                 Err(Failure::Refused(why)) if Refusal::of(&why) != Refusal::Transient => {
                     return Err(CopyError::Failed(anyhow!("{address}: {why}")));
                 }
+                Err(Failure::Refused(why)) if why.contains(SUPERSEDED) && address == self.endpoint.address => {
+                    superseded = Some(anyhow!("{address}: {why}. Name the master with --from"));
+                }
                 Err(failure) => lost = failure.to_string(),
             }
         }
-        Err(CopyError::Lost(lost))
+        Err(superseded.map_or(CopyError::Lost(lost), CopyError::Failed))
+    }
+
+    fn ask_history(&mut self, address: &str) -> Result<Option<History>, CopyError> {
+        match self.call(address, &[b"SHARDCOPY", b"HISTORY"]) {
+            Ok(value) => read_history(&value).map(Some).ok_or_else(|| unknown_reply(address)),
+            Err(Failure::Refused(why)) if Refusal::of(&why) != Refusal::Transient => Ok(None),
+            Err(why) => Err(CopyError::Lost(why.to_string())),
+        }
     }
 
     /// Asks the leader of a shard to count its keys and the slots that it serves. `None` if the leader's version cannot
@@ -219,8 +252,10 @@ impl<'a> Source<'a> {
             Some(([key(0)?, key(1)?], place))
         });
         let (hash_key, place) = head.ok_or_else(|| unknown_reply(&at))?;
-        self.tails
-            .insert(shard.id.clone(), Tail { link: self.links[&at].1, has_snapshot: place.is_some(), entry: None });
+        self.tails.insert(
+            shard.id.clone(),
+            Tail { link: self.links[&at].1, has_snapshot: place.is_some(), entry: None, term: 0, knows_start: false },
+        );
         Ok(OpenSnapshot { hash_key, place, at })
     }
 
@@ -238,28 +273,60 @@ impl<'a> Source<'a> {
     /// Reads a batch of a shard's log entries, starting at index `from`. Fails unless they continue what was copied
     /// since [`Self::open_snapshot`].
     pub(super) fn log(&mut self, shard: &Shard, from: u64) -> Result<LogBatch, CopyError> {
-        let (link, piece) = self.read_log(shard, from)?;
+        let (link, mut piece) = self.read_log(shard, from)?;
         let mut tail = Tail { link, ..self.tails[&shard.id] };
-        if link != self.tails[&shard.id].link {
-            let is_same = match tail.entry {
-                Some([index, term, time_ms]) => {
-                    let (shown_by, shown) = self.read_log(shard, index)?;
-                    shown_by == link
-                        && shown.records.first().is_some_and(|record| [record.term, record.time_ms] == [term, time_ms])
-                }
-                None => !tail.has_snapshot,
-            };
-            if !is_same {
-                return Err(CopyError::Outdated(format!(
-                    "the log of shard {} may not continue what was copied",
-                    short_id(&shard.id)
-                )));
-            }
+        if link != self.tails[&shard.id].link && !self.has_tail(shard, tail, from)? {
+            let why = format!("the log of shard {} may not continue what was copied", short_id(&shard.id));
+            return Err(CopyError::Outdated(why));
         }
+        if link != self.tails[&shard.id].link || !tail.knows_start {
+            piece.started_ms = self.ask_start(shard)?;
+            tail.knows_start = true;
+        }
+        tail.term = piece.records.last().map_or(tail.term, |record| record.term);
         let timed = (from..).zip(&piece.records).filter(|(_, record)| record.time_ms > 0).last();
         tail.entry = timed.map(|(index, record)| [index, record.term, record.time_ms]).or(tail.entry);
         self.tails.insert(shard.id.clone(), tail);
         Ok(piece)
+    }
+
+    /// Asks the leader that has just answered when it started. `None` if it refuses, as Cairn 0.3.0 does.
+    fn ask_start(&mut self, shard: &Shard) -> Result<Option<u64>, CopyError> {
+        let at = self.leaders[&shard.id].clone();
+        match self.call(&at, &[b"SHARDCOPY", b"STARTED"]) {
+            Ok(value) => {
+                value.as_integer().and_then(|ms| u64::try_from(ms).ok()).map(Some).ok_or_else(|| unknown_reply(&at))
+            }
+            Err(Failure::Refused(why)) if Refusal::of(&why) != Refusal::Transient => Ok(None),
+            Err(why) => Err(CopyError::Outdated(why.to_string())),
+        }
+    }
+
+    /// Whether the node on the connection `tail.link` has the same entries before the index `next` as the copy.
+    fn has_tail(&mut self, shard: &Shard, tail: Tail, next: u64) -> Result<bool, CopyError> {
+        let mut index = match tail.entry {
+            Some([index, ..]) => index,
+            None if tail.has_snapshot => return Ok(false),
+            None => 0,
+        };
+        while index < next {
+            let (link, shown) = self.read_log(shard, index)?;
+            if link != tail.link || shown.records.is_empty() {
+                return Ok(false);
+            }
+            for (at, record) in (index..next).zip(&shown.records) {
+                let is_same = match tail.entry.filter(|[timed, ..]| *timed == at) {
+                    Some([_, term, time_ms]) => [record.term, record.time_ms] == [term, time_ms],
+                    // The copy ends with Raft's own entries, in whose place another history may have writes.
+                    None => record.time_ms == 0 && (at + 1 < next || record.term == tail.term),
+                };
+                if !is_same {
+                    return Ok(false);
+                }
+            }
+            index += shown.records.len() as u64;
+        }
+        Ok(true)
     }
 
     /// Reads a batch of log entries from the shard's leader. Also returns the number of the connection that it came
@@ -276,7 +343,7 @@ impl<'a> Source<'a> {
                 Some(backup::Record { term: number(term)?, time_ms: number(time)?, payload })
             };
             let records = entries.chunks(3).map(record).collect::<Option<_>>()?;
-            Some(LogBatch { end: number(&head[0])?, covered_ms: number(&head[1])?, records })
+            Some(LogBatch { end: number(&head[0])?, covered_ms: number(&head[1])?, records, started_ms: None })
         });
         Ok((self.links[&at].1, piece.ok_or_else(|| unknown_reply(&at))?))
     }
@@ -319,9 +386,8 @@ impl<'a> Source<'a> {
             }
             self.leaders.remove(&shard.id);
             self.terminal.check_interrupt().map_err(|why| CopyError::Failed(anyhow!(why)))?;
-            // A recovery moves a shard to other nodes, or gives it another id.
-            if has_reported && self.list().is_ok() && self.listed.iter().all(|listed| listed.id != shard.id) {
-                return Err(CopyError::Outdated(format!("shard {} is gone or has a new id", short_id(&shard.id))));
+            if has_reported {
+                self.check_listed(shard)?;
             }
             if has_timed_out || SystemClock.monotonic_ns() - begun_ns >= u64::from(self.timeout_seconds) * 1_000_000_000
             {
@@ -333,6 +399,18 @@ impl<'a> Source<'a> {
                 )));
             }
             self.terminal.pause(ASK_EVERY);
+        }
+    }
+
+    /// Fails if it is pointless to wait for the leader of a shard. A recovery moves a shard to other nodes or gives it
+    /// another id, and so does the promotion of a replica.
+    fn check_listed(&mut self, shard: &Shard) -> Result<(), CopyError> {
+        match self.list() {
+            Ok(listed) if listed.shards.iter().all(|listed| listed.id != shard.id) => {
+                Err(CopyError::Outdated(format!("shard {} is gone or has a new id", short_id(&shard.id))))
+            }
+            Err(CopyError::Failed(why)) if why.to_string().contains(SUPERSEDED) => Err(CopyError::Failed(why)),
+            _ => Ok(()),
         }
     }
 
@@ -380,11 +458,30 @@ fn read_listed(value: &import::Value) -> Option<ShardListing> {
     let shard = |value: &import::Value| {
         let words: Vec<String> = value.as_array()?.iter().map(text).collect::<Option<_>>()?;
         let [id, slots, addresses @ ..] = &words[..] else { return None };
-        // Validate the id, because it becomes the name of a folder.
-        let is_id = !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-        is_id.then(|| Shard { id: id.clone(), slots: slots.clone(), addresses: addresses.to_vec() })
+        is_id(id).then(|| Shard { id: id.clone(), slots: slots.clone(), addresses: addresses.to_vec() })
     };
     let shards = shards.iter().map(shard).collect::<Option<_>>()?;
     let users = head[2].as_bytes()?.to_vec();
-    Some(ShardListing { version: text(&head[0])?, is_cluster: text(&head[1])? == "cluster", users, shards })
+    Some(ShardListing {
+        version: text(&head[0])?,
+        is_cluster: text(&head[1])? == "cluster",
+        users,
+        shards,
+        history: None,
+    })
+}
+
+fn read_history(value: &import::Value) -> Option<History> {
+    let number = |value: &import::Value| u64::try_from(value.as_integer()?).ok();
+    let recovery = |pair: &[import::Value]| {
+        let id = std::str::from_utf8(pair[0].as_bytes()?).ok().filter(|id| is_id(id))?;
+        Some((id.to_owned(), number(pair.get(1)?)?))
+    };
+    let (since, pairs) = value.as_array()?.split_first()?;
+    Some(History { users_since_ms: number(since)?, recoveries: pairs.chunks(2).map(recovery).collect::<Option<_>>()? })
+}
+
+/// Validates the id of a group, because it becomes the name of a file.
+fn is_id(id: &str) -> bool {
+    !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit())
 }

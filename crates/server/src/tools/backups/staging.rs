@@ -50,6 +50,9 @@ impl Staging {
         if !target.exists() {
             return Ok(());
         }
+        if !target.is_dir() {
+            bail!("{shown} is not a directory");
+        }
         let moved = moved_names(target)?;
         let inputs: Vec<PathBuf> = inputs.iter().filter_map(|input| input.canonicalize().ok()).collect();
         for entry in fs::read_dir(target.canonicalize()?).with_context(|| shown.to_string())? {

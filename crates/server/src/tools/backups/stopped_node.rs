@@ -17,8 +17,6 @@ use crate::tools::terminal::Terminal;
 
 /// The bytes of the log that are read at once.
 const READ_BYTES: usize = 1 << 20;
-/// How many entries at the end of the log are searched for the newest timestamp. Raft's internal entries have none.
-const SEARCHED_ENTRIES_MAX: u64 = 1000;
 
 /// The open data directory of a node that does not run.
 pub(super) struct StoppedNode {
@@ -74,18 +72,6 @@ impl<'a> StoredLog<'a> {
         self.unread.start += entries.len() as u64;
         Ok(Some(entries))
     }
-}
-
-/// Finds the timestamp of the last log entry that has one. The log ends at `last_index`.
-pub(super) async fn newest_time(store: &Store, group: GroupId, last_index: u64) -> anyhow::Result<Option<u64>> {
-    let begin = store.load(group)?.purged.map_or(0, |purged| purged.index + 1);
-    let mut log =
-        StoredLog::new(store, group, begin.max(last_index.saturating_sub(SEARCHED_ENTRIES_MAX))..last_index + 1);
-    let mut newest = None;
-    while let Some(entries) = log.read().await? {
-        newest = entries.iter().rev().find_map(|entry| node::entry_time_ms(&entry.bytes)).or(newest);
-    }
-    Ok(newest)
 }
 
 /// A warning for the operator if the last check has found that this replica differs from its master.

@@ -35,7 +35,8 @@ pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Termi
     refuse_url(directory)?;
     // Set the umask so that only this user may read the files, including those of a `file://` store.
     crate::process::umask::restrict();
-    let parse = |text| RetentionPolicy::parse(text).context("--keep takes numbers with h, d, w or m, as 7d,8w");
+    let parse =
+        |text| RetentionPolicy::parse(text).context("--keep takes numbers from 1 to 9999 with h, d, w or m, as 7d,8w");
     let keep = arguments.keep.as_deref().map(parse).transpose()?;
     let store = open_store(arguments.store.as_deref())?;
     let mut source = Source::new(from, arguments.timeout.unwrap_or(TIMEOUT_SECONDS), terminal);
@@ -49,12 +50,15 @@ pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Termi
     let _lowered = rustix::process::nice(NICENESS);
     let mut running = OpenBackup::begin_with_retries(&mut source, directory)
         .map_err(|why| why.into_error().context("the backup was not finished"))?;
-    let uploads = store.map(|store| Uploads::new(store, keep.clone(), terminal));
+    let uploads = store.map(|store| Uploads::new(store, keep.clone(), &running.saved, terminal));
     let mut job =
         BackupJob { source, uploads, of_source: ErrorReporter::default(), of_store: ErrorReporter::default() };
     loop {
         if let Some(keep) = &keep {
-            keep.apply(&Catalog::open(directory)?, terminal.now_ms())?;
+            match keep.apply(&Catalog::open(directory)?, terminal.now_ms())? {
+                0 => (),
+                count => terminal.print_status(&format!("old backups that --keep has removed: {count}")),
+            }
         }
         if !arguments.follow {
             break;

@@ -1,19 +1,21 @@
 //! Uploads committed backups to the object store, and removes older ones there.
 //!
 //! An upload runs on a thread of its own, so a store that hangs does not stop the local copy. After an error the backup
-//! stays in the directory, and is sent with the next attempt.
+//! stays in the directory, and is sent with the next attempt. A job also sends what earlier jobs have left unsent.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 
-use backup::{Backup, Manifest, RetentionPolicy, Store, format_timestamp};
+use backup::{Backup, Catalog, Manifest, RetentionPolicy, Store, Writer, format_timestamp};
 use import::Environment as _;
 
 use crate::tools::terminal::Terminal;
 
 /// An upload that takes longer than this is reported.
 const SLOW_MS: u64 = 15_000;
+/// The pause before the backups of earlier jobs are tried again after an error.
+const BACKFILL_AGAIN_MS: u64 = 300_000;
 
 /// The uploads of one `backup` job. At most one runs at a time.
 pub(super) struct Uploads<'a> {
@@ -26,12 +28,22 @@ pub(super) struct Uploads<'a> {
     changed: BTreeMap<PathBuf, Manifest>,
 }
 
-/// The errors of old backups that `--keep` could not read, if the upload has succeeded.
-type Uploaded = Result<Vec<backup::Error>, backup::Error>;
+type Uploaded = Result<(), backup::Error>;
 
 impl<'a> Uploads<'a> {
-    pub(super) fn new(store: Store, keep: Option<RetentionPolicy>, terminal: &'a Terminal) -> Self {
-        let uploader = Uploader { store, keep, pending: BTreeMap::new(), reaches_ms: 0, pruned_for: None };
+    /// `first` is the first backup of the job.
+    pub(super) fn new(store: Store, keep: Option<RetentionPolicy>, first: &Backup, terminal: &'a Terminal) -> Self {
+        let uploader = Uploader {
+            store,
+            keep,
+            pending: BTreeMap::new(),
+            reaches_ms: 0,
+            pruned_for: None,
+            directory: first.path.parent().expect("a backup lies in a directory").to_owned(),
+            begun_ms: first.manifest.begun_ms,
+            backfill_at_ms: Some(0),
+            warnings: Vec::new(),
+        };
         Self { terminal, idle: Some(uploader), running: None, changed: BTreeMap::new() }
     }
 
@@ -73,12 +85,10 @@ impl<'a> Uploads<'a> {
     /// Waits for the running upload, if there is one. Returns the time up to which the store has all writes.
     fn wait(&mut self) -> Option<Result<u64, backup::Error>> {
         let (thread, _) = self.running.take()?;
-        let (uploader, uploaded) = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        for why in uploaded.iter().flatten() {
-            self.terminal.print_status(&format!("--keep leaves a backup that it cannot read: {why}"));
-        }
+        let (mut uploader, uploaded) = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        uploader.warnings.drain(..).for_each(|warning| self.terminal.print_status(&warning));
         let reaches_ms = self.idle.insert(uploader).reaches_ms;
-        Some(uploaded.map(|_| reaches_ms))
+        Some(uploaded.map(|()| reaches_ms))
     }
 }
 
@@ -91,6 +101,13 @@ struct Uploader {
     reaches_ms: u64,
     /// The newest backup when `keep` was last applied.
     pruned_for: Option<PathBuf>,
+    directory: PathBuf,
+    /// When the first backup of this job began.
+    begun_ms: u64,
+    /// When the backups of earlier jobs are compared with the store; `None` once that is done.
+    backfill_at_ms: Option<u64>,
+    /// What the operator has not been told yet. Older backups never fail an upload.
+    warnings: Vec<String>,
 }
 
 impl Uploader {
@@ -103,9 +120,71 @@ impl Uploader {
             self.store.upload(next.key(), next.get())?;
             self.reaches_ms = self.reaches_ms.max(next.remove().reaches_ms);
         }
-        let Some(keep) = self.keep.as_ref().filter(|_| self.pruned_for != newest) else { return Ok(Vec::new()) };
+        // Backfill BEFORE pruning, because the end of a backup may be what retains it.
+        if self.backfill_at_ms.take_if(|at_ms| *at_ms <= now_ms).is_some()
+            && let Err(why) = self.backfill()
+        {
+            self.warnings.push(format!("WARNING: the store may lack earlier backups of this directory: {why}"));
+            self.backfill_at_ms = Some(now_ms + BACKFILL_AGAIN_MS);
+        }
+        let Some(keep) = self.keep.as_ref().filter(|_| self.pruned_for != newest) else { return Ok(()) };
         let unread = self.store.keep(keep, now_ms)?;
+        self.warnings.extend(unread.iter().map(|why| format!("--keep leaves a backup that it cannot read: {why}")));
         self.pruned_for = newest;
-        Ok(unread)
+        Ok(())
+    }
+
+    /// Uploads what the store lacks of the backups of earlier jobs, the oldest first. A retention policy leaves a later
+    /// backup in place of one that it removes, so a backup that is absent before a later one is only reported.
+    fn backfill(&mut self) -> Uploaded {
+        let begun_ms = self.begun_ms;
+        let mut earlier = Catalog::open(&self.directory)?.backups;
+        earlier.retain(|backup| backup.manifest.begun_ms < begun_ms);
+        if earlier.is_empty() {
+            return Ok(());
+        }
+        let stored = self.store.catalog(&self.directory)?;
+        let last_ms = stored.backups.iter().map(|copy| copy.manifest.begun_ms).filter(|ms| *ms < begun_ms).max();
+        let (mut absent, mut outcome) = (Vec::new(), Ok(()));
+        for backup in &earlier {
+            let copy = stored.backups.iter().find(|copy| copy.path == backup.path);
+            let is_begun = copy.is_some() || stored.unfinished.iter().any(|(path, _)| *path == backup.path);
+            if is_begun || Some(backup.manifest.begun_ms) > last_ms {
+                let completed = self.complete(&backup.path, copy);
+                outcome = outcome.and(completed);
+            } else {
+                absent.push(backup.name());
+            }
+        }
+        if let Some(last) = absent.last() {
+            self.warnings.push(format!(
+                "WARNING: the store lacks {} of the earlier backups in {}, up to {last}. They are not uploaded, \
+                 because the store may have pruned them",
+                absent.len(),
+                self.directory.display()
+            ));
+        }
+        outcome
+    }
+
+    /// Uploads the rest of an earlier backup, of which the store has `copy`.
+    fn complete(&mut self, folder: &Path, copy: Option<&Backup>) -> Uploaded {
+        // Two jobs that upload a growing file would overwrite each other's pieces.
+        if Writer::is_writing(folder) {
+            return Ok(());
+        }
+        // Read the manifest AFTER the lock is free, so that it is the final one.
+        let Some(backup) = Catalog::open(folder)?.backups.pop() else { return Ok(()) };
+        let end = |backup: &Backup| (backup.manifest.size_bytes(), backup.manifest.reaches_ms);
+        // A job of Cairn 0.3.0 takes no lock, but its backup reaches past the start of this job.
+        if copy.is_some_and(|copy| end(copy) >= end(&backup)) || backup.manifest.reaches_ms > self.begun_ms {
+            return Ok(());
+        }
+        if let Err(why) = backup::verify(&backup, &mut drop) {
+            self.warnings.push(format!("WARNING: the store lacks some or all of {}: {why}", backup.name()));
+            return Ok(());
+        }
+        copy.into_iter().try_for_each(|copy| self.store.resume(copy))?;
+        self.store.upload(folder, &backup.manifest)
     }
 }

@@ -83,7 +83,12 @@ fn check(backup: &Backup, replays: bool, terminal: &Terminal) -> anyhow::Result<
 }
 
 /// Formats the key counts that the servers reported for the backup. `None` unless every shard has a count.
+pub(super) fn first_counts(backup: &Backup, store: Option<&Store>) -> anyhow::Result<Option<String>> {
+    Ok(KeyCounts::sum(backup, store)?.map(|sums| format!("keys: {}", Report::show_keys(sums))))
+}
+
+/// Like [`first_counts`], and says so if the backup has later entries.
 pub(super) fn counted_keys(backup: &Backup, store: Option<&Store>) -> anyhow::Result<Option<String>> {
     let when = if KeyCounts::are_outdated(backup, store) { " when its first copy ended" } else { "" };
-    Ok(KeyCounts::sum(backup, store)?.map(|sums| format!("keys: {}{when}", Report::show_keys(sums))))
+    Ok(first_counts(backup, store)?.map(|keys| keys + when))
 }

@@ -4,21 +4,24 @@
 //! current end. If the cluster still has the same shards, the backup then saves the manifest, which commits it. The
 //! backup reuses the snapshots that the server has already taken, so it costs the server little more than sending them.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::anyhow;
 use backup::{
-    Backup, KeyCounts, Manifest, Selection, ShardCopy, ShardDigest, SnapshotPosition, Writer, format_timestamp,
+    Backup, KeyCounts, Manifest, Peak, Selection, ShardCopy, ShardDigest, SnapshotPosition, Unseen, Writer,
+    format_timestamp,
 };
 use import::Environment as _;
 use raft::Clock as _;
 use slot::SLOT_COUNT;
 
 use super::histories::record_forks;
+use super::removals::Removals;
 use super::source::{CopyError, Shard, ShardListing, Source};
-use super::verify::counted_keys;
+use super::verify::{counted_keys, first_counts};
 use super::{short_id, show_coverage};
 use crate::process::clock::SystemClock;
 
@@ -36,6 +39,8 @@ const COUNTS_MAX: u32 = 30;
 const COUNT_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// The maximum number of log batches copied from one shard per round, so that the other shards get their turn.
 const LOG_BATCHES_MAX: u32 = 256;
+/// If `--follow` has not reached a shard for this long, the shard may have had keys that were never counted.
+const COUNT_WITHIN_MS: u64 = 10_000;
 
 /// A backup that is being written.
 pub(super) struct OpenBackup {
@@ -45,10 +50,16 @@ pub(super) struct OpenBackup {
     /// The backup as its manifest on disk describes it. Only this state may be uploaded to the object store.
     pub(super) saved: Backup,
     shards: Vec<Shard>,
-    /// The content of the last users file that was written.
-    users: Vec<u8>,
+    /// The time and the content of the last users file that was written.
+    users: (u64, Vec<u8>),
     /// The size of the backup when it was first committed.
     base_bytes: u64,
+    /// The peak of each shard whose keys are counted, and the index before which the last count has seen all entries.
+    peaks: BTreeMap<String, (Peak, u64)>,
+    /// The peaks of single databases, by the names of their files.
+    database_peaks: BTreeMap<String, Peak>,
+    /// What the logs have removed before the first count.
+    removals: Removals,
 }
 
 impl OpenBackup {
@@ -72,7 +83,17 @@ impl OpenBackup {
             Manifest { server: listed.version, begun_ms, is_cluster: listed.is_cluster, ..Manifest::default() };
         let writer = Writer::begin(directory, begun_ms).map_err(failed)?;
         let saved = Backup { path: writer.folder().to_owned(), manifest: manifest.clone() };
-        let mut running = Self { writer, manifest, saved, shards: listed.shards, users: Vec::new(), base_bytes: 0 };
+        let mut running = Self {
+            writer,
+            manifest,
+            saved,
+            shards: listed.shards,
+            users: (0, Vec::new()),
+            base_bytes: 0,
+            peaks: BTreeMap::new(),
+            database_peaks: BTreeMap::new(),
+            removals: Removals::default(),
+        };
         match running.copy_all(source) {
             Ok(()) => Ok(running),
             Err(why) => {
@@ -89,6 +110,7 @@ impl OpenBackup {
             self.manifest.shards.push(copy);
         }
         self.digest_shards(source)?;
+        self.copy_logs(source)?;
         // Count BEFORE copying the rest of the logs, so that the logs include the entry at which the keys were counted.
         self.count_keys(source)?;
         self.catch_up(source)?;
@@ -129,8 +151,42 @@ impl OpenBackup {
             }
             source.terminal.pause(COUNT_AGAIN_AFTER);
         }
+        let is_uncertain =
+            self.removals.may_hide_loss(counted.iter().flat_map(|(counts, _)| counts.keys.values()).sum());
         for (shard, (counts, _)) in self.shards.clone().iter().zip(counted) {
             self.write_file(&KeyCounts::file_name(&shard.id), counts.encode().as_bytes())?;
+            let mut peak = Peak::default();
+            let lines = peak.add(counts.keys.values().sum(), is_uncertain);
+            self.write_file(&Peak::file_name(&shard.id), lines.as_bytes())?;
+            self.peaks.insert(shard.id.clone(), (peak, counts.after + 1));
+        }
+        Ok(())
+    }
+
+    /// Counts the keys of a shard again, if the copy has entries after the last count.
+    fn maybe_update_peak(
+        &mut self,
+        source: &mut Source<'_>,
+        shard: &Shard,
+        copy: &ShardCopy,
+        covered_ms: u64,
+    ) -> Result<(), CopyError> {
+        let is_late = self.is_committed() && covered_ms > self.manifest.reaches_ms + COUNT_WITHIN_MS;
+        let Some((peak, next)) = self.peaks.get_mut(&shard.id).filter(|(_, next)| *next < copy.next) else {
+            return Ok(());
+        };
+        let counts = source.count(shard)?.map(|(counts, _)| counts);
+        // A server that refuses to count is not asked again.
+        *next = if counts.is_some() { copy.next } else { u64::MAX };
+        let lines = peak.add(counts.iter().flat_map(|counts| counts.keys.values()).sum(), is_late || counts.is_none());
+        self.writer.append(&Peak::file_name(&shard.id), lines.as_bytes()).map_err(failed)?;
+        for (database, keys) in counts.into_iter().flat_map(|counts| counts.keys) {
+            let name = Peak::database_file_name(&shard.id, database);
+            if !self.writer.has(&name) {
+                self.writer.create(&name).map_err(failed)?;
+            }
+            let lines = self.database_peaks.entry(name.clone()).or_default().add(keys, false);
+            self.writer.append(&name, lines.as_bytes()).map_err(failed)?;
         }
         Ok(())
     }
@@ -188,9 +244,37 @@ impl OpenBackup {
         if self.is_committed() && !piece.records.iter().all(|record| copy.is_continued_by(record.term)) {
             return Err(CopyError::Outdated(format!("shard {} was recovered", short_id(&shard.id))));
         }
+        if let Some(started_ms) = piece.started_ms {
+            self.record_start(source, shard, started_ms)?;
+        }
         self.writer.append_records(&log_of(shard), &piece.records).map_err(failed)?;
         copy.add_records(&piece.records);
+        if !self.is_committed() {
+            piece.records.iter().for_each(|record| self.removals.add(&record.payload));
+        }
         Ok((piece.end, piece.covered_ms))
+    }
+
+    /// Records that a leader has started after the time that the backup had reached. Its disk may be an older one.
+    fn record_start(&mut self, source: &Source<'_>, shard: &Shard, started_ms: u64) -> Result<(), CopyError> {
+        let unseen = Unseen { from_ms: self.manifest.reaches_ms, started_ms };
+        if started_ms <= unseen.from_ms {
+            return Ok(());
+        }
+        if self.is_committed() {
+            source.terminal.print_status(&format!(
+                "the master of shard {} has restarted: if its disk was rolled back, the backup lacks the writes \
+                 from {} to {}",
+                short_id(&shard.id),
+                format_timestamp(unseen.from_ms),
+                format_timestamp(started_ms)
+            ));
+        }
+        let name = Unseen::file_name(&shard.id);
+        if !self.writer.has(&name) {
+            self.writer.create(&name).map_err(failed)?;
+        }
+        self.writer.append(&name, unseen.encode().as_bytes()).map_err(failed)
     }
 
     /// Copies the new entries of all logs, and commits them by saving the manifest. Can be called again after an error.
@@ -212,12 +296,7 @@ impl OpenBackup {
             .iter_mut()
             .zip(&listed.shards)
             .for_each(|(copy, shard)| copy.slots.clone_from(&shard.slots));
-        self.shards = listed.shards;
-        if self.users != listed.users {
-            // Earlier users files are retained, so that the users at any point in time can be restored.
-            self.write_file(&backup::users_file(SystemClock.wall_ms()), &listed.users)?;
-            self.users = listed.users;
-        }
+        self.record_listing(listed)?;
         self.manifest.reaches_ms = reaches_ms.max(self.manifest.reaches_ms);
         if !self.is_committed() {
             record_forks(&self.writer, &mut self.manifest).map_err(failed)?;
@@ -225,6 +304,24 @@ impl OpenBackup {
         self.writer.save(&mut self.manifest).map_err(failed)?;
         self.saved.manifest = self.manifest.clone();
         reached.map(drop)
+    }
+
+    /// Records what the logs lack: the users, and the recoveries of other groups.
+    fn record_listing(&mut self, ShardListing { users, shards, history, .. }: ShardListing) -> Result<(), CopyError> {
+        if self.users.1 != users {
+            let since_ms = history.as_ref().map_or_else(|| SystemClock.wall_ms(), |history| history.users_since_ms);
+            self.users = (since_ms.max(self.users.0 + 1), users.clone());
+            // Earlier users files are retained, so that the users at any point in time can be restored.
+            self.write_file(&backup::users_file(self.users.0), &users)?;
+        }
+        for (id, generation) in history.iter().flat_map(|history| &history.recoveries) {
+            let name = backup::recovery_file(id, *generation);
+            if shards.iter().all(|shard| shard.id != *id) && !self.writer.has(&name) {
+                self.writer.create(&name).map_err(failed)?;
+            }
+        }
+        self.shards = shards;
+        Ok(())
     }
 
     /// Copies the logs. Returns the time up to which all of them are complete.
@@ -261,6 +358,7 @@ impl OpenBackup {
                     .map_err(CopyError::Failed)?;
             }
         }
+        self.maybe_update_peak(source, shard, copy, covered_ms)?;
         Ok(if copy.next >= end { covered_ms } else { self.manifest.reaches_ms })
     }
 
@@ -297,7 +395,9 @@ impl OpenBackup {
         let (count, megabytes) = (manifest.shards.len(), manifest.size_bytes().div_ceil(1_000_000));
         let shards = if count == 1 { "1 shard".to_owned() } else { format!("{count} shards") };
         let coverage = show_coverage(&Selection::of(&self.saved).missing_slots());
-        let keys = counted_keys(&self.saved, None)?.unwrap_or_else(|| "keys: not counted by this server".to_owned());
+        let has_followed = manifest.size_bytes() > self.base_bytes;
+        let keys = if has_followed { counted_keys(&self.saved, None)? } else { first_counts(&self.saved, None)? };
+        let keys = keys.unwrap_or_else(|| "keys: not counted by this server".to_owned());
         let last = format!(
             "{}: {shards}, {megabytes} MB, up to {}; {coverage}; {keys}",
             path.display(),

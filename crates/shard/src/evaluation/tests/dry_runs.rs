@@ -2,6 +2,7 @@
 
 use super::memory::nearly_full;
 use super::*;
+use crate::entry::SCRIPTS_FORMAT;
 
 async fn pair() -> (Member, Member) {
     (nearly_full(Member::new(TRANSACTIONS_FORMAT)).await, nearly_full(Member::new(TRANSACTIONS_FORMAT)).await)
@@ -43,4 +44,50 @@ async fn a_deferred_item_returns_to_its_connection_and_all_replicas_draw_the_sam
     leader.inboxes[0].take();
     leader.add(|staged| staged.take_back(returned));
     assert_eq!(leader.commit().await.1 + &leader.run("SCARD set").await, ":1\r\n:50\r\n");
+}
+
+/// Each expression differs between two dialects, two seeds, two times, or the leader and apply.
+const OBSERVATIONS: [&str; 9] = [
+    "redis.call('dbsize')",
+    "math.random(1e9)",
+    "redis.call('spop','set')",
+    "table.concat(redis.call('time'),'.')",
+    "os.clock()",
+    "0.1+0.2 ..''",
+    "type(redis.pcall('info'))",
+    "type(redis.pcall('cluster','keyslot','a'))",
+    "redis.call('object','idletime','set')and(redis.pcall('set','a',1).ok)",
+];
+
+/// Runs a script that evaluates `observation` and then runs `ending`, behind other items. Returns the last reply.
+async fn observe(format: u8, observation: &str, ending: &str) -> String {
+    let mut leader = nearly_full(Member::new(format)).await;
+    leader.run("EVAL for~i=1,1000~do~redis.call('sadd','set','m'..i)end 0").await;
+    leader.run("EVAL for~i=1,100~do~redis.call('set','e'..i,1,'px',1)end 0").await;
+    leader.add(|staged| {
+        staged.transaction(&[], 2);
+        for line in ["EVAL return~1 0", "EVAL return('x'):rep(1e8) 0"] {
+            staged.transaction_script(0, &encode(line), false, Shortage::None);
+        }
+        staged.transaction(&[], 2);
+        (0..2).for_each(|_| staged.transaction_command(0, &encode("SPOP set")));
+        stage(staged, "EVAL return(redis.call('spop','set')) 0");
+        stage(staged, &format!("EVAL local~seen=tostring({})~{ending} 0", observation.replace(' ', "~")));
+    });
+    let replies = leader.commit().await.1;
+    assert!(replies.starts_with("-EXECABORT"), "{replies}");
+    replies.lines().last().expect("a reply").to_owned()
+}
+
+#[tokio::test]
+async fn a_script_sees_in_its_dry_run_what_it_will_see_in_apply() {
+    for format in [SCRIPTS_FORMAT, TRANSACTIONS_FORMAT] {
+        for observation in OBSERVATIONS {
+            let seen = observe(format, observation, "return~seen").await;
+            // Only the dry run has too little memory for this.
+            let ending = format!("return~seen=='{seen}'and#('x'):rep(1e8)");
+            let reply = observe(format, observation, &ending).await;
+            assert!(reply.contains("needs more memory"), "{observation} in format {format}: {seen}, {reply}");
+        }
+    }
 }

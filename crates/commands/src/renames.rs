@@ -4,13 +4,14 @@
 //! rename-command CONFIG b840fc     only `b840fc GET ...` reads the configuration; CONFIG is unknown
 //! rename-command FLUSHALL ""       nobody can call it
 //! ```
-//! Only client sessions know the new names. Transactions, the Raft log and other nodes get the original name of a
+//! Only client sessions and scripts know the new names. Transactions, the Raft log and other nodes get the original name of a
 //! command, so nodes with different configuration files agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use commands::{CommandError, Spec};
 use resp::{ArgumentRanges, Arguments};
+
+use crate::{CommandError, Spec};
 
 /// The mapping from the names that clients use to the original command names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,8 +30,11 @@ pub struct Renamed {
 }
 
 impl Renames {
-    /// Carries out one `rename-command`. Later ones see the effect of earlier ones. Errors use Redis's words.
-    pub(super) fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), String> {
+    /// Carries out one `rename-command`. Later ones see the effect of earlier ones.
+    ///
+    /// # Errors
+    /// If `from` names no command, or `to` names one. The text is Redis's.
+    pub fn rename(&mut self, from: &[u8], to: &[u8]) -> Result<(), String> {
         let Some(spec) = self.called(from) else {
             return Err("No such command in rename-command".to_owned());
         };
@@ -47,14 +51,23 @@ impl Renames {
         Ok(())
     }
 
+    /// An encoding that is equal for equal mappings.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let renamed = self.new_names.iter().flat_map(|(new, original)| [&new[..], original.as_bytes()]);
+        self.hidden.iter().map(|name| name.as_bytes()).chain(renamed).collect::<Vec<_>>().join(&0)
+    }
+
     /// The command that clients call by this name.
     fn called(&self, name: &[u8]) -> Option<&'static Spec> {
-        commands::lookup(self.original_name(name)?).filter(|spec| spec.container_name().is_none())
+        crate::lookup(self.original_name(name)?).filter(|spec| spec.container_name().is_none())
     }
 
     /// Maps the name that a client used to the command's original name. `None` if `name` was renamed away or disabled.
     /// Other names are returned unchanged.
-    fn original_name<'a>(&self, name: &'a [u8]) -> Option<&'a [u8]> {
+    pub fn original_name<'a>(&self, name: &'a [u8]) -> Option<&'a [u8]> {
+        if self.hidden.is_empty() {
+            return Some(name);
+        }
         let lower = name.to_ascii_lowercase();
         if let Some(original) = self.new_names.get(&lower) {
             return Some(original.as_bytes());
@@ -72,10 +85,10 @@ impl Renames {
         other: impl FnOnce() -> Option<&'static Spec>,
     ) -> (Arguments<'a>, Result<&'static Spec, CommandError>) {
         if self.hidden.is_empty() {
-            return (arguments, commands::resolve_with(arguments, other));
+            return (arguments, crate::resolve_with(arguments, other));
         }
         let Some(original) = self.original_name(arguments.name()) else {
-            return (arguments, Err(commands::unknown_command(arguments)));
+            return (arguments, Err(crate::unknown_command(arguments)));
         };
         let mut words: Vec<&[u8]> = arguments.iter().collect();
         words[0] = original;
@@ -84,7 +97,7 @@ impl Renames {
         }
         resp::write_command(&mut buffer.raw, &words);
         let renamed = resp::parse_stored(&buffer.raw, &mut buffer.ranges).expect("it was written in the line above");
-        let found = commands::resolve_with(renamed, other).map_err(|error| match error {
+        let found = crate::resolve_with(renamed, other).map_err(|error| match error {
             // The error's hint to HELP must use the new name too.
             CommandError::UnknownSubcommand { name, .. } => {
                 let container = String::from_utf8_lossy(arguments.name()).to_ascii_uppercase();

@@ -1,0 +1,157 @@
+//! Finds the ACL users that an operator has changed in a node's files since the node last read or wrote those files.
+//!
+//! The file [`USER_RECORD`] in `dir` has the line [`HEAD`], followed by the users that the files had then. A node without the
+//! record, such as a new or upgraded one, has no edits. A restored one has the line [`RESTORED`] instead: it keeps the users
+//! of the backup, unless they would open a server that its files protect.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use acl::Users;
+
+use crate::Config;
+use crate::rewrite::replace_or_remove;
+
+/// The name of the file in `dir` that records the users of the configuration.
+const USER_RECORD: &str = "configured-users";
+const HEAD: &[u8] = b"# Cairn configured users 1\n";
+const RESTORED: &[u8] = b"# Cairn configured users 1: restored\n";
+
+/// Records that the users in `dir` come from a backup.
+pub(crate) fn record_restored_users(dir: &Path) -> std::io::Result<()> {
+    replace_or_remove(&dir.join(USER_RECORD), RESTORED)
+}
+
+/// What this process has done with the record.
+#[derive(Default, PartialEq)]
+pub(super) enum Record {
+    /// The process keeps none, because it has no data directory.
+    #[default]
+    Unused,
+    /// It is that of the previous process.
+    Inherited,
+    Written,
+}
+
+impl Config {
+    fn record_path(&self) -> PathBuf {
+        Path::new(&self.current().dir).join(USER_RECORD)
+    }
+
+    /// Whether the process was started without any source of users, as for maintenance. That deletes no user.
+    fn has_no_user_files(&self) -> bool {
+        let settings = self.current();
+        self.file().is_none() && settings.aclfile.is_empty() && settings.users.defined().next().is_none()
+    }
+
+    /// At a start: lets the edited users take precedence over the shared ones, until [`Self::drop_user_edits`].
+    pub fn use_user_edits(&self) {
+        *self.shared.users.record.lock() = Record::Inherited;
+        let (settings, names) = (self.current(), self.edited_names());
+        let has_default_password = settings.requirepass.is_empty() && !settings.users.needs_no_login();
+        if has_default_password && fs::read(self.record_path()).is_ok_and(|record| record == RESTORED) {
+            // The users of the backup may be unknown until the node has loaded its data.
+            let names = vec![settings.users.default_user().name().to_vec()];
+            let edits = Edits { users: settings.users.clone(), names, only_closes: true };
+            return self.shared.users.rebuild(&settings.requirepass, |present| present.edits = Some(edits));
+        }
+        if names.is_empty() {
+            return self.record_initial_users();
+        }
+        let users = names.iter().map(|name| String::from_utf8_lossy(name)).collect::<Vec<_>>().join(" ");
+        tracing::info!(users, "these users have changed in the files of this node, and now apply on all nodes");
+        let edits = Edits { users: settings.users.clone(), names, only_closes: false };
+        self.shared.users.rebuild(&settings.requirepass, |present| present.edits = Some(edits));
+    }
+
+    fn edited_names(&self) -> Vec<Vec<u8>> {
+        let Some(recorded) = self.read_record().filter(|_| !self.has_no_user_files()) else { return Vec::new() };
+        let settings = self.current();
+        let mut names = settings.users.differing_names(&recorded);
+        // A deleted line does not open the server to everybody.
+        let default = settings.users.default_user().name();
+        if settings.requirepass.is_empty() && settings.users.defined().all(|user| user.name() != default) {
+            names.retain(|name| name != default);
+        }
+        names
+    }
+
+    /// Whether some edits of the start still take precedence.
+    pub fn has_user_edits(&self) -> bool {
+        self.shared.users.present.read().edits.is_some()
+    }
+
+    /// The users on which a change builds: the shared ones with the edits. Also returns whether the edits alter them.
+    pub fn users_with_edits(&self) -> (Users, bool) {
+        let requirepass = &self.current().requirepass;
+        let present = self.shared.users.present.read();
+        let shared = present.shared.with_requirepass(requirepass);
+        let Some(edits) = &present.edits else { return (shared, false) };
+        let edited = edits.apply(&shared).with_requirepass(requirepass);
+        let is_altered = edited != shared;
+        (edited, is_altered)
+    }
+
+    /// Lets the shared users apply alone, once they include the edits.
+    pub fn drop_user_edits(&self) {
+        self.shared.users.rebuild(&self.current().requirepass, |present| present.edits = None);
+    }
+
+    /// Records the users that the files had at the start, unless a command has read or written the files since. Call it
+    /// once the node has no edits.
+    pub fn record_initial_users(&self) {
+        let mut record = self.shared.users.record.lock();
+        if *record == Record::Inherited && !(self.has_no_user_files() && self.read_record().is_some()) {
+            self.write_record(&mut record, &self.current().users);
+        }
+    }
+
+    /// Records that the files have these users, and that they are no edits.
+    pub fn record_file_users(&self, users: &Users) {
+        let mut record = self.shared.users.record.lock();
+        if *record != Record::Unused {
+            self.write_record(&mut record, users);
+        }
+    }
+
+    /// Records the `aclfile` if it has the current users, as after an ACL LOAD on another node. Otherwise the next start
+    /// would take its content for an edit, and undo later commands.
+    pub fn maybe_record_aclfile(&self) {
+        let requirepass = &self.current().requirepass;
+        if let Ok(file) = self.read_users()
+            && file.with_requirepass(requirepass).differing_names(&self.users()).is_empty()
+        {
+            self.record_file_users(&file);
+        }
+    }
+
+    fn read_record(&self) -> Option<Users> {
+        Users::stored(fs::read(self.record_path()).ok()?.strip_prefix(HEAD)?).ok()
+    }
+
+    fn write_record(&self, record: &mut Record, users: &Users) {
+        *record = Record::Written;
+        let path = self.record_path();
+        if let Err(why) = replace_or_remove(&path, &[HEAD, &users.file()].concat()) {
+            tracing::warn!("{} is outdated, so the next start may undo changes of users: {why}", path.display());
+        }
+    }
+}
+
+/// The users that were added, changed or deleted in the files.
+pub(super) struct Edits {
+    /// All users of the files.
+    users: Users,
+    names: Vec<Vec<u8>>,
+    /// The edits apply only if the shared user `default` needs no password.
+    only_closes: bool,
+}
+
+impl Edits {
+    pub(super) fn apply(&self, users: &Users) -> Users {
+        if self.only_closes && !users.needs_no_login() {
+            return users.clone();
+        }
+        users.with_users_of(&self.users, &self.names)
+    }
+}

@@ -1,0 +1,114 @@
+//! Finds a second master at the address of a member. That server has lost its directory and started a group of its own,
+//! or was promoted while the master kept running, or was recovered beside another survivor.
+//!
+//! Only a server that knows the member can notice that, so it tells the other one ([`Request::SecondMaster`]). Both then
+//! report the problem. The other server also stops serving data, unless it has replicas or an operator has chosen it.
+//! A replica that has lost its master stops only a server that has just started with an empty directory, because that
+//! replica may be long forgotten.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft::{Clock as _, Group, GroupId, Member, PeerAddress};
+
+use crate::control_plane::ControlPlane;
+use crate::peer::addresses::{PeerTransport, any_node_at};
+use crate::peer::messages::{Answer, Request};
+use crate::peer::request::ask;
+use crate::single_shard::conflict::{Rival, RivalRole};
+use crate::single_shard::initial_members::InitialMembers;
+use crate::sole_voter;
+
+/// For this long after its bootstrap, a server yields to a replica.
+const NEW_FOR_NS: u64 = 30_000_000_000;
+/// How often a recovered server looks for other survivors.
+const ASK_EVERY: Duration = Duration::from_secs(2);
+
+impl ControlPlane {
+    /// The server that has superseded this one, if any. A superseded server serves no data.
+    pub fn superseded_by(&self) -> Option<Rival> {
+        self.single_shard.conflicts.superseding()
+    }
+
+    /// The server with other data, if this server has just heard of one.
+    pub fn rival(&self) -> Option<Rival> {
+        self.single_shard.conflicts.recent(self.clock.monotonic_ns())
+    }
+
+    /// Serves data again. No other server can supersede this one until its next start.
+    pub fn ignore_other_master(&self) {
+        self.single_shard.conflicts.ignore();
+    }
+
+    /// Tells the server at a member's address that this server has the shard's data, if it leads another group. Returns
+    /// whether that server has answered.
+    pub async fn notify_second_master(&self, member: &Member) -> bool {
+        notify(self, &any_node_at(&member.peer_address), Some(member)).await
+    }
+}
+
+async fn notify(node: &ControlPlane, peer: &PeerAddress, member: Option<&Member>) -> bool {
+    let home = node.home();
+    let Some((group, transport)) = home.group().zip(node.transport()) else { return false };
+    let request = Request::SecondMaster { group: group.id(), sender: own_address(node, group), leads: home.leads() };
+    let answer = ask(transport, peer, &request).await;
+    let has_answered = answer.is_some();
+    if let Some(Answer::SecondMaster { address, serves }) = answer {
+        let rival = Rival {
+            address: member.map_or(address, |member| node.client_address(member)),
+            member: member.map(|member| member.node),
+            role: if serves { RivalRole::Master } else { RivalRole::Superseded },
+        };
+        node.single_shard.conflicts.record(rival, node.clock.monotonic_ns());
+    }
+    has_answered
+}
+
+fn own_address(node: &ControlPlane, group: &Group) -> String {
+    node.client_address(&node.peering_member(group.me().replica).unwrap_or_else(|| group.me().clone()))
+}
+
+/// Answers a member of `group`, which knows another member at this node's address.
+pub(crate) fn answer(node: &ControlPlane, group: GroupId, sender: String, leads: bool) -> Answer {
+    let home = node.home();
+    let is_other = |own: &&Group| own.id() != group && (leads || !own.id().continues(group));
+    let Some(own) = home.group().filter(is_other).filter(|_| home.leads() && node.cluster.is_none()) else {
+        return Answer::NotNow;
+    };
+    let conflicts = &node.single_shard.conflicts;
+    let now_ns = node.clock.monotonic_ns();
+    let role = if leads { RivalRole::Master } else { RivalRole::Replica };
+    let rival = Rival { address: sender, member: None, role };
+    conflicts.record(rival.clone(), now_ns);
+    let is_new = node.single_shard.bootstrapped_ns.get().is_some_and(|at_ns| now_ns - at_ns < NEW_FOR_NS);
+    let is_chosen = !node.other_nodes().is_empty() || sole_voter::is_alone(node) || own.id().shares_origin(group);
+    if !is_chosen && (leads || is_new) && conflicts.supersede(rival.clone()) {
+        tracing::error!(
+            "{rival}, and this server has other data: it serves nothing any more. `cairn-admin status` says what to do"
+        );
+    }
+    Answer::SecondMaster { address: own_address(node, own), serves: conflicts.superseding().is_none() }
+}
+
+/// On a server that an operator has recovered: looks for a former member that was recovered too. Ends when the group
+/// has other voters, or stops.
+pub(crate) async fn watch_survivors(node: Arc<ControlPlane>, group: Group, transport: PeerTransport) {
+    let listed = InitialMembers::in_settings(&node.config.current(), node.process.member_index);
+    let stored = node.local.manifest().peering.into_iter().flat_map(|peering| peering.join_addresses);
+    let mut former = listed.map_or_else(Vec::new, |listed| listed.others());
+    former.extend(stored.map(|address| any_node_at(&address)));
+    while !former.is_empty() && sole_voter::is_alone(&node) && node.home().status().stopped.is_none() {
+        for peer in &former {
+            // A member of an earlier generation finds out by itself that it is superseded.
+            if let Some(Answer::Node { group: Some(theirs), .. }) = ask(&transport, peer, &Request::Probe).await
+                && node.home().leads()
+                && theirs != group.id()
+                && theirs.shares_origin(group.id())
+                && !group.id().continues(theirs)
+            {
+                notify(&node, peer, None).await;
+            }
+        }
+        tokio::time::sleep(node.until_next(ASK_EVERY)).await;
+    }
+}

@@ -1,0 +1,106 @@
+//! The problems that follow from the hello messages and the reports of Sentinels.
+
+use adapters::sentinel::{CHANGED_SECRET, OTHER_DATA, SECOND_MASTER, STRAY, UNREACHED};
+use admin_api::Problem;
+use commands::Subscribed;
+use raft::{Clock as _, Member, NodeId};
+
+use super::problem;
+use crate::replication::sentinel::SENTINEL_HELLO;
+use crate::service::Service;
+
+/// The problems of the Sentinels themselves.
+pub(super) fn problems(node: &Service) -> impl Iterator<Item = Problem> {
+    of_sentinels(node).or_else(|| of_sentinel_secret(node)).into_iter().chain(of_stray_sentinel(node))
+}
+
+/// Sentinels also see a second master at which the servers cannot log in, or whose replicas are down.
+pub(super) fn of_second_master(node: &Service) -> Option<Problem> {
+    let (text, advice) = match report(node, SECOND_MASTER) {
+        Some(address) => (
+            format!("and {address} are both masters, with different data"),
+            format!(
+                "if {address} has keys that you need, save them with BGSAVE. Then send it REPLICAOF with the address NODE"
+            ),
+        ),
+        None => (
+            report(node, OTHER_DATA).map(|_| "lacks the data of the master that its Sentinels know".to_owned())?,
+            "let no client write to it, and start the other servers. If it has the right data, send the Sentinels \
+             SENTINEL REMOVE and SENTINEL MONITOR"
+                .to_owned(),
+        ),
+    };
+    node.control.home().leads().then(|| problem("leader", text, &advice))
+}
+
+fn report(node: &Service, kind: &str) -> Option<String> {
+    node.replication.sentinel_hellos.report(kind, node.clock.monotonic_ns())
+}
+
+fn of_sentinels(node: &Service) -> Option<Problem> {
+    let (text, advice) = match too_few_sentinels(node) {
+        Some(0) => (
+            "has no Sentinel left, so its clients find no master".into(),
+            "start two Sentinels; if they run, their logs say why they cannot log in",
+        ),
+        Some(_) => ("has only one Sentinel, without which its clients find no master".into(), "start another Sentinel"),
+        None => {
+            let text = format!("has a Sentinel that cannot reach the replica {}", unreached_by_sentinel(node)?);
+            let advice =
+                "clients would not find that replica after a failover. The logs of the Sentinels name the cause";
+            return Some(problem("member", text, advice));
+        }
+    };
+    Some(Problem { allows_restart: true, ..problem("member", text, advice) })
+}
+
+fn of_stray_sentinel(node: &Service) -> Option<Problem> {
+    let stray = report(node, STRAY)?;
+    let text = format!("is not watched by the Sentinel {stray}, which may send clients to another server");
+    let advice = "correct its `sentinel monitor` and `auth-pass`. If it has left on purpose, send the other Sentinels \
+                  SENTINEL RESET";
+    node.control.home().leads().then(|| Problem { allows_restart: true, ..problem("member", text, advice) })
+}
+
+fn of_sentinel_secret(node: &Service) -> Option<Problem> {
+    let home = node.control.home();
+    let has_changed = report(node, CHANGED_SECRET).is_some();
+    let needs_vote = || home.status().voters.values().any(|voter| !node.control.is_shown(voter));
+    (has_changed && home.leads() && needs_vote()).then(|| {
+        let text = "has a Sentinel whose auth-pass has changed, so it may not vote after its restart".to_owned();
+        let advice =
+            "give the Sentinels a cluster-secret, with the masterauth of the servers. Then restart them one by one";
+        Problem { allows_restart: true, ..problem("member", text, advice) }
+    })
+}
+
+/// On the master of replicated servers: a replica that runs, but that a Sentinel cannot reach.
+fn unreached_by_sentinel(node: &Service) -> Option<String> {
+    let address = report(node, UNREACHED)?;
+    let (home, status) = (node.control.home(), node.control.home().status());
+    let is_running = |voter: &Member| node.control.client_address(voter) == address && home.hears(voter.replica);
+    (home.leads() && status.voters.values().any(is_running)).then_some(address)
+}
+
+/// On the master of replicated servers that Sentinels watch: how many of them are alive, if fewer than two.
+fn too_few_sentinels(node: &Service) -> Option<usize> {
+    let home = node.control.home();
+    if !home.leads() || node.control.cluster().is_some() || node.config.current().sentinel_port != 0 {
+        return None;
+    }
+    // A dead Sentinel loses its subscription at once. A hung one keeps it, but publishes nothing.
+    let subscribed = node.notifier.subscriber_index.subscriber_count(Subscribed::Channel, SENTINEL_HELLO);
+    let voters = home.status().voters;
+    // A restart forgets the hello messages, but a voting Sentinel still shows that clients use Sentinels.
+    let of_vote = || voters.values().any(|voter| !node.control.is_shown(voter)).then_some(0);
+    let count =
+        node.replication.sentinel_hellos.alive_count(node.clock.monotonic_ns()).or_else(of_vote)?.min(subscribed);
+    (count < 2 && voters.len() > 1).then_some(count)
+}
+
+/// On the master of replicated servers that a single Sentinel watches: the voters that run in Sentinels.
+pub(in crate::admin) fn last_sentinels(node: &Service) -> Option<Vec<NodeId>> {
+    too_few_sentinels(node).filter(|count| *count == 1)?;
+    let voters = node.control.home().status().voters;
+    Some(voters.values().filter(|voter| !node.control.is_shown(voter)).map(|voter| voter.node).collect())
+}

@@ -1,0 +1,124 @@
+//! Runs the commands of one step in a workspace. They begin on the I/O thread, and move to a thread of their own if they
+//! are slow, so that they delay no other connection.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use commands::{Spec, TooMuchWork};
+use platform::DynClock;
+use raft::Clock as _;
+use resp::{ArgumentRanges, Arguments, Protocol, Reply};
+use shard::{NODE_OOM, Operation, Shard, Transit, TransitClaim, Workspace};
+
+use super::{Failure, GROWTH_BYTES_MIN, Outcome};
+use crate::proxy::transaction::step::UNSUPPORTED;
+use crate::proxy::transaction::{
+    BYTES_MAX, NO_MEMORY_FOR_REPLIES, RUN_TIME_MAX, TOO_MANY_BYTES, TOO_MANY_REPLY_BYTES, TOO_SLOW,
+};
+use crate::service::Service;
+
+/// How long a step may run on an I/O thread.
+const INLINE_NS_MAX: u64 = 5_000_000;
+/// The most bytes of values for a command on an I/O thread, if its work depends on them.
+const INLINE_VALUE_BYTES_MAX: usize = 1 << 20;
+
+const NO_THREAD: &str = "ERR no thread could be started for a transaction across shards: nothing was changed";
+
+/// A step with everything that it needs to run on any thread.
+pub(super) struct Runner {
+    pub(super) workspace: Workspace,
+    pub(super) replies: Reply,
+    pub(super) claim: TransitClaim,
+    pending: VecDeque<Operation>,
+    shard: Arc<Shard>,
+    clock: DynClock,
+    began_ns: u64,
+}
+
+impl Runner {
+    /// The workspace must have the keys of the operations.
+    pub(super) fn new(
+        node: &Service,
+        shard: &Arc<Shard>,
+        mut workspace: Workspace,
+        operations: Vec<Operation>,
+    ) -> Self {
+        let mut replies = Reply::new(Protocol::Resp2);
+        replies.set_limit(shard.reply_bytes_max());
+        workspace.working_bytes_max = shard.working_bytes_max();
+        Self {
+            workspace,
+            replies,
+            claim: TransitClaim::new(&node.stats.memory, Transit::Outgoing),
+            pending: operations.into(),
+            shard: Arc::clone(shard),
+            clock: node.clock.clone(),
+            began_ns: node.clock.monotonic_ns(),
+        }
+    }
+
+    /// Runs all commands.
+    pub(super) async fn run(mut self, node: &Service) -> Result<Self, Failure> {
+        self.run_pending(true)?;
+        if self.pending.is_empty() {
+            return Ok(self);
+        }
+        let turn = Arc::clone(&node.queries.turns).acquire_owned().await;
+        let view = node.stats.memory.open_view();
+        let work = move || (self.run_pending(false).map(|()| self), (view, turn));
+        let ended = node.queries.run_on_thread(work).await.map_err(|_| Failure::Error(NO_THREAD))?;
+        ended.unwrap_or(Err(Failure::NotHere))
+    }
+
+    /// With `is_inline`, leaves the commands pending from the first one that would hold up an I/O thread.
+    fn run_pending(&mut self, is_inline: bool) -> Outcome {
+        let mut ranges = ArgumentRanges::default();
+        while let Some(operation) = self.pending.pop_front() {
+            let command = operation.parse(&mut ranges).ok_or(Failure::Status(UNSUPPORTED))?;
+            let spent_ns = self.clock.monotonic_ns().saturating_sub(self.began_ns);
+            if is_inline && (spent_ns > INLINE_NS_MAX || self.may_be_slow(operation.database, command)) {
+                self.pending.push_front(operation);
+                break;
+            }
+            if u128::from(spent_ns) > RUN_TIME_MAX.as_nanos() {
+                return Err(Failure::Error(TOO_SLOW));
+            }
+            self.run_one(&operation, command)?;
+        }
+        Ok(())
+    }
+
+    fn may_be_slow(&self, database: u8, (spec, arguments): (&Spec, Arguments<'_>)) -> bool {
+        let value_bytes = || {
+            let keys = spec.keys(arguments).into_iter().flatten().filter_map(|position| arguments.get(position));
+            keys.map(|key| self.workspace.key_bytes(database, key)).sum::<usize>()
+        };
+        commands::may_be_slow(spec, arguments)
+            && (self.workspace.slot_count() > 0 || value_bytes() > INLINE_VALUE_BYTES_MAX)
+    }
+
+    fn run_one(&mut self, operation: &Operation, command: (&Spec, Arguments<'_>)) -> Outcome {
+        let Self { workspace, replies, claim, shard, .. } = self;
+        let (spec, arguments) = command;
+        let is_too_large = |key| workspace.key_bytes(operation.database, key) > BYTES_MAX;
+        if spec.name == "DUMP" && arguments.get(1).is_some_and(is_too_large) {
+            return Err(Failure::Error(TOO_MANY_BYTES));
+        }
+        // The leader holds the growth in the workspace first, and frees it before apply.
+        let needed_bytes =
+            workspace.allocation_estimate(operation, command).map_err(|_| Failure::Error(TooMuchWork::ERROR))?;
+        if needed_bytes.saturating_add(workspace.grown_bytes()) > shard.headroom.share_bytes().max(GROWTH_BYTES_MIN) {
+            return Err(Failure::Error(NODE_OOM));
+        }
+        let before = replies.len();
+        commands::catch_panic(|| workspace.run(operation, command, replies))
+            .ok_or(Failure::Error(commands::PANICKED))?;
+        if replies.len() > shard::COMMAND_BYTES_MAX {
+            return Err(Failure::Error(TOO_MANY_REPLY_BYTES));
+        }
+        if replies.has_overflowed() || !claim.grow(replies.len() - before) {
+            return Err(Failure::Error(NO_MEMORY_FOR_REPLIES));
+        }
+        Ok(())
+    }
+}

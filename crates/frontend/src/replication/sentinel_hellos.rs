@@ -1,0 +1,107 @@
+//! When each Sentinel has last published its hello message on this server, and which faults it reports.
+
+use std::collections::BTreeMap;
+
+use adapters::sentinel::{REPORTS, STRAY};
+use parking_lot::Mutex;
+
+/// A Sentinel publishes every two seconds. After this long it counts as dead or hung.
+const SILENT_NS: u64 = 10_000_000_000;
+/// After this long it counts as removed.
+const FORGOTTEN_NS: u64 = 3_600_000_000_000;
+/// A report of a fault ends if it is not repeated within this time.
+const REPORT_NS: u64 = 5_000_000_000;
+const SENTINELS_MAX: usize = 64;
+/// The length of a Sentinel's id.
+const ID_BYTES: usize = 40;
+/// The longest host name, with a port.
+const ADDRESS_BYTES_MAX: usize = 261;
+
+/// What this server knows of the Sentinels that watch it.
+#[derive(Default)]
+pub(crate) struct SentinelHellos {
+    /// What each Sentinel has last published, by its id.
+    by_id: Mutex<BTreeMap<[u8; ID_BYTES], Heard>>,
+    /// When a Sentinel has last sent CLIENT SETNAME. Only that tells a replica of Sentinels, because hello messages go
+    /// to the master.
+    named_ns: Mutex<Option<u64>>,
+}
+
+#[derive(Default)]
+struct Heard {
+    at_ns: u64,
+    /// The address that the Sentinel announces.
+    address: String,
+    /// For each of [`REPORTS`]: the address in its last message, and the time of that.
+    reports: BTreeMap<&'static str, (String, u64)>,
+}
+
+impl SentinelHellos {
+    /// Records a message of the hello channel, whose third word is the id of its sender.
+    pub(crate) fn record(&self, message: &[u8], now_ns: u64) {
+        let mut words = message.split(|byte| *byte == b',');
+        let [Some(first), Some(second), Some(id)] = [(); 3].map(|()| words.next()) else { return };
+        let Ok(id) = id.try_into() else { return };
+        if first.len().max(second.len()) > ADDRESS_BYTES_MAX {
+            return;
+        }
+        let [first, second] = [first, second].map(|word| word.escape_ascii().to_string());
+        let mut all = self.by_id.lock();
+        if all.len() >= SENTINELS_MAX {
+            all.retain(|_, heard| now_ns.saturating_sub(heard.at_ns) < SILENT_NS);
+        }
+        if all.len() < SENTINELS_MAX || all.contains_key(&id) {
+            let heard = all.entry(id).or_default();
+            heard.at_ns = now_ns;
+            match REPORTS.into_iter().find(|kind| *kind == first) {
+                Some(kind) => drop(heard.reports.insert(kind, (second, now_ns))),
+                None => heard.address = hostport::join(&first, second),
+            }
+        }
+    }
+
+    /// Records a CLIENT SETNAME, if it has the form that Sentinels use.
+    pub(crate) fn record_client_name(&self, name: &[u8], now_ns: u64) {
+        if name.starts_with(b"sentinel-") && name.ends_with(b"-cmd") {
+            *self.named_ns.lock() = Some(now_ns);
+        }
+    }
+
+    /// How many Sentinels are alive; `None` if no Sentinel watches this server.
+    pub(crate) fn alive_count(&self, now_ns: u64) -> Option<usize> {
+        let all = self.by_id.lock();
+        let within = |ns| all.values().filter(|heard| now_ns.saturating_sub(heard.at_ns) < ns).count();
+        let is_named = self.named_ns.lock().is_some_and(|at_ns| now_ns.saturating_sub(at_ns) < FORGOTTEN_NS);
+        (is_named || within(FORGOTTEN_NS) > 0).then(|| within(SILENT_NS))
+    }
+
+    /// The address in a current report of this kind, which is one of [`REPORTS`].
+    pub(crate) fn report(&self, kind: &str, now_ns: u64) -> Option<String> {
+        let all = self.by_id.lock();
+        // A Sentinel may have got the address of another one that was removed.
+        let watches = |address: &str| {
+            all.values().any(|heard| heard.address == address && now_ns.saturating_sub(heard.at_ns) < SILENT_NS)
+        };
+        let is_current = |(address, at_ns): &&(String, u64)| {
+            now_ns.saturating_sub(*at_ns) < REPORT_NS && !(kind == STRAY && watches(address))
+        };
+        all.values().filter_map(|heard| heard.reports.get(kind)).find(is_current).map(|(address, _)| address.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_silent_sentinel_counts_as_dead_and_later_as_removed() {
+        let hellos = SentinelHellos::default();
+        hellos.record(b"no,hello,message", 0);
+        assert_eq!(hellos.alive_count(0), None);
+        for (id, now_ns) in [("a", 0), ("b", 0), ("b", 1)] {
+            hellos.record(format!("10.0.0.1,26379,{},1", id.repeat(ID_BYTES)).as_bytes(), now_ns);
+        }
+        let counts = [1, SILENT_NS, SILENT_NS + 1, FORGOTTEN_NS + 1].map(|now_ns| hellos.alive_count(now_ns));
+        assert_eq!(counts, [Some(2), Some(1), Some(0), None]);
+    }
+}

@@ -1,0 +1,107 @@
+//! What a CA certificate says about itself: when it is valid, what it may sign, and how many CAs may stand below it.
+//!
+//! webpki keeps only the name and the key of a listed certificate. OpenSSL applies these limits to it too (RFC 5280,
+//! sections 4.2.1.3, 4.2.1.9, 4.2.1.12 and 6.1.4).
+
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use pkcs8::ObjectIdentifier;
+
+use crate::certificate::Certificate;
+use crate::fields::{Fields, KeyUsage};
+
+const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
+const SERVER_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
+const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
+
+/// The extended key usage that a chain must allow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Client,
+    Server,
+}
+
+/// Why a CA does not vouch for a certificate that it has signed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AuthorityFault {
+    /// The CA certificate has expired.
+    AuthorityExpired,
+    /// The CA certificate is not valid yet.
+    AuthorityNotValidYet,
+    /// Its extended key usage lacks `clientAuth`.
+    AuthorityNotForClients,
+    /// Its extended key usage lacks `serverAuth`.
+    AuthorityNotForServers,
+    /// Its basic constraints or its key usage do not let it sign certificates.
+    EndEntityUsedAsCa,
+    /// The chain has more intermediate certificates than its `pathlen` allows.
+    PathLenConstraintViolated,
+    /// A revocation list has the CA certificate.
+    AuthorityRevoked,
+}
+
+impl fmt::Display for AuthorityFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::AuthorityExpired => "its CA has expired",
+            Self::AuthorityNotValidYet => "its CA is not valid yet",
+            Self::AuthorityNotForClients => "the extended key usage of its CA lacks clientAuth",
+            Self::AuthorityNotForServers => "the extended key usage of its CA lacks serverAuth",
+            Self::EndEntityUsedAsCa => "its issuer lacks CA:TRUE or keyCertSign",
+            Self::PathLenConstraintViolated => "its chain is longer than the pathlen of a CA allows",
+            Self::AuthorityRevoked => "its CA is revoked",
+        })
+    }
+}
+
+impl std::error::Error for AuthorityFault {}
+
+/// The limits of a listed certificate.
+#[derive(Debug)]
+pub(crate) struct Limits {
+    /// In seconds since 1970.
+    validity: RangeInclusive<i64>,
+    pub(crate) may_sign: bool,
+    /// The extended key usage; `None` allows everything.
+    purposes: Option<Vec<ObjectIdentifier>>,
+    /// How many CAs may stand between this one and an end entity.
+    path_length: Option<usize>,
+}
+
+impl Limits {
+    /// Returns `None` if the bytes are not a certificate.
+    pub(crate) fn read(der: &[u8]) -> Option<Self> {
+        let Certificate { not_before, not_after, .. } = Certificate::read(der)?;
+        let fields = Fields::parse_leniently(der)?;
+        let usage = fields.allows(KeyUsage::KeyCertSign);
+        // An X.509 v1 root cannot say that it is a CA.
+        let is_old_root = fields.version.is_none() && fields.is_self_issued();
+        let is_authority = fields.is_authority().unwrap_or_else(|| is_old_root || usage == Some(true));
+        Some(Self {
+            validity: not_before..=not_after,
+            may_sign: is_authority && usage != Some(false),
+            purposes: fields.purposes(),
+            path_length: fields.path_length(),
+        })
+    }
+
+    /// Checks a chain in which `below_count` other CAs stand below this one. `now` is in seconds since 1970.
+    pub(crate) fn check(&self, purpose: Purpose, below_count: usize, now: i64) -> Result<(), AuthorityFault> {
+        let (wanted, other_purpose) = match purpose {
+            Purpose::Client => (CLIENT_AUTH, AuthorityFault::AuthorityNotForClients),
+            Purpose::Server => (SERVER_AUTH, AuthorityFault::AuthorityNotForServers),
+        };
+        let allows = |purposes: &Vec<_>| purposes.contains(&wanted) || purposes.contains(&ANY_PURPOSE);
+        match () {
+            () if !self.may_sign => Err(AuthorityFault::EndEntityUsedAsCa),
+            () if now < *self.validity.start() => Err(AuthorityFault::AuthorityNotValidYet),
+            () if now > *self.validity.end() => Err(AuthorityFault::AuthorityExpired),
+            () if !self.purposes.as_ref().is_none_or(allows) => Err(other_purpose),
+            () if self.path_length.is_some_and(|most| below_count > most) => {
+                Err(AuthorityFault::PathLenConstraintViolated)
+            }
+            () => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The limits of CA certificates, and revocation lists. `openssl verify` is the referee.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustls::pki_types::UnixTime;
+use rustls::server::danger::ClientCertVerifier as _;
+
+use super::{Directory, P256};
+use crate::{Authorities, Peer, Revocations, Verifier};
+
+impl Directory {
+    /// Writes a CA certificate that has only these extensions. An empty `issuer` makes it a root.
+    fn authority(&self, name: &str, issuer: &str, extensions: &str, days: u32) {
+        let signer = if issuer.is_empty() { String::new() } else { format!("-CA {issuer}.crt -CAkey {issuer}.key") };
+        let extensions: String = extensions.split(' ').flat_map(|extension| [" -addext ", extension]).collect();
+        self.request(name, P256, &format!("-config /dev/null {signer} {extensions} -days {days}"));
+    }
+
+    /// The verdict, in three days, on a client whose issuer is the first of `sent`, or else of `listed`.
+    fn verdict_on_client(&self, listed: &str, sent: &str, revocations: Revocations) -> String {
+        let mut authorities = Authorities::with_revocations(revocations);
+        listed.split(' ').for_each(|name| authorities.add(&self.certificate(name).der).unwrap());
+        let intermediates: Vec<_> = sent.split_whitespace().map(|name| self.certificate(name).der).collect();
+        let verifier = Verifier::new(&Arc::new(authorities), Peer::Client);
+        format!("{:?}", verifier.verify_client_cert(&self.certificate("client").der, &intermediates, in_three_days()))
+    }
+
+    fn openssl_accepts_client(&self, listed: &str, sent: &str) -> bool {
+        let files = |names: &str| names.split_whitespace().flat_map(|name| [name, ".crt "]).collect::<String>();
+        self.shell(&format!("cat {} > listed.pem; cat client.crt {} > sent.pem", files(listed), files(sent)));
+        let options = format!("-purpose sslclient -attime {}", in_three_days().as_secs());
+        let line = format!("openssl verify {options} -CAfile listed.pem -untrusted sent.pem client.crt");
+        self.try_shell(&line).status.success()
+    }
+
+    /// Writes `issuer.crl` with the defaults of `openssl ca`, which make it version 1.
+    fn revoke(&self, issuer: &str, name: &str) {
+        self.shell("printf '[ca]\\ndefault_ca=x\\n[x]\\ndatabase=index\\ndefault_md=sha256\\n' > ca.cnf; : > index");
+        let command = format!("openssl ca -config ca.cnf -cert {issuer}.crt -keyfile {issuer}.key");
+        self.shell(&format!("{command} -revoke {name}.crt && {command} -gencrl -crldays 1 -out {issuer}.crl"));
+    }
+}
+
+fn in_three_days() -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_secs(UnixTime::now().as_secs() + 3 * 86_400))
+}
+
+const CA: &str = "basicConstraints=critical,CA:TRUE";
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn a_ca_vouches_only_within_its_own_limits() {
+    let files = Directory::new("limits");
+    files.authority("root", "", CA, 9);
+    files.authority("good", "root", CA, 9);
+    files.authority("old", "", CA, 1);
+    files.authority("orphan", "old", CA, 9);
+    files.authority("retired", "root", CA, 1);
+    files.authority("web", "root", &format!("{CA} extendedKeyUsage=serverAuth"), 9);
+    files.authority("apps", "root", &format!("{CA} extendedKeyUsage=clientAuth"), 9);
+    files.authority("last", "root", &format!("{CA},pathlen:0"), 9);
+    files.authority("below", "last", CA, 9);
+    files.authority("signer", "root", &format!("{CA} keyUsage=critical,digitalSignature"), 9);
+    files.authority("app", "", "extendedKeyUsage=clientAuth", 9);
+    files.shell("openssl req -x509 -config /dev/null -key old.key -subj /CN=old -days 9 -addext basicConstraints=CA:TRUE -out renewed.crt; cp old.key renewed.key");
+    for (listed, sent, expected) in [
+        ("root", "good", "Ok"),
+        ("good root", "", "Ok"),
+        ("apps root", "", "Ok"),
+        ("last root", "", "Ok"),
+        ("old renewed", "", "Ok"),
+        ("old", "", "AuthorityExpired"),
+        ("orphan old", "", "AuthorityExpired"),
+        ("retired root", "", "AuthorityExpired"),
+        ("web root", "", "AuthorityNotForClients"),
+        ("last root", "below", "PathLenConstraintViolated"),
+        ("below last root", "", "PathLenConstraintViolated"),
+        ("root", "signer", "EndEntityUsedAsCa"),
+        ("app", "", "EndEntityUsedAsCa"),
+    ] {
+        let issuer = sent.split_whitespace().chain(listed.split(' ')).next().unwrap();
+        files.authority("client", issuer, "basicConstraints=CA:FALSE", 9);
+        let found = files.verdict_on_client(listed, sent, Revocations::default());
+        assert!(found.contains(expected), "{listed}, {sent}: {found}");
+        assert_eq!(files.openssl_accepts_client(listed, sent), expected == "Ok", "{listed}, {sent}");
+    }
+}
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn a_revoked_certificate_is_refused_anywhere_in_the_chain() {
+    let files = Directory::new("revoked");
+    files.authority("root", "", CA, 9);
+    files.authority("sub", "root", CA, 9);
+    for name in ["client", "other"] {
+        files.authority(name, "sub", "basicConstraints=CA:FALSE", 9);
+    }
+    let read = |file: &str| Revocations::read(&files.path(file));
+    for (issuer, name, expected) in
+        [("sub", "other", "Ok"), ("sub", "client", "(Revoked)"), ("root", "sub", "AuthorityRevoked")]
+    {
+        files.revoke(issuer, name);
+        files.shell(&format!(
+            "cat root.crt {issuer}.crl > list.pem; openssl crl -in {issuer}.crl -outform DER -out list.der"
+        ));
+        for (listed, sent, file) in [("root", "sub", "list.pem"), ("sub", "", "list.der")] {
+            let found = files.verdict_on_client(listed, sent, read(file).unwrap());
+            assert!(found.contains(expected), "{name}, {file}: {found}");
+        }
+    }
+    files.shell("sed 's/CERTIFICATE/X509 CRL/' root.crt > wrong.pem; head -c 100 sub.crl > cut.pem");
+    for (file, why) in [("root.crt", "no revocation list"), ("wrong.pem", "is damaged"), ("cut.pem", "is cut off")] {
+        assert!(read(file).unwrap_err().contains(why), "{file}");
+    }
+}

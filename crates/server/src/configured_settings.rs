@@ -1,0 +1,36 @@
+//! Gives the shard of a cluster node the directives that an operator has changed in the node's configuration.
+
+use std::time::Duration;
+
+use node::Node;
+use node::config::{Config, ShardSettings};
+
+const RETRY_AFTER: Duration = Duration::from_millis(250);
+
+/// Applies the edits in the configuration of this start. Then warns of each other value that the shard
+/// does not have.
+pub(crate) async fn share_edits(node: &Node, config: &Config) {
+    if !config.current().cluster_enabled {
+        return;
+    }
+    let edits = config.shard_edits();
+    if edits.is_empty() {
+        // Write the record before the wait below, which lasts as long as the shard has no majority.
+        config.record_shard_settings();
+    }
+    while !node.set_shard_settings(&edits).await {
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+    if !edits.is_empty() {
+        config.record_shard_settings();
+    }
+    let defaults = ShardSettings::default().to_pairs();
+    for (pair, (_, stored)) in config.configured_for_shard().to_pairs().iter().zip(config.current().shard.to_pairs()) {
+        let (name, value) = pair;
+        if *value != stored && !defaults.contains(pair) {
+            tracing::warn!(
+                "the shard keeps {name} {stored}, although this node is configured with {value}: CONFIG SET changes it"
+            );
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Keeps a copy of the shared ACL users in the file `saved-users` in `dir`. A node gets these users from a log, which it
+//! opens only when enough other nodes answer. Until then the copy decides who may log in.
+//!
+//! The file has the line [`HEAD`], followed by the users in their stored form, or only the line [`UNSHARED`]. Without the
+//! file, as after an upgrade or a restore, a start searches the log.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use node::config::Config;
+use node::{LocalReplicas, Node, StoredCluster};
+use storage::Opened;
+use tokio::sync::Notify;
+
+/// The name of the file.
+pub(crate) const FILE: &str = "saved-users";
+const HEAD: &[u8] = b"# Cairn users 1\n";
+const UNSHARED: &[u8] = b"# Cairn users 1: as in the configuration\n";
+/// Applies in place of a copy that cannot be read.
+const NOBODY: &[u8] = b"user default off resetpass\n";
+const RETRY_AFTER: Duration = Duration::from_millis(250);
+
+fn path_of(config: &Config) -> PathBuf {
+    Path::new(&config.current().dir).join(FILE)
+}
+
+fn encode(stored: Option<&[u8]>) -> Vec<u8> {
+    stored.map_or_else(|| UNSHARED.to_vec(), |stored| [HEAD, stored].concat())
+}
+
+/// Lets the saved users apply until the node has loaded its data, together with the edits in its files.
+pub(crate) async fn load(config: &Config, opened: &Opened) {
+    let path = path_of(config);
+    let saved = match fs::read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => search_log(opened).await.unwrap_or_default(),
+        read => read.unwrap_or_default(),
+    };
+    if saved != UNSHARED && !saved.strip_prefix(HEAD).is_some_and(|stored| config.use_saved_users(stored)) {
+        tracing::warn!("{} cannot be read: nobody can log in until the data is loaded", path.display());
+        config.use_saved_users(NOBODY);
+    }
+    config.use_user_edits();
+    // The node confirms no change of the users before `keep_saving` runs.
+    config.record_saved_users(0);
+}
+
+/// Returns what the file would hold.
+async fn search_log(Opened { identity, store, .. }: &Opened) -> io::Result<Vec<u8>> {
+    let held = LocalReplicas::from_manifest(&identity.record()).map_err(io::Error::other)?;
+    Ok(match (held.cluster, held.shards.first()) {
+        (Some(meta), _) => {
+            let users = StoredCluster::read(store, meta).await.map(|cluster| cluster.users);
+            encode(users.as_deref().filter(|users| !users.is_empty()))
+        }
+        (None, Some(replica)) => encode(node::logged_users(store, replica.group).await?.as_deref()),
+        (None, None) => encode(None),
+    })
+}
+
+/// Saves the users now and after each change. Call it once the node has loaded its data. Never returns.
+pub(crate) async fn keep_saving(config: &Config) {
+    let changed = Arc::new(Notify::new());
+    let notifier = Arc::clone(&changed);
+    config.watch_users(move |_| notifier.notify_one());
+    loop {
+        // Read the version BEFORE the users, so that the users have at least this version.
+        let version = config.users_version();
+        let path = path_of(config);
+        if let Err(why) = node::config::replace_or_remove(&path, &encode(config.shared_users().as_deref())) {
+            tracing::warn!("{} is outdated, so the next start begins with older users: {why}", path.display());
+        }
+        if !config.has_user_edits() {
+            config.maybe_record_aclfile();
+        }
+        config.record_saved_users(version);
+        changed.notified().await;
+    }
+}
+
+/// Makes the edits in the node's files a change of the shared users. Waits for a majority if there are any.
+pub(crate) async fn share_edits(node: &Node, config: &Config) {
+    while config.has_user_edits() && node.share_user_edits().await.is_err() {
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+    config.record_initial_users();
+}

@@ -1,0 +1,64 @@
+//! The users and passwords that a restore brings back.
+
+use std::fs;
+
+use super::histories::{moment, wipe};
+use crate::backup::tool::Tool;
+use crate::harness::nodes::{Nodes, address};
+use crate::harness::server::FILE;
+use crate::harness::{Client, Server, TIMEOUT, Value, wait_for, wire};
+use crate::replication::replicaof::fill;
+
+#[test]
+fn a_directory_that_is_restored_from_a_cluster_keeps_the_password_of_default() {
+    let (tool, nodes, mut server) = (Tool::new(), Nodes::create(3, 0), Server::start(&[]));
+    fill(&mut nodes.client(nodes.master_of(0, "a")), &["SET a 1", "ACL SETUSER default >secret -flushall"]);
+    tool.does(&format!("backup backups --from redis://:secret@{}", address(nodes.list[0].port)), &[]);
+    tool.does(&format!("restore backups --dir {}", wipe(&mut server)), &[]);
+    server.relaunch();
+    let mut client = wait_for("a connection", || Client::try_connect(wire::local(server.port), TIMEOUT).ok());
+    let refusal = client.run("GET a");
+    assert!(refusal.is_error("NOAUTH"), "{refusal:?}");
+    assert_eq!(client.run("AUTH secret"), Value::ok());
+    wait_for("the key", || (client.run("GET a") == Value::bulk("1")).then_some(()));
+    assert!(client.run("FLUSHALL").is_error("NOPERM"));
+}
+
+#[test]
+fn a_moment_has_its_own_users_or_a_warning() {
+    let (tool, nodes) = (Tool::new(), Nodes::create(3, 0));
+    let backup = |into: &str| drop(tool.does(&format!("backup {into} --from {}", address(nodes.list[0].port)), &[]));
+    let restore = |from: &str, at: &str| {
+        let said = tool.does(&format!("restore {from} --at {at} --files out"), &[]);
+        let users = fs::read_to_string(tool.0.join("out/users.acl")).expect("it is restored");
+        fs::remove_dir_all(tool.0.join("out")).expect("it is the test's");
+        (users.contains("user early"), users.contains("user late"), said.contains("no backup has seen the users"))
+    };
+    fill(&mut nodes.client(nodes.master_of(0, "a")), &["ACL SETUSER early on >secret", "SET a 1"]);
+    let unchanged = moment();
+    backup("both");
+    assert_eq!(restore("both", &unchanged), (true, false, false));
+    let at = moment();
+    fill(&mut nodes.client(0), &["ACL SETUSER late on nopass", "ACL DELUSER early"]);
+    ["both", "last"].into_iter().for_each(backup);
+    assert_eq!(restore("both", &at), (true, false, true));
+    assert_eq!(restore("last", &at), (false, true, true));
+}
+
+#[test]
+fn a_backup_without_a_password_does_not_open_a_server_that_its_files_protect() {
+    let (tool, mut server) = (Tool::new(), Server::start(&[]));
+    fill(&mut server.client(), &["SET a 1", "ACL SETUSER ann on >hers ~* +get"]);
+    tool.does(&format!("backup backups --from {}", address(server.port)), &[]);
+    tool.does(&format!("restore backups --dir {}", wipe(&mut server)), &[]);
+    fs::write(server.directory().join(FILE), "user default on >secret ~* +@all\n").expect("it is the test's");
+    for login in ["AUTH secret", "AUTH ann hers"] {
+        server.relaunch();
+        let mut client = wait_for("a connection", || Client::try_connect(wire::local(server.port), TIMEOUT).ok());
+        assert!(client.run("GET a").is_error("NOAUTH"));
+        wait_for("the login", || (client.run(login) == Value::ok()).then_some(()));
+        wait_for("the key", || (client.run("GET a") == Value::bulk("1")).then_some(()));
+        assert!(server.client().run("GET a").is_error("NOAUTH"));
+        server.kill();
+    }
+}

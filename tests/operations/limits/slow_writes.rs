@@ -1,0 +1,58 @@
+//! A write that would block its shard for minutes is refused before it is logged.
+
+use std::ops::Range;
+
+use crate::harness::{Server, TIMEOUT, Value};
+
+#[track_caller]
+fn assert_refused(reply: &Value) {
+    assert!(reply.is_error("ERR") && reply.text().contains("would block its shard for too long"), "{reply:?}");
+}
+
+#[test]
+fn overwriting_many_samples_of_a_large_bucket_is_refused() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    let add = |times: Range<u32>| times.fold("TS.MADD".to_owned(), |line, time| line + &format!(" s {time} {time}"));
+    assert_eq!(client.run("TS.CREATE s DUPLICATE_POLICY last CHUNK_SIZE 128"), Value::ok());
+    assert_eq!(client.run(&add(1..20_000)).elements().len(), 19_999);
+    for rule in 0..25 {
+        assert_eq!(client.run(&format!("TS.CREATE {rule}")), Value::ok());
+        assert_eq!(client.run(&format!("TS.CREATERULE s {rule} AGGREGATION avg 86400000")), Value::ok());
+    }
+    assert_refused(&client.run(&add(1..1100)));
+    let script = b"local t = {} for i = 1, 1100 do t[3*i-2] = 's' t[3*i-1] = i t[3*i] = 0 end \
+        return redis.call('TS.MADD', unpack(t))";
+    assert_refused(&client.call(&[b"EVAL", script, b"0"]));
+    assert_eq!(client.run("TS.RANGE s 1 1").elements()[0].elements()[1].text(), "1");
+    for times in [1..2, 20_000..21_100] {
+        assert_eq!(client.run(&add(times.clone())).elements().len(), times.len());
+    }
+}
+
+#[test]
+fn many_items_for_a_full_cuckoo_filter_are_refused() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    let insert = |count| (0..count).fold("CF.INSERT f ITEMS".to_owned(), |line, item| line + &format!(" {item}"));
+    assert_eq!(client.run("CF.RESERVE f 4 MAXITERATIONS 65535 EXPANSION 0"), Value::ok());
+    assert_refused(&client.run(&insert(5000)));
+    assert_eq!(client.run("CF.EXISTS f 0"), Value::Integer(0));
+    assert_eq!(client.run(&insert(6)).elements().last(), Some(&Value::Integer(-1)));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_transaction_of_many_slow_writes_is_discarded() {
+    let server = Server::start(&[]);
+    let mut client = server.client();
+    let push = (0..1000).fold("RPUSH list".to_owned(), |line, element| line + &format!(" {element}"));
+    (0..500).for_each(|_| assert!(!client.run(&push).is_error("")));
+    let count = 100_000;
+    let lines = ["MULTI\r\nSET a 1\r\n", &"LREM list 0 missing\r\n".repeat(count), "EXEC\r\n"].concat();
+    client.send(lines.as_bytes()).expect("it is connected");
+    client.set_timeout(3 * TIMEOUT);
+    let reply = (0..count + 3).map(|_| client.reply().expect("a reply")).last().expect("the reply to EXEC");
+    assert!(reply.is_error("EXECABORT") && reply.text().contains("for too long"), "{reply:?}");
+    assert_eq!(client.run("INCR a"), Value::Integer(1));
+}

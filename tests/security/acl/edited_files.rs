@@ -1,0 +1,105 @@
+//! Users that an operator changes in the files of a node, and that apply after its restart.
+
+use std::fs;
+use std::path::Path;
+
+use crate::harness::nodes::Nodes;
+use crate::harness::server::FILE;
+use crate::harness::trio::Trio;
+use crate::harness::{Client, Directory, Server, TIMEOUT, Value, wait_for, wire};
+
+fn write(path: &Path, text: &str) {
+    fs::write(path, text).expect("it is the test's");
+}
+
+fn run_all(server: &Server, lines: &[&str]) {
+    let mut client = server.client();
+    for line in lines {
+        wait_for(line, || (client.run(line) == Value::ok()).then_some(()));
+    }
+}
+
+fn logs_in(server: &Server, login: &str) -> bool {
+    let mut client = wait_for("a connection", || Client::try_connect(wire::local(server.port), TIMEOUT).ok());
+    client.run(&format!("AUTH {login}")) == Value::ok()
+}
+
+/// Restarts the server, and waits until it has loaded its data.
+fn restart(server: &mut Server, login: &str) {
+    server.kill();
+    server.relaunch();
+    wait_for("a server that serves", || {
+        let mut client = Client::try_connect(wire::local(server.port), TIMEOUT).ok()?;
+        assert_eq!(client.run(&format!("AUTH {login}")), Value::ok());
+        (client.run("PING").text() == "PONG").then_some(())
+    });
+}
+
+#[test]
+fn edited_users_follow_the_file_and_the_others_keep_what_commands_have_set() {
+    let mut server = Server::start(&[]);
+    let file = server.directory().join(FILE);
+    let users = |admin: &str, rest: &str| format!("user admin on >{admin} +@all\nuser app on >filed +get\n{rest}");
+    run_all(&server, &["ACL SETUSER metrics on >pw"]);
+    write(&file, &users("first", "user default off\nuser gone on >pw\n"));
+    restart(&mut server, "admin first");
+    run_all(&server, &["AUTH admin first", "ACL SETUSER app resetpass >commanded"]);
+
+    write(&file, &users("second", "user new on >pw\n"));
+    // The second restart finds no edit.
+    for _ in 0..2 {
+        restart(&mut server, "admin second");
+        for login in ["new pw", "app commanded", "metrics pw"] {
+            assert!(logs_in(&server, login), "{login}");
+        }
+        for login in ["admin first", "gone pw", "app filed"] {
+            assert!(!logs_in(&server, login), "{login}");
+        }
+        assert!(server.client().run("PING").is_error("NOAUTH"), "a deleted line opens nothing");
+    }
+
+    // What CONFIG REWRITE has written is no edit, and neither is a start without the file.
+    run_all(&server, &["AUTH admin second", "CONFIG REWRITE", "ACL SETUSER app resetpass >later"]);
+    restart(&mut server, "admin second");
+    assert!(logs_in(&server, "app later"));
+    fs::remove_file(&file).expect("it is there");
+    restart(&mut server, "admin second");
+    run_all(&server, &["AUTH admin second", "ACL SETUSER app"]);
+    assert!(logs_in(&server, "app later") && logs_in(&server, "new pw"));
+}
+
+#[test]
+fn an_edit_on_one_node_reaches_all_and_undoes_no_later_command() {
+    let files = Directory::new();
+    let path = files.join("users.acl");
+    let check = |nodes: &mut [Server]| {
+        let all_accept = |nodes: &[Server], login| nodes.iter().all(|node| logs_in(node, login)).then_some(());
+        run_all(&nodes[0], &["ACL SETUSER bob on >pw", "ACL SAVE"]);
+        write(&path, "user ann on >second\n");
+        restart(&mut nodes[0], "default any");
+        wait_for("the edit on all nodes", || all_accept(nodes, "ann second"));
+        assert!(nodes.iter().all(|node| !logs_in(node, "ann first") && !logs_in(node, "bob pw")));
+
+        write(&path, "user ann on >third\n");
+        run_all(&nodes[0], &["ACL LOAD", "ACL SETUSER ann resetpass >fourth"]);
+        restart(&mut nodes[1], "default any");
+        run_all(&nodes[1], &["ACL SETUSER ann"]);
+        assert!(all_accept(nodes, "ann fourth").is_some());
+    };
+    write(&path, "user ann on >first\n");
+    check(&mut Trio::start(&["--aclfile", &path.display().to_string()]).nodes);
+    write(&path, "user ann on >first\n");
+    check(&mut Nodes::create_with(3, 0, &[&format!("aclfile {}", path.display())]).list);
+}
+
+#[test]
+fn an_edit_reaches_servers_that_have_never_run_an_acl_command() {
+    let files = Directory::new();
+    let path = files.join("users.acl");
+    write(&path, "user ann on >first\nuser gone on >pw\n");
+    let mut trio = Trio::start(&["--aclfile", &path.display().to_string()]);
+    write(&path, "user ann on >second\n");
+    restart(&mut trio.nodes[0], "default any");
+    wait_for("the edit on all nodes", || trio.nodes.iter().all(|node| logs_in(node, "ann second")).then_some(()));
+    assert!(trio.nodes.iter().all(|node| !logs_in(node, "ann first") && !logs_in(node, "gone pw")));
+}

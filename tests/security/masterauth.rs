@@ -1,0 +1,43 @@
+//! `masterauth` changes while a server runs: as the login at a master, and as the secret of peers.
+
+use crate::harness::room::Room;
+use crate::harness::trio::Trio;
+use crate::harness::{Server, Value, wait_for};
+
+#[test]
+fn a_replica_logs_in_with_the_password_that_was_set_before_replicaof() {
+    let _room = Room::take(2);
+    let master = Server::start_with_password("secret", &[]);
+    let mut writer = master.client();
+    assert_eq!([writer.run("AUTH secret"), writer.run("SET key 1")], [Value::ok(), Value::ok()]);
+    let replica = Server::start(&[]);
+    let mut operator = replica.client();
+    assert_eq!(operator.run("CONFIG SET masterauth secret requirepass own timeout 777"), Value::ok());
+    assert_eq!(operator.run(&format!("REPLICAOF 127.0.0.1 {}", master.port)), Value::ok());
+    wait_for("the replica", || {
+        let replication = writer.try_call(&[b"INFO", b"replication"]).expect("the master answers").text();
+        replication.contains("state=online").then_some(())
+    });
+    // The replica has restarted to join the shard.
+    let mut operator = replica.client();
+    assert!(operator.run("GET key").is_error("NOAUTH"));
+    assert_eq!(operator.run("AUTH own"), Value::ok());
+    assert_eq!(operator.run("CONFIG GET timeout").elements()[1], Value::bulk("777"));
+}
+
+#[test]
+fn peers_accept_a_node_that_restarts_with_the_rotated_secret() {
+    let mut trio = Trio::start(&["--masterauth", "first"]);
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    for node in &trio.nodes {
+        assert_eq!(node.client().run("CONFIG SET masterauth second"), Value::ok());
+    }
+    trio.nodes[0].kill();
+    trio.nodes[0].replace_argument("first", "second");
+    trio.nodes[0].restart();
+    trio.write_somewhere(&[0, 1, 2], &[b"SET", b"key", b"1"]);
+    trio.level();
+    // The next write needs the vote of the restarted node.
+    trio.nodes[1].kill();
+    trio.write_somewhere(&[0, 2], &[b"SET", b"key", b"2"]);
+}

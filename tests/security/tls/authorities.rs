@@ -1,0 +1,63 @@
+//! CAs that do not vouch for a certificate that they have signed. The tests of `pki` have all their limits.
+
+use std::fs;
+use std::process::Command;
+
+use super::{Authority, open_tls};
+use crate::harness::server::CAIRN;
+use crate::harness::{Value, outside_program, wait_for};
+
+#[test]
+#[ignore = "needs OpenSSL and redis-cli"]
+fn a_client_is_refused_once_the_revocation_list_has_its_certificate() {
+    let authority = Authority::new();
+    authority.sign("other", "other", &[]);
+    fs::write(authority.path("ca.cnf"), "[ca]\ndefault_ca=x\n[x]\ndatabase=index\ndefault_md=sha256\n").unwrap();
+    fs::write(authority.path("index"), "").unwrap();
+    let ca = |arguments: &[&str]| {
+        authority.openssl(&[&["ca", "-config", "ca.cnf", "-cert", "ca.crt", "-keyfile", "ca.key"], arguments].concat());
+    };
+    let publish = || ca(&["-gencrl", "-crldays", "1", "-out", "ca.crl"]);
+    publish();
+    let mut server = authority.server_with(&["--tls-crl-file", &authority.path("ca.crl")]);
+    let mut client = server.client();
+    let port = open_tls(&mut client);
+    let is_admitted = |name: &str| {
+        let mut ping = outside_program("redis-cli");
+        ping.args(authority.flags(name)).args(["-p", &port.to_string(), "PING"]);
+        ping.output().unwrap().stdout == b"PONG\n"
+    };
+    assert!(is_admitted("client"));
+
+    ca(&["-revoke", "client.crt"]);
+    publish();
+    wait_for("the refusal", || (!is_admitted("client")).then_some(()));
+    assert!(is_admitted("other"));
+    wait_for("the reason", || server.process().output().contains("it is in tls-crl-file").then_some(()));
+
+    let reply = client.run(&format!("CONFIG SET tls-crl-file {}", authority.path("ca.crt")));
+    assert!(reply.text().contains("there is no revocation list in it"), "{reply:?}");
+    assert!(!is_admitted("client"));
+    assert_eq!(client.call(&[b"CONFIG", b"SET", b"tls-crl-file", b""]), Value::ok());
+    assert!(is_admitted("client"));
+}
+
+#[test]
+#[ignore = "needs OpenSSL"]
+fn the_check_of_a_configuration_names_a_ca_that_would_cut_peers_off() {
+    let authority = Authority::new();
+    let renewed = ["req", "-x509", "-key", "ca.key", "-subj", "/CN=ca", "-addext", "extendedKeyUsage=clientAuth"];
+    authority.openssl(&[&renewed[..], &["-out", "apps.crt"]].concat());
+    let check = |ca: &str, encrypts_peers: &str| {
+        let [certificate, key, ca] = ["server.crt", "server.key", ca].map(|file| authority.path(file));
+        let mut command = Command::new(CAIRN);
+        command.args(["--check-config", "--tls-cluster", encrypts_peers, "--tls-ca-cert-file", &ca]);
+        let output = command.args(["--tls-cert-file", &certificate, "--tls-key-file", &key]).output().unwrap();
+        (output.status.success(), String::from_utf8(output.stderr).unwrap())
+    };
+    assert_eq!(check("ca.crt", "yes"), (true, String::new()));
+    let (passes, said) = check("apps.crt", "no");
+    assert!(passes && said.contains("apps.crt, line 1") && said.contains("lacks serverAuth"), "{said}");
+    let (passes, said) = check("apps.crt", "yes");
+    assert!(!passes && said.contains("other nodes will refuse") && said.contains("lacks serverAuth"), "{said}");
+}

@@ -1,0 +1,97 @@
+//! A master that returns empty while the other server is down, or cannot log in there with `masterauth`.
+
+use super::NAME;
+use super::promotion::{USERS, ask, await_increment, await_reply, await_value, start, wipe};
+use crate::harness::room::Room;
+use crate::harness::server::{CAIRN, FILE, free_port};
+use crate::harness::trio::Trio;
+use crate::harness::{Client, Directory, Server, TIMEOUT, Value, wait_for, wire};
+use crate::operations::admin_cli::Admin;
+
+/// Gives a server another `masterauth` from its next start on.
+fn spoil_masterauth(server: &Server) {
+    let file = server.directory().join(FILE);
+    let text = std::fs::read_to_string(&file).expect("its configuration file");
+    std::fs::write(&file, text + "masterauth outdated\n").expect("the test's directory is writable");
+}
+
+#[test]
+fn the_status_of_both_masters_has_what_the_sentinels_know() {
+    let _room = Room::take(4);
+    let shared = || format!("{USERS}cluster-secret shared\nadmin-port {}\n", free_port());
+    let mut first = start(&shared(), &[]);
+    let mut second = start(&format!("{}replicaof 127.0.0.1 {}\n", shared(), first.port), &[]);
+    let lines = format!("sentinel monitor {NAME} 127.0.0.1 {} 1\ncluster-secret shared\n", first.port);
+    let sentinel = start(&lines, &["--sentinel"]);
+    await_reply(sentinel.port, &format!("SENTINEL CKQUORUM {NAME}"), "OK ");
+    assert_eq!(await_increment(first.port), 1);
+    await_value(second.port, "1");
+
+    second.kill();
+    wipe(&mut first);
+    first.restart();
+    Admin::of([&first]).await_status(5, "lacks the data of the master that its Sentinels know");
+
+    assert_eq!(await_increment(first.port), 1);
+    spoil_masterauth(&second);
+    second.relaunch();
+    await_reply(second.port, "ROLE", "master");
+    let admin = Admin::of([&second]);
+    wait_for("the report", || admin.run("status").1.contains("are both masters, with different data").then_some(()));
+    assert!(admin.run("status").1.contains("save them with BGSAVE"));
+}
+
+#[test]
+fn a_replica_with_an_outdated_masterauth_stops_the_empty_master_with_its_own_password() {
+    let _room = Room::take(2);
+    let launch = |further: &str| {
+        let flags = format!("--cluster-secret shared --requirepass secret --masterauth secret {further}");
+        Server::launch(CAIRN, free_port(), Directory::new(), flags.split_whitespace().map(str::to_owned).collect())
+    };
+    let call = |server: &Server, words: &[&[u8]]| {
+        let mut client = Client::try_connect(wire::local(server.port), TIMEOUT).ok()?;
+        client.try_call(&[b"AUTH", b"secret"]).and_then(|_| client.try_call(words)).ok()
+    };
+    let mut first = launch("");
+    let second = launch(&format!("--replicaof 127.0.0.1 {}", first.port));
+    wait_for("the replica", || call(&first, &[b"INFO"]).filter(|info| info.text().contains("state=online")));
+    // The replica gets the second write after the entry that makes it a member.
+    for value in ["1", "2"] {
+        wait_for("a write", || call(&first, &[b"SET", b"key", value.as_bytes()]).filter(|reply| *reply == Value::ok()));
+        wait_for("its copy", || call(&second, &[b"GET", b"key"]).filter(|reply| *reply == Value::bulk(value)));
+    }
+    assert_eq!(call(&second, &[b"CONFIG", b"SET", b"masterauth", b"outdated"]), Some(Value::ok()));
+    wipe(&mut first);
+    first.relaunch();
+    wait_for("the refusal", || call(&first, &[b"GET", b"key"]).filter(|reply| reply.is_error("MASTERDOWN")));
+}
+
+#[test]
+fn two_intact_replicas_elect_a_master_beside_one_that_has_returned_empty() {
+    let _room = Room::take(3);
+    let mut first = start(USERS, &[]);
+    let [mut second, third] = [(); 2].map(|()| start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]));
+    for replica in [&second, &third] {
+        await_reply(replica.port, "INFO raft", "raft_role:follower");
+    }
+    assert_eq!(await_increment(first.port), 1);
+    await_value(second.port, "1");
+    second.kill();
+    wipe(&mut first);
+    first.relaunch();
+    await_reply(first.port, "GET key", "MASTERDOWN");
+    second.relaunch();
+    let incremented = |server: &Server| ask(server.port, "INCR key").filter(|reply| !reply.is_error(""));
+    assert_eq!(wait_for("a master", || incremented(&second).or_else(|| incremented(&third))), Value::Integer(2));
+}
+
+#[test]
+fn a_server_that_returns_empty_without_its_initial_members_is_superseded() {
+    let mut trio = Trio::start(&[]);
+    wait_for("three voters", || trio.all_vote().then_some(()));
+    let master = trio.leader();
+    assert_eq!(await_increment(trio.nodes[master].port), 1);
+    trio.nodes[master].kill();
+    let empty = Server::launch(CAIRN, trio.nodes[master].port, Directory::new(), Vec::new());
+    await_reply(empty.port, "GET key", "MASTERDOWN");
+}
