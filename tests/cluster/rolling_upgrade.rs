@@ -110,7 +110,15 @@ fn eval(nodes: &Nodes, key: &str, script: &str) -> Value {
 /// Upgrades these nodes under load, without a failed request.
 fn upgrade(nodes: &mut Nodes, places: &[usize]) {
     let load = Load::start(nodes, "defaults");
-    places.iter().for_each(|&at| replace(nodes, at, CAIRN));
+    for &at in places {
+        // Version 0.3.0 can exit before its successor is announced, so the manual says to fail over first.
+        if nodes.masters(at).contains(&at) {
+            let replica = nodes.replica_of(at);
+            wait_for("a failover", || (nodes.client(replica).run("CLUSTER FAILOVER") == Value::ok()).then_some(()));
+            nodes.await_whole();
+        }
+        replace(nodes, at, CAIRN);
+    }
     let said = load.finish();
     assert!(said.contains(" failed 0 "), "{said}");
 }

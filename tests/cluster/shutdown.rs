@@ -47,6 +47,22 @@ fn the_slots_of_a_master_without_replicas_are_served_by_another_master() {
     wait_for("the slots at home again", || (nodes.master_of(heir, "counted") == master).then_some(()));
 }
 
+/// With the replica paused, a hidden voter takes over and announces itself only after a while.
+#[test]
+fn a_master_stops_only_when_clients_can_find_its_successor() {
+    let mut nodes = Nodes::create(6, 1);
+    let master = nodes.master_of(0, "counted");
+    let replica = nodes.replica_of(master);
+    nodes.list[replica].process().stop();
+    // The paused replica is behind from now on.
+    assert_eq!(nodes.client(master).run("SET counted 0"), Value::ok());
+    let process = nodes.list[master].process();
+    process.signal(Signal::TERM);
+    assert!(process.end().success());
+    let mut running = (0..6).filter(|at| ![master, replica].contains(at));
+    assert!(running.any(|at| nodes.master_of(at, "counted") != master));
+}
+
 /// The master's replica takes over.
 fn stopped_beside_its_replica(nodes: &mut Nodes) {
     let master = nodes.master_of(0, "counted");

@@ -284,6 +284,7 @@ impl Node {
             self.control.retire(&replicas).await;
             replicas.iter().for_each(|replica| replica.shard.close_with_node());
             let mut drain = std::pin::pin!(async {
+                self.control.until_successors_are_shown().await;
                 while !replicas.iter().all(|replica| replica.shard.is_idle()) {
                     tokio::time::sleep(Duration::from_millis(2)).await;
                 }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use config::ShardSettings;
 use raft::{Clock, GroupId, Member, Status};
@@ -13,6 +14,10 @@ use crate::control_plane::ControlPlane;
 use crate::peer::messages::Request;
 use crate::sole_voter;
 use crate::upgrade::negotiation;
+
+/// How long a stopping node waits for the announcement of its successor. A hidden leader announces itself after 2 s.
+const SUCCESSOR_SHOWN_WITHIN: Duration = Duration::from_secs(4);
+const CHECK_EVERY: Duration = Duration::from_millis(10);
 
 impl ControlPlane {
     /// Proposes the shard settings from the configuration file, after this replica has become the leader. A single server
@@ -84,6 +89,24 @@ impl ControlPlane {
         }
         if let Some(meta) = self.cluster.as_ref().and_then(Cluster::meta) {
             meta.transfer_leadership_to_any().await;
+        }
+    }
+
+    /// Waits, within a bound, until the routes name the successors of this node. If it stopped earlier, cluster clients
+    /// would be sent to a closed port, and would use up their retries there.
+    pub async fn until_successors_are_shown(&self) {
+        let Some(cluster) = &self.cluster else { return };
+        let is_shown_for_another = || {
+            let routes = cluster.routes();
+            let shown_leader = |shard| routes.view()?.leader(shard).map(|leader| leader.node);
+            cluster.replicas().iter().any(|(shard, replica)| {
+                let status = replica.status();
+                !status.leads() && status.leader.is_some() && shown_leader(*shard) == Some(cluster.me())
+            })
+        };
+        let until = tokio::time::Instant::now() + SUCCESSOR_SHOWN_WITHIN;
+        while is_shown_for_another() && tokio::time::Instant::now() < until {
+            tokio::time::sleep(CHECK_EVERY).await;
         }
     }
 
