@@ -39,6 +39,9 @@ pub(crate) async fn watch(node: Arc<Service>) {
             led = None;
             if has_sentinels(&node) {
                 tokio::time::sleep(SENTINELS_KNOW_AFTER).await;
+                if home.leads() {
+                    continue;
+                }
                 tracing::info!(
                     "another server is the master: disconnecting clients, so that they ask a Sentinel again"
                 );
