@@ -48,6 +48,7 @@ pub(crate) const UNSEEN_ELEMENT_BYTES: usize = 512 << 10;
 pub(crate) type BlockedId = u64;
 
 /// A command that found nothing, and the client that waits for its reply.
+#[derive(Clone)]
 pub(crate) struct BlockedCommand {
     pub(crate) route: Route,
     pub(crate) protocol: Protocol,

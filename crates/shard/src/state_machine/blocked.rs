@@ -200,17 +200,20 @@ impl Turn<'_> {
         for (database, key) in std::mem::take(&mut self.touched) {
             let context = Context::of_entry(usize::from(database), self.data.clock_ms(), 0);
             if self.data.value_type(&context, &key) == Some(ValueType::Stream) {
-                let shard = self.shard;
-                shard.with_blocked(|blocked| self.read_for_blocked(blocked, database, &key, &context));
+                self.read_for_blocked(database, &key, &context);
             }
             self.ready.push((database, key));
         }
     }
 
-    fn read_for_blocked(&mut self, blocked: &mut BlockedCommands, database: u8, key: &[u8], context: &Context) {
+    /// The reads run WITHOUT the lock of the blocked commands, because the Raft thread needs that lock to seal a batch.
+    fn read_for_blocked(&mut self, database: u8, key: &[u8], context: &Context) {
+        let readers: Vec<(BlockedId, BlockedCommand)> = self.shard.with_blocked(|blocked| {
+            let readers = blocked.on(database, key).filter(|(_, command)| !command.writes);
+            readers.map(|(id, command)| (id, command.clone())).collect()
+        });
         let mut ranges = ArgumentRanges::default();
-        let mut answered = Vec::new();
-        for (id, command) in blocked.on(database, key).filter(|(_, command)| !command.writes) {
+        for (id, command) in readers {
             let (spec, arguments) = command.parsed(&mut ranges);
             if !command.stale && self.data.transactions.blocks(spec, arguments).is_some() {
                 self.skip_blocked();
@@ -218,12 +221,11 @@ impl Turn<'_> {
             }
             let mut reply = self.answers.begin(self.shard, command.protocol, false);
             commands::run_read(spec, &self.data, arguments, context, &mut reply);
-            if !commands::is_null(reply.as_bytes()) {
+            // A client that has timed out meanwhile has its reply already.
+            if !commands::is_null(reply.as_bytes()) && self.shard.with_blocked(|blocked| blocked.remove(id)).is_some() {
                 self.answers.finish(command.route, reply);
-                answered.push(id);
             }
         }
-        answered.into_iter().for_each(|id| drop(blocked.remove(id)));
     }
 
     /// Treats every key that a blocked client waits for as changed. Called when a snapshot has replaced the data.
