@@ -293,6 +293,25 @@ fn a_shard_that_was_emptied_and_removed_between_two_backups_ends_a_history() {
 }
 
 #[test]
+fn the_listed_times_begin_after_the_removal_of_a_shard() {
+    let nodes = Nodes::create_with(3, 0, &["admin-port FREE-PORT", "cluster-replication-factor 1"]);
+    let (tool, admin) = (Tool::new(), Admin::of(&nodes.list));
+    let removed = nodes.master_of(0, "a");
+    let survivor = address(nodes.list[(removed + 1) % 3].port);
+    for key in ["a", "b", "c"] {
+        assert_eq!(nodes.client(nodes.master_of(0, key)).run(&format!("SET {key} 1")), Value::ok());
+    }
+    let before = moment();
+    admin.does(&format!("remove {} --force", address(nodes.list[removed].port)));
+    tool.does(&format!("backup backups --from {survivor}"), &["2 shards"]);
+    tool.fails(&format!("restore backups --at {before} --files early"), &["no backup has the slots"]);
+    let listed = tool.does("backups backups", &[]);
+    let first = listed.split(' ').nth(1).expect("a period");
+    assert!(first > before.as_str(), "{listed}");
+    tool.does(&format!("restore backups --at {first} --files first"), &["3 in database 0"]);
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_transaction_that_a_recovery_has_cut_in_two_ends_no_log() {
     let directives =

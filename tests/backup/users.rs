@@ -62,3 +62,20 @@ fn a_backup_without_a_password_does_not_open_a_server_that_its_files_protect() {
         server.kill();
     }
 }
+
+#[test]
+fn a_restore_without_users_leaves_a_changed_password_to_the_files() {
+    let (tool, mut server) = (Tool::new(), Server::start(&[]));
+    fill(&mut server.client(), &["SET a 1", "ACL SETUSER ann on >hers ~* +get", "ACL SETUSER default >old"]);
+    tool.does(&format!("backup backups --from redis://:old@{}", address(server.port)), &[]);
+    tool.does("restore backups --dir other", &["restore with --skip-users"]);
+    tool.does(&format!("restore backups --skip-users --dir {}", wipe(&mut server)), &[]);
+    fs::write(server.directory().join(FILE), "requirepass new\n").expect("it is the test's");
+    server.relaunch();
+    let mut client = wait_for("a connection", || Client::try_connect(wire::local(server.port), TIMEOUT).ok());
+    assert_eq!(client.run("AUTH new"), Value::ok());
+    wait_for("the key", || (client.run("GET a") == Value::bulk("1")).then_some(()));
+    for login in ["AUTH old", "AUTH ann hers"] {
+        assert!(client.run(login).is_error("WRONGPASS"), "{login}");
+    }
+}

@@ -24,6 +24,13 @@ use crate::{Backup, Error, LogReader, Manifest, ShardCopy};
 
 const RECOVERED: &str = "recovered-";
 
+const ALL_SLOTS_SINCE: &str = "all-slots-since-";
+
+/// The name of the marker file for the time at which the last slots arrived from a shard that the backup does not have.
+pub fn all_slots_file(since_ms: u64) -> String {
+    format!("{ALL_SLOTS_SINCE}{since_ms}")
+}
+
 /// The name of the marker file for the recovery of a group that the backup does not have.
 pub fn recovery_file(group_id: &str, generation: u64) -> String {
     format!("{RECOVERED}{group_id}-{generation}")
@@ -145,11 +152,16 @@ impl ShardCopy {
 }
 
 impl Manifest {
-    /// The periods that can be restored, each as its first and last ms.
+    /// The time before which a removed shard had some of the slots, if the logs reach back further.
+    pub fn all_slots_since_ms(&self) -> Option<u64> {
+        self.files.iter().find_map(|file| file.path.strip_prefix(ALL_SLOTS_SINCE)?.parse().ok())
+    }
+
+    /// The periods in which all slots can be restored, each as its first and last ms.
     pub fn periods(&self) -> Vec<(u64, u64)> {
         let mut forks: Vec<&Fork> = self.forks().filter(|fork| fork.left_ms < fork.began_ms).collect();
         forks.sort_by_key(|fork| fork.left_ms);
-        let mut from_ms = self.earliest_ms();
+        let mut from_ms = self.earliest_ms().max(self.all_slots_since_ms().unwrap_or(0).min(self.reaches_ms));
         let mut periods = Vec::new();
         for fork in forks {
             periods.push((from_ms, fork.left_ms));

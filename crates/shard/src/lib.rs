@@ -117,7 +117,7 @@ pub use shard::{
 };
 pub use slot_migration::export::{Chunk, Export, FrozenKeys};
 pub use slot_migration::held_slots::HeldSlots;
-pub use slot_migration::{ImportHead, MigrationOutcome, SlotAssignment, SlotMigrations};
+pub use slot_migration::{ImportHead, MigrationOutcome, SlotAssignment, SlotMigrations, migrations_in};
 pub use snapshot::{NEWEST_SNAPSHOT_FORMAT, snapshot_check, snapshot_time_ms};
 pub use state::data::Data;
 pub use state::fence::{Fence, FencedSlots};

@@ -176,8 +176,8 @@ pub struct RestoreArguments {
     #[command(flatten)]
     #[allow(missing_docs, reason = "clap would show it as the help of the command")]
     pub existing: ExistingKeys,
-    /// Leave the users of the running target as they are
-    #[arg(long, conflicts_with_all = ["dir", "config", "files"])]
+    /// Restore no users, so that those of the running target or of the node's files apply
+    #[arg(long, conflicts_with = "files")]
     pub skip_users: bool,
     /// Restore even if slots or keys are missing, and list what is missing
     #[arg(long)]

@@ -7,7 +7,8 @@
 //! - `list` lists backups, and `verify` reads and checks them.
 //! - `restore` chooses and checks a backup. `rebuild` replays each shard's log and writes an RDB file. `fill` fills a
 //!   data directory whose shards differ from those of the backup, and `staging` makes filling a directory atomic.
-//!   `histories` refuses a moment that a recovery has made uncertain.
+//!   `histories` refuses a moment that a recovery has made uncertain, and `removed_shards` marks the moments
+//!   that lack slots.
 //! - `recover` makes a node the only voter of its shard, and `rescue` writes a node's data as a backup.
 //! - `log_show` lists the items of a node's log, and `log_skip` continues a shard without some of them.
 //! - `stopped_node` opens a node's directory for these jobs, and `bootstrap` writes the directory of a single voter.
@@ -31,6 +32,7 @@ mod log_skip;
 mod rebuild;
 mod recover;
 mod removals;
+mod removed_shards;
 mod rescue;
 mod restore;
 mod source;

@@ -31,7 +31,7 @@ pub(crate) fn list(arguments: &ListArguments) -> anyhow::Result<Vec<String>> {
             lines.push("-- another history: the data was recovered, restored or made anew".to_owned());
         }
         if previous.is_some_and(|previous| has_lost_shard(previous, backup)) {
-            lines.push("-- a shard was removed: the next backup has its slots only since they moved".to_owned());
+            lines.push("-- a shard was removed".to_owned());
         }
         lines.push(line(backup));
     }
@@ -41,7 +41,7 @@ pub(crate) fn list(arguments: &ListArguments) -> anyhow::Result<Vec<String>> {
     Ok(lines)
 }
 
-/// Whether a later backup of the same cluster lacks a shard. The logs of the others still reach back before its removal.
+/// Whether a later backup of the same cluster lacks a shard.
 fn has_lost_shard(earlier: &Backup, later: &Backup) -> bool {
     let remains = |shard: &ShardCopy| later.manifest.shards.iter().any(|other| other.id == shard.id);
     earlier.manifest.shards.iter().any(remains) && !earlier.manifest.shards.iter().all(remains)

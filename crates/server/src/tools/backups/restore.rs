@@ -34,6 +34,9 @@ use crate::tools::import_job::existing;
 use crate::tools::scratch::Scratch;
 use crate::tools::terminal::Terminal;
 
+const USERS_OF_BACKUP: &str = "the users and passwords of the backup take precedence over those in the node's files. \
+                               If a password has changed since, restore with --skip-users";
+
 /// The destination of a restore.
 pub(crate) enum Destination {
     /// The data of a running server or cluster.
@@ -182,6 +185,9 @@ impl Restore<'_> {
             Destination::Node(settings, None) if settings.has_peers() && self.selection.newest.manifest.is_cluster => {
                 bail!("this is the backup of a cluster: start the servers empty, and restore it with --into HOST:PORT")
             }
+            Destination::Node(settings, None) if settings.has_peers() && self.arguments.skip_users => {
+                bail!("for --skip-users, start the replicated servers empty, and restore with --into HOST:PORT")
+            }
             Destination::Node(settings, _) => Path::new(&settings.dir),
             Destination::Files(folder) => folder,
         };
@@ -232,6 +238,15 @@ impl Restore<'_> {
             None if rebuilt.stored_users.is_empty() => Ok((Vec::new(), None)),
             None => Ok((logged_users(rebuilt)?, None)),
         }
+    }
+
+    /// Whether the restored users are more than an open `default`.
+    fn has_logins(&self, rebuilt: &Rebuilt) -> anyhow::Result<bool> {
+        let mut definitions = Definitions::default();
+        definitions.add_users(&self.users(rebuilt)?.0).map_err(anyhow::Error::msg)?;
+        let has_default = definitions.take_default_user().is_some();
+        let [_, _, other_count, ..] = definitions.counts();
+        Ok(has_default || other_count > 0)
     }
 
     /// Returns a warning if the old server had passwords or users only in its configuration. They are not in its log,
@@ -361,8 +376,9 @@ impl Restore<'_> {
     fn write_node(&self, settings: &Settings, slots: Option<RangeInclusive<u16>>) -> anyhow::Result<Vec<String>> {
         let dir = crate::process::files::absolute(&settings.dir)?;
         let staging = Staging::begin(Path::new(&dir))?;
-        let as_it_was =
-            self.selection.shards.first().filter(|_| !self.selection.newest.manifest.is_cluster && slots.is_none());
+        let skips_users = self.arguments.skip_users;
+        let keeps_log = !self.selection.newest.manifest.is_cluster && slots.is_none() && !skips_users;
+        let as_it_was = self.selection.shards.first().filter(|_| keeps_log);
         let rebuilt = self.rebuild(as_it_was.is_none().then(|| staging.scratch()).as_deref())?;
         let mut lines = rebuilt.lines();
         if let Some(shard) = as_it_was {
@@ -379,6 +395,8 @@ impl Restore<'_> {
                     .with_context(|| format!("{dir} stays as it was"))?,
             );
         }
+        let has_users = if keeps_log { !rebuilt.stored_users.is_empty() } else { self.has_logins(&rebuilt)? };
+        lines.extend((has_users && !skips_users).then(|| USERS_OF_BACKUP.to_owned()));
         node::config::mark_restored(&staging.result()).with_context(|| format!("{dir} stays as it was"))?;
         staging.finish(self.arguments.config.as_deref())?;
         lines.push(self.conclusion(&dir, &rebuilt));

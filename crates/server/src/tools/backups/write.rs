@@ -20,6 +20,7 @@ use slot::SLOT_COUNT;
 
 use super::histories::record_forks;
 use super::removals::Removals;
+use super::removed_shards::record_removed_shards;
 use super::source::{CopyError, Shard, ShardListing, Source};
 use super::verify::{counted_keys, first_counts};
 use super::{short_id, show_coverage};
@@ -300,6 +301,7 @@ impl OpenBackup {
         self.manifest.reaches_ms = reaches_ms.max(self.manifest.reaches_ms);
         if !self.is_committed() {
             record_forks(&self.writer, &mut self.manifest).map_err(failed)?;
+            record_removed_shards(&mut self.writer, &self.manifest).map_err(failed)?;
         }
         self.writer.save(&mut self.manifest).map_err(failed)?;
         self.saved.manifest = self.manifest.clone();
