@@ -95,6 +95,9 @@ fn keys_that_only_the_target_has_are_reported_or_deleted() {
     fill(&mut there, &["DEL h", "SET a 1"]);
     assert!(!tool.does(&format!("{import} --mirror"), &["deletes only keys"]).contains("WARNING"));
     assert_eq!(keys(target.port), keys(source.port));
+    fill(&mut there, &["ACL SETUSER kept on >secret"]);
+    fill(&mut target.client(), &["ACL SETUSER kept on >secret", "ACL SETUSER gone on >secret"]);
+    tool.does(&format!("{import} --mirror"), &["WARNING: the source lacks these users", "to the target: gone. "]);
     fill(&mut there, &["FLUSHALL"]);
     tool.fails(&format!("{import} --mirror"), &["the source has no keys", "Nothing was changed"]);
     assert_ne!(size(&target), Value::Integer(0));

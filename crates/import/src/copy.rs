@@ -87,6 +87,7 @@ pub fn copy(
         streams: None,
         checked_ms: 0,
         definitions: Definitions::default(),
+        surplus_users: None,
         options,
         environment,
     };
@@ -101,6 +102,8 @@ struct LiveCopy<'a> {
     streams: Option<Streams>,
     /// The functions, scripts and search indexes that were sent to the target, and the users that will be sent.
     definitions: Definitions,
+    /// The warning about users that only the target has.
+    surplus_users: Option<String>,
     /// When the masters of the source were checked last.
     checked_ms: u64,
     options: CopyOptions,
@@ -215,6 +218,9 @@ impl LiveCopy<'_> {
         let mut definitions =
             Definitions::read(self.origin.revive_all()?, &self.keys.files.scripts, self.options.users)?;
         self.keys.files.modules = module_transfer::combine(self.keys.writer.target.any_link()?, &definitions.modules)?;
+        if self.options.deletes_others {
+            self.surplus_users = definitions.warn_of_surplus_users(&mut self.keys.writer.target);
+        }
         definitions.plan_users(&mut self.keys.writer.target, false, self.options.users)?;
         match &self.streams {
             Some(streams) => streams.indexes().try_for_each(|indexes| definitions.add_indexes(indexes))?,
@@ -280,6 +286,7 @@ impl LiveCopy<'_> {
                 .filter(|_| !self.options.deletes_others && !self.options.is_dry_run)
                 .into_iter()
                 .chain(self.keys.uncompared.clone())
+                .chain(self.surplus_users.clone())
                 .collect(),
             databases,
         }

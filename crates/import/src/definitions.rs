@@ -198,6 +198,12 @@ impl Definitions {
         self.tolerate(planned, users)
     }
 
+    /// See [`UserRules::warn_of_surplus`]. `None` also if the users of the source are unknown.
+    pub(crate) fn warn_of_surplus_users(&self, target: &mut Target<'_>) -> Option<String> {
+        let warning = (self.users.count() > 0).then(|| self.users.warn_of_surplus(target))?;
+        warning.unwrap_or_else(|why| Some(format!("the target may have users that the source lacks: {why}")))
+    }
+
     /// Loads the function libraries and scripts on all masters of the target. `earlier` is what was loaded before;
     /// libraries that only it has are deleted. `replaces`: whether a library of the target is replaced by one with the
     /// same name.

@@ -141,6 +141,21 @@ impl UserRules {
         Ok(())
     }
 
+    /// Returns a warning if the target has users that the source lacks, apart from the copy's own login. An earlier
+    /// import may have copied them before they were deleted. Call it BEFORE [`Self::plan`].
+    pub(crate) fn warn_of_surplus(&self, target: &mut Target<'_>) -> Result<Option<String>, String> {
+        let own = login(target);
+        let is_surplus = |name: &Vec<u8>| !self.0.contains_key(name) && *name != own && name != DEFAULT_USER;
+        let surplus = Self::list(target.any_link()?)?.0.into_keys().filter(is_surplus);
+        let names: Vec<String> = surplus.map(|name| name.escape_ascii().to_string()).collect();
+        Ok((!names.is_empty()).then(|| {
+            format!(
+                "the source lacks these users, who can still log in to the target: {}. ACL DELUSER removes them",
+                names.join(" ")
+            )
+        }))
+    }
+
     /// Creates the users on all masters of the target. This may invalidate the copy's own login, so the copy's user
     /// comes last.
     pub(crate) fn write(&self, target: &mut Target<'_>) -> Result<(), String> {
