@@ -12,7 +12,7 @@ fn a_replica_logs_in_with_the_password_that_was_set_before_replicaof() {
     assert_eq!([writer.run("AUTH secret"), writer.run("SET key 1")], [Value::ok(), Value::ok()]);
     let replica = Server::start(&[]);
     let mut operator = replica.client();
-    assert_eq!(operator.run("CONFIG SET masterauth secret requirepass own timeout 777"), Value::ok());
+    assert_eq!(operator.run("CONFIG SET masterauth secret requirepass own\0 timeout 777"), Value::ok());
     assert_eq!(operator.run(&format!("REPLICAOF 127.0.0.1 {}", master.port)), Value::ok());
     wait_for("the replica", || {
         let replication = writer.try_call(&[b"INFO", b"replication"]).expect("the master answers").text();
@@ -21,7 +21,7 @@ fn a_replica_logs_in_with_the_password_that_was_set_before_replicaof() {
     // The replica has restarted to join the shard.
     let mut operator = replica.client();
     assert!(operator.run("GET key").is_error("NOAUTH"));
-    assert_eq!(operator.run("AUTH own"), Value::ok());
+    assert_eq!(operator.run("AUTH own\0"), Value::ok());
     assert_eq!(operator.run("CONFIG GET timeout").elements()[1], Value::bulk("777"));
 }
 

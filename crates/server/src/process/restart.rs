@@ -1,7 +1,5 @@
 //! Restarts the server: replaces the process by a new one with the same flags.
 
-use std::ffi::OsStr;
-use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -58,13 +56,22 @@ fn output_of(command: &mut Command) -> io::Result<String> {
 
 /// The directives that the previous process has passed to [`start`].
 pub(crate) fn inherited_changes() -> Vec<(&'static str, Vec<u8>)> {
-    let inherited = |param: &Param| Some((param.name, env::var_os(variable_for(param.name))?.into_vec()));
+    let inherited = |param: &Param| Some((param.name, from_hex(&env::var(variable_for(param.name)).ok()?)?));
     params().filter_map(inherited).collect()
 }
 
 /// The environment variable for a directive that the next process inherits. `CAIRN_` would not override a flag.
 fn variable_for(directive: &str) -> String {
     format!("_CAIRN_SET_{}", directive.replace('-', "_"))
+}
+
+/// Encodes a value for the environment, which cannot hold a NUL byte.
+fn to_hex(value: &[u8]) -> String {
+    value.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok()).collect()
 }
 
 /// Replaces the process by one that inherits these changes of CONFIG SET. Returns only if that fails.
@@ -76,7 +83,7 @@ pub(crate) fn start(changes: &[(&str, Vec<u8>)]) -> anyhow::Error {
     for (directive, _) in inherited_changes() {
         command.env_remove(variable_for(directive));
     }
-    command.envs(changes.iter().map(|(directive, value)| (variable_for(directive), OsStr::from_bytes(value))));
+    command.envs(changes.iter().map(|(directive, value)| (variable_for(directive), to_hex(value))));
     let why = check().err().unwrap_or_else(|| command.arg0(name).args(arguments).exec());
     anyhow!("the server cannot restart: {why}")
 }
