@@ -34,6 +34,7 @@ pub fn problems(cluster: &Cluster) -> Vec<Problem> {
     found.extend(cluster.shards.iter().filter_map(of_stall));
     found.extend(of_voter_count(cluster));
     found.extend(of_client_settings(cluster));
+    found.extend(of_only_sentinel_port(cluster));
     found.extend(of_shared_address(cluster));
     found.sort_by_key(|problem| !problem.is_outage);
     found
@@ -162,6 +163,21 @@ fn of_client_settings(cluster: &Cluster) -> impl Iterator<Item = Problem> {
         };
         Problem { allows_restart: true, ..warning("member", text, advice) }
     })
+}
+
+/// Sentinel clients find no master once the only replicated server with a `sentinel-port` is down.
+fn of_only_sentinel_port(cluster: &Cluster) -> Option<Problem> {
+    let mut with_port = Vec::new();
+    let servers = || cluster.nodes.iter().filter(|node| node.role != "voter");
+    for node in servers() {
+        // A server that is down, or of version 0.3.0, reports no settings.
+        let settings = node.process.as_ref().map(|process| &process.client_settings).filter(|all| !all.is_empty())?;
+        with_port.extend(settings.iter().any(|setting| setting.name == "sentinel-master-name").then_some(node));
+    }
+    let [only] = with_port[..] else { return None };
+    let text = format!("only {} has a sentinel-port, so Sentinel clients find no master without it", only.address);
+    let problem = warning("member", text, "set sentinel-port on all servers, and restart them one by one");
+    (servers().count() > 1).then_some(Problem { allows_restart: true, ..problem })
 }
 
 /// Clients cannot tell two running nodes apart that announce the same address.

@@ -52,6 +52,20 @@ fn a_loading_node_is_an_outage_only_if_it_leads() {
 }
 
 #[test]
+fn a_single_sentinel_port_is_a_problem() {
+    let with_ports = |count: usize| {
+        let mut cluster = cluster(0);
+        for (at, node) in cluster.nodes.iter_mut().enumerate() {
+            let name = if at < count { "sentinel-master-name" } else { "databases" };
+            let client_settings = vec![Setting { name: name.to_owned(), ..Setting::default() }];
+            node.process = Some(Process { client_settings, ..Process::default() });
+        }
+        problems(&cluster).len()
+    };
+    assert_eq!([0, 1, 2, 3].map(with_ports), [0, 1, 0, 0]);
+}
+
+#[test]
 fn a_recovery_is_an_event() {
     let mut recovered = cluster(0);
     recovered.shards[0].recoveries = 1;

@@ -191,10 +191,14 @@ impl Watchdog {
             .chain(list(&self.dir.join("raft")))
             .chain([self.dir.join("node")]);
         for (path, access) in written.chain(read.map(|path| (path, Access::READ_OK))) {
-            if let Err(Errno::ACCESS) = accessat(CWD, &path, access, AtFlags::EACCESS) {
-                let why = format!("the server's user has no access to {}", path.display());
-                return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
-            }
+            let check = |access| accessat(CWD, &path, access, AtFlags::EACCESS);
+            let why = match check(access) {
+                Err(Errno::ACCESS) => format!("the server's user has no access to {}", path.display()),
+                // An old seccomp filter gives the same error, but for every kind of access.
+                Err(Errno::PERM) if check(Access::READ_OK).is_ok() => format!("{} is immutable", path.display()),
+                _ => continue,
+            };
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
         }
         Ok(())
     }
