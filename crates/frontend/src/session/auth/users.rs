@@ -186,6 +186,8 @@ async fn commit_users(
         }
         if is_done.map_err(error_line)? {
             config.drop_user_edits();
+            // Otherwise a start after a crash would apply the edits again, and undo this change.
+            config.record_initial_users();
             control.users_are_everywhere(version + u64::from(is_news)).await;
             await_saved(config).await;
             node.auth.user_changes.acknowledge(&next);

@@ -222,7 +222,7 @@ impl Session {
                 let moves = changes.iter().any(is_shown);
                 match propose_changes(&self.node, changes).await {
                     Ok(decision) => {
-                        if moves && decision.is_ok() {
+                        if (moves || gives) && decision.is_ok() {
                             self.node.control.until_routes_are_current().await;
                         }
                         if gives && decision.is_ok() {
