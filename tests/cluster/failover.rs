@@ -220,7 +220,8 @@ fn kill_one(nodes: &mut Nodes, victim: usize) {
 
 /// Pauses a master until its lease has ended, writes elsewhere, and resumes it: its next reply must include that write.
 fn stop_one(nodes: &mut Nodes, victim: usize) {
-    let key = KEYS.into_iter().find(|key| nodes.master_of(0, key) == victim).expect("a key of each master");
+    // The other nodes may not know yet that it has just taken over.
+    let key = KEYS.into_iter().find(|key| nodes.master_of(victim, key) == victim).expect("a key of each master");
     let mut before = nodes.client(victim);
     assert_eq!(before.run(&format!("SET {key} old")), Value::ok());
     nodes.list[victim].process().stop();

@@ -59,12 +59,14 @@ fn slots_move_under_load_and_whoever_dies() {
     let has_none = || nodes.client(source).run("KEYS {a}*").elements().is_empty();
     wait_for("the old master without the keys", || has_none().then_some(()));
 
-    // Slot by slot, as redis-cli does it with any server.
+    // Slot by slot, as redis-cli does it with any server. It begins only if all nodes show the same slots.
+    nodes.await_whole();
     let (first, from, to) = (address(ports[0]), nodes.id(target), nodes.id(source));
     let reshard = ["reshard", &first, "--cluster-from", &from, "--cluster-to", &to, "--cluster-slots", "3"];
     tool(&[&reshard[..], &["--cluster-yes"]].concat());
     let shown = nodes.client(source).run("CLUSTER NODES").text();
     assert!(!shown.contains("-<-"), "no slot stays open: {shown}");
+    nodes.await_whole();
     tool(&["rebalance", &first, "--cluster-threshold", "0"]);
     count(&nodes, source, &mut counted);
 

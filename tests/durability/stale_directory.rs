@@ -269,8 +269,11 @@ fn a_restored_node_of_a_cluster_comes_back_by_itself() {
     nodes.await_whole();
     for key in 0..WRITES {
         let key = format!("key-{key}");
-        let master = nodes.master_of(0, &key);
-        assert_eq!(nodes.client(master).run(&format!("SET {key} value")), Value::ok());
+        // The restarted node may still take its shard back.
+        wait_for("an acknowledged write", || {
+            let master = nodes.master_of(0, &key);
+            (nodes.client(master).run(&format!("SET {key} value")) == Value::ok()).then_some(())
+        });
     }
     restore(&mut nodes.list[1]);
     nodes.list[1].relaunch();

@@ -170,7 +170,7 @@ impl Nodes {
 
     /// The cluster as the node at this index shows it.
     pub(crate) fn known(&self, at: usize) -> Vec<Known> {
-        self.try_known(at).unwrap_or_else(|| panic!("node {at} does not show its cluster"))
+        wait_for(&format!("node {at} to show its cluster"), || self.try_known(at))
     }
 
     fn try_known(&self, at: usize) -> Option<Vec<Known>> {

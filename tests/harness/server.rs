@@ -182,7 +182,7 @@ impl Server {
 
     /// A new connection.
     pub(crate) fn client(&self) -> Client {
-        Client::connect(self.port)
+        Client::to_server(self.port, &self.process.log)
     }
 
     /// Its `proxy-port`.
@@ -258,9 +258,7 @@ impl Server {
 
     /// The value of a field of INFO.
     pub(crate) fn info(&self, field: &str) -> String {
-        // A master that steps down disconnects its clients once.
-        let reply = self.client().try_call(&[b"INFO"]).unwrap_or_else(|_| self.client().run("INFO"));
-        field_of(&reply.text(), field)
+        info(&mut self.client(), field)
     }
 }
 

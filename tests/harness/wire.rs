@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::TIMEOUT;
@@ -71,6 +72,8 @@ pub(crate) struct Client {
     stream: TcpStream,
     input: Vec<u8>,
     at: usize,
+    /// The port and the log of the server, while nothing has been sent. See [`Self::to_server`].
+    server: Option<(u16, PathBuf)>,
 }
 
 impl Client {
@@ -84,12 +87,20 @@ impl Client {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(timeout))?;
         stream.set_write_timeout(Some(timeout))?;
-        Ok(Self { stream, input: Vec::new(), at: 0 })
+        Ok(Self { stream, input: Vec::new(), at: 0, server: None })
     }
 
     /// Connects to a port of this machine.
     pub(crate) fn connect(port: u16) -> Self {
         Self::try_connect(local(port), TIMEOUT).unwrap_or_else(|error| panic!("connecting to {port}: {error}"))
+    }
+
+    /// Connects to the server that writes this log.
+    ///
+    /// A master that Sentinels watch disconnects its clients a moment after it has stepped down, and runs no command
+    /// that it has not answered by then. If that hits the first [`Self::call`], the client connects again.
+    pub(crate) fn to_server(port: u16, log: &Path) -> Self {
+        Self { server: Some((port, log.to_path_buf())), ..Self::connect(port) }
     }
 
     /// Runs a command whose words are separated by single spaces.
@@ -100,7 +111,15 @@ impl Client {
 
     /// Runs a command.
     pub(crate) fn call(&mut self, words: &[&[u8]]) -> Value {
-        self.try_call(words).unwrap_or_else(|error| {
+        let first_call = self.server.take();
+        let mut reply = self.try_call(words);
+        if let Some((port, log)) = first_call
+            && reply.as_ref().is_err_and(|error| is_step_down(error, &log))
+        {
+            *self = Self::connect(port);
+            reply = self.try_call(words);
+        }
+        reply.unwrap_or_else(|error| {
             let line: Vec<_> = words.iter().map(|word| String::from_utf8_lossy(word)).collect();
             panic!("no reply to {:.500}: {error}", line.join(" "))
         })
@@ -114,6 +133,7 @@ impl Client {
 
     /// Sends bytes as they are.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.server = None;
         self.stream.write_all(bytes)
     }
 
@@ -231,6 +251,13 @@ pub(crate) fn encode(words: &[&[u8]]) -> Vec<u8> {
 /// A port of this machine.
 pub(crate) fn local(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
+}
+
+/// Whether the server with this log has closed a connection because it has stepped down.
+fn is_step_down(error: &io::Error, log: &Path) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof)
+        && std::fs::read_to_string(log).is_ok_and(|text| text.contains("is the master: disconnecting clients"))
 }
 
 fn bad(line: &str) -> io::Error {

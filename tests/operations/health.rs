@@ -135,6 +135,8 @@ fn a_master_that_differed_from_all_does_not_lead_again_after_a_restart() {
     for line in ["SET order paid", "DEBUG SET-LOCAL order open", "BGREWRITEAOF"] {
         assert!(!nodes.client(odd).run(line).is_error(""), "{line}");
     }
+    // The files of other groups may be there earlier.
+    wait_for("the snapshot", || (nodes.list[odd].info("aof_rewrite_in_progress") == "0").then_some(()));
     snapshot(&nodes.list[odd]);
     admin.says("check", 5, "order");
     nodes.list[odd].kill();

@@ -113,8 +113,9 @@ fn more_clients_than_allowed_are_refused_and_places_come_back() {
 fn an_idle_client_is_closed_after_its_time() {
     let server = Server::start(&["--timeout", "1"]);
     let mut idle = server.client();
-    assert_eq!(idle.run("PING").text(), "PONG");
+    // The server's timer starts before the client has read the reply.
     let start = Instant::now();
+    assert_eq!(idle.run("PING").text(), "PONG");
     assert!(idle.until_closed().expect("the server closes").is_empty());
     let waited = start.elapsed();
     assert!(waited >= Duration::from_millis(900), "closed after {waited:?}");

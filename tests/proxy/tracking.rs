@@ -65,8 +65,8 @@ fn every_mode_covers_all_shards() {
         send(&mut plain, &["PING"]);
         assert_eq!([receive(&mut plain), receive(&mut plain)], ["[invalidate [{a}own]]", "PONG"]);
 
-        check(&mut writer, &[format!("SET {{c}}{tag} 3 PX 200 => OK")]);
-        // One message is for the write, and one for the expiry.
+        check(&mut writer, &[format!("SET {{c}}{tag} 3 PX 2000 => OK")]);
+        // One message is for the write, and one for the expiry. A node that reads both changes at once sends only one.
         (0..2).for_each(|_| assert_eq!(receive(&mut broadcast), format!("[invalidate [{{c}}{tag}]]")));
 
         assert!(Client::connect(port).run("CLIENT TRACKING ON NOLOOP").is_error("ERR NOLOOP is not available"));

@@ -463,7 +463,8 @@ fn scripts_of_restricted_users(nodes: &Nodes) {
 #[test]
 fn a_node_that_waits_for_the_others_requires_the_login() {
     let mut trio = Trio::start(&[]);
-    assert_eq!(trio.nodes[trio.leader()].client().run("ACL SETUSER default >secret"), Value::ok());
+    let mut operator = trio.nodes[trio.leader()].client();
+    wait_for("a first change", || (operator.run("ACL SETUSER default >secret") == Value::ok()).then_some(()));
     let saved = trio.nodes[0].directory().join("data/saved-users");
     wait_for("the saved users", || fs::read_to_string(&saved).ok().filter(|saved| saved.contains("user default")));
     trio.nodes.iter_mut().for_each(Server::kill);

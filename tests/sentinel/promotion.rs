@@ -231,6 +231,9 @@ fn the_status_reports_a_sentinel_that_would_restart_with_another_secret() {
     let admin = Admin::of([&first]);
     await_reply(sentinels[0].port, &format!("SENTINEL CKQUORUM {NAME}"), "OK ");
     admin.await_well();
+    // The other Sentinel may have got the vote before this one has started its process with the old secret.
+    let voter = sentinels[0].directory().join(&format!("data/cairn-sentinel-{}/{NAME}", sentinels[0].port));
+    wait_for("the directory of its voter", || voter.exists().then_some(()));
     assert_eq!(sentinels[0].client().run(&format!("SENTINEL SET {NAME} auth-pass second-secret")), Value::ok());
     admin.await_status(5, "auth-pass has changed");
 }
@@ -380,6 +383,8 @@ fn a_replaced_replica_can_take_over_and_a_second_master_is_reported() {
     second.kill();
     let third = start(&format!("{USERS}replicaof 127.0.0.1 {}\n", first.port), &[]);
     await_reply(third.port, "INFO raft", "raft_role:follower");
+    // While the voters change, there are four, and the old ones need the master for their majority.
+    await_reply(third.port, "INFO raft", "raft_voters:3");
     assert_eq!(await_increment(first.port), 1);
     assert_ne!(first.info("raft_hidden_voters"), "", "the Sentinel keeps its vote");
     let is_known = |replicas: &Value| {
@@ -392,11 +397,13 @@ fn a_replaced_replica_can_take_over_and_a_second_master_is_reported() {
     // A write arrives before the master has found the server.
     let mut empty = start(&format!("{USERS}admin-port {}\n", free_port()), &[]);
     await_increment(empty.port);
+    // Ask for the admin port now: the Sentinel disconnects the clients of a second master.
+    let admin = Admin::of([&empty]);
     empty.kill();
     empty.port = first.port;
     empty.relaunch();
     await_reply(empty.port, "GET key", &superseded_by(third.port));
-    Admin::of([&empty]).await_status(6, "serves no data");
+    admin.await_status(6, "serves no data");
     let wrong_way = third.client().run(&format!("REPLICAOF 127.0.0.1 {}", empty.port));
     assert!(wrong_way.is_error("ERR This server stays the master"), "{wrong_way:?}");
     wait_for("a warning", || sentinel.process().output().contains("is a SECOND MASTER").then_some(()));

@@ -37,8 +37,9 @@ fn the_status_of_both_masters_has_what_the_sentinels_know() {
     second.relaunch();
     await_reply(second.port, "ROLE", "master");
     let admin = Admin::of([&second]);
-    wait_for("the report", || admin.run("status").1.contains("are both masters, with different data").then_some(()));
-    assert!(admin.run("status").1.contains("save them with BGSAVE"));
+    let has_report = |status: &String| status.contains("are both masters, with different data");
+    let status = wait_for("the report", || Some(admin.run("status").1).filter(has_report));
+    assert!(status.contains("save them with BGSAVE"), "{status}");
 }
 
 #[test]
@@ -74,15 +75,18 @@ fn two_intact_replicas_elect_a_master_beside_one_that_has_returned_empty() {
     for replica in [&second, &third] {
         await_reply(replica.port, "INFO raft", "raft_role:follower");
     }
-    assert_eq!(await_increment(first.port), 1);
-    await_value(second.port, "1");
+    // The replica gets the second write after the entry that ends the change of voters.
+    for count in [1, 2] {
+        assert_eq!(await_increment(first.port), count);
+        await_value(second.port, &count.to_string());
+    }
     second.kill();
     wipe(&mut first);
     first.relaunch();
     await_reply(first.port, "GET key", "MASTERDOWN");
     second.relaunch();
     let incremented = |server: &Server| ask(server.port, "INCR key").filter(|reply| !reply.is_error(""));
-    assert_eq!(wait_for("a master", || incremented(&second).or_else(|| incremented(&third))), Value::Integer(2));
+    assert_eq!(wait_for("a master", || incremented(&second).or_else(|| incremented(&third))), Value::Integer(3));
 }
 
 #[test]

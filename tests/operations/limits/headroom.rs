@@ -84,7 +84,10 @@ fn subscribers_that_read_nothing_do_not_end_the_node() {
     let client = &mut server.client();
     assert_eq!(client.call(&[b"PUBLISH", b"news", &vec![1; 3 << 20]]), Value::Integer(100));
     wait_for("a disconnection", || (number(&server, "client_output_buffer_limit_disconnections") > 0).then_some(()));
-    assert_eq!(client.run("SET key 1"), Value::ok());
+    assert_eq!(client.run("PING").text(), "PONG");
+    // The copies for the remaining subscribers may take all of the headroom.
+    drop(subscribers);
+    wait_for("room for writes", || (client.run("SET key 1") == Value::ok()).then_some(()));
 }
 
 #[test]

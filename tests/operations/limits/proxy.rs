@@ -198,7 +198,7 @@ fn many_large_reads_across_shards_end_no_node() {
 
 #[test]
 fn a_transaction_across_shards_whose_index_entries_do_not_fit_is_refused() {
-    let mut cluster = capped_cluster(GIB);
+    let mut cluster = cluster_of(UNDER_RLIMIT);
     let client = &mut Client::connect(cluster.proxy_port(0));
     for index in 0..60 {
         assert_eq!(client.run(&format!("FT.CREATE i{index} SCHEMA text TEXT NOSTEM")), Value::ok());
