@@ -8,6 +8,7 @@ use std::time::Duration;
 use config::ShardSettings;
 use raft::{Clock, GroupId, Member, Status};
 use shard::{Replica, ServingState};
+use tokio::time::Instant;
 
 use crate::cluster::Cluster;
 use crate::control_plane::ControlPlane;
@@ -17,6 +18,8 @@ use crate::upgrade::negotiation;
 
 /// How long a stopping node waits for the announcement of its successor. A hidden leader announces itself after 2 s.
 const SUCCESSOR_SHOWN_WITHIN: Duration = Duration::from_secs(4);
+/// The wait ends earlier if the shard has no leader for this long, as when all nodes stop.
+const SUCCESSOR_ELECTED_WITHIN: Duration = Duration::from_secs(1);
 const CHECK_EVERY: Duration = Duration::from_millis(10);
 
 impl ControlPlane {
@@ -96,16 +99,20 @@ impl ControlPlane {
     /// would be sent to a closed port, and would use up their retries there.
     pub async fn until_successors_are_shown(&self) {
         let Some(cluster) = &self.cluster else { return };
-        let is_shown_for_another = || {
+        let began = Instant::now();
+        let mut leader_known = began;
+        while began.elapsed() < SUCCESSOR_SHOWN_WITHIN && leader_known.elapsed() < SUCCESSOR_ELECTED_WITHIN {
             let routes = cluster.routes();
             let shown_leader = |shard| routes.view()?.leader(shard).map(|leader| leader.node);
-            cluster.replicas().iter().any(|(shard, replica)| {
-                let status = replica.status();
-                !status.leads() && status.leader.is_some() && shown_leader(*shard) == Some(cluster.me())
-            })
-        };
-        let until = tokio::time::Instant::now() + SUCCESSOR_SHOWN_WITHIN;
-        while is_shown_for_another() && tokio::time::Instant::now() < until {
+            let shown = cluster.replicas().into_iter().filter(|(shard, _)| shown_leader(*shard) == Some(cluster.me()));
+            let given_up: Vec<Status> =
+                shown.map(|(_, replica)| replica.status()).filter(|status| !status.leads()).collect();
+            if given_up.is_empty() {
+                return;
+            }
+            if given_up.iter().any(|status| status.leader.is_some()) {
+                leader_known = Instant::now();
+            }
             tokio::time::sleep(CHECK_EVERY).await;
         }
     }
