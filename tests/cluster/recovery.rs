@@ -39,6 +39,27 @@ fn first_shard(nodes: &Nodes, admin: &Admin) -> (String, Vec<usize>) {
     (shards[0]["slots"].as_str().expect("a text").replace(' ', ","), places)
 }
 
+/// The two form a majority of the old groups, and nobody is ever reported as failed.
+#[test]
+#[ignore = "slow"]
+fn paused_nodes_learn_of_a_recovery_although_they_elect_leaders() {
+    let mut nodes = Nodes::create_with(3, 0, &["admin-port FREE-PORT", "cluster-node-timeout 600000"]);
+    let admin = Admin::of(&nodes.list[2..]);
+    admin.await_well();
+    set_all(&nodes, &[0, 1, 2], "old");
+    first_shard(&nodes, &admin);
+    nodes.list[..2].iter_mut().for_each(|node| node.process().stop());
+    admin.await_status(6, "`cairn-admin recover`");
+    admin.does("recover --force");
+    set_all(&nodes, &[2], "new");
+    nodes.list[..2].iter_mut().for_each(|node| node.process().signal(rustix::process::Signal::CONT));
+    for node in &mut nodes.list[..2] {
+        wait_for("the news", || node.process().output().contains("the metadata group was recovered").then_some(()));
+    }
+    admin.await_well();
+    assert_eq!(count(&nodes, &[0, 1, 2], "new"), KEYS);
+}
+
 #[test]
 #[ignore = "slow"]
 fn one_survivor_of_three_continues_and_the_others_return_empty() {

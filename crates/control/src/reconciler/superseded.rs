@@ -1,13 +1,13 @@
 //! Finds out whether groups were recovered without this node's replicas, and takes those replicas out of service.
 //!
 //! The node's own topology cannot tell: it may be old, or belong to an earlier generation of the metadata group. So the
-//! node asks all other nodes before it opens any group, and again while it lacks contact with some of them.
+//! node asks all other nodes before it opens any group, after a pause, and while it lacks contact with some of them.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft::{LogChange, LogStore};
+use raft::{Group, LogChange, LogStore};
 use topology::{ShardId, generation_of};
 
 use super::Reconciler;
@@ -23,6 +23,8 @@ use crate::recovery::state::Recoveries;
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 /// The pause between two checks.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// A timer that is this late shows that the process was paused.
+const PAUSED_AFTER: Duration = Duration::from_secs(2);
 
 const FORGOTTEN: &str =
     "the cluster was recovered without this node, and has removed it since: start it with an empty dir";
@@ -31,16 +33,29 @@ const FORGOTTEN: &str =
 pub(super) async fn watch(reconciler: Reconciler) {
     let (node, cluster) = (&reconciler.node, reconciler.cluster());
     loop {
+        let began = tokio::time::Instant::now();
         let started =
             tokio::time::timeout(node.until_next(CHECK_EVERY), cluster.recovery.node_started.notified()).await;
+        let may_have_missed = started.is_ok() || began.elapsed() >= PAUSED_AFTER;
         // A replica that is still being opened at the start cannot be replaced.
         let is_due = cluster.meta().is_some_and(|meta| {
-            started.is_ok() || meta.topology().is_none() || node.is_cut_off() || cluster.has_failed_nodes()
+            let lacks_contact =
+                || node.is_cut_off() || cluster.has_failed_nodes() || node.groups().iter().any(has_silent_member);
+            may_have_missed || meta.topology().is_none() || lacks_contact()
         });
         if is_due && let Err(why) = check(&reconciler).await {
             return node.fail(why.to_string());
         }
     }
+}
+
+/// Whether this replica leads, and a member does not answer. That member may have continued the group alone. The others
+/// still form a majority then, and report it as failed only after `cluster-node-timeout`.
+fn has_silent_member(group: &Group) -> bool {
+    let (status, heard_ms_ago) = (group.status().borrow().clone(), group.heard_ms_ago());
+    let is_heard = |replica| heard_ms_ago.get(replica).is_some_and(|ms| Duration::from_millis(*ms) < CHECK_EVERY);
+    let mut others = status.voters.keys().chain(status.learners.keys()).filter(|id| **id != group.me().replica);
+    status.leads() && !others.all(is_heard)
 }
 
 /// Asks the other nodes once, and acts on their answers. Opens the metadata group if it gets a new replica.
