@@ -12,6 +12,8 @@ const FORGOTTEN_NS: u64 = 3_600_000_000_000;
 /// A report of a fault ends if it is not repeated within this time.
 const REPORT_NS: u64 = 5_000_000_000;
 const SENTINELS_MAX: usize = 64;
+/// How many names one Sentinel may have for this server.
+const NAMES_MAX: usize = 16;
 /// The length of a Sentinel's id.
 const ID_BYTES: usize = 40;
 /// The longest host name, with a port.
@@ -32,12 +34,25 @@ struct Heard {
     at_ns: u64,
     /// The address that the Sentinel announces.
     address: String,
+    /// When it has last used each master name, by the hash of that name.
+    names: BTreeMap<u64, u64>,
     /// For each of [`REPORTS`]: the address in its last message, and the time of that.
     reports: BTreeMap<&'static str, (String, u64)>,
 }
 
+impl Heard {
+    fn record_name(&mut self, name: &[u8], now_ns: u64) {
+        self.names.retain(|_, at_ns| now_ns.saturating_sub(*at_ns) < SILENT_NS);
+        if self.names.len() >= NAMES_MAX {
+            self.names.pop_first();
+        }
+        self.names.insert(keyspace::murmur64(name, 0), now_ns);
+    }
+}
+
 impl SentinelHellos {
-    /// Records a message of the hello channel, whose third word is the id of its sender.
+    /// Records a message of the hello channel, whose third word is the id of its sender. The fifth word of a hello
+    /// is the master name.
     pub(crate) fn record(&self, message: &[u8], now_ns: u64) {
         let mut words = message.split(|byte| *byte == b',');
         let [Some(first), Some(second), Some(id)] = [(); 3].map(|()| words.next()) else { return };
@@ -55,7 +70,10 @@ impl SentinelHellos {
             heard.at_ns = now_ns;
             match REPORTS.into_iter().find(|kind| *kind == first) {
                 Some(kind) => drop(heard.reports.insert(kind, (second, now_ns))),
-                None => heard.address = hostport::join(&first, second),
+                None => {
+                    heard.address = hostport::join(&first, second);
+                    heard.record_name(words.nth(1).unwrap_or_default(), now_ns);
+                }
             }
         }
     }
@@ -75,6 +93,17 @@ impl SentinelHellos {
         (is_named || within(FORGOTTEN_NS) > 0).then(|| within(SILENT_NS))
     }
 
+    /// The fewest live Sentinels that know one of the master's names; `None` if none is alive.
+    pub(crate) fn fewest_of_one_name(&self, now_ns: u64) -> Option<usize> {
+        let mut counts: BTreeMap<u64, usize> = BTreeMap::new();
+        for (name, at_ns) in self.by_id.lock().values().flat_map(|heard| &heard.names) {
+            if now_ns.saturating_sub(*at_ns) < SILENT_NS {
+                *counts.entry(*name).or_default() += 1;
+            }
+        }
+        counts.into_values().min()
+    }
+
     /// The address in a current report of this kind, which is one of [`REPORTS`].
     pub(crate) fn report(&self, kind: &str, now_ns: u64) -> Option<String> {
         let all = self.by_id.lock();
@@ -92,6 +121,18 @@ impl SentinelHellos {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sentinels_count_for_each_master_name_that_they_use() {
+        let hellos = SentinelHellos::default();
+        let hello = |id: &str, name: &str| {
+            hellos.record(format!("10.0.0.1,26379,{},1,{name},10.0.0.2,6379,1", id.repeat(ID_BYTES)).as_bytes(), 0);
+            hellos.fewest_of_one_name(0)
+        };
+        let counts = [hello("a", "right"), hello("b", "right"), hello("c", "typo"), hello("b", "typo")];
+        assert_eq!(counts, [Some(1), Some(2), Some(1), Some(2)]);
+        assert_eq!(hellos.fewest_of_one_name(SILENT_NS), None);
+    }
 
     #[test]
     fn a_silent_sentinel_counts_as_dead_and_later_as_removed() {

@@ -43,7 +43,10 @@ fn of_sentinels(node: &Service) -> Option<Problem> {
             "has no Sentinel left, so its clients find no master".into(),
             "start two Sentinels; if they run, their logs say why they cannot log in",
         ),
-        Some(_) => ("has only one Sentinel, without which its clients find no master".into(), "start another Sentinel"),
+        Some(_) => (
+            "has only one Sentinel, without which its clients find no master".into(),
+            "start another Sentinel, and give all of them the same master name",
+        ),
         None => {
             let text = format!("has a Sentinel that cannot reach the replica {}", unreached_by_sentinel(node)?);
             let advice =
@@ -93,8 +96,10 @@ fn too_few_sentinels(node: &Service) -> Option<usize> {
     let voters = home.status().voters;
     // A restart forgets the hello messages, but a voting Sentinel still shows that clients use Sentinels.
     let of_vote = || voters.values().any(|voter| !node.control.is_shown(voter)).then_some(0);
-    let count =
-        node.replication.sentinel_hellos.alive_count(node.clock.monotonic_ns()).or_else(of_vote)?.min(subscribed);
+    let (hellos, now_ns) = (&node.replication.sentinel_hellos, node.clock.monotonic_ns());
+    let alive = hellos.alive_count(now_ns).or_else(of_vote)?;
+    // A client asks for one name, so Sentinels with another one do not help it.
+    let count = hellos.fewest_of_one_name(now_ns).unwrap_or(alive).min(subscribed);
     (count < 2 && voters.len() > 1).then_some(count)
 }
 
