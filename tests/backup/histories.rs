@@ -440,6 +440,15 @@ fn a_backup_of_a_replaced_server_does_not_hide_the_writes_of_its_successor() {
     let successor = Catalog::open(&tool.0.join("backups")).expect("it is the test's").backups[0].name();
     tool.fails("restore backups --files out", &[&format!("--backup {successor} has those")]);
     tool.does(&format!("restore backups --files out --backup {successor}"), &["backup: 2 in database 0"]);
+
+    // The same holds for copies from the stopped nodes.
+    given_up.iter().for_each(|at| trio.nodes[*at].kill());
+    for node in &trio.nodes {
+        tool.does(&format!("recover --output rescued --dir {}", node.directory().join("data").display()), &[]);
+    }
+    let refusal = tool.fails("restore rescued --files out2", &["had replaced"]);
+    let choice = refusal.split_once("successor. ").and_then(|(_, rest)| rest.split_once(" has those")).expect("one").0;
+    tool.does(&format!("restore rescued --files out2 {choice}"), &["backup: 2 in database 0"]);
 }
 
 #[test]

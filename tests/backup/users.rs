@@ -79,3 +79,12 @@ fn a_restore_without_users_leaves_a_changed_password_to_the_files() {
         assert!(client.run(login).is_error("WRONGPASS"), "{login}");
     }
 }
+
+#[test]
+fn a_restore_names_a_deleted_user_that_the_target_still_has() {
+    let (tool, server, target) = (Tool::new(), Server::start(&[]), Server::start(&[]));
+    fill(&mut server.client(), &["SET a 1", "ACL SETUSER fired on >his", "ACL DELUSER fired"]);
+    fill(&mut target.client(), &["ACL SETUSER fired on >his ~* +get"]);
+    tool.does(&format!("backup backups --from {}", address(server.port)), &[]);
+    tool.does(&format!("restore backups --into {}", address(target.port)), &["can still log in to the target: fired"]);
+}

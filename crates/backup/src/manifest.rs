@@ -124,7 +124,7 @@ impl Manifest {
     pub fn earliest_ms(&self) -> u64 {
         let first = self.shards.iter().map(|shard| shard.since_ms).filter(|since_ms| *since_ms > 0).min();
         // A shard without a snapshot was empty before its first entry.
-        let with_snapshot = self.shards.iter().filter(|shard| shard.snapshot.is_some());
+        let with_snapshot = self.shards.iter().filter(|shard| shard.snapshot.is_some() && shard.since_ms > 0);
         // A running server without any write may have been made a moment ago.
         let without_writes = if self.begun_ms <= self.reaches_ms { self.begun_ms } else { 0 };
         with_snapshot.map(|shard| shard.since_ms).chain(first).max().unwrap_or(without_writes)
@@ -246,6 +246,13 @@ mod tests {
             shards: vec![shard.clone(), ShardCopy { id: "cd".into(), snapshot, forks, ..shard }],
             files: vec![FileChecksum { path: "ab/log".into(), length_bytes: 12, sha256: "00ff".into() }],
         }
+    }
+
+    #[test]
+    fn a_snapshot_without_writes_does_not_reach_back_to_1970() {
+        let mut manifest = manifest();
+        manifest.shards.iter_mut().for_each(|shard| shard.since_ms = 0);
+        assert_eq!(manifest.earliest_ms(), manifest.begun_ms);
     }
 
     #[test]

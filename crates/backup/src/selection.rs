@@ -85,7 +85,7 @@ impl<'a> Selection<'a> {
         let is_taken = |shard: &ShardCopy| self.shards.iter().any(|taken| taken.shard.id == shard.id);
         if let Some(other) = catalog.backups.iter().rev().find(|backup| !backup.manifest.shards.iter().any(is_taken)) {
             lines.push(format!(
-                "{} is of another server or cluster, or from before a restore or recovery: --backup {} takes it",
+                "{} is of another server or cluster, or of another history of this one: --backup {} takes it",
                 other.path.display(),
                 other.name()
             ));

@@ -83,6 +83,8 @@ pub fn send(
     // Connect again AFTER reading the files, because the server might close a connection that is idle during the long read.
     let mut writer =
         Writer::new(Target::open(endpoint, options.is_direct, environment).map_err(|why| unchanged(&why))?, existing);
+    let adds_to_target = existing == ExistingKeyPolicy::Keep;
+    let surplus_users = (!adds_to_target).then(|| definitions.warn_of_surplus_users(&mut writer.target)).flatten();
     let mut uncompared = None;
     let sent =
         check(&contents, &mut definitions, &mut writer, first_slot, options.is_dry_run).and_then(|mut databases| {
@@ -116,6 +118,7 @@ pub fn send(
             .filter(|_| options.warns_of_empty_slots)
             .into_iter()
             .chain(definitions.default_user_warning())
+            .chain(surplus_users)
             .chain(uncompared)
             .collect(),
         report: contents.report,

@@ -141,8 +141,8 @@ impl UserRules {
         Ok(())
     }
 
-    /// Returns a warning if the target has users that the source lacks, apart from the copy's own login. An earlier
-    /// import may have copied them before they were deleted. Call it BEFORE [`Self::plan`].
+    /// Returns a warning if the target has users that the source lacks, apart from the copy's own login. They may
+    /// have been deleted in the source. Call it BEFORE [`Self::plan`].
     pub(crate) fn warn_of_surplus(&self, target: &mut Target<'_>) -> Result<Option<String>, String> {
         let own = login(target);
         let is_surplus = |name: &Vec<u8>| !self.0.contains_key(name) && *name != own && name != DEFAULT_USER;

@@ -154,10 +154,8 @@ impl Histories<'_> {
     fn check_superseded(&self) -> anyhow::Result<Option<String>> {
         let newest = self.selection.newest;
         let replaces = |copy: &ShardCopy| self.selection.shards.iter().any(|taken| supersedes(copy, taken.shard));
-        let mut earlier = self.before(newest.manifest.reaches_ms);
-        let Some(survivor) = earlier.find(|backup| backup.manifest.shards.iter().any(replaces)) else {
-            return Ok(None);
-        };
+        let survivors = self.catalog.backups.iter().filter(|backup| backup.manifest.shards.iter().any(replaces));
+        let Some(survivor) = survivors.max_by_key(|backup| backup.manifest.reaches_ms) else { return Ok(None) };
         let doubt = format!(
             "the newest backup is of servers that a recovery or a promotion had replaced, and lacks the writes of their \
              successor. {} has those",
