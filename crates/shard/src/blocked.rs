@@ -502,6 +502,13 @@ impl BlockedCommands {
     }
 }
 
+/// Lists each key once, in the order of its first change. A script may change one key any number of times, and each
+/// visit of its blocked commands holds the lock that the Raft thread needs.
+pub(crate) fn distinct_keys(keys: &[(u8, Box<[u8]>)]) -> Vec<&(u8, Box<[u8]>)> {
+    let mut seen = BTreeSet::new();
+    keys.iter().filter(|key| keys.len() == 1 || seen.insert(*key)).collect()
+}
+
 /// Whether this is the reply for a client that was unblocked without a result.
 pub fn is_unblock_reply(reply: &[u8]) -> bool {
     let errors: [&[u8]; 4] = [b"-UNBLOCKED ", b"-MOVED ", b"-CLUSTERDOWN ", b"!"];

@@ -10,6 +10,7 @@ use slot::Slot;
 use super::{AWAIT_MAX_NS, Batch, HOLD_MAX_NS, ServingState, Shard, WriteRefusal};
 use crate::blocked::{
     BlockedCommand, BlockedCommands, BlockedId, DEMOTED, Denied, UNSEEN_ELEMENT_BYTES, UnblockReason, Withdrawn,
+    distinct_keys,
 };
 use crate::inbox::{Delivery, Route};
 use crate::state::data::Data;
@@ -99,6 +100,7 @@ impl Shard {
     /// Finds the blocked commands that wait for one of these keys and can be served now, and marks them for a retry.
     /// The caller must pass them to [`Self::make_due`].
     pub(crate) fn ready(&self, keys: &[(u8, Box<[u8]>)], keyspace: &Keyspace) -> Vec<BlockedId> {
+        let keys = distinct_keys(keys);
         self.with_blocked(|blocked| {
             let (mut ready, mut element_bytes) = (Vec::new(), None);
             for (database, key) in keys {

@@ -449,3 +449,28 @@ fn subscribers_are_sent_whole_unless_the_previous_entry_counts() {
     let again = shard.seal(context()).unwrap();
     assert_eq!((receivers(&again), again.payload.len()), (1, bytes));
 }
+
+#[test]
+fn a_key_that_has_changed_many_times_is_checked_once() {
+    let shard = leading_shard();
+    shard.resume_blocked();
+    let run = |line: &str, action: &mut dyn FnMut(&'static commands::Spec, resp::Arguments<'_>)| {
+        let (mut raw, mut ranges) = (Vec::new(), resp::ArgumentRanges::default());
+        resp::write_command(&mut raw, line.split(' ').collect::<Vec<_>>());
+        let arguments = resp::parse_stored(&raw, &mut ranges).unwrap();
+        action(commands::resolve(arguments).unwrap(), arguments);
+    };
+    for client in 1..=3 {
+        run("BLPOP list 0", &mut |spec, arguments| {
+            let route = Route { client, ..ROUTE };
+            let command = crate::blocked::BlockedCommand::new(route, Protocol::Resp2, 0, arguments.raw(), spec, false);
+            shard.block(command).unwrap();
+        });
+    }
+    let mut keyspace = Keyspace::new(keyspace::Settings::new([1, 2]));
+    run("RPUSH list element", &mut |spec, arguments| {
+        let context = keyspace::Context::of_entry(0, 0, 0);
+        commands::run_write(spec, &mut keyspace, arguments, &context, &mut resp::Reply::new(Protocol::Resp2));
+    });
+    assert_eq!(shard.ready(&vec![(0, Box::from(*b"list")); 3], &keyspace).len(), 1);
+}

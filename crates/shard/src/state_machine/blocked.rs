@@ -12,7 +12,7 @@ use super::conflicts::DeferredItem;
 use super::items::run_item;
 use super::{Applied, Apply, EntryPosition, Turn};
 use crate::batch::Run;
-use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId};
+use crate::blocked::{BlockedCommand, BlockedCommands, BlockedId, distinct_keys};
 use crate::entry::{EntryError, Item, Reader};
 use crate::inbox::{Delivery, Route};
 
@@ -197,13 +197,17 @@ impl Turn<'_> {
     /// Reruns the blocked reads (XREAD) whose stream has changed. Called after each command or transaction. Blocked
     /// commands that pop are scheduled later, when apply is done with its current entries.
     pub(super) fn serve_blocked_reads(&mut self) {
-        for (database, key) in std::mem::take(&mut self.touched) {
-            let context = Context::of_entry(usize::from(database), self.data.clock_ms(), 0);
-            if self.data.value_type(&context, &key) == Some(ValueType::Stream) {
-                self.read_for_blocked(database, &key, &context);
-            }
-            self.ready.push((database, key));
+        if self.touched.is_empty() {
+            return;
         }
+        let mut touched = std::mem::take(&mut self.touched);
+        for (database, key) in distinct_keys(&touched) {
+            let context = Context::of_entry(usize::from(*database), self.data.clock_ms(), 0);
+            if self.data.value_type(&context, key) == Some(ValueType::Stream) {
+                self.read_for_blocked(*database, key, &context);
+            }
+        }
+        self.ready.append(&mut touched);
     }
 
     /// The reads run WITHOUT the lock of the blocked commands, because the Raft thread needs that lock to seal a batch.
