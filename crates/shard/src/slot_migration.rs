@@ -31,10 +31,8 @@ pub(crate) mod held_slots;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use resp::{ArgumentRanges, Arguments};
+use resp::Arguments;
 use slot::{Slot, SlotRange, SlotSet};
-
-use crate::entry::{EntryKind, Reader};
 
 /// The outcome of a slot migration, for a shard that participates in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -231,20 +229,6 @@ impl SlotAssignment {
     }
 }
 
-/// The migrations that a log entry names, each with its outcome as far as that entry knows it.
-pub fn migrations_in(payload: &[u8]) -> Vec<(u64, MigrationOutcome)> {
-    let mut ranges = ArgumentRanges::default();
-    let mut read = || {
-        let (header, mut reader) = Reader::open(payload, &mut ranges).ok()?;
-        let words = (header.kind == EntryKind::SlotMigrations).then(|| reader.array().ok())??;
-        match words.get(0)? {
-            b"SLOTS" => Some(SlotAssignment::parse(words)?.migrations),
-            _ => Some(vec![(number(words.get(1))?, MigrationOutcome::Runs)]),
-        }
-    };
-    read().unwrap_or_default()
-}
-
 /// Builds the RESP arguments of a CLOSE entry.
 pub(crate) fn close_words(number: u64, slots: &SlotSet) -> Vec<String> {
     ["CLOSE".to_owned(), number.to_string()].into_iter().chain(ranges(slots)).collect()
@@ -282,6 +266,8 @@ impl ImportHead {
 
 #[cfg(test)]
 mod tests {
+    use resp::ArgumentRanges;
+
     use super::*;
 
     fn slots(text: &str) -> SlotSet {
