@@ -4,7 +4,7 @@ use super::failover::Load;
 use crate::harness::nodes::{Nodes, address};
 use crate::harness::server::answers;
 use crate::harness::tools::Valkey;
-use crate::harness::{Directory, Server, Value, wait_for};
+use crate::harness::{Client, Directory, Server, Value, wait_for, wire};
 use crate::operations::admin_cli::{Admin, port_of};
 use crate::operations::metrics::page;
 
@@ -248,4 +248,16 @@ fn nodes_are_restarted_by_a_command_of_the_operator() {
     });
     let said = load.finish();
     assert!(said.contains(" failed 0 "), "{said}");
+}
+
+#[test]
+fn the_status_names_a_slow_script_across_shards() {
+    let nodes = Nodes::create_with(3, 0, &["admin-port FREE-PORT", "proxy-port FREE-PORT"]);
+    let (admin, proxy) = (Admin::of(&nodes.list), || Client::connect(nodes.proxy_port(0)));
+    let (mut client, script) = (proxy(), b"while true do redis.call('GET', 'a') redis.call('GET', 'b') end");
+    client.send(&wire::encode(&[b"EVAL_RO", script, b"0"])).expect("it is connected");
+    admin.await_status(5, &format!("{} runs a slow script across shards", address(nodes.list[0].port)));
+    wait_for("the kill", || (proxy().run("SCRIPT KILL") == Value::ok()).then_some(()));
+    assert!(client.reply().expect("a reply").is_error("ERR Script killed"));
+    admin.await_well();
 }

@@ -22,6 +22,8 @@ const CERTIFICATE_WARNING_SECONDS: u64 = 7 * 24 * 3600;
 const HEADROOM_BYTES_MIN: u64 = 64 << 10;
 /// A node retries a failed accept(2) several times within this time.
 const ACCEPT_FAILURE_MS: u64 = 3000;
+/// A script across shards is reported after this time, as a shard that makes no progress is.
+const LONG_SCRIPT_NS: u64 = 5_000_000_000;
 /// A pause with less time left is over before an operator could react.
 const LONG_PAUSE: Duration = Duration::from_secs(10);
 
@@ -52,6 +54,7 @@ pub(super) fn problems(node: &Service) -> Vec<Problem> {
         let full = problem("member", "accepts no more connections".to_owned(), advice);
         found.push(Problem { is_outage: leads, allows_restart: true, ..full });
     }
+    found.extend(of_script_across_shards(node));
     found.extend(sentinels::problems(node));
     found.extend(of_tls_files(node));
     if !node.config.current().aclfile.is_empty() && node.config.read_users().is_err() {
@@ -127,6 +130,15 @@ fn of_source(node: &Service) -> Option<Problem> {
         }
     };
     Some(Problem { allows_restart: true, ..found })
+}
+
+/// Such a script locks what it reads once a write has conflicted with it. No shard sees a stall, because none runs it.
+fn of_script_across_shards(node: &Service) -> Option<Problem> {
+    let begun_ns = node.clock.monotonic_ns().checked_sub(LONG_SCRIPT_NS)?;
+    let script = node.scripts.across_shards.begun_by(begun_ns).into_iter().next()?;
+    let text = format!("runs a slow script across shards for client {}, which may hold back writes", script.client);
+    let kind = if script.is_function { "FUNCTION" } else { "SCRIPT" };
+    Some(problem("stall", text, &format!("wait up to 30 seconds, or send `{kind} KILL` to its proxy port")))
 }
 
 fn of_tls_files(node: &Service) -> Option<Problem> {
