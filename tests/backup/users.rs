@@ -47,11 +47,16 @@ fn a_moment_has_its_own_users_or_a_warning() {
 
 #[test]
 fn a_backup_without_a_password_does_not_open_a_server_that_its_files_protect() {
+    check_that_file_protects("user default on >secret ~* +@all\n", &[]);
+    check_that_file_protects("requirepass secret\n", &["ACL SETUSER default >old", "ACL SETUSER default nopass"]);
+}
+
+fn check_that_file_protects(file: &str, changes: &[&str]) {
     let (tool, mut server) = (Tool::new(), Server::start(&[]));
-    fill(&mut server.client(), &["SET a 1", "ACL SETUSER ann on >hers ~* +get"]);
+    fill(&mut server.client(), &[&["SET a 1", "ACL SETUSER ann on >hers ~* +get"], changes].concat());
     tool.does(&format!("backup backups --from {}", address(server.port)), &[]);
     tool.does(&format!("restore backups --dir {}", wipe(&mut server)), &[]);
-    fs::write(server.directory().join(FILE), "user default on >secret ~* +@all\n").expect("it is the test's");
+    fs::write(server.directory().join(FILE), file).expect("it is the test's");
     for login in ["AUTH secret", "AUTH ann hers"] {
         server.relaunch();
         let mut client = wait_for("a connection", || Client::try_connect(wire::local(server.port), TIMEOUT).ok());

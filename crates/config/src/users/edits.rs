@@ -48,7 +48,11 @@ impl Config {
     pub fn use_user_edits(&self) {
         *self.shared.users.record.lock() = Record::Inherited;
         let (settings, names) = (self.current(), self.edited_names());
-        let has_default_password = settings.requirepass.is_empty() && !settings.users.needs_no_login();
+        // `requirepass` needs no edit, unless the backup has overridden it with `nopass`.
+        let has_default_password = match settings.requirepass.is_empty() {
+            true => !settings.users.needs_no_login(),
+            false => self.users().needs_no_login(),
+        };
         if has_default_password && fs::read(self.record_path()).is_ok_and(|record| record == RESTORED) {
             // The users of the backup may be unknown until the node has loaded its data.
             let names = vec![settings.users.default_user().name().to_vec()];
