@@ -28,6 +28,13 @@ pub(super) fn moment() -> String {
     wait_for("a later time", || (now_ms() > moment_ms).then(|| backup::format_timestamp(moment_ms)))
 }
 
+/// Runs a command that is refused while a recovered shard moves to another node.
+fn run_after_recovery(admin: &Admin, line: &str) {
+    let is_accepted = |(code, _, errors): &(_, String, String)| *code == 0 || !errors.contains("Nothing is moved");
+    let (code, said, errors) = wait_for(line, || Some(admin.run(line)).filter(is_accepted));
+    assert_eq!(code, 0, "{said}{errors}");
+}
+
 /// The option that a refused restore suggests for the data from before a loss.
 fn choice_before_loss(refusal: &str) -> &str {
     let choice = refusal.split_once("Choose ").and_then(|(_, rest)| rest.split_once(" for the data from before"));
@@ -279,7 +286,7 @@ fn a_shard_that_was_emptied_and_removed_between_two_backups_ends_a_history() {
     nodes.list[lost].kill();
     admin.await_status(6, "`cairn-admin recover`");
     admin.does("recover --force --allow-empty");
-    admin.does(&format!("remove {lost_address} --force"));
+    run_after_recovery(&admin, &format!("remove {lost_address} --force"));
     tool.does(&format!("backup backups --from {survivor}"), &["2 shards"]);
 
     tool.does("backups backups", &["another history", "a shard was removed"]);
@@ -288,6 +295,30 @@ fn a_shard_that_was_emptied_and_removed_between_two_backups_ends_a_history() {
     assert_eq!(keep.apply(&catalog, u64::MAX / 2).expect("they are the test's"), 0);
     let restore = format!("restore backups --slots {slot} --into {}", address(target.port));
     let refusal = tool.fails(&restore, &["was removed", "Nothing was changed"]);
+    tool.does(&format!("{restore} {}", choice_before_loss(&refusal)), &[]);
+    assert_eq!(target.client().run("GET lost"), Value::bulk("1"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn slots_that_were_on_an_emptied_shard_only_between_two_backups_are_not_restored_empty() {
+    let directives = ["admin-port FREE-PORT", "cluster-node-timeout 2000", "cluster-replication-factor 1"];
+    let mut nodes = Nodes::create_with(3, 0, &directives);
+    let (tool, admin, target) = (Tool::new(), Admin::of(&nodes.list), Server::start(&[]));
+    let first = nodes.master_of(0, "lost");
+    let [from, via, to] = [0, 1, 2].map(|step| address(nodes.list[(first + step) % 3].port));
+    assert_eq!(nodes.client(first).run("SET lost 1"), Value::ok());
+    let Value::Integer(slot) = nodes.client(0).run("CLUSTER KEYSLOT lost") else { panic!("no slot") };
+    tool.does(&format!("backup backups --from {from}"), &[]);
+    admin.does(&format!("move {slot} {via}"));
+    nodes.list[(first + 1) % 3].kill();
+    admin.await_status(6, "`cairn-admin recover`");
+    admin.does("recover --force --allow-empty");
+    run_after_recovery(&admin, &format!("move {slot} {to}"));
+    tool.does(&format!("backup backups --from {from}"), &["keys: none"]);
+
+    let restore = format!("restore backups --slots {slot} --into {}", address(target.port));
+    let refusal = tool.fails(&restore, &["was recovered", "Nothing was changed"]);
     tool.does(&format!("{restore} {}", choice_before_loss(&refusal)), &[]);
     assert_eq!(target.client().run("GET lost"), Value::bulk("1"));
 }

@@ -225,30 +225,44 @@ impl Histories<'_> {
     /// rules out a loss.
     fn recoveries(earlier: &Manifest, next: &Backup, slots: Option<&SlotSet>) -> Vec<Loss> {
         let (has_all_shards, next) = (!next.is_rescued(), &next.manifest);
-        let has_slots = |shard: &ShardCopy| {
-            let before = earlier.shards.iter().filter(|copy| copy.id == shard.id);
-            before.chain([shard]).any(|copy| slots.is_none_or(|slots| slots.overlaps(&copy.slot_set())))
+        // Slots that have moved may have been on any shard at its recovery. So may those that have moved back.
+        let have_moved = slots.is_some_and(|slots| have_moved(slots, earlier, next));
+        let loss = |shard: &ShardCopy, event: &str| {
+            let mut copies = earlier.shards.iter().filter(|copy| copy.id == shard.id).chain([shard]);
+            let has_slots = copies.any(|copy| slots.is_some_and(|slots| slots.overlaps(&copy.slot_set())));
+            let event = format!("shard {} with the slots {} {event}", short_id(&shard.id), shard.slots);
+            Loss { event, counts: String::new(), must_ask: has_slots || have_moved }
         };
-        let name = |shard: &ShardCopy| format!("shard {} with the slots {}", short_id(&shard.id), shard.slots);
-        let recovered = next.shards.iter().filter(|shard| earlier.precedes_recovery_of(shard) && has_slots(shard));
-        let mut events: Vec<String> = recovered.map(|shard| name(shard) + " was recovered or restored").collect();
+        let recovered = next.shards.iter().filter(|shard| earlier.precedes_recovery_of(shard));
+        let mut losses: Vec<Loss> = recovered.map(|shard| loss(shard, "was recovered or restored")).collect();
         // The cluster forgets the recovery of a removed shard at its next recovery. It may also have added that shard
         // after the earlier backup.
         if has_all_shards && earlier.is_cluster && earlier.shares_shard(next) {
             let is_removed = |shard: &&ShardCopy| next.shards.iter().all(|kept| kept.id != shard.id);
-            let removed = earlier.shards.iter().filter(is_removed).filter(|shard| has_slots(shard));
-            events.extend(removed.map(|shard| name(shard) + " was removed, and may have been recovered"));
-            if events.is_empty() && earlier.precedes_unseen_recovery(next) {
-                events.push("the cluster's metadata or a removed shard was recovered".to_owned());
+            let removed = earlier.shards.iter().filter(is_removed);
+            losses.extend(removed.map(|shard| loss(shard, "was removed, and may have been recovered")));
+            let is_reported = losses.iter().any(|loss| loss.must_ask || slots.is_none());
+            if !is_reported && earlier.precedes_unseen_recovery(next) {
+                let event = "the cluster's metadata, or a shard that has no slots any more, was recovered".to_owned();
+                losses.push(Loss { event, counts: String::new(), must_ask: slots.is_some() });
             }
         }
-        events.into_iter().map(|event| Loss { event, counts: String::new(), must_ask: slots.is_some() }).collect()
+        losses
     }
 
     /// The backups of running servers that end before this time, the latest first.
     fn before(&self, time_ms: u64) -> impl Iterator<Item = &Backup> {
         self.catalog.live().into_iter().rev().filter(move |backup| backup.manifest.reaches_ms < time_ms)
     }
+}
+
+/// Whether a shard of the later backup has one of these slots that it lacked in the earlier one.
+fn have_moved(slots: &SlotSet, earlier: &Manifest, later: &Manifest) -> bool {
+    later.shards.iter().any(|shard| {
+        let mut gained = shard.slot_set();
+        earlier.shards.iter().filter(|copy| copy.id == shard.id).for_each(|copy| gained.subtract(&copy.slot_set()));
+        gained.overlaps(slots)
+    })
 }
 
 fn is_same_history(one: &ShardCopy, other: &ShardCopy) -> bool {
