@@ -1,6 +1,6 @@
 //! Sentinel's protocol: on `sentinel-port` of servers, and of processes with `--sentinel` and the usual files.
 
-mod promotion;
+pub(crate) mod promotion;
 mod second_master;
 
 use std::io::{BufRead, BufReader, Read};

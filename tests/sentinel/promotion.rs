@@ -29,13 +29,13 @@ pub(super) fn start(file: &str, arguments: &[&str]) -> Server {
 }
 
 /// The reply; `None` if the server restarts or disconnects its clients at this moment.
-pub(super) fn ask(port: u16, line: &str) -> Option<Value> {
+pub(crate) fn ask(port: u16, line: &str) -> Option<Value> {
     let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
     Client::try_connect(wire::local(port), TIMEOUT).ok()?.try_call(&words).ok()
 }
 
 /// Waits until the reply to a command contains a text.
-pub(super) fn await_reply(port: u16, line: &str, part: &str) {
+pub(crate) fn await_reply(port: u16, line: &str, part: &str) {
     let has = |reply: &Value| match reply {
         Value::Array(elements) => elements.iter().any(|one| matches!(one, Value::Bulk(_)) && one.text() == part),
         other => other.text().contains(part),
@@ -44,7 +44,7 @@ pub(super) fn await_reply(port: u16, line: &str, part: &str) {
 }
 
 /// Waits until a server takes a write, and returns the new value of the key.
-pub(super) fn await_increment(port: u16) -> i64 {
+pub(crate) fn await_increment(port: u16) -> i64 {
     wait_for("a write", || if let Value::Integer(value) = ask(port, "INCR key")? { Some(value) } else { None })
 }
 
@@ -123,7 +123,7 @@ fn superseded_by(port: u16) -> String {
     format!("MASTERDOWN 127.0.0.1:{port} is the master")
 }
 
-pub(super) fn await_value(port: u16, value: &str) {
+pub(crate) fn await_value(port: u16, value: &str) {
     wait_for("the value", || ask(port, "GET key").filter(|reply| *reply == Value::bulk(value)));
 }
 

@@ -230,7 +230,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
         NodeCommand::ShardJoin,
         "Lets another server join this one's shard: REPLICAOF asks.",
     )
-    .flags(Flags::NOSCRIPT.with(Flags::ADMIN).with(Flags::NO_MULTI).with(Flags::STALE)),
+    .flags(Flags::NOSCRIPT.with(Flags::ADMIN).with(Flags::NO_MULTI).with(READY)),
     Spec::node("TIME", Exactly(1), NodeCommand::Time, "Returns the node's time.")
         .fast()
         .flags(READY)

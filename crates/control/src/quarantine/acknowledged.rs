@@ -153,6 +153,11 @@ impl Acknowledged {
         self.groups.lock().get(&group)?.upto.get(&replica).copied()
     }
 
+    /// The highest log id that a replica other than `local` is known to have acknowledged.
+    pub(crate) fn newest_of_others(&self, group: GroupId, local: ReplicaId) -> Option<LogId> {
+        self.groups.lock().get(&group)?.upto.iter().filter(|(id, _)| **id != local).map(|(_, upto)| *upto).max()
+    }
+
     /// Forgets what a replica had acknowledged. The replica's log may have been truncated, and the members that rely on
     /// it have been informed.
     pub(crate) fn forget(&self, group: GroupId, replica: ReplicaId) {

@@ -39,6 +39,11 @@ impl ControlPlane {
         self.local.manifest().peering.is_some()
     }
 
+    /// Whether this server has not opened its group yet, and its directory is a copy.
+    pub fn starts_on_copy(&self) -> bool {
+        self.local.identity().is_some_and(|identity| self.quarantine.acknowledged.is_copied(identity.group))
+    }
+
     /// Builds this node's Raft member with the given replica id. `None` unless the node uses peering.
     pub(crate) fn peering_member(&self, replica: ReplicaId) -> Option<Member> {
         let peering = self.local.manifest().peering?;

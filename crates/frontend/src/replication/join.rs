@@ -86,6 +86,12 @@ impl Service {
         if arguments.len() > 1 + usize::from(only_listens) {
             return reply.error("ERR syntax error");
         }
+        // A master has to reach a server that starts on a copy, to tell it that the copy is outdated.
+        let is_available = self.is_serving_from(&self.control.home())
+            || if only_listens { self.control.starts_on_copy() } else { self.control.superseded_by().is_some() };
+        if !is_available {
+            return reply.error(crate::error_reply::LOADING);
+        }
         let ip = |address: &str| hostport::host(address).parse::<IpAddr>().map(|ip| ip.to_canonical().to_string());
         let (Ok(local), Ok(theirs)) = (ip(&client.local_address), ip(&client.address)) else {
             return reply.error("ERR SHARDJOIN needs a connection over TCP");
