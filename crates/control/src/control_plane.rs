@@ -263,7 +263,10 @@ impl ControlPlane {
 
     /// The open connections to other nodes.
     pub fn links(&self) -> Vec<PeerLink> {
-        self.transport().and_then(Transport::links).unwrap_or_default()
+        let mut links = self.transport().and_then(Transport::links).unwrap_or_default();
+        // A connection that this node has opened to its own address is no link to a peer.
+        links.retain(|link| link.node != self.id());
+        links
     }
 
     /// The traffic that this node has sent to other nodes, and received from them.
