@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -180,6 +180,7 @@ impl Group {
                 may_vote: may_vote.subscribe(),
                 declines_leadership: AtomicBool::new(false),
                 holds_lost_writes: AtomicBool::new(false),
+                led_alone_at: Arc::new(AtomicU64::new(u64::MAX)),
                 log: log_state.clone(),
                 heartbeat_disk_wait: config.heartbeat_disk_wait(),
                 receiving: Mutex::new(None),
@@ -209,6 +210,7 @@ impl Group {
         group.spawn(group.clone().run_timers());
         let observer = Observer {
             raft,
+            led_alone_at: group.inner.server.led_alone_at.clone(),
             config: group.inner.config.clone(),
             clock,
             lease,

@@ -40,6 +40,8 @@ pub struct Status {
     pub next_voters: BTreeSet<ReplicaId>,
     /// The index of the log entry that set the current membership.
     pub membership_index: u64,
+    /// The term of that entry.
+    pub membership_term: u64,
     /// Whether the current membership is committed.
     pub is_membership_committed: bool,
     /// The last entry of the log.
@@ -69,6 +71,13 @@ impl Status {
     /// Whether this replica leads.
     pub fn leads(&self) -> bool {
         self.role == Role::Leader
+    }
+
+    /// Whether this replica leads, and is the only voter.
+    pub fn leads_alone(&self) -> bool {
+        self.leads()
+            && self.voters.len() == 1
+            && self.leader.as_ref().is_some_and(|me| self.voters.contains_key(&me.replica))
     }
 
     /// Whether the group is in joint consensus, because a change of voters is in progress.

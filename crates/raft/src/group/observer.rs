@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -37,6 +38,8 @@ const WALL_JUMP_MAX_MS: u64 = 20;
 /// The task that watches openraft for one Raft group, and publishes the group's status and lease.
 pub(crate) struct Observer {
     pub(crate) raft: Raft<Types, StateMachineAdapter>,
+    /// See [`crate::protocol::serve::Server::led_alone_at`].
+    pub(crate) led_alone_at: Arc<AtomicU64>,
     pub(crate) config: GroupConfig,
     pub(crate) clock: DynClock,
     pub(crate) lease: Arc<Lease>,
@@ -150,6 +153,9 @@ impl Observer {
         let server = self.raft.server_metrics().borrow_watched().clone();
         let data = self.raft.data_metrics().borrow_watched().clone();
         let status = self.status(&server, &data);
+        if status.leads_alone() {
+            self.led_alone_at.store(status.membership_index, Ordering::Relaxed);
+        }
         let until_ns = self.lease_until_ns(&status, &data);
         self.lease.publish(status.term, until_ns);
         let changed = *self.status.borrow() != status;
@@ -183,6 +189,7 @@ impl Observer {
             leader: server.current_leader.and_then(|leader| membership.get_node(&leader)).cloned(),
             next_voters: next_voters(membership),
             membership_index: server.membership_config.log_id().as_ref().map_or(0, |id| id.index),
+            membership_term: server.membership_config.log_id().as_ref().map_or(0, |id| id.leader_id.term),
             is_membership_committed: server.membership_config == server.committed_membership_config,
             last: self.log.last(),
             committed: data.local_committed.as_ref().map(log_id),

@@ -19,7 +19,7 @@
 use std::future::{Future, ready};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -59,6 +59,8 @@ pub(crate) struct Server {
     pub(crate) declines_leadership: AtomicBool,
     /// See [`crate::Group::holds_lost_writes`].
     pub(crate) holds_lost_writes: AtomicBool,
+    /// The index of the last membership under which this replica has led as the only voter since its start.
+    pub(crate) led_alone_at: Arc<AtomicU64>,
     pub(crate) log: Arc<LogState>,
     /// How long the answer to a heartbeat may wait for the disk.
     pub(crate) heartbeat_disk_wait: Duration,
@@ -93,12 +95,13 @@ impl Server {
         }
         match kind {
             _ if self.holds_lost_writes.load(Ordering::Relaxed) => answer(Status::Retry),
+            MessageKind::CommitQuery => self.commit_query(route.from),
+            _ if self.is_established_sole_voter() => answer(Status::Retry),
             MessageKind::Append => self.append(class, body),
             MessageKind::Vote | MessageKind::PreVote => self.vote(kind, body),
             MessageKind::Transfer => self.transfer(body),
             MessageKind::Eligible if self.declines_leadership.load(Ordering::Relaxed) => answer(Status::Retry),
             MessageKind::Eligible => answer(if *self.may_vote.borrow() { Status::Done } else { Status::Retry }),
-            MessageKind::CommitQuery => self.commit_query(route.from),
             MessageKind::SnapshotStart | MessageKind::SnapshotChunk | MessageKind::SnapshotFinish => {
                 let server = self.clone();
                 Box::pin(async move {
@@ -107,6 +110,15 @@ impl Server {
                 })
             }
         }
+    }
+
+    /// Whether this replica is the only voter, and has led as such. No other replica can then become the leader. If one
+    /// claims that, either runs on an older copy of its log, and their logs may have different entries with equal ids. So
+    /// this replica neither votes for the other one, nor takes its entries, nor deposes it with a higher term.
+    fn is_established_sole_voter(&self) -> bool {
+        let metrics = self.raft.server_metrics();
+        let index = metrics.borrow_watched().membership_config.log_id().as_ref().map(|id| id.index);
+        index == Some(self.led_alone_at.load(Ordering::Relaxed))
     }
 
     fn append(self: &Arc<Self>, class: Class, body: Reader) -> Answer {

@@ -319,3 +319,41 @@ fn a_change_left_half_done_is_finished_by_the_next_leader() {
         assert_eq!(cluster.group(next).finish_change(false).await, Ok(()));
     });
 }
+
+#[test]
+fn an_older_copy_of_a_sole_voter_neither_votes_nor_deposes_the_leader() {
+    simulate(async {
+        let mut cluster = Cluster::formed(1, 41).await;
+        let early = cluster.write().await;
+        cluster.replicated(early).await;
+        let copy = cluster.replicas[0].store.copy();
+        for _ in 0..2 {
+            let new = cluster.add().await;
+            cluster.group(0).add_learner(cluster.replicas[new].member.clone()).await.unwrap();
+        }
+        cluster.group(0).change_voters((0..3).map(|number| cluster.replica_id(number)).collect(), false).await.unwrap();
+        let late = cluster.write().await;
+        cluster.replicated(late).await;
+        cluster.crash(0).await;
+        let leader = cluster.leader().await;
+        let term = cluster.status(leader).term;
+
+        // Each start raises the term of the copy.
+        cluster.isolate(0);
+        cluster.replicas[0].store = copy;
+        while !cluster.is_running(0) || cluster.status(0).term <= term {
+            if cluster.is_running(0) {
+                cluster.crash(0).await;
+            }
+            cluster.start(0).await;
+            cluster.wait_for("the copy to lead", |cluster| cluster.status(0).ready).await;
+        }
+        cluster.heal();
+        time::sleep(Duration::from_secs(5)).await;
+        assert!(cluster.status(leader).leads() && cluster.status(leader).term == term);
+
+        cluster.crash(leader).await;
+        time::sleep(Duration::from_secs(5)).await;
+        assert!(!cluster.status(3 - leader).leads(), "the copy has voted");
+    });
+}
