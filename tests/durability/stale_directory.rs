@@ -1,16 +1,15 @@
 //! A node's directory is replaced by an older copy. The node has then lost entries that it acknowledged. It must not
 //! vote, reports the problem, and gets a fresh replica.
 
+mod sole_voter;
+
 use std::fs;
 use std::path::Path;
 
 use crate::harness::nodes::{FREE_PORT, Nodes};
-use crate::harness::room::Room;
-use crate::harness::server::{CAIRN, free_port};
 use crate::harness::trio::Trio;
-use crate::harness::{Client, Directory, Server, TIMEOUT, Value, wait_for, wire};
+use crate::harness::{Client, Server, TIMEOUT, Value, wait_for, wire};
 use crate::operations::admin_cli::Admin;
-use crate::sentinel::promotion::{ask, await_increment, await_reply, await_value};
 
 /// How many writes are acknowledged after the copy was made.
 const WRITES: usize = 200;
@@ -249,34 +248,6 @@ fn a_copy_from_before_a_fresh_replica_is_replaced_too() {
 }
 
 /// A restarted voter asks the others, but does not wait for a dead one.
-#[test]
-fn a_copy_from_when_the_master_was_the_only_voter_does_not_start() {
-    let (_room, mut first) = (Room::take(3), Server::start(&[]));
-    assert_eq!(first.client().run("SET early 1"), Value::ok());
-    let notes = first.directory().join("data/notes");
-    wait_for("the notes", || fs::read(&notes).ok().filter(|notes| !notes.is_empty()));
-    copy(&mut first);
-    let follow = ["--replicaof".to_owned(), format!("127.0.0.1 {}", first.port)];
-    let others = [(); 2].map(|()| Server::launch(CAIRN, free_port(), Directory::new(), follow.to_vec()));
-    for other in &others {
-        await_reply(other.port, "INFO raft", "raft_voters:3");
-    }
-    // The second write follows the entry that ends the change of voters.
-    for count in [1, 2] {
-        assert_eq!(await_increment(first.port), count);
-        others.iter().for_each(|other| await_value(other.port, &count.to_string()));
-    }
-    restore(&mut first);
-    let write = |server: &Server| ask(server.port, "SET late 1").filter(|reply| *reply == Value::ok());
-    wait_for("another master", || others.iter().find_map(write));
-    // A supervisor starts it again.
-    for count in [1, 2] {
-        first.relaunch();
-        assert!(!first.process().end().success());
-        assert_eq!(first.process().output().matches(OLDER).count(), count);
-    }
-}
-
 #[test]
 fn a_shard_starts_while_one_voter_is_dead() {
     let mut trio = Trio::start(&[]);

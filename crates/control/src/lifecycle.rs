@@ -16,6 +16,9 @@ pub enum Failure {
     /// The server at this address has continued the shard without this node. The node has to restart, and then serves
     /// no data.
     Superseded(String),
+    /// This node is the only voter of a group in an older copy of its directory, and the group has had other voters
+    /// since. The node must not start on this directory again.
+    OutdatedDirectory,
     /// Any other failure, with its reason.
     Fatal(String),
 }
@@ -26,6 +29,11 @@ impl fmt::Display for Failure {
             Self::VoteReassigned => f.write_str("another server has got the vote of this one"),
             Self::ShardReplaced => f.write_str("the servers have started another shard"),
             Self::Superseded(survivor) => write!(f, "{survivor} has continued the shard without this server"),
+            Self::OutdatedDirectory => f.write_str(
+                "the data directory is an older copy, from when this node was the only voter, and other nodes have the \
+                 later writes. Start this node with an empty dir, and let it join them again. If clients have written to \
+                 this copy, or the others are lost, first save it with `cairn-admin recover --dir DIR --output BACKUP`",
+            ),
             Self::Fatal(why) => f.write_str(why),
         }
     }

@@ -3,6 +3,7 @@
 
 pub(crate) mod acknowledged;
 pub(crate) mod decision;
+pub(crate) mod outdated_sole_voter;
 pub(crate) mod stale_directory;
 pub(crate) mod state;
 pub(crate) mod witness;

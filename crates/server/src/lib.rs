@@ -31,6 +31,7 @@ mod data_files;
 mod initial_members;
 mod net;
 mod no_disk;
+mod outdated_directory;
 mod platform;
 mod process;
 mod saved_users;

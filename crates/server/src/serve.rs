@@ -18,6 +18,7 @@ use crate::initial_members;
 use crate::net::acceptor::{Acceptor, Ports};
 use crate::net::stream::Socket;
 use crate::net::{listen, unix_socket};
+use crate::outdated_directory;
 use crate::platform;
 use crate::platform::StoreOptions;
 use crate::process::logging::{BANNER, Log};
@@ -132,6 +133,9 @@ fn run(
             // Poll the store's failure BEFORE the node's, because the node's failure may only be a consequence.
             Some(why) = async { Some(store.as_ref()?.failure().await) } => bail!(why),
             why = node.failure() => {
+                if why == Failure::OutdatedDirectory {
+                    outdated_directory::mark(&settings.dir);
+                }
                 ensure!(matches!(why, Failure::Superseded(_)), why);
                 // The next process does not open the replica. An orderly stop would transfer its leadership.
                 tracing::warn!("{why}: restarting");
@@ -195,6 +199,7 @@ async fn start_node(
     }
     crate::process::thread_limit::check()?;
     crate::tools::backups::refuse_unfinished_restore(&settings.dir)?;
+    outdated_directory::refuse(&settings.dir)?;
     let opened = platform::open(&settings.dir, store_options)?;
     let left_at = sole_voter::at_start(&settings, &opened).await?;
     saved_users::load(config, &opened).await;

@@ -182,8 +182,8 @@ impl Peers {
             }
             Some(Request::Check { .. }) => Answer::Refused("its version computes other digests".to_owned()),
             Some(Request::FreeMemory) => health::free_memory(&self.node),
-            Some(Request::SecondMaster { group, sender, leads }) => {
-                second_master::answer(&self.node, group, sender, leads)
+            Some(Request::SecondMaster { group, sender, leads, membership_index }) => {
+                second_master::answer(&self.node, group, sender, leads, membership_index)
             }
             Some(Request::Promote(group)) => self.promote(group),
             Some(Request::Process) => Answer::Process { node: self.node.id(), run: self.node.process.run },

@@ -25,8 +25,7 @@
 //!   destroy the last half minute of what a node has saved about others. So a copy that is younger than that goes
 //!   undetected if the leader does not answer. It also goes undetected if the answering nodes have heard nothing from
 //!   the leader since the copy was made, or if all of them were restored too.
-//! - If the group had a single voter when the copy was made, there is nobody to ask. Outside of a cluster, a known copy
-//!   then listens for a later leader for a moment. Otherwise the replica continues with what it has.
+//! - If the group had a single voter when the copy was made, there is no voter to ask; see outdated_sole_voter.rs.
 //! - A lost vote for a candidate that was not elected is not detected, because no other node tracks it.
 
 use std::io;
@@ -49,11 +48,6 @@ const HEAR_WITHIN: Duration = Duration::from_millis(300);
 const HEAR_ALL_WITHIN: Duration = Duration::from_secs(1);
 /// After this time without enough answers, the node logs that it is waiting.
 const LOG_AFTER: Duration = Duration::from_secs(2);
-
-/// How long the copy of a sole voter listens. A leader tries to reach a missing member every second or two.
-const LISTEN_FOR: Duration = Duration::from_secs(4);
-/// `witness::save_loop` has saved an announcement after this time.
-const SAVED_WITHIN: Duration = Duration::from_secs(2);
 
 /// What a replica has lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -173,43 +167,6 @@ pub(crate) async fn detect_loss(
         return Ok(Some(Loss::Membership));
     }
     Ok((is_copied && answers[..other_voter_count].iter().any(Option::is_none)).then_some(Loss::Unknown))
-}
-
-/// Refuses the copy of a sole voter if a leader announces that other voters have a longer log. The replica would
-/// elect itself, and reuse the terms of a group that has other voters by now. It knows none of them, so it cannot ask.
-///
-/// # Errors
-/// If the copy is outdated, or its snapshot cannot be read.
-pub(crate) async fn refuse_outdated_sole_voter(
-    node: &ControlPlane,
-    store: &DynLogStore,
-    identity: &Identity,
-) -> io::Result<()> {
-    let (group, local, acknowledged) = (identity.group, identity.replica, &node.quarantine.acknowledged);
-    if !acknowledged.is_copied(group) {
-        return Ok(());
-    }
-    // Ignore a damaged log here: opening the group reports the damage.
-    let members = StoredMembers::read(store, group).await;
-    if !members.is_ok_and(|members| members.voters().map(|voter| voter.replica).eq([local])) {
-        return Ok(());
-    }
-    let last = store.load(group)?.last.max(store.newest_snapshot(group)?.map(|(meta, _)| meta.last));
-    tracing::info!("the data directory is a copy: waiting a moment for a master that knows later writes");
-    let until = Instant::now() + LISTEN_FOR;
-    while Instant::now() < until {
-        if acknowledged.newest_of_others(group, local) > last {
-            // An idle leader does not repeat its announcement, so the next start needs the saved one.
-            tokio::time::sleep(SAVED_WITHIN).await;
-            return Err(io::Error::other(
-                "the data directory is an older copy, from when this server was the only voter, and another master \
-                 has the later writes: start this server with an empty dir, and with `replicaof` and that master. If \
-                 all other servers are lost, `cairn-admin recover --dir DIR --force` continues with this copy",
-            ));
-        }
-        tokio::time::sleep(ASK_EVERY).await;
-    }
-    Ok(())
 }
 
 /// Asks all nodes in `quorums` what the replica had acknowledged. Returns the answers so far, in the order of

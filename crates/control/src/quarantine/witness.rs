@@ -11,11 +11,16 @@ use crate::control_plane::ControlPlane;
 use crate::peer::messages::{Answer, Request};
 use crate::peer::request::ask_all;
 use crate::quarantine::acknowledged::Acknowledged;
+use crate::quarantine::outdated_sole_voter;
 
 /// The pause between two announcements to the other voters, and between two saves.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 /// How long the other voters may take to answer.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_millis(500);
+/// A voter that has not answered the leader for this long is silent.
+const SILENT_MS: u64 = 1000;
+/// Announced for a voter that is not known to have acknowledged anything.
+const NOTHING: LogId = LogId { term: 0, index: 0 };
 
 /// Saves new acknowledgements to disk, as long as the node runs.
 pub(crate) async fn save_loop(node: Arc<ControlPlane>) {
@@ -74,19 +79,22 @@ fn of_leader(group: &Group) -> impl Iterator<Item = (ReplicaId, LogId)> + use<> 
     all.filter_map(move |(replica, upto)| Some((replica, upto.filter(|upto| Some(upto.term) == term)?)))
 }
 
-/// Sends the acknowledgements to the other voters, if they have changed. Returns whether all voters have answered.
+/// Sends the acknowledgements to the other voters, if they have changed or a voter is silent. Returns whether all voters
+/// have answered, and take part in Raft.
 async fn announce(node: &ControlPlane, group: &Group, status: &Status, told: &mut Vec<(ReplicaId, LogId)>) -> bool {
     let Some(transport) = node.transport() else { return true };
-    let upto = |replica: &ReplicaId| Some((*replica, node.quarantine.acknowledged.upto(group.id(), *replica)?));
-    let known: Vec<_> = status.voters.keys().filter_map(upto).collect();
-    if known == *told {
+    let upto = |replica: &ReplicaId| node.quarantine.acknowledged.upto(group.id(), *replica).unwrap_or(NOTHING);
+    let known: Vec<_> = status.voters.keys().map(|replica| (*replica, upto(replica))).collect();
+    let others = status.voters.values().filter(|voter| voter.replica != group.me().replica);
+    // A voter that answers announcements but no appends may run on an outdated directory.
+    let heard_ms_ago = group.heard_ms_ago();
+    let mut is_heard = others.clone().all(|voter| heard_ms_ago.get(&voter.replica).is_some_and(|ms| *ms < SILENT_MS));
+    if is_heard && known == *told {
         return true;
     }
-    let others = status.voters.values().filter(|voter| voter.replica != group.me().replica);
     let others: Vec<_> = others.map(Member::address).collect();
     let message = Request::Acknowledged { group: group.id(), voters: known.clone() };
     let mut answers = ask_all(transport, &others, &message, ANNOUNCE_TIMEOUT);
-    let mut is_heard = true;
     while let Some(answer) = answers.next().await {
         // A refusal counts as an answer: a node of an earlier release refuses the message, and would do so again.
         is_heard &= matches!(answer, Some(Answer::Accepted(_) | Answer::Refused(_)));
@@ -103,7 +111,10 @@ pub(crate) fn told(node: &ControlPlane, group: GroupId, voters: Vec<(ReplicaId, 
     if manifest.identity(group).is_none() {
         return Answer::Refused("it holds no replica of the group".to_owned());
     }
-    node.quarantine.acknowledged.record(group, voters);
+    if let Some(open) = node.groups().iter().find(|open| open.id() == group) {
+        outdated_sole_voter::check_announcement(node, open, &voters);
+    }
+    node.quarantine.acknowledged.record(group, voters.into_iter().filter(|(_, upto)| *upto != NOTHING));
     Answer::Accepted(None)
 }
 

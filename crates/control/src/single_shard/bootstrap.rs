@@ -28,7 +28,7 @@ use crate::peer::addresses::{PeerTransport, any_node_at};
 use crate::peer::messages::{Answer, Identity, Request};
 use crate::peer::request::ask;
 use crate::quarantine::decision::{self, QuarantineDecision};
-use crate::quarantine::stale_directory;
+use crate::quarantine::outdated_sole_voter;
 use crate::single_shard::initial_members::InitialMembers;
 use crate::single_shard::{join, second_master, superseded, voter_set};
 use crate::sole_voter;
@@ -85,7 +85,7 @@ pub(crate) async fn open_group(
     };
     let mut end_ms = 0;
     if is_held {
-        stale_directory::refuse_outdated_sole_voter(node, &log_store, &identity).await?;
+        outdated_sole_voter::check_at_start(node, &log_store, &transport, &identity).await?;
         if listed.is_some() || node.is_peered() {
             end_ms = superseded::wait_unless_current(node, &log_store, &transport, identity.group).await?;
         }

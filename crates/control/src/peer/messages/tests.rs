@@ -51,7 +51,12 @@ fn requests_come_back_as_they_were_and_cuts_are_noticed() {
         Request::ModulesVersion,
         Request::Health(GroupId(4)),
         Request::FreeMemory,
-        Request::SecondMaster { group: GroupId(4), sender: "10.0.0.1:6379".to_owned(), leads: true },
+        Request::SecondMaster {
+            group: GroupId(4),
+            sender: "10.0.0.1:6379".to_owned(),
+            leads: true,
+            membership_index: 9,
+        },
         Request::Check { group: GroupId(4), id: 5, version: 1, query: shard::CheckQuery::Keys(vec![6, 7]) },
         Request::Profile,
         Request::Recoveries(GroupId(1), NodeId([2; 20])),
