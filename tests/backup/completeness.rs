@@ -98,6 +98,15 @@ fn keys_that_only_the_target_has_are_reported_or_deleted() {
     fill(&mut there, &["ACL SETUSER kept on >secret"]);
     fill(&mut target.client(), &["ACL SETUSER kept on >secret", "ACL SETUSER gone on >secret"]);
     tool.does(&format!("{import} --mirror"), &["WARNING: the source lacks these users", "to the target: gone. "]);
+    fill(&mut there, &["ACL SETUSER kept resetpass >rotated"]);
+    let logins = || {
+        ["kept secret", "kept rotated", "gone secret"]
+            .map(|login| target.client().run(&format!("AUTH {login}")) == Value::ok())
+    };
+    tool.does(&format!("{import} --mirror --mirror-users --dry-run"), &["deletes these users of the target: gone"]);
+    assert_eq!(logins(), [true, false, true]);
+    tool.does(&format!("{import} --mirror --mirror-users"), &["deletes these users of the target: gone"]);
+    assert_eq!(logins(), [false, true, false]);
     fill(&mut there, &["FLUSHALL"]);
     tool.fails(&format!("{import} --mirror"), &["the source has no keys", "Nothing was changed"]);
     assert_ne!(size(&target), Value::Integer(0));

@@ -86,10 +86,14 @@ fn a_restore_without_users_leaves_a_changed_password_to_the_files() {
 }
 
 #[test]
-fn a_restore_names_a_deleted_user_that_the_target_still_has() {
+fn a_restore_names_or_deletes_a_user_that_the_target_still_has() {
     let (tool, server, target) = (Tool::new(), Server::start(&[]), Server::start(&[]));
     fill(&mut server.client(), &["SET a 1", "ACL SETUSER fired on >his", "ACL DELUSER fired"]);
     fill(&mut target.client(), &["ACL SETUSER fired on >his ~* +get"]);
     tool.does(&format!("backup backups --from {}", address(server.port)), &[]);
     tool.does(&format!("restore backups --into {}", address(target.port)), &["can still log in to the target: fired"]);
+    assert_eq!(target.client().run("AUTH fired his"), Value::ok());
+    let mirror = format!("restore backups --into {} --replace --mirror-users", address(target.port));
+    tool.does(&mirror, &["deletes these users of the target: fired"]);
+    assert!(target.client().run("AUTH fired his").is_error("WRONGPASS"));
 }

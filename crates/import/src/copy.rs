@@ -32,8 +32,8 @@ use keys::{KeyCopier, Pass};
 use origin::Origin;
 use streamed::Streams;
 
-const ONLY_KEYS_DELETED: &str = "--mirror deletes only keys. Users, functions and search indexes that the source lacks \
-                                 stay in the target: see ACL USERS, FUNCTION LIST and FT._LIST there";
+const ONLY_KEYS_DELETED: &str = "--mirror deletes only keys. Functions and search indexes that the source lacks stay \
+                                 in the target: see FUNCTION LIST and FT._LIST there";
 
 /// The pause before the replication streams are read again, if they showed no change.
 const READ_STREAMS_EVERY: Duration = Duration::from_millis(100);
@@ -218,8 +218,8 @@ impl LiveCopy<'_> {
         let mut definitions =
             Definitions::read(self.origin.revive_all()?, &self.keys.files.scripts, self.options.users)?;
         self.keys.files.modules = module_transfer::combine(self.keys.writer.target.any_link()?, &definitions.modules)?;
-        if self.options.deletes_others {
-            self.surplus_users = definitions.warn_of_surplus_users(&mut self.keys.writer.target);
+        if self.options.deletes_others || self.options.users == UserCopy::Mirrored {
+            self.surplus_users = definitions.warn_of_surplus_users(&mut self.keys.writer.target, self.options.users);
         }
         definitions.plan_users(&mut self.keys.writer.target, false, self.options.users)?;
         match &self.streams {

@@ -23,6 +23,8 @@ pub struct Definitions {
     is_stored: bool,
     scripts: BTreeSet<Vec<u8>>,
     users: UserRules,
+    /// The users that only the target has, if the copy deletes them.
+    deleted_users: Vec<Vec<u8>>,
     /// Messages that say what is not copied, and why.
     pub(crate) left_out: Vec<String>,
 }
@@ -175,7 +177,7 @@ impl Definitions {
     /// users.
     fn tolerate(&mut self, outcome: Result<(), String>, users: UserCopy) -> Result<(), String> {
         let Err(why) = outcome else { return Ok(()) };
-        if users == UserCopy::Required {
+        if users != UserCopy::IfPossible {
             return Err(format!(
                 "the users cannot be copied: {}. --skip-users copies the rest",
                 why.trim_end_matches('.')
@@ -194,14 +196,29 @@ impl Definitions {
         replaces: bool,
         users: UserCopy,
     ) -> Result<(), String> {
-        let planned = self.users.plan(target, replaces, users, &mut self.left_out);
+        let is_mirror = users == UserCopy::Mirrored;
+        if is_mirror {
+            self.deleted_users = self.users.surplus(target)?;
+        }
+        let planned = self.users.plan(target, replaces || is_mirror, users, &mut self.left_out);
         self.tolerate(planned, users)
     }
 
-    /// See [`UserRules::warn_of_surplus`]. `None` also if the users of the source are unknown.
-    pub(crate) fn warn_of_surplus_users(&self, target: &mut Target<'_>) -> Option<String> {
-        let warning = (self.users.count() > 0).then(|| self.users.warn_of_surplus(target))?;
-        warning.unwrap_or_else(|why| Some(format!("the target may have users that the source lacks: {why}")))
+    /// Returns a warning that names the users that only the target has. Call it BEFORE [`Self::plan_users`].
+    pub(crate) fn warn_of_surplus_users(&self, target: &mut Target<'_>, users: UserCopy) -> Option<String> {
+        let surplus =
+            match (self.users.count() > 0 || users == UserCopy::Mirrored).then(|| self.users.surplus(target))? {
+                Ok(surplus) => Some(surplus).filter(|surplus| !surplus.is_empty())?,
+                Err(why) => return Some(format!("the target may have users that the source lacks: {why}")),
+            };
+        let names = surplus.join(&b' ').escape_ascii().to_string();
+        Some(match users {
+            UserCopy::Mirrored => format!("--mirror-users deletes these users of the target: {names}"),
+            _ => format!(
+                "the source lacks these users, who can still log in to the target: {names}. ACL DELUSER removes them, \
+                 and so does --mirror-users"
+            ),
+        })
     }
 
     /// Loads the function libraries and scripts on all masters of the target. `earlier` is what was loaded before;
@@ -235,9 +252,13 @@ impl Definitions {
         Ok(())
     }
 
-    /// Creates the users on all masters of the target. This may invalidate the copy's own login, so it is the last
-    /// step.
+    /// Deletes and creates users on all masters of the target. This may invalidate the copy's own login, so it is the
+    /// last step.
     pub(crate) fn write_users(&self, target: &mut Target<'_>) -> Result<(), String> {
+        for name in &self.deleted_users {
+            let deleted = target.run_everywhere(&[b"ACL", b"DELUSER", name]);
+            deleted.map_err(|why| format!("the target does not delete the user {}: {why}", name.escape_ascii()))?;
+        }
         self.users.write(target)
     }
 }

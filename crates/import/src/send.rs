@@ -31,6 +31,8 @@ use crate::{index_transfer, module_transfer};
 pub struct SendOptions {
     /// What happens to keys that the target already has. Existing users are replaced unless this is `Keep`.
     pub existing: ExistingKeyPolicy,
+    /// `Required`, or `Mirrored`.
+    pub users: UserCopy,
     /// Only the keys in these slots are sent. There is at least one slot.
     pub slots: SlotSet,
     /// Whether all keys go to the endpoint's own address, without cluster routing.
@@ -84,31 +86,31 @@ pub fn send(
     let mut writer =
         Writer::new(Target::open(endpoint, options.is_direct, environment).map_err(|why| unchanged(&why))?, existing);
     let adds_to_target = existing == ExistingKeyPolicy::Keep;
-    let surplus_users = (!adds_to_target).then(|| definitions.warn_of_surplus_users(&mut writer.target)).flatten();
+    let surplus_users =
+        (!adds_to_target).then(|| definitions.warn_of_surplus_users(&mut writer.target, options.users)).flatten();
     let mut uncompared = None;
-    let sent =
-        check(&contents, &mut definitions, &mut writer, first_slot, options.is_dry_run).and_then(|mut databases| {
-            let catalogs = (definitions.indexes.catalog(), &Catalog::default());
-            let indexes = index_transfer::plan(&mut writer.target, catalogs, existing, &mut definitions.left_out)?;
-            let modules = module_transfer::plan(
-                &mut writer.target,
-                &definitions.modules,
-                existing == ExistingKeyPolicy::Keep,
-                &mut definitions.left_out,
-            )?;
-            leftovers::remove(&mut writer, options.is_dry_run)?;
-            if !options.is_dry_run {
-                writer.has_begun |= !modules.is_empty();
-                module_transfer::write(&mut writer.target, &modules)?;
-                write(&contents, &definitions, &indexes, &mut writer)?;
-                compare(&contents, &mut writer, &mut databases, environment)?;
-                if options.compares_values {
-                    uncompared = compare_values(&contents, &mut writer)?;
-                }
-                definitions.write_users(&mut writer.target)?;
+    let sent = check(&contents, &mut definitions, &mut writer, first_slot, options).and_then(|mut databases| {
+        let catalogs = (definitions.indexes.catalog(), &Catalog::default());
+        let indexes = index_transfer::plan(&mut writer.target, catalogs, existing, &mut definitions.left_out)?;
+        let modules = module_transfer::plan(
+            &mut writer.target,
+            &definitions.modules,
+            existing == ExistingKeyPolicy::Keep,
+            &mut definitions.left_out,
+        )?;
+        leftovers::remove(&mut writer, options.is_dry_run)?;
+        if !options.is_dry_run {
+            writer.has_begun |= !modules.is_empty();
+            module_transfer::write(&mut writer.target, &modules)?;
+            write(&contents, &definitions, &indexes, &mut writer)?;
+            compare(&contents, &mut writer, &mut databases, environment)?;
+            if options.compares_values {
+                uncompared = compare_values(&contents, &mut writer)?;
             }
-            Ok(databases)
-        });
+            definitions.write_users(&mut writer.target)?;
+        }
+        Ok(databases)
+    });
     Ok(Summary {
         databases: sent.map_err(|why| writer.failure(&why, &options.how_to_repeat()))?,
         source_masters: None,
@@ -133,10 +135,10 @@ fn check(
     definitions: &mut Definitions,
     Writer { target, existing, .. }: &mut Writer<'_>,
     first_slot: Slot,
-    is_dry_run: bool,
+    &SendOptions { users, is_dry_run, .. }: &SendOptions,
 ) -> Result<BTreeMap<u8, DatabaseCounts>, String> {
     let has_all_keys = target.check_writable(first_slot)?;
-    definitions.plan_users(target, *existing != ExistingKeyPolicy::Keep, UserCopy::Required)?;
+    definitions.plan_users(target, *existing != ExistingKeyPolicy::Keep, users)?;
     let mut databases = BTreeMap::new();
     for (&database, &source) in &contents.counts {
         databases.insert(

@@ -10,7 +10,7 @@ use crate::remote::target::Target;
 
 const DEFAULT_USER: &[u8] = b"default";
 
-/// What a copy does about the users of a running source.
+/// What a copy does about the users of its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UserCopy {
     /// The copy fails unless it can copy the users.
@@ -20,6 +20,8 @@ pub enum UserCopy {
     IfPossible,
     /// The copy does not read the users.
     Skipped,
+    /// As `Required`. The target's users also get the rules of the source, and those that the source lacks are deleted.
+    Mirrored,
 }
 
 /// The rules of each user, by name, as the server has written them.
@@ -141,19 +143,12 @@ impl UserRules {
         Ok(())
     }
 
-    /// Returns a warning if the target has users that the source lacks, apart from the copy's own login. They may
-    /// have been deleted in the source. Call it BEFORE [`Self::plan`].
-    pub(crate) fn warn_of_surplus(&self, target: &mut Target<'_>) -> Result<Option<String>, String> {
+    /// The users that only the target has, apart from `default` and the copy's own login. They may have been deleted in
+    /// the source. Call it BEFORE [`Self::plan`].
+    pub(crate) fn surplus(&self, target: &mut Target<'_>) -> Result<Vec<Vec<u8>>, String> {
         let own = login(target);
         let is_surplus = |name: &Vec<u8>| !self.0.contains_key(name) && *name != own && name != DEFAULT_USER;
-        let surplus = Self::list(target.any_link()?)?.0.into_keys().filter(is_surplus);
-        let names: Vec<String> = surplus.map(|name| name.escape_ascii().to_string()).collect();
-        Ok((!names.is_empty()).then(|| {
-            format!(
-                "the source lacks these users, who can still log in to the target: {}. ACL DELUSER removes them",
-                names.join(" ")
-            )
-        }))
+        Ok(Self::list(target.any_link()?)?.0.into_keys().filter(is_surplus).collect())
     }
 
     /// Creates the users on all masters of the target. This may invalidate the copy's own login, so the copy's user

@@ -179,12 +179,15 @@ pub struct RestoreArguments {
     /// Restore no users, so that those of the running target or of the node's files apply
     #[arg(long, conflicts_with = "files")]
     pub skip_users: bool,
+    /// Also delete the users that only the running target has, apart from `default` and your login
+    #[arg(long, conflicts_with_all = ["skip_users", "keep_existing", "dir", "config", "files"])]
+    pub mirror_users: bool,
     /// Restore even if slots or keys are missing, and list what is missing
     #[arg(long)]
     pub allow_partial: bool,
     /// Flags for `cairn-server --restore`
     #[arg(last = true, hide = true)]
-    #[arg(conflicts_with_all = ["store", "at", "backup", "into", "slots", "dir", "config", "shard", "files", "replace", "keep_existing", "skip_users", "allow_partial"])]
+    #[arg(conflicts_with_all = ["store", "at", "backup", "into", "slots", "dir", "config", "shard", "files", "replace", "keep_existing", "skip_users", "mirror_users", "allow_partial"])]
     pub further: Vec<String>,
 }
 
@@ -233,6 +236,10 @@ pub struct ImportArguments {
     /// Leave the users of the running target as they are
     #[arg(long)]
     pub skip_users: bool,
+    /// Give the target the users of a running source, with their passwords, and delete its other users. Your login at
+    /// the target stays
+    #[arg(long, conflicts_with = "skip_users")]
+    pub mirror_users: bool,
     /// Log in to the source as this user
     #[arg(long, env = "CAIRNADMIN_SOURCE_USER", value_name = "USER")]
     pub source_user: Option<String>,
@@ -249,7 +256,7 @@ pub struct ImportArguments {
     #[arg(long, value_name = "FILE", requires = "source_cert")]
     pub source_key: Option<PathBuf>,
     /// Flags for `cairn-server --import`
-    #[arg(last = true, hide = true, conflicts_with_all = ["into", "keep_existing", "mirror", "allow_partial", "follow", "skip_unsupported", "skip_users"])]
+    #[arg(last = true, hide = true, conflicts_with_all = ["into", "keep_existing", "mirror", "allow_partial", "follow", "skip_unsupported", "skip_users", "mirror_users"])]
     pub further: Vec<String>,
 }
 
@@ -262,7 +269,8 @@ impl ImportArguments {
             || self.allow_partial
             || self.follow
             || self.skip_unsupported
-            || self.skip_users;
+            || self.skip_users
+            || self.mirror_users;
         let has_login = self.source_user.is_some() || self.source_password.is_some();
         let has_tls = self.source_cacert.is_some() || self.source_cert.is_some();
         let is_plain_url = matches!(&self.sources[..], [url] if url.starts_with("redis://"));

@@ -78,9 +78,13 @@ pub(crate) fn import(
     let mut warnings = Vec::new();
     let (name, copied) = match source {
         Source::Files { .. } if follows || mirror => bail!("--follow and --mirror need a running server, not a file"),
+        Source::Files { .. } if arguments.mirror_users => {
+            bail!("--mirror-users needs a running server: a file has no users")
+        }
         Source::Files { files, may_be_truncated } => {
             let options = SendOptions {
                 existing,
+                users: UserCopy::Required,
                 slots: slot::SlotSet::all(),
                 is_direct: false,
                 may_be_truncated,

@@ -65,7 +65,11 @@ fn run(job: Job, JobContext { cairn, is_forced, .. }: JobContext, terminal: &Ter
             backups::restore(&arguments, destination, terminal)
         }
         Job::Import(arguments) => {
-            let users = if arguments.skip_users { UserCopy::Skipped } else { UserCopy::Required };
+            let users = match (arguments.skip_users, arguments.mirror_users) {
+                (true, _) => UserCopy::Skipped,
+                (_, true) => UserCopy::Mirrored,
+                _ => UserCopy::Required,
+            };
             let source = import_job::Source::of(&arguments)?;
             import_job::import(&arguments, source, &cairn(connector::COPY_TIMEOUT)?, users, terminal)
         }

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use admin::cli::RestoreArguments;
 use anyhow::{Context as _, anyhow, bail};
 use backup::{Backup, Catalog, Selected, Selection, Store, UsersAt, format_timestamp, parse_timestamp};
-use import::{Definitions, Endpoint, Environment as _, Report, SendOptions};
+use import::{Definitions, Endpoint, Environment as _, Report, SendOptions, UserCopy};
 use node::config::{Settings, Users};
 use raft::LogId;
 use slot::{Slot, SlotSet};
@@ -307,6 +307,7 @@ impl Restore<'_> {
         let of_master = |range: &RangeInclusive<u16>| range.clone().filter_map(Slot::new).collect();
         let options = SendOptions {
             existing,
+            users: if self.arguments.mirror_users { UserCopy::Mirrored } else { UserCopy::Required },
             slots: slots.map_or_else(|| self.slots.clone(), of_master),
             is_direct: slots.is_some(),
             may_be_truncated: false,
