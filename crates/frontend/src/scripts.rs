@@ -17,7 +17,7 @@ pub(crate) struct NodeScripts {
     pub(crate) threads: Spawner,
     /// Reads the files of modules.
     pub(crate) read_file: ReadFile,
-    /// The node compiles one module at a time.
+    /// The node compiles one module or function library at a time.
     pub(crate) compiling: tokio::sync::Semaphore,
     /// Read-only scripts and those across shards first run with a share of the memory for scripts. One that needs more
     /// runs again with this permit, and with all of that memory.

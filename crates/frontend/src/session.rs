@@ -77,7 +77,7 @@ pub(crate) use replication::wait::{NO_APPENDONLY, write_count};
 use routing::Routing;
 pub(crate) use scripts::NOT_YET as SCRIPTS_NOT_YET;
 use scripts::ScriptState;
-pub(crate) use scripts::functions::FunctionChange;
+pub(crate) use scripts::functions::{FunctionChange, FunctionRequest};
 pub(crate) use server::cluster::ClusterWork;
 pub(crate) use server::config::config_set_by_leader;
 pub(crate) use server::diagnostics::configure_stats;

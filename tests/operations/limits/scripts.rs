@@ -64,6 +64,23 @@ fn slow_scripts_at_the_same_time() {
     (0..16).for_each(|_| assert!(next_reply().is_error("ERR Script killed")));
 }
 
+#[test]
+fn libraries_that_loop_delay_no_other_client() {
+    let server = Server::start(&["--io-threads", "1"]);
+    let (mut other, mut loaders) = (server.client(), Vec::from([(); 64].map(|()| server.client())));
+    for loader in &mut loaders {
+        loader.set_timeout(Duration::from_millis(1));
+        let code = b"#!lua name=endless\nwhile true do end";
+        loader.send(&wire::encode(&[b"FUNCTION", b"LOAD", code])).expect("the server reads");
+    }
+    let first = |(at, loader): (usize, &mut Client)| Some((at, loader.reply().ok()?));
+    let (at, refusal) = wait_for("a reply", || loaders.iter_mut().enumerate().find_map(first));
+    assert!(refusal.text().ends_with("FUNCTION LOAD timeout"), "{refusal:?}");
+    loaders.remove(at);
+    assert_eq!(other.run("PING").text(), "PONG");
+    assert!(loaders.iter_mut().any(|loader| loader.reply().is_err()), "PING has waited for all libraries");
+}
+
 /// Past this limit the script runs on, and only its records are missing.
 #[test]
 fn commands_of_a_script_that_are_recorded() {

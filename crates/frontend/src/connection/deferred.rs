@@ -66,7 +66,10 @@ impl Connection {
             }
             Deferred::IndexChange(raw) => Box::pin(self.change_indexes(&raw)).await,
             Deferred::Migrate(migration) => self.migrate(&migration).await,
-            Deferred::Functions(change) => self.change_functions(&change).await,
+            Deferred::Functions(request) => match request.load(&self.io.node, &self.session.replica).await {
+                Ok(change) => self.change_functions(&change).await,
+                Err(why) => self.exchange.reply.error(why),
+            },
             Deferred::FailedLogin(delay) => {
                 let mailbox = Rc::clone(&self.mailbox);
                 let _ = mailbox.unless_closed(tokio::time::sleep(delay)).await;

@@ -26,7 +26,7 @@ use super::modules::ModuleChange;
 use super::scripts::slow::SlowScript;
 use super::server::config::ConfigChange;
 use super::transaction::Transaction;
-use super::{BlockingCommand, ClusterWork, FunctionChange, SyncRequest};
+use super::{BlockingCommand, ClusterWork, FunctionRequest, SyncRequest};
 use crate::persistence::save_status::RunningSave;
 use crate::proxy::transaction::step::Step;
 use crate::replication::wait::WaitCall;
@@ -139,7 +139,7 @@ pub(crate) enum Deferred {
     /// A script that only reads and is too slow to run on the connection's thread.
     Script(Box<SlowScript>),
     /// FUNCTION LOAD, DELETE, FLUSH and RESTORE.
-    Functions(Box<FunctionChange>),
+    Functions(FunctionRequest),
     /// A query that is too slow to run on the connection's thread.
     Query(Box<SlowQuery>),
     /// The same for any other read.

@@ -3,13 +3,39 @@
 
 use commands::ScriptCommand;
 use raft::Clock;
-use resp::{Arguments, ErrorLine, Reply};
+use resp::{ArgumentRanges, Arguments, ErrorLine, Reply, parse_stored};
 use shard::{Functions, Libraries, Library, Replica, RestorePolicy};
 
 use super::check_flush;
 use crate::functions::current_functions;
 use crate::service::Service;
 use crate::session::{Deferred, Next};
+
+/// A FUNCTION command that changes the libraries, as the client has sent it.
+pub(crate) struct FunctionRequest {
+    command: ScriptCommand,
+    raw: Vec<u8>,
+}
+
+impl FunctionRequest {
+    /// Parses the command. The code of a library may run for a while, so it gets a thread of its own.
+    pub(crate) async fn load(self, node: &Service, replica: &Replica) -> Result<FunctionChange, ErrorLine> {
+        let runs_code = matches!(self.command, ScriptCommand::FunctionLoad | ScriptCommand::FunctionRestore);
+        let parse = move |free_bytes| {
+            let mut ranges = ArgumentRanges::default();
+            let arguments = parse_stored(&self.raw, &mut ranges).expect("it was a command that decoded");
+            FunctionChange::parse(self.command, arguments, free_bytes)
+        };
+        if !runs_code {
+            return parse(0);
+        }
+        let _permit = node.scripts.compiling.acquire().await.expect("the semaphore is never closed");
+        let free_bytes = replica.shard.headroom.free_bytes();
+        let no_thread = |why| ErrorLine::err(format!("no thread could be started for the library: {why}"));
+        let parsed = node.queries.run_on_thread(move || (parse(free_bytes), ())).await.map_err(no_thread)?;
+        parsed.ok_or("ERR the node is stopping")?
+    }
+}
 
 /// A change of the libraries.
 pub(crate) enum FunctionChange {
@@ -162,10 +188,7 @@ pub(super) fn about_functions(
         (ScriptCommand::FunctionDump, Ok(functions)) => reply.bulk(functions.dump_libraries()),
         (ScriptCommand::FunctionStats, functions) => function_stats(node, &functions.unwrap_or_default(), reply),
         (ScriptCommand::FunctionList | ScriptCommand::FunctionDump, Err(why)) => reply.error(why),
-        _ => match FunctionChange::parse(command, arguments, replica.shard.headroom.free_bytes()) {
-            Ok(change) => return Next::Deferred(Deferred::Functions(Box::new(change))),
-            Err(why) => reply.error(why),
-        },
+        _ => return Next::Deferred(Deferred::Functions(FunctionRequest { command, raw: arguments.raw().to_vec() })),
     }
     Next::Command
 }
