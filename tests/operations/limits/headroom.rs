@@ -316,7 +316,13 @@ fn the_leaders_of_a_cluster_do_not_each_admit_the_whole_headroom() {
     for (key, client) in &mut clients {
         assert_eq!(client.call(&[b"SET", format!("{{{key}}}").as_bytes(), &vec![1; MIB as usize]]), Value::ok());
     }
-    let headroom_mib = nodes.list.iter().map(|node| number(node, "cairn_shard_headroom_bytes") / MIB).min().unwrap();
+    // The nodes have different headrooms. Each leader knows the smallest one once its followers have reported.
+    let headroom_mib = wait_for("leaders that agree on the headroom", || {
+        let mut seen: Vec<u64> =
+            nodes.list.iter().map(|node| number(node, "cairn_shard_headroom_bytes") / MIB).collect();
+        seen.sort_unstable();
+        (seen[0] >= 12 && seen[2] * 4 <= seen[0] * 5).then_some(seen[0])
+    });
     let script = format!("for i = 1, {} do redis.call('copy', KEYS[1], KEYS[1] .. i) end", headroom_mib * 2 / 3);
     for (key, client) in &mut clients {
         client.send(&encode(&[b"EVAL", script.as_bytes(), b"1", format!("{{{key}}}").as_bytes()])).unwrap();

@@ -21,6 +21,10 @@ pub(super) async fn reconcile_shard(reconciler: Reconciler, shard: ShardId, repl
     // The last term in which this replica has made sure that it knows the newest topology.
     let mut caught_up_term = 0;
     while checks.next().await {
+        // A follower records this too, because it admits writes as soon as it leads.
+        cluster
+            .topology()
+            .inspect(|topology| replica.shard.headroom.record_sharers(topology.shards_per_node_max(shard)));
         if reconciler.node.is_interim_leader(group.id()) {
             change_members_as_interim(&reconciler, shard, &replica, &group).await;
         }

@@ -45,11 +45,6 @@ pub(crate) fn free_memory(node: &ControlPlane) -> Answer {
 /// taking writes.
 pub(crate) async fn poll(node: &ControlPlane, transport: &PeerTransport, timeout: Duration) -> bool {
     let replicas = node.replicas();
-    if let Some(topology) = node.cluster().and_then(|cluster| cluster.topology()) {
-        for (replica, group) in replicas.iter().filter_map(|replica| Some((replica, replica.group()?))) {
-            replica.shard.headroom.record_sharers(topology.shards_per_node_max(topology::ShardId(group.id().0)));
-        }
-    }
     let mut polls = ConcurrentRequests::new(replicas.iter().map(|replica| poll_voters(replica, transport, timeout)));
     let mut is_urgent = false;
     while let Some(is_tight) = polls.next().await {
