@@ -37,8 +37,10 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(50);
 ///
 /// # Panics
 /// If it returns none within [`TIMEOUT`]. The message names `what` was awaited.
+#[track_caller]
 pub(crate) fn wait_for<T>(what: &str, condition: impl FnMut() -> Option<T>) -> T {
-    wait_within(TIMEOUT, condition).unwrap_or_else(|| panic!("waited {TIMEOUT:?} in vain for {what}"))
+    let Some(value) = wait_within(TIMEOUT, condition) else { panic!("waited {TIMEOUT:?} in vain for {what}") };
+    value
 }
 
 /// Checks a condition again and again until it returns a value or the timeout has passed.

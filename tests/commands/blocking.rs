@@ -34,12 +34,18 @@ fn clients_wait_and_are_served_as_in_valkey() {
 }
 
 /// A blocked client.
+#[track_caller]
 pub(crate) fn waiting(port: u16, words: &[&[u8]]) -> Client {
     let mut control = Client::connect(port);
     let before = waiting_clients(&mut control);
     let mut client = Client::connect(port);
     client.send(&wire::encode(words)).expect("it is connected");
-    wait_for("a client that waits", || (waiting_clients(&mut control) > before).then_some(()));
+    if crate::harness::wait_within(crate::harness::TIMEOUT, || (waiting_clients(&mut control) > before).then_some(()))
+        .is_none()
+    {
+        client.set_timeout(std::time::Duration::from_secs(1));
+        panic!("{} does not wait beside {before} others: {:?}", words.join(&b' ').escape_ascii(), client.reply());
+    }
     client
 }
 
