@@ -180,7 +180,7 @@ impl Group {
                 may_vote: may_vote.subscribe(),
                 declines_leadership: AtomicBool::new(false),
                 holds_lost_writes: AtomicBool::new(false),
-                led_alone_at: Arc::new(AtomicU64::new(u64::MAX)),
+                led_alone_at: AtomicU64::new(u64::MAX),
                 log: log_state.clone(),
                 heartbeat_disk_wait: config.heartbeat_disk_wait(),
                 receiving: Mutex::new(None),
@@ -209,13 +209,11 @@ impl Group {
         raft.run();
         group.spawn(group.clone().run_timers());
         let observer = Observer {
-            raft,
-            led_alone_at: group.inner.server.led_alone_at.clone(),
+            server: group.inner.server.clone(),
             config: group.inner.config.clone(),
             clock,
             lease,
             progress,
-            log: group.inner.log.clone(),
             store: group.inner.store.clone(),
             status,
             clocks: ClockPair::new(),

@@ -6,17 +6,15 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
-use openraft::{AsyncRuntime, Instant, Raft, ServerState};
+use openraft::{AsyncRuntime, Instant, ServerState};
 use tokio::sync::watch;
 
-use crate::bindings::log::LogState;
 use crate::bindings::runtime::{LocalInstant, SeededRuntime};
-use crate::bindings::state::StateMachineAdapter;
 use crate::bindings::types::{Types, log_id};
 use crate::clock::Clock;
 use crate::config::GroupConfig;
@@ -27,6 +25,7 @@ use crate::ids::{LogId, ReplicaId};
 use crate::lease::Lease;
 use crate::log_store::LogStore as _;
 use crate::member::next_voters;
+use crate::protocol::serve::Server;
 use crate::status::{Role, Status};
 
 /// If the lease clock and openraft's clock drift apart by more than this between two checks, the machine was suspended.
@@ -37,14 +36,11 @@ const WALL_JUMP_MAX_MS: u64 = 20;
 
 /// The task that watches openraft for one Raft group, and publishes the group's status and lease.
 pub(crate) struct Observer {
-    pub(crate) raft: Raft<Types, StateMachineAdapter>,
-    /// See [`crate::protocol::serve::Server::led_alone_at`].
-    pub(crate) led_alone_at: Arc<AtomicU64>,
+    pub(crate) server: Arc<Server>,
     pub(crate) config: GroupConfig,
     pub(crate) clock: DynClock,
     pub(crate) lease: Arc<Lease>,
     pub(crate) progress: Arc<Progress>,
-    pub(crate) log: Arc<LogState>,
     pub(crate) store: DynLogStore,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) clocks: ClockPair,
@@ -114,7 +110,7 @@ impl ClockPair {
 impl Observer {
     /// Runs until openraft stops.
     pub(crate) async fn run(mut self) {
-        let mut server = self.raft.server_metrics();
+        let mut server = self.server.raft.server_metrics();
         loop {
             let is_busy = self.observe().await;
             let next_check = match (self.status.borrow().leads(), is_busy) {
@@ -129,14 +125,14 @@ impl Observer {
                 () = self.progress.changed.notified() => true,
                 () = next_check => true,
             };
-            if !alive || self.raft.metrics().borrow_watched().running_state.is_err() {
+            if !alive || self.server.raft.metrics().borrow_watched().running_state.is_err() {
                 return self.stopped();
             }
         }
     }
 
     fn stopped(&self) {
-        let why = match &self.raft.metrics().borrow_watched().running_state {
+        let why = match &self.server.raft.metrics().borrow_watched().running_state {
             Ok(()) => "stopped".to_owned(),
             Err(fatal) => fatal.to_string(),
         };
@@ -150,17 +146,17 @@ impl Observer {
     /// Publishes the status and the lease. Returns whether the status has changed.
     async fn observe(&mut self) -> bool {
         // Clone the metrics, because the watch channel's read guards must not live across an await.
-        let server = self.raft.server_metrics().borrow_watched().clone();
-        let data = self.raft.data_metrics().borrow_watched().clone();
+        let server = self.server.raft.server_metrics().borrow_watched().clone();
+        let data = self.server.raft.data_metrics().borrow_watched().clone();
         let status = self.status(&server, &data);
         if status.leads_alone() {
-            self.led_alone_at.store(status.membership_index, Ordering::Relaxed);
+            self.server.led_alone_at.store(status.membership_index, Ordering::Relaxed);
         }
         let until_ns = self.lease_until_ns(&status, &data);
         self.lease.publish(status.term, until_ns);
         let changed = *self.status.borrow() != status;
         if let Some(index) = releasable(&status, !changed) {
-            self.log.release(index);
+            self.server.log.release(index);
         }
         let purge = self.purgeable(&status).max(self.replace_damaged_files(&status));
         if changed {
@@ -168,10 +164,10 @@ impl Observer {
         }
         // Ignore the results of the two triggers below: they fail only when the group is stopping.
         if self.progress.should_snapshot() {
-            let _ = self.raft.trigger().snapshot().await;
+            let _ = self.server.raft.trigger().snapshot().await;
         }
         if let Some(upto) = purge {
-            let _ = self.raft.trigger().purge_log(upto).await;
+            let _ = self.server.raft.trigger().purge_log(upto).await;
         }
         changed
     }
@@ -191,7 +187,7 @@ impl Observer {
             membership_index: server.membership_config.log_id().as_ref().map_or(0, |id| id.index),
             membership_term: server.membership_config.log_id().as_ref().map_or(0, |id| id.leader_id.term),
             is_membership_committed: server.membership_config == server.committed_membership_config,
-            last: self.log.last(),
+            last: self.server.log.last(),
             committed: data.local_committed.as_ref().map(log_id),
             applied: self.progress.applied(),
             snapshot: data.snapshot.as_ref().map(log_id),
@@ -249,7 +245,7 @@ impl Observer {
             return None;
         }
         let upto = index(status.snapshot).filter(|upto| damage.log_index <= Some(*upto))?;
-        self.log.release(upto);
+        self.server.log.release(upto);
         Some(upto)
     }
 
@@ -260,7 +256,7 @@ impl Observer {
         let bytes_max = self.progress.retention_bytes(self.config.retention_bytes);
         let expired = self.retention.advance(applied, bytes_max, LocalInstant::now());
         let unneeded = held_by_all(status).map_or(u64::MAX, |held| held.max(expired));
-        let upto = status.snapshot?.index.min(self.log.tail_first().checked_sub(1)?).min(unneeded);
+        let upto = status.snapshot?.index.min(self.server.log.tail_first().checked_sub(1)?).min(unneeded);
         let purged = status.purged.map(|LogId { index, .. }| index);
         (Some(upto) > purged).then_some(upto)
     }

@@ -60,7 +60,7 @@ pub(crate) struct Server {
     /// See [`crate::Group::holds_lost_writes`].
     pub(crate) holds_lost_writes: AtomicBool,
     /// The index of the last membership under which this replica has led as the only voter since its start.
-    pub(crate) led_alone_at: Arc<AtomicU64>,
+    pub(crate) led_alone_at: AtomicU64,
     pub(crate) log: Arc<LogState>,
     /// How long the answer to a heartbeat may wait for the disk.
     pub(crate) heartbeat_disk_wait: Duration,
