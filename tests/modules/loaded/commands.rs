@@ -102,3 +102,16 @@ fn acl_rules_and_the_audit_log_apply_to_its_commands() {
         fs::read_to_string(&audit).ok()?.lines().any(is_recorded).then_some(())
     });
 }
+
+#[test]
+#[ignore = "needs clang"]
+fn a_module_calls_commands_by_the_names_that_clients_use() {
+    let renames = ["--rename-command", "DEL", "", "--rename-command", "GET", "FETCH"];
+    let (module, server) = (Built::of("api"), Server::start(&[&ENABLED[..], &renames].concat()));
+    let client = &mut server.client();
+    run_all(client, &[&format!("MODULE LOAD {}", module.path), "SET a 1"]);
+    for line in ["API.CALL v DEL a", "API.CALL v GET a", "EVAL return(redis.call('api.call','v','del','a')) 0"] {
+        refuses(client, line, "renamed or disabled");
+    }
+    assert_eq!(client.run("API.CALL v FETCH a").elements().last(), Some(&Value::bulk("1")));
+}

@@ -359,6 +359,14 @@ impl RuledHost for ScriptHost<'_, '_> {
     fn seed(&self) -> u64 {
         self.seed
     }
+
+    fn original_name<'a>(&mut self, name: &'a [u8]) -> Result<Option<&'a [u8]>, Halt> {
+        let original =
+            self.evaluation.shard.observed.renames.get().map_or(Some(name), |renames| renames.original_name(name));
+        // After a dry run, every replica runs the module with the original names.
+        let is_renamed_in_dry_run = self.evaluation.is_dry_run() && original != Some(name);
+        self.halt_for(is_renamed_in_dry_run.then_some(RENAMED_IN_DRY_RUN)).map(|()| original)
+    }
 }
 
 impl Host for ScriptHost<'_, '_> {

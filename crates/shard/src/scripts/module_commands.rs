@@ -11,6 +11,7 @@ use resp::{Arguments, ErrorLine, Reply};
 use scripting::{Halt, Host};
 use wasm_modules::{Halted, LogLevel, Run, Stop};
 
+use super::renaming::with_name;
 use super::rules::ScriptRules;
 
 /// How many commands of modules may be running inside each other.
@@ -25,6 +26,9 @@ pub(crate) trait RuledHost: Host {
 
     /// The seed for the script's random choices.
     fn seed(&self) -> u64;
+
+    /// The command that has this name after `rename-command`; `None` if it is disabled or has another name now.
+    fn original_name<'a>(&mut self, name: &'a [u8]) -> Result<Option<&'a [u8]>, Halt>;
 }
 
 /// Runs a command that [`ScriptRules`] has resolved to a loaded module, and writes its reply.
@@ -73,8 +77,16 @@ impl<H> ModuleHost<'_, H> {
 
 impl<H: RuledHost> wasm_modules::Host for ModuleHost<'_, H> {
     fn call(&mut self, command: Arguments<'_>, reply: &mut Reply) -> Result<(), Halted> {
-        let halt = self.host.call(command, reply).err();
-        self.halt_if(halt)
+        let called = self.host.original_name(command.name()).and_then(|original| match original {
+            Some(original) => with_name(original, command, |command| self.host.call(command, reply)),
+            None => {
+                let name = command.name().escape_ascii();
+                self.host
+                    .rules()
+                    .refuse(ErrorLine::err(format!("a module calls '{name}', which is renamed or disabled")), reply)
+            }
+        });
+        self.halt_if(called.err())
     }
 
     fn poll(&mut self) -> Result<(), Halted> {

@@ -207,6 +207,10 @@ impl RuledHost for ReadHost<'_> {
     fn seed(&self) -> u64 {
         self.asked.seed
     }
+
+    fn original_name<'a>(&mut self, name: &'a [u8]) -> Result<Option<&'a [u8]>, Halt> {
+        Ok(self.asked.renames.original_name(name))
+    }
 }
 
 impl Host for ReadHost<'_> {

@@ -24,7 +24,7 @@ impl<'a> RenamingHost<'a> {
 }
 
 /// Calls `with` for the command under another name.
-fn with_name<T>(name: &[u8], command: Arguments<'_>, with: impl FnOnce(Arguments<'_>) -> T) -> T {
+pub(super) fn with_name<T>(name: &[u8], command: Arguments<'_>, with: impl FnOnce(Arguments<'_>) -> T) -> T {
     if name == command.name() {
         return with(command);
     }

@@ -338,6 +338,10 @@ impl RuledHost for ApplyHost<'_, '_> {
     fn seed(&self) -> u64 {
         self.context.seed
     }
+
+    fn original_name<'a>(&mut self, name: &'a [u8]) -> Result<Option<&'a [u8]>, Halt> {
+        Ok(Some(name))
+    }
 }
 
 impl Host for ApplyHost<'_, '_> {
