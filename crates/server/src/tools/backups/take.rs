@@ -67,6 +67,7 @@ pub(crate) fn take(arguments: &BackupArguments, from: Endpoint, terminal: &Termi
         match job.follow(&mut running, directory) {
             Ok(Some(next)) => running = next,
             Ok(None) => break,
+            Err(why) if !running.saved.path.exists() => bail!("{why:#}. {} is gone", running.saved.path.display()),
             Err(why) => {
                 // The store should get the last seconds too, but the first error is the one to report.
                 if let Err(unsent) = job.finish(&running.saved) {
