@@ -7,4 +7,4 @@ mod large_values;
 mod live_directory_copy;
 mod power_cut;
 mod restart;
-mod stale_directory;
+pub(crate) mod stale_directory;

@@ -19,7 +19,7 @@ const OLDER: &str = "the data directory is an older copy";
 /// What it logs when its replica is replaced.
 const RENEWED: &str = "a fresh replica replaces it";
 
-fn copy_tree(from: &Path, to: &Path) {
+pub(crate) fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("the test's directory is writable");
     for entry in fs::read_dir(from).expect("a directory").map(|entry| entry.expect("a file of it")) {
         let target = to.join(entry.file_name());

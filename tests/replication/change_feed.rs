@@ -1,11 +1,15 @@
 //! Cairn as the master of stock servers: full syncs, changes, partial resyncs, redis-cli, and feed consumers that do
 //! not read.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
+
+use crate::durability::stale_directory::copy_tree;
 use crate::harness::load::Load;
 use crate::harness::server::{POWER_CUT, info};
 use crate::harness::tools::Valkey;
 use crate::harness::trio::Trio;
-use crate::harness::{Client, Directory, Server, Value, outside_program, wait_for};
+use crate::harness::{Client, Directory, Server, TIMEOUT, Value, outside_program, wait_for, wire};
 use crate::replication::replicaof::contents;
 
 const DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
@@ -167,4 +171,50 @@ fn a_replica_that_has_more_than_the_shard_gets_a_full_copy() {
     fill(&mut here, &["SET other 1", "RPUSH other-list a b c d e f"]);
     await_equal(&mut here, &mut there);
     assert_eq!((there.run("EXISTS lost"), info(&mut here, "sync_partial_ok")), (here.run("EXISTS lost"), "0".into()));
+}
+
+/// Sends PSYNC as a consumer that has read this feed up to this offset. Returns the words of the answer.
+fn resume(server: &Server, [id, offset]: &[String; 2]) -> Vec<String> {
+    let mut consumer = TcpStream::connect(wire::local(server.port)).expect("the server listens");
+    consumer.set_read_timeout(Some(TIMEOUT)).expect("a positive time");
+    let next = offset.parse::<u64>().expect("a number") + 1;
+    write!(consumer, "REPLCONF capa psync2\r\nPSYNC {id} {next}\r\n").expect("the server reads");
+    let mut lines = BufReader::new(consumer).lines().map(|line| line.expect("an answer"));
+    // An empty line is a keepalive.
+    let answer = lines.find(|line| !line.is_empty() && line != "+OK").expect("an answer");
+    answer.trim_start_matches('+').split(' ').map(str::to_owned).collect()
+}
+
+#[test]
+fn a_consumer_resumes_after_a_restart_but_not_in_another_history() {
+    let mut server = Server::start(&["--repl-ping-replica-period", "3600"]);
+    let position = |server: &Server| ["cairn_feed_id", "cairn_feed_offset"].map(|name| server.info(name));
+    let write = |server: &Server, line| (0..20).for_each(|_| fill(&mut server.client(), &[line]));
+    let restart = |server: &mut Server| {
+        let former = server.info("cairn_feed_id");
+        server.kill();
+        server.restart();
+        wait_for("another id", || (server.info("cairn_feed_id") != former).then_some(()));
+    };
+    assert_eq!(resume(&server, &["?".into(), "0".into()])[0], "FULLRESYNC");
+    write(&server, "INCR early");
+    let early = position(&server);
+    // The node cannot tell this copy from its original, as with the snapshot of a volume.
+    server.process().stop();
+    let (data, copy) = (server.directory().join("data"), server.directory().join("copy"));
+    copy_tree(&data, &copy);
+    std::fs::remove_file(copy.join("origin")).expect("the node has written it");
+    server.process().signal(rustix::process::Signal::CONT);
+    write(&server, "INCR lost");
+    let lost = position(&server);
+
+    restart(&mut server);
+    assert_eq!(resume(&server, &lost), ["CONTINUE".to_owned(), server.info("cairn_feed_id")]);
+
+    server.kill();
+    std::fs::remove_dir_all(&data).and_then(|()| std::fs::rename(copy, data)).expect("they are the test's");
+    server.restart();
+    ["INCR fork", "INCR more"].into_iter().for_each(|line| write(&server, line));
+    assert_eq!(resume(&server, &lost)[0], "FULLRESYNC");
+    assert_eq!(resume(&server, &early)[0], "CONTINUE");
 }

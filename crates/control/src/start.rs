@@ -13,7 +13,7 @@ use crate::failover::{profile_exchange, promotion, sentinels};
 use crate::identity::single_process;
 use crate::peer::addresses::PeerTransport;
 use crate::peer::listener_addresses;
-use crate::propagation::{shared_settings, users};
+use crate::propagation::{feed, shared_settings, users};
 use crate::proxy_only::{answer, follow};
 use crate::pubsub::streams;
 use crate::quarantine::witness;
@@ -86,6 +86,7 @@ async fn run_replica(node: &Arc<ControlPlane>, log_store: DynLogStore, transport
     tasks::spawn(guard_process(Arc::clone(node), group.status()));
     tasks::spawn(shard::seal_batches(Arc::clone(node), Arc::clone(&home), group.clone()));
     tasks::spawn(witness::track_acknowledgements(Arc::clone(node), group.clone()));
+    tasks::spawn(feed::fork_at_cold_start(Arc::clone(node), Arc::clone(&home), group.clone()));
     tasks::spawn(crate::check::run(Arc::clone(node), Arc::clone(&home), group.clone()));
     tasks::spawn(promotion::leave_interim(Arc::clone(node), Arc::clone(&home), group.clone()));
     tasks::spawn(bootstrap::admit_newcomers(group.clone(), node.single_shard.take_newcomers()));

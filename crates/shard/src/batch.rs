@@ -32,6 +32,7 @@ use crate::entry::{
     self, EntryKind, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, Item, REQUESTS_FORMAT, SCRIPTS_FORMAT,
     SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, TRANSACTIONS_FORMAT, USERS_FORMAT,
 };
+use crate::feed::FeedChange;
 use crate::import::Import;
 use crate::inbox::{Delivery, Route};
 use crate::state::fence::{self, FencedSlots};
@@ -181,6 +182,8 @@ pub(crate) struct Batch {
     pub(crate) allows_v2: bool,
     /// The same for [`entry::CORRECTIONS_FORMAT`].
     pub(crate) allows_corrections: bool,
+    /// The batch holds a [`FeedChange::Fork`].
+    forks_feed: bool,
     /// How many databases the batch's scripts may use. Set at sealing.
     pub(crate) databases: u8,
     /// The commands belong to no run, so apply runs them as on a follower.
@@ -273,8 +276,9 @@ impl Batch {
     }
 
     /// Builds a batch that records that the change feed has a consumer. No client gets a reply.
-    pub(crate) fn of_feed(words: &[String], now_ns: u64) -> Self {
-        Self { kind: EntryKind::Feed, ..Self::of_step(&[], words, 0, now_ns) }
+    pub(crate) fn of_feed(change: FeedChange, id: &str, idle_timeout_ms: u64, now_ns: u64) -> Self {
+        let (words, forks_feed) = (change.to_words(id, idle_timeout_ms), matches!(change, FeedChange::Fork(_)));
+        Self { kind: EntryKind::Feed, forks_feed, ..Self::of_step(&[], &words, 0, now_ns) }
     }
 
     /// Builds a batch that begins or ends a check. No client gets a reply.
@@ -451,6 +455,7 @@ impl Batch {
             EntryKind::Commands if self.wants_v2 && self.allows_v2 => SEMANTICS_FORMAT,
             EntryKind::Import => IMPORT_FORMAT,
             EntryKind::SlotMigrations => SLOT_MIGRATION_FORMAT,
+            EntryKind::Feed if self.forks_feed => entry::FEED_FORK_FORMAT,
             EntryKind::Feed => FEED_FORMAT,
             EntryKind::Check => entry::CHECK_FORMAT,
             _ if self.has_users => USERS_FORMAT,

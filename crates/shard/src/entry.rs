@@ -103,6 +103,8 @@ pub const REQUESTS_FORMAT: u8 = 5;
 pub const TRANSACTIONS_FORMAT: u8 = 6;
 /// The first entry format with the effects of scripts in place of the scripts.
 pub const EFFECTS_FORMAT: u8 = 7;
+/// The first entry format in which a change feed can continue under another id.
+pub const FEED_FORK_FORMAT: u8 = 7;
 /// The first entry format with checks.
 pub const CHECK_FORMAT: u8 = 7;
 /// The first entry format whose change feed corrects the values that Redis computes differently.

@@ -1,12 +1,14 @@
 //! The change feed: the changes of the shard's data as a replication stream. Its consumers are Redis and Valkey
 //! replicas, and programs that act as such a replica.
 //!
-//! Two log entries of kind 20 control the feed:
+//! Three log entries of kind 20 control the feed:
 //!
 //! ```text
-//! entry                             effect
-//! "FEED" | id | idle timeout ms     records that there is a consumer: begins the feed, or adds a PING to it
-//! "ANEW" | id | idle timeout ms     restarts the feed, because the log may be truncated
+//! entry                                   effect
+//! "FEED" | id | idle timeout ms           records that there is a consumer: begins the feed, or adds a PING to it
+//! "ANEW" | id | idle timeout ms           restarts the feed, because the log may be truncated
+//! "FORK" | id | idle timeout ms | offset  version >= 7: continues the feed under another id. As with Redis's
+//!                                         `master_replid2`, consumers may resume with the old id up to that offset
 //! ```
 //! Apply turns each command into its changes (`feed.rs` in the crate `commands`), and appends them to the stream. The
 //! stream's length is part of the shard's state. Every replica retains the most recent bytes of the stream
@@ -27,9 +29,38 @@ use resp::Arguments;
 /// Cairn write the same bytes.
 const FORMAT: u8 = 1;
 
-/// The command names of a feed entry. `FEED` begins or continues the feed; `RESTART` replaces it with a new one.
-const FEED: &str = "FEED";
-const RESTART: &str = "ANEW";
+/// What a feed entry does to an existing feed. Each of them begins a feed if there is none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FeedChange {
+    /// The feed keeps its id.
+    Continue,
+    /// A new feed replaces it.
+    Restart,
+    /// It gets another id. Consumers that have read beyond this offset under the old id need a full sync.
+    Fork(u64),
+}
+
+impl FeedChange {
+    /// Builds the RESP arguments of the log entry.
+    pub(crate) fn to_words(self, id: &str, idle_timeout_ms: u64) -> Vec<String> {
+        let (name, offset) = match self {
+            Self::Continue => ("FEED", None),
+            Self::Restart => ("ANEW", None),
+            Self::Fork(offset) => ("FORK", Some(offset.to_string())),
+        };
+        [name.to_owned(), id.to_owned(), idle_timeout_ms.to_string()].into_iter().chain(offset).collect()
+    }
+
+    /// `None` if this version does not understand the entry.
+    pub(crate) fn parse(words: Arguments<'_>) -> Option<Self> {
+        match (words.name(), words.len()) {
+            (b"FEED", 3) => Some(Self::Continue),
+            (b"ANEW", 3) => Some(Self::Restart),
+            (b"FORK", 4) => Some(Self::Fork(std::str::from_utf8(words.get(3)?).ok()?.parse().ok()?)),
+            _ => None,
+        }
+    }
+}
 
 /// The replicated state of a shard's change feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,25 +78,17 @@ pub struct Feed {
 }
 
 impl Feed {
-    /// Builds the RESP arguments of the log entry that records a consumer. With `is_restart`, the entry begins a new
-    /// feed even if there is one.
-    pub(crate) fn entry(id: &str, idle_timeout_ms: u64, is_restart: bool) -> Vec<String> {
-        vec![if is_restart { RESTART } else { FEED }.to_owned(), id.to_owned(), idle_timeout_ms.to_string()]
-    }
-
     /// Computes the state of the feed after a feed entry with these RESP arguments. Returns `None` if this version does
     /// not understand the entry.
     pub(crate) fn after_entry(present: Option<&Self>, words: Arguments<'_>, now_ms: u64) -> Option<Self> {
         let text = |index| std::str::from_utf8(words.get(index)?).ok();
         let (id, idle_timeout_ms) = (text(1)?.to_owned(), text(2)?.parse().ok()?);
         let begun = Self { format: FORMAT, id, offset: 0, read_ms: now_ms, idle_timeout_ms };
-        let is_restart = words.name() == RESTART.as_bytes();
-        let feed = present.filter(|_| !is_restart).map_or(begun, |present| Self {
-            read_ms: now_ms,
-            idle_timeout_ms,
-            ..present.clone()
-        });
-        ((is_restart || words.name() == FEED.as_bytes()) && words.len() == 3).then_some(feed)
+        Some(match (FeedChange::parse(words)?, present) {
+            (FeedChange::Continue, Some(present)) => Self { read_ms: now_ms, idle_timeout_ms, ..present.clone() },
+            (FeedChange::Fork(_), Some(present)) => Self { format: present.format, offset: present.offset, ..begun },
+            _ => begun,
+        })
     }
 
     /// Whether the feed has had no consumer for longer than its idle timeout.
@@ -110,17 +133,23 @@ pub(crate) mod tests {
     #[test]
     fn a_feed_keeps_its_id_until_it_has_no_consumer() {
         let id = "a".repeat(40);
-        let first = with(&Feed::entry(&id, 1000, false), |words| Feed::after_entry(None, words, 5)).unwrap();
+        let first = with(&FeedChange::Continue.to_words(&id, 1000), |words| Feed::after_entry(None, words, 5)).unwrap();
         assert_eq!((first.id.as_str(), first.offset, first.read_ms), (id.as_str(), 0, 5));
         let further = Feed { offset: 77, ..first };
-        let next = with(&Feed::entry("b", 1000, false), |words| Feed::after_entry(Some(&further), words, 9)).unwrap();
+        let next = with(&FeedChange::Continue.to_words("b", 1000), |words| Feed::after_entry(Some(&further), words, 9))
+            .unwrap();
         assert_eq!((next.id.as_str(), next.offset, next.read_ms), (id.as_str(), 77, 9));
         assert!(!next.is_over(1009) && next.is_over(1010));
         assert_eq!(with(&next.to_words(), Feed::parse), Some(next.clone()));
-        let endless = with(&Feed::entry("b", 0, false), |words| Feed::after_entry(Some(&next), words, 9)).unwrap();
+        let endless =
+            with(&FeedChange::Continue.to_words("b", 0), |words| Feed::after_entry(Some(&next), words, 9)).unwrap();
         assert!(!endless.is_over(u64::MAX));
-        let anew = with(&Feed::entry("c", 0, true), |words| Feed::after_entry(Some(&next), words, 9)).unwrap();
+        let anew =
+            with(&FeedChange::Restart.to_words("c", 0), |words| Feed::after_entry(Some(&next), words, 9)).unwrap();
         assert_eq!((anew.id.as_str(), anew.offset), ("c", 0));
+        let fork =
+            with(&FeedChange::Fork(70).to_words("d", 0), |words| Feed::after_entry(Some(&next), words, 9)).unwrap();
+        assert_eq!((fork.id.as_str(), fork.offset), ("d", 77));
         assert_eq!(with(&["FEED".to_owned()], |words| Feed::after_entry(None, words, 5)), None);
     }
 }

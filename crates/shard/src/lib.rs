@@ -68,15 +68,15 @@ pub use commands::{ModuleTable, tolerate_panic};
 pub use crash_marker::CrashMarker;
 pub use entry::item_id::ItemId;
 pub use entry::{
-    CHECK_FORMAT, EFFECTS_FORMAT, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT, NEWEST_ENTRY_FORMAT, Precondition,
-    REQUESTS_FORMAT, SCRIPTS_FORMAT, SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT, Shortage, TRANSACTIONS_FORMAT,
-    USERS_FORMAT, entry_time_ms, fork_entry, is_fork_entry,
+    CHECK_FORMAT, EFFECTS_FORMAT, FEED_FORK_FORMAT, FEED_FORMAT, FIRST_ENTRY_FORMAT, IMPORT_FORMAT,
+    NEWEST_ENTRY_FORMAT, Precondition, REQUESTS_FORMAT, SCRIPTS_FORMAT, SEMANTICS_FORMAT, SLOT_MIGRATION_FORMAT,
+    Shortage, TRANSACTIONS_FORMAT, USERS_FORMAT, entry_time_ms, fork_entry, is_fork_entry,
 };
 pub use exactly_once::marker::Marker;
 pub use exactly_once::table::RequestState;
 pub use exactly_once::{RequestId, SessionId};
-pub use feed::Feed;
 pub use feed::backlog::{Backlog, BacklogState, CutOff, FeedConsumer};
+pub use feed::{Feed, FeedChange};
 pub use health::VoterReport;
 pub use import::{Import, Stage, one_line};
 pub use importer::{ImportStopped, Importer};

@@ -7,10 +7,16 @@
 //! If the log of a replica may be truncated (quarantine/decision.rs), consumers may be ahead of the shard, and new
 //! changes would reuse offsets that they have already read. So the feed restarts with a new id before any consumer may
 //! resume at that replica.
+//!
+//! A group whose replicas have all been down may run on older copies of their directories, and cannot tell. So its feed
+//! *forks* at such a start, like that of a Redis master. Only consumers that are ahead of the shard need a full sync.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use raft::{Clock, GroupId};
-use shard::{FEED_FORMAT, Replica};
+use raft::{Clock, Group, GroupId, Status};
+use shard::{FEED_FORK_FORMAT, FEED_FORMAT, FeedChange, Replica};
 
 use crate::control_plane::ControlPlane;
 use crate::not_done::NotDone;
@@ -19,12 +25,31 @@ use crate::peer::request::ask;
 use crate::upgrade::negotiation;
 
 const FORMATS: &str = "hold-formats is yes, or some node runs an older version that knows no change feed";
+/// The pause between two checks whether a feed has forked.
+const FORK_POLL_EVERY: Duration = Duration::from_millis(100);
+
+/// Forks the feed if this replica leads before it has followed another leader. Call it when the group has just opened.
+pub(crate) async fn fork_at_cold_start(node: Arc<ControlPlane>, replica: Arc<Replica>, group: Group) {
+    let mut status = group.status();
+    let follows = |status: &Status| status.leader.as_ref().is_some_and(|leader| leader.replica != group.me().replica);
+    let first = status.wait_for(|status| status.ready || follows(status) || status.stopped.is_some()).await;
+    let (is_cold_start, backlog) = (first.is_ok_and(|status| status.ready), replica.shard.backlog.state());
+    if !is_cold_start || backlog.id.is_none() {
+        return;
+    }
+    node.propagation.feed_restarts.require_fork(group.id(), backlog.end);
+    // Do not wait for a consumer: after a failover, no other node would know that the feed has to fork.
+    while !node.trusts_feed(&replica) && replica.status().stopped.is_none() {
+        drop(node.keep_feed_alive(&replica).await);
+        tokio::time::sleep(FORK_POLL_EVERY).await;
+    }
+}
 
 impl ControlPlane {
     /// Whether consumers may resume the feed or start a full sync at this replica. If not, [`Self::keep_feed_alive`]
     /// restarts the feed.
     pub fn trusts_feed(&self, replica: &Replica) -> bool {
-        let Some(group) = replica.group().map(raft::Group::id) else { return false };
+        let Some(group) = replica.group().map(Group::id) else { return false };
         !self.propagation.feed_restarts.is_pending(group, || replica.shard.backlog.state().id)
     }
 
@@ -33,13 +58,14 @@ impl ControlPlane {
     /// # Errors
     /// If the report did not reach the log. Then the feed may end, or not start.
     pub async fn keep_feed_alive(&self, replica: &Replica) -> Result<(), NotDone> {
-        let Some(group) = replica.group().map(raft::Group::id) else { return Err(NotDone::NoMajority) };
-        let renewed = if self.trusts_feed(replica) { None } else { Some(self.renewed_id(group)) };
+        let Some(group) = replica.group().map(Group::id) else { return Err(NotDone::NoMajority) };
+        let restarts = &self.propagation.feed_restarts;
+        let renewed = if self.trusts_feed(replica) { None } else { restarts.change(group, || self.new_id()) };
         if renewed.is_none() && !self.is_feed_due(replica) {
             return Ok(());
         }
         if replica.leads() {
-            if !replica.shard.formats.allows(FEED_FORMAT) {
+            if !replica.shard.formats.allows(if renewed.is_some() { FEED_FORK_FORMAT } else { FEED_FORMAT }) {
                 negotiation::agree_now(self, replica).await;
             }
             return self.propose_feed(replica, renewed);
@@ -47,7 +73,7 @@ impl ControlPlane {
         let (Some(transport), Some(leader)) = (self.transport(), replica.status().leader) else {
             return Err(NotDone::NoMajority);
         };
-        let request = Request::FeedConsumed(group, renewed.unwrap_or_default().into());
+        let request = Request::FeedConsumed(group, renewed.map(|(_, id)| id).unwrap_or_default().into());
         match ask(transport, &leader.address(), &request).await {
             Some(Answer::Accepted(_)) => Ok(()),
             Some(Answer::Refused(why)) => Err(why.into()),
@@ -58,14 +84,14 @@ impl ControlPlane {
     /// Like `keep_feed_alive`, for a consumer on another node. Works only if this node leads the group.
     pub(crate) fn keep_feed_alive_for_peer(&self, group: GroupId, id: &Bytes) -> Answer {
         let Some(replica) = self.replica_of(group).filter(|replica| replica.leads()) else { return Answer::NotNow };
-        let renewed = std::str::from_utf8(id).ok().filter(|id| id.len() == ID_LENGTH).map(ToOwned::to_owned);
-        match self.propose_feed(&replica, renewed) {
+        let renewed = std::str::from_utf8(id).ok().filter(|id| id.len() == ID_LENGTH);
+        match self.propose_feed(&replica, renewed.map(|id| (FeedChange::Restart, id.to_owned()))) {
             Ok(()) => Answer::Accepted(None),
             Err(why) => Answer::Refused(why.to_string()),
         }
     }
 
-    fn propose_feed(&self, replica: &Replica, renewed: Option<String>) -> Result<(), NotDone> {
+    fn propose_feed(&self, replica: &Replica, renewed: Option<(FeedChange, String)>) -> Result<(), NotDone> {
         if !replica.shard.formats.allows(FEED_FORMAT) {
             return Err(FORMATS.into());
         }
@@ -73,14 +99,13 @@ impl ControlPlane {
         // Check again, and avoid duplicate proposals: several consumers may report before the first entry is applied.
         if (renewed.is_some() || self.is_feed_due(replica)) && replica.shard.backlog.may_propose(now_ns) {
             let retention_ms = self.config.current().feed.backlog_ttl_seconds.saturating_mul(1000);
-            let is_restart = renewed.is_some();
-            replica.shard.propose_feed(&renewed.unwrap_or_else(|| self.new_id()), retention_ms, is_restart, now_ns);
+            let (change, id) = match renewed {
+                Some((_, id)) if !replica.shard.formats.allows(FEED_FORK_FORMAT) => (FeedChange::Restart, id),
+                renewed => renewed.unwrap_or_else(|| (FeedChange::Continue, self.new_id())),
+            };
+            replica.shard.propose_feed(&id, retention_ms, change, now_ns);
         }
         Ok(())
-    }
-
-    fn renewed_id(&self, group: GroupId) -> String {
-        self.propagation.feed_restarts.new_id(group, || self.new_id())
     }
 
     fn new_id(&self) -> String {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use raft::{GroupId, NodeId};
+use shard::FeedChange;
 use shard::ModuleTable;
 
 use crate::propagation::applied_settings::AppliedSettings;
@@ -41,20 +42,25 @@ impl OutdatedUsers {
     }
 }
 
-/// The groups whose change feed must restart, each with the feed's new id once that id is generated.
+/// The groups whose change feed needs another id: how it gets that, and the id once it is generated.
 #[derive(Default)]
-pub(crate) struct FeedRestarts(Mutex<BTreeMap<GroupId, Option<String>>>);
+pub(crate) struct FeedRestarts(Mutex<BTreeMap<GroupId, (FeedChange, Option<String>)>>);
 
 impl FeedRestarts {
     /// Records that the log of a group may be truncated, so its feed must restart.
     pub(crate) fn require(&self, group: GroupId) {
-        self.0.lock().insert(group, None);
+        self.0.lock().insert(group, (FeedChange::Restart, None));
     }
 
-    /// Whether the feed of a group still has to restart. The restart is over once `current_id` returns the new id.
+    /// Records that the feed of a group must fork at this offset, unless it must restart anyway.
+    pub(super) fn require_fork(&self, group: GroupId, offset: u64) {
+        self.0.lock().entry(group).or_insert((FeedChange::Fork(offset), None));
+    }
+
+    /// Whether the feed of a group still needs another id. That is over once `current_id` returns the new id.
     pub(super) fn is_pending(&self, group: GroupId, current_id: impl FnOnce() -> Option<String>) -> bool {
         let mut restarts = self.0.lock();
-        let Some(new_id) = restarts.get(&group) else { return false };
+        let Some((_, new_id)) = restarts.get(&group) else { return false };
         let has_restarted = new_id.is_some() && current_id() == *new_id;
         if has_restarted {
             restarts.remove(&group);
@@ -62,8 +68,8 @@ impl FeedRestarts {
         !has_restarted
     }
 
-    /// The id with which a group's feed restarts. The first call generates it with `draw`.
-    pub(super) fn new_id(&self, group: GroupId, draw: impl FnOnce() -> String) -> String {
-        self.0.lock().entry(group).or_default().get_or_insert_with(draw).clone()
+    /// The pending change of a group's feed, and the new id. The first call generates the id with `draw`.
+    pub(super) fn change(&self, group: GroupId, draw: impl FnOnce() -> String) -> Option<(FeedChange, String)> {
+        self.0.lock().get_mut(&group).map(|(change, id)| (*change, id.get_or_insert_with(draw).clone()))
     }
 }

@@ -18,6 +18,7 @@ use super::shard_status::watch;
 use crate::cluster::Meta;
 use crate::failover::promotion;
 use crate::peer::messages::Identity;
+use crate::propagation::feed;
 use crate::quarantine::witness;
 
 /// Opens a replica of the metadata group and installs it as the node's current one. For `catch_up_to`, see
@@ -109,6 +110,7 @@ pub(super) async fn open_replica(reconciler: &Reconciler, identity: Identity) ->
     tasks::spawn(shard::seal_batches(Arc::clone(node), Arc::clone(&replica), group.clone()));
     tasks::spawn(witness::track_acknowledgements(Arc::clone(node), group.clone()));
     tasks::spawn(watch(reconciler.clone(), shard, Arc::clone(&replica), group.clone()));
+    tasks::spawn(feed::fork_at_cold_start(Arc::clone(node), Arc::clone(&replica), group.clone()));
     tasks::spawn(crate::check::run(Arc::clone(node), Arc::clone(&replica), group.clone()));
     tasks::spawn(promotion::leave_interim(Arc::clone(node), Arc::clone(&replica), group.clone()));
     tasks::spawn(start_reconciling(reconciler.clone(), shard, replica, group));

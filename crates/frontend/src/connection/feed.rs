@@ -189,7 +189,7 @@ impl Connection {
         feed_stream.feed.limit(self.settings.client_output_buffer_limit.replica.hard_bytes);
         match copy {
             None => {
-                let id = feed_stream.replica.shard.backlog.state().id.unwrap_or_default();
+                let id = feed_stream.feed.id();
                 let line =
                     if call.announced.has_capa_psync2 { format!("+CONTINUE {id}\r\n") } else { "+CONTINUE\r\n".into() };
                 node.replication.consumers.resumed.fetch_add(1, Ordering::Relaxed);
@@ -234,6 +234,11 @@ impl Connection {
         stream: &mut DynStream,
     ) -> Result<SyncKind, FeedEnd> {
         let (node, until) = (Arc::clone(&self.io.node), Instant::now() + CATCH_UP_WITHIN);
+        // A feed that is getting another id may still be resumed afterwards.
+        while !node.control.trusts_feed(replica) && Instant::now() < until {
+            drop(self.with_keepalive(node.control.keep_feed_alive(replica), stream).await?);
+            self.with_keepalive(tokio::time::sleep(FEED_START_POLL_EVERY), stream).await?;
+        }
         if let Some((id, lacks)) = &call.has
             && let Some(offset) = lacks.checked_sub(1).and_then(|offset| u64::try_from(offset).ok())
             && node.control.trusts_feed(replica)

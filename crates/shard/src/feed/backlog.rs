@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use commands::StreamState;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use rdb::FieldTtls;
 use tokio::sync::Notify;
 
@@ -43,6 +43,8 @@ pub struct Backlog {
 struct Buffer {
     /// The id of the feed; `None` if the shard has no feed.
     id: Option<String>,
+    /// The id before the last fork, and the offset up to which that feed is the same as this one.
+    forked_from: Option<(String, u64)>,
     chunks: VecDeque<Chunk>,
     end: u64,
     /// The last log index that the stream covers.
@@ -133,6 +135,7 @@ impl Default for Backlog {
         let (chunks, consumers) = (VecDeque::new(), Vec::new());
         let buffer = Buffer {
             id: None,
+            forked_from: None,
             chunks,
             end: 0,
             index: 0,
@@ -195,7 +198,18 @@ impl Backlog {
         buffer.id = feed.map(|feed| feed.id.clone());
         buffer.end = feed.map_or(0, |feed| feed.offset);
         buffer.chunks.clear();
-        (buffer.field_ttl_end, buffer.far_field_ttl_end) = (0, 0);
+        (buffer.field_ttl_end, buffer.far_field_ttl_end, buffer.forked_from) = (0, 0, None);
+        self.cut_all(buffer);
+    }
+
+    /// Gives the feed another id; see [`crate::FeedChange::Fork`]. Cuts off all consumers, so that they learn the id.
+    pub(crate) fn fork(&self, id: &str, offset: u64) {
+        let mut buffer = self.buffer.lock();
+        buffer.forked_from = buffer.id.replace(id.to_owned()).map(|former| (former, offset));
+        self.cut_all(buffer);
+    }
+
+    fn cut_all(&self, mut buffer: MutexGuard<'_, Buffer>) {
         for consumer in &mut buffer.consumers {
             consumer.cut.get_or_insert(CutOff::Ended);
         }
@@ -276,14 +290,20 @@ impl Backlog {
 pub struct FeedConsumer {
     backlog: Arc<Backlog>,
     number: u64,
+    id: String,
 }
 
 impl FeedConsumer {
+    /// The id that the feed had when the consumer was registered. A later id may belong to another history.
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
     /// Registers a consumer that starts at the current end of the feed.
     pub(crate) fn at_end(backlog: &Arc<Backlog>) -> Self {
         let mut buffer = backlog.buffer.lock();
         let end = buffer.end;
-        Self { backlog: Arc::clone(backlog), number: buffer.join(end) }
+        Self { backlog: Arc::clone(backlog), number: buffer.join(end), id: buffer.id.clone().unwrap_or_default() }
     }
 
     /// Registers a consumer that resumes the feed `id` at `offset` (a partial resync). Returns `None` if there is no
@@ -291,9 +311,11 @@ impl FeedConsumer {
     /// consumer with these `ttls` cannot store.
     pub fn resume(backlog: &Arc<Backlog>, id: &str, offset: u64, ttls: Option<FieldTtls>) -> Option<Self> {
         let mut buffer = backlog.buffer.lock();
-        let is_available = buffer.id.as_deref() == Some(id)
+        let is_before_fork = buffer.forked_from.as_ref().is_some_and(|(former, end)| former == id && offset <= *end);
+        let is_available = (buffer.id.as_deref() == Some(id) || is_before_fork)
             && (buffer.start().max(buffer.readable_from(ttls))..=buffer.end).contains(&offset);
-        is_available.then(|| Self { backlog: Arc::clone(backlog), number: buffer.join(offset) })
+        let id = buffer.id.clone().filter(|_| is_available)?;
+        Some(Self { backlog: Arc::clone(backlog), number: buffer.join(offset), id })
     }
 
     /// Sets how many bytes the consumer may lag: the hard limit of `client-output-buffer-limit replica`.

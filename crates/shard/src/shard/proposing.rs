@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use super::Shard;
 use crate::batch::Batch;
 use crate::check::record::{BEGIN, CheckRecord};
-use crate::feed::Feed;
+use crate::feed::FeedChange;
 use crate::state::fence::FencedSlots;
 
 impl Shard {
@@ -42,10 +42,9 @@ impl Shard {
     }
 
     /// Proposes an entry that records a consumer of the change feed. The entry begins a feed with this id if there is
-    /// none, or if `is_restart` is set. `idle_timeout_ms`: how long the feed continues without consumers; 0 means
-    /// forever.
-    pub fn propose_feed(&self, id: &str, idle_timeout_ms: u64, is_restart: bool, now_ns: u64) {
-        self.hold(Batch::of_feed(&Feed::entry(id, idle_timeout_ms, is_restart), now_ns));
+    /// none. `idle_timeout_ms`: how long the feed continues without consumers; 0 means forever.
+    pub fn propose_feed(&self, id: &str, idle_timeout_ms: u64, change: FeedChange, now_ns: u64) {
+        self.hold(Batch::of_feed(change, id, idle_timeout_ms, now_ns));
         self.due.notify_one();
     }
 

@@ -11,8 +11,8 @@ use tokio::sync::oneshot;
 use super::corrections::Corrections;
 use super::{Applied, Job, StateMachine, Turn};
 use crate::entry::{EntryError, Reader};
-use crate::feed::Feed;
 use crate::feed::backlog::FeedConsumer;
+use crate::feed::{Feed, FeedChange};
 use crate::scripts::Functions;
 use crate::shard::Shard;
 use crate::shard::reply_limit::SHORT_REPLY_BYTES;
@@ -173,11 +173,16 @@ fn propagate_indexes(told: &mut FeedEncoder, commands: &[Vec<u8>]) {
 /// Applies a feed entry, which records that the feed has a consumer.
 pub(super) fn apply_feed_entry(turn: &mut Turn<'_>, reader: &mut Reader<'_>) -> Applied {
     let clock_ms = turn.data.clock_ms();
-    let next = Feed::after_entry(turn.data.feed.as_ref(), reader.array()?, clock_ms);
+    let words = reader.array()?;
+    let next = Feed::after_entry(turn.data.feed.as_ref(), words, clock_ms);
     let next = next.ok_or(EntryError::Malformed("a change feed that this version does not know"))?;
-    if turn.data.feed.as_ref().is_none_or(|feed| feed.id != next.id) {
-        turn.propagation = Propagation::default();
-        turn.shard.backlog.restart(Some(&next));
+    match (&turn.data.feed, FeedChange::parse(words)) {
+        (Some(feed), _) if feed.id == next.id => (),
+        (Some(_), Some(FeedChange::Fork(offset))) => turn.shard.backlog.fork(&next.id, offset),
+        _ => {
+            turn.propagation = Propagation::default();
+            turn.shard.backlog.restart(Some(&next));
+        }
     }
     turn.data.feed = Some(next);
     turn.propagation.told.ping();
