@@ -132,15 +132,7 @@ fn run(
             () = node.asked_to_stop() => ("SHUTDOWN", None),
             // Poll the store's failure BEFORE the node's, because the node's failure may only be a consequence.
             Some(why) = async { Some(store.as_ref()?.failure().await) } => bail!(why),
-            why = node.failure() => {
-                if why == Failure::OutdatedDirectory {
-                    outdated_directory::mark(&settings.dir);
-                }
-                ensure!(matches!(why, Failure::Superseded(_)), why);
-                // The next process does not open the replica. An orderly stop would transfer its leadership.
-                tracing::warn!("{why}: restarting");
-                return Ok(Next::RestartWithChanges);
-            }
+            why = node.failure() => return after_failure(why, &settings),
             () = accept(&mut acceptor, &tls, &admission) => pending().await,
             () = tls.maintain() => pending().await,
             () = systemd::report_status(settings.supervised, || node.check_ready().err().map(|why| why.message().to_owned())) => pending().await,
@@ -170,6 +162,17 @@ fn run(
         };
         failure.map_or(Ok(next), Err)
     })
+}
+
+/// Ends the process without an orderly stop, which would transfer the leadership of a replica that must not serve.
+fn after_failure(why: Failure, settings: &Settings) -> anyhow::Result<Next> {
+    if why == Failure::OutdatedDirectory {
+        outdated_directory::mark(&settings.dir);
+    }
+    ensure!(matches!(why, Failure::Superseded(_)), why);
+    // The next process does not open the replica.
+    tracing::warn!("{why}: restarting");
+    Ok(Next::RestartWithChanges)
 }
 
 /// A node that has just started.
