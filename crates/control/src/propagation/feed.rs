@@ -70,7 +70,9 @@ impl ControlPlane {
             }
             return self.propose_feed(replica, renewed);
         }
-        let (Some(transport), Some(leader)) = (self.transport(), replica.status().leader) else {
+        // A replica that was just elected does not serve yet.
+        let leader = replica.status().leader.filter(|leader| leader.node != self.id());
+        let (Some(transport), Some(leader)) = (self.transport(), leader) else {
             return Err(NotDone::NoMajority);
         };
         let request = Request::FeedConsumed(group, renewed.map(|(_, id)| id).unwrap_or_default().into());
