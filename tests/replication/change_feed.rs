@@ -218,3 +218,27 @@ fn a_consumer_resumes_after_a_restart_but_not_in_another_history() {
     assert_eq!(resume(&server, &lost)[0], "FULLRESYNC");
     assert_eq!(resume(&server, &early)[0], "CONTINUE");
 }
+
+#[test]
+#[ignore = "needs Valkey"]
+fn a_server_that_follows_another_passes_its_writes_on() {
+    let (source, mut server, replica) = (Valkey::start(&DEBUG), Server::start(&DEBUG), Valkey::start(&DEBUG));
+    let (mut first, mut last) = (source.client(), replica.client());
+    fill(&mut first, &["SET old 1"]);
+    fill(&mut server.client(), &[&format!("REPLICAOF 127.0.0.1 {}", source.port)]);
+    await_equal(&mut first, &mut server.client());
+    fill(&mut last, &[&format!("REPLICAOF 127.0.0.1 {}", server.port)]);
+    await_equal(&mut first, &mut last);
+    for lines in [&["INCR count"][..], &["DEL old"], &["MULTI", "INCR count", "RPUSH list a", "EXEC"]] {
+        fill(&mut first, lines);
+        await_equal(&mut first, &mut last);
+    }
+    fill(&mut server.client(), &["REPLICAOF NO ONE", "INCR own"]);
+    await_equal(&mut server.client(), &mut last);
+    // A start applies many entries at once, and must arrive at the same offset.
+    server.kill();
+    server.restart();
+    fill(&mut server.client(), &["INCR own"]);
+    await_equal(&mut server.client(), &mut last);
+    assert_eq!(server.info("sync_full"), "0");
+}

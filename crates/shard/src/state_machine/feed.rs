@@ -120,6 +120,8 @@ impl Turn<'_> {
 
     /// Completes the feed output of an entry with this format.
     pub(super) fn end_feed_entry(&mut self, format: u8) {
+        // The commands of an import are one item. What is not complete at the end of a turn would be lost.
+        self.end_feed_item();
         let Propagation { told, corrections, .. } = &mut self.propagation;
         corrections.send(
             &self.data.keyspace,
